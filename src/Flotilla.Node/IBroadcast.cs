@@ -9,8 +9,11 @@ public interface IBroadcast
     /// <returns>How many times subscribers here got it.</returns>
     int Publish(ReadOnlyMemory<byte> channel, ReadOnlyMemory<byte> message);
 
-    /// <summary>Sets who gets the messages. Those before are lost.</summary>
-    void Serve(ISubscribers subscribers);
+    /// <summary>Sends a short note to the listeners of the other nodes. It may be lost, and nobody is told.</summary>
+    void Tell(ReadOnlyMemory<byte> note);
+
+    /// <summary>Sets who gets the messages, and who the notes, without blocking. Those before are lost.</summary>
+    void Serve(ISubscribers subscribers, Action<ReadOnlyMemory<byte>> hear);
 }
 
 /// <summary>Gets the messages of <see cref="IBroadcast"/>. Several threads may call it at once; it must not block.</summary>

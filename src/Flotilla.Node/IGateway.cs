@@ -74,6 +74,9 @@ public readonly record struct CallOptions(bool Forward, bool Stale, int TimeoutM
     /// <summary>Who sends the request. If rights are checked (<see cref="Access.Gate"/>), a request of nobody is refused.</summary>
     public Access.Caller? Caller { get; init; }
 
+    /// <summary>Scans only: the slots whose records are listed; null for all.</summary>
+    public SlotSet? Slots { get; init; }
+
     /// <summary>Forward, linearizable, default time.</summary>
     public static CallOptions Default => new(true, false, 0);
 }
@@ -160,6 +163,9 @@ public sealed record MemoryView(long Used, long Budget);
 /// <summary>A node. Addresses are <c>HOST:PORT</c>; null if not known yet, or off.</summary>
 public sealed record NodeView(NodeId Node, string? Http, string Rpc, string? Resp, bool Alive)
 {
+    /// <summary>Its address for clients of a Redis Cluster.</summary>
+    public string? RespCluster { get; init; }
+
     /// <summary>Its release; null while it is not connected.</summary>
     public Release? Release { get; init; }
 
@@ -192,6 +198,9 @@ public sealed record ShardView(
     string Version,
     IReadOnlyList<MoveView>? Moves = null)
 {
+    /// <summary>The voter that leads it when leaders are spread over the nodes; none if it has no voters.</summary>
+    public NodeId Preferred { get; init; }
+
     /// <summary>A register epoch runs, so any voter serves.</summary>
     public bool IsOpen { get; init; }
 

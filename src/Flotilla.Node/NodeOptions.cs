@@ -26,6 +26,15 @@ public sealed record NodeOptions
     /// <summary>The address for Redis clients; null, the default, for none.</summary>
     public HostPort? Resp { get; init; }
 
+    /// <summary>The address for clients of a Redis Cluster; null, the default, for none.</summary>
+    public HostPort? RespCluster { get; init; }
+
+    /// <summary>If another process uses one of these two ports, the node runs without it. Default false: it does not start.</summary>
+    public bool RespIfFree { get; init; }
+
+    /// <summary>How many threads step the replicas. As many serve Redis clients.</summary>
+    public static int Loops => Math.Max(1, Environment.ProcessorCount / 4);
+
     /// <summary>The flag that sets <see cref="Http"/>, with its value, for messages. Default <c>--http HOST:PORT</c>.</summary>
     public string HttpFlag { get; init; } = "--http HOST:PORT";
 

@@ -145,9 +145,11 @@ public sealed partial class NodeShell : IAsyncDisposable
     /// <summary>Starts the loops, the log writer and the streams. The listeners should be open already.</summary>
     /// <param name="http">This node's HTTP address, which other nodes are told.</param>
     /// <param name="rpc">This node's RPC address.</param>
-    public void Start(HostPort http, HostPort rpc)
+    /// <param name="redis">Its addresses for Redis clients.</param>
+    public void Start(HostPort http, HostPort rpc, RedisAddresses redis)
     {
-        _cluster.Learn(_options.NodeId, new NodeAddresses(http.ToString(), rpc.ToString(), null));
+        ArgumentNullException.ThrowIfNull(redis);
+        _cluster.Learn(_options.NodeId, new NodeAddresses(http.ToString(), rpc.ToString(), redis));
         _log.NodeStarts(_options.NodeId, _state.Genesis.ClusterId, _state.BootNumber, _replicas.Host.Count, _replicas.Host.Loops.Count);
         _replicas.Start();
         _broadcast.Start(_state.Obstacles, Fail);
@@ -171,7 +173,7 @@ public sealed partial class NodeShell : IAsyncDisposable
             Fail);
         _gossip.ConnectAll();
         _saver.Start(_state.Obstacles, Fail);
-        _gossip.Start(new Addresses(http.ToString(), rpc.ToString(), null, null), _state.Obstacles, Fail);
+        _gossip.Start(new Addresses(http.ToString(), rpc.ToString(), redis.Single, redis.Cluster), _state.Obstacles, Fail);
         _operations.Start(_state.Obstacles, Fail);
     }
 

@@ -26,7 +26,7 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server;
 
-/// <content>The two listeners, and what they answer before the node belongs to a cluster.</content>
+/// <content>The listeners, and what they answer before the node belongs to a cluster.</content>
 public sealed partial class NodeHost
 {
     /// <summary>Why this node does not serve yet, and what to do; null once it does.</summary>
@@ -79,6 +79,8 @@ public sealed partial class NodeHost
         var own = !_options.Enters ? _options.InitialCluster.First(m => m.Node == _options.NodeId).Rpc : _options.Rpc.ToString();
         return HostPort.TryParse(own, out var named, out _) ? listen with { Host = named.Host } : listen;
     }
+
+    private string? Told(HostPort? listen) => listen is { } open ? Reachable(open).ToString() : null;
 
     private RequestLimits Limits => new()
     {
@@ -139,7 +141,7 @@ public sealed partial class NodeHost
                 AllowedHosts = _options.AllowedHosts,
                 Single = _options.Single?.Shard,
                 Lab = _options.Lab,
-                FileQuarters = _options.Resp is null ? 2 : 1, // The other one is for Redis clients.
+                FileQuarters = ServesRedis ? 1 : 2, // The other one is for Redis clients.
                 OtherConnections = () => [_rpc?.Connections, _redis?.Connections],
             },
             NotServing,
@@ -152,20 +154,28 @@ public sealed partial class NodeHost
         Http = _options.Http with { Port = _http.Addresses[0].Port };
     }
 
-    /// <summary>Opens the listener for Redis clients, if there is to be one. It answers <c>LOADING</c> until the node serves.</summary>
+    private bool ServesRedis => (_options.Resp ?? _options.RespCluster) is not null;
+
+    /// <summary>Opens the listeners for Redis clients, if there are to be any. They answer <c>LOADING</c> until the node serves.</summary>
     private async Task ListenRedisAsync(CancellationToken cancellation)
     {
-        if (_options.Resp is not { } address)
+        if (!ServesRedis)
         {
             return;
         }
 
         _redis = await RedisServer.StartAsync(
-            new RedisServerOptions(Limits) { Listen = address, Credentials = _options.Credentials },
+            new RedisServerOptions(Limits)
+            {
+                Listen = _options.Resp,
+                ListenAsCluster = _options.RespCluster,
+                IfFree = _options.RespIfFree,
+                Loops = NodeOptions.Loops,
+                Credentials = _options.Credentials,
+            },
             _loggers,
             cancellation);
         _obstacles.Ask("taking new connections of Redis clients", () => _redis.Connections.Problem);
-        Resp = address with { Port = _redis.Port };
     }
 
     /// <summary>What all listeners serve once the node has its data.</summary>

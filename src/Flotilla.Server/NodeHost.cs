@@ -3,6 +3,7 @@ using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
 using Flotilla.Node.Access;
+using Flotilla.Node.Cluster;
 using Flotilla.Node.Gateways;
 using Flotilla.Node.Gateways.Watching;
 using Flotilla.Node.Operations.Joining;
@@ -88,7 +89,10 @@ public sealed partial class NodeHost : IAsyncDisposable
     public HostPort Rpc { get; private set; }
 
     /// <summary>The address for Redis clients, with the real port instead of 0; null for none.</summary>
-    public HostPort? Resp { get; private set; }
+    public HostPort? Resp => _redis?.Address;
+
+    /// <summary>The same for clients of a Redis Cluster.</summary>
+    public HostPort? RespCluster => _redis?.ClusterAddress;
 
     private NodeShell Shell => _shell ?? throw new InvalidOperationException("The node has not started.");
 
@@ -257,7 +261,7 @@ public sealed partial class NodeHost : IAsyncDisposable
             await ListenRpcAsync(Services(invitee, served: null), cancellation);
         }
 
-        _shell.Start(Reachable(Http), Reachable(Rpc));
+        _shell.Start(Reachable(Http), Reachable(Rpc), new RedisAddresses(Told(Resp), Told(RespCluster)));
         _starts = null;
         var services = Services(invitee, served);
         _http!.Serve(served);

@@ -1,4 +1,6 @@
+using System.Net;
 using System.Net.Sockets;
+using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Wire.Rpc;
 using Microsoft.AspNetCore.Connections;
@@ -21,15 +23,7 @@ internal static class Ports
         catch (Exception e) when (e is IOException or SocketException)
         {
             var alsoThere = options.InitialCluster.Count > 1 ? " (and in --initial-cluster of a new cluster)" : "";
-            var why = e switch
-            {
-                AddressInUseException or { InnerException: AddressInUseException } =>
-                    $"another process uses the port. Stop it (`ss -ltnp 'sport = :{options.Rpc.Port}'` shows it), "
-                    + $"or choose another port with {options.RpcFlag}{alsoThere}.",
-                SocketException { SocketErrorCode: SocketError.HostNotFound or SocketError.NoData or SocketError.TryAgain } =>
-                    $"the name {options.Rpc.Host} has no address. Give an address that this machine has with {options.RpcFlag}.",
-                _ => $"{e.Message} Choose another address with {options.RpcFlag}.",
-            };
+            var why = WhyNot(options.Rpc, options.RpcFlag + alsoThere, e);
             throw new NodeFailedException($"RPC can't listen on {options.Rpc}: {why}", e);
         }
     }
@@ -40,4 +34,30 @@ internal static class Ports
     {
         await using var rpc = await ListenAsync(options, new RpcServices(loggers), loggers, cancellation);
     }
+
+    /// <summary>The addresses to listen on for a host, those of IPv4 first.</summary>
+    /// <exception cref="SocketException">The name has no address.</exception>
+    public static async Task<IPAddress[]> ResolveAsync(string host, CancellationToken cancellation) =>
+        IPAddress.TryParse(host, out var address) ? [address]
+            : [.. (await Dns.GetHostAddressesAsync(host, cancellation)).Distinct().OrderBy(static found => found.AddressFamily)];
+
+    /// <summary>Why a listener has failed to open, and what to do with its flag.</summary>
+    public static string WhyNot(HostPort listen, string flag, Exception failure) => CodeOf(failure) switch
+    {
+        SocketError.AddressAlreadyInUse =>
+            $"another process uses the port. Stop it (`ss -ltnp 'sport = :{listen.Port}'` shows it), or choose another port with {flag}.",
+        SocketError.AccessDenied => $"this user may not use the port. Choose one above 1023 with {flag}.",
+        SocketError.AddressNotAvailable => $"this machine does not have the address. Choose one from `ip address` with {flag}.",
+        SocketError.HostNotFound or SocketError.NoData or SocketError.TryAgain =>
+            $"the name {listen.Host} has no address. Give an address that this machine has with {flag}.",
+        _ => $"{failure.Message} Choose another address with {flag}.",
+    };
+
+    private static SocketError? CodeOf(Exception? failure) => failure switch
+    {
+        null => null,
+        SocketException known => known.SocketErrorCode,
+        AddressInUseException => SocketError.AddressAlreadyInUse,
+        _ => CodeOf(failure.InnerException),
+    };
 }

@@ -98,7 +98,7 @@ public sealed class CleanStopTests
                 Rollback = new RollbackFiles(disk, directory.Incarnation),
             },
             cluster.Log);
-        shell.Start(options.Http, options.Rpc);
+        shell.Start(options.Http, options.Rpc, new Cluster.RedisAddresses(null, null));
         await Eventually.IsTrueAsync(() => Volatile.Read(ref writers) == 1, "the task writes");
         var stopping = Task.Run(shell.StopAsync, stop);
         await Task.Delay(TimeToWriteBeside, stop);

@@ -1,4 +1,6 @@
+using System.Net.Security;
 using System.Net.Sockets;
+using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using Flotilla.Wire.Resp;
 
@@ -11,6 +13,7 @@ public sealed class RedisConnection : IDisposable
 
     private readonly TcpClient _client = new();
     private readonly RespReplyReader _replies = new();
+    private Stream _stream = Stream.Null;
 
     /// <summary>Connects to a port of this machine.</summary>
     /// <param name="port">The port.</param>
@@ -19,11 +22,34 @@ public sealed class RedisConnection : IDisposable
     {
         var connection = new RedisConnection();
         await connection._client.ConnectAsync("127.0.0.1", port);
+        connection._stream = connection._client.GetStream();
         if (protocol != 2)
         {
             _ = await connection.AskAsync("HELLO", $"{protocol}");
         }
 
+        return connection;
+    }
+
+    /// <summary>Connects with TLS, and trusts one CA.</summary>
+    public static async Task<RedisConnection> OpenTlsAsync(int port, TestCertificates certificates)
+    {
+        ArgumentNullException.ThrowIfNull(certificates);
+        _ = certificates.Client(); // Writes the file of the CA.
+        var connection = await OpenAsync(port);
+        var tls = new SslStream(connection._stream);
+        using var authority = X509CertificateLoader.LoadCertificateFromFile(certificates.AuthorityFile);
+        await tls.AuthenticateAsClientAsync(new SslClientAuthenticationOptions
+        {
+            TargetHost = "127.0.0.1",
+            CertificateChainPolicy = new X509ChainPolicy
+            {
+                TrustMode = X509ChainTrustMode.CustomRootTrust,
+                RevocationMode = X509RevocationMode.NoCheck,
+                CustomTrustStore = { authority },
+            },
+        });
+        connection._stream = tls;
         return connection;
     }
 
@@ -39,7 +65,10 @@ public sealed class RedisConnection : IDisposable
     public Task SendAsync(params string[] command) => WriteAsync(Encode(command));
 
     /// <summary>Sends any text.</summary>
-    public async Task WriteAsync(string text) => await _client.GetStream().WriteAsync(Encoding.UTF8.GetBytes(text));
+    public async Task WriteAsync(string text) => await _stream.WriteAsync(Encoding.UTF8.GetBytes(text)).AsTask().WaitAsync(Patience);
+
+    /// <summary>Tells the server that nothing more follows.</summary>
+    public void EndSending() => _client.Client.Shutdown(SocketShutdown.Send);
 
     /// <summary>The next reply or message as <see cref="RespReply.ToString"/> writes it; null if the connection has ended.</summary>
     public async Task<string?> ReadAsync()
@@ -51,7 +80,7 @@ public sealed class RedisConnection : IDisposable
             int count;
             try
             {
-                count = await _client.GetStream().ReadAsync(_replies.Room(1024), limit.Token);
+                count = await _stream.ReadAsync(_replies.Room(16 << 10), limit.Token);
             }
             catch (IOException)
             {
@@ -76,9 +105,19 @@ public sealed class RedisConnection : IDisposable
         return await ReadAsync();
     }
 
+    /// <summary>The strings in a reply without spaces, such as the cursor and the keys of <c>*[$5 *[$a $b]]</c>.</summary>
+    public async Task<string[]> AskWordsAsync(string command)
+    {
+        ArgumentNullException.ThrowIfNull(command);
+        var reply = await AskAsync(command.Split(' '));
+        return reply is ['*', ..] ? reply.Split(['*', '[', ']', '$', ' '], StringSplitOptions.RemoveEmptyEntries)
+            : throw new InvalidOperationException($"{command} was answered {reply}");
+    }
+
     /// <inheritdoc/>
     public void Dispose()
     {
+        _stream.Dispose();
         _client.Dispose();
         _replies.Dispose();
     }

@@ -27,8 +27,8 @@ internal sealed class DevCommand : CliCommand
     private static readonly Flag<int> RpcBase = new(
         "--rpc-base", "PORT", "Node i serves other nodes on this port + i", Readers.Number(1, 65500), "50050");
     private static readonly Flag<int?> RespBase = new(
-        "--resp-base", "PORT|off", "Node i serves Redis clients on this port + i, if it is free", Readers.OrOff(Readers.Number(1, 65500)),
-        "7000");
+        "--resp-base", "PORT|off", "Node i serves Redis clients on this port + i, and as a cluster 100 above, if they are free",
+        Readers.OrOff(Readers.Number(1, 65400)), "7000");
     private static readonly Flag<int> RouterPort = new(
         "--router-port", "PORT", "HTTP port of the router", Readers.Number(1, 65535), "3000");
     private static readonly Flag<TimeSpan> ReadyWithin = new(
@@ -108,8 +108,8 @@ internal sealed class DevCommand : CliCommand
             return ExitCode.Failed;
         }
 
-        var respBase = invocation.Get(RespBase);
-        plan = [.. plan.SkipLast(1).Select(WithRedis), plan[^1]];
+        var redis = new DevRedis(invocation.Get(RespBase), plan.SelectMany(static p => p.Ports).Select(static p => p.Port).ToHashSet());
+        plan = [.. plan.SkipLast(1).Select(redis.Serve), plan[^1]];
 
         if (token is not null)
         {
@@ -140,12 +140,12 @@ internal sealed class DevCommand : CliCommand
                 await shell.Err.WriteLineAsync($"flotilla dev: {missing}");
             }
 
-            Greet(shell, plan, cluster, security, dataDir, Stopwatch.GetElapsedTime(started));
-            foreach (var node in plan.SkipLast(1).Where(node => respBase is not null && node.Redis is null))
+            await redis.AskAsync(plan.SkipLast(1), security?.Client, shell.Stop);
+            Greet(shell, plan, cluster, security, redis, dataDir, Stopwatch.GetElapsedTime(started));
+            if (string.Join(", ", plan.SkipLast(1).SelectMany(redis.MissingOf).Order()) is { Length: > 0 } taken)
             {
                 await shell.Err.WriteLineAsync(
-                    $"flotilla dev: {node.Name} serves no Redis clients, because port {respBase + DevPlan.NumberOf(node)} is in use "
-                    + $"({RespBase.Name} chooses others)");
+                    $"flotilla dev: these ports are in use, so they serve no Redis clients: {taken} ({RespBase.Name} chooses others)");
             }
 
             await using var clients = new LabClients([.. plan.SkipLast(1).Select(static node => node.Http)], security?.Client);
@@ -156,7 +156,7 @@ internal sealed class DevCommand : CliCommand
             cluster.TellAll(LabLink.AddressWord + string.Join(' ', new[] { door.Address.ToString(), door.Key }.OfType<string>()));
             using var ending = CancellationTokenSource.CreateLinkedTokenSource(shell.Stop);
             using var scaled = new ScaledCluster(new FlotillaClientOptions { Endpoints = endpoints, Credentials = security?.Client });
-            var fleet = new DevFleet(cluster, (number, door) => WithRedis(Joining(number, door)), dataDir);
+            var fleet = new DevFleet(cluster, (number, door) => redis.Serve(Joining(number, door)), dataDir);
             var scaler = rules is null ? Task.CompletedTask : new Scaler(scaled, rules, fleet, say).RunAsync(ending.Token);
             try
             {
@@ -181,8 +181,6 @@ internal sealed class DevCommand : CliCommand
         bool IsWanted(int number) => number <= nodes || EarlierStart.Has(dataDir, number);
 
         DevProcess Protected(DevProcess process) => security?.Protect(process) ?? process;
-
-        DevProcess WithRedis(DevProcess node) => respBase is { } first ? node.WithRedis(first + DevPlan.NumberOf(node)) : node;
 
         DevProcess Joining(int number, HostPort door) => Protected(DevPlan.Join(number, door, httpBase, rpcBase, dataDir, tuning));
     }
@@ -211,14 +209,16 @@ internal sealed class DevCommand : CliCommand
     }
 
     private static void Greet(
-        Shell shell, IReadOnlyList<DevProcess> plan, DevCluster cluster, DevSecurity? security, string dataDir, TimeSpan took)
+        Shell shell, IReadOnlyList<DevProcess> plan, DevCluster cluster, DevSecurity? security, DevRedis ports, string dataDir,
+        TimeSpan took)
     {
         var (to, scheme) = (shell.Out, security is null ? "http" : "https");
         to.WriteLine(string.Create(CultureInfo.InvariantCulture, $"Flotilla is ready after {took.TotalSeconds:0.0} s."));
         to.WriteLine();
         foreach (var process in plan)
         {
-            var redis = process.Redis is { } address ? $"   {(security is null ? "redis" : "rediss")}://{address}" : "";
+            var redis = (ports.SingleOf(process) is { } single ? $"   {(security is null ? "redis" : "rediss")}://{single}" : "")
+                + (ports.ClusterOf(process) is { } master ? $"   cluster {master.Port}" : "");
             to.WriteLine($"  {process.Name,-8} {scheme}://{process.Http}{redis}   pid {cluster.PidOf(process)}");
         }
 
@@ -240,7 +240,7 @@ internal sealed class DevCommand : CliCommand
         to.WriteLine($"  curl{signedIn} {scheme}://{router}/kv/hello");
         to.WriteLine($"  {ShellLine.Program} put hello world{endpoint}");
         to.WriteLine($"  {ShellLine.Program} get hello{endpoint}");
-        if (plan[0].Redis is { Port: var redisPort })
+        if (ports.SingleOf(plan[0]) is { Port: var redisPort })
         {
             var tls = security is null ? ""
                 : $" --tls --cacert {ShellLine.Word(security.Authority)} --cert {ShellLine.Word(security.Certificate)}"

@@ -20,7 +20,9 @@ internal sealed class NodeCommand : CliCommand
     private static readonly Flag<HostPort?> Resp = new(
         "--resp", "HOST:PORT|off", "Address for Redis clients", Readers.OrOff<HostPort>(Readers.Address), "off");
     private static readonly Flag<HostPort?> RespCluster = new(
-        "--resp-cluster", "HOST:PORT|off", "Accepts off only", Readers.OrOff<HostPort>(Readers.Address), "off", hidden: true);
+        "--resp-cluster", "HOST:PORT|off", "Address for clients of a Redis Cluster", Readers.OrOff<HostPort>(Readers.Address), "off");
+    internal static readonly Toggle RespIfFree = new(
+        "--resp-if-free", "Runs without a port for Redis clients that is in use", hidden: true);
     private static readonly Flag<string> DataDir = new("--data-dir", "DIR", "Data directory; created if missing", Readers.SomeText);
     private static readonly Flag<IReadOnlyList<(string Node, HostPort Address)>> InitialCluster = new(
         "--initial-cluster", "A=HOST:RPC,…",
@@ -83,7 +85,7 @@ internal sealed class NodeCommand : CliCommand
             NodeName, Http, Rpc, DataDir, InitialCluster, Token, NodeFlags.Shards, NodeFlags.Replicas, NodeFlags.Mode, Forward, HealAfter,
             NodeFlags.Insecure);
         Use(GrpcPort, HttpPort, Host, GrpcPeers, HttpPeers);
-        Use(Resp, RespCluster, ShardsPerNode, Join, AcceptRollback, ExitWithInput);
+        Use(Resp, RespCluster, RespIfFree, ShardsPerNode, Join, AcceptRollback, ExitWithInput);
         Use(JoinToken);
         Use(SecurityFlags.All);
         Use(NodeFlags.Tuning);
@@ -114,12 +116,6 @@ internal sealed class NodeCommand : CliCommand
     internal static NodeOptions Read(Invocation invocation)
     {
         var mode = NodeFlags.ModeOf(invocation);
-        if (invocation.Get(RespCluster) is not null)
-        {
-            throw new UsageException(
-                $"{RespCluster.Name}: only off is possible. Redis clients connect to {Resp.Name}, without their cluster mode");
-        }
-
         var entering = invocation.Get(Join);
         var begins = new Flag[] { InitialCluster, Token, GrpcPeers, NodeFlags.Shards, NodeFlags.Replicas, NodeFlags.Mode }
             .FirstOrDefault(f => invocation.WrittenAnywhere(f) is not null);
@@ -159,7 +155,8 @@ internal sealed class NodeCommand : CliCommand
             [
                 (ported is null ? "--http" : "--host", options.Http),
                 (ported is null ? "--rpc" : "--host", options.Rpc),
-                .. invocation.Get(Resp) is { } redis ? [(Resp.Name, redis)] : Array.Empty<(string, HostPort)>(),
+                .. new[] { Resp, RespCluster }
+                    .Where(flag => invocation.Get(flag) is not null).Select(flag => (flag.Name, invocation.Get(flag)!.Value)),
             ]);
         if (perNode * options.InitialCluster.Count > Genesis.MaxShards)
         {
@@ -171,6 +168,8 @@ internal sealed class NodeCommand : CliCommand
         return NodeFlags.Tune(invocation, options with
         {
             Resp = invocation.Get(Resp),
+            RespCluster = invocation.Get(RespCluster),
+            RespIfFree = invocation.Get(RespIfFree),
             ShardsPerNode = perNode,
             Shards = perNode is { } each && !entering.Enters ? each * options.InitialCluster.Count : options.Shards,
             Join = entering.Contact,

@@ -22,17 +22,6 @@ internal sealed record DevProcess(
         ? NodeDirectory.PidIn(directory, directory)
         : null;
 
-    /// <summary>Its address for Redis clients; null for none.</summary>
-    public HostPort? Redis { get; private init; }
-
-    /// <summary>The same node with an address for Redis clients, unless the port is in use. The node starts without one too.</summary>
-    public DevProcess WithRedis(int port) =>
-        !DevPlan.IsFree(port) ? this : this with
-        {
-            Redis = new HostPort("127.0.0.1", port),
-            Arguments = [.. Arguments, "--resp", DevPlan.At(port)],
-        };
-
     /// <summary>The command line that starts the process by hand.</summary>
     public string CommandLine => ShellLine.Program + " " + string.Join(' ', Arguments.Select(ShellLine.Word));
 }
@@ -121,8 +110,7 @@ internal static class DevPlan
     /// <summary>A port of this machine as an address.</summary>
     public static string At(int port) => string.Create(CultureInfo.InvariantCulture, $"127.0.0.1:{port}");
 
-    /// <summary>Whether nobody uses a port.</summary>
-    public static bool IsFree(int port)
+    private static bool IsFree(int port)
     {
         try
         {

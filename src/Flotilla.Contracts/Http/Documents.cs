@@ -74,6 +74,9 @@ public sealed record ConfigDocument(IReadOnlyList<NodeDocument> Nodes, IReadOnly
 /// <summary>A node of the cluster. Addresses are <c>HOST:PORT</c>.</summary>
 public sealed record NodeDocument(string Id, string? Http, string? Rpc, string? Resp, bool Alive)
 {
+    /// <summary>The address for clients of a Redis Cluster; absent if there is none.</summary>
+    public string? RespCluster { get; init; }
+
     /// <summary>The node's release; absent while it is not connected.</summary>
     public string? Release { get; init; }
 

@@ -142,6 +142,28 @@ public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, Ti
             $"may not {(isWrite ? "write" : "read")} this; the rights are: {(rights.Length == 0 ? "none" : string.Join(", ", rights))}");
     }
 
+    /// <summary>
+    /// Narrows a listing to what the caller may read or write: prefixes in their order, of which none begins with another. If there is
+    /// nothing to narrow or nothing left, it is the given prefix, about which <c>Check</c> then decides.
+    /// </summary>
+    public IReadOnlyList<ReadOnlyMemory<byte>> PrefixesFor(Caller caller, bool isWrite, ReadOnlyMemory<byte> prefix)
+    {
+        ArgumentNullException.ThrowIfNull(caller);
+        var narrow = new List<ReadOnlyMemory<byte>>();
+        if (Mode == AuthMode.On && caller.User is { } user && !user.May(isWrite, prefix.Span))
+        {
+            var allowed = user.Rights.Select(static right => right.PrefixBytes)
+                .Where(one => one.Span.StartsWith(prefix.Span) && user.May(isWrite, one.Span)).ToList();
+            allowed.Sort(static (a, b) => a.Span.SequenceCompareTo(b.Span));
+            foreach (var one in allowed.Where(one => narrow.Count == 0 || !one.Span.StartsWith(narrow[^1].Span)))
+            {
+                narrow.Add(one);
+            }
+        }
+
+        return narrow.Count > 0 ? narrow : [prefix];
+    }
+
     /// <summary>Writes down a change of the cluster or its users.</summary>
     /// <param name="caller">Who made it.</param>
     /// <param name="what">What was asked for.</param>

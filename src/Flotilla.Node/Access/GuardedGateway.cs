@@ -1,3 +1,4 @@
+using System.Collections.Frozen;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
 
@@ -8,6 +9,9 @@ namespace Flotilla.Node.Access;
 /// <param name="gate">Decides.</param>
 public sealed class GuardedGateway(IGateway gateway, Gate gate) : IGateway
 {
+    private static readonly FrozenDictionary<CommandKind, string> Names =
+        Enum.GetValues<CommandKind>().ToFrozenDictionary(static kind => kind, static kind => kind.ToString().ToLowerInvariant());
+
     /// <inheritdoc/>
     public ClusterView View => gateway.View;
 
@@ -108,7 +112,7 @@ public sealed class GuardedGateway(IGateway gateway, Gate gate) : IGateway
             ? gate.Check(caller, isWrite: true, [], "restore idempotency keys") is { } objection ? Refused(objection) : null
             : gate.Check(
                 caller, isWrite: command.Kind is not (CommandKind.Get or CommandKind.Check), command.Key.Span,
-                command.Kind.ToString().ToLowerInvariant()) is { } refused ? Refused(refused) : null;
+                Names[command.Kind]) is { } refused ? Refused(refused) : null;
     }
 
     private Answer? CheckScript(in Command script, Caller? caller)

@@ -40,6 +40,9 @@ public sealed class Right
     /// <summary>Keys that begin with it; empty for all keys, and for rights about the whole cluster.</summary>
     public string Prefix { get; }
 
+    /// <summary>The prefix as the bytes of keys.</summary>
+    internal ReadOnlyMemory<byte> PrefixBytes => _prefix;
+
     /// <summary>Parses a right. Returns null and a reason if it is none.</summary>
     public static Right? Parse(string text, out string problem)
     {

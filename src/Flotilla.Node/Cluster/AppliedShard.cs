@@ -123,6 +123,6 @@ internal sealed record AppliedShard(
     private static ImmutableArray<ShardMember> Members(IReadOnlyList<NodeId> ids, IReadOnlyDictionary<NodeId, NodeAddresses> nodes) =>
         [
             .. ids.Order().Select(id => new ShardMember(
-                id.Value, nodes.TryGetValue(id, out var at) ? new Addresses(at.Http, at.Rpc, at.Resp, null) : default))
+                id.Value, nodes.TryGetValue(id, out var at) ? new Addresses(at.Http, at.Rpc, null, null) : default))
         ];
 }

@@ -8,8 +8,11 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Cluster;
 
-/// <summary>A node's addresses. An address that is unknown or off is null.</summary>
-internal readonly record struct NodeAddresses(string? Http, string? Rpc, string? Resp);
+/// <summary>A node's addresses. What is unknown is null.</summary>
+internal readonly record struct NodeAddresses(string? Http, string? Rpc, RedisAddresses? Redis);
+
+/// <summary>A node's addresses for Redis clients: the one like a single Redis, and the one like a cluster. Null for off.</summary>
+public sealed record RedisAddresses(string? Single, string? Cluster);
 
 /// <summary>Why this node would rather not lead.</summary>
 [Flags]
@@ -94,7 +97,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
         {
             var seen = Volatile.Read(ref _nodes);
             seen.TryGetValue(node, out var old);
-            var merged = new NodeAddresses(addresses.Http ?? old.Http, addresses.Rpc ?? old.Rpc, addresses.Resp ?? old.Resp);
+            var merged = new NodeAddresses(addresses.Http ?? old.Http, addresses.Rpc ?? old.Rpc, addresses.Redis ?? old.Redis);
             if (merged == old && seen.ContainsKey(node))
             {
                 return false;

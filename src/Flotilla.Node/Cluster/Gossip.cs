@@ -405,7 +405,8 @@ internal sealed class Gossip : IAsyncDisposable
             var node = new NodeId(record.Node);
             if (node != _cluster.Self)
             {
-                news |= _cluster.Learn(node, new NodeAddresses(record.Addresses.Http, record.Addresses.Rpc, record.Addresses.Resp));
+                var (http, rpc, resp, respCluster) = record.Addresses;
+                news |= _cluster.Learn(node, new NodeAddresses(http, rpc, new RedisAddresses(resp, respCluster)));
                 _cluster.LearnReluctance(node, record.IsReluctant);
                 _cluster.LearnDirectory(node, new Incarnation(record.Incarnation));
             }

@@ -1,3 +1,4 @@
+using Flotilla.Raft;
 using Flotilla.Shards.Placement;
 using Flotilla.Topology;
 
@@ -50,6 +51,10 @@ internal sealed class RoutingTable
         .. Shards.Select(static route => new ShardMembership(
             route.Shard, [.. route.Members.Voters, .. route.Members.Learners], route.Members.Removed))
     ];
+
+    /// <summary>The voter that leads each shard when leaders are spread over the nodes.</summary>
+    public IReadOnlyDictionary<ShardId, NodeId> PreferredLeaders => LeadershipPlan.Of(
+        Shards.Where(static route => route.Voters.Count > 0).Select(static route => (route.Shard, route.First, route.Voters)));
 
     /// <summary>The shard of a key; null while the owner of its slot is unknown.</summary>
     public ShardRoute? Of(ReadOnlySpan<byte> key) => Of(Slot.Of(key));

@@ -16,34 +16,11 @@ internal static class Attempts
     public const int HopLimit = 3;
 
     /// <summary>Asks the local replica. With <paramref name="more"/> it does not wake the replica's loop.</summary>
-    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
-    public static async ValueTask<Outcome> LocalAsync(HostedReplica local, Ask ask, NodeId leader, bool more = false)
+    public static ValueTask<Outcome> LocalAsync(HostedReplica local, in Ask ask, NodeId leader, bool more = false)
     {
-        if (ask.Page is { } page)
-        {
-            var scan = new LocalScan(page, ask.Stale, ask.Deadline);
-            var taken = local.Loop.TrySubmit(local, scan);
-            return taken == Posted.Taken
-                ? new Outcome(default, await scan.Task, leader, null) { Mode = scan.Mode }
-                : NotTaken(taken, leader);
-        }
-
-        var call = ask.IsWrite
-            ? LocalCall.RentExecute(ask.Command, ask.Deadline)
-            : LocalCall.RentGet(ask.Command.Key, ask.Stale, ask.Deadline);
+        var call = new LocalCall(in ask, leader);
         var posted = local.Loop.TrySubmit(local, call, more);
-        if (posted != Posted.Taken)
-        {
-            call.ReturnUnused();
-            return NotTaken(posted, leader);
-        }
-
-        var outcome = await call.AsValueTask();
-        return outcome with
-        {
-            Leader = leader,
-            Detail = outcome.Detail ?? WhyNot(outcome.Code, ask),
-        };
+        return posted == Posted.Taken ? call.Outcome : new(NotTaken(posted, leader));
     }
 
     /// <summary>Asks another node. With <paramref name="more"/> it does not wake the stream.</summary>
@@ -60,10 +37,7 @@ internal static class Attempts
         var request = ask.Page is { } page ? CallRequest.ScanPage(0, route.Shard, hops, timeoutMs, page, ask.Stale)
             : ask.IsWrite ? CallRequest.Write(0, route.Shard, hops, timeoutMs, ask.Command)
             : CallRequest.Get(0, route.Shard, hops, timeoutMs, ask.Command.Key, ask.Stale);
-        var call = ForwardCall.Rent(route, anyReplica, ask.Deadline);
-        var answer = call.AsValueTask();
-        session.Forward(call, request, more);
-        var (outcome, reply) = await answer;
+        var (outcome, reply) = await session.ForwardAsync(new ForwardCall(route, anyReplica, ask.Deadline), request, more);
         var leader = route.Leader.Leader;
         return outcome switch
         {
@@ -84,18 +58,6 @@ internal static class Attempts
     /// <summary>The result of an attempt that never left this process.</summary>
     public static Outcome NotSentTo(NodeId node, NodeId leader) =>
         Outcome.Of(ResultCode.NotLeader, $"the connection to node {node} was not there to send the call on", leader);
-
-    private static string? WhyNot(ResultCode code, in Ask ask) => code switch
-    {
-        ResultCode.Overloaded => "too many calls wait for this shard; nothing was written, try again a little later",
-        ResultCode.Indeterminate when ask.Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.SameWrite =>
-            "the write may be on some replicas, but time ran out, or its epoch ended, before it was known to be on a majority; "
-            + "it may still take effect",
-        ResultCode.Indeterminate =>
-            "the write is in the leader's log, but leadership was lost or time ran out before it was known to be committed; "
-            + "it may still take effect",
-        _ => null,
-    };
 
     private static Outcome NotTaken(Posted posted, NodeId leader) => posted == Posted.Full
         ? Outcome.Of(ResultCode.Overloaded, "too many calls wait at this node; nothing was written, try again a little later", leader)

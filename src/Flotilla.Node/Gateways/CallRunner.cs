@@ -52,23 +52,25 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
             await WaitAsync(calls[Array.IndexOf(steps, Step.Wait)], housekept);
         }
 
-        while (steps.Contains(Step.Ask))
+        do
         {
-            await AskTogetherAsync(calls, steps);
-            if (steps.Contains(Step.Wait))
-            {
-                break;
-            }
-        }
+            var attempts = AskTogether(calls, steps);
 
-        var lanes = calls.Where((_, i) => steps[i] != Step.Done).GroupBy(static call => call.Attempt.Command.Key, KeyComparer.Instance);
-        await Task.WhenAll(lanes.Select(async lane =>
-        {
-            foreach (var call in lane)
+            // The last answer comes last, so this task usually waits once.
+            var outcomes = new Outcome?[steps.Length];
+            for (var i = steps.Length - 1; i >= 0; i--)
             {
-                await RunAsync(call);
+                outcomes[i] = steps[i] == Step.Ask ? await attempts[i] : null;
             }
-        }));
+
+            Answered(calls, steps, outcomes);
+        }
+        while (steps.Contains(Step.Ask) && !steps.Contains(Step.Wait));
+
+        if (steps.ContainsAnyExcept(Step.Done))
+        {
+            await RunByKeyAsync(calls.Where((_, i) => steps[i] != Step.Done));
+        }
     }
 
     /// <summary>Closes the sessions, for at most <paramref name="patience"/>. Sessions that are still open then expire.</summary>
@@ -101,69 +103,101 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     /// <param name="call">The call.</param>
     /// <param name="outcome">The outcome of its attempt; null if none was under way.</param>
     /// <param name="housekept">Completes when a session is next opened or closed.</param>
-    private Step Go(ClientCall call, Outcome? outcome, out Task housekept)
+    private Step Go(ClientCall call, in Outcome? outcome, out Task housekept)
     {
         if (call is ReadCall)
         {
             housekept = Task.CompletedTask; // Reads need no session.
-            return Take(call, in outcome);
+            return Take(call, in outcome, Now);
         }
 
         lock (_gate)
         {
-            var step = Take(call, in outcome);
+            var step = Take(call, in outcome, Now);
             _ = Housekeep();
             housekept = _housekept.Task;
-            if (step != Step.Done && call is WriteCall && outcome?.Code == ResultCode.Indeterminate)
-            {
-                NodeMetrics.WriteRetries.Add(1);
-            }
-
             return step;
         }
     }
 
-    private Step Take(ClientCall call, in Outcome? outcome) => outcome is { } known ? call.Answered(in known, Now) : call.Next(Now);
+    private static Step Take(ClientCall call, in Outcome? outcome, Instant now)
+    {
+        if (!outcome.HasValue)
+        {
+            return call.Next(now);
+        }
+
+        ref readonly var known = ref Nullable.GetValueRefOrDefaultRef(in outcome);
+        var step = call.Answered(in known, now);
+        if (step != Step.Done && call is WriteCall && known.Code == ResultCode.Indeterminate)
+        {
+            NodeMetrics.WriteRetries.Add(1);
+        }
+
+        return step;
+    }
 
     // Returns true once a call is ready for an attempt, or none is left to wait for.
     private bool GoAll(IReadOnlyList<ClientCall> calls, Step[] steps, out Task housekept)
     {
         lock (_gate)
         {
+            var now = Now;
             for (var i = 0; i < steps.Length; i++)
             {
-                steps[i] = steps[i] == Step.Done ? Step.Done : Go(calls[i], null, out _);
+                steps[i] = steps[i] == Step.Done ? Step.Done : calls[i].Next(now);
             }
 
+            _ = Housekeep();
             housekept = _housekept.Task;
             return steps.Contains(Step.Ask) || !steps.Contains(Step.Wait);
         }
     }
 
-    /// <summary>Makes one attempt at each call that is ready for one.</summary>
-    private async Task AskTogetherAsync(IReadOnlyList<ClientCall> calls, Step[] steps)
+    /// <summary>Begins one attempt at each call that is ready for one.</summary>
+    private ValueTask<Outcome>[] AskTogether(IReadOnlyList<ClientCall> calls, Step[] steps)
     {
-        var answers = new Task<Outcome>?[steps.Length];
-        var asked = new HashSet<(Place, NodeId, IRoute?)>();
+        var attempts = new ValueTask<Outcome>[steps.Length];
         for (var i = 0; i < steps.Length; i++)
         {
-            answers[i] = steps[i] == Step.Ask ? replicas.AskAsync(in calls[i].Target, in calls[i].Attempt, more: true).AsTask() : null;
+#pragma warning disable CA2012 // The caller awaits each once.
+            attempts[i] = steps[i] == Step.Ask ? replicas.AskAsync(in calls[i].Target, in calls[i].Attempt, more: true) : default;
+#pragma warning restore CA2012
         }
 
         for (var i = 0; i < steps.Length; i++)
         {
-            ref readonly var target = ref calls[i].Target;
-            if (steps[i] == Step.Ask && asked.Add((target.Place, target.Node, target.Route)))
+            if (steps[i] == Step.Ask)
             {
-                replicas.Kick(in target);
+                replicas.Kick(in calls[i].Target);
             }
         }
 
-        for (var i = 0; i < steps.Length; i++)
+        return attempts;
+    }
+
+    private void Answered(IReadOnlyList<ClientCall> calls, Step[] steps, Outcome?[] outcomes)
+    {
+        lock (_gate)
         {
-            steps[i] = answers[i] is { } answer ? Go(calls[i], await answer, out _) : steps[i];
+            var now = Now;
+            for (var i = 0; i < steps.Length; i++)
+            {
+                steps[i] = steps[i] == Step.Ask ? Take(calls[i], in outcomes[i], now) : steps[i];
+            }
+
+            _ = Housekeep();
         }
     }
+
+    private Task RunByKeyAsync(IEnumerable<ClientCall> calls) =>
+        Task.WhenAll(calls.GroupBy(static call => call.Attempt.Command.Key, KeyComparer.Instance).Select(async lane =>
+        {
+            foreach (var call in lane)
+            {
+                await RunAsync(call);
+            }
+        }));
 
     private ValueTask WaitAsync(ClientCall call, Task housekept)
     {

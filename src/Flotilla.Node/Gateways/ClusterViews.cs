@@ -37,7 +37,8 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network)
             var table = cluster.Table;
             var processes = network.LivingProcesses();
             var nodes = Nodes(table, processes);
-            var shards = table.Shards.Select(Shard).ToArray();
+            var preferred = table.PreferredLeaders;
+            var shards = table.Shards.Select(route => Shard(route, preferred.GetValueOrDefault(route.Shard))).ToArray();
             return new ClusterView(
                 cluster.Self, IsRouter, table.ClusterId, nodes, shards,
                 [.. table.Shards.Select(static route => route.Local?.View).OfType<ReplicaView>()], AgeMs(), [.. Problems()])
@@ -67,8 +68,9 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network)
             }
 
             var isSelf = id == cluster.Self;
-            nodes.Add(new NodeView(id, addresses.Http, addresses.Rpc ?? "", addresses.Resp, cluster.IsAlive(id))
+            nodes.Add(new NodeView(id, addresses.Http, addresses.Rpc ?? "", addresses.Redis?.Single, cluster.IsAlive(id))
             {
+                RespCluster = addresses.Redis?.Cluster,
                 Release = isSelf ? Release.Own : processes.FirstOrDefault(process => !process.IsRouter && process.Node == id)?.Release,
                 ClockAheadMs = isSelf ? 0 : network.LinkOf(id)?.Session?.ClockAheadMs,
             });
@@ -77,7 +79,7 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network)
         return nodes;
     }
 
-    private ShardView Shard(ShardRoute route)
+    private ShardView Shard(ShardRoute route, NodeId preferred)
     {
         var leader = route.Leader;
         var members = route.Members;
@@ -98,6 +100,7 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network)
             facts.Version.ToString(),
             route.Local?.View.Moves ?? facts.Moves)
         {
+            Preferred = preferred,
             IsOpen = facts.IsOpen,
             Level = members.Level,
             Ring = facts.Ring.Version,

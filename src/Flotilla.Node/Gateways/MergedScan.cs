@@ -33,7 +33,13 @@ internal sealed class MergedScan(ClusterState cluster, Func<Ask, ValueTask<Outco
     public async Task<ScanAnswer> RunAsync(ScanRequest request, CallOptions options, Instant deadline)
     {
         var pages = new List<PagePart>();
-        var missing = SlotSet.All;
+        var wanted = options.Slots ?? SlotSet.All;
+        if (wanted.IsEmpty)
+        {
+            return new ScanAnswer(ResultCode.Ok, [], null, default, default, null, null);
+        }
+
+        var missing = wanted;
         var modes = new SortedSet<ShardMode>();
         for (var pauseMs = MinPauseMs; ; pauseMs = Math.Min(pauseMs * 2, MaxPauseMs))
         {
@@ -85,8 +91,8 @@ internal sealed class MergedScan(ClusterState cluster, Func<Ask, ValueTask<Outco
                     };
                 }
 
-                // All records read are of slots that have moved. An empty page would look like the last one, so read on.
-                (request, pages, missing) = (request with { From = from }, [], SlotSet.All);
+                // All records read are of other slots. An empty page would look like the last one, so read on.
+                (request, pages, missing) = (request with { From = from }, [], wanted);
                 continue;
             }
 

@@ -18,7 +18,7 @@ internal interface IReplicas
     /// <param name="more">More requests for the same target follow at once. Only <see cref="Kick"/> then wakes it.</param>
     ValueTask<Outcome> AskAsync(in Target target, in Ask ask, bool more = false);
 
-    /// <summary>Wakes a target after the last of several attempts.</summary>
+    /// <summary>Wakes a target after the last of several attempts. Does nothing if no attempt waits for that.</summary>
     void Kick(in Target target);
 }
 

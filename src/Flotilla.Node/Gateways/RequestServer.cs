@@ -26,7 +26,6 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
             return;
         }
 
-        var deadline = NodeClock.Now.PlusMs(request.TimeoutMs);
         var leader = route.Leader.Leader;
         if (request.Watch is { } watch)
         {
@@ -36,7 +35,7 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
             ? route.Hosted
             : request.IsWrite ? null : route.Serving) is { } local)
         {
-            var call = ForwardedCall.Rent(session, route, cluster, request, deadline);
+            var call = new ForwardedCall(AskOf(in request), request.Id, session, route, cluster);
             var posted = local.Loop.TrySubmit(local, call, more: true);
             if (posted != Posted.Taken)
             {
@@ -49,7 +48,7 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
             && leader != session.Remote.Node
             && transport.LinkOf(leader)?.Session is { } next)
         {
-            _ = RelayAsync(session, next, route, request, deadline);
+            _ = RelayAsync(session, next, route, request);
         }
         else
         {
@@ -57,20 +56,22 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
         }
     }
 
+    private static Ask AskOf(in CallRequest request) =>
+        new(request.Kind == CallKind.Get ? Command.Get(request.Key) : request.Command,
+            request.Shard, request.Stale, Forward: true, NodeClock.Now.PlusMs(request.TimeoutMs))
+        {
+            Page = request.Kind == CallKind.Scan ? request.Scan : null,
+        };
+
     /// <summary>Requests for registers are not forwarded: any voter of the register epoch executes them, or answers why it can't.</summary>
     private bool IsForRegisters(ShardRoute route, in CallRequest request) =>
         request.Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.Naming or WriteIdentity.SameWrite
             || route.Facts.EpochVoters.Contains(cluster.Self);
 
     /// <summary>Forwards a request and returns the answer to its sender. Never throws, so it needs no awaiter.</summary>
-    private async Task RelayAsync(PeerSession session, PeerSession next, ShardRoute route, CallRequest request, Instant deadline)
+    private async Task RelayAsync(PeerSession session, PeerSession next, ShardRoute route, CallRequest request)
     {
-        var command = request.Kind == CallKind.Get ? Command.Get(request.Key) : request.Command;
-        var ask = new Ask(command, request.Shard, request.Stale, Forward: true, deadline)
-        {
-            Page = request.Kind == CallKind.Scan ? request.Scan : null,
-        };
-        var outcome = await Attempts.RemoteAsync(next, route, ask, request.Hops + 1, anyReplica: false);
+        var outcome = await Attempts.RemoteAsync(next, route, AskOf(in request), request.Hops + 1, anyReplica: false);
         session.Reply(
             new CallReply(
                 request.Id, outcome.Result, outcome.Page, outcome.Leader, cluster.HttpOf(outcome.Leader), outcome.Detail)

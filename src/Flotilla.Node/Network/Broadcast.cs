@@ -26,6 +26,7 @@ internal sealed class Broadcast : IBroadcast, IAsyncDisposable
     private readonly Publishers _publishers = new();
     private readonly ConcurrentQueue<Delivery> _waiting = new();
     private ISubscribers? _subscribers;
+    private volatile Action<ReadOnlyMemory<byte>>? _hear;
     private ulong _published;
     private bool _hasEnded;
     private long _waitingBytes;
@@ -39,7 +40,23 @@ internal sealed class Broadcast : IBroadcast, IAsyncDisposable
     }
 
     /// <inheritdoc/>
-    public void Serve(ISubscribers subscribers) => Volatile.Write(ref _subscribers, subscribers);
+    public void Serve(ISubscribers subscribers, Action<ReadOnlyMemory<byte>> hear)
+    {
+        _hear = hear;
+        Volatile.Write(ref _subscribers, subscribers);
+    }
+
+    /// <inheritdoc/>
+    public void Tell(ReadOnlyMemory<byte> note)
+    {
+        lock (_sending)
+        {
+            if (!_hasEnded)
+            {
+                SendToAll(new Publication(_published, PublicationKind.Note, default, note));
+            }
+        }
+    }
 
     /// <summary>Begins to pass on messages of other nodes.</summary>
     public void Start(Obstacles obstacles, Action<Exception>? fatal) => _delivery.Start(obstacles, fatal);
@@ -104,6 +121,11 @@ internal sealed class Broadcast : IBroadcast, IAsyncDisposable
     /// <summary>A publication of another node has arrived. Never blocks.</summary>
     public void Receive(Hello from, in Publication publication)
     {
+        if (publication.Kind == PublicationKind.Note)
+        {
+            _hear?.Invoke(publication.Message);
+        }
+
         lock (_receiving)
         {
             var isMessage = _publishers.Take(from, publication, out var missing);

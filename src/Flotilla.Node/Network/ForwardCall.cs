@@ -1,7 +1,7 @@
-using System.Threading.Tasks.Sources;
 using Flotilla.Calls;
 using Flotilla.Raft;
 using Flotilla.Wire.Peers;
+using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Node.Network;
 
@@ -22,23 +22,19 @@ internal enum ForwardOutcome : byte
 internal readonly record struct Forwarded(ForwardOutcome Outcome, CallReply Reply);
 
 /// <summary>
-/// The sender's side of a request to another node. Pooled. Only the thread that removes it from its session completes it, so it is
-/// completed once. The request itself is in the session's queue.
+/// The sender's side of a request to another node. Only the thread that removes it from its session completes it, so it is completed
+/// once. The request itself is in the session's queue.
 /// </summary>
-internal sealed class ForwardCall : IValueTaskSource<Forwarded>
+internal sealed class ForwardCall(IRoute route, bool anyReplica, Instant deadline) : Completion<Forwarded>
 {
-    private static readonly ObjectPool<ForwardCall> Pool = new(static () => new ForwardCall(), 4096);
-
-    private ManualResetValueTaskSourceCore<Forwarded> _core = new() { RunContinuationsAsynchronously = true };
-
     /// <summary>The shard asked.</summary>
-    public IRoute Route { get; private set; } = null!;
+    public IRoute Route => route;
 
     /// <summary>Any replica may serve the request, and not only the leader.</summary>
-    public bool AnyReplica { get; private set; }
+    public bool AnyReplica => anyReplica;
 
     /// <summary>The deadline of the answer.</summary>
-    public Instant Deadline { get; private set; }
+    public Instant Deadline => deadline;
 
     /// <summary>The request was passed to the stream. Guarded by the session's lock.</summary>
     public bool Sent { get; set; }
@@ -46,39 +42,9 @@ internal sealed class ForwardCall : IValueTaskSource<Forwarded>
     /// <summary>Since when another node is known to lead the shard; default if none is. Only the sweeper uses it.</summary>
     public Instant DeposedAt { get; set; }
 
-    /// <summary>Takes a call from the pool.</summary>
-    public static ForwardCall Rent(IRoute route, bool anyReplica, Instant deadline)
-    {
-        var call = Pool.Rent();
-        call.Route = route;
-        call.AnyReplica = anyReplica;
-        call.Deadline = deadline;
-        call.Sent = false;
-        call.DeposedAt = default;
-        return call;
-    }
-
-    /// <summary>The outcome; await it exactly once.</summary>
-    public ValueTask<Forwarded> AsValueTask() => new(this, _core.Version);
-
     /// <summary>Completes it with the other node's answer.</summary>
-    public void Complete(in CallReply reply) => _core.SetResult(new Forwarded(ForwardOutcome.Answered, reply));
+    public void Complete(in CallReply reply) => Set(new Forwarded(ForwardOutcome.Answered, reply));
 
     /// <summary>Completes it without an answer.</summary>
-    public void Fail(ForwardOutcome outcome) => _core.SetResult(new Forwarded(outcome, default));
-
-    Forwarded IValueTaskSource<Forwarded>.GetResult(short token)
-    {
-        var outcome = _core.GetResult(token);
-        Route = null!;
-        _core.Reset();
-        Pool.Return(this);
-        return outcome;
-    }
-
-    ValueTaskSourceStatus IValueTaskSource<Forwarded>.GetStatus(short token) => _core.GetStatus(token);
-
-    void IValueTaskSource<Forwarded>.OnCompleted(
-        Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags) =>
-        _core.OnCompleted(continuation, state, token, flags);
+    public void Fail(ForwardOutcome outcome) => Set(new Forwarded(outcome, default));
 }

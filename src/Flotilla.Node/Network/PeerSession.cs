@@ -2,6 +2,7 @@ using Flotilla.Raft;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Peers.Reports;
 using Flotilla.Wire.Rpc;
+using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Node.Network;
 
@@ -19,6 +20,7 @@ internal sealed partial class PeerSession
     private readonly IPeerEvents _events;
     private readonly ulong _clusterId;
     private readonly Action _onForward;
+    private readonly Action _kick;
     private readonly OutboundQueue _queue;
     private readonly AsyncSignal _signal = new();
     private readonly Dictionary<ulong, ForwardCall> _forwards = [];
@@ -44,6 +46,7 @@ internal sealed partial class PeerSession
     public PeerSession(RpcDuplex stream, Hello remote, ulong clusterId, int maxQueueBytes, IPeerEvents events, Action onForward)
     {
         _onForward = onForward;
+        _kick = KickIfDirty;
         _stream = stream;
         _events = events;
         _clusterId = clusterId;
@@ -133,11 +136,12 @@ internal sealed partial class PeerSession
     public void Enqueue(in CallReply reply) => Queue(reply, static (queue, reply) => queue.Add(reply));
 
     /// <summary>
-    /// Sends what was queued since the last call, on this thread. If another thread already sends, that one continues with it.
+    /// Sends what was queued since the last call, on this thread. If another thread already sends, that one continues with it. A
+    /// <see cref="SocketLoop"/> sends at the end of its pass.
     /// </summary>
     public void KickIfDirty()
     {
-        if (_dirty)
+        if (_dirty && !SocketLoop.TryPutOff(_kick))
         {
             _dirty = false;
             _signal.Set(here: true);
@@ -238,7 +242,7 @@ internal sealed partial class PeerSession
     /// Forwards a request under a number of this session. If the queue is full, the request completes as not sent. With
     /// <paramref name="more"/> it does not wake the sender; <see cref="KickIfDirty"/> does.
     /// </summary>
-    public void Forward(ForwardCall call, in CallRequest request, bool more = false)
+    public ValueTask<Forwarded> ForwardAsync(ForwardCall call, in CallRequest request, bool more = false)
     {
         bool queued;
         bool isAlone;
@@ -257,8 +261,8 @@ internal sealed partial class PeerSession
         if (queued)
         {
             NodeMetrics.Forwarded.Add(1);
-            _dirty |= more;
-            if (!more)
+            _dirty = true;
+            if (!more && !SocketLoop.TryPutOff(_kick))
             {
                 _signal.Set(here: isAlone); // If others wait, more will follow, and all share the next frame.
             }
@@ -269,6 +273,8 @@ internal sealed partial class PeerSession
         {
             call.Fail(ForwardOutcome.NotSent);
         }
+
+        return call.Result;
     }
 
     /// <summary>Completes as unclear the requests for which <paramref name="giveUp"/> returns true.</summary>

@@ -69,8 +69,7 @@ internal sealed class ReplicaHost
         ];
         _level = state.Level;
         _retired = [.. state.Retired.Select(static shard => shard.Group)];
-        var count = Environment.ProcessorCount <= 4 ? 1 : Environment.ProcessorCount / 4;
-        _loops = [.. Enumerable.Range(0, count).Select(i => new ShardLoop(
+        _loops = [.. Enumerable.Range(0, NodeOptions.Loops).Select(i => new ShardLoop(
             i, budget.Loop, services, new QuietShards(options.NodeId, options.Replica.Raft, (uint)i, services.Heard, services.Host.Beat)))];
     }
 

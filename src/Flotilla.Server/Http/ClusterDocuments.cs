@@ -69,6 +69,7 @@ internal static class ClusterDocuments
     private static NodeDocument[] Nodes(ClusterView view) =>
         Map(view.Nodes, node => new NodeDocument(node.Node.ToString(), node.Http, node.Rpc, node.Resp, node.Alive)
         {
+            RespCluster = node.RespCluster,
             Release = node.Release?.Name,
             ClockAheadMs = node.ClockAheadMs,
             FormatLevels = node.Release is { } release ? [release.Oldest, release.Newest] : null,

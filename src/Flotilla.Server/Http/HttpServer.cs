@@ -190,7 +190,7 @@ public sealed class HttpServer : IAsyncDisposable
         }
         else
         {
-            foreach (var address in await ResolveAsync(_options.Listen.Host, cancellationToken))
+            foreach (var address in await Ports.ResolveAsync(_options.Listen.Host, cancellationToken))
             {
                 kestrel.Listen(address, port, Http1Only);
                 isLoopback &= IPAddress.IsLoopback(address);
@@ -246,9 +246,6 @@ public sealed class HttpServer : IAsyncDisposable
         return kestrel;
     }
 
-    private static async Task<IPAddress[]> ResolveAsync(string host, CancellationToken cancellationToken) =>
-        IPAddress.TryParse(host, out var address) ? [address] : await Dns.GetHostAddressesAsync(host, cancellationToken);
-
     private static int FreePort()
     {
         using var probe = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
@@ -256,31 +253,8 @@ public sealed class HttpServer : IAsyncDisposable
         return ((IPEndPoint)probe.LocalEndPoint!).Port;
     }
 
-    private string Explain(Exception exception)
-    {
-        var (listen, flag) = (_options.Listen, _options.ListenFlag);
-        var code = (exception as SocketException
-            ?? exception.InnerException as SocketException
-            ?? exception.InnerException?.InnerException as SocketException)?.SocketErrorCode;
-        if (exception is AddressInUseException || exception.InnerException is AddressInUseException)
-        {
-            code = SocketError.AddressAlreadyInUse;
-        }
-
-        return code switch
-        {
-            SocketError.AddressAlreadyInUse =>
-                $"HTTP can't listen on {listen}: another process uses the port. "
-                    + $"Stop it (`ss -ltnp 'sport = :{listen.Port}'` shows it), or choose another port with {flag}.",
-            SocketError.AccessDenied =>
-                $"HTTP can't listen on {listen}: this user may not use the port. Choose one above 1023 with {flag}.",
-            SocketError.AddressNotAvailable =>
-                $"HTTP can't listen on {listen}: this machine does not have the address. Choose one from `ip address` with {flag}.",
-            SocketError.HostNotFound or SocketError.NoData or SocketError.TryAgain =>
-                $"HTTP can't listen on {listen}: the name {listen.Host} has no address. Give an address that this machine has with {flag}.",
-            _ => $"HTTP can't listen on {listen}: {exception.Message} Choose another address with {flag}.",
-        };
-    }
+    private string Explain(Exception exception) =>
+        $"HTTP can't listen on {_options.Listen}: {Ports.WhyNot(_options.Listen, _options.ListenFlag, exception)}";
 
     private async Task DropServerAsync()
     {

@@ -14,7 +14,7 @@ internal static class ConnectionCommands
     public static RedisCommand[] All { get; } =
     [
         new("ping", -1, ["fast"], Ping),
-        new("echo", 2, Usual, static (client, command) => Write(client, command[1])),
+        new("echo", 2, Usual, static (client, command) => client.Say(command[1])),
         new("hello", -1, Usual, Hello) { IsOpen = true },
         new("auth", -2, Usual, Auth) { IsOpen = true },
         new("select", 2, Usual, Select),
@@ -22,69 +22,35 @@ internal static class ConnectionCommands
         new("reset", 1, Usual, Reset) { IsOpen = true, IsControl = true },
         RedisCommand.Of(
             "client", ["noscript", "loading", "stale"],
-            new("client|id", 2, Usual, static (client, _) => Write(client, client.Id)),
+            new("client|id", 2, Usual, static (client, _) => client.Say(client.Ends.Id)),
             new("client|getname", 2, Usual, GetName),
             new("client|setname", 3, Usual, SetName),
             new("client|setinfo", 4, Usual, SetInfo),
-            new("client|info", 2, Usual, static (client, _) => WriteText(client, LineOf(client) + "\n")),
+            new("client|info", 2, Usual, static (client, _) => client.SayText(LineOf(client) + "\n")),
             new("client|list", -2, Usual, List),
             new("client|kill", -3, Usual, Kill),
             new("client|no-evict", 3, Usual, Switch),
             new("client|no-touch", 3, Usual, Switch),
             new("client|reply", 3, Usual, SetReply)),
-        new("readonly", 1, Usual, Ok),
-        new("readwrite", 1, Usual, Ok),
     ];
-
-    private static ValueTask Ok(RedisClient client, RespCommand command) => Ok(client);
-
-    private static ValueTask Ok(RedisClient client)
-    {
-        client.Reply.WriteSimpleString("OK"u8);
-        return default;
-    }
-
-    private static ValueTask Write(RedisClient client, ReadOnlyMemory<byte> text)
-    {
-        client.Reply.WriteBulkString(text.Span);
-        return default;
-    }
-
-    private static ValueTask Write(RedisClient client, long number)
-    {
-        client.Reply.WriteInteger(number);
-        return default;
-    }
-
-    private static ValueTask WriteText(RedisClient client, string text)
-    {
-        client.Reply.WriteVerbatimString("txt"u8, Encoding.UTF8.GetBytes(text));
-        return default;
-    }
-
-    private static ValueTask Fail(RedisClient client, string error)
-    {
-        client.Reply.WriteError(error);
-        return default;
-    }
 
     private static ValueTask Ping(RedisClient client, RespCommand command)
     {
         if (command.Count > 2)
         {
-            return Fail(client, RedisErrors.WrongCount("ping"));
+            return client.Fail(RedisErrors.WrongCount("ping"));
         }
 
         if (client.Protocol == 2 && client.Subscriptions.Count > 0)
         {
             client.Reply.WriteArrayHeader(2);
             client.Reply.WriteBulkString("pong"u8);
-            return Write(client, command.Count == 2 ? command[1] : default);
+            return client.Say(command.Count == 2 ? command[1] : default);
         }
 
         if (command.Count == 2)
         {
-            return Write(client, command[1]);
+            return client.Say(command[1]);
         }
 
         client.Reply.WriteSimpleString("PONG"u8);
@@ -94,7 +60,7 @@ internal static class ConnectionCommands
     private static ValueTask Quit(RedisClient client, RespCommand command)
     {
         client.IsLeaving = true;
-        return Ok(client);
+        return client.SayOk();
     }
 
     private static ValueTask Reset(RedisClient client, RespCommand command)
@@ -105,14 +71,14 @@ internal static class ConnectionCommands
     }
 
     private static ValueTask Select(RedisClient client, RespCommand command) =>
-        !RespInteger.TryParse(command[1].Span, out var number) ? Fail(client, RedisErrors.NotInteger)
-        : number == 0 ? Ok(client)
-        : Fail(client, "ERR DB index is out of range");
+        !RespInteger.TryParse(command[1].Span, out var number) ? client.Fail(RedisErrors.NotInteger)
+        : number == 0 ? client.SayOk()
+        : client.Fail(client.Ends.IsCluster ? "ERR SELECT is not allowed in cluster mode" : "ERR DB index is out of range");
 
     private static ValueTask Auth(RedisClient client, RespCommand command) =>
-        command.Count > 3 ? Fail(client, RedisErrors.Syntax)
-        : SignIn(client, command.Count == 3 ? command[1] : default, command[^1]) is { } refusal ? Fail(client, refusal)
-        : Ok(client);
+        command.Count > 3 ? client.Fail(RedisErrors.Syntax)
+        : SignIn(client, command.Count == 3 ? command[1] : default, command[^1]) is { } refusal ? client.Fail(refusal)
+        : client.SayOk();
 
     /// <summary>
     /// A password is a token of a user, which names the user too. Where rights are not checked, any password of Redis's default user is
@@ -142,12 +108,12 @@ internal static class ConnectionCommands
         {
             if (!RespInteger.TryParse(command[1].Span, out var wanted))
             {
-                return Fail(client, "ERR Protocol version is not an integer or out of range");
+                return client.Fail("ERR Protocol version is not an integer or out of range");
             }
 
             if (wanted is not (2 or 3))
             {
-                return Fail(client, "NOPROTO unsupported protocol version");
+                return client.Fail("NOPROTO unsupported protocol version");
             }
 
             protocol = (int)wanted;
@@ -160,7 +126,7 @@ internal static class ConnectionCommands
             {
                 if (SignIn(client, command[i + 1], command[i + 2]) is { } refusal)
                 {
-                    return Fail(client, refusal);
+                    return client.Fail(refusal);
                 }
 
                 i += 2;
@@ -170,19 +136,18 @@ internal static class ConnectionCommands
                 name = NameIn(command[++i]);
                 if (name is null)
                 {
-                    return Fail(client, BadName);
+                    return client.Fail(BadName);
                 }
             }
             else
             {
-                return Fail(client, $"ERR Syntax error in HELLO option '{Encoding.UTF8.GetString(command[i].Span)}'");
+                return client.Fail($"ERR Syntax error in HELLO option '{Encoding.UTF8.GetString(command[i].Span)}'");
             }
         }
 
         if (client.Served.Gate is { Mode: AuthMode.On } && client.Caller?.Identity is null)
         {
-            return Fail(
-                client,
+            return client.Fail(
                 "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option "
                 + "can be used to authenticate the client and select the RESP protocol version at the same time");
         }
@@ -198,9 +163,9 @@ internal static class ConnectionCommands
         reply.WriteBulkString("proto"u8);
         reply.WriteInteger(protocol);
         reply.WriteBulkString("id"u8);
-        reply.WriteInteger(client.Id);
+        reply.WriteInteger(client.Ends.Id);
         reply.WriteBulkString("mode"u8);
-        reply.WriteBulkString("standalone"u8);
+        reply.WriteBulkString(client.Mode);
         reply.WriteBulkString("role"u8);
         reply.WriteBulkString("master"u8);
         reply.WriteBulkString("modules"u8);
@@ -226,31 +191,31 @@ internal static class ConnectionCommands
     {
         if (NameIn(command[2]) is not { } name)
         {
-            return Fail(client, BadName);
+            return client.Fail(BadName);
         }
 
         client.Name = name;
-        return Ok(client);
+        return client.SayOk();
     }
 
     private static ValueTask Switch(RedisClient client, RespCommand command) =>
-        Is(command[2], "on") || Is(command[2], "off") ? Ok(client) : Fail(client, RedisErrors.Syntax);
+        Is(command[2], "on") || Is(command[2], "off") ? client.SayOk() : client.Fail(RedisErrors.Syntax);
 
     private static ValueTask SetInfo(RedisClient client, RespCommand command)
     {
         var isName = Is(command[2], "lib-name");
         if (!isName && !Is(command[2], "lib-ver"))
         {
-            return Fail(client, $"ERR Unrecognized option '{Encoding.UTF8.GetString(command[2].Span)}'");
+            return client.Fail($"ERR Unrecognized option '{Encoding.UTF8.GetString(command[2].Span)}'");
         }
 
         if (NameIn(command[3]) is not { } text)
         {
-            return Fail(client, $"ERR {(isName ? "lib-name" : "lib-ver")} cannot contain spaces, newlines or special characters.");
+            return client.Fail($"ERR {(isName ? "lib-name" : "lib-ver")} cannot contain spaces, newlines or special characters.");
         }
 
         client.Library = isName ? client.Library with { Name = text } : client.Library with { Version = text };
-        return Ok(client);
+        return client.SayOk();
     }
 
     private static ValueTask SetReply(RedisClient client, RespCommand command)
@@ -259,12 +224,12 @@ internal static class ConnectionCommands
         if (Is(how, "on"))
         {
             client.Silence = ReplySilence.None;
-            return Ok(client);
+            return client.SayOk();
         }
 
         if (!Is(how, "off") && !Is(how, "skip"))
         {
-            return Fail(client, RedisErrors.Syntax);
+            return client.Fail(RedisErrors.Syntax);
         }
 
         client.Silence = Is(how, "off") ? ReplySilence.All : client.Silence == ReplySilence.None ? ReplySilence.Next : client.Silence;
@@ -279,12 +244,12 @@ internal static class ConnectionCommands
         }
 
         var text = new StringBuilder();
-        foreach (var other in client.Server.Clients.Values.OrderBy(static other => other.Id))
+        foreach (var other in client.Server.Clients.Values.OrderBy(static other => other.Ends.Id))
         {
             text.Append(LineOf(other)).Append('\n');
         }
 
-        return WriteText(client, text.ToString());
+        return client.SayText(text.ToString());
     }
 
     /// <summary>Either the old form, an address, or filters, of which ID and ADDR are known here.</summary>
@@ -298,23 +263,23 @@ internal static class ConnectionCommands
         if (command.Count == 3)
         {
             var address = Encoding.UTF8.GetString(command[2].Span);
-            return End(client, other => $"{other.From}" == address) > 0 ? Ok(client) : Fail(client, "ERR No such client");
+            return End(client, other => $"{other.Ends.From}" == address) > 0 ? client.SayOk() : client.Fail("ERR No such client");
         }
 
         var value = command[3];
         if (command.Count != 4 || (!Is(command[2], "id") && !Is(command[2], "addr")))
         {
-            return Fail(client, RedisErrors.Syntax);
+            return client.Fail(RedisErrors.Syntax);
         }
 
         var id = 0L;
         if (Is(command[2], "id") && !RespInteger.TryParse(value.Span, out id))
         {
-            return Fail(client, "ERR client-id should be greater than 0");
+            return client.Fail("ERR client-id should be greater than 0");
         }
 
-        client.Reply.WriteInteger(End(client, other => id > 0 ? other.Id == id : $"{other.From}" == Encoding.UTF8.GetString(value.Span)));
-        return default;
+        var from = Encoding.UTF8.GetString(value.Span);
+        return client.Say(End(client, other => Is(command[2], "id") ? other.Ends.Id == id : $"{other.Ends.From}" == from));
     }
 
     private static int End(RedisClient client, Func<RedisClient, bool> isMeant)
@@ -352,8 +317,8 @@ internal static class ConnectionCommands
         var age = (long)(TimeProvider.System.GetUtcNow() - client.Since).TotalSeconds;
         return string.Create(
             CultureInfo.InvariantCulture,
-            $"id={client.Id} addr={client.From} laddr={client.To} name={client.Name} age={age} db=0 cmd={client.LastCommand} "
-            + $"resp={client.Protocol} lib-name={client.Library.Name} lib-ver={client.Library.Version}");
+            $"id={client.Ends.Id} addr={client.Ends.From} laddr={client.Ends.To} name={client.Name} age={age} db=0 "
+            + $"cmd={client.LastCommand} resp={client.Protocol} lib-name={client.Library.Name} lib-ver={client.Library.Version}");
     }
 
     private const string BadName = "ERR Client names cannot contain spaces, newlines or special characters.";

@@ -1,7 +1,6 @@
 using System.Security.Cryptography;
 using System.Text;
 using Flotilla.Data;
-using Flotilla.Node;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
 using Flotilla.Wire.Resp;
@@ -9,20 +8,18 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// Commands about all records, or those that match a pattern. They read page by page, and see each shard at its own moment.
+/// Commands about all records of a <see cref="Listing"/>, or those that match a pattern. They see each shard at its own moment.
 /// </summary>
 internal static class ListingCommands
 {
     private const int UsualCount = 10;
-    private const int PageRecords = 1000;
-    private const int PageBytes = 1 << 20;
     private const int KeyOverhead = 32;
 
     public static RedisCommand[] All { get; } =
     [
         new("scan", -2, ["readonly"], ScanAsync) { IsListing = true },
         new("keys", 2, ["readonly"], KeysAsync) { IsListing = true },
-        new("dbsize", 1, ["readonly", "fast"], CountAsync) { IsListing = true },
+        new("dbsize", 1, ["readonly", "fast"], static (client, _) => CountAsync(client, new Listing(client))) { IsListing = true },
         new("randomkey", 1, ["readonly"], RandomKeyAsync) { IsListing = true },
         new("flushdb", -1, ["write"], DeleteAllAsync) { IsListing = true },
         new("flushall", -1, ["write"], DeleteAllAsync) { IsListing = true },
@@ -74,14 +71,13 @@ internal static class ListingCommands
             }
         }
 
-        var from = ReadOnlyMemory<byte>.Empty;
-        if (cursor != 0 && !client.Server.Cursors.TryFind(cursor, out from))
+        if ((cursor == 0 ? [] : await client.Server.Cursors.FindAsync(cursor)) is not { } from)
         {
-            reply.WriteError("ERR invalid cursor: it is of another node, or too old. Begin again with 0");
+            reply.WriteError("ERR invalid cursor: it is too old, or this node was away when it was made. Begin again with 0");
             return;
         }
 
-        var page = await ReadAsync(client, Glob.PrefixOf(pattern), from, (int)Math.Min(count, PageRecords));
+        var page = await new Listing(client, Glob.PrefixOf(pattern)).ReadAsync(from, (int)Math.Min(count, Listing.PageRecords));
         if (page.Code != ResultCode.Ok)
         {
             reply.WriteError(RedisErrors.Of(page.Code, page.Detail));
@@ -92,7 +88,7 @@ internal static class ListingCommands
             .Where(record => Glob.Matches(pattern.Span, record.Key.Span) && (type is null || NameOf(record) == type))
             .ToArray();
         reply.WriteArrayHeader(2);
-        reply.WriteBulkString(page.Next is { } next ? $"{client.Server.Cursors.Add(next, cursor)}" : "0");
+        reply.WriteBulkString(page.Next is { } next ? $"{client.Server.Cursors.Add(next, cursor, client.Served.Broadcast)}" : "0");
         reply.WriteArrayHeader(found.Length);
         foreach (var record in found)
         {
@@ -100,18 +96,14 @@ internal static class ListingCommands
         }
     }
 
-    private static async ValueTask KeysAsync(RedisClient client, RespCommand command)
+    private static ValueTask KeysAsync(RedisClient client, RespCommand command) =>
+        KeysAsync(client, new Listing(client, Glob.PrefixOf(command[1])), command[1]);
+
+    /// <summary>Answers with the first keys that match a pattern.</summary>
+    public static async ValueTask KeysAsync(RedisClient client, Listing listing, ReadOnlyMemory<byte> pattern, long most = int.MaxValue)
     {
-        var pattern = command[1];
         var keys = new List<byte[]>();
-        var problem = await ForEachPageAsync(client, Glob.PrefixOf(pattern), records =>
-        {
-            // Copies, because a key would keep its record in memory.
-            var found = records.Select(static record => record.Key.ToArray()).Where(key => Glob.Matches(pattern.Span, key)).ToList();
-            keys.AddRange(found);
-            return new(client.TryHold(found.Sum(static key => (long)key.Length + KeyOverhead)) ? null
-                : "OOM there are too many keys for one reply: use SCAN");
-        });
+        var problem = await listing.ForEachPageAsync(Take, () => keys.Count >= most);
         if (problem is not null)
         {
             client.Reply.WriteError(problem);
@@ -122,44 +114,51 @@ internal static class ListingCommands
         foreach (var key in keys)
         {
             client.Reply.WriteBulkString(key);
-            await client.FlushAsync(PageBytes);
+            await client.FlushAsync(Listing.PageBytes);
+        }
+
+        ValueTask<string?> Take(IReadOnlyList<Record> records)
+        {
+            // Copies, because a key would keep its record in memory.
+            var found = records.Where(record => Glob.Matches(pattern.Span, record.Key.Span))
+                .Take((int)Math.Min(most - keys.Count, records.Count)).Select(static record => record.Key.ToArray()).ToList();
+            keys.AddRange(found);
+            return new(client.TryHold(found.Sum(static key => (long)key.Length + KeyOverhead)) ? null
+                : "OOM there are too many keys for one reply: use SCAN");
         }
     }
 
-    private static async ValueTask CountAsync(RedisClient client, RespCommand command)
+    /// <summary>Answers with the number of records.</summary>
+    public static async ValueTask CountAsync(RedisClient client, Listing listing)
     {
         var count = 0L;
-        var problem = await ForEachPageAsync(client, default, records =>
+        var problem = await listing.ForEachPageAsync(records =>
         {
             count += records.Count;
             return default;
         });
-        if (problem is null)
-        {
-            client.Reply.WriteInteger(count);
-        }
-        else
-        {
-            client.Reply.WriteError(problem);
-        }
+        await (problem is null ? client.Say(count) : client.Fail(problem));
     }
 
-    /// <summary>The record behind a random place in the order of keys, or else the first one.</summary>
+    /// <summary>Any record of the page behind a random place in the order of keys, or else of the first page.</summary>
     private static async ValueTask RandomKeyAsync(RedisClient client, RespCommand command)
     {
-        var page = await ReadAsync(client, default, RandomNumberGenerator.GetBytes(8), 1);
-        page = page is { Code: ResultCode.Ok, Records: [] } ? await ReadAsync(client, default, default, 1) : page;
-        if (page.Code != ResultCode.Ok)
-        {
-            client.Reply.WriteError(RedisErrors.Of(page.Code, page.Detail));
-        }
-        else if (page.Records is [var record, ..])
-        {
-            client.Reply.WriteBulkString(record.Key.Span);
-        }
-        else
+        var listing = new Listing(client);
+        ReadOnlyMemory<byte> key = default;
+        var problem = await listing.ForEachPageAsync(Choose, () => !key.IsEmpty, RandomNumberGenerator.GetBytes(8))
+            ?? await listing.ForEachPageAsync(Choose, () => !key.IsEmpty);
+        if (problem is null && key.IsEmpty)
         {
             client.Reply.WriteNull();
+            return;
+        }
+
+        await (problem is null ? client.Say(key) : client.Fail(problem));
+
+        ValueTask<string?> Choose(IReadOnlyList<Record> records)
+        {
+            key = records[RandomNumberGenerator.GetInt32(records.Count)].Key;
+            return default;
         }
     }
 
@@ -174,54 +173,17 @@ internal static class ListingCommands
         }
 
         var hasDeleted = false;
-        var problem = await ForEachPageAsync(client, default, async records =>
+        var problem = await new Listing(client, isWrite: true).ForEachPageAsync(async records =>
         {
-            hasDeleted = true;
             var answers = await client.Served.Gateway.ExecuteManyAsync(
                 [.. records.Select(static record => Command.Delete(record.Key))], client.Options);
+            hasDeleted |= Array.Exists(answers, static answer => RedisErrors.MayHaveHappened(answer.Result.Code));
             var failed = Array.Find(answers, static answer => answer.Result.Code is not (ResultCode.Ok or ResultCode.NotFound));
             return failed.Result.Code == ResultCode.Ok ? null : RedisErrors.Of(in failed);
         });
-        if (problem is null)
-        {
-            client.Reply.WriteSimpleString("OK"u8);
-        }
-        else
-        {
-            client.Reply.WriteError(hasDeleted ? $"UNCERTAIN only a part of the keys was deleted: {problem}" : problem);
-        }
-    }
-
-    /// <summary>Reads all records with a prefix. Returns the first error, also one that <paramref name="take"/> returns.</summary>
-    private static async ValueTask<string?> ForEachPageAsync(
-        RedisClient client, ReadOnlyMemory<byte> prefix, Func<IReadOnlyList<Record>, ValueTask<string?>> take)
-    {
-        for (ReadOnlyMemory<byte>? from = default(ReadOnlyMemory<byte>); from is { } first;)
-        {
-            var page = await ReadAsync(client, prefix, first, PageRecords);
-            if (page.Code != ResultCode.Ok)
-            {
-                return RedisErrors.Of(page.Code, page.Detail);
-            }
-
-            if (page.Records.Count > 0 && await take(page.Records) is { } problem)
-            {
-                return problem;
-            }
-
-            from = page.Next;
-        }
-
-        return null;
+        await (problem is null ? client.SayOk()
+            : client.Fail(hasDeleted ? $"UNCERTAIN only a part of the keys was deleted: {problem}" : problem));
     }
 
     private static string NameOf(Record record) => RecordTypes.Of(record.Value.Span).ToString().ToLowerInvariant();
-
-    private static async ValueTask<ScanAnswer> ReadAsync(
-        RedisClient client, ReadOnlyMemory<byte> prefix, ReadOnlyMemory<byte> from, int count)
-    {
-        using var page = await client.Server.Options.UnderWay.BeginPageAsync();
-        return page is null ? DataRequests.TooManyPages
-            : await client.Served.Gateway.ScanAsync(new ScanRequest(from, prefix, count, PageBytes), client.Options);
-    }
 }

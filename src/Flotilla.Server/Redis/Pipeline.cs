@@ -2,6 +2,7 @@ using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
+using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
@@ -92,6 +93,10 @@ internal sealed class Pipeline(RedisClient client)
             if (_commands.Count == 1)
             {
                 answers = [await client.Served.Gateway.ExecuteAsync(_commands[0], client.Options)];
+            }
+            else if (_commands.Count <= IGateway.MaxBatch)
+            {
+                answers = await client.Served.Gateway.ExecuteManyAsync(_commands, client.Options);
             }
             else
             {
@@ -302,20 +307,21 @@ internal sealed class Pipeline(RedisClient client)
 
     private static void WriteAll(RespWriter to, Form form, ArraySegment<Answer> answers)
     {
-        var (done, isDoubtful) = (0, false);
+        var (done, hasChanged, uncounted) = (0, false, (ShardMode?)null);
         Answer? failed = null;
         foreach (var answer in answers)
         {
             var code = answer.Result.Code;
             done += code == ResultCode.Ok ? 1 : 0;
-            isDoubtful |= code is ResultCode.Indeterminate or ResultCode.SessionExpired;
+            hasChanged |= RedisErrors.MayHaveHappened(code);
+            uncounted ??= answer.Mode is ShardMode.Quorum or ShardMode.Async ? answer.Mode : null;
             failed ??= code is ResultCode.Ok or ResultCode.NotFound ? null : answer;
         }
 
         if (failed is { } refused)
         {
             // An error that says "nothing was written" would make clients repeat what was done.
-            var isPartly = form is Form.Ok or Form.Deleted && (done > 0 || isDoubtful) && answers.Count > 1;
+            var isPartly = form is Form.Ok or Form.Deleted && hasChanged && answers.Count > 1;
             to.WriteError(isPartly ? Partly + RedisErrors.Of(in refused) : RedisErrors.Of(in refused));
             return;
         }
@@ -323,6 +329,12 @@ internal sealed class Pipeline(RedisClient client)
         if (form == Form.Ok)
         {
             to.WriteSimpleString("OK"u8);
+            return;
+        }
+
+        if (form == Form.Deleted && uncounted is { } mode)
+        {
+            to.WriteError($"ERR mode {ShardModes.NameOf(mode)} cannot count deleted keys. The keys are deleted, if they existed");
             return;
         }
 

@@ -1,13 +1,7 @@
-using System.Buffers;
-using System.IO.Pipelines;
-using System.Net;
 using Flotilla.Node;
 using Flotilla.Node.Access;
-using Flotilla.Node.Replicas.Memory;
 using Flotilla.Wire.Connections;
 using Flotilla.Wire.Resp;
-using Microsoft.AspNetCore.Connections;
-using Microsoft.AspNetCore.Connections.Features;
 
 namespace Flotilla.Server.Redis;
 
@@ -20,33 +14,34 @@ internal sealed class RedisClient : IDisposable
     /// <summary>Replies are sent once there are so many bytes of them.</summary>
     private const int FlushBytes = 64 << 10;
 
-    /// <summary>How long a part of a long command may wait for more. It takes memory that other clients need.</summary>
-    private static readonly TimeSpan Stalled = TimeSpan.FromSeconds(30);
-
     private readonly RedisServer _server;
-    private readonly ConnectionContext _context;
+    private readonly ClientStream _stream;
     private readonly ConnectionSecurity _security;
-    private readonly RespReader _reader;
     private readonly RespWriter _replies = new();
     private readonly RespWriter _nowhere = new();
     private readonly Pipeline _pipeline;
     private Caller? _caller;
     private string? _failure; // Ends the connection, behind the replies to what came before.
-    private Intake.Place? _place; // While commands are under way, or a part of a long one waits for the rest.
+    private Intake.Place _place; // While commands are under way.
 
-    public RedisClient(RedisServer server, ConnectionContext context, long id)
+    public RedisClient(RedisServer server, ClientEnds ends, ClientStream stream, ConnectionSecurity security)
     {
-        _server = server;
-        _context = context;
-        Id = id;
-        _security = context.Features.Get<ConnectionSecurity>() ?? new ConnectionSecurity { From = From?.Address };
-        _reader = new RespReader(LimitsOf(isSignedIn: false));
+        (_server, Ends, _stream, _security) = (server, ends, stream, security);
         _pipeline = new Pipeline(this);
         Subscriptions = new Subscriptions(this);
     }
 
-    /// <summary>Its number, unique in this process.</summary>
-    public long Id { get; }
+    /// <summary>Its number and addresses.</summary>
+    public ClientEnds Ends { get; }
+
+    /// <summary>What its port looks like, in the words of Redis.</summary>
+    public string Mode => Ends.IsCluster ? "cluster" : "standalone";
+
+    /// <summary>The present masters. Only for clients of the cluster port.</summary>
+    public MasterMap Masters => _server.Masters.Get(Served.Gateway, KnownMasters.FreshMs);
+
+    /// <summary>When it is not sent to the master of a slot.</summary>
+    public Redirects Redirects { get; set; }
 
     /// <summary>The name that it gave itself, or empty. Any thread may read it.</summary>
     public string Name { get; set; } = "";
@@ -59,12 +54,6 @@ internal sealed class RedisClient : IDisposable
 
     /// <summary>When it connected.</summary>
     public DateTimeOffset Since { get; } = TimeProvider.System.GetUtcNow();
-
-    /// <summary>Its address; null if unknown.</summary>
-    public IPEndPoint? From => _context.RemoteEndPoint as IPEndPoint;
-
-    /// <summary>The address that it connected to; null if unknown.</summary>
-    public IPEndPoint? To => _context.LocalEndPoint as IPEndPoint;
 
     /// <summary>The listener.</summary>
     public RedisServer Server => _server;
@@ -99,53 +88,39 @@ internal sealed class RedisClient : IDisposable
         : gate.Renew(_caller);
 
     /// <summary>Serves it until it leaves.</summary>
-    public async Task ServeAsync()
+    /// <param name="connection">Its place among the connections, which an idle one may lose.</param>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public async Task ServeAsync(OpenConnection connection)
     {
-        var input = _context.Transport.Input;
-        var isBusy = false;
-        var place = _context.Features.Get<OpenConnection>();
-        var isStopping = _context.Features.Get<IConnectionLifetimeNotificationFeature>()?.ConnectionClosedRequested ?? default;
-        using var life = CancellationTokenSource.CreateLinkedTokenSource(_context.ConnectionClosed, isStopping);
-        for (var isLast = false; !isLast && !IsLeaving;)
+        // A subscriber is quiet, and no new connection should replace it.
+        for (var isSubscriber = false; !IsLeaving;)
         {
-            ReadResult read;
-            try
+            if (isSubscriber)
             {
-                life.CancelAfter(_place is null ? Timeout.InfiniteTimeSpan : Stalled);
-                read = await ReadAsync(input, life.Token);
-                life.CancelAfter(Timeout.InfiniteTimeSpan);
-            }
-            catch (OperationCanceledException) when (isStopping.IsCancellationRequested && input.TryRead(out read))
-            {
-                isLast = true; // The listener stops. What has arrived is still answered.
+                await SendMessagesUntilCommandAsync();
             }
 
-            if (!read.Buffer.IsEmpty)
-            {
-                read.Buffer.CopyTo(_reader.Room((int)read.Buffer.Length).Span);
-                _reader.Took((int)read.Buffer.Length);
-            }
-
-            input.AdvanceTo(read.Buffer.End);
-            if (!isBusy && place?.TryBegin() == false)
+            if (!await _stream.ReceiveAsync() || (!isSubscriber && !connection.TryBegin()))
             {
                 return;
             }
 
+            _place = _server.Intake.Enter();
             try
             {
-                await RunAllAsync(place);
+                await RunAllAsync(Objection(connection));
             }
             finally
             {
-                isBusy = Subscriptions.Count > 0; // A subscriber is quiet, and no new connection should replace it.
-                if (!isBusy)
-                {
-                    place?.End();
-                }
+                _place.Dispose();
             }
 
-            isLast |= read.IsCompleted;
+            IsLeaving |= _server.IsStopping;
+            isSubscriber = Subscriptions.Count > 0;
+            if (!isSubscriber)
+            {
+                connection.End();
+            }
         }
     }
 
@@ -167,7 +142,7 @@ internal sealed class RedisClient : IDisposable
     {
         _caller = null;
         Protocol = 2;
-        (Name, Silence) = ("", ReplySilence.None);
+        (Name, Silence, Redirects) = ("", ReplySilence.None, default);
         Transaction.End();
         Subscriptions.End();
     }
@@ -184,6 +159,7 @@ internal sealed class RedisClient : IDisposable
     {
         await _pipeline.FinishAsync();
         await FlushAsync(FlushBytes);
+        _place.Release();
     }
 
     /// <summary>Sends the replies if there are at least so many bytes of them. Waits for a client that does not read.</summary>
@@ -193,7 +169,7 @@ internal sealed class RedisClient : IDisposable
         var unsent = _replies.Unsent;
         if (unsent.Length >= atLeastBytes)
         {
-            await _context.Transport.Output.WriteAsync(unsent);
+            await _stream.SendAsync(unsent);
             _replies.Sent(unsent.Length);
         }
     }
@@ -210,42 +186,30 @@ internal sealed class RedisClient : IDisposable
     }
 
     /// <summary>Closes its connection. Any thread may call it.</summary>
-    public void Abort(string reason = "CLIENT KILL") => _context.Abort(new ConnectionAbortedException(reason));
+    public void Abort() => _stream.Abort();
 
     /// <inheritdoc/>
     public void Dispose()
     {
         Subscriptions.End();
-        Leave();
-        _reader.Dispose();
+        _stream.Dispose();
         _replies.Dispose();
         _nowhere.Dispose();
     }
 
-    /// <summary>Waits for the next commands. A subscriber gets its messages meanwhile.</summary>
-    private async ValueTask<ReadResult> ReadAsync(PipeReader input, CancellationToken cancellation)
+    private async Task SendMessagesUntilCommandAsync()
     {
-        var read = input.ReadAsync(cancellation);
-        if (Subscriptions.Count == 0)
-        {
-            return await read;
-        }
-
-        // The read goes on while messages are sent, since a cancelled one could lose bytes of TLS.
-        var reading = read.AsTask();
         do
         {
-            await Task.WhenAny(reading, Subscriptions.Arrival);
+            await Task.WhenAny(_stream.Arrival, Subscriptions.Arrival);
             if (Served.Gate is { Mode: AuthMode.On } gate && gate.Check(Caller!, right: null, "receive messages") is not null)
             {
-                Abort("The rights of this subscriber have ended.");
-                break;
+                throw new IOException("The rights of this subscriber have ended.");
             }
 
             await SendMessagesAsync();
         }
-        while (!reading.IsCompleted);
-        return await reading;
+        while (!_stream.Arrival.IsCompleted);
     }
 
     private RespLimits LimitsOf(bool isSignedIn) => !isSignedIn ? RespLimits.BeforeSignIn : new RespLimits
@@ -255,22 +219,16 @@ internal sealed class RedisClient : IDisposable
         MaxCommandBytes = (16 << 20) + (2 * _server.Options.MaxValueBytes),
     };
 
-    private async ValueTask RunAllAsync(OpenConnection? place)
+    private async ValueTask RunAllAsync(string? objection)
     {
-        _place ??= _server.Intake.Enter();
-        if (Objection(place) is { } objection)
-        {
-            _replies.WriteError(objection);
-            IsLeaving = true;
-        }
-
-        while (!IsLeaving && TryRead(out var command))
+        _failure = objection;
+        while (!IsLeaving && _failure is null && TryRead(out var command))
         {
             await RunAsync(command);
         }
 
         await FinishPipelineAsync();
-        _failure ??= _reader.Error is { } error ? $"ERR {error}" : null;
+        _failure ??= _stream.Commands.Error is { } error ? $"ERR {error}" : null;
         if (_failure is not null)
         {
             _replies.WriteError(_failure);
@@ -278,58 +236,34 @@ internal sealed class RedisClient : IDisposable
         }
 
         await FlushAsync();
-        if (_reader.Waiting <= UnderWay.Small)
-        {
-            Leave();
-        }
+        _stream.Release();
     }
 
     private bool TryRead(out RespCommand command)
     {
+        var commands = _stream.Commands;
         var isSignedIn = _server.Served is not { Gate.Mode: AuthMode.On } || Caller?.Identity is not null;
-        if (_reader.Limits.IsSignedIn != isSignedIn)
+        if (commands.Limits.IsSignedIn != isSignedIn)
         {
-            _reader.Limits = LimitsOf(isSignedIn);
+            commands.Limits = LimitsOf(isSignedIn);
         }
 
-        if (_reader.TryRead(out command))
+        if (commands.TryRead(out command))
         {
             return true;
         }
 
-        // What is left is a part of a command. Only a long one counts.
-        if (_reader.Waiting > UnderWay.Small && !TryHold(_reader.Waiting - HeldBytes))
-        {
-            _failure = "OOM too many long commands are under way here; this one was not carried out";
-        }
-
+        // What is left is a part of a command.
+        _failure = _stream.TryHold() ? null : "OOM too many long commands are under way here; this one was not carried out";
         return false;
     }
 
-    private long HeldBytes => _place?.Bytes ?? 0;
-
-    /// <summary>Reserves more memory, until all commands that have arrived are answered. False if there is none.</summary>
-    public bool TryHold(long bytes)
-    {
-        if (bytes <= 0 || _place is not { } place)
-        {
-            return true;
-        }
-
-        var isFree = place.TryHold(place.Bytes + bytes);
-        _place = place;
-        return isFree;
-    }
-
-    private void Leave()
-    {
-        _place?.Dispose();
-        _place = null;
-    }
+    /// <summary>Reserves more memory for replies, until they are sent. False if there is none.</summary>
+    public bool TryHold(long bytes) => _place.TryHold(_place.Bytes + bytes);
 
     /// <summary>Why this connection is not served at all; null if it is.</summary>
-    private string? Objection(OpenConnection? place) =>
-        place?.IsExtra == true ? "ERR max number of clients reached"
+    private string? Objection(OpenConnection connection) =>
+        connection.IsExtra ? "ERR max number of clients reached"
         : !_security.IsTls && _server.Options.Credentials is { AlsoPlain: false }
             ? "ERR This port speaks TLS only. Use rediss:// and the CA of the cluster (ca.crt)."
         : null;
@@ -344,7 +278,7 @@ internal sealed class RedisClient : IDisposable
 
         var isSkipped = Silence == ReplySilence.Next;
         var entry = RedisCommand.Find(command, out var refusal);
-        refusal ??= Refusal(entry!);
+        refusal ??= Refusal(entry!, command);
         LastCommand = entry?.Name ?? "unknown";
         if (Transaction.IsOpen || refusal is not null || !_pipeline.TryAdd(entry!, command))
         {
@@ -390,11 +324,11 @@ internal sealed class RedisClient : IDisposable
     }
 
     /// <summary>Why a valid command is not carried out now; null if it is.</summary>
-    private string? Refusal(RedisCommand entry) =>
-        _place is { IsFree: false } ? $"TRYAGAIN {_server.Options.MaxInFlight} requests are under way here; nothing was written"
+    private string? Refusal(RedisCommand entry, RespCommand command) =>
+        !_place.IsFree ? $"TRYAGAIN {_server.Options.MaxInFlight} requests are under way here; nothing was written"
         : !entry.IsOpen && Served.Gate is { Mode: AuthMode.On } && Caller?.Identity is null
             ? "NOAUTH Authentication required." + (_caller?.Problem is { } problem ? $" {problem}" : "")
-        : Subscriptions.Objection(entry);
+        : Subscriptions.Objection(entry) ?? (Ends.IsCluster ? ClusterCommands.Objection(this, entry, command) : null);
 
     private static bool Is(RespCommand command, string name) =>
         System.Text.Ascii.EqualsIgnoreCase(command[0].Span, name);

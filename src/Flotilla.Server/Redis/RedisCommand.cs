@@ -40,7 +40,8 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     {
         RedisCommand[] all =
         [
-            .. ConnectionCommands.All, .. ServerCommands.All, .. ListingCommands.All, .. Transaction.All, .. Subscriptions.All,
+            .. ConnectionCommands.All, .. ServerCommands.All, .. ClusterCommands.All, .. ListingCommands.All,
+            .. Transaction.All, .. Subscriptions.All,
             .. DataCommand.All.Select(static data => new RedisCommand(
                 data.Name, data.Arity, [data.IsWrite ? "write" : "readonly"], DataRequests.RunAsync)
             {

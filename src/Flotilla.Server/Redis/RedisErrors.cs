@@ -25,7 +25,8 @@ internal static class RedisErrors
         var arguments = new StringBuilder();
         for (var i = 1; i < command.Count && arguments.Length < LongestName; i++)
         {
-            arguments.Append('\'').Append(Shown(command[i])).Append("' ");
+            var shown = Shown(command[i], LongestName - arguments.Length);
+            arguments.Append('\'').Append(shown).Append("' ");
         }
 
         return $"ERR unknown command '{Shown(command[0])}', with args beginning with: {arguments}";
@@ -53,6 +54,9 @@ internal static class RedisErrors
         return $"{kind.Redis} {detail ?? kind.Detail}";
     }
 
-    private static string Shown(ReadOnlyMemory<byte> text) =>
-        Encoding.UTF8.GetString(text.Span[..Math.Min(text.Length, LongestName)]);
+    /// <summary>Whether a write with this result has taken effect, or may have.</summary>
+    public static bool MayHaveHappened(ResultCode code) => code is ResultCode.Ok or ResultCode.Indeterminate or ResultCode.SessionExpired;
+
+    private static string Shown(ReadOnlyMemory<byte> text, int most = LongestName) =>
+        Encoding.UTF8.GetString(text.Span[..Math.Min(text.Length, most)]);
 }

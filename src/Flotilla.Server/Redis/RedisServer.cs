@@ -1,27 +1,28 @@
 using System.Collections.Concurrent;
+using System.Net;
 using System.Net.Sockets;
+using System.Security.Authentication;
+using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Wire.Connections;
-using Microsoft.AspNetCore.Connections;
-using Microsoft.AspNetCore.Hosting.Server;
-using Microsoft.AspNetCore.Hosting.Server.Abstractions;
-using Microsoft.AspNetCore.Hosting.Server.Features;
-using Microsoft.AspNetCore.Http;
-using Microsoft.AspNetCore.Http.Features;
-using Microsoft.AspNetCore.Server.Kestrel.Core;
+using Flotilla.Wire.Sockets;
 using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Options;
 
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// The listener for Redis clients. It looks like a single Redis, whatever the cluster's shards do. It translates commands into requests
-/// and makes no decisions.
+/// The listeners for Redis clients: one looks like a single Redis, whatever the cluster's shards do, and one speaks Redis Cluster. Each
+/// connection is a task (<see cref="RedisClient"/>) on one of a few <see cref="SocketLoop"/>s. It translates commands into requests and
+/// makes no decisions.
 /// </summary>
 public sealed partial class RedisServer : IAsyncDisposable
 {
-    private readonly KestrelServer _server;
     private readonly ILogger _log;
+    private readonly TlsConnections? _tls;
+    private readonly SocketLoop[] _loops;
+    private readonly List<(Acceptor Acceptor, Task Accepting)> _listeners = [];
+    private readonly ConcurrentDictionary<LoopSocket, Task> _open = new();
+    private volatile bool _isStopping;
     private long _lastId;
 
     private RedisServer(RedisServerOptions options, ILoggerFactory loggers)
@@ -31,22 +32,18 @@ public sealed partial class RedisServer : IAsyncDisposable
         _log = loggers.CreateLogger<RedisServer>();
         Connections = new ConnectionLimit("redis", 1, options.MaxConnections, _log);
         Subscribers = new Subscribers(options.UnderWay.MaxBytes, _log);
-
-        var kestrel = new KestrelServerOptions { AddServerHeader = false };
-        var tls = options.Credentials is { } credentials ? new TlsConnections(credentials, protocol: null, _log) : null;
-        Listen(kestrel, options, listen =>
-        {
-            tls?.Use(listen);
-            listen.Use(_ => ServeAsync);
-        });
-        _server = new KestrelServer(new OptionsWrapper<KestrelServerOptions>(kestrel), new LimitedTransport(Connections, loggers), loggers);
+        _tls = options.Credentials is { } credentials ? new TlsConnections(credentials, protocol: null, _log) : null;
+        _loops = [.. Enumerable.Range(0, options.Loops).Select(static i => new SocketLoop($"redis-loop-{i}"))];
     }
 
     /// <summary>The limit on its connections.</summary>
     public ConnectionLimit Connections { get; }
 
-    /// <summary>The port; if 0 was requested, the one that the system chose.</summary>
-    public int Port { get; private set; }
+    /// <summary>The address that looks like a single Redis, with the real port instead of 0; null for none.</summary>
+    public HostPort? Address { get; private set; }
+
+    /// <summary>The same for the address that speaks Redis Cluster.</summary>
+    public HostPort? ClusterAddress { get; private set; }
 
     /// <summary>What the process serves; null while it starts.</summary>
     internal Served? Served { get; private set; }
@@ -62,14 +59,20 @@ public sealed partial class RedisServer : IAsyncDisposable
     /// <summary>The clients that get published messages.</summary>
     internal Subscribers Subscribers { get; }
 
-    /// <summary>The listings under way.</summary>
+    /// <summary>The listings under way, at all nodes.</summary>
     internal ScanCursors Cursors { get; } = new();
+
+    /// <summary>The masters that clients of a Redis Cluster are told.</summary>
+    internal KnownMasters Masters { get; } = new();
 
     /// <summary>When it was started.</summary>
     internal DateTimeOffset Started { get; } = TimeProvider.System.GetUtcNow();
 
-    /// <summary>Opens a listener. It answers <c>LOADING</c> until <see cref="Serve"/>.</summary>
-    /// <exception cref="NodeFailedException">The address can't be listened on; the message says why and what to do.</exception>
+    /// <summary>Clients get the answers to what they have sent, and no more.</summary>
+    internal bool IsStopping => _isStopping;
+
+    /// <summary>Opens the listeners. They answer <c>LOADING</c> until <see cref="Serve"/>.</summary>
+    /// <exception cref="NodeFailedException">An address can't be listened on; the message says why and what to do.</exception>
     public static async Task<RedisServer> StartAsync(
         RedisServerOptions options, ILoggerFactory loggers, CancellationToken cancellation = default)
     {
@@ -78,19 +81,14 @@ public sealed partial class RedisServer : IAsyncDisposable
         var server = new RedisServer(options, loggers);
         try
         {
-            await server._server.StartAsync(new NoHttp(), cancellation);
-            server.Port = BindingAddress.Parse(server._server.Features.Get<IServerAddressesFeature>()!.Addresses.First()).Port;
+            server.Address = await server.ListenAsync(options.Listen, isCluster: false, cancellation);
+            server.ClusterAddress = await server.ListenAsync(options.ListenAsCluster, isCluster: true, cancellation);
             return server;
         }
-        catch (Exception e) when (e is IOException or SocketException)
+        catch
         {
             await server.DisposeAsync();
-            throw new NodeFailedException(
-                e is AddressInUseException or { InnerException: AddressInUseException }
-                    ? $"Redis clients can't be served on {options.Listen}: another process uses the port. Stop it "
-                        + $"(`ss -ltnp 'sport = :{options.Listen.Port}'` shows it), or choose another port with --resp HOST:PORT."
-                    : $"Redis clients can't be served on {options.Listen}: {e.Message} Choose another address with --resp HOST:PORT.",
-                e);
+            throw;
         }
     }
 
@@ -98,70 +96,138 @@ public sealed partial class RedisServer : IAsyncDisposable
     public void Serve(Served served)
     {
         ArgumentNullException.ThrowIfNull(served);
-        served.Broadcast?.Serve(Subscribers);
+        served.Broadcast?.Serve(Subscribers, Cursors.Hear);
         Served = served;
     }
 
     /// <summary>Stops listening. Commands under way may end until the token is cancelled; then their connections are closed.</summary>
-    public Task StopAsync(CancellationToken cancellation) => _server.StopAsync(cancellation);
+    public async Task StopAsync(CancellationToken cancellation)
+    {
+        _isStopping = true;
+        foreach (var (acceptor, accepting) in _listeners)
+        {
+            acceptor.Dispose();
+            await accepting;
+        }
+
+        foreach (var socket in _open.Keys)
+        {
+            socket.EndReading();
+        }
+
+        await Task.WhenAll(_open.Values).WaitAsync(cancellation).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        foreach (var socket in _open.Keys)
+        {
+            socket.Abort();
+        }
+    }
 
     /// <summary>Stops at once and closes all connections.</summary>
     public async ValueTask DisposeAsync()
     {
         await StopAsync(new CancellationToken(canceled: true));
-        _server.Dispose();
+        Array.ForEach(_loops, static loop => loop.Dispose());
     }
 
-    private static void Listen(KestrelServerOptions kestrel, RedisServerOptions options, Action<ListenOptions> configure)
+    private async Task<HostPort?> ListenAsync(HostPort? wanted, bool isCluster, CancellationToken cancellation)
     {
-        var address = options.Listen;
-        if (System.Net.IPAddress.TryParse(address.Host, out var ip))
+        if (wanted is not { } address)
         {
-            kestrel.Listen(ip, address.Port, configure);
+            return null;
         }
-        else if (address.Port == 0)
-        {
-            kestrel.Listen(System.Net.IPAddress.Loopback, 0, configure); // The system can choose a free port for one address only.
-        }
-        else
-        {
-            kestrel.ListenLocalhost(address.Port, configure);
-        }
-    }
 
-    private async Task ServeAsync(ConnectionContext context)
-    {
-        using var client = new RedisClient(this, context, Interlocked.Increment(ref _lastId));
-        Clients[client.Id] = client;
+        var opened = new List<Acceptor>();
         try
         {
-            await client.ServeAsync();
+            foreach (var ip in await Ports.ResolveAsync(address.Host, cancellation))
+            {
+                try
+                {
+                    opened.Add(new Acceptor(new IPEndPoint(ip, address.Port), Connections));
+                    address = address with { Port = opened[0].Address.Port };
+                }
+                catch (SocketException e) when (opened.Count > 0 && IPAddress.IsLoopback(ip)
+                    && e.SocketErrorCode is SocketError.AddressNotAvailable or SocketError.AddressFamilyNotSupported)
+                {
+                    // The name localhost may have an address of IPv6 on a machine without it.
+                }
+            }
         }
-        catch (Exception e) when (e is OperationCanceledException or ConnectionResetException or ConnectionAbortedException or IOException)
+        catch (SocketException e)
         {
-            // The client is gone, or the listener stops.
+            opened.ForEach(static acceptor => acceptor.Dispose());
+            var why = $"Redis clients can't be served on {address}: "
+                + Ports.WhyNot(address, isCluster ? "--resp-cluster HOST:PORT" : "--resp HOST:PORT", e);
+            if (!Options.IfFree || e.SocketErrorCode != SocketError.AddressAlreadyInUse)
+            {
+                throw new NodeFailedException(why, e);
+            }
+
+            DoesWithout(_log, why);
+            return null;
+        }
+
+        _listeners.AddRange(opened.Select(acceptor => (acceptor, AcceptAllAsync(acceptor, isCluster))));
+        return address;
+    }
+
+    private async Task AcceptAllAsync(Acceptor acceptor, bool isCluster)
+    {
+        while (await acceptor.AcceptAsync(accepted => Begin(accepted, isCluster)) is not null)
+        {
+        }
+    }
+
+    private Task Begin(Socket accepted, bool isCluster)
+    {
+        var id = Interlocked.Increment(ref _lastId);
+        var ends = new ClientEnds(id, (IPEndPoint)accepted.RemoteEndPoint!, (IPEndPoint)accepted.LocalEndPoint!, isCluster);
+        return ServeAsync(_loops[id % _loops.Length].Add(accepted), ends);
+    }
+
+    private async Task ServeAsync(LoopSocket socket, ClientEnds ends)
+    {
+        var ended = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        _open[socket] = ended.Task;
+        using var closed = new CancellationTokenSource();
+        try
+        {
+            var place = Connections.Add(socket.Abort, closed.Token);
+            var (stream, security) = _tls is null
+                ? (socket, new ConnectionSecurity { From = ends.From.Address })
+                : await _tls.AcceptAsync(socket, ends.From, closed.Token);
+            using var client = new RedisClient(this, ends, new ClientStream(socket, stream, Options.UnderWay), security);
+            Clients[ends.Id] = client;
+            await client.ServeAsync(place);
+        }
+        catch (Exception e) when (e is IOException or AuthenticationException)
+        {
+            // The client is gone or was refused, or the listener stops.
         }
         catch (Exception e)
         {
             ConnectionFailed(_log, e);
-            throw;
         }
         finally
         {
-            _ = Clients.TryRemove(client.Id, out _);
+            _ = Clients.TryRemove(ends.Id, out _);
+            await closed.CancelAsync();
+            await socket.DisposeAsync();
+            _ = _open.TryRemove(socket, out _);
+            ended.SetResult();
         }
     }
 
     [LoggerMessage(1030, LogLevel.Error, "Internal error while a Redis client was served; its connection was closed. Please report it.")]
     private static partial void ConnectionFailed(ILogger logger, Exception exception);
 
-    /// <summary>Kestrel wants an application for HTTP, which no connection here speaks.</summary>
-    private sealed class NoHttp : IHttpApplication<HttpContext>
-    {
-        public HttpContext CreateContext(IFeatureCollection contextFeatures) => throw new NotSupportedException();
-
-        public void DisposeContext(HttpContext context, Exception? exception) => throw new NotSupportedException();
-
-        public Task ProcessRequestAsync(HttpContext context) => throw new NotSupportedException();
-    }
+    [LoggerMessage(1032, LogLevel.Warning, "{Reason} The node runs without this port.")]
+    private static partial void DoesWithout(ILogger logger, string reason);
 }
+
+/// <summary>The two ends of a client's connection.</summary>
+/// <param name="Id">The client's number, unique in this process.</param>
+/// <param name="From">Its address.</param>
+/// <param name="To">The address that it connected to.</param>
+/// <param name="IsCluster">That address speaks Redis Cluster.</param>
+internal sealed record ClientEnds(long Id, IPEndPoint From, IPEndPoint To, bool IsCluster);

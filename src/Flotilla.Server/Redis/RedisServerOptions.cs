@@ -3,16 +3,27 @@ using Flotilla.Contracts.Security;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary>Settings of the listener for Redis clients. Immutable.</summary>
-/// <param name="limits">What it accepts.</param>
+/// <summary>
+/// Settings of the listeners for Redis clients. A name means all its addresses, and port 0 any free port. Immutable.
+/// </summary>
+/// <param name="limits">What they accept.</param>
 public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(limits)
 {
-    /// <summary>The address to listen on. <c>localhost</c> means both loopback addresses; port 0 means any free port.</summary>
-    public required HostPort Listen { get; init; }
+    /// <summary>The address that looks like a single Redis; null for none.</summary>
+    public HostPort? Listen { get; init; }
 
-    /// <summary>What the listener shows and trusts; null, the default, for no TLS.</summary>
+    /// <summary>The address that speaks Redis Cluster; null for none.</summary>
+    public HostPort? ListenAsCluster { get; init; }
+
+    /// <summary>If another process uses a port, do without it instead of failing.</summary>
+    public bool IfFree { get; init; }
+
+    /// <summary>How many threads serve the clients. Default 1.</summary>
+    public int Loops { get; init; } = 1;
+
+    /// <summary>What the listeners show and trust; null, the default, for no TLS.</summary>
     public Credentials? Credentials { get; init; }
 
-    /// <summary>The most open connections, if this process may open enough files. Default 10,000, as in Redis.</summary>
+    /// <summary>The most open connections of both, if this process may open enough files. Default 10,000, as in Redis.</summary>
     public int MaxConnections { get; init; } = 10_000;
 }

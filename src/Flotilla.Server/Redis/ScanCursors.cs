@@ -1,48 +1,125 @@
+using System.Buffers.Binary;
 using System.Security.Cryptography;
+using Flotilla.Node;
 
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// The cursors of listings under way. Redis clients expect numbers, so this process remembers which key each one stands for. It keeps the
-/// newest, and an unknown cursor is an error, never the end of a listing. Thread-safe.
+/// The cursors of listings under way. A listing continues at a key, but Redis clients expect a number. So a node draws one, and tells all
+/// nodes which key it stands for. They keep the newest; an unknown cursor is an error, never the end of a listing. Thread-safe.
 /// </summary>
 internal sealed class ScanCursors
 {
-    private const int Most = 10_000;
+    /// <summary>How long a cursor of another node may be on its way here. Its client can be faster.</summary>
+    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
 
-    // Fits into the signed numbers that some clients use. Another process has other cursors.
-    private readonly long _first = RandomNumberGenerator.GetInt32(1, int.MaxValue) * (1L << 31);
+    private const int HeadBytes = 2 * sizeof(long);
+
+    // JavaScript has exact numbers up to here.
+    private const long Highest = (1L << 53) - 1;
+
     private readonly Lock _gate = new();
-    private readonly SortedDictionary<long, (byte[] Key, long Before)> _cursors = [];
-    private long _next;
 
-    /// <summary>Remembers the key that the next page begins with.</summary>
+    // A fast listing leaves many used cursors behind. They must not displace the cursor at which a slow listing waits.
+    private readonly Shelf _waiting = new();
+    private readonly Shelf _used = new();
+    private TaskCompletionSource? _news;
+
+    /// <summary>Makes a cursor for the key that the next page begins with.</summary>
     /// <param name="key">The key.</param>
-    /// <param name="before">The cursor of the present page, or 0. It stays, since a client may ask again; the one before it goes.</param>
-    public long Add(ReadOnlyMemory<byte> key, long before)
+    /// <param name="before">The cursor of the present page, or 0.</param>
+    /// <param name="others">Tells the other nodes; null if there are none.</param>
+    public long Add(ReadOnlyMemory<byte> key, long before, IBroadcast? others)
     {
+        var cursor = Math.Max(1, BitConverter.ToInt64(RandomNumberGenerator.GetBytes(sizeof(long))) & Highest);
+        var note = new byte[HeadBytes + key.Length];
+        BinaryPrimitives.WriteInt64LittleEndian(note, cursor);
+        BinaryPrimitives.WriteInt64LittleEndian(note.AsSpan(sizeof(long)), before);
+        key.CopyTo(note.AsMemory(HeadBytes));
+        Hear(note);
+        others?.Tell(note);
+        return cursor;
+    }
+
+    /// <summary>Keeps a cursor that <see cref="Add"/> has made, here or at another node.</summary>
+    public void Hear(ReadOnlyMemory<byte> note)
+    {
+        if (note.Length < HeadBytes)
+        {
+            return;
+        }
+
+        var cursor = BinaryPrimitives.ReadInt64LittleEndian(note.Span);
+        var before = BinaryPrimitives.ReadInt64LittleEndian(note.Span[sizeof(long)..]);
         lock (_gate)
         {
-            var cursor = _first + _next++;
-            _cursors.Add(cursor, (key.ToArray(), before));
-            _ = _cursors.TryGetValue(before, out var present) && _cursors.Remove(present.Before);
-            if (_cursors.Count > Most)
+            if (_waiting.Remove(before) is { } used)
             {
-                _cursors.Remove(_cursors.First().Key);
+                _used.Add(before, used);
             }
 
-            return cursor;
+            _waiting.Add(cursor, note[HeadBytes..].ToArray());
+            _news?.SetResult();
+            _news = null;
         }
     }
 
-    /// <summary>Finds the key of a cursor.</summary>
-    public bool TryFind(long cursor, out ReadOnlyMemory<byte> key)
+    /// <summary>The key of a cursor; null if it is unknown.</summary>
+    public async ValueTask<byte[]?> FindAsync(long cursor)
     {
-        lock (_gate)
+        for (Task? late = null; ;)
         {
-            var isKnown = _cursors.TryGetValue(cursor, out var found);
-            key = found.Key;
-            return isKnown;
+            Task news;
+            lock (_gate)
+            {
+                if ((_waiting.Find(cursor) ?? _used.Find(cursor)) is { } key)
+                {
+                    return key;
+                }
+
+                news = (_news ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
+            }
+
+            if (await Task.WhenAny(late ??= Task.Delay(Patience), news) == late)
+            {
+                return null;
+            }
+        }
+    }
+
+    /// <summary>The newest cursors: 30,000 with short keys, 1,000 with the longest.</summary>
+    private sealed class Shelf
+    {
+        private const int MaxBytes = 4 << 20;
+        private const int Overhead = 120;
+
+        private readonly LinkedList<(long Cursor, byte[] Key)> _byAge = [];
+        private readonly Dictionary<long, LinkedListNode<(long Cursor, byte[] Key)>> _byCursor = [];
+        private long _bytes;
+
+        public byte[]? Find(long cursor) => _byCursor.GetValueOrDefault(cursor)?.Value.Key;
+
+        public void Add(long cursor, byte[] key)
+        {
+            _ = Remove(cursor);
+            _byCursor[cursor] = _byAge.AddLast((cursor, key));
+            _bytes += key.Length + Overhead;
+            while (_bytes > MaxBytes)
+            {
+                _ = Remove(_byAge.First!.Value.Cursor);
+            }
+        }
+
+        public byte[]? Remove(long cursor)
+        {
+            if (!_byCursor.Remove(cursor, out var node))
+            {
+                return null;
+            }
+
+            _byAge.Remove(node);
+            _bytes -= node.Value.Key.Length + Overhead;
+            return node.Value.Key;
         }
     }
 }

@@ -1,7 +1,6 @@
 using System.Globalization;
 using System.Text;
 using Flotilla.Shards.Redis;
-using Flotilla.Topology;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
@@ -34,19 +33,12 @@ internal static class ServerCommands
         RedisCommand.Of(
             "config", ["admin", "noscript", "loading", "stale"],
             new("config|get", -3, Usual, GetSettings),
-            new("config|set", -4, Usual, static (client, _) => Fail(client, "ERR Settings are flags of flotilla node"))),
+            new("config|set", -4, Usual, static (client, _) => client.Fail("ERR Settings are flags of flotilla node"))),
         new("info", -1, Usual, Info),
         new("time", 1, ["loading", "stale", "fast"], Time),
-        new("cluster", -2, ["stale"], Cluster),
         RedisCommand.Of("acl", ["noscript", "loading", "stale"], new RedisCommand("acl|whoami", 2, Usual, Name)),
         new("wait", 3, ["noscript"], Wait),
     ];
-
-    private static ValueTask Fail(RedisClient client, string error)
-    {
-        client.Reply.WriteError(error);
-        return default;
-    }
 
     private static bool Is(ReadOnlyMemory<byte> text, string word) => ConnectionCommands.Is(text, word);
 
@@ -65,17 +57,17 @@ internal static class ServerCommands
     {
         if (!RespInteger.TryParse(command[1].Span, out _))
         {
-            return Fail(client, RedisErrors.NotInteger);
+            return client.Fail(RedisErrors.NotInteger);
         }
 
         if (!RespInteger.TryParse(command[2].Span, out var timeoutMs))
         {
-            return Fail(client, "ERR timeout is not an integer or out of range");
+            return client.Fail("ERR timeout is not an integer or out of range");
         }
 
         if (timeoutMs < 0)
         {
-            return Fail(client, "ERR timeout is negative");
+            return client.Fail("ERR timeout is negative");
         }
 
         var voters = client.Served.Gateway.View.Shards.Select(static shard => shard.Voters.Count).DefaultIfEmpty(1).Min();
@@ -87,17 +79,6 @@ internal static class ServerCommands
     {
         client.Reply.WriteBulkString(client.Caller?.Identity?.Name ?? "default");
         return default;
-    }
-
-    private static ValueTask Cluster(RedisClient client, RespCommand command)
-    {
-        if (Is(command[1], "keyslot") && command.Count == 3)
-        {
-            client.Reply.WriteInteger(Slot.Of(command[2].Span).Value);
-            return default;
-        }
-
-        return Fail(client, "ERR This instance has cluster support disabled");
     }
 
     private static ValueTask GetSettings(RedisClient client, RespCommand command)
@@ -124,8 +105,8 @@ internal static class ServerCommands
         [
             ("Server",
             [
-                ("redis_version", RedisVersion), ("redis_mode", "standalone"), ("server_name", "flotilla"),
-                ("run_id", RunIdOf(client.Server)), ("tcp_port", $"{client.Server.Port}"), ("uptime_in_seconds", $"{seconds}"),
+                ("redis_version", RedisVersion), ("redis_mode", client.Mode), ("server_name", "flotilla"),
+                ("run_id", RunIdOf(client.Server)), ("tcp_port", $"{client.Ends.To.Port}"), ("uptime_in_seconds", $"{seconds}"),
             ]),
             ("Clients",
             [
@@ -134,7 +115,7 @@ internal static class ServerCommands
             ("Memory", [("used_memory", $"{view.Memory?.Used ?? 0}"), ("maxmemory", $"{view.Memory?.Budget ?? 0}")]),
             ("Persistence", [("loading", "0"), ("aof_enabled", "1")]),
             ("Replication", [("role", "master"), ("connected_slaves", "0")]),
-            ("Cluster", [("cluster_enabled", "0")]),
+            ("Cluster", [("cluster_enabled", client.Ends.IsCluster ? "1" : "0")]),
         ];
         var text = new StringBuilder();
         foreach (var (section, fields) in sections)
@@ -219,17 +200,17 @@ internal static class ServerCommands
         var count = command.Count - 2;
         if (RedisCommand.Find(command[2].Span) is not { } entry)
         {
-            return Fail(client, "ERR Invalid command specified");
+            return client.Fail("ERR Invalid command specified");
         }
 
         if (entry.FirstKey == 0)
         {
-            return Fail(client, "ERR The command has no key arguments");
+            return client.Fail("ERR The command has no key arguments");
         }
 
         if (!entry.Takes(count))
         {
-            return Fail(client, "ERR Invalid number of arguments specified for command");
+            return client.Fail("ERR Invalid number of arguments specified for command");
         }
 
         var places = Enumerable.Range(1, count - 1).Where(i => entry.IsKey(i, count)).ToArray();

@@ -105,7 +105,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         }
 
         // Not under the lock, because clients that end leave the lists.
-        slow?.ForEach(static client => client.Close("It did not read its messages."));
+        slow?.ForEach(static client => client.Close());
         return count;
 
         void Give(Audience audience, Delivery delivery)
@@ -137,7 +137,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
 
         foreach (var client in all)
         {
-            client.Close("Messages may be missing.");
+            client.Close();
         }
     }
 

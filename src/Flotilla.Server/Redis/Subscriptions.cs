@@ -110,7 +110,7 @@ internal sealed class Subscriptions(RedisClient client)
     }
 
     /// <summary>Closes the client's connection. Any thread.</summary>
-    public void Close(string reason) => client.Abort(reason);
+    public void Close() => client.Abort();
 
     /// <summary>Ends all subscriptions, and drops the messages that wait.</summary>
     public void End()

@@ -45,6 +45,12 @@ internal sealed class Intake(RequestLimits limits)
         public void Dispose()
         {
             Interlocked.Decrement(ref intake._inFlight);
+            Release();
+        }
+
+        /// <summary>Returns the reserved bytes.</summary>
+        public void Release()
+        {
             if (Bytes != 0)
             {
                 intake.Limits.UnderWay.Return(Bytes);

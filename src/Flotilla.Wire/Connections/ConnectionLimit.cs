@@ -1,4 +1,3 @@
-using Microsoft.AspNetCore.Connections;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Wire.Connections;
@@ -34,7 +33,7 @@ public sealed partial class ConnectionLimit
     private long _saidAtMs = Environment.TickCount64 - LogPeriodMs;
 
     /// <summary>A limit for one listener.</summary>
-    /// <param name="listener">The listener's name in metrics and the log: <c>http</c> or <c>rpc</c>.</param>
+    /// <param name="listener">The listener's name in metrics and the log: <c>http</c>, <c>rpc</c> or <c>redis</c>.</param>
     /// <param name="quarters">Its share of the files that this process may open (<see cref="OpenFiles.ForClients"/>).</param>
     /// <param name="atMost">The highest number of connections, even if more files may be opened.</param>
     /// <param name="log">Gets a warning, at most once a minute, when the listener is full.</param>
@@ -102,16 +101,18 @@ public sealed partial class ConnectionLimit
     }
 
     /// <summary>Counts a connection until it is closed.</summary>
-    internal void Add(ConnectionContext connection)
+    /// <param name="close">Closes it, when it is idle and another one needs its place. It must not block.</param>
+    /// <param name="closed">Cancelled when it is closed.</param>
+    public OpenConnection Add(Action close, CancellationToken closed)
     {
         LinkedListNode<OpenConnection> node;
         lock (_gate)
         {
-            node = _connections.AddLast(new OpenConnection(this, connection, isExtra: _connections.Count >= _most));
+            node = _connections.AddLast(new OpenConnection(this, close, isExtra: _connections.Count >= _most));
         }
 
-        connection.Features.Set(node.Value);
-        connection.ConnectionClosed.UnsafeRegister(_ => Remove(node), null);
+        closed.UnsafeRegister(_ => Remove(node), null);
+        return node.Value;
     }
 
     /// <summary>

@@ -1,5 +1,3 @@
-using Microsoft.AspNetCore.Connections;
-
 namespace Flotilla.Wire.Connections;
 
 /// <summary>
@@ -11,7 +9,7 @@ public sealed class OpenConnection
     private const int Closed = int.MinValue / 2;
 
     private readonly ConnectionLimit _limit;
-    private readonly ConnectionContext _connection;
+    private readonly Action _close;
 
     // Requests under way; far below 0 once the connection is closed to make room.
     private int _requests;
@@ -19,10 +17,10 @@ public sealed class OpenConnection
     private volatile bool _isExtra;
     private volatile bool _givesWay;
 
-    internal OpenConnection(ConnectionLimit limit, ConnectionContext connection, bool isExtra)
+    internal OpenConnection(ConnectionLimit limit, Action close, bool isExtra)
     {
         _limit = limit;
-        _connection = connection;
+        _close = close;
         _isExtra = isExtra;
     }
 
@@ -59,7 +57,7 @@ public sealed class OpenConnection
             return false;
         }
 
-        _connection.Abort(new ConnectionAbortedException("The connection was idle, and another one needed its place."));
+        _close();
         return true;
     }
 }

@@ -3,6 +3,7 @@ using System.Net;
 using System.Net.Security;
 using System.Security.Authentication;
 using Flotilla.Contracts.Security;
+using Flotilla.Wire.Sockets;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
 using Microsoft.AspNetCore.Http.Features;
@@ -35,9 +36,38 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
         listen.Use(next => context => ServeAsync(context, next));
     }
 
+    /// <summary>Begins TLS on a loop's socket, if its client does. Returns the stream to use until the connection is closed.</summary>
+    /// <param name="socket">The connection.</param>
+    /// <param name="from">The client's address.</param>
+    /// <param name="closed">Cancelled when the connection has ended.</param>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    /// <exception cref="AuthenticationException">The handshake has failed, which is logged.</exception>
+    public async Task<(Stream Stream, ConnectionSecurity Security)> AcceptAsync(
+        LoopSocket socket, IPEndPoint? from, CancellationToken closed)
+    {
+        ArgumentNullException.ThrowIfNull(socket);
+        socket.IsAside = true;
+        try
+        {
+            if (await socket.PeekAsync().ConfigureAwait(false) != FirstByte)
+            {
+                return (socket, new ConnectionSecurity { From = from?.Address });
+            }
+
+            using var patience = socket.AbortAfter((int)HandshakePatience.TotalMilliseconds);
+            var tls = new SslStream(socket);
+            _ = closed.UnsafeRegister(_ => tls.Dispose(), null);
+            return (tls, await ShakeHandsAsync(tls, from, socket.Abort, closed, CancellationToken.None).ConfigureAwait(false));
+        }
+        finally
+        {
+            socket.IsAside = false;
+        }
+    }
+
     private async Task ServeAsync(ConnectionContext context, ConnectionDelegate next)
     {
-        var from = (context.RemoteEndPoint as IPEndPoint)?.Address;
+        var from = context.RemoteEndPoint as IPEndPoint;
 
         // A client may open a connection before it needs it.
         var isStopping = context.Features.Get<IConnectionLifetimeNotificationFeature>()?.ConnectionClosedRequested ?? default;
@@ -50,7 +80,7 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
             input.AdvanceTo(first.Buffer.Start);
             if (!isTls)
             {
-                context.Features.Set(new ConnectionSecurity { From = from });
+                context.Features.Set(new ConnectionSecurity { From = from?.Address });
                 await next(context).ConfigureAwait(false);
                 return;
             }
@@ -58,12 +88,8 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
             var plain = context.Transport;
             await using var tls = new SslStream(new TransportStream(plain));
             life.CancelAfter(HandshakePatience);
-            var set = credentials.Set;
-            var handshake = new ServerHandshake(set, protocol is { } name ? [name] : []);
-            await tls.AuthenticateAsServerAsync(handshake.Options, life.Token).ConfigureAwait(false);
-            _ = TrustWatch.FollowAsync(credentials, set, handshake.Trusted, EndAsUntrusted, context.ConnectionClosed);
-
-            context.Features.Set(ConnectionSecurity.Of(handshake, credentials, from));
+            var security = await ShakeHandsAsync(tls, from, EndAsUntrusted, context.ConnectionClosed, life.Token).ConfigureAwait(false);
+            context.Features.Set(security);
             context.Features.Set<ITlsApplicationProtocolFeature>(new Negotiated(tls));
             context.Transport = new TlsPipe(tls);
             try
@@ -79,7 +105,6 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
 
             void EndAsUntrusted()
             {
-                TrustHasEnded(log, context.RemoteEndPoint);
                 context.Features.Get<IConnectionLifetimeNotificationFeature>()?.RequestClose();
 
                 // The request under way may be that of a client whose files are new, too. A watch would never end.
@@ -90,10 +115,32 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
         }
         catch (Exception e) when (e is AuthenticationException or IOException or OperationCanceledException or ConnectionResetException)
         {
-            if (e is AuthenticationException)
-            {
-                HandshakeFailed(log, context.RemoteEndPoint, e.InnerException?.Message ?? e.Message);
-            }
+            // The client is gone or was refused, or the listener stops.
+        }
+    }
+
+    private async Task<ConnectionSecurity> ShakeHandsAsync(
+        SslStream tls, IPEndPoint? from, Action end, CancellationToken closed, CancellationToken cancellation)
+    {
+        var set = credentials.Set;
+        var handshake = new ServerHandshake(set, protocol is { } name ? [name] : []);
+        try
+        {
+            await tls.AuthenticateAsServerAsync(handshake.Options, cancellation).ConfigureAwait(false);
+        }
+        catch (AuthenticationException e)
+        {
+            HandshakeFailed(log, from, e.InnerException?.Message ?? e.Message);
+            throw;
+        }
+
+        _ = TrustWatch.FollowAsync(credentials, set, handshake.Trusted, EndAsUntrusted, closed);
+        return ConnectionSecurity.Of(handshake, credentials, from?.Address);
+
+        void EndAsUntrusted()
+        {
+            TrustHasEnded(log, from);
+            end();
         }
     }
 
@@ -122,24 +169,13 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
     private sealed class TransportStream(IDuplexPipe transport) : ConnectionStream
     {
         private readonly Stream _input = transport.Input.AsStream(leaveOpen: true);
-        private readonly Stream _output = transport.Output.AsStream(leaveOpen: true);
 
         public override ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default) =>
             _input.ReadAsync(buffer, cancellationToken);
-
-        public override Task<int> ReadAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
-            _input.ReadAsync(buffer, offset, count, cancellationToken);
 
         public override async ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default)
         {
             await transport.Output.WriteAsync(buffer, cancellationToken).ConfigureAwait(false);
         }
-
-        public override Task WriteAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
-            WriteAsync(buffer.AsMemory(offset, count), cancellationToken).AsTask();
-
-        public override int Read(byte[] buffer, int offset, int count) => throw new NotSupportedException();
-
-        public override void Write(byte[] buffer, int offset, int count) => throw new NotSupportedException();
     }
 }

@@ -11,6 +11,9 @@ public enum PublicationKind : byte
 
     /// <summary>Like <see cref="Count"/>, and the process publishes no more.</summary>
     Last = 2,
+
+    /// <summary>Like <see cref="Count"/>, with a note for the receiver's listener: a cursor of a listing.</summary>
+    Note = 3,
 }
 
 /// <summary>A message that a client has published at the sender, or only how many there were.</summary>

@@ -132,7 +132,7 @@ public sealed class Node_flags
     [Theory]
     [InlineData("can't be used together", "--join", "127.0.0.1:50052", "--mode", "sync")]
     [InlineData("one of raft", "--mode", "paxos")]
-    [InlineData("only off is possible", "--resp-cluster", "127.0.0.1:7101")]
+    [InlineData("--resp-cluster", "--resp-cluster", "0.0.0.0:7101")]
     [InlineData("can't be used together", "--join", "127.0.0.1:50052", "--shards", "4")]
     [InlineData("can't be used together", "--join", "wait", "--initial-cluster", "A=127.0.0.1:50051")]
     [InlineData("(or wait, or off)", "--join", "somewhere")]

@@ -14,15 +14,22 @@ public sealed class Running
     {
         var dir = Terminal.TempDir();
         var ports = FreeBases();
+
+        // Another program has the port of n2 for Redis clients.
+        var redis = ports.Http + 4;
+        using var other = new System.Net.Sockets.TcpListener(System.Net.IPAddress.Loopback, redis + 2);
+        other.Start();
         string[] arguments =
         [
-            "dev", "--data-dir", dir,
+            "dev", "--data-dir", dir, "--resp-base", $"{redis}",
             "--http-base", $"{ports.Http}", "--rpc-base", $"{ports.Rpc}", "--router-port", $"{ports.Router}",
         ];
         Env env = new() { ["FLOTILLA_ENDPOINT"] = $"127.0.0.1:{ports.Router}" };
         using (var dev = new DevProcess(arguments))
         {
             await dev.WaitForAsync("Flotilla is ready", Patience);
+            await dev.WaitForAsync($"redis://127.0.0.1:{redis + 1}", Patience);
+            await dev.WaitForAsync($"serve no Redis clients: {redis + 2}", Patience);
             Assert.Equal((0, ""), await Terminal.RunAsync(["put", "hello", "-5"], env) is var put ? (put.Exit, put.Err) : default);
             await dev.WaitForAsync("Data and logs:", Patience);
             var pid = int.Parse(

@@ -74,24 +74,27 @@ internal sealed class LoneLoop : IDisposable
 
     public async Task<CommandResult> Put(string key)
     {
-        var call = LocalCall.RentExecute(Command.Put(GatewayText.Bytes(key), GatewayText.Bytes("v")), NodeClock.Now.PlusMs(10_000));
+        var call = Call(Command.Put(GatewayText.Bytes(key), GatewayText.Bytes("v")));
         Assert.Equal(Posted.Taken, Loop.TrySubmit(Hosted, call));
-        return (await call.AsValueTask()).Result;
+        return (await call.Outcome).Result;
     }
 
     public async Task<CommandResult> Get(string key)
     {
-        var call = LocalCall.RentGet(GatewayText.Bytes(key), stale: false, NodeClock.Now.PlusMs(10_000));
+        var call = Call(Command.Get(GatewayText.Bytes(key)));
         Assert.Equal(Posted.Taken, Loop.TrySubmit(Hosted, call));
-        return (await call.AsValueTask()).Result;
+        return (await call.Outcome).Result;
     }
 
-    public Task<ScanPage> Scan()
+    public async Task<ScanPage> Scan()
     {
-        var call = new LocalScan(new ScanRequest(default, default, 10, 1000), stale: false, NodeClock.Now.PlusMs(10_000));
+        var call = Call(default, new ScanRequest(default, default, 10, 1000));
         Assert.Equal(Posted.Taken, Loop.TrySubmit(Hosted, call));
-        return call.Task;
+        return (await call.Outcome).Page!;
     }
+
+    public static LocalCall Call(Command command, ScanRequest? page = null) =>
+        new(new Calls.Ask(command, default, Stale: false, Forward: true, NodeClock.Now.PlusMs(60_000)) { Page = page });
 
     public void Dispose()
     {

@@ -81,14 +81,14 @@ internal sealed class RegisterLoop : IDisposable
     public TaskCompletionSource<Exception> Failed => _node.Failed;
 
     public Task<CommandResult> Put(string key, string value) =>
-        Ask(LocalCall.RentExecute(Command.Put(GatewayText.Bytes(key), GatewayText.Bytes(value)), NodeClock.Now.PlusMs(60_000)));
+        Ask(LoneLoop.Call(Command.Put(GatewayText.Bytes(key), GatewayText.Bytes(value))));
 
     /// <summary>Reads until there is an answer: after a start the replica must first be elected and apply its log.</summary>
     public async Task<string?> Get(string key)
     {
         CommandResult result = default;
         await Eventually.IsTrueAsync(
-            async () => (result = await Ask(LocalCall.RentGet(GatewayText.Bytes(key), stale: false, NodeClock.Now.PlusMs(60_000)))).Code
+            async () => (result = await Ask(LoneLoop.Call(Command.Get(GatewayText.Bytes(key))))).Code
                 != ResultCode.NotLeader,
             $"{key} is read");
         return result.Code == ResultCode.NotFound ? null
@@ -135,6 +135,6 @@ internal sealed class RegisterLoop : IDisposable
     private async Task<CommandResult> Ask(LocalCall call)
     {
         Assert.Equal(Posted.Taken, Loop.TrySubmit(Hosted, call));
-        return (await call.AsValueTask()).Result;
+        return (await call.Outcome).Result;
     }
 }

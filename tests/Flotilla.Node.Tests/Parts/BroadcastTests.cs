@@ -18,7 +18,7 @@ public sealed class BroadcastTests : IAsyncLifetime
 
     public ValueTask InitializeAsync()
     {
-        _broadcast.Serve(_subscribers);
+        _broadcast.Serve(_subscribers, static _ => { });
         _broadcast.Start(new Obstacles(NullLogger.Instance), fatal: null);
         return default;
     }

@@ -34,7 +34,7 @@ public sealed class ShardLoopTests
         Assert.All(answers, a => Assert.Equal(ResultCode.NotLeader, a.Code));
         Assert.Equal(ResultCode.NotLeader, (await neverRead).Code);
         Assert.Equal(ResultCode.NotLeader, (await neverScanned).Code);
-        var late = LocalCall.RentGet(GatewayText.Bytes("late"), stale: true, NodeClock.Now.PlusMs(1000));
+        var late = LoneLoop.Call(Command.Get(GatewayText.Bytes("late")));
         Assert.Equal(Posted.Closed, loop.Loop.TrySubmit(loop.Hosted, late));
     }
 

@@ -6,6 +6,7 @@ using Flotilla.Server.Redis;
 using Flotilla.Shards;
 using Flotilla.Testing;
 using Flotilla.Topology;
+using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node.Tests.Redis;
 
@@ -13,20 +14,16 @@ public sealed class RedisClientTests
 {
     private static readonly string Recordings = Path.Combine(WorkTree.Root, "tests", "redis");
 
+    private static readonly HostPort Any = new("127.0.0.1", 0);
+
     /// <summary>Commands of recorded clients that go on without them.</summary>
     private static readonly string[] Optional = ["client maint_notifications", "sentinel masters"];
 
     [Fact]
     public async Task Four_thousand_commands_are_answered_as_by_Redis_but_for_the_known_differences()
     {
-        await using var cluster = await StartAsync(nodes: 1);
-        using var compare = Process.Start(new ProcessStartInfo(
-            "python3", [Path.Combine(Recordings, "compare.py"), "127.0.0.1", $"{Of(cluster, 0).Port}", "--skip", "cluster"])
-        {
-            RedirectStandardOutput = true,
-            UseShellExecute = false,
-        })!;
-        var said = await compare.StandardOutput.ReadToEndAsync(TestContext.Current.CancellationToken);
+        await using var cluster = await TestCluster.StartAsync(1, change: static options => options with { Resp = Any, RespCluster = Any });
+        var said = await CompareAsync(Of(cluster, 0), "--skip") + await CompareAsync(cluster[0].RespCluster!.Value, "--only");
         var known = Path.Combine(Recordings, "differences.txt");
         if (Environment.GetEnvironmentVariable("FLOTILLA_UPDATE") == "1")
         {
@@ -40,7 +37,6 @@ public sealed class RedisClientTests
     public void Every_command_of_the_recorded_clients_is_known()
     {
         var unknown = Directory.GetFiles(Path.Combine(Recordings, "clients"))
-            .Where(static path => !path.Contains("cluster", StringComparison.Ordinal))
             .SelectMany(File.ReadAllLines)
             .Where(static line => line.StartsWith("> ", StringComparison.Ordinal))
             .Select(static line => $"{line.ToLowerInvariant()} ".Split(' '))
@@ -119,31 +115,51 @@ public sealed class RedisClientTests
     }
 
     [Fact]
-    public async Task A_scan_tells_every_key_that_was_there_all_the_time()
+    public async Task A_scan_tells_every_key_at_any_node_while_slots_move_and_a_node_dies()
     {
         await using var cluster = await StartAsync(nodes: 3);
-        using var client = await RedisConnection.OpenAsync(Of(cluster, 1).Port);
-        var writes = Enumerable.Range(0, 300).Select(static i => RedisConnection.Encode("SET", $"scan:{i}", "v"));
-        await client.WriteAsync(string.Concat(writes));
-        for (var i = 0; i < 300; i++)
+        var clients = await Task.WhenAll(Enumerable.Range(0, 3).Select(i => RedisConnection.OpenAsync(Of(cluster, i).Port)));
+        var keys = Enumerable.Range(0, 300).Select(static i => $"s:{i}").Order(StringComparer.Ordinal).ToArray();
+        Assert.Equal("+OK", await clients[0].AskAsync(["MSET", .. keys.SelectMany(static key => new[] { key, "v" })]));
+        var found = new List<string>();
+        for (var (page, cursor) = (0, "0"); page == 0 || cursor != "0"; page++)
         {
-            Assert.Equal("+OK", await client.ReadAsync());
-        }
+            if (page == 5)
+            {
+                _ = await cluster[0].Changes.AddShardAsync(new ShardId(4), address: null);
+            }
 
-        var found = new HashSet<string>(StringComparer.Ordinal);
-        var cursor = "0";
-        do
-        {
-            // The cursor and the keys, as in *[$5 *[$scan:1 $scan:2]].
-            var reply = await client.AskAsync($"SCAN {cursor} MATCH scan:* COUNT 7".Split(' '));
-            var words = reply!.Split(['*', '[', ']', '$', ' '], StringSplitOptions.RemoveEmptyEntries);
+            if (page == 30)
+            {
+                await cluster.KillAsync(2); // It has made the last cursor but one.
+            }
+
+            var words = await clients[page < 29 ? page % 3 : page % 2].AskWordsAsync($"SCAN {cursor} MATCH s:* COUNT 7");
             cursor = words[0];
-            found.UnionWith(words.Skip(1));
+            found.AddRange(words.Skip(1));
         }
-        while (cursor is not "0");
 
-        Assert.Equal(300, found.Count);
-        Assert.StartsWith("-ERR invalid cursor", await client.AskAsync("SCAN 12345".Split(' ')), StringComparison.Ordinal);
+        Assert.Equal(keys, found);
+        Assert.StartsWith("-ERR invalid cursor", await clients[0].AskAsync("SCAN 12345".Split(' ')), StringComparison.Ordinal);
+        Array.ForEach(clients, static client => client.Dispose());
+    }
+
+    [Theory]
+    [InlineData(ShardMode.Quorum, "quorum")]
+    [InlineData(ShardMode.Async, "async")]
+    public async Task What_a_mode_cannot_do_is_an_error_that_names_it(ShardMode mode, string name)
+    {
+        await using var cluster = await TestCluster.StartAsync(1, change: options => options with { Resp = Any, Mode = mode });
+        await Eventually.IsTrueAsync(() => cluster[0].Gateway.View.Shards.All(static shard => shard.IsOpen), "the mode has begun");
+        using var client = await RedisConnection.OpenAsync(Of(cluster, 0).Port);
+        Assert.Equal("+OK", await client.AskAsync("SET a 1".Split(' ')));
+        Assert.Equal("$1", await client.AskAsync("GET a".Split(' ')));
+        foreach (var command in new[] { "INCR a", "SET a 2 NX", "APPEND a 1", "HSET h f v", "DEL a" })
+        {
+            Assert.Matches($"^-ERR .*mode.* {name}", await client.AskAsync(command.Split(' ')));
+        }
+
+        Assert.Equal("_", await client.AskAsync("GET a".Split(' ')));
     }
 
     [Fact]
@@ -172,8 +188,19 @@ public sealed class RedisClientTests
         Assert.Equal("_", await later.AskAsync("GET a".Split(' ')));
     }
 
+    private static async Task<string> CompareAsync(HostPort server, string choice)
+    {
+        using var compare = Process.Start(new ProcessStartInfo(
+            "python3", [Path.Combine(Recordings, "compare.py"), server.Host, $"{server.Port}", choice, "cluster"])
+        {
+            RedirectStandardOutput = true,
+            UseShellExecute = false,
+        })!;
+        return await compare.StandardOutput.ReadToEndAsync(TestContext.Current.CancellationToken);
+    }
+
     private static Task<TestCluster> StartAsync(int nodes) =>
-        TestCluster.StartAsync(nodes, change: static options => options with { Resp = new HostPort("127.0.0.1", 0) });
+        TestCluster.StartAsync(nodes, change: static options => options with { Resp = Any });
 
     private static HostPort Of(TestCluster cluster, int node) => cluster[node].Resp!.Value;
 

@@ -1,3 +1,4 @@
+using System.Text;
 using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Server.Redis;
@@ -23,11 +24,11 @@ public sealed class SignInTests
             new RedisServerOptions(new RequestLimits()) { Listen = new HostPort("127.0.0.1", 0) },
             NullLoggerFactory.Instance,
             TestContext.Current.CancellationToken);
-        using var early = await RedisConnection.OpenAsync(server.Port);
+        using var early = await RedisConnection.OpenAsync(server.Address!.Value.Port);
         Assert.StartsWith("-LOADING ", await early.AskAsync("GET", "b/1"), StringComparison.Ordinal);
         server.Serve(new Served(store, access.Gate()));
 
-        using var client = await RedisConnection.OpenAsync(server.Port);
+        using var client = await RedisConnection.OpenAsync(server.Address!.Value.Port);
         foreach (var command in new[] { "GET b/1", "PING", "SUBSCRIBE news", "INFO", "FLUSHALL", "CLIENT LIST", "MULTI" })
         {
             Assert.Equal("-NOAUTH Authentication required.", await client.AskAsync(command.Split(' ')));
@@ -40,12 +41,46 @@ public sealed class SignInTests
         Assert.Equal("$ann", await client.AskAsync("ACL", "WHOAMI"));
         Assert.Equal("$", await client.AskAsync("GET", "b/1"));
         Assert.Equal("+OK", await client.AskAsync("SET", "a/1", "v"));
-        foreach (var command in new[] { "SET b/1 v", "MSET a/1 v b/1 v", "APPEND b/1 v", "RENAME a/1 b/{a/1}", "KEYS *", "CLIENT LIST" })
+        foreach (var command in new[] { "SET b/1 v", "MSET a/1 v b/1 v", "APPEND b/1 v", "RENAME a/1 b/{a/1}", "KEYS c*", "CLIENT LIST" })
         {
             Assert.Contains("NOPERM", await client.AskAsync(command.Split(' ')), StringComparison.Ordinal);
         }
 
         Assert.Equal("+RESET", await client.AskAsync("RESET"));
         Assert.Equal("-NOAUTH Authentication required.", await client.AskAsync("GET", "b/1"));
+    }
+
+    [Fact]
+    public async Task Listings_touch_only_what_the_user_may()
+    {
+        var access = new FakeAccess();
+        var token = await access.AddAsync("ann", "read d/", "write b/", "read b/1", "write f/");
+        var store = new FakeGateway();
+        foreach (var key in "a/1 b/1 b/2 b/3 c/1 d/1 e/1".Split(' '))
+        {
+            _ = await store.ExecuteAsync(Command.Put(Encoding.UTF8.GetBytes(key), "v"u8.ToArray()), default);
+        }
+
+        await using var server = await RedisServer.StartAsync(
+            new RedisServerOptions(new RequestLimits()) { Listen = new HostPort("127.0.0.1", 0) },
+            NullLoggerFactory.Instance,
+            TestContext.Current.CancellationToken);
+        server.Serve(new Served(store, access.Gate()));
+        using var client = await RedisConnection.OpenAsync(server.Address!.Value.Port);
+        Assert.Equal("+OK", await client.AskAsync("AUTH", token));
+        Assert.Equal(["b/1", "b/2", "b/3", "d/1"], await client.AskWordsAsync("KEYS *"));
+        Assert.Equal(["b/1", "d/1"], await client.AskWordsAsync("KEYS *1"));
+        Assert.Equal(":4", await client.AskAsync("DBSIZE"));
+        Assert.Matches("^\\$[bd]/", await client.AskAsync("RANDOMKEY"));
+        var found = new List<string>();
+        for (string[]? page = null; page is not ["0", ..]; found.AddRange(page[1..]))
+        {
+            page = await client.AskWordsAsync($"SCAN {page?[0] ?? "0"} COUNT 2");
+        }
+
+        Assert.Equal(["b/1", "b/2", "b/3", "d/1"], found);
+        Assert.Equal("+OK", await client.AskAsync("FLUSHALL"));
+        var left = await store.ScanAsync(new ScanRequest(default, default, 10, 1000), default);
+        Assert.Equal(["a/1", "c/1", "d/1", "e/1"], left.Records.Select(static record => Encoding.UTF8.GetString(record.Key.Span)));
     }
 }

@@ -26,8 +26,8 @@ public sealed class SubscriptionTests : IAsyncLifetime
     [Fact]
     public async Task A_subscriber_gets_the_messages_of_its_channels_and_patterns_in_order()
     {
-        using var subscriber = await RedisConnection.OpenAsync(_server.Port);
-        using var publisher = await RedisConnection.OpenAsync(_server.Port);
+        using var subscriber = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
+        using var publisher = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
         await subscriber.SendAsync("SUBSCRIBE", "news", "sport", "news");
         await ReadsAsync(subscriber, "*[$subscribe $news :1]", "*[$subscribe $sport :2]", "*[$subscribe $news :2]");
         Assert.Equal("*[$psubscribe $n* :3]", await subscriber.AskAsync("PSUBSCRIBE", "n*"));
@@ -48,7 +48,7 @@ public sealed class SubscriptionTests : IAsyncLifetime
     [Fact]
     public async Task In_version_2_a_subscriber_may_send_few_commands()
     {
-        using var subscriber = await RedisConnection.OpenAsync(_server.Port);
+        using var subscriber = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
         await subscriber.AskAsync("SUBSCRIBE", "news");
         Assert.Equal(
             "-ERR Can't execute 'get': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
@@ -66,7 +66,7 @@ public sealed class SubscriptionTests : IAsyncLifetime
     [Fact]
     public async Task In_version_3_messages_are_pushes_between_the_replies_to_any_command()
     {
-        using var subscriber = await RedisConnection.OpenAsync(_server.Port, protocol: 3);
+        using var subscriber = await RedisConnection.OpenAsync(_server.Address!.Value.Port, protocol: 3);
         Assert.Equal(">[$subscribe $news :1]", await subscriber.AskAsync("SUBSCRIBE", "news"));
         Assert.Equal("+PONG", await subscriber.AskAsync("PING"));
         Assert.Equal(":1", await subscriber.AskAsync("PUBLISH", "news", "1"));
@@ -78,8 +78,8 @@ public sealed class SubscriptionTests : IAsyncLifetime
     public async Task Messages_come_whole_while_the_subscriber_sends_commands()
     {
         const int count = 1000;
-        using var subscriber = await RedisConnection.OpenAsync(_server.Port, protocol: 3);
-        using var publisher = await RedisConnection.OpenAsync(_server.Port);
+        using var subscriber = await RedisConnection.OpenAsync(_server.Address!.Value.Port, protocol: 3);
+        using var publisher = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
         await subscriber.AskAsync("SUBSCRIBE", "news");
         var text = new string('x', 500);
         var publishing = PublishAsync();
@@ -113,12 +113,12 @@ public sealed class SubscriptionTests : IAsyncLifetime
     [Fact]
     public async Task Pubsub_describes_the_subscribers()
     {
-        using var subscriber = await RedisConnection.OpenAsync(_server.Port);
-        using var other = await RedisConnection.OpenAsync(_server.Port);
+        using var subscriber = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
+        using var other = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
         await subscriber.AskAsync("SUBSCRIBE", "news");
         await subscriber.AskAsync("PSUBSCRIBE", "n*");
         await other.AskAsync("PSUBSCRIBE", "n*");
-        using var client = await RedisConnection.OpenAsync(_server.Port);
+        using var client = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
         Assert.Equal("*[$news]", await client.AskAsync("PUBSUB", "CHANNELS"));
         Assert.Equal("*[]", await client.AskAsync("PUBSUB", "CHANNELS", "x*"));
         Assert.Equal("*[$news :1 $none :0]", await client.AskAsync("PUBSUB", "NUMSUB", "news", "none"));
@@ -133,7 +133,7 @@ public sealed class SubscriptionTests : IAsyncLifetime
     [Fact]
     public async Task Subscribing_has_no_place_in_a_transaction()
     {
-        using var client = await RedisConnection.OpenAsync(_server.Port);
+        using var client = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
         await client.AskAsync("MULTI");
         Assert.Equal("-ERR SUBSCRIBE inside MULTI is not allowed", await client.AskAsync("SUBSCRIBE", "news"));
         Assert.StartsWith("-EXECABORT", await client.AskAsync("EXEC"), StringComparison.Ordinal);
@@ -145,9 +145,9 @@ public sealed class SubscriptionTests : IAsyncLifetime
     [Fact]
     public async Task Who_does_not_read_its_messages_is_disconnected_and_others_are_not()
     {
-        using var slow = await RedisConnection.OpenAsync(_server.Port);
-        using var subscriber = await RedisConnection.OpenAsync(_server.Port);
-        using var publisher = await RedisConnection.OpenAsync(_server.Port);
+        using var slow = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
+        using var subscriber = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
+        using var publisher = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
         await slow.AskAsync("SUBSCRIBE", "news");
         await subscriber.AskAsync("SUBSCRIBE", "news");
         var text = new string('x', 1 << 20);
@@ -174,10 +174,10 @@ public sealed class SubscriptionTests : IAsyncLifetime
         var access = new FakeAccess();
         var token = await access.AddAsync("app", "read a");
         _server.Serve(new Served(new FakeGateway(), access.Gate()));
-        using var stranger = await RedisConnection.OpenAsync(_server.Port);
+        using var stranger = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
         Assert.StartsWith("-NOAUTH", await stranger.AskAsync("SUBSCRIBE", "news"), StringComparison.Ordinal);
-        using var subscriber = await RedisConnection.OpenAsync(_server.Port);
-        using var publisher = await RedisConnection.OpenAsync(_server.Port);
+        using var subscriber = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
+        using var publisher = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
         Assert.Equal("+OK", await subscriber.AskAsync("AUTH", token));
         await subscriber.AskAsync("SUBSCRIBE", "news");
         var other = await access.AddAsync("other", "read b");

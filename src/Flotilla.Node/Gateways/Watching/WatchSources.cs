@@ -151,10 +151,9 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
     private static async Task<WatchReply> AskAsync(PeerSession session, ShardRoute route, WatchPull pull, int waitMs)
     {
         // Any replica may answer, so a change of leader does not make the answer unclear.
-        var call = ForwardCall.Rent(route, anyReplica: true, NodeClock.Now.PlusMs(waitMs));
-        var answer = call.AsValueTask();
-        session.Forward(call, CallRequest.WatchOf(0, route.Shard, waitMs, pull));
-        var (outcome, reply) = await answer;
+        var call = new ForwardCall(route, anyReplica: true, NodeClock.Now.PlusMs(waitMs));
+        var request = CallRequest.WatchOf(0, route.Shard, waitMs, pull);
+        var (outcome, reply) = await session.ForwardAsync(call, request);
         return outcome == ForwardOutcome.Answered
             ? reply.Watch ?? WatchReply.Of(PullCode.NotServed)
             : WatchReply.Of(PullCode.Overloaded);

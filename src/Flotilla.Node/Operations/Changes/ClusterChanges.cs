@@ -362,10 +362,9 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
             return (new Asked(ChangeCode.NeedsUpgrade), $"its leader {leader} runs release {session.Remote.Release.Name}");
         }
 
-        var call = ForwardCall.Rent(route, anyReplica: false, NodeClock.Now.PlusMs(AnswerPatience.TotalMilliseconds));
-        var answer = call.AsValueTask();
-        session.Forward(call, CallRequest.ChangeOf(0, route.Shard, (int)AnswerPatience.TotalMilliseconds, change));
-        var (outcome, answered) = await answer;
+        var call = new ForwardCall(route, anyReplica: false, NodeClock.Now.PlusMs(AnswerPatience.TotalMilliseconds));
+        var request = CallRequest.ChangeOf(0, route.Shard, (int)AnswerPatience.TotalMilliseconds, change);
+        var (outcome, answered) = await session.ForwardAsync(call, request);
         return outcome == ForwardOutcome.Answered && answered.Change is { } said
             ? (
                 new Asked(said.Code, said.Incarnation, said.Index, leader, said.AccessVersion)

@@ -155,10 +155,9 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
             return nobody;
         }
 
-        var call = ForwardCall.Rent(route, anyReplica: true, NodeClock.Now.PlusMs(AnswerPatience.TotalMilliseconds));
-        var answer = call.AsValueTask();
-        session.Forward(call, CallRequest.ChangeOf(0, route.Shard, (int)AnswerPatience.TotalMilliseconds, change));
-        var (outcome, answered) = await answer;
+        var call = new ForwardCall(route, anyReplica: true, NodeClock.Now.PlusMs(AnswerPatience.TotalMilliseconds));
+        var request = CallRequest.ChangeOf(0, route.Shard, (int)AnswerPatience.TotalMilliseconds, change);
+        var (outcome, answered) = await session.ForwardAsync(call, request);
         return outcome == ForwardOutcome.Answered && answered.Change is { } said ? (said, answered.Detail) : nobody;
     }
 

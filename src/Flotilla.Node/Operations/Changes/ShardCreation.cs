@@ -142,11 +142,10 @@ internal sealed class ShardCreation(ClusterState cluster, PeerTransport transpor
 
         // The shard has no leader yet, so the call ends with the answer or at its deadline.
         var nobody = new ShardRoute(shard, default, ShardMembers.First([node]), SlotSet.Empty, local: null);
-        var call = ForwardCall.Rent(nobody, anyReplica: true, NodeClock.Now.PlusMs(Patience.TotalMilliseconds));
-        var answer = call.AsValueTask();
+        var call = new ForwardCall(nobody, anyReplica: true, NodeClock.Now.PlusMs(Patience.TotalMilliseconds));
         var create = new ShardChange(ChangeKind.CreateShard, node);
-        session.Forward(call, CallRequest.ChangeOf(0, shard, (int)Patience.TotalMilliseconds, create));
-        var (outcome, answered) = await answer;
+        var request = CallRequest.ChangeOf(0, shard, (int)Patience.TotalMilliseconds, create);
+        var (outcome, answered) = await session.ForwardAsync(call, request);
         return outcome == ForwardOutcome.Answered && answered.Change is { } said
             ? (said.Code, answered.Detail)
             : (

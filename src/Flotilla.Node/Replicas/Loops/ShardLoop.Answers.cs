@@ -1,4 +1,5 @@
 using System.Text;
+using Flotilla.Calls;
 using Flotilla.Node.Cluster;
 using Flotilla.Raft;
 using Flotilla.Shards;
@@ -13,20 +14,12 @@ internal sealed partial class ShardLoop
         var output = hosted.Output;
         foreach (var (id, result) in output.Replies)
         {
-            if (hosted.Calls.Remove(id) is { } call)
-            {
-                call.Mode = hosted.AnswersIn;
-                call.Complete(result, Words(hosted, in result));
-            }
+            hosted.Calls.Remove(id)?.Complete(new Outcome(result, null, default, Words(hosted, in result)) { Mode = hosted.AnswersIn });
         }
 
         foreach (var (id, page) in output.Pages)
         {
-            if (hosted.Calls.Remove(id) is { } call)
-            {
-                call.Mode = hosted.AnswersIn;
-                call.Complete(page);
-            }
+            hosted.Calls.Remove(id)?.Complete(new Outcome(default, page, default, null) { Mode = hosted.AnswersIn });
         }
     }
 

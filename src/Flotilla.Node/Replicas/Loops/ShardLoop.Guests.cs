@@ -1,4 +1,5 @@
 using System.Runtime.ExceptionServices;
+using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Node.Replicas.Loops;
 
@@ -11,10 +12,13 @@ internal sealed partial class ShardLoop
 {
     private volatile ExceptionDispatchInfo? _failure;
 
-    /// <summary>Runs a pass on this thread if the loop's own thread sleeps. The caller must have time for a pass.</summary>
+    /// <summary>
+    /// Runs a pass on this thread if the loop's own thread sleeps. The caller must have time for a pass. A <see cref="SocketLoop"/> runs it
+    /// at the end of its own pass, with the requests of all its clients.
+    /// </summary>
     public void Go()
     {
-        if (!_inbox.TryStandIn(out var inputs))
+        if (SocketLoop.TryPutOff(_go) || !_inbox.TryStandIn(out var inputs))
         {
             return;
         }

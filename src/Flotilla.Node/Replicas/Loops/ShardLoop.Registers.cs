@@ -57,10 +57,10 @@ internal sealed partial class ShardLoop
     {
         // Other kinds of writes do not go to registers, or were begun earlier, perhaps here.
         var isNewWrite =
-            call is { Kind: CallKind.Command, Command.WriteIdentity: null or WriteIdentity.ByRegister or WriteIdentity.Naming };
+            call is { Kind: CallKind.Command, Ask.Command.WriteIdentity: null or WriteIdentity.ByRegister or WriteIdentity.Naming };
         var objection = isNewWrite
             ? _services.Host.NoRegisterWritesBecause
-            : call is { Kind: not CallKind.Command, Stale: false }
+            : call is { Kind: not CallKind.Command, Ask.Stale: false }
                 && target.Replica is { HasNoRoom: true, Ownership.Mode: ShardMode.Async }
                     ? "its disk is full"
                     : null;

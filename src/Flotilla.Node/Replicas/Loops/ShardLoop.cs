@@ -31,6 +31,7 @@ internal sealed partial class ShardLoop
     private readonly List<HostedReplica> _touched = [];
     private readonly Deadlines _deadlines = new();
     private readonly Action<HostedReplica> _touch;
+    private readonly Action _go;
     private readonly List<OutboundMessage> _sendNow = [];
     private WalJob _job = WalJob.Rent();
     private (bool IsReluctant, bool IsFull, MemoryLevels Memory, Lateness Lateness, int Replicas) _told;
@@ -42,6 +43,7 @@ internal sealed partial class ShardLoop
     {
         _quiet = quiet;
         _touch = Touch;
+        _go = Go;
         _inbox = new Inbox(limits.Calls, limits.Messages, limits.Registers);
         _services = services;
         _thread = new Thread(Run) { IsBackground = true, Name = $"shard-loop-{number}" };
@@ -333,16 +335,17 @@ internal sealed partial class ShardLoop
 
         Volatile.Write(ref _callsBegun, _callsBegun + 1);
         var id = target.Calls.Add(call);
+        ref readonly var ask = ref call.Ask;
         switch (call.Kind)
         {
             case CallKind.Command:
-                target.Replica.Execute(id, call.Command, call.Deadline, clock);
+                target.Replica.Execute(id, ask.Command, ask.Deadline, clock);
                 break;
             case CallKind.Get:
-                target.Replica.Get(id, call.Command.Key, call.Stale, call.Deadline, clock);
+                target.Replica.Get(id, ask.Command.Key, ask.Stale, ask.Deadline, clock);
                 break;
             default:
-                target.Replica.Scan(id, call.Scan, call.Stale, call.Deadline, clock);
+                target.Replica.Scan(id, ask.Page!.Value, ask.Stale, ask.Deadline, clock);
                 break;
         }
     }
@@ -367,7 +370,7 @@ internal sealed partial class ShardLoop
             return true;
         }
 
-        if (call is { Kind: not CallKind.Command, Stale: false } && target.Replica is { HasNoRoom: true, Raft.Role: not Role.Leader })
+        if (call is { Kind: not CallKind.Command, Ask.Stale: false } && target.Replica is { HasNoRoom: true, Raft.Role: not Role.Leader })
         {
             // This replica may lack new entries, and would wait for them until its disk has room. The leader need not wait.
             call.Fail(ResultCode.NotLeader);

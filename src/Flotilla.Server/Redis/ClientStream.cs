@@ -1,0 +1,146 @@
+using System.Buffers;
+using System.Runtime.CompilerServices;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Wire.Resp;
+using Flotilla.Wire.Sockets;
+
+namespace Flotilla.Server.Redis;
+
+/// <summary>
+/// The bytes of one client: receives into its <see cref="Commands"/>, sends its replies, and bounds the memory of what has arrived. A
+/// connection that waits holds no buffer. One task uses it.
+/// </summary>
+/// <param name="socket">The connection.</param>
+/// <param name="stream">The socket, or TLS over it.</param>
+/// <param name="memory">The memory for long requests.</param>
+internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay memory) : IDisposable
+{
+    private const int ReadBytes = 16 << 10;
+
+    /// <summary>The most bytes of commands that wait while their client reads no replies: a quarter of the memory at most.</summary>
+    private const long MaxAheadBytes = 64 << 20;
+
+    /// <summary>How long a part of a long command may wait for more. It takes memory that other clients need.</summary>
+    private const int StalledMs = 30_000;
+
+    private Task<byte[]>? _aside; // A read that goes on while something is sent.
+    private long _heldBytes;
+    private bool _hasUnread;
+    private bool _hasEnded;
+
+    /// <summary>The commands that have arrived.</summary>
+    public RespReader Commands { get; } = new(RespLimits.BeforeSignIn);
+
+    /// <summary>Completes when <see cref="ReceiveAsync"/> need not wait. Replies may be sent meanwhile.</summary>
+    public Task Arrival => _hasUnread || _hasEnded ? Task.CompletedTask : _aside ??= ReadAsideAsync();
+
+    /// <summary>Waits for more bytes. False if the client sends no more.</summary>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
+    public async ValueTask<bool> ReceiveAsync()
+    {
+        if (!_hasUnread && !_hasEnded)
+        {
+            using var stalled = _heldBytes == 0 ? null : socket.AbortAfter(StalledMs);
+            if (_aside is not null)
+            {
+                TakeAside(await _aside);
+            }
+            else
+            {
+                _ = await stream.ReadAsync(Memory<byte>.Empty);
+                Took(await stream.ReadAsync(Commands.Room(ReadBytes)));
+            }
+        }
+
+        (var hasMore, _hasUnread) = (_hasUnread, false);
+        return hasMore;
+    }
+
+    /// <summary>
+    /// Sends replies. Many libraries read none until they have sent all commands of a pipeline. So while this waits for the client, it
+    /// goes on receiving, or both sides would wait for each other.
+    /// </summary>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public async ValueTask SendAsync(ReadOnlyMemory<byte> replies)
+    {
+        var sent = stream.WriteAsync(replies);
+        if (sent.IsCompleted)
+        {
+            await sent;
+            return;
+        }
+
+        var sending = sent.AsTask();
+        while (!_hasEnded && Commands.Waiting < Math.Min(MaxAheadBytes, memory.MaxBytes / 4) && TryHold(Commands.Waiting + ReadBytes)
+            && await Task.WhenAny(sending, _aside ??= ReadAsideAsync()) != sending && _aside.IsCompletedSuccessfully)
+        {
+            TakeAside(await _aside);
+        }
+
+        await sending;
+    }
+
+    /// <summary>Reserves memory for the bytes that wait, until <see cref="Release"/>. False if there is none.</summary>
+    public bool TryHold() => TryHold(Commands.Waiting);
+
+    /// <summary>All complete commands are answered, so only a long part of a command keeps its memory.</summary>
+    public void Release() => ReleaseAbove(Commands.Waiting > UnderWay.Small ? Commands.Waiting : 0);
+
+    /// <summary>Cuts the connection. Any thread.</summary>
+    public void Abort() => socket.Abort();
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        ReleaseAbove(0);
+        Commands.Dispose();
+    }
+
+    private bool TryHold(long bytes)
+    {
+        if (bytes > Math.Max(UnderWay.Small, _heldBytes))
+        {
+            if (!memory.TryTake(bytes - _heldBytes))
+            {
+                return false;
+            }
+
+            _heldBytes = bytes;
+        }
+
+        return true;
+    }
+
+    private void ReleaseAbove(long bytes)
+    {
+        if (_heldBytes > bytes)
+        {
+            memory.Return(_heldBytes - bytes);
+            _heldBytes = bytes;
+        }
+    }
+
+    // It has a buffer of its own, because commands are taken from the reader while it waits.
+    private async Task<byte[]> ReadAsideAsync()
+    {
+        _ = await stream.ReadAsync(Memory<byte>.Empty);
+        using var buffer = MemoryPool<byte>.Shared.Rent(ReadBytes);
+        var count = await stream.ReadAsync(buffer.Memory);
+        return buffer.Memory[..count].ToArray();
+    }
+
+    private void TakeAside(byte[] bytes)
+    {
+        _aside = null;
+        bytes.CopyTo(Commands.Room(Math.Max(1, bytes.Length)));
+        Took(bytes.Length);
+    }
+
+    private void Took(int count)
+    {
+        Commands.Took(count);
+        _hasUnread |= count > 0;
+        _hasEnded = count == 0;
+    }
+}

@@ -1,0 +1,120 @@
+using System.Security.Cryptography;
+using System.Text;
+using Flotilla.Contracts;
+using Flotilla.Node;
+using Flotilla.Raft;
+using Flotilla.Topology;
+
+namespace Flotilla.Server.Redis;
+
+/// <summary>A node with a cluster port, as clients of a Redis Cluster see it.</summary>
+/// <param name="Id">40 hexadecimal digits, the same for as long as the node has its name.</param>
+/// <param name="Address">Its cluster port.</param>
+/// <param name="IsSelf">It is this node.</param>
+/// <param name="IsAlive">It answers this node.</param>
+internal sealed record Master(string Id, HostPort Address, bool IsSelf, bool IsAlive)
+{
+    /// <summary>Its slots, in order.</summary>
+    public List<(int First, int Last)> Ranges { get; } = [];
+}
+
+/// <summary>
+/// Gives each slot a master, as Redis Cluster has one. It only spreads the clients: any node can carry out any command, so a map that is
+/// old or differs from that of another node does no harm. Immutable once made.
+/// </summary>
+/// <remarks>
+/// A shard has an order of nodes: its preferred leader, its other voters, all others. The first one that answers is the master. So the map
+/// stays while leaders move. All nodes have the same order, and a node sends a client only to one before itself, so never in a circle.
+/// </remarks>
+internal sealed class MasterMap
+{
+    private const ushort None = ushort.MaxValue;
+
+    // Places in All. An array of references would be a large object, which only a full garbage collection frees.
+    private readonly ushort[] _bySlot = new ushort[Slot.Count];
+
+    /// <summary>Makes the map of a node that has a cluster port.</summary>
+    public MasterMap(ClusterView view)
+    {
+        var masters = view.Nodes.Where(static node => node.RespCluster is not null).ToDictionary(
+            static node => node.Node,
+            node => new Master(IdOf(view, node.Node), HostPort.Parse(node.RespCluster!), node.Node == view.Node, node.Alive));
+        Master[] all = [.. masters.OrderBy(static pair => pair.Key).Select(static pair => pair.Value)];
+        (All, Self) = (all, masters[view.Node]);
+        Array.Fill(_bySlot, None);
+        var alive = view.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();
+        foreach (var shard in view.Shards)
+        {
+            var voters = shard.Voters.Order().ToArray();
+            var turn = Math.Max(0, Array.IndexOf(voters, shard.Preferred));
+            var order = voters[turn..].Concat(voters[..turn]).Select(masters.GetValueOrDefault).OfType<Master>().Concat(All);
+
+            // A node that is cut off must not claim all slots, or clients that ask it would stay with it.
+            var serves = !shard.Leader.IsNone || voters.Count(alive.Contains) > voters.Length / 2;
+            var master = (ushort)Array.IndexOf(all, order.First(one => one.IsAlive || !serves));
+            foreach (var (first, last) in shard.Ranges)
+            {
+                _bySlot.AsSpan(first..(last + 1)).Fill(master);
+                SlotsDown += serves ? 0 : last - first + 1;
+            }
+        }
+
+        // Clients refuse a map with gaps, and a slot may have no known owner while it moves.
+        for (var (first, next) = (0, 1); first < Slot.Count; first = next++)
+        {
+            var master = _bySlot[first] == None ? (ushort)Array.IndexOf(all, Self) : _bySlot[first];
+            while (next < Slot.Count && (_bySlot[next] == master || _bySlot[next] == None))
+            {
+                next++;
+            }
+
+            _bySlot.AsSpan(first..next).Fill(master);
+            all[master].Ranges.Add((first, next - 1));
+        }
+
+        Own = SlotSet.Where(slot => Of(slot).IsSelf);
+    }
+
+    /// <summary>All masters, also those without slots.</summary>
+    public IReadOnlyList<Master> All { get; }
+
+    /// <summary>This node.</summary>
+    public Master Self { get; }
+
+    /// <summary>The slots of this node.</summary>
+    public SlotSet Own { get; }
+
+    /// <summary>How many slots belong to shards of which this node knows no leader and no majority.</summary>
+    public int SlotsDown { get; }
+
+    /// <summary>The master of a slot.</summary>
+    public Master Of(Slot slot) => All[_bySlot[slot.Value]];
+
+    private static string IdOf(ClusterView view, NodeId node) =>
+        Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes($"{view.ClusterId:x16} {node}")))[..40];
+}
+
+/// <summary>The newest <see cref="MasterMap"/> of this node. Making one is too slow for each command. Thread-safe.</summary>
+internal sealed class KnownMasters
+{
+    /// <summary>The age up to which a map is told to clients.</summary>
+    public const int FreshMs = 20;
+
+    /// <summary>The age up to which a map lets a command run here, which is never wrong.</summary>
+    public const int UsableMs = 500;
+
+    private volatile Made? _last;
+
+    /// <summary>A map of at most this age.</summary>
+    public MasterMap Get(IGateway gateway, int maxAgeMs)
+    {
+        if (_last is not { } last || Environment.TickCount64 - last.AtMs > maxAgeMs)
+        {
+            _last = last = new Made(new MasterMap(gateway.View), Environment.TickCount64);
+        }
+
+        return last.Map;
+    }
+
+    private sealed record Made(MasterMap Map, long AtMs);
+}

@@ -1,0 +1,80 @@
+using System.Globalization;
+using Flotilla.Contracts;
+using Flotilla.Node.Tests.Clusters;
+using Flotilla.Testing;
+
+namespace Flotilla.Node.Tests.Redis;
+
+public sealed class ClusterPortTests
+{
+    [Fact]
+    public async Task Each_key_has_one_master_and_another_one_once_that_is_dead()
+    {
+        await using var cluster = await TestCluster.StartAsync(
+            3, change: static options => options with { RespCluster = new HostPort("127.0.0.1", 0) });
+        await Eventually.IsTrueAsync(
+            () => cluster.Running.SelectMany(i => cluster[i].Gateway.View.Nodes).All(static node => node.Alive && node.RespCluster is { }),
+            "all nodes know each other's ports");
+        var ports = cluster.Running.Select(i => cluster[i].RespCluster!.Value.Port).ToArray();
+        var clients = await Task.WhenAll(ports.Select(static port => RedisConnection.OpenAsync(port)));
+        var slots = await clients[0].AskAsync("CLUSTER", "SLOTS");
+        Assert.Equal(slots, await clients[1].AskAsync("CLUSTER", "SLOTS"));
+        Assert.Contains("cluster_state:ok", await clients[0].AskAsync("CLUSTER", "INFO"), StringComparison.Ordinal);
+
+        var masters = new List<int>();
+        for (var i = 0; i < 60; i++)
+        {
+            masters.Add(await SetAsync(from: i % 3, $"k{i}"));
+        }
+
+        // Clients ask every master, and add up the answers.
+        for (var node = 0; node < 3; node++)
+        {
+            var own = Enumerable.Range(0, 60).Where(i => masters[i] == node).Select(static i => $"k{i}")
+                .Order(StringComparer.Ordinal).ToArray();
+            Assert.NotEmpty(own);
+            Assert.Equal(own, await clients[node].AskWordsAsync("KEYS *"));
+            Assert.Equal($":{own.Length}", await clients[node].AskAsync("DBSIZE"));
+        }
+
+        var key = $"k{masters.IndexOf(2)}";
+        var slot = (await clients[0].AskAsync("CLUSTER", "KEYSLOT", key))![1..];
+        Assert.Equal([key], await clients[2].AskWordsAsync($"CLUSTER GETKEYSINSLOT {slot} 5"));
+        Assert.Equal(":1", await clients[2].AskAsync("CLUSTER", "COUNTKEYSINSLOT", slot));
+        Assert.Equal(":0", await clients[0].AskAsync("CLUSTER", "COUNTKEYSINSLOT", slot));
+
+        var moved = $"-MOVED {slot} 127.0.0.1:{ports[2]}";
+        foreach (var (command, reply) in new[]
+        {
+            ("ASKING", "+OK"), ($"GET {key}", "$v"), ($"GET {key}", moved), ("READONLY", "+OK"), ($"GET {key}", "$v"),
+            ($"INCR {key}", moved), ("READWRITE", "+OK"), ("MULTI", "+OK"), ($"SET {key} lost", moved),
+            ("EXEC", "-EXECABORT Transaction discarded because of previous errors."),
+        })
+        {
+            Assert.Equal(reply, await clients[0].AskAsync(command.Split(' ')));
+        }
+
+        await cluster.KillAsync(2);
+        await Eventually.IsTrueAsync(
+            async () => !(await clients[0].AskAsync("CLUSTER", "SLOTS") + await clients[1].AskAsync("CLUSTER", "SLOTS"))
+                .Contains($":{ports[2]} ", StringComparison.Ordinal),
+            "the dead node has no slots");
+        Assert.Contains($":{ports[2]}@0 master,fail ", await clients[0].AskAsync("CLUSTER", "NODES"), StringComparison.Ordinal);
+        Assert.NotEqual(2, await SetAsync(from: 1, key));
+        Array.ForEach(clients, static client => client.Dispose());
+
+        // Follows one redirect at most, and returns the master.
+        async Task<int> SetAsync(int from, string key)
+        {
+            var reply = await clients[from].AskAsync("SET", key, "v");
+            if (reply!.Split(' ', ':') is ["-MOVED", _, _, var port])
+            {
+                from = Array.IndexOf(ports, int.Parse(port, CultureInfo.InvariantCulture));
+                reply = await clients[from].AskAsync("SET", key, "v");
+            }
+
+            Assert.Equal("+OK", reply);
+            return from;
+        }
+    }
+}

@@ -1,0 +1,162 @@
+using System.Net;
+using System.Net.Sockets;
+using Flotilla.Contracts;
+using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Server.Redis;
+using Flotilla.Server.Requests;
+using Flotilla.Server.Tests.Fakes;
+using Flotilla.Shards;
+using Flotilla.Testing;
+using Microsoft.Extensions.Logging.Abstractions;
+
+namespace Flotilla.Server.Tests.Redis;
+
+/// <summary>The connections of Redis clients: TLS, long pipelines, limits, and the end.</summary>
+public sealed class ConnectionTests : IAsyncDisposable
+{
+    private readonly TestCertificates _certificates = new();
+    private readonly FakeGateway _store = new();
+    private readonly UnderWay _memory = new(128 << 20);
+    private RedisServer? _server;
+
+    public async ValueTask DisposeAsync()
+    {
+        await (_server?.DisposeAsync() ?? default);
+        _certificates.Dispose();
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task A_client_may_send_a_long_pipeline_before_it_reads_a_reply(bool isTls)
+    {
+        // Both directions have more bytes than the system keeps for a connection.
+        var port = await StartAsync(isTls);
+        using var client = await (isTls ? RedisConnection.OpenTlsAsync(port, _certificates) : RedisConnection.OpenAsync(port));
+        var text = new string('x', 10_000);
+        await client.WriteAsync(string.Concat(Enumerable.Range(0, 2500).Select(i => RedisConnection.Encode("ECHO", $"{i}{text}"))));
+        for (var i = 0; i < 2500; i++)
+        {
+            Assert.Equal($"${i}{text}", await client.ReadAsync());
+        }
+
+        Assert.Equal("+PONG", await client.AskAsync("PING"));
+        Assert.Equal(0, _memory.Held);
+    }
+
+    [Fact]
+    public async Task A_client_that_never_reads_takes_a_bounded_part_of_the_memory_and_delays_nobody()
+    {
+        var port = await StartAsync();
+        using var other = await RedisConnection.OpenAsync(port);
+        using (var deaf = await RedisConnection.OpenAsync(port))
+        {
+            var sending = deaf.WriteAsync(string.Concat(Enumerable.Repeat(RedisConnection.Encode("ECHO", new string('x', 1 << 20)), 100)));
+            while (_memory.Held < _memory.MaxBytes / 4)
+            {
+                Assert.False(sending.IsCompleted);
+                Assert.Equal("+PONG", await other.AskAsync("PING"));
+            }
+
+            Assert.Equal("+PONG", await other.AskAsync("PING"));
+            Assert.InRange(_memory.Held, 0, (_memory.MaxBytes / 4) + (1 << 20));
+        }
+
+        await UntilAsync(() => _memory.Held == 0);
+    }
+
+    [Fact]
+    public async Task A_client_that_has_ended_its_direction_gets_all_replies()
+    {
+        using var client = await RedisConnection.OpenAsync(await StartAsync());
+        await client.WriteAsync("SET a 1\r\nGET a\r\n");
+        client.EndSending();
+        Assert.Equal("+OK", await client.ReadAsync());
+        Assert.Equal("$1", await client.ReadAsync());
+        Assert.Null(await client.ReadAsync());
+    }
+
+    [Fact]
+    public async Task A_port_with_TLS_refuses_plain_clients_and_brings_messages_to_subscribers()
+    {
+        var port = await StartAsync(isTls: true);
+        using var plain = await RedisConnection.OpenAsync(port);
+        Assert.StartsWith("-ERR This port speaks TLS only", await plain.AskAsync("SET", "a", "1"), StringComparison.Ordinal);
+        Assert.Null(await plain.ReadAsync());
+        Assert.Empty(_store.Writes);
+
+        using var subscriber = await RedisConnection.OpenTlsAsync(port, _certificates);
+        using var publisher = await RedisConnection.OpenTlsAsync(port, _certificates);
+        Assert.Equal("*[$subscribe $news :1]", await subscriber.AskAsync("SUBSCRIBE", "news"));
+        Assert.Equal(":1", await publisher.AskAsync("PUBLISH", "news", "hello"));
+        Assert.Equal("*[$message $news $hello]", await subscriber.ReadAsync());
+        Assert.Equal("*[$pong $]", await subscriber.AskAsync("PING"));
+    }
+
+    [Fact]
+    public async Task A_listener_that_stops_answers_what_is_under_way_and_closes_idle_connections()
+    {
+        var port = await StartAsync();
+        using var idle = await RedisConnection.OpenAsync(port);
+        using var busy = await RedisConnection.OpenAsync(port);
+        Assert.Equal("+PONG", await idle.AskAsync("PING"));
+        var written = new TaskCompletionSource<Answer>();
+        _store.AnswerAll(() => written.Task);
+        await busy.SendAsync("SET", "a", "1");
+        await UntilAsync(() => !_store.Writes.IsEmpty);
+
+        var stopped = _server!.StopAsync(TestContext.Current.CancellationToken);
+        Assert.Null(await idle.ReadAsync());
+        written.SetResult(FakeGateway.Answered(ResultCode.Ok));
+        Assert.Equal("+OK", await busy.ReadAsync());
+        Assert.Null(await busy.ReadAsync());
+        await stopped;
+        Assert.Equal(0, _server.Connections.Open);
+    }
+
+    [Fact]
+    public async Task A_port_that_is_in_use_ends_the_start_unless_the_node_may_do_without()
+    {
+        using var other = new TcpListener(IPAddress.Loopback, 0);
+        other.Start();
+        var options = new RedisServerOptions(new RequestLimits())
+        {
+            Listen = new HostPort("localhost", 0),
+            ListenAsCluster = new HostPort("127.0.0.1", ((IPEndPoint)other.LocalEndpoint).Port),
+        };
+        var failure = await Assert.ThrowsAsync<NodeFailedException>(
+            () => RedisServer.StartAsync(options, NullLoggerFactory.Instance, TestContext.Current.CancellationToken));
+        Assert.Contains("choose another port with --resp-cluster", failure.Message, StringComparison.Ordinal);
+
+        _server = await RedisServer.StartAsync(
+            options with { IfFree = true }, NullLoggerFactory.Instance, TestContext.Current.CancellationToken);
+        Assert.Null(_server.ClusterAddress);
+        using var client = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
+        Assert.StartsWith("-LOADING ", await client.AskAsync("PING"), StringComparison.Ordinal);
+    }
+
+    private static async Task UntilAsync(Func<bool> isSo)
+    {
+        using var patience = new CancellationTokenSource(TimeSpan.FromSeconds(60));
+        while (!isSo())
+        {
+            await Task.Delay(TimeSpan.FromMilliseconds(5), patience.Token);
+        }
+    }
+
+    private async Task<int> StartAsync(bool isTls = false)
+    {
+        _server = await RedisServer.StartAsync(
+            new RedisServerOptions(new RequestLimits { UnderWay = _memory })
+            {
+                Listen = new HostPort("127.0.0.1", 0),
+                Loops = 2,
+                Credentials = isTls ? _certificates.NodeCredentials() : null,
+            },
+            NullLoggerFactory.Instance,
+            TestContext.Current.CancellationToken);
+        _server.Serve(new Served(_store));
+        return _server.Address!.Value.Port;
+    }
+}

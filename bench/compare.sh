@@ -1,21 +1,21 @@
 #!/usr/bin/env bash
-# Flotilla beside etcd and Redis: three servers each, fsync on, on one machine, one system after the other, with the same program as
+# Flotilla beside etcd, Redis and Garnet: fsync on, on one machine, one system after the other, with the same program as
 # load. Prints medians over all rounds and ratios, as tables. What is measured, and how: docs/performance.md.
 #
 #   bench/compare.sh [--rounds N] [--systems LIST] [SECONDS_PER_POINT] [CLIENTS…]
 #
-#   bench/compare.sh                              three rounds, 3 s a point, 1 64 256 clients: 10 minutes
-#   bench/compare.sh --rounds 1 2 64              a quick look: one minute
-#   bench/compare.sh --systems redis,flotilla     without etcd
+#   bench/compare.sh                              three rounds, 3 s a point, 1 50 256 clients: 25 minutes
+#   bench/compare.sh --rounds 1 2 64              a quick look: three minutes
+#   bench/compare.sh --systems redis,flotilla     without etcd and Garnet
 #
-# Needs apt-get install etcd-server redis-server; goes on without what is missing.
+# Goes on without the systems that are not installed, and says how to get them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-usage() { echo "usage: bench/compare.sh [--rounds N] [--systems etcd,redis,flotilla] [SECONDS_PER_POINT] [CLIENTS…]" >&2; exit 2; }
+usage() { echo "usage: bench/compare.sh [--rounds N] [--systems etcd,redis,garnet,flotilla] [SECONDS_PER_POINT] [CLIENTS…]" >&2; exit 2; }
 
 rounds=3
-systems=etcd,redis,flotilla
+systems=etcd,redis,garnet,flotilla
 while [[ ${1:-} == -* ]]; do
     case $1 in
         --rounds) rounds=${2:-} ;;
@@ -27,21 +27,22 @@ done
 seconds=${1:-3}
 shift || true
 clients=("$@")
-[ $# -gt 0 ] || clients=(1 64 256)
+[ $# -gt 0 ] || clients=(1 50 256)
 [[ $rounds =~ ^[1-9][0-9]*$ && $seconds =~ ^[0-9]*\.?[0-9]+$ && "${clients[*]}" =~ ^[1-9][0-9\ ]*$ ]] || usage
 
 chosen=()
 for system in ${systems//,/ }; do
     case $system in
-        etcd) program=etcd package=etcd-server ;;
-        redis) program=redis-server package=redis-server ;;
-        flotilla) program=dotnet package=dotnet-sdk-10.0 ;;
+        etcd) program=etcd how="apt-get install etcd-server" ;;
+        redis) program=redis-server how="apt-get install redis-server" ;;
+        garnet) program=garnet-server how="dotnet tool install --global garnet-server" ;;
+        flotilla) program=dotnet how="apt-get install dotnet-sdk-10.0" ;;
         *) usage ;;
     esac
     if command -v $program >/dev/null; then
         chosen+=("$system")
     else
-        echo "without $system, which is not installed: apt-get install $package" >&2
+        echo "without $system, which is not installed: $how" >&2
     fi
 done
 
@@ -136,21 +137,30 @@ measure_redis() {
     measure redis "${server[*]}" load
 }
 
+# One server: Garnet can't wait for a replica.
+measure_garnet() {
+    local server
+    ports server
+    start g garnet-server --port "${server[0]}" --bind 127.0.0.1 --checkpointdir "$work/g" --memory 1g --index 64m \
+        --aof --aof-commit-freq 0 --aof-commit-wait
+    until_ready "exec 3<>/dev/tcp/127.0.0.1/${server[0]}"
+    measure garnet "${server[0]}" "${clients[@]}"
+    measure garnet "${server[0]}" load
+}
+
 measure_flotilla() {
-    local http rpc cluster="" i
+    local http rpc resp cluster="" i way
     ports http
     ports rpc
+    ports resp
     for i in 0 1 2; do cluster+=",n$i=127.0.0.1:${rpc[i]}"; done
     for i in 0 1 2; do
         start "n$i" "${flotilla[@]}" node --node-id "n$i" --http "127.0.0.1:${http[i]}" --rpc "127.0.0.1:${rpc[i]}" \
-            --data-dir "$work/n$i" --initial-cluster "${cluster#,}"
+            --resp "127.0.0.1:${resp[i]}" --data-dir "$work/n$i" --initial-cluster "${cluster#,}"
     done
     until_ready "for p in ${http[*]}; do curl -fsS http://127.0.0.1:\$p/readyz || exit 1; done"
-    measure flotilla "${rpc[*]}" "${clients[@]}"
-    measure flotilla-http "${http[*]}" "${clients[@]}"
-    measure flotilla-auto "${http[*]}" "${clients[@]}"
-    measure flotilla "${rpc[*]}" load
-    measure flotilla-http "${http[*]}" load
+    for way in flotilla{,-leader,-http,-auto,-resp,-resp-all}; do measure "$way" "${http[*]}" "${clients[@]}"; done
+    for way in flotilla{,-http,-resp}; do measure "$way" "${http[*]}" load; done
 }
 
 for round in $(seq "$rounds"); do

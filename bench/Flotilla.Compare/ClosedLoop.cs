@@ -16,6 +16,12 @@ internal enum Operation
     /// <summary>Gets a random key.</summary>
     Get,
 
+    /// <summary>Sends 16 puts of random keys together. Only for Redis's protocol.</summary>
+    Put16,
+
+    /// <summary>The same with gets.</summary>
+    Get16,
+
     /// <summary>Puts many new records at once.</summary>
     Load,
 }
@@ -23,14 +29,23 @@ internal enum Operation
 /// <summary>Clients that each send the next request when the last one is answered. Keys have 16 bytes, values 100 bytes.</summary>
 internal sealed class ClosedLoop(IReadOnlyList<IConnection> connections)
 {
-    public const int LoadedAtOnce = 100;
-
+    private const int LoadedAtOnce = 100;
+    private const int Pipelined = 16;
     private const int Keys = 10_000;
     private static readonly byte[] Value = Encoding.ASCII.GetBytes(new string('v', 100));
+    private static readonly byte[][] Known = [.. Enumerable.Range(0, Keys).Select(static i => Key(i))];
 
     // Starts at another key in each process, so that loaded records are new even if an earlier process has used the same servers.
     private static long _loaded = Environment.ProcessId * 10_000_000L;
     private int _filled;
+
+    /// <summary>How many records one request of an operation is about.</summary>
+    public static int RecordsOf(Operation operation) => operation switch
+    {
+        Operation.Load => LoadedAtOnce,
+        Operation.Put16 or Operation.Get16 => Pipelined,
+        _ => 1,
+    };
 
     /// <summary>Puts every key that the measurements use, so that gets find a record.</summary>
     public Task FillAsync() => RunAsync(Operation.Fill, () => _filled >= Keys);
@@ -66,8 +81,10 @@ internal sealed class ClosedLoop(IReadOnlyList<IConnection> connections)
             var good = await (operation switch
             {
                 Operation.Fill => connection.PutAsync(Key(Interlocked.Increment(ref _filled) - 1), Value),
-                Operation.Put => connection.PutAsync(Key(random.Next(Keys)), Value),
-                Operation.Get => connection.GetAsync(Key(random.Next(Keys))),
+                Operation.Put => connection.PutAsync(Known[random.Next(Keys)], Value),
+                Operation.Get => connection.GetAsync(Known[random.Next(Keys)]),
+                Operation.Put16 => connection.LoadAsync(random.GetItems(Known, Pipelined), Value),
+                Operation.Get16 => ((RedisConnection)connection).GetAsync(random.GetItems(Known, Pipelined)),
                 _ => LoadAsync(connection),
             });
             if (good)

@@ -23,5 +23,5 @@ internal sealed record Measurement(
 
     public override string ToString() => string.Create(
         CultureInfo.InvariantCulture,
-        $"{System}\t{Operation}\t{Clients}\t{PerSecond:F0}\t{P50:F2}\t{P99:F2}\t{CpuMicroseconds:F0}\t{ContextSwitches:F2}\t{Errors}");
+        $"{System}\t{Operation}\t{Clients}\t{PerSecond:F0}\t{P50:F2}\t{P99:F2}\t{CpuMicroseconds:F1}\t{ContextSwitches:F2}\t{Errors}");
 }

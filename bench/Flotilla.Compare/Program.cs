@@ -7,7 +7,7 @@ using Flotilla.Contracts;
 //   Flotilla.Compare SYSTEM HOST:PORT,… PID,… SECONDS CLIENTS…    measures puts and gets; prints a line for each point
 //   Flotilla.Compare SYSTEM HOST:PORT,… PID,… SECONDS load        measures a load of many records
 //   Flotilla.Compare report < LINES                               prints the medians as tables
-// SYSTEM is etcd, etcd-leader, redis (the first address must be the master), flotilla, flotilla-http or flotilla-auto.
+// SYSTEM is an id of Report.cs. For Redis the first address must be the master; for Flotilla the addresses are those of HTTP.
 // The PIDs are those of the servers.
 const int LoadClients = 16;
 if (args is ["report"])
@@ -31,6 +31,17 @@ if (system == "etcd-leader")
 {
     endpoints = [await EtcdConnection.LeaderAsync(endpoints)];
 }
+else if (system is "flotilla" or "flotilla-leader" or "flotilla-resp" or "flotilla-resp-all")
+{
+    using var asker = new FlotillaClient(new FlotillaClientOptions { Endpoints = endpoints });
+    var config = (await asker.ConfigAsync()).Document ?? throw new IOException("the nodes do not answer");
+    var leader = config.Shards.GroupBy(static shard => shard.Leader, StringComparer.Ordinal).MaxBy(static led => led.Count())!.Key;
+    endpoints = [.. config.Nodes
+        .Where(node => system is "flotilla" or "flotilla-resp-all" || node.Id == leader)
+        .Select(node => Address(system.Contains("resp", StringComparison.Ordinal) ? node.Resp! : node.Rpc!))];
+}
+
+var speaksRedis = system is "redis" or "garnet" or "flotilla-resp" or "flotilla-resp-all";
 
 // Warms up first: fills caches, and compiles code in client and server.
 if (args[4] == "load")
@@ -45,8 +56,12 @@ await WithAsync(64, async loop =>
     await loop.FillAsync();
     await loop.RunAsync(Operation.Put, TimeSpan.FromSeconds(3));
     await loop.RunAsync(Operation.Get, TimeSpan.FromSeconds(1.5));
+    foreach (var operation in speaksRedis ? [Operation.Put16, Operation.Get16] : Array.Empty<Operation>())
+    {
+        await loop.RunAsync(operation, TimeSpan.FromSeconds(1.5));
+    }
 });
-foreach (var operation in new[] { Operation.Put, Operation.Get })
+foreach (var operation in new[] { Operation.Put, Operation.Get, Operation.Put16, Operation.Get16 }.Take(speaksRedis ? 4 : 2))
 {
     foreach (var count in args[4..].Select(Number))
     {
@@ -67,7 +82,7 @@ Task MeasureAsync(Operation operation, int count) => WithAsync(count, async loop
     var before = ServerUse.Of(pids);
     var result = await loop.RunAsync(operation, time);
     var after = ServerUse.Of(pids);
-    var done = (double)result.Milliseconds.Count * (operation == Operation.Load ? ClosedLoop.LoadedAtOnce : 1);
+    var done = (double)result.Milliseconds.Count * ClosedLoop.RecordsOf(operation);
     Console.WriteLine(new Measurement(
         system,
         operation.ToString().ToLowerInvariant(),
@@ -95,8 +110,9 @@ async Task<IConnection[]> ConnectAsync(int count)
     var each = Enumerable.Range(0, count);
     switch (system)
     {
-        case "redis":
-            return await Task.WhenAll(each.Select(async _ => (IConnection)await RedisConnection.OpenAsync(endpoints[0])));
+        case var _ when speaksRedis:
+            return await Task.WhenAll(each.Select(async i => (IConnection)await RedisConnection.OpenAsync(
+                endpoints[system == "flotilla-resp-all" ? i % endpoints.Length : 0], waits: system == "redis")));
         case "flotilla-http" or "flotilla-auto":
             var client = new FlotillaClient(new FlotillaClientOptions
             {
@@ -109,7 +125,7 @@ async Task<IConnection[]> ConnectAsync(int count)
             return [.. each.Select(_ => new FlotillaHttpConnection(client))];
         default:
             var channels = RpcConnection.Channels(endpoints, count);
-            return system == "flotilla"
+            return system is "flotilla" or "flotilla-leader"
                 ? [.. each.Select(i => new FlotillaRpcConnection(channels, i))]
                 : [.. each.Select(i => new EtcdConnection(channels, i))];
     }

@@ -8,10 +8,10 @@ using Flotilla.Contracts;
 namespace Flotilla.Compare;
 
 /// <summary>
-/// Redis over RESP, with one connection for each client. Each write has a <c>WAIT 1 0</c> in the same packet, which returns when
-/// a replica has the write.
+/// A server of Redis's protocol, with one connection for each client.
 /// </summary>
-internal sealed class RedisConnection : IConnection
+/// <param name="waits">Writes have a <c>WAIT 1 0</c> behind them in the same packet, which returns when a replica has them.</param>
+internal sealed class RedisConnection(bool waits) : IConnection
 {
     private static readonly byte[] Wait = Encoding.ASCII.GetBytes("*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n");
     private readonly Socket _socket = new(SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
@@ -20,24 +20,26 @@ internal sealed class RedisConnection : IConnection
     private int _start;
     private int _end;
 
-    public static async Task<RedisConnection> OpenAsync(HostPort address)
+    public static async Task<RedisConnection> OpenAsync(HostPort address, bool waits)
     {
-        var connection = new RedisConnection();
+        var connection = new RedisConnection(waits);
         await connection._socket.ConnectAsync(address.Host, address.Port);
         return connection;
     }
 
-    public Task<bool> PutAsync(byte[] key, byte[] value)
-    {
-        Command("SET"u8, key, value);
-        _request.Write(Wait);
-        return SendAsync(answers: 2);
-    }
+    public Task<bool> PutAsync(byte[] key, byte[] value) => LoadAsync([key], value);
 
-    public Task<bool> GetAsync(byte[] key)
+    public Task<bool> GetAsync(byte[] key) => GetAsync([key]);
+
+    /// <summary>Sends several gets in one packet.</summary>
+    public Task<bool> GetAsync(IReadOnlyList<byte[]> keys)
     {
-        Command("GET"u8, key);
-        return SendAsync(answers: 1);
+        foreach (var key in keys)
+        {
+            Command("GET"u8, key);
+        }
+
+        return SendAsync(answers: keys.Count);
     }
 
     public Task<bool> LoadAsync(IReadOnlyList<byte[]> keys, byte[] value)
@@ -47,8 +49,8 @@ internal sealed class RedisConnection : IConnection
             Command("SET"u8, key, value);
         }
 
-        _request.Write(Wait);
-        return SendAsync(answers: keys.Count + 1);
+        _request.Write(waits ? Wait : []);
+        return SendAsync(answers: keys.Count + (waits ? 1 : 0));
     }
 
     public void Dispose() => _socket.Dispose();
@@ -96,7 +98,7 @@ internal sealed class RedisConnection : IConnection
             _answers.AsSpan(_start, _end - _start).CopyTo(_answers);
             (_start, _end) = (0, _end - _start);
             var read = await _socket.ReceiveAsync(_answers.AsMemory(_end));
-            _end += read > 0 ? read : throw new IOException("Redis has closed the connection");
+            _end += read > 0 ? read : throw new IOException("The server has closed the connection");
         }
 
         return good;

@@ -2,59 +2,59 @@ using System.Globalization;
 
 namespace Flotilla.Compare;
 
-/// <summary>Prints the medians of all rounds as Markdown tables, with a column for each system.</summary>
+/// <summary>Prints the medians of all rounds as Markdown tables, with a column for each system and protocol.</summary>
 internal sealed class Report(IReadOnlyList<Measurement> measurements, TextWriter to)
 {
     private static readonly (string Id, string Name)[] Names =
     [
-        ("etcd", "etcd"), ("redis", "Redis"), ("flotilla", "Flotilla"), ("etcd-leader", "etcd leader"), ("flotilla-http", "Flotilla HTTP"),
-        ("flotilla-auto", "Flotilla AutoBatch"),
+        ("etcd", "etcd"), ("etcd-leader", "etcd leader"), ("flotilla", "gRPC"), ("flotilla-leader", "gRPC leader"),
+        ("flotilla-http", "HTTP"), ("flotilla-auto", "AutoBatch"), ("redis", "Redis"), ("garnet", "Garnet"),
+        ("flotilla-resp", "RESP leader"), ("flotilla-resp-all", "RESP"),
     ];
 
-    private readonly (string Id, string Name)[] _systems = [.. Names.Where(name => measurements.Any(m => m.System == name.Id))];
+    private static readonly (string Of, string To)[] Ratios =
+    [
+        ("flotilla", "etcd"), ("flotilla-leader", "etcd-leader"), ("flotilla-http", "etcd-leader"), ("flotilla-auto", "etcd-leader"),
+        ("flotilla-resp", "redis"), ("flotilla-resp", "garnet"), ("flotilla-resp", "etcd"), ("flotilla-resp-all", "redis"),
+    ];
 
     public void Write()
     {
-        // Compares each system's fastest way. Redis has only one.
-        (string Of, string To)[] ratios =
-        [
-            ("flotilla", "etcd"), ("flotilla", "redis"), ("flotilla-http", "etcd-leader"), ("flotilla-http", "redis"),
-            ("flotilla-auto", "etcd-leader"), ("flotilla-auto", "redis"),
-        ];
-        var shown = ratios.Where(r => _systems.Any(s => s.Id == r.Of) && _systems.Any(s => s.Id == r.To)).ToArray();
-        Table("a second", (point, system) => Number(Median(point, system, m => m.PerSecond)),
-            [.. shown.Select(r => $"{NameOf(r.Of)} ÷ {NameOf(r.To)}")],
-            point => shown.Select(r => Text(Median(point, r.Of, m => m.PerSecond) / Median(point, r.To, m => m.PerSecond))));
-        Table("p50 / p99 ms", (point, system) => $"{Text(Median(point, system, m => m.P50))} / {Text(Median(point, system, m => m.P99))}");
-        Table(
-            "CPU µs / context switches of all servers, per operation",
-            (point, system) => $"{Number(Median(point, system, m => m.CpuMicroseconds))} / "
-                + Text(Median(point, system, m => m.ContextSwitches)));
+        Table("a second", Names.Select(system => (system.Name, Cell(system.Id, m => m.PerSecond, "N0"))));
+        Table("ratio", Ratios.Select(ratio => ($"{NameOf(ratio.Of)} ÷ {NameOf(ratio.To)}", (Cells)(point =>
+            Text(Median(point, ratio.Of, m => m.PerSecond) / Median(point, ratio.To, m => m.PerSecond), "F2")))));
+        Table("p50 / p99 ms", Names.Select(system =>
+            (system.Name, Both(Cell(system.Id, m => m.P50, "F2"), Cell(system.Id, m => m.P99, "F2")))));
+        Table("CPU µs / context switches of all servers, per record", Names.Select(system =>
+            (system.Name, Both(Cell(system.Id, m => m.CpuMicroseconds, "N1"), Cell(system.Id, m => m.ContextSwitches, "F2")))));
         foreach (var failed in measurements.Where(m => m.Errors > 0))
         {
             to.WriteLine($"{failed.Errors} errors: {NameOf(failed.System)}, {failed.Operation}, {failed.Clients} clients");
         }
     }
 
-    private static string Text(double number) => double.IsNaN(number) ? "" : number.ToString("F2", CultureInfo.InvariantCulture);
+    private delegate string Cells((string Operation, int Clients) point);
 
-    private static string Number(double number) => double.IsNaN(number) ? "" : number.ToString("N0", CultureInfo.InvariantCulture);
+    private static string Text(double number, string format) =>
+        double.IsNaN(number) ? "" : number.ToString(format, CultureInfo.InvariantCulture);
 
     private static string NameOf(string system) => Names.First(name => name.Id == system).Name;
 
-    private void Table(
-        string what,
-        Func<(string, int), string, string> cell,
-        string[]? moreColumns = null,
-        Func<(string, int), IEnumerable<string>>? moreCells = null)
+    private static Cells Both(Cells first, Cells second) => point => first(point) is "" ? "" : $"{first(point)} / {second(point)}";
+
+    private Cells Cell(string system, Func<Measurement, double> figure, string format) =>
+        point => Text(Median(point, system, figure), format);
+
+    /// <summary>Leaves out the columns and rows without figures.</summary>
+    private void Table(string what, IEnumerable<(string Name, Cells Cell)> all)
     {
-        string[] columns = [what, "clients", .. _systems.Select(system => system.Name), .. moreColumns ?? []];
-        Line(columns);
-        Line(columns.Select(_ => "---"));
-        foreach (var point in measurements.Select(m => (m.Operation, m.Clients)).Distinct())
+        var points = measurements.Select(m => (m.Operation, m.Clients)).Distinct().ToArray();
+        var columns = all.Where(column => points.Any(point => column.Cell(point) != "")).ToArray();
+        Line([what, "clients", .. columns.Select(column => column.Name)]);
+        Line(Enumerable.Repeat("---", columns.Length + 2));
+        foreach (var point in points.Where(point => columns.Any(column => column.Cell(point) != "")))
         {
-            var cells = _systems.Select(system => cell(point, system.Id));
-            Line([point.Operation, $"{point.Clients}", .. cells, .. moreCells?.Invoke(point) ?? []]);
+            Line([point.Operation, $"{point.Clients}", .. columns.Select(column => column.Cell(point))]);
         }
 
         to.WriteLine();

@@ -71,8 +71,14 @@ internal static class Refusal
             return $"{missing.Name} is needed: {missing.Description}";
         }
 
-        return parse.UnmatchedTokens is [var extra, ..] ? $"'{extra}' is one word too many" : parse.Errors[0].Message;
+        return parse.UnmatchedTokens is [var extra, ..] ? $"'{WithoutLogin(extra)}' is one word too many" : parse.Errors[0].Message;
     }
+
+    /// <summary>Hides the user and password of a URL.</summary>
+    public static string WithoutLogin(string word) =>
+        word.IndexOf("://", StringComparison.Ordinal) is >= 0 and var scheme && word.LastIndexOf('@') is var at && at > scheme
+            ? $"{word[..scheme]}://…{word[at..]}"
+            : word;
 
     /// <summary>The names of all flags of the command.</summary>
     private static List<string> FlagsOf(ParseResult parse) =>

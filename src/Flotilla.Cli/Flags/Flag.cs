@@ -74,7 +74,8 @@ internal sealed class Flag<T>(string name, string valueName, string help, Reader
 
     /// <summary>Reads the text. Throws <see cref="UsageException"/> if it is invalid; the message says where it was set.</summary>
     public T Read(string text, string source) =>
-        read(text, out var value, out var expected) ? value : throw new UsageException($"{source}: {expected}, not '{text}'");
+        read(text, out var value, out var expected) ? value
+            : throw new UsageException($"{source}: {expected}, not '{Refusal.WithoutLogin(text)}'");
 
     /// <inheritdoc/>
     public override string? TextGiven(ParseResult parse)

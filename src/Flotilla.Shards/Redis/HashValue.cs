@@ -29,7 +29,7 @@ public sealed class HashValue
     /// <summary>The fields in their order.</summary>
     public IEnumerable<HashField> Fields => _list?.Fields ?? EncodedFields();
 
-    /// <summary>The length of <see cref="Encode"/>.</summary>
+    /// <summary>The length of <see cref="Encode()"/>.</summary>
     internal long EncodedBytes => HeadBytes(Count) + (_list?.Bytes ?? _bytes.Length);
 
     /// <summary>Reads the value of a record. Its fields are slices of it. Null if it is no hash.</summary>
@@ -60,6 +60,9 @@ public sealed class HashValue
 
         return end == bytes.Length ? new HashValue(bytes, count) : null;
     }
+
+    /// <summary>The value of a record that is a hash with these fields, of which there must be at least one.</summary>
+    public static byte[] Encode(IEnumerable<HashField> fields) => new HashValue(default, 0) { _list = new FieldList(fields) }.Encode();
 
     /// <summary>The value of a field; null if there is none.</summary>
     public ReadOnlyMemory<byte>? Find(ReadOnlyMemory<byte> name)

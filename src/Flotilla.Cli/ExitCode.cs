@@ -26,6 +26,12 @@ internal static class ExitCode
     /// <summary>Unknown: the write may have happened.</summary>
     public const int Unknown = 6;
 
+    /// <summary>A comparison has found differences.</summary>
+    public const int Differs = 7;
+
+    /// <summary>The copy is equal to its source, except for keys that can't be copied.</summary>
+    public const int NotAllCopied = 8;
+
     /// <summary>Interrupted by Ctrl-C, with the number that shells use.</summary>
     public const int Interrupted = 130;
 

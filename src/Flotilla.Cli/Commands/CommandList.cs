@@ -21,6 +21,7 @@ internal static class CommandList
             new WatchCommand(),
             new SendBatchCommand(),
             new LoadCommand(),
+            new CopyRedisCommand(),
         ]),
         ("Look at the cluster",
         [

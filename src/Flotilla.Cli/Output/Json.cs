@@ -39,6 +39,7 @@ internal sealed record IncrementDocument(string Key, long Value);
 [JsonSerializable(typeof(ClusterOverview))]
 [JsonSerializable(typeof(MonitorSample))]
 [JsonSerializable(typeof(LoadReport))]
+[JsonSerializable(typeof(CopyReport))]
 [JsonSerializable(typeof(BatchOutput))]
 [JsonSerializable(typeof(BackupSummary))]
 [JsonSerializable(typeof(RestoreReport))]

@@ -16,6 +16,7 @@ public sealed class Json_output
         ["scan"] = "scan",
         ["batch"] = "batch FILE",
         ["load"] = "load FILE",
+        ["copy-redis"] = "",
         ["watch"] = "",
         ["status"] = "status",
         ["monitor"] = "monitor --count 1",

@@ -1,0 +1,206 @@
+using System.CommandLine;
+using System.Diagnostics;
+using System.Text;
+using Flotilla.Cli.Certificates;
+using Flotilla.Cli.Flags;
+using Flotilla.Cli.FromRedis;
+using Flotilla.Cli.Load;
+using Flotilla.Cli.Output;
+using Flotilla.Client;
+using Flotilla.Contracts.Security;
+using Flotilla.Shards;
+
+namespace Flotilla.Cli.Commands;
+
+/// <summary>Result of <c>flotilla copy-redis</c>.</summary>
+/// <param name="Copied">Keys stored in this run.</param>
+/// <param name="Deleted">Records deleted because Redis does not have them.</param>
+/// <param name="Compared">Keys of Redis that were compared.</param>
+/// <param name="Differences">How Flotilla differs from Redis.</param>
+/// <param name="NotCopied">What Flotilla can't hold.</param>
+internal sealed record CopyReport(
+    long Copied, long Deleted, long Compared, IReadOnlyList<Finding> Differences, IReadOnlyList<Finding> NotCopied);
+
+/// <summary><c>flotilla copy-redis</c>.</summary>
+internal sealed class CopyRedisCommand : CliCommand
+{
+    private const string LostKeys = "Make sure that Redis has lost no keys before you use --delete-extra again.";
+
+    private static readonly Flag<string> Match = new("--match", "PATTERN", "Only keys that match, as in SCAN", Readers.SomeText, "*");
+    private static readonly Toggle Force = new("--force", "Copy into a cluster with records: replaces those with the same keys");
+    private static readonly Toggle DeleteExtra = new("--delete-extra", "Delete the records that match, and that Redis does not have");
+    private static readonly Toggle CompareOnly = new("--compare-only", "Compare, and write nothing");
+    private static readonly Flag<TimeSpan> Tolerance = new(
+        "--ttl-tolerance", "TIME", "By how much times of expiry may differ", Readers.Time(TimeSpan.Zero, TimeSpan.FromDays(365)), "15s");
+    private static readonly Flag<string> PasswordFile =
+        new("--redis-password-file", "FILE", "File with Redis's password", Readers.SomeText);
+    private static readonly Flag<string> Password = new(
+        "--redis-password", "TEXT", "Redis's password. Set it as FLOTILLA_REDIS_PASSWORD: other users can read command lines",
+        Readers.Text);
+    private static readonly Flag<string> Authorities = new(
+        "--redis-ca", "FILE", "Redis's CA, for rediss:// [default: the CAs that this machine trusts]", Readers.SomeText);
+    private static readonly Flag<string> Certificate = new(
+        "--redis-cert", "FILE", "Certificate to show to Redis, with its key as for --cert", Readers.SomeText);
+    private static readonly Flag<TimeSpan> Silence = new(
+        "--redis-timeout", "TIME", "Connect again if Redis is silent for this long",
+        Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromHours(1)), "10s");
+    private static readonly Flag<long> MaxKey = new(
+        "--max-key", "SIZE", "Longest key that the nodes take", Readers.Size(1, ReplicaOptions.LongestKeyBytes), "4KiB");
+    private static readonly Flag<long> MaxValue = new(
+        "--max-value", "SIZE", "Longest value that the nodes take", Readers.Size(1, ReplicaOptions.LongestValueBytes), "1MiB");
+    private static readonly Flag<string> ProgressFile = new(
+        "--progress-file", "FILE", "Where to keep the progress [default: redis-HOST-PORT-DATABASE.flotilla-progress]", Readers.SomeText);
+    private static readonly Flag<TimeSpan> GiveUpAfter = new(
+        "--give-up-after", "TIME", "Stop if nothing could be read or stored for this long",
+        Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(365)), "1m");
+
+    private readonly Argument<string> _url = new("URL") { Description = RedisUrl.Form };
+
+    public CopyRedisCommand()
+        : base(
+            "copy-redis",
+            "Copies the strings and hashes of a running Redis or Redis Cluster with their expiry, then compares both sides. "
+                + "After an interruption, run the same command again: it continues where it stopped. "
+                + "Exit code 7: the sides differ; 8: they are equal, but Redis has keys that can't be copied.",
+            "flotilla copy-redis redis://127.0.0.1:6379", "into an empty cluster",
+            "flotilla copy-redis redis://127.0.0.1:6379 --force --delete-extra", "again, after the writers have stopped",
+            "flotilla copy-redis rediss://ann@cache:6380/2 --redis-password-file pw --compare-only", "writes nothing")
+    {
+        Add(_url);
+        Use(Match, Force, DeleteExtra, CompareOnly, Tolerance, PasswordFile, Password, Authorities, Certificate, Silence);
+        Use(MaxKey, MaxValue, ProgressFile, GiveUpAfter);
+        Use(CommonFlags.Client);
+    }
+
+    /// <inheritdoc/>
+    public override async Task<int> RunAsync(Invocation invocation)
+    {
+        if (invocation.Get(CompareOnly) && invocation.Get(DeleteExtra))
+        {
+            throw new UsageException($"{CompareOnly.Name} writes nothing, so it does not go with {DeleteExtra.Name}");
+        }
+
+        var url = RedisUrl.Parse(invocation.Argument(_url)!, ReadPassword(invocation));
+        var tls = ReadCertificates(invocation, url);
+        var path = invocation.TryGet(ProgressFile, out var given) ? given
+            : $"redis-{url.Address.Host}-{url.Address.Port}-{url.Database}.flotilla-progress";
+        var attendant = new Attendant(invocation.Shell, invocation.Get(GiveUpAfter));
+
+        // No idempotency keys, as for `load`: the same value twice is the same as once.
+        var options = BulkPuts.Options(CommonFlags.ClientOptions(invocation), Copier.Workers) with { ExactlyOnce = false };
+        using var client = new FlotillaClient(options);
+        if (await client.StatusAsync(attendant.Stop) is { Document: null } status)
+        {
+            return CommonFlags.Explain(invocation, status.Outcome, status.Error);
+        }
+
+        var run = new Run(invocation, client, attendant, $"{url} {invocation.Get(Match)}", path);
+        while (true)
+        {
+            using var source = new RedisSource(
+                url, Encoding.UTF8.GetBytes(invocation.Get(Match)), at => new RedisLink(at, tls, invocation.Get(Silence), attendant));
+            try
+            {
+                await source.OpenAsync();
+                return Report(invocation, await run.OnAsync(source));
+            }
+            catch (CopyException restart) when (restart.IsRestart && !invocation.Get(DeleteExtra))
+            {
+                // Not with --delete-extra: Redis may have lost keys whose only copies Flotilla has now.
+                attendant.Say(restart.Message);
+            }
+            catch (Exception problem) when (problem is CopyException or OperationCanceledException)
+            {
+                attendant.Say(problem is CopyException ? problem.Message : "interrupted");
+                if ((problem is CopyException { IsRestart: true } ? LostKeys : run.Advice) is { } advice)
+                {
+                    await invocation.Shell.Err.WriteLineAsync(advice);
+                }
+
+                return (problem as CopyException)?.Exit ?? ExitCode.Interrupted;
+            }
+        }
+    }
+
+    private static byte[]? ReadPassword(Invocation invocation)
+    {
+        if (!invocation.TryGet(PasswordFile, out var file))
+        {
+            return invocation.TryGet(Password, out var text) ? Encoding.UTF8.GetBytes(text) : null;
+        }
+
+        var password = File.ReadAllBytes(file).AsSpan().TrimEnd("\r\n"u8).ToArray();
+        Secrets.Check(invocation.Shell, file, "password");
+        return password;
+    }
+
+    private static Credentials? ReadCertificates(Invocation invocation, RedisUrl url)
+    {
+        var (ca, certificate) = (invocation.WrittenAnywhere(Authorities), invocation.WrittenAnywhere(Certificate));
+        try
+        {
+            return url.IsTls ? Credentials.FromFiles(ca, certificate)
+                : (ca ?? certificate) is null ? null
+                : throw new UsageException($"{Authorities.Name} and {Certificate.Name} need a URL with rediss://");
+        }
+        catch (CredentialsException problem)
+        {
+            throw new UsageException(problem.Message);
+        }
+    }
+
+    private static int Report(Invocation invocation, CopyReport report)
+    {
+        var to = invocation.Shell.Out;
+        if (CommonFlags.Json(invocation))
+        {
+            Json.WriteLine(to, report);
+        }
+        else
+        {
+            var deleted = report.Deleted > 0 ? $", deleted {report.Deleted:N0} that only Flotilla had" : "";
+            to.WriteLine($"compared {report.Compared:N0} keys{deleted}");
+            foreach (var (title, findings) in new[] { ("differences", report.Differences), ("can't be copied", report.NotCopied) })
+            {
+                to.WriteLine($"{title}: {findings.Sum(static finding => finding.Keys):N0}");
+                foreach (var (reason, keys, examples) in findings)
+                {
+                    to.WriteLine($"{keys,11:N0}  {reason}: {string.Join(' ', examples.Select(static key => $"\"{key}\""))}");
+                }
+            }
+        }
+
+        return report.Differences.Count > 0 ? ExitCode.Differs : report.NotCopied.Count > 0 ? ExitCode.NotAllCopied : ExitCode.Done;
+    }
+
+    // Copies and compares; once more for each restart of Redis.
+    private sealed class Run(Invocation invocation, FlotillaClient client, Attendant attendant, string name, string path)
+    {
+        private readonly KeyReader _reader = new(invocation.Get(MaxKey), invocation.Get(MaxValue));
+        private Copier? _copier;
+        private bool _hasCopied;
+
+        // How to go on after a failure; null if nothing was done.
+        public string? Advice => _copier is { IsUnfinished: true } ? "Run the same command again to continue."
+            : _hasCopied ? $"The keys are copied, but not compared. {CompareOnly.Name} compares, and {Force.Name} copies again."
+            : null;
+
+        public async Task<CopyReport> OnAsync(RedisSource source)
+        {
+            if (!invocation.Get(CompareOnly))
+            {
+                var started = Stopwatch.GetTimestamp();
+                _copier = new Copier(source, _reader, client, attendant);
+                await _copier.RunAsync(name, path, invocation.Get(Force) || _hasCopied);
+                _hasCopied = true;
+                var seconds = Stopwatch.GetElapsedTime(started).TotalSeconds;
+                await invocation.Shell.Err.WriteLineAsync($"copied {_copier.Copied:N0} keys in {seconds:0.0} s");
+            }
+
+            var comparison = new Comparison(source, _reader, client, attendant, (long)invocation.Get(Tolerance).TotalMilliseconds);
+            await comparison.RunAsync(invocation.Get(DeleteExtra));
+            return new CopyReport(
+                _copier?.Copied ?? 0, comparison.Deleted, comparison.Compared, comparison.Differences.All, comparison.NotCopied.All);
+        }
+    }
+}

@@ -1,0 +1,77 @@
+using Flotilla.Cli.Load;
+using Flotilla.Client;
+
+namespace Flotilla.Cli.FromRedis;
+
+/// <summary>Repeats the calls of a copy while they may still succeed, and tells the user how it goes.</summary>
+/// <param name="shell">The command's shell.</param>
+/// <param name="giveUpAfter">How long to repeat a call.</param>
+internal sealed class Attendant(Shell shell, TimeSpan giveUpAfter)
+{
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
+    private ProgressLine _line = new(shell.Err, terminal: false, 0, 0);
+
+    /// <summary>Cancelled by Ctrl-C.</summary>
+    public CancellationToken Stop => shell.Stop;
+
+    /// <summary>Prints a line. Thread-safe.</summary>
+    public void Say(string message) => _line.Say($"flotilla copy-redis: {message}");
+
+    /// <summary>Patience that counts from now.</summary>
+    public Patience NewPatience(string verb) => new(giveUpAfter, Say, verb);
+
+    /// <summary>Shows the progress of some work until it ends.</summary>
+    /// <param name="doing">Words for the work.</param>
+    /// <param name="total">The number of all keys; 0 if it is unknown.</param>
+    /// <param name="done">Returns the number of keys that are done.</param>
+    /// <param name="work">The work.</param>
+    public async Task ShowAsync(string doing, long total, Func<long> done, Func<Task> work)
+    {
+        var before = done();
+        _line = new ProgressLine(shell.Err, shell.ErrIsTerminal, total, before, $"{doing}: ");
+        var working = Task.Run(work, CancellationToken.None);
+        while (await Task.WhenAny(working, Task.Delay(ProgressLine.Interval, CancellationToken.None)) != working)
+        {
+            _line.Show(done() - before, done());
+        }
+
+        _line.Clear();
+        await working;
+    }
+
+    /// <summary>Makes a call that is safe to repeat, until it has no error.</summary>
+    /// <exception cref="CopyException">The error is final, or has lasted too long.</exception>
+    public async Task<T> RepeatAsync<T>(Func<Task<(T Result, CallOutcome Outcome, CallError? Error)>> call)
+    {
+        var patience = NewPatience("read");
+        while (true)
+        {
+            var (result, outcome, error) = await call();
+            Stop.ThrowIfCancellationRequested();
+            if (error is null)
+            {
+                return result;
+            }
+
+            if (!patience.Retries(outcome, error))
+            {
+                throw new CopyException($"Flotilla refuses: {error.Message} ({error.Code})");
+            }
+
+            if (patience.Failure is { } failure)
+            {
+                throw new CopyException(failure.Message, failure.ExitCode);
+            }
+
+            await Task.Delay(Pause, Stop);
+        }
+    }
+
+    /// <summary>Reads a document from Flotilla, as <see cref="RepeatAsync"/> does.</summary>
+    public Task<T> ReadAsync<T>(Func<ValueTask<DocumentResult<T>>> read)
+        where T : class => RepeatAsync(async () =>
+        {
+            var (outcome, document, error) = await read();
+            return (document!, outcome, error);
+        });
+}

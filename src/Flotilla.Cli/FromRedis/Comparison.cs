@@ -1,0 +1,153 @@
+using Flotilla.Cli.Load;
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
+using Flotilla.Shards.Redis;
+
+namespace Flotilla.Cli.FromRedis;
+
+/// <summary>
+/// Compares Flotilla with a Redis in two walks, so that neither side's keys must fit in memory. The walk through Flotilla finds
+/// surplus records and other times of expiry, which only listings show. The walk through Redis finds missing keys and other values.
+/// </summary>
+/// <param name="source">The Redis.</param>
+/// <param name="reader">Reads its keys.</param>
+/// <param name="client">Flotilla.</param>
+/// <param name="attendant">Repeats calls, and shows the progress.</param>
+/// <param name="toleranceMs">By how much the times of expiry may differ.</param>
+internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaClient client, Attendant attendant, long toleranceMs)
+{
+    private const string Surplus = "only in Flotilla";
+
+    // Flotilla cuts a longer time to live to 100 years from the day of the copy, so such times can't be compared.
+    private const long FarMs = (long)BulkPuts.MaxTtlSeconds * 990;
+
+    private long _listed;
+    private long _compared;
+
+    /// <summary>Keys of Redis that were compared.</summary>
+    public long Compared => Interlocked.Read(ref _compared);
+
+    /// <summary>Records that were deleted because Redis does not have them.</summary>
+    public long Deleted { get; private set; }
+
+    /// <summary>How Flotilla differs.</summary>
+    public Findings Differences { get; } = new();
+
+    /// <summary>What Flotilla can't hold.</summary>
+    public Findings NotCopied { get; } = new();
+
+    private static long Now => DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
+
+    /// <summary>Compares. With <paramref name="deletesExtra"/> it deletes the matching records that Redis does not have.</summary>
+    public async Task RunAsync(bool deletesExtra)
+    {
+        var keys = await source.CountAsync(NotCopied);
+        if (deletesExtra && keys == 0)
+        {
+            throw new CopyException("this database of Redis is empty, so --delete-extra would delete every record. Nothing was deleted");
+        }
+
+        var total = source.Match is [(byte)'*'] ? keys : 0;
+        await attendant.ShowAsync("comparing keys", total, () => Interlocked.Read(ref _listed), () => WalkFlotillaAsync(deletesExtra));
+        await attendant.ShowAsync("comparing values", total, () => Compared, WalkRedisAsync);
+        await source.CheckLayoutAsync();
+    }
+
+    // Redis returns the fields of a large hash in an order of its own.
+    private static bool IsSame(ReadOnlyMemory<byte> one, ReadOnlyMemory<byte> other) =>
+        one.Span.SequenceEqual(other.Span)
+        || (HashValue.Read(one) is { } a && HashValue.Read(other) is { } b && a.Count == b.Count
+            && a.Fields.All(field => b.Find(field.Name) is { } value && value.Span.SequenceEqual(field.Value.Span)));
+
+    private async Task WalkFlotillaAsync(bool deletesExtra)
+    {
+        string? cursor = null;
+        do
+        {
+            var page = await attendant.ReadAsync(() => client.ListAsync(Glob.PrefixOf(source.Match), 1000, cursor, attendant.Stop));
+            var records = page.Items.Select(static item => (Key: RecordBytes.KeyOf(item), Item: item))
+                .Where(record => Glob.Matches(source.Match, record.Key));
+            foreach (var owned in records.GroupBy(record => source.OwnerOf(record.Key)))
+            {
+                var expiries = await KeyReader.ExpiriesAsync(owned.Key, owned.Select(static record => record.Key));
+                var extra = new List<(byte[] Key, RecordDocument Item)>();
+                foreach (var (record, there) in owned.Zip(expiries))
+                {
+                    var here = record.Item.ExpiresAtMs ?? 0;
+                    if (there == KeyReader.Absent && deletesExtra)
+                    {
+                        extra.Add(record);
+                    }
+                    else if (there == KeyReader.Absent ? !EndsSoon(here) : !IsSameExpiry(here, there))
+                    {
+                        Differences.Add(there == KeyReader.Absent ? Surplus : "other expiry", record.Key);
+                    }
+                }
+
+                await DeleteAsync(extra);
+            }
+
+            Interlocked.Add(ref _listed, page.Items.Count);
+            cursor = page.Cursor;
+        }
+        while (cursor is not null);
+    }
+
+    // A record that was written since it was listed stays.
+    private async Task DeleteAsync(List<(byte[] Key, RecordDocument Item)> extra)
+    {
+        var results = await SendAsync(extra.ConvertAll(static record => BatchCommand.Delete(record.Key, record.Item.Version)));
+        foreach (var (record, result) in extra.Zip(results))
+        {
+            var stays = result is { Outcome: CallOutcome.VersionMismatch, Version: not null };
+            Differences.Add(Surplus, record.Key, stays ? 1 : 0);
+            Deleted += stays ? 0 : 1;
+        }
+    }
+
+    private async Task WalkRedisAsync()
+    {
+        await foreach (var (master, keys, _) in source.ScanAsync(new ScanPlace()))
+        {
+            await foreach (var group in reader.ReadAsync(master, keys))
+            {
+                foreach (var key in group.Where(static key => key.Obstacle is not null))
+                {
+                    NotCopied.Add(key.Obstacle!, key.Key);
+                }
+
+                // Also those that can't be copied: an earlier copy may have left a value.
+                var asked = group.FindAll(key => reader.ObstacleOf(key.Key) is null);
+                foreach (var (key, record) in asked.Zip(await SendAsync(asked.ConvertAll(static key => BatchCommand.Get(key.Key)))))
+                {
+                    if (DifferenceOf(key, record) is { } difference)
+                    {
+                        Differences.Add(difference, key.Key);
+                    }
+                }
+
+                Interlocked.Add(ref _compared, group.Count);
+            }
+        }
+    }
+
+    private string? DifferenceOf(SourceKey key, BatchResult record) =>
+        record.Outcome == CallOutcome.NotFound ? (key.Obstacle is null && !EndsSoon(key.ExpiresAtMs) ? "missing in Flotilla" : null)
+        : key.Obstacle is not null ? "stale in Flotilla, and can't be copied"
+        : RecordTypes.Of(key.Value) != RecordTypes.Of(record.Value.Span) ? "other type"
+        : IsSame(key.Value, record.Value) ? null : "other value";
+
+    private bool EndsSoon(long expiresAtMs) => expiresAtMs != 0 && expiresAtMs <= Now + toleranceMs;
+
+    private bool IsSameExpiry(long one, long other) =>
+        (one == 0) == (other == 0) && (Math.Abs(one - other) <= toleranceMs || Math.Min(one, other) > Now + FarMs);
+
+    private async Task<IReadOnlyList<BatchResult>> SendAsync(List<BatchCommand> commands) => commands.Count == 0 ? []
+        : await attendant.RepeatAsync(async () =>
+        {
+            var results = await client.BatchAsync(commands, cancel: attendant.Stop);
+            var failed = results.FirstOrDefault(
+                static result => result.Outcome is CallOutcome.Failed or CallOutcome.Unavailable or CallOutcome.Unknown);
+            return (results, failed.Outcome, failed.Error);
+        });
+}

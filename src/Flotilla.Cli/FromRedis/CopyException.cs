@@ -1,0 +1,13 @@
+namespace Flotilla.Cli.FromRedis;
+
+/// <summary>Ends a copy from Redis.</summary>
+/// <param name="message">The reason, for people.</param>
+/// <param name="exitCode">The exit code of the command.</param>
+internal sealed class CopyException(string message, int exitCode = ExitCode.Failed) : Exception(message)
+{
+    /// <summary>The exit code of the command.</summary>
+    public int Exit { get; } = exitCode;
+
+    /// <summary>The reason is that Redis has restarted, so that its cursors mean nothing any more.</summary>
+    public bool IsRestart { get; init; }
+}

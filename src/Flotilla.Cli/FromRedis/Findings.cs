@@ -1,0 +1,39 @@
+using Flotilla.Server;
+
+namespace Flotilla.Cli.FromRedis;
+
+/// <summary>Keys that have something in common.</summary>
+/// <param name="Reason">What they have in common.</param>
+/// <param name="Keys">Their number.</param>
+/// <param name="Examples">The first few, shortened and safe for terminals.</param>
+internal sealed record Finding(string Reason, long Keys, IReadOnlyList<string> Examples);
+
+/// <summary>Counts keys by a reason, and keeps a few examples of each. One caller at a time.</summary>
+internal sealed class Findings
+{
+    private const int MaxExamples = 5;
+    private const int MaxExampleChars = 80;
+    private readonly SortedDictionary<string, Finding> _found = new(StringComparer.Ordinal);
+
+    /// <summary>All, in the order of their reasons.</summary>
+    public IReadOnlyList<Finding> All => [.. _found.Values];
+
+    /// <summary>A key as messages show it.</summary>
+    public static string Show(byte[] key)
+    {
+        var text = Printable.Field(key);
+        return text.Length <= MaxExampleChars ? text
+            : $"{text[..(char.IsLowSurrogate(text[MaxExampleChars]) ? MaxExampleChars - 1 : MaxExampleChars)]}…";
+    }
+
+    /// <summary>Counts a key, or several with one example.</summary>
+    public void Add(string reason, byte[] example, long keys = 1)
+    {
+        if (keys > 0)
+        {
+            var (_, count, examples) = _found.GetValueOrDefault(reason) ?? new Finding(reason, 0, []);
+            _found[reason] = new Finding(
+                Printable.Field(reason), count + keys, examples.Count < MaxExamples ? [.. examples, Show(example)] : examples);
+        }
+    }
+}

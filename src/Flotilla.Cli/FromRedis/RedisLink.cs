@@ -1,0 +1,176 @@
+using System.Net.Security;
+using System.Net.Sockets;
+using System.Security.Authentication;
+using System.Text;
+using Flotilla.Cli.Flags;
+using Flotilla.Client;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Security;
+using Flotilla.Server;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Cli.FromRedis;
+
+/// <summary>
+/// Sends reads to one run of one Redis server. After a broken or silent connection it connects again and repeats them. One caller
+/// at a time.
+/// </summary>
+/// <param name="url">The server.</param>
+/// <param name="tls">The certificates; null for a plain connection.</param>
+/// <param name="silence">A connection counts as broken if no byte moves for this long.</param>
+/// <param name="attendant">Decides how long to try.</param>
+internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence, Attendant attendant) : IDisposable
+{
+    private const int ChunkBytes = 64 << 10;
+    private static readonly TimeSpan DialPatience = TimeSpan.FromSeconds(10);
+    private Stream? _stream;
+
+    /// <summary>The server's address.</summary>
+    public HostPort Address => url.Address;
+
+    /// <summary>Changes when the server restarts. Empty before the first reply.</summary>
+    public string RunId { get; private set; } = "";
+
+    /// <summary>A command: its first words, and arguments of any bytes.</summary>
+    public static byte[][] Command(string words, params byte[][] arguments) =>
+        [.. words.Split(' ').Select(Encoding.ASCII.GetBytes), .. arguments];
+
+    /// <summary>The value of a line of <c>INFO</c>; null if there is no such line.</summary>
+    public static string? Field(RespReply info, string name) =>
+        info.Text.Split("\r\n").FirstOrDefault(line => line.StartsWith($"{name}:", StringComparison.Ordinal))?[(name.Length + 1)..];
+
+    /// <summary>Sends a command, and returns its reply.</summary>
+    public async Task<RespReply> AskOneAsync(string words, params byte[][] arguments) => (await AskAsync([Command(words, arguments)]))[0];
+
+    /// <summary>Sends commands together, and returns their replies. The only error among them is <c>WRONGTYPE</c>.</summary>
+    /// <exception cref="CopyException">The server refuses, has restarted, or has not answered for too long.</exception>
+    public Task<RespReply[]> AskAsync(IReadOnlyList<byte[][]> commands) => attendant.RepeatAsync(() => TryAskAsync(commands));
+
+    /// <summary>Closes the connection.</summary>
+    public void Dispose()
+    {
+        _stream?.Dispose();
+        _stream = null;
+    }
+
+    private async Task<(RespReply[] Replies, CallOutcome Outcome, CallError? Error)> TryAskAsync(IReadOnlyList<byte[][]> commands)
+    {
+        try
+        {
+            if (_stream is null)
+            {
+                await ConnectAsync();
+                await SignInAsync();
+            }
+
+            return (await ExchangeAsync(commands), CallOutcome.Ok, null);
+        }
+        catch (RespFormatException problem)
+        {
+            throw new CopyException($"{Address} is no Redis, or needs rediss://: {Printable.Field(problem.Message)}");
+        }
+        catch (Exception problem) when (problem is IOException or SocketException or OperationCanceledException)
+        {
+            Dispose();
+            attendant.Stop.ThrowIfCancellationRequested();
+            var reason = problem is OperationCanceledException ? $"no answer for {Readers.Show(silence)}" : problem.Message;
+            if (RunId is "" && problem is not OperationCanceledException)
+            {
+                // A wrong address should not take a minute to show.
+                var hint = problem is not IOException ? "" : tls is null ? " (does it need rediss://?)" : " (does it need --redis-cert?)";
+                throw new CopyException($"Redis at {Address}: {reason}{hint}", ExitCode.Unavailable);
+            }
+
+            return ([], CallOutcome.Unavailable, new CallError("unreachable", $"Redis at {Address}: {reason}", 0));
+        }
+    }
+
+    private async Task ConnectAsync()
+    {
+        _stream = new NetworkStream(await Dial.ConnectAsync(Address, DialPatience, attendant.Stop), ownsSocket: true);
+        if (tls is null)
+        {
+            return;
+        }
+
+        var (handshake, secured) = (new ClientHandshake(Address, tls), new SslStream(_stream));
+        _stream = secured;
+        using var life = CancellationTokenSource.CreateLinkedTokenSource(attendant.Stop);
+        life.CancelAfter(silence);
+        try
+        {
+            await secured.AuthenticateAsClientAsync(handshake.Options, life.Token);
+        }
+        catch (AuthenticationException problem)
+        {
+            throw new CopyException($"{handshake.Explain(problem).Message}. See --redis-ca and --redis-cert");
+        }
+    }
+
+    private async Task SignInAsync()
+    {
+        List<byte[][]> commands = [];
+        if (url.User.Length + url.Password.Length > 0)
+        {
+            commands.Add(url.User.Length > 0 ? Command("AUTH", url.User, url.Password) : Command("AUTH", url.Password));
+        }
+
+        if (url.Database != 0)
+        {
+            commands.Add(Command($"SELECT {url.Database}"));
+        }
+
+        // Without a run_id, any new connection may be to another run.
+        var runId = Field((await ExchangeAsync([.. commands, Command("INFO server")]))[^1], "run_id") ?? Guid.NewGuid().ToString();
+        RunId = RunId is "" || RunId == runId ? runId
+            : throw new CopyException($"Redis at {Address} has restarted", ExitCode.Unavailable) { IsRestart = true };
+    }
+
+    // Redis keeps replies until they are read, so all commands can be sent first.
+    private async Task<RespReply[]> ExchangeAsync(IReadOnlyList<byte[][]> commands)
+    {
+        using var writer = new RespWriter();
+        using var reader = new RespReplyReader();
+        using var life = CancellationTokenSource.CreateLinkedTokenSource(attendant.Stop);
+        foreach (var command in commands)
+        {
+            writer.WriteArrayHeader(command.Length);
+            Array.ForEach(command, word => writer.WriteBulkString(word));
+        }
+
+        for (var unsent = writer.Unsent; !unsent.IsEmpty; unsent = unsent[Math.Min(unsent.Length, ChunkBytes)..])
+        {
+            life.CancelAfter(silence);
+            await _stream!.WriteAsync(unsent[..Math.Min(unsent.Length, ChunkBytes)], life.Token);
+        }
+
+        var replies = new RespReply[commands.Count];
+        for (var i = 0; i < replies.Length; i++)
+        {
+            RespReply? reply;
+            while (!reader.TryRead(out reply))
+            {
+                life.CancelAfter(silence);
+                var read = await _stream!.ReadAsync(reader.Room(ChunkBytes), life.Token);
+                reader.Took(read > 0 ? read : throw new IOException("it closed the connection"));
+            }
+
+            var isRefused = reply.Kind == RespReplyKind.Error && !reply.Bytes.Span.StartsWith("WRONGTYPE"u8);
+            replies[i] = isRefused ? throw Refusal(Encoding.ASCII.GetString(commands[i][0]), Printable.Field(reply.Text)) : reply;
+        }
+
+        return replies;
+    }
+
+    private Exception Refusal(string command, string error) => (command, error.Split(' ')[0]) switch
+    {
+        _ when error.StartsWith("ERR max number of clients", StringComparison.Ordinal) => new IOException(error),
+        (_, "LOADING" or "BUSY" or "MASTERDOWN" or "CLUSTERDOWN") => new IOException(error),
+        (_, "MOVED" or "ASK" or "TRYAGAIN") => RedisSource.SlotsMove(),
+        (_, "NOAUTH") => new CopyException($"Redis at {Address} needs a password: see --redis-password-file"),
+
+        // The rest of this error may repeat the password.
+        ("AUTH", var code) => new CopyException($"Redis at {Address} refuses the user or password, or has none ({code})"),
+        _ => new CopyException($"Redis at {Address} refuses {command}: {error}"),
+    };
+}

@@ -1,0 +1,51 @@
+using System.Globalization;
+using System.Text.RegularExpressions;
+using System.Web;
+using Flotilla.Cli.Flags;
+using Flotilla.Contracts;
+
+namespace Flotilla.Cli.FromRedis;
+
+/// <summary>Where a Redis is, and who signs in there.</summary>
+/// <param name="Address">The server, or any server of a Redis Cluster.</param>
+/// <param name="IsTls">The scheme is <c>rediss</c>.</param>
+/// <param name="Database">The number of the database.</param>
+/// <param name="User">Empty for Redis's default user.</param>
+/// <param name="Password">Empty for none.</param>
+internal sealed partial record RedisUrl(HostPort Address, bool IsTls, int Database, byte[] User, byte[] Password)
+{
+    /// <summary>What a URL looks like.</summary>
+    public const string Form = "redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], or rediss://… for TLS";
+
+    /// <summary>Reads a URL. As for <c>redis-cli</c>, a single word before the <c>@</c> is the password, unless there is another.</summary>
+    /// <param name="text">The URL.</param>
+    /// <param name="password">A password from elsewhere, which overrides that of the URL; null for none.</param>
+    /// <exception cref="UsageException">It is malformed. The message does not repeat it, since any part may be a password.</exception>
+    public static RedisUrl Parse(string text, byte[]? password)
+    {
+        var parts = Parts().Match(text).Groups;
+        if (!HostPort.TryParse($"{parts["host"]}:{(parts["port"].Success ? parts["port"] : "6379")}", out var address, out _))
+        {
+            throw new UsageException($"the URL must be {Form}");
+        }
+
+        var (user, inUrl) = parts["login"].Value.Split(':', 2) switch
+        {
+            [var name, var secret] => (name, secret),
+            var word => password is null ? ("", word[0]) : (word[0], ""),
+        };
+        var database = int.Parse($"0{parts["database"]}", CultureInfo.InvariantCulture);
+        return new RedisUrl(address, parts["tls"].Success, database, Decode(user), password ?? Decode(inUrl));
+    }
+
+    /// <summary>The URL without user and password.</summary>
+    public override string ToString() => $"redis{(IsTls ? "s" : "")}://{Address}/{Database}";
+
+    // A plus means a space only in a query.
+    private static byte[] Decode(string text) => HttpUtility.UrlDecodeToBytes(text.Replace("+", "%2B", StringComparison.Ordinal));
+
+    [GeneratedRegex(
+        @"^redis(?<tls>s)?://((?<login>.*)@)?(?<host>\[[^\]@]+\]|[^:/@]+)(:(?<port>[0-9]+))?(/(?<database>[0-9]{0,9}))?$",
+        RegexOptions.ExplicitCapture, matchTimeoutMilliseconds: 1000)]
+    private static partial Regex Parts();
+}

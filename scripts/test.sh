@@ -41,6 +41,7 @@ needs=(
     "command -v chromium|chromium"
     "command -v openssl|openssl"
     "command -v shellcheck|shellcheck"
+    "command -v redis-server|redis-server"
 )
 
 install_needs() {

@@ -1,0 +1,96 @@
+using System.Text;
+using Flotilla.Client;
+using Flotilla.Shards.Redis;
+
+namespace Flotilla.Cli.Tests.FromRedis;
+
+/// <summary>What <c>flotilla copy-redis</c> copies, reports and compares.</summary>
+public sealed class Copying_keys : CopyTest
+{
+    [Fact]
+    public async Task Strings_and_hashes_of_any_bytes_arrive_with_their_expiry()
+    {
+        await Redis.DoAsync("SET empty ", "HSET hash b 2 a 1", "PEXPIREAT hash 4000000000000", "SET far 1 PXAT 9000000000000000000");
+        await Redis.LuaAsync(@"r('SET', '\0\255\r\n', '\254\0') r('SET', 'longest', string.rep('\1', 1048576))");
+        var report = ReportOf(await CopyAsync(0, Redis.Url));
+        Assert.Equal((5, 5), (report.Copied, report.Compared));
+        Assert.False(File.Exists(ProgressFile));
+
+        var cancel = TestContext.Current.CancellationToken;
+        using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [Cluster.Nodes[0].Http] });
+        Assert.Equal([254, 0], (await client.GetAsync(new byte[] { 0, 255, 13, 10 }, cancel: cancel)).Value.ToArray());
+        Assert.Null((await client.ListAsync("empty"u8.ToArray(), 1, null, cancel)).Document!.Items[0].ExpiresAtMs);
+        var hash = (await client.ListAsync("hash"u8.ToArray(), 1, null, cancel)).Document!.Items[0];
+        Assert.InRange(hash.ExpiresAtMs!.Value - 4_000_000_000_000, -60_000, 60_000);
+        var fields = HashValue.Read(RecordBytes.ValueOf(hash))!.Fields;
+        Assert.Equal(["b2", "a1"], fields.Select(static field => Encoding.UTF8.GetString([.. field.Name.Span, .. field.Value.Span])));
+    }
+
+    [Fact]
+    public async Task What_cannot_be_copied_is_reported_and_huge_values_are_never_fetched()
+    {
+        var marked = HashValue.Encode([new HashField("a"u8.ToArray(), "1"u8.ToArray())]);
+        await Redis.DoAsync("SET fine 1", "RPUSH \u001b[2J x", "SADD set x", "ZADD zset 1 x", "XADD stream * a 1", "SET  x");
+        await Redis.LuaAsync($$"""
+            r('SET', string.rep('k', 4097), 1) r('SET', 'marked', '{{string.Concat(marked.Select(static b => $"\\{b:000}"))}}')
+            r('SETRANGE', 'huge', 2000000, 'x') r('HSET', 'wide', 'f', string.rep('x', 2000000))
+            r('HSET', 'just', 'f', string.rep('x', 990))
+            for i = 1, 2000 do r('HSET', 'many', i, string.rep('x', 100)) end
+            """);
+        await Redis.DoAsync("SELECT 3", "MSET a 1 b 2");
+        await using var relay = new Relay(Redis);
+        var report = ReportOf(await CopyAsync(8, relay.Url, "--max-value", "1000"));
+        Assert.Equal(1, report.Copied);
+        Assert.Equal(
+            [
+                "empty key: 1 ", "in other databases: 2 db3", $"key over --max-key: 1 {new string('k', 80)}…",
+                "string that begins with Flotilla's mark of a hash: 1 marked", @"type list: 1 \u001b[2J", "type set: 1 set",
+                "type stream: 1 stream", "type zset: 1 zset", "value over --max-value: 4 huge just many wide",
+            ],
+            Lines(report.NotCopied));
+        Assert.InRange(relay.ReplyBytes, 1, 200_000);
+    }
+
+    [Fact]
+    public async Task A_value_over_the_limit_of_the_nodes_does_not_stop_the_copy()
+    {
+        await Redis.DoAsync("SET fine 1", "SETRANGE large 1100000 x");
+        var copy = await CopyAsync(7, Redis.Url, "--max-value", "2MiB");
+        Says("Flotilla refuses large", copy);
+        Assert.Equal(["missing in Flotilla: 1 large"], Lines(ReportOf(copy).Differences));
+    }
+
+    [Fact]
+    public async Task A_comparison_names_each_kind_of_difference_and_a_second_copy_removes_them()
+    {
+        await Redis.DoAsync("MSET value 1 type 1 gone 1 list 1 endless 1", "SET later 1 EX 1000", "HSET order a 1 b 2", "HSET field a 1");
+        await CopyAsync(0, Redis.Url);
+        await Redis.DoAsync("DEL type gone list order", "MSET value 2 new 1", "HSET type a 1", "RPUSH list x", "HSET order b 2 a 1");
+        await Redis.DoAsync("HSET field a 2", "EXPIRE endless 1000", "EXPIRE later 2000");
+        Assert.Equal(
+            [
+                "missing in Flotilla: 1 new", "only in Flotilla: 1 gone", "other expiry: 2 endless later", "other type: 1 type",
+                "other value: 2 field value", "stale in Flotilla, and can't be copied: 1 list",
+            ],
+            Lines(ReportOf(await CopyAsync(7, Redis.Url, "--compare-only")).Differences));
+        Assert.Contains("differences: 8\n", (await FlotillaAsync($"copy-redis {Redis.Url} --compare-only")).Out, StringComparison.Ordinal);
+
+        Says("this cluster holds records", await CopyAsync(1, Redis.Url));
+        await Redis.DoAsync("DEL list");
+        Assert.Equal(["only in Flotilla: 2 gone list"], Lines(ReportOf(await CopyAsync(7, Redis.Url, "--force")).Differences));
+        Assert.Equal(2, ReportOf(await CopyAsync(0, Redis.Url, "--force", "--delete-extra")).Deleted);
+        Assert.Equal(3, (await FlotillaAsync("get gone")).Exit);
+    }
+
+    [Fact]
+    public async Task Only_matching_keys_are_copied_or_deleted_and_an_empty_Redis_deletes_nothing()
+    {
+        await FlotillaAsync("put user:1:mail mine");
+        await FlotillaAsync("put user:2:name old");
+        Says("Nothing was deleted", await CopyAsync(1, Redis.Url, "--force", "--delete-extra"));
+        await CopyAsync(2, Redis.Url, "--compare-only", "--delete-extra");
+        await Redis.DoAsync("MSET user:1:name ann user:1:mail theirs other 1");
+        await CopyAsync(0, Redis.Url, "--match", "user:*:name", "--force", "--delete-extra");
+        Assert.Equal("user:1:mail\tmine\nuser:1:name\tann\n", (await FlotillaAsync("scan")).Out);
+    }
+}

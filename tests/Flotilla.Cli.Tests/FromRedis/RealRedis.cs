@@ -1,0 +1,92 @@
+using System.Diagnostics;
+using Flotilla.Cli.Tests.Fakes;
+using Flotilla.Testing;
+
+namespace Flotilla.Cli.Tests.FromRedis;
+
+/// <summary>A <c>redis-server</c> on free loopback ports.</summary>
+internal sealed class RealRedis : IAsyncDisposable
+{
+    private readonly string _folder = Terminal.TempDir();
+    private Process _process = null!;
+    private RedisConnection _connection = null!;
+
+    public int Port { get; private set; }
+
+    /// <summary>For the setting that has the value <c>PORT</c>.</summary>
+    public int OtherPort { get; private set; }
+
+    public string Url => $"redis://127.0.0.1:{Port}";
+
+    public static async Task<RealRedis> StartAsync(params string[] settings)
+    {
+        // Another test may take a port between the choice and the start.
+        var redis = new RealRedis();
+        for (var log = await redis.TryStartAsync(settings); log is not null; log = await redis.TryStartAsync(settings))
+        {
+            Assert.True(log.Contains("Address already in use", StringComparison.Ordinal), log);
+        }
+
+        redis._connection = await RedisConnection.OpenAsync(redis.Port);
+        return redis;
+    }
+
+    /// <summary>Runs commands whose words are separated by spaces. Returns the last reply.</summary>
+    public async Task<string> DoAsync(params string[] commands)
+    {
+        var reply = "";
+        foreach (var command in commands)
+        {
+            reply = await AskAsync(command.Split(' '));
+        }
+
+        return reply;
+    }
+
+    /// <summary>Runs Lua, in which <c>r</c> calls Redis. Its strings may have any bytes.</summary>
+    public Task LuaAsync(string script) => AskAsync("EVAL", $"local r = redis.call {script}", "0");
+
+    public Task FillAsync(int keys) => LuaAsync($"for i = 1, {keys} do r('SET', 'key' .. i, i) end");
+
+    public async ValueTask DisposeAsync()
+    {
+        _connection.Dispose();
+        _process.Kill();
+        await _process.WaitForExitAsync();
+        _process.Dispose();
+        Directory.Delete(_folder, recursive: true);
+    }
+
+    private async Task<string> AskAsync(params string[] command)
+    {
+        var reply = await _connection.AskAsync(command);
+        Assert.False(reply is null or ['-', ..], $"{command[0]}: {reply}");
+        return reply;
+    }
+
+    // Returns the log if the server has ended.
+    private async Task<string?> TryStartAsync(string[] settings)
+    {
+        (Port, OtherPort) = (FakeServer.FreePort(), FakeServer.FreePort());
+        string[] arguments =
+        [
+            "--bind", "127.0.0.1", "--port", $"{Port}", "--dir", _folder, "--save", "",
+            .. settings.Select(word => word is "PORT" ? $"{OtherPort}" : word),
+        ];
+        var start = new ProcessStartInfo("redis-server", arguments) { RedirectStandardOutput = true, UseShellExecute = false };
+        _process = Process.Start(start)!;
+        var log = "";
+        while (await _process.StandardOutput.ReadLineAsync(TestContext.Current.CancellationToken) is { } line)
+        {
+            if (line.Contains("Ready to accept connections", StringComparison.Ordinal))
+            {
+                return null;
+            }
+
+            log += line + "\n";
+        }
+
+        _process.Dispose();
+        return log;
+    }
+}

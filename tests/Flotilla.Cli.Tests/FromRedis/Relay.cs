@@ -1,0 +1,93 @@
+using System.Collections.Concurrent;
+using System.Net;
+using System.Net.Sockets;
+
+namespace Flotilla.Cli.Tests.FromRedis;
+
+/// <summary>What becomes of a command.</summary>
+public enum Fate
+{
+    Passed,
+    Cut,
+    Swallowed,
+}
+
+/// <summary>Stands in front of a Redis, so that a test can act at an exact point of a copy.</summary>
+internal sealed class Relay : IAsyncDisposable
+{
+    private readonly TcpListener _listener = new(IPAddress.Loopback, 0);
+    private readonly CancellationTokenSource _stop = new();
+    private readonly ConcurrentBag<Task> _connections = [];
+    private readonly Task _accepting;
+    private int _scans;
+    private long _replyBytes;
+
+    public Relay(RealRedis to)
+    {
+        To = to;
+        _listener.Start();
+        _accepting = AcceptAsync();
+    }
+
+    /// <summary>Where new connections lead.</summary>
+    public RealRedis To { get; set; }
+
+    /// <summary>Called before each SCAN with its number, from 1.</summary>
+    public Func<int, Task<Fate>> OnScan { get; set; } = static _ => Task.FromResult(Fate.Passed);
+
+    public long ReplyBytes => Interlocked.Read(ref _replyBytes);
+
+    public string Url => $"redis://{_listener.LocalEndpoint}";
+
+    /// <summary>Acts before one SCAN.</summary>
+    public void AtScan(int number, Fate fate, Func<Task>? act = null) => OnScan = async scan =>
+    {
+        await (scan == number && act is not null ? act() : Task.CompletedTask);
+        return scan == number ? fate : Fate.Passed;
+    };
+
+    public async ValueTask DisposeAsync()
+    {
+        await _stop.CancelAsync();
+        await _accepting.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await Task.WhenAll(_connections).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        _listener.Dispose();
+        _stop.Dispose();
+    }
+
+    private async Task AcceptAsync()
+    {
+        while (true)
+        {
+            _connections.Add(ServeAsync(await _listener.AcceptTcpClientAsync(_stop.Token)));
+        }
+    }
+
+    private async Task ServeAsync(TcpClient accepted)
+    {
+        using var client = accepted;
+        using var server = new TcpClient();
+        await server.ConnectAsync(IPAddress.Loopback, To.Port, _stop.Token);
+        client.NoDelay = server.NoDelay = true;
+        var (near, far) = (client.GetStream(), server.GetStream());
+        await Task.WhenAny(PassAsync(near, far, isCommands: true), PassAsync(far, near, isCommands: false));
+    }
+
+    // A SCAN is sent alone, so it arrives in one piece.
+    private async Task PassAsync(Stream from, Stream to, bool isCommands)
+    {
+        var buffer = new byte[64 << 10];
+        while (await from.ReadAsync(buffer, _stop.Token) is > 0 and var read)
+        {
+            var isScan = isCommands && buffer.AsSpan(0, read).IndexOf("\r\nSCAN\r\n"u8) >= 0;
+            var fate = isScan ? await OnScan(Interlocked.Increment(ref _scans)) : Fate.Passed;
+            if (fate == Fate.Cut)
+            {
+                return;
+            }
+
+            Interlocked.Add(ref _replyBytes, isCommands ? 0 : read);
+            await to.WriteAsync(buffer.AsMemory(0, fate == Fate.Passed ? read : 0), _stop.Token);
+        }
+    }
+}

@@ -55,14 +55,17 @@ internal sealed class KvBatch(BatchRequest request, KvCommands reader)
     }
 
     /// <summary>The result of each command, in the order of the request.</summary>
-    public BatchResponse ToResponse(Answer[] answers)
+    /// <param name="answers">The answers, as <see cref="BatchRoom.Share"/> has left them.</param>
+    /// <param name="types">The types of their values, as it has returned them.</param>
+    public BatchResponse ToResponse(Answer[] answers, string?[]? types)
     {
         var response = new BatchResponse();
         response.Results.Capacity = request.Commands.Count;
         for (var (place, next) = (0, 0); place < request.Commands.Count; place++)
         {
-            response.Results.Add(
-                next < answers.Length && _places[next] == place ? ResultOf(request.Commands[place], answers[next++]) : new BatchResult());
+            var isCommand = next < answers.Length && _places[next] == place;
+            response.Results.Add(isCommand ? ResultOf(request.Commands[place], answers[next], types?[next]) : new BatchResult());
+            next += isCommand ? 1 : 0;
         }
 
         return response;
@@ -85,13 +88,13 @@ internal sealed class KvBatch(BatchRequest request, KvCommands reader)
         KvStatus.BadRequest("Set stale and forward on the batch, not on its commands. "
             + "A batch does not support prepare. Nothing was written.");
 
-    private static BatchResult ResultOf(BatchCommand command, in Answer answer)
+    private static BatchResult ResultOf(BatchCommand command, in Answer answer, string? type)
     {
         if (answer.Result.Code == ResultCode.Ok || (answer.Result.Code == ResultCode.NotFound && command.Delete is not null))
         {
             return command switch
             {
-                { Get: not null } => new BatchResult { Get = KvCommands.Got(answer) },
+                { Get: not null } => new BatchResult { Get = KvCommands.Got(answer, new ShownValue(answer.Result.Value, type)) },
                 { Put: { } put } => new BatchResult { Put = KvCommands.Done(put, answer) },
                 { Check: not null } => new BatchResult { Check = new CheckResponse() },
                 _ => new BatchResult { Delete = KvCommands.Done(command.Delete, answer) },

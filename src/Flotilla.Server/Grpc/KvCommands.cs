@@ -74,8 +74,8 @@ internal sealed class KvCommands(RequestLimits limits)
     }
 
     /// <summary>The answer to a read.</summary>
-    public static GetResponse Got(in Answer answer) =>
-        new() { Value = UnsafeByteOperations.UnsafeWrap(answer.Result.Value), Version = answer.Result.Version.ToString() };
+    public static GetResponse Got(in Answer answer, in ShownValue value) =>
+        new() { Value = UnsafeByteOperations.UnsafeWrap(value.Bytes), Version = answer.Result.Version.ToString(), Type = value.Type ?? "" };
 
     /// <summary>The answer to a put or an increment, or to a request for an idempotency key.</summary>
     public static PutResponse Done(PutRequest request, Answer answer)

@@ -69,12 +69,15 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
 
         var answer = await _gateway.GetAsync(request.Key.Memory, Options(call, request.HasForward, request.Forward, request.Stale))
             .ConfigureAwait(false);
-        if (!TryHold(call, answer.Result.Value.Length))
+        var value = ShownValue.Of(answer.Result.Value);
+        if (!TryHold(call, value.Bytes.Length))
         {
             return TooMuch();
         }
 
-        return answer.Result.Code == ResultCode.Ok ? KvStatus.Done(KvCommands.Got(answer), AnswerWorth.Of(answer)) : KvStatus.Of(answer);
+        return answer.Result.Code == ResultCode.Ok
+            ? KvStatus.Done(KvCommands.Got(answer, value), AnswerWorth.Of(answer))
+            : KvStatus.Of(answer);
     }
 
     private ValueTask<RpcReply<PutResponse>> PutAsync(PutRequest request, RpcCall call) =>
@@ -139,8 +142,8 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             answers = await _gateway.ExecuteManyAsync(batch.Commands, how).ConfigureAwait(false);
         }
 
-        BatchRoom.Share(answers, MaxBatchValues, answer => TryHold(call, answer.Result.Value.Length));
-        return KvStatus.Done(batch.ToResponse(answers), AnswerWorth.Of(answers));
+        var types = BatchRoom.Share(answers, MaxBatchValues, answer => TryHold(call, answer.Result.Value.Length));
+        return KvStatus.Done(batch.ToResponse(answers, types), AnswerWorth.Of(answers));
     }
 
     private async ValueTask<RpcReply<ScanResponse>> ScanAsync(Contracts.Protos.ScanRequest request, RpcCall call)
@@ -166,34 +169,50 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
 
         var how = Options(call, request.HasForward, request.Forward, request.Stale);
         var answer = await _gateway.ScanAsync(page, how).ConfigureAwait(false);
-        if (!TryHold(call, answer.Records.Sum(static record => (long)record.Key.Length + record.Value.Length)))
-        {
-            return TooMuch();
-        }
-
         if (answer.Code != ResultCode.Ok)
         {
             return KvStatus.Of(answer);
         }
 
+        var response = PageOf(answer, out var bytes);
+        return TryHold(call, bytes) ? KvStatus.Done(response, AnswerWorth.Of(answer)) : TooMuch();
+    }
+
+    /// <summary>The gateway has measured the stored values. A page ends earlier if JSON makes it too long for most clients.</summary>
+    private static ScanResponse PageOf(ScanAnswer answer, out long bytes)
+    {
         var response = new ScanResponse();
+        var next = answer.Next;
+        var hasJson = false;
+        bytes = 0;
         foreach (var record in answer.Records)
         {
+            var value = ShownValue.Of(record.Value);
+            var length = record.Key.Length + value.Bytes.Length;
+            hasJson |= value.Type is not null;
+            if (hasJson && bytes > 0 && bytes + length > MaxBatchValues)
+            {
+                next = record.Key;
+                break;
+            }
+
+            bytes += length;
             response.Records.Add(
                 new Contracts.Protos.Record
                 {
                     Key = UnsafeByteOperations.UnsafeWrap(record.Key),
-                    Value = UnsafeByteOperations.UnsafeWrap(record.Value),
+                    Value = UnsafeByteOperations.UnsafeWrap(value.Bytes),
                     Version = record.Version.ToString(),
+                    Type = value.Type ?? "",
                 });
         }
 
-        if (answer.Next is { } next)
+        if (next is { } key)
         {
-            response.Next = UnsafeByteOperations.UnsafeWrap(next);
+            response.Next = UnsafeByteOperations.UnsafeWrap(key);
         }
 
-        return KvStatus.Done(response, AnswerWorth.Of(answer));
+        return response;
     }
 
     private async ValueTask<RpcReply<AddNodeResponse>> AddNodeAsync(AddNodeRequest request, RpcCall call)

@@ -24,7 +24,7 @@ internal static class BatchAnswers
     /// <param name="answers">The result of each command.</param>
     public static async Task Send(HttpExchange exchange, int maxBytes, BatchBody batch, Answer[] answers)
     {
-        BatchRoom.Share(answers, maxBytes, answer => !answer.HoldsValue
+        var types = BatchRoom.Share(answers, maxBytes, answer => !answer.HoldsValue
             || exchange.Place.TryHold(exchange.Place.Bytes + answer.Result.Value.Length));
         RecordAnswers.Name(exchange, AnswerWorth.Of(answers));
         var output = await exchange.Begin(200, "application/json");
@@ -38,7 +38,7 @@ internal static class BatchAnswers
             {
                 if (next < answers.Length && batch.Places[next] == place)
                 {
-                    Write(writer, batch.Commands[next].Kind, answers[next]);
+                    Write(writer, batch.Commands[next].Kind, answers[next], types?[next]);
                     next++;
                 }
                 else
@@ -66,7 +66,7 @@ internal static class BatchAnswers
         }
     }
 
-    private static void Write(Utf8JsonWriter writer, CommandKind kind, in Answer answer)
+    private static void Write(Utf8JsonWriter writer, CommandKind kind, in Answer answer, string? type)
     {
         var result = answer.Result;
         var isDelete = kind is CommandKind.Delete or CommandKind.CompareAndDelete;
@@ -86,7 +86,7 @@ internal static class BatchAnswers
             {
                 if (kind is CommandKind.Get or CommandKind.Increment)
                 {
-                    RecordAnswers.WriteValue(writer, result.Value.Span);
+                    RecordAnswers.WriteValue(writer, new ShownValue(result.Value, type));
                 }
 
                 if (kind != CommandKind.Check)

@@ -50,15 +50,17 @@ internal sealed class LongRecord
     public static LongRecord OfBytes(ReadOnlyMemory<byte> value) => new(value, Form.Bytes, [], []);
 
     /// <summary>The same JSON as <see cref="RecordAnswers.WriteRecord"/>.</summary>
-    public static LongRecord OfJson(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, string version)
+    public static LongRecord OfJson(ReadOnlySpan<byte> key, in ShownValue value, string version)
     {
-        var isText = Utf8.IsValid(value.Span);
+        var isText = Utf8.IsValid(value.Bytes.Span);
         var json = JsonScratch.Begin(out var writer);
         writer.WriteStartObject();
         RecordAnswers.WriteKey(writer, key);
         writer.WriteString(isText ? "value"u8 : "valueBase64"u8, ""u8);
         var head = json.Written[..^1].ToArray();
-        return new LongRecord(value, isText ? Form.Text : Form.Base64, head, Encoding.ASCII.GetBytes($"\",\"version\":\"{version}\"}}"));
+        var type = value.Type is null ? "" : $",\"type\":\"{value.Type}\"";
+        var tail = Encoding.ASCII.GetBytes($"\"{type},\"version\":\"{version}\"}}");
+        return new LongRecord(value.Bytes, isText ? Form.Text : Form.Base64, head, tail);
     }
 
     /// <summary>Writes the record at the speed of the client. False if the client is gone.</summary>

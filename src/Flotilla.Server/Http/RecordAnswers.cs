@@ -3,7 +3,6 @@ using System.Text.Unicode;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Shards;
-using Flotilla.Shards.Redis;
 
 namespace Flotilla.Server.Http;
 
@@ -50,26 +49,33 @@ internal static class RecordAnswers
             return exchange.SendNothing(304);
         }
 
-        var isLong = result.Value.Length > UnderWay.Small;
-        if (isLong && !exchange.Place.TryHold(LongRecord.HeldBytes + (answer.HoldsValue ? result.Value.Length : 0)))
+        var value = ShownValue.Of(result.Value);
+        var isLong = value.Bytes.Length > UnderWay.Small;
+        var held = (answer.HoldsValue ? result.Value.Length : 0) + (value.Type is null ? 0 : value.Bytes.Length);
+        if (isLong && !exchange.Place.TryHold(LongRecord.HeldBytes + held))
         {
             return exchange.Fail(Problems.Overloaded, TooManyAnswers);
+        }
+
+        if (value.Type is not null)
+        {
+            headers["Flotilla-Type"] = value.Type;
         }
 
         if (Negotiation.PrefersBytes(request.Accept))
         {
             return isLong
-                ? exchange.Send("application/octet-stream", LongRecord.OfBytes(result.Value))
-                : exchange.Send(200, "application/octet-stream", result.Value.Span);
+                ? exchange.Send("application/octet-stream", LongRecord.OfBytes(value.Bytes))
+                : exchange.Send(200, "application/octet-stream", value.Bytes.Span);
         }
 
         if (isLong)
         {
-            return exchange.Send("application/json", LongRecord.OfJson(key, result.Value, version));
+            return exchange.Send("application/json", LongRecord.OfJson(key, value, version));
         }
 
         var json = JsonScratch.Begin(out var writer);
-        WriteRecord(writer, key, result.Value, version);
+        WriteRecord(writer, key, value, version);
         return exchange.Send(200, json);
     }
 
@@ -97,7 +103,7 @@ internal static class RecordAnswers
             exchange.ResponseHeaders.ETag = string.Concat("\"", version, "\"");
             if (kind == CommandKind.Increment)
             {
-                WriteValue(writer, result.Value.Span);
+                WriteValue(writer, new ShownValue(result.Value, null));
             }
 
             writer.WriteString(VersionName, version);
@@ -125,27 +131,14 @@ internal static class RecordAnswers
     }
 
     /// <summary>
-    /// Writes a record: <c>{"key","value","version"}</c>, with base64 for bytes that are not UTF-8, and with <c>"expiresAtMs"</c>
-    /// if it is not 0. A hash of a Redis client also has <c>"fields"</c>, if they are all text.
+    /// Writes a record: <c>{"key","value","version"}</c>, with base64 for bytes that are not UTF-8, with <c>"type"</c>
+    /// if it is no string, and with <c>"expiresAtMs"</c> if that is not 0.
     /// </summary>
-    public static void WriteRecord(
-        Utf8JsonWriter writer, ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, string version, long expiresAtMs = 0)
+    public static void WriteRecord(Utf8JsonWriter writer, ReadOnlySpan<byte> key, in ShownValue value, string version, long expiresAtMs = 0)
     {
         writer.WriteStartObject();
         WriteKey(writer, key);
-        WriteValue(writer, value.Span);
-        if (HashValue.Read(value) is { } hash
-            && hash.Fields.All(static field => Utf8.IsValid(field.Name.Span) && Utf8.IsValid(field.Value.Span)))
-        {
-            writer.WriteStartObject("fields"u8);
-            foreach (var field in hash.Fields)
-            {
-                writer.WriteString(field.Name.Span, field.Value.Span);
-            }
-
-            writer.WriteEndObject();
-        }
-
+        WriteValue(writer, value);
         writer.WriteString(VersionName, version);
         if (expiresAtMs != 0)
         {
@@ -168,16 +161,22 @@ internal static class RecordAnswers
         }
     }
 
-    /// <summary>Writes <c>"value"</c>, or <c>"valueBase64"</c>.</summary>
-    public static void WriteValue(Utf8JsonWriter writer, ReadOnlySpan<byte> value)
+    /// <summary>Writes <c>"value"</c>, or <c>"valueBase64"</c>; and <c>"type"</c> if the value is no string.</summary>
+    public static void WriteValue(Utf8JsonWriter writer, in ShownValue value)
     {
-        if (Utf8.IsValid(value))
+        var bytes = value.Bytes.Span;
+        if (Utf8.IsValid(bytes))
         {
-            writer.WriteString(Value, value);
+            writer.WriteString(Value, bytes);
         }
         else
         {
-            writer.WriteBase64String(ValueBase64, value);
+            writer.WriteBase64String(ValueBase64, bytes);
+        }
+
+        if (value.Type is not null)
+        {
+            writer.WriteString("type"u8, value.Type);
         }
     }
 
@@ -197,7 +196,7 @@ internal static class RecordAnswers
         writer.WriteStartArray("items"u8);
         foreach (var record in records)
         {
-            WriteRecord(writer, record.Key.Span, record.Value, record.Version.ToString(), record.ExpiresAtMs);
+            WriteRecord(writer, record.Key.Span, ShownValue.Of(record.Value), record.Version.ToString(), record.ExpiresAtMs);
         }
 
         writer.WriteEndArray();

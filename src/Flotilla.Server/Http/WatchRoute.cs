@@ -114,8 +114,7 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
             exchange.ResponseHeaders["X-Accel-Buffering"] = "no";
             var output = await exchange.Begin(200, "text/event-stream");
             output.Write("retry: 500\n"u8);
-            await Send(stream, output, ended.Token);
-            if (!exchange.ClientIsGone)
+            if (await Send(exchange, stream, output, ended.Token) && !exchange.ClientIsGone)
             {
                 Last(output, stream);
                 await output.FlushAsync(exchange.Gone);
@@ -137,7 +136,11 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
     }
 
     /// <summary>Sends events, with heartbeats between them, until the stream ends, the client disconnects or the process stops.</summary>
-    private async Task Send(IWatchStream stream, PipeWriter output, CancellationToken ended)
+    /// <returns>
+    /// False if an event found no memory. The stream's cursor is then past this event, and must not be sent: the client
+    /// continues with the last one that it got.
+    /// </returns>
+    private async Task<bool> Send(HttpExchange exchange, IWatchStream stream, PipeWriter output, CancellationToken ended)
     {
         var beatAt = Stopwatch.GetTimestamp();
         Heartbeat(output, stream);
@@ -148,12 +151,19 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
                 var written = 0L;
                 for (var next = first; next is not null; next = written < FlushBytes ? stream.TryTake() : null)
                 {
-                    written += next.Value.Length > UnderWay.Small ? await WriteLong(output, next) : Write(output, next);
+                    var value = ShownValue.Of(next.Value);
+                    var isLong = value.Bytes.Length > UnderWay.Small;
+                    if (isLong && value.Type is not null && !exchange.Place.TryHold(value.Bytes.Length))
+                    {
+                        return false;
+                    }
+
+                    written += isLong ? await WriteLong(exchange, output, next, value) : Write(output, next, value);
                 }
             }
             else if (stream.End != WatchEnd.None)
             {
-                return;
+                break;
             }
 
             if (Stopwatch.GetElapsedTime(beatAt) >= options.WatchHeartbeat)
@@ -165,7 +175,7 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
             // Only the wait is cancelled. Data on its way to a connected client is still sent.
             if ((await output.FlushAsync(CancellationToken.None)).IsCompleted)
             {
-                return;
+                break;
             }
 
             var patience = options.WatchHeartbeat - Stopwatch.GetElapsedTime(beatAt);
@@ -174,6 +184,8 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
                 await WaitAsync(stream, patience, ended);
             }
         }
+
+        return true;
     }
 
     private static async ValueTask WaitAsync(IWatchStream stream, TimeSpan patience, CancellationToken ended)
@@ -208,20 +220,21 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
     }
 
     // Only a put has a value.
-    private static async ValueTask<long> WriteLong(PipeWriter output, WatchEvent read)
+    private static async ValueTask<long> WriteLong(HttpExchange exchange, PipeWriter output, WatchEvent read, ShownValue value)
     {
         BeginEvent(output, read.Cursor, "put"u8);
-        await LongRecord.OfJson(read.Key.Span, read.Value, read.Version.ToString()).WriteAsync(output);
+        await LongRecord.OfJson(read.Key.Span, value, read.Version.ToString()).WriteAsync(output);
         output.Write("\n\n"u8);
-        return read.Value.Length;
+        exchange.Place.Release();
+        return value.Bytes.Length;
     }
 
-    private static int Write(PipeWriter output, WatchEvent read)
+    private static int Write(PipeWriter output, WatchEvent read, in ShownValue value)
     {
         var json = JsonScratch.Begin(out var writer);
         if (read.Kind == ShardEventKind.Put)
         {
-            RecordAnswers.WriteRecord(writer, read.Key.Span, read.Value, read.Version.ToString());
+            RecordAnswers.WriteRecord(writer, read.Key.Span, value, read.Version.ToString());
         }
         else
         {

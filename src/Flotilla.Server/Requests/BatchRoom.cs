@@ -1,5 +1,6 @@
 using Flotilla.Node;
 using Flotilla.Shards;
+using Flotilla.Shards.Redis;
 
 namespace Flotilla.Server.Requests;
 
@@ -12,26 +13,46 @@ internal static class BatchRoom
     // nothing was added.
     private const int LongestNumber = 20;
 
-    /// <summary>Replaces the results of gets that do not fit by the error <c>overloaded</c>, so that the others fit.</summary>
-    /// <param name="answers">The results of the batch; refused ones are replaced.</param>
+    /// <summary>
+    /// Replaces each value by its <see cref="ShownValue"/>, and the results of gets that do not fit by the error <c>overloaded</c>,
+    /// so that the others fit.
+    /// </summary>
+    /// <param name="answers">The results of the batch, which are changed.</param>
     /// <param name="maxBytes">
     /// The most bytes of values in the answer. The first value is always sent, so that a repeated request makes progress.
     /// </param>
     /// <param name="tryHold">Reserves memory for a value until the call has ended. False if there is none.</param>
-    public static void Share(Answer[] answers, int maxBytes, Func<Answer, bool> tryHold)
+    /// <returns>The <see cref="ShownValue.Type"/> of each answer; null if all values are strings.</returns>
+    public static string?[]? Share(Answer[] answers, int maxBytes, Func<Answer, bool> tryHold)
     {
+        string?[]? types = null;
         var bytes = 0L;
-        foreach (ref var answer in answers.AsSpan())
+        var takesJson = true;
+        for (var at = 0; at < answers.Length; at++)
         {
+            ref var answer = ref answers[at];
+            var isString = RecordTypes.Of(answer.Result.Value.Span) == RecordType.String;
+            if (!isString && takesJson)
+            {
+                var shown = ShownValue.Of(answer.Result.Value);
+                answer = answer with { Result = answer.Result with { Value = shown.Bytes }, HoldsValue = true };
+                (types ??= new string?[answers.Length])[at] = shown.Type;
+            }
+
             var length = answer.Result.Value.Length;
-            if (length > LongestNumber && ((bytes > 0 && bytes + length > maxBytes) || !tryHold(answer)))
+            if ((!isString && !takesJson) || (length > LongestNumber && ((bytes > 0 && bytes + length > maxBytes) || !tryHold(answer))))
             {
                 answer = answer with { Result = CommandResult.Of(ResultCode.Overloaded), Detail = None };
+
+                // Otherwise a batch could make gigabytes of JSON, only to find that it does not fit.
+                takesJson &= isString;
             }
             else
             {
                 bytes += length;
             }
         }
+
+        return types;
     }
 }

@@ -171,7 +171,7 @@ public sealed class RedisClientTests
         Assert.Equal("+OK", await client.AskAsync("SET", "user:2", "Bob"));
         using var http = new HttpClient { BaseAddress = new Uri($"http://{cluster[0].Http}") };
         var hash = await http.GetStringAsync("/kv/user:1", TestContext.Current.CancellationToken);
-        Assert.Contains("\"fields\":{\"name\":\"Ada\",\"age\":\"36\"}", hash, StringComparison.Ordinal);
+        Assert.StartsWith("""{"key":"user:1","value":"{\"name\":\"Ada\",\"age\":\"36\"}","type":"hash",""", hash, StringComparison.Ordinal);
         var text = await http.GetStringAsync("/kv/user:2", TestContext.Current.CancellationToken);
         Assert.StartsWith("{\"key\":\"user:2\",\"value\":\"Bob\",\"version\"", text, StringComparison.Ordinal);
     }

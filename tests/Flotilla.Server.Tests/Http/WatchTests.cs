@@ -3,10 +3,12 @@ using System.Text;
 using System.Text.Json;
 using Flotilla.Contracts;
 using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
 using Flotilla.Server.Http;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
+using Flotilla.Server.Tests.Requests;
 using Flotilla.Shards.Watching;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
@@ -33,6 +35,27 @@ public sealed class WatchTests
         Assert.Equal(["id: c3", "event: expire", """data: {"key":"a/2","version":"1.0.3.0"}"""], await EventAsync(reader));
         watches.Tell(new WatchEvent(ShardEventKind.Put, new byte[] { 255 }, new byte[] { 254 }, new Version(1, 0, 9, 0), "c9"));
         Assert.Equal("""data: {"keyBase64":"/w==","valueBase64":"/g==","version":"1.0.9.0"}""", (await EventAsync(reader))[2]);
+    }
+
+    [Fact]
+    public async Task A_hash_is_told_as_JSON_and_without_memory_for_it_the_stream_ends_before_its_cursor()
+    {
+        var memory = new UnderWay(100_000);
+        await using var watches = await FakeWatches.StartAsync(o => o with { UnderWay = memory });
+        using var reader = await watches.ReadAsync("/watch");
+        await EventAsync(reader);
+        foreach (var bytes in new[] { 1, 10_000, 1 })
+        {
+            watches.Tell(new WatchEvent(ShardEventKind.Put, "h"u8.ToArray(), ShownValueTests.Growing(bytes), new Version(1, 0, 9, 0), "c"));
+            var escapes = string.Concat(Enumerable.Repeat(@"\\u0001", bytes));
+            Assert.Equal(
+                $$"""data: {"key":"h","value":"{\"f\":\"{{escapes}}\"}","type":"hash","version":"1.0.9.0"}""",
+                (await EventAsync(reader))[2]);
+        }
+
+        Assert.Equal(0, memory.Held);
+        watches.Tell(new WatchEvent(ShardEventKind.Put, "h"u8.ToArray(), ShownValueTests.Growing(20_000), new Version(1, 0, 10, 0), "d"));
+        Assert.Null(await LineAsync(reader));
     }
 
     [Fact]

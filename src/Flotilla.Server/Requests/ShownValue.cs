@@ -1,0 +1,86 @@
+using System.Buffers;
+using System.Text;
+using System.Text.Encodings.Web;
+using System.Text.Json;
+using System.Text.Unicode;
+using Flotilla.Shards.Redis;
+
+namespace Flotilla.Server.Requests;
+
+/// <summary>
+/// A value as HTTP and gRPC show it: a string as it is, and every other type as JSON with the type's name. A new type needs a
+/// case in <see cref="Of"/> and one in <see cref="ToStored"/>.
+/// </summary>
+/// <param name="Bytes">The value. JSON is a copy of up to six times the stored size, which the caller must count as its memory.</param>
+/// <param name="Type">The name of the type; null for a string.</param>
+internal readonly record struct ShownValue(ReadOnlyMemory<byte> Bytes, string? Type)
+{
+    /// <summary>A JSON object with the fields in their order.</summary>
+    public const string Hash = "hash";
+
+    /// <summary>The same with all names and values in base64, because one of them is not UTF-8.</summary>
+    public const string HashBase64 = "hash-base64";
+
+    /// <summary>The stored bytes of a type that this release does not know.</summary>
+    public const string Unknown = "unknown";
+
+    private static readonly JsonWriterOptions Json = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping, SkipValidation = true };
+
+    /// <summary>Shows the value of a record.</summary>
+    public static ShownValue Of(ReadOnlyMemory<byte> stored) => RecordTypes.Of(stored.Span) switch
+    {
+        RecordType.String => new ShownValue(stored, null),
+        RecordType.Hash when HashValue.Read(stored) is { } hash => OfHash(hash),
+        _ => new ShownValue(stored, Unknown),
+    };
+
+    /// <summary>The reverse of <see cref="Of"/>: a put of these bytes makes a record of the same type and content.</summary>
+    /// <exception cref="FormatException">The bytes are not what the type says.</exception>
+    public ReadOnlyMemory<byte> ToStored() => Type is Hash or HashBase64 ? ToHash() : Bytes;
+
+    private static ShownValue OfHash(HashValue hash)
+    {
+        var isText = hash.Fields.All(static field => Utf8.IsValid(field.Name.Span) && Utf8.IsValid(field.Value.Span));
+        var json = new ArrayBufferWriter<byte>();
+        using (var writer = new Utf8JsonWriter(json, Json))
+        {
+            writer.WriteStartObject();
+            foreach (var (name, value) in hash.Fields)
+            {
+                if (isText)
+                {
+                    writer.WriteString(name.Span, value.Span);
+                }
+                else
+                {
+                    writer.WriteBase64String(Convert.ToBase64String(name.Span), value.Span);
+                }
+            }
+
+            writer.WriteEndObject();
+        }
+
+        // The buffer may be twice as long as its content, and callers count only the content.
+        return new ShownValue(json.WrittenSpan.ToArray(), isText ? Hash : HashBase64);
+    }
+
+    private byte[] ToHash()
+    {
+        Func<string, byte[]> decode = Type is Hash ? Encoding.UTF8.GetBytes : Convert.FromBase64String;
+        try
+        {
+            using var json = JsonDocument.Parse(Bytes);
+            var fields = json.RootElement.EnumerateObject()
+                .Select(field => new HashField(decode(field.Name), decode(field.Value.GetString() ?? throw new FormatException())))
+                .ToList();
+            return fields.Count > 0 ? HashValue.Encode(fields) : throw new FormatException();
+        }
+        catch (Exception wrong) when (wrong is JsonException or InvalidOperationException or FormatException)
+        {
+            throw new FormatException(
+                $"with the type \"{Type}\" the value must be a JSON object of one or more {(Type is Hash ? "texts" : "texts in base64")}; "
+                + "to store it as a string, leave out the type",
+                wrong);
+        }
+    }
+}

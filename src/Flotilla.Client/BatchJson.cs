@@ -152,7 +152,7 @@ internal static class BatchJson
         var wasThere = true;
         var isForgotten = false;
         byte[]? value = null;
-        string? version = null, code = null, detail = null;
+        string? version = null, type = null, code = null, detail = null;
         while (reader.Read() && reader.TokenType == JsonTokenType.PropertyName)
         {
             if (reader.ValueTextEquals("status"u8))
@@ -175,6 +175,11 @@ internal static class BatchJson
             {
                 reader.Read();
                 value = reader.GetBytesFromBase64();
+            }
+            else if (reader.ValueTextEquals("type"u8))
+            {
+                reader.Read();
+                type = reader.GetString();
             }
             else if (reader.ValueTextEquals("deleted"u8))
             {
@@ -210,7 +215,7 @@ internal static class BatchJson
 
         if (status == 200 && wasThere)
         {
-            return new BatchResult(CallOutcome.Ok, value, version, null);
+            return new BatchResult(CallOutcome.Ok, value, version, null) { Type = type };
         }
 
         var error = new CallError(code ?? "not_found", detail ?? "there was no such record", status) { IsForgotten = isForgotten };

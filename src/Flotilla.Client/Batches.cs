@@ -65,7 +65,11 @@ internal enum BatchOp
 /// caller.</param>
 /// <param name="Version">The record's version. For a mismatch the present version, if the server returned it. Else null.</param>
 /// <param name="Error">Null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
-public readonly record struct BatchResult(CallOutcome Outcome, ReadOnlyMemory<byte> Value, string? Version, CallError? Error);
+public readonly record struct BatchResult(CallOutcome Outcome, ReadOnlyMemory<byte> Value, string? Version, CallError? Error)
+{
+    /// <summary>For a get the type of the value, as <see cref="GetResult.Type"/>; null for a string.</summary>
+    public string? Type { get; init; }
+}
 
 /// <summary>The result of an atomic batch.</summary>
 /// <param name="Outcome">How the batch ended; <see cref="CallOutcome.VersionMismatch"/> if a condition did not hold. Nothing was

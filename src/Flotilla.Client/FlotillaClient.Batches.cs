@@ -64,7 +64,7 @@ public sealed partial class FlotillaClient
         if (command.Op == BatchOp.Get)
         {
             var got = await GetAsync(command.Key, stale, started, cancel);
-            return new BatchResult(got.Outcome, got.Value, got.Version, got.Error);
+            return new BatchResult(got.Outcome, got.Value, got.Version, got.Error) { Type = got.Type };
         }
 
         if (command.Op == BatchOp.Increment)
@@ -89,7 +89,7 @@ public sealed partial class FlotillaClient
     private static async ValueTask<GetResult> ReadAsync(ValueTask<BatchResult> ending)
     {
         var end = await ending;
-        return new GetResult(end.Outcome, end.Value, end.Version, end.Error);
+        return new GetResult(end.Outcome, end.Value, end.Version, end.Error) { Type = end.Type };
     }
 
     private static async ValueTask<IncrementResult> AddAsync(ValueTask<BatchResult> ending)

@@ -116,7 +116,7 @@ public sealed partial class FlotillaClient : IDisposable
     internal ValueTask<GetResult> GetAsync(ReadOnlyMemory<byte> key, bool stale, long started, CancellationToken cancel) =>
         _sender.SendAsync(
         new KvRequest { Method = "GET", Key = key, Stale = stale, RawAnswer = true },
-        static response => new GetResult(CallOutcome.Ok, response.Body.ToArray(), response.ETag, null),
+        static response => new GetResult(CallOutcome.Ok, response.Body.ToArray(), response.ETag, null) { Type = response.ValueType },
         static (outcome, error, version) => new GetResult(outcome, default, version, error),
         cancel,
         started);

@@ -43,6 +43,9 @@ internal readonly record struct Http1Response(int Status, ReadOnlyMemory<byte> B
 {
     /// <summary>Whether the record's shard is in mode quorum or async; null if the answer does not say.</summary>
     public bool? IsRegisterMode { get; init; }
+
+    /// <summary>The type of the record's value; null for a string.</summary>
+    public string? ValueType { get; init; }
 }
 
 /// <summary>
@@ -180,6 +183,7 @@ internal sealed class Http1Connection : IDisposable
             return new Http1Response(_parser.Status, _parser.Body, _parser.ETag, _parser.RetryAfter)
             {
                 IsRegisterMode = _parser.IsRegisterMode,
+                ValueType = _parser.ValueType,
             };
         }
         catch (Exception cause) when (cause is SocketException or ObjectDisposedException or IOException)

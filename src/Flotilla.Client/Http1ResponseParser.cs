@@ -58,6 +58,9 @@ internal sealed class Http1ResponseParser
     /// <summary>Whether the Flotilla-Mode header names the mode quorum or async; null without the header.</summary>
     public bool? IsRegisterMode { get; private set; }
 
+    /// <summary>The Flotilla-Type header, or null.</summary>
+    public string? ValueType { get; private set; }
+
     /// <summary>The connection can carry another request.</summary>
     public bool KeepAlive { get; private set; }
 
@@ -96,6 +99,7 @@ internal sealed class Http1ResponseParser
         ETag = null;
         RetryAfter = null;
         IsRegisterMode = null;
+        ValueType = null;
         KeepAlive = false;
     }
 
@@ -182,6 +186,7 @@ internal sealed class Http1ResponseParser
             ETag = null;
             RetryAfter = null;
             IsRegisterMode = null;
+            ValueType = null;
             return true;
         }
 
@@ -261,6 +266,10 @@ internal sealed class Http1ResponseParser
         else if (Ascii.EqualsIgnoreCase(name, "flotilla-mode"u8))
         {
             IsRegisterMode = value.SequenceEqual("quorum"u8) || value.SequenceEqual("async"u8);
+        }
+        else if (Ascii.EqualsIgnoreCase(name, "flotilla-type"u8))
+        {
+            ValueType = Encoding.ASCII.GetString(value);
         }
     }
 

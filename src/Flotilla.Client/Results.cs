@@ -59,7 +59,11 @@ public readonly record struct WriteResult(CallOutcome Outcome, string? Version, 
 /// <param name="Value">The value if the outcome is <see cref="CallOutcome.Ok"/>, else empty. The memory belongs to the caller.</param>
 /// <param name="Version">The record's version, or null.</param>
 /// <param name="Error">Null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
-public readonly record struct GetResult(CallOutcome Outcome, ReadOnlyMemory<byte> Value, string? Version, CallError? Error);
+public readonly record struct GetResult(CallOutcome Outcome, ReadOnlyMemory<byte> Value, string? Version, CallError? Error)
+{
+    /// <inheritdoc cref="RecordDocument.Type"/>
+    public string? Type { get; init; }
+}
 
 /// <summary>The result of reading a document.</summary>
 /// <param name="Outcome">How the read ended; never <see cref="CallOutcome.Unknown"/>.</param>

@@ -59,13 +59,12 @@ internal sealed class GetCommand : CliCommand
         if (json)
         {
             var text = Utf8.IsValid(result.Value.Span);
-            Json.WriteLine(
-                invocation.Shell.Out,
-                new RecordDocument(
-                    key, null,
-                    text ? Encoding.UTF8.GetString(result.Value.Span) : null,
-                    text ? null : Convert.ToBase64String(result.Value.Span),
-                    result.Version ?? ""));
+            var record = new RecordDocument(
+                key, null,
+                text ? Encoding.UTF8.GetString(result.Value.Span) : null,
+                text ? null : Convert.ToBase64String(result.Value.Span),
+                result.Version ?? "");
+            Json.WriteLine(invocation.Shell.Out, record with { Type = result.Type });
             return ExitCode.Done;
         }
 

@@ -92,7 +92,9 @@ internal sealed class WatchCommand : CliCommand
         {
             Json.WriteLine(
                 shell.Out,
-                new WatchLine(change.Kind, record.Key, record.KeyBase64, record.Value, record.ValueBase64, record.Version, change.Cursor));
+                new WatchLine(
+                    change.Kind, record.Key, record.KeyBase64, record.Value, record.ValueBase64, record.Type, record.Version,
+                    change.Cursor));
             return;
         }
 
@@ -115,4 +117,4 @@ internal sealed class WatchCommand : CliCommand
 
 /// <summary>A change as a JSON line.</summary>
 internal sealed record WatchLine(
-    string Event, string? Key, string? KeyBase64, string? Value, string? ValueBase64, string Version, string Cursor);
+    string Event, string? Key, string? KeyBase64, string? Value, string? ValueBase64, string? Type, string Version, string Cursor);

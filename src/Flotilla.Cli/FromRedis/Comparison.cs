@@ -1,6 +1,7 @@
 using Flotilla.Cli.Load;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
+using Flotilla.Server.Requests;
 using Flotilla.Shards.Redis;
 
 namespace Flotilla.Cli.FromRedis;
@@ -52,6 +53,9 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         await attendant.ShowAsync("comparing values", total, () => Compared, WalkRedisAsync);
         await source.CheckLayoutAsync();
     }
+
+    private static string? DifferenceOf(ReadOnlyMemory<byte> one, ReadOnlyMemory<byte> other) =>
+        RecordTypes.Of(one.Span) != RecordTypes.Of(other.Span) ? "other type" : IsSame(one, other) ? null : "other value";
 
     // Redis returns the fields of a large hash in an order of its own.
     private static bool IsSame(ReadOnlyMemory<byte> one, ReadOnlyMemory<byte> other) =>
@@ -134,8 +138,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
     private string? DifferenceOf(SourceKey key, BatchResult record) =>
         record.Outcome == CallOutcome.NotFound ? (key.Obstacle is null && !EndsSoon(key.ExpiresAtMs) ? "missing in Flotilla" : null)
         : key.Obstacle is not null ? "stale in Flotilla, and can't be copied"
-        : RecordTypes.Of(key.Value) != RecordTypes.Of(record.Value.Span) ? "other type"
-        : IsSame(key.Value, record.Value) ? null : "other value";
+        : DifferenceOf(key.Value, new ShownValue(record.Value, record.Type).ToStored());
 
     private bool EndsSoon(long expiresAtMs) => expiresAtMs != 0 && expiresAtMs <= Now + toleranceMs;
 

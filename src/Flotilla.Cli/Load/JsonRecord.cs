@@ -1,12 +1,13 @@
 using System.Text;
 using System.Text.Json;
+using Flotilla.Server.Requests;
 
 namespace Flotilla.Cli.Load;
 
 /// <summary>
 /// A record as a JSON object: <c>key</c> and <c>value</c>, or <c>keyBase64</c> and <c>valueBase64</c>, and perhaps a
-/// <see cref="Lifetime"/>. Other members are ignored. The exports of Consul and etcd have base64 in <c>key</c> and <c>value</c>;
-/// they are known by the members that only they have.
+/// <see cref="Lifetime"/> and the <c>type</c> of a hash. Other members are ignored. The exports of Consul and etcd have base64 in
+/// <c>key</c> and <c>value</c>; they are known by the members that only they have.
 /// </summary>
 internal static class JsonRecord
 {
@@ -50,7 +51,7 @@ internal static class JsonRecord
                     line, Exported(root, "key"), Exported(root, "value"), Remark: HasLease(root) ? OfLease : OfEtcd)
                 : ConsulNames(root) is var (key, value) ? new InputRecord(line, BytesOf(root, key), Exported(root, value), Remark: OfConsul)
                 : new InputRecord(
-                    line, BytesOf(root, "key"), BytesOf(root, "value"), ExpiresAtMs: ExpiryOf(root),
+                    line, BytesOf(root, "key"), ValueOf(root), ExpiresAtMs: ExpiryOf(root),
                     Remark: IsOfOtherDatabase(root) ? OfDatabase : null);
             return record.Key.Length == 0 ? throw new FormatException("the key is empty") : record;
         }
@@ -103,6 +104,14 @@ internal static class JsonRecord
 
         return text.ValueKind == JsonValueKind.String && text.TryGetBytesFromBase64(out var bytes) ? bytes : throw new FormatException(
             $"it looks like an export of Consul or etcd, but its {name} is no base64; if it is text, leave out the other members");
+    }
+
+    private static byte[] ValueOf(JsonElement root)
+    {
+        var value = BytesOf(root, "value");
+        return root.TryGetProperty("type", out var type) && type.ValueKind == JsonValueKind.String
+            ? new ShownValue(value, type.GetString()).ToStored().ToArray()
+            : value;
     }
 
     private static byte[] BytesOf(JsonElement root, string name)

@@ -36,8 +36,8 @@ internal readonly record struct InputRecord(
 /// <summary>Reads the records of a text one by one. Memory is bounded by the longest record allowed.</summary>
 internal abstract class RecordReader : IDisposable
 {
-    /// <summary>The longest line of a record: JSON takes at most six bytes for one.</summary>
-    internal const int MaxLineBytes = (6 * (ReplicaOptions.LongestKeyBytes + ReplicaOptions.LongestValueBytes)) + 4096;
+    /// <summary>The longest line of a record: JSON takes at most six bytes for one, and seven for the JSON of a hash in it.</summary>
+    internal const int MaxLineBytes = (7 * (ReplicaOptions.LongestKeyBytes + ReplicaOptions.LongestValueBytes)) + 4096;
 
     private readonly Dictionary<string, long> _remarks = [];
     private long _records;

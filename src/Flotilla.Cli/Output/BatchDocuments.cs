@@ -118,7 +118,8 @@ internal sealed record BatchInput
 }
 
 /// <summary>Result of one command of a batch. The status is missing if there was no answer.</summary>
-internal sealed record BatchOutput(int? Status, string? Version, string? Value, string? ValueBase64, string? Code, string? Detail)
+internal sealed record BatchOutput(
+    int? Status, string? Version, string? Value, string? ValueBase64, string? Type, string? Code, string? Detail)
 {
     /// <summary>Converts the result of an operation.</summary>
     public static BatchOutput Of(string op, in BatchResult result)
@@ -130,6 +131,7 @@ internal sealed record BatchOutput(int? Status, string? Version, string? Value, 
             result.Version,
             hasValue && isText ? Encoding.UTF8.GetString(result.Value.Span) : null,
             !hasValue || isText ? null : Convert.ToBase64String(result.Value.Span),
+            result.Type,
             result.Error?.Code,
             result.Error?.Message);
     }

@@ -17,6 +17,12 @@ public sealed record PreparedResponse(string? Key, string? KeyBase64, string Ide
 /// <summary>Answer to a get, and one item of a listing. Keys and values that are not UTF-8 are in base64.</summary>
 public sealed record RecordDocument(string? Key, string? KeyBase64, string? Value, string? ValueBase64, string Version)
 {
+    /// <summary>
+    /// Null for a string. <c>hash</c>: the value is a JSON object with the fields of a Redis hash. <c>hash-base64</c>: the same with all
+    /// names and values in base64, because one of them is not UTF-8. Later releases may add types.
+    /// </summary>
+    public string? Type { get; init; }
+
     /// <summary>In listings: when the record expires, in milliseconds since the Unix epoch; absent for never.</summary>
     public long? ExpiresAtMs { get; init; }
 }

@@ -1,4 +1,3 @@
-using System.Text;
 using Flotilla.Client;
 using Flotilla.Shards.Redis;
 
@@ -12,8 +11,9 @@ public sealed class Copying_keys : CopyTest
     {
         await Redis.DoAsync("SET empty ", "HSET hash b 2 a 1", "PEXPIREAT hash 4000000000000", "SET far 1 PXAT 9000000000000000000");
         await Redis.LuaAsync(@"r('SET', '\0\255\r\n', '\254\0') r('SET', 'longest', string.rep('\1', 1048576))");
+        await Redis.LuaAsync(@"r('HSET', 'pairs', '\255', '\254\0')");
         var report = ReportOf(await CopyAsync(0, Redis.Url));
-        Assert.Equal((5, 5), (report.Copied, report.Compared));
+        Assert.Equal((6, 6), (report.Copied, report.Compared));
         Assert.False(File.Exists(ProgressFile));
 
         var cancel = TestContext.Current.CancellationToken;
@@ -22,8 +22,7 @@ public sealed class Copying_keys : CopyTest
         Assert.Null((await client.ListAsync("empty"u8.ToArray(), 1, null, cancel)).Document!.Items[0].ExpiresAtMs);
         var hash = (await client.ListAsync("hash"u8.ToArray(), 1, null, cancel)).Document!.Items[0];
         Assert.InRange(hash.ExpiresAtMs!.Value - 4_000_000_000_000, -60_000, 60_000);
-        var fields = HashValue.Read(RecordBytes.ValueOf(hash))!.Fields;
-        Assert.Equal(["b2", "a1"], fields.Select(static field => Encoding.UTF8.GetString([.. field.Name.Span, .. field.Value.Span])));
+        Assert.Equal(("""{"b":"2","a":"1"}""", "hash"), (hash.Value, hash.Type));
     }
 
     [Fact]

@@ -107,7 +107,7 @@ export function RecordEditor(props: {
         props.onChange(name, theirs);
     };
     const isOutdated = base && props.latest && props.latest.version !== base.version;
-    const valid = typeof bytes !== "string" && (base || newKey);
+    const valid = typeof bytes !== "string" && (base ? !base.type : newKey);
     return (
         <section class="panel editor" aria-label={base ? `Record ${name}` : "New record"}>
             <div class="panel-head">
@@ -116,6 +116,7 @@ export function RecordEditor(props: {
                     Close
                 </button>
             </div>
+            {base && <TypeNotice item={base} />}
             {!base && (
                 <label>
                     Key
@@ -149,6 +150,7 @@ export function RecordEditor(props: {
                     <textarea
                         class="value"
                         rows={10}
+                        readOnly={!!base?.type}
                         spellcheck={false}
                         value={text}
                         onInput={e => setEdited(e.currentTarget.value)}
@@ -219,6 +221,16 @@ function flags(base: Item | null, ttl: string, isBare: boolean): string {
     return condition + (Number(ttl) > 0 ? ` --ttl ${ttl}s` : "");
 }
 
+/** Says why a record that is no string can't be saved here. */
+function TypeNotice({ item }: { item: Item }) {
+    return item.type ? (
+        <p class="notice">
+            <span class="tag">{item.type}</span> Saving would turn this record into a string. Change it with a Redis
+            client, or delete it first.
+        </p>
+    ) : null;
+}
+
 function Compare(props: { conflict: Conflict; form: Form; onKeep: () => void; onTake: () => void }) {
     const { theirs } = props.conflict;
     return (
@@ -228,8 +240,9 @@ function Compare(props: { conflict: Conflict; form: Form; onKeep: () => void; on
                 {theirs ? "This is there now:" : "The record was deleted meanwhile."}
             </p>
             {theirs && <pre tabIndex={0}>{show(valueOf(theirs), props.form) ?? show(valueOf(theirs), "hex")}</pre>}
+            {theirs && <TypeNotice item={theirs} />}
             <div class="buttons">
-                <button type="button" onClick={props.onKeep}>
+                <button type="button" disabled={!!theirs?.type} onClick={props.onKeep}>
                     {theirs ? "Replace it with mine" : "Write mine anew"}
                 </button>
                 <button type="button" onClick={props.onTake}>

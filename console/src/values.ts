@@ -4,6 +4,8 @@ export interface Item {
     keyBase64?: string;
     value?: string;
     valueBase64?: string;
+    /** Missing for a string. A hash of a Redis client has its fields as JSON in the value. */
+    type?: string;
     version: string;
 }
 

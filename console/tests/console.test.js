@@ -141,6 +141,19 @@ test("JSON is indented without touching its numbers", async () => {
     assert.equal(await value().inputValue(), '{\n  "id": 12345678901234567890,\n  "of": []\n}');
 });
 
+test("A hash is shown with its type, and is not saved as a string", async () => {
+    // The hash a=1 as a node stores it. A restore writes hashes like this.
+    const valueBase64 = Buffer.from("fd5df80cb4733592a71e0bb917516757010101610131", "hex").toString("base64");
+    await call("PUT", "/kv/json", { valueBase64 });
+    await page.getByRole("button", { name: "Save" }).click();
+    await page.getByText("would turn this record into a string").waitFor();
+    assert.ok(await page.getByRole("button", { name: "Replace it with mine" }).isDisabled());
+    await page.getByRole("button", { name: "Take theirs" }).click();
+    await row("json").getByText('hash {"a":"1"}').waitFor();
+    assert.ok(await page.getByRole("button", { name: "Save" }).isDisabled());
+    assert.equal((await call("GET", "/kv/json")).type, "hash");
+});
+
 test("A mode switched on the page is the cluster's mode", async () => {
     await show("cap");
     await page.getByRole("radio", { name: /^sync/ }).check();

@@ -141,7 +141,9 @@ export function DataView() {
                                             {nameOf(item) || " "}
                                         </button>
                                     </th>
-                                    <td>{preview(item)}</td>
+                                    <td>
+                                        {item.type && <span class="tag">{item.type}</span>} {preview(item)}
+                                    </td>
                                 </tr>
                             ))}
                         </tbody>

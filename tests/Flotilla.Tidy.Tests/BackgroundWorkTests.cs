@@ -19,6 +19,7 @@ public sealed partial class BackgroundWorkTests
         "src/Flotilla.Server/LineQueue.cs",
         "src/Flotilla.Wire/Rpc/Streams/AcceptedStream.cs",
         "src/Flotilla.Wire/Rpc/Streams/DialledStream.cs",
+        "src/Flotilla.Wire/Sockets/SocketLoop.cs", // It only continues tasks, which keep their own exceptions.
     ];
 
     [GeneratedRegex(@"\bnew (System\.Threading\.)?Timer\(|\bTimer\?? \w+ = new\(|\bSystem\.Timers\b|\basync void\b|\bFileSystemWatcher\b")]

@@ -34,8 +34,10 @@ internal readonly record struct ShownValue(ReadOnlyMemory<byte> Bytes, string? T
         _ => new ShownValue(stored, Unknown),
     };
 
-    /// <summary>The reverse of <see cref="Of"/>: a put of these bytes makes a record of the same type and content.</summary>
-    /// <exception cref="FormatException">The bytes are not what the type says.</exception>
+    /// <summary>
+    /// The reverse of <see cref="Of"/>: a put of these bytes makes a record of the same type and content. Bytes that <see cref="Of"/> can't
+    /// have made stay a string, because the <c>type</c> in a user's file may mean something else.
+    /// </summary>
     public ReadOnlyMemory<byte> ToStored() => Type is Hash or HashBase64 ? ToHash() : Bytes;
 
     private static ShownValue OfHash(HashValue hash)
@@ -64,7 +66,7 @@ internal readonly record struct ShownValue(ReadOnlyMemory<byte> Bytes, string? T
         return new ShownValue(json.WrittenSpan.ToArray(), isText ? Hash : HashBase64);
     }
 
-    private byte[] ToHash()
+    private ReadOnlyMemory<byte> ToHash()
     {
         Func<string, byte[]> decode = Type is Hash ? Encoding.UTF8.GetBytes : Convert.FromBase64String;
         try
@@ -73,14 +75,11 @@ internal readonly record struct ShownValue(ReadOnlyMemory<byte> Bytes, string? T
             var fields = json.RootElement.EnumerateObject()
                 .Select(field => new HashField(decode(field.Name), decode(field.Value.GetString() ?? throw new FormatException())))
                 .ToList();
-            return fields.Count > 0 ? HashValue.Encode(fields) : throw new FormatException();
+            return fields.Count > 0 ? HashValue.Encode(fields) : Bytes;
         }
         catch (Exception wrong) when (wrong is JsonException or InvalidOperationException or FormatException)
         {
-            throw new FormatException(
-                $"with the type \"{Type}\" the value must be a JSON object of one or more {(Type is Hash ? "texts" : "texts in base64")}; "
-                + "to store it as a string, leave out the type",
-                wrong);
+            return Bytes;
         }
     }
 }

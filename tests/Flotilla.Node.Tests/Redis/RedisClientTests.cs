@@ -139,7 +139,7 @@ public sealed class RedisClientTests
             found.AddRange(words.Skip(1));
         }
 
-        Assert.Equal(keys, found);
+        Assert.Equal(keys, found, StringComparer.Ordinal);
         Assert.StartsWith("-ERR invalid cursor", await clients[0].AskAsync("SCAN 12345".Split(' ')), StringComparison.Ordinal);
         Array.ForEach(clients, static client => client.Dispose());
     }

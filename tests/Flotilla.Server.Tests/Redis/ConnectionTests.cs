@@ -15,6 +15,8 @@ namespace Flotilla.Server.Tests.Redis;
 /// <summary>The connections of Redis clients: TLS, long pipelines, limits, and the end.</summary>
 public sealed class ConnectionTests : IAsyncDisposable
 {
+    private static readonly TimeSpan BetweenLooks = TimeSpan.FromMilliseconds(5);
+
     private readonly TestCertificates _certificates = new();
     private readonly FakeGateway _store = new();
     private readonly UnderWay _memory = new(128 << 20);
@@ -141,7 +143,7 @@ public sealed class ConnectionTests : IAsyncDisposable
         using var patience = new CancellationTokenSource(TimeSpan.FromSeconds(60));
         while (!isSo())
         {
-            await Task.Delay(TimeSpan.FromMilliseconds(5), patience.Token);
+            await Task.Delay(BetweenLooks, patience.Token);
         }
     }
 

@@ -81,6 +81,6 @@ public sealed class SignInTests
         Assert.Equal(["b/1", "b/2", "b/3", "d/1"], found);
         Assert.Equal("+OK", await client.AskAsync("FLUSHALL"));
         var left = await store.ScanAsync(new ScanRequest(default, default, 10, 1000), default);
-        Assert.Equal(["a/1", "c/1", "d/1", "e/1"], left.Records.Select(static record => Encoding.UTF8.GetString(record.Key.Span)));
+        Assert.Equal("a/1 c/1 d/1 e/1", string.Join(' ', left.Records.Select(static record => Encoding.UTF8.GetString(record.Key.Span))));
     }
 }

@@ -55,10 +55,8 @@ public sealed class ShownValueTests
     [InlineData("hash", """{"a":null}""")]
     [InlineData("hash", """{"a":"\ud83d"}""")]
     [InlineData("hash-base64", """{"a":"!"}""")]
-    public void Other_JSON_makes_no_hash(string type, string json) => Assert.Contains(
-        "leave out the type",
-        Assert.Throws<FormatException>(() => new ShownValue(Encoding.UTF8.GetBytes(json), type).ToStored()).Message,
-        StringComparison.Ordinal);
+    public void Other_JSON_stays_a_string(string type, string json) =>
+        Assert.Equal(json, Encoding.UTF8.GetString(new ShownValue(Encoding.UTF8.GetBytes(json), type).ToStored().Span));
 
     [Theory]
     [InlineData(3)]

@@ -88,9 +88,9 @@ public sealed class Gossiper
     }
 
     /// <summary>
-    /// Publishes the addresses of this node. Call it at the start and after each change. Does nothing if nothing has changed.
+    /// Publishes the record of this node. Call it at the start and after each change. Does nothing if nothing has changed.
     /// </summary>
-    public GossipOutput Announce(NodeAddresses addresses, bool isReluctant)
+    public GossipOutput Announce(NodeAddresses addresses, bool isReluctant, NodeLoad load = NodeLoad.Untold)
     {
         var output = new Step(this);
         if (_options.Self is { } self)
@@ -102,7 +102,8 @@ public sealed class Gossiper
                 _options.Boot,
                 NodeRecord.FirstRevision(_options.Boot),
                 addresses,
-                isReluctant);
+                isReluctant,
+                load);
             if (known is not null && said.Revision <= known.Record.Revision)
             {
                 said = said with { Revision = known.Record.Revision };

@@ -3,6 +3,22 @@ using Flotilla.Topology.Sealing;
 
 namespace Flotilla.Topology.Gossip;
 
+/// <summary>A node's load, as far as it decides where leaders go. Two bits of its record, which earlier releases ignore.</summary>
+public enum NodeLoad : byte
+{
+    /// <summary>The node keeps leaders spread whatever the load: by a flag, or because its release is 1.5.0 or earlier.</summary>
+    Untold = 0,
+
+    /// <summary>The load has been low for long enough, so leaders may come together.</summary>
+    Light = 1,
+
+    /// <summary>Leaders should stay where they are.</summary>
+    Moderate = 2,
+
+    /// <summary>The node gives leaders away, and takes none.</summary>
+    Busy = 3,
+}
+
 /// <summary>The published state of a node. Only the node itself writes it.</summary>
 /// <param name="Node">The node's id.</param>
 /// <param name="Incarnation">The incarnation of its data directory, never 0.</param>
@@ -13,13 +29,15 @@ namespace Flotilla.Topology.Gossip;
 /// </param>
 /// <param name="Addresses">The addresses at which it listens.</param>
 /// <param name="IsReluctant">The node should not lead if others can, because its disk is nearly full or it is about to stop.</param>
+/// <param name="Load">Its load.</param>
 public sealed record NodeRecord(
     string Node,
     ulong Incarnation,
     ulong Boot,
     ulong Revision,
     NodeAddresses Addresses,
-    bool IsReluctant = false)
+    bool IsReluctant = false,
+    NodeLoad Load = NodeLoad.Untold)
 {
     /// <summary>The first revision of a boot. Boot numbers go up to 2^43.</summary>
     public static ulong FirstRevision(ulong boot) => checked(boot * (1UL << 20));
@@ -32,6 +50,8 @@ public sealed class NodeItem : GossipItem
 
     private const int MaxBytes = 4096;
     private const byte ReluctantFlag = 1;
+    private const int LoadShift = 1;
+    private const int LoadMask = 3;
 
     private NodeItem(NodeRecord record, byte[] bytes)
         : base(bytes, KeyHashOf(record.Node)) => Record = record;
@@ -51,7 +71,7 @@ public sealed class NodeItem : GossipItem
         to.Varint(record.Boot);
         to.Varint(record.Revision);
         DescriptorCodec.WriteAddresses(to, record.Addresses);
-        to.Byte(record.IsReluctant ? ReluctantFlag : (byte)0);
+        to.Byte((byte)((record.IsReluctant ? ReluctantFlag : 0) | ((int)record.Load << LoadShift)));
         return new NodeItem(record, Seal.Close(Kind, to.Written.Span));
     }
 
@@ -100,9 +120,9 @@ public sealed class NodeItem : GossipItem
             from.UInt64(),
             from.Varint(ulong.MaxValue),
             from.Varint(long.MaxValue),
-            DescriptorCodec.ReadAddresses(ref from),
-            (from.Byte() & ReluctantFlag) != 0);
+            DescriptorCodec.ReadAddresses(ref from));
+        var flags = from.Byte();
         from.Require(record.Incarnation != 0, "it has no incarnation");
-        return record;
+        return record with { IsReluctant = (flags & ReluctantFlag) != 0, Load = (NodeLoad)((flags >> LoadShift) & LoadMask) };
     }
 }

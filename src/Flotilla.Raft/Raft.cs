@@ -45,7 +45,7 @@ public sealed partial class Raft
     /// <param name="incarnation">This node's data directory.</param>
     /// <param name="voters">
     /// The initial voters, as genesis names them. A node that is not among them waits until a leader adds it. At the very
-    /// first start, the first voter requests votes before the others.
+    /// first start, the first voter requests votes before the others, unless <see cref="RaftOptions.LowestLeadsFirst"/> is set.
     /// </param>
     /// <param name="options">Times and limits.</param>
     /// <param name="recovered">What the disk holds.</param>
@@ -107,7 +107,7 @@ public sealed partial class Raft
             _listensUntil = now.PlusMs(options.ListenMs);
         }
 
-        _leadsFirst = IsEmpty && voters.Count > 0 && voters[0] == self;
+        _leadsFirst = IsEmpty && voters.Count > 0 && (options.LowestLeadsFirst ? voters.Min() : voters[0]) == self;
         _announced = (Role.Follower, Term, default);
 
         // There is no known leader, and a PreVote disturbs nobody. So the first election may come sooner than later ones.

@@ -96,6 +96,12 @@ public sealed record RaftOptions
     /// </summary>
     public int QuietAfterMs { get; init; } = 1000;
 
+    /// <summary>
+    /// At the very first start, the voter with the lowest id requests votes before the others, instead of the first voter. So groups
+    /// with the same voters begin with the same leader. Members may differ in this; it only sets their first timers. Default false.
+    /// </summary>
+    public bool LowestLeadsFirst { get; init; }
+
     /// <summary>The highest format level that this process reads (Raft.Levels.cs). Lower only to imitate an earlier release.</summary>
     public int NewestLevel { get; init; } = Membership.FormatLevel.Newest;
 

@@ -33,9 +33,10 @@ internal abstract record ScaleStep
 
         if (shards.Count < wish.Shards)
         {
+            // Replicas count before leaders, because old nodes also lead nothing while the leaders are together.
             // Choose among equal nodes by name, so that a second controller asks for the same shard at the same node.
-            var idle = nodes.OrderBy(static node => node.IsDrained).ThenBy(static node => node.Leads)
-                .ThenBy(static node => node.Replicas).ThenBy(static node => node.Name, NodeOrder.Instance).First();
+            var idle = nodes.OrderBy(static node => node.IsDrained).ThenBy(static node => node.Replicas)
+                .ThenBy(static node => node.Leads).ThenBy(static node => node.Name, NodeOrder.Instance).First();
             return new AddShard(look.NextShard, idle);
         }
 

@@ -127,6 +127,16 @@ public sealed class Deciding
     }
 
     [Fact]
+    public void A_new_node_gets_its_second_shard_although_old_nodes_lead_less_than_it()
+    {
+        var look = Cluster(4, 7) with
+        {
+            Nodes = [new("n1", null, 6, 7), new("n2", null, 0, 7), new("n3", null, 0, 6), new("n4", null, 1, 1)],
+        };
+        Assert.Equal("n4", Assert.IsType<ScaleStep.AddShard>(ScaleStep.Next(look, new(4, 8))).At.Name);
+    }
+
+    [Fact]
     public void There_are_never_fewer_nodes_than_a_shard_has_replicas()
     {
         var rules = Rules with { MinNodes = 1 };

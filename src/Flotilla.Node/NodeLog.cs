@@ -171,8 +171,8 @@ internal static partial class NodeLog
 
     [LoggerMessage(
         EventId = 2202, Level = LogLevel.Information,
-        Message = "Shard {Shard}: leadership returns to the preferred node {First}, which is alive and up to date.")]
-    public static partial void SpreadsLeaders(this ILogger log, ShardId shard, NodeId first);
+        Message = "Shard {Shard}: leadership goes to node {Node}, because {Reason}.")]
+    public static partial void MovesLeader(this ILogger log, ShardId shard, NodeId node, string reason);
 
     [LoggerMessage(
         EventId = 2203, Level = LogLevel.Information,

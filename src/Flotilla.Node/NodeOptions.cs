@@ -107,6 +107,9 @@ public sealed record NodeOptions
     /// </summary>
     public TimeSpan? HealAfter { get; init; } = TimeSpan.FromSeconds(10);
 
+    /// <summary>Leaders are always spread over the nodes. Default false: they are together until their node is busy.</summary>
+    public bool SpreadsLeaders { get; init; }
+
     /// <summary>What the node shows and trusts (<c>--certs</c>, <c>--tls</c>); null, the default, for no TLS.</summary>
     public Credentials? Credentials { get; init; }
 
@@ -164,11 +167,11 @@ public sealed record NodeOptions
     /// <summary>How full the memory is, in percent of the budget. For tests, whose nodes share a process. Null: it is measured.</summary>
     internal Func<int>? MemoryPercent { get; init; }
 
-    /// <summary>
-    /// How long a preferred leader must have been fit to lead before it gets its shard back, in milliseconds; null for the default. For
-    /// tests that wait for it.
-    /// </summary>
+    /// <summary>How long a move of a leader must have been wanted, in milliseconds; null for the default. For tests.</summary>
     internal double? SteadyMs { get; init; }
+
+    /// <summary>The node's load from 0 to 1, as if it had a machine of its own. For tests. Null: it is measured.</summary>
+    internal Func<double>? Load { get; init; }
 
     /// <summary>The address to connect to for a node's RPC address. For tests with a proxy in between.</summary>
     internal Func<NodeId, string, string> Way { get; init; } = static (_, address) => address;

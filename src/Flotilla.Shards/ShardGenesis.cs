@@ -8,7 +8,7 @@ namespace Flotilla.Shards;
 /// <summary>A shard as genesis defines it.</summary>
 /// <param name="Shard">Its number.</param>
 /// <param name="Group">Its Raft group.</param>
-/// <param name="Voters">The first voters. The first of them should be the first leader.</param>
+/// <param name="Voters">The first voters. The first of them leads the shard while leaders are spread.</param>
 /// <param name="Slots">The first slots, in order, with slot epoch 1.</param>
 public sealed record ShardGenesis(ShardId Shard, GroupId Group, IReadOnlyList<NodeId> Voters, IReadOnlyList<Slot> Slots)
 {

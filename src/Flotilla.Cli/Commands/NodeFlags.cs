@@ -42,6 +42,12 @@ internal static class NodeFlags
         Readers.Hosts)
     { Repeatable = true };
 
+    private static Flag<string> Leaders { get; } = new(
+        "--leaders", "by-load|spread",
+        "Keep the leaders of all shards on one node until it is busy, or always spread them; spread on one node holds for the cluster",
+        Readers.OneOf("by-load", "spread"),
+        "by-load");
+
     private static Flag<TimeSpan> ElectionTimeout { get; } = new(
         "--election-timeout", "TIME",
         "A follower starts an election after this time without a message from the leader, or up to twice as long. "
@@ -97,7 +103,7 @@ internal static class NodeFlags
     public static IReadOnlyList<Flag> Tuning { get; } =
     [
         ElectionTimeout, Heartbeat, DiskStall, RequestTimeout, Memory, SegmentSize, MaxKey, MaxValue, MaxEntry, MaxWaiting, MaxUncommitted,
-        LogCache,
+        LogCache, Leaders,
         AllowedHosts,
     ];
 
@@ -143,6 +149,7 @@ internal static class NodeFlags
         return options with
         {
             AllowedHosts = AllowedHostsOf(invocation),
+            SpreadsLeaders = invocation.Get(Leaders) == "spread",
             RequestTimeout = invocation.Get(RequestTimeout),
             Memory = invocation.TryGet(Memory, out var memory) ? memory : null,
             Wal = new WalOptions { SegmentBytes = invocation.Get(SegmentSize) },

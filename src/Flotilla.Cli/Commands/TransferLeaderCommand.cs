@@ -15,7 +15,8 @@ internal sealed class TransferLeaderCommand : CliCommand
     public TransferLeaderCommand()
         : base(
             "transfer-leader",
-            "Makes another node the leader of a shard. Leadership returns to the preferred node after 10 s.",
+            "Makes another node the leader of a shard. "
+                + "After 10 s the nodes may move it again, usually to the node that leads most shards.",
             "flotilla transfer-leader 1 n2", "n2 leads shard 1",
             "flotilla transfer-leader 1", "another node leads shard 1")
     {

@@ -4,6 +4,7 @@ using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
+using Flotilla.Topology.Gossip;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Cluster;
@@ -37,6 +38,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
 
     private ImmutableSortedDictionary<NodeId, NodeAddresses> _nodes = ImmutableSortedDictionary<NodeId, NodeAddresses>.Empty;
     private ImmutableHashSet<NodeId> _reluctant = [];
+    private ImmutableDictionary<NodeId, NodeLoad> _loads = ImmutableDictionary<NodeId, NodeLoad>.Empty;
     private ImmutableList<string> _routers = [];
     private ImmutableDictionary<NodeId, Incarnation> _directories = ImmutableDictionary<NodeId, Incarnation>.Empty;
     private ImmutableHashSet<ShardKey> _retired = [];
@@ -152,6 +154,13 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     /// <summary>Stores whether another node would rather not lead.</summary>
     public void LearnReluctance(NodeId node, bool isReluctant) =>
         ImmutableInterlocked.Update(ref _reluctant, (seen, node) => isReluctant ? seen.Add(node) : seen.Remove(node), node);
+
+    /// <summary>Stores a node's load. Other nodes hear of this node's load within a second.</summary>
+    public void LearnLoad(NodeId node, NodeLoad load) =>
+        ImmutableInterlocked.Update(ref _loads, static (seen, said) => seen.SetItem(said.node, said.load), (node, load));
+
+    /// <summary>The load that a node has last published, also if it is down.</summary>
+    public NodeLoad LoadOf(NodeId node) => Volatile.Read(ref _loads).GetValueOrDefault(node);
 
     /// <summary>
     /// Stores a router's HTTP address. The last 64 are kept even when their routers are gone, because console pages from there

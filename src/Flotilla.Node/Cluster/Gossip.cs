@@ -290,7 +290,7 @@ internal sealed class Gossip : IAsyncDisposable
     {
         if (_addresses is { } addresses)
         {
-            Carry(_gossiper.Announce(addresses, _cluster.IsReluctantHere), toAll: true);
+            Carry(_gossiper.Announce(addresses, _cluster.IsReluctantHere, _cluster.LoadOf(_cluster.Self)), toAll: true);
         }
     }
 
@@ -407,6 +407,7 @@ internal sealed class Gossip : IAsyncDisposable
             {
                 news |= _cluster.Learn(node, new NodeAddresses(record.Addresses.Http, record.Addresses.Rpc, record.Addresses.Resp));
                 _cluster.LearnReluctance(node, record.IsReluctant);
+                _cluster.LearnLoad(node, record.Load);
                 _cluster.LearnDirectory(node, new Incarnation(record.Incarnation));
             }
         }

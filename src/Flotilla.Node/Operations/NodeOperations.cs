@@ -48,7 +48,7 @@ internal sealed class NodeOperations : IAsyncDisposable
             new AccessHandover(cluster, Changes),
             new OverlayBound(options.NodeId, MemoryBudget.OfProcess.OverlayBytes(options.OverlayBytes), replicas, changes),
             new ClockWatch(options.NodeId, transport, log),
-            new LeaderSpreader(cluster, options.SteadyMs ?? LeaderSpread.SteadyMs, log),
+            new LeaderMover(options, cluster, replicas.Host.Loops, log),
             new ShardController(cluster, gossip, transport, replicas, state.Flags.Replicas, isSingle, log),
             new LevelKeeper(cluster, replicas.Host, Changes),
             new RetiredShards(cluster, replicas.Host, options.RetiredPatience),

@@ -386,6 +386,7 @@ internal sealed class ReplicaHost
             Raft = replica.Raft with
             {
                 LogCacheBytes = (int)Math.Min(replica.Raft.LogCacheBytes, (long)FullLogCaches * replica.Raft.LogCacheBytes / replicas),
+                LowestLeadsFirst = !_options.SpreadsLeaders,
             },
         };
     }

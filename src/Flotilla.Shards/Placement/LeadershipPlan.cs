@@ -4,9 +4,10 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Placement;
 
 /// <summary>
-/// The preferred leader of each shard. It is the voter that genesis put first, while that is a voter. For other shards,
-/// by number, it is the voter with the fewest shards to lead so far. This is a pure function of the voters, so nodes
-/// with the same information agree without messages. Until then, leadership may move once more than necessary.
+/// The preferred node of each shard, which leads it while leaders are spread. It is the voter that genesis put first, while
+/// that is a voter. For other shards, by number, it is the voter with the fewest shards to lead so far. This is a pure function
+/// of the voters, so nodes with the same information agree without messages. Until then, leadership may move once more than
+/// necessary.
 /// </summary>
 public static class LeadershipPlan
 {

@@ -11,7 +11,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Node.Tests.Clusters;
 
-/// <summary>Real nodes in this process, on free loopback ports, each with its own directory.</summary>
+/// <summary>
+/// Real nodes in this process, on free loopback ports, each with its own directory. They keep their leaders spread, so that any node
+/// that a test kills or cuts off leads a shard, and slots move between nodes.
+/// </summary>
 internal sealed class TestCluster : IAsyncDisposable
 {
     private static int _lastPort = Random.Shared.Next(12_000);
@@ -52,6 +55,7 @@ internal sealed class TestCluster : IAsyncDisposable
                 InitialCluster = members,
                 Shards = shards,
                 Replicas = replicas,
+                SpreadsLeaders = true,
                 Wal = new WalOptions { SegmentBytes = 4 << 20 },
             };
             options[i] = change?.Invoke(options[i]) ?? options[i];
@@ -96,6 +100,7 @@ internal sealed class TestCluster : IAsyncDisposable
             DataDir = Path.Combine(_root, Id(node).Value),
             InitialCluster = [],
             Join = contact is { } member ? _options[member].Rpc : null,
+            SpreadsLeaders = true,
             Wal = new WalOptions { SegmentBytes = 4 << 20 },
         };
         _options = [.. _options, change?.Invoke(options) ?? options];

@@ -253,7 +253,7 @@ internal sealed class HostedReplica : ILocalReplica
     /// <param name="Ms">For how long, in milliseconds.</param>
     public sealed record RefusedWrites(NodeId By, double Ms);
 
-    /// <summary>The preferred leader of the shard, when another replica leads.</summary>
+    /// <summary>The voter that should lead the shard instead of this replica.</summary>
     private sealed class LeaderElsewhere(NodeId node)
     {
         public ulong Lag;

@@ -37,6 +37,7 @@ internal sealed partial class ShardLoop
     private Instant _wakesAt = Instant.Never;
     private volatile bool _stopping;
     private long _callsBegun;
+    private double _workedMs;
 
     public ShardLoop(int number, LoopLimits limits, LoopServices services, QuietShards quiet)
     {
@@ -52,6 +53,9 @@ internal sealed partial class ShardLoop
 
     /// <summary>The number of client requests that its replicas have accepted so far. Any thread.</summary>
     public long CallsBegun => Volatile.Read(ref _callsBegun);
+
+    /// <summary>The time of all passes so far, in milliseconds. Any thread.</summary>
+    public double WorkedMs => Volatile.Read(ref _workedMs);
 
     /// <summary>Adds a replica that was made for this loop, before <see cref="Start"/> or while the loop runs.</summary>
     public void Add(HostedReplica replica)
@@ -165,6 +169,7 @@ internal sealed partial class ShardLoop
 
         // Whatever should have happened since the loop meant to wake, or since the pass began, happens only now.
         var end = NodeClock.Now;
+        Volatile.Write(ref _workedMs, _workedMs + end.MsSince(clock.Now));
         _services.Lateness.Note(end.MsSince(Instant.Min(_wakesAt, clock.Now)), end);
     }
 

@@ -4,13 +4,14 @@ using Flotilla.Topology;
 
 namespace Flotilla.Node.Tests.Parts;
 
-public sealed class LeaderSpreadTests
+public sealed class HandoverScheduleTests
 {
-    private readonly LeaderSpread _spread = new();
+    private readonly HandoverSchedule _schedule = new();
     private double _seconds = 1000;
+    private NodeId _to = new("n1");
 
     [Fact]
-    public void A_shard_goes_back_once_its_first_voter_has_been_fit_for_ten_seconds_on_end()
+    public void A_shard_goes_once_its_next_leader_has_been_fit_for_ten_seconds_on_end()
     {
         Assert.All(Seconds(9, (1, true)), Nothing);
         Assert.All(Seconds(1, (1, false)), Nothing);
@@ -86,6 +87,15 @@ public sealed class LeaderSpreadTests
         Assert.Equal(2, Second((2, true)));
     }
 
+    [Fact]
+    public void The_ten_seconds_begin_again_if_another_node_should_lead()
+    {
+        Assert.All(Seconds(9, (1, true)), Nothing);
+        _to = new NodeId("n2");
+        Assert.All(Seconds(10, (1, true)), Nothing);
+        Assert.Equal(1, Second((1, true)));
+    }
+
     private static void Nothing(int? shard) => Assert.Null(shard);
 
     private int?[] Seconds(int count, params (int Shard, bool IsFit)[] led) => [.. Enumerable.Range(0, count).Select(_ => Second(led))];
@@ -93,6 +103,7 @@ public sealed class LeaderSpreadTests
     private int? Second(params (int Shard, bool IsFit)[] led)
     {
         _seconds++;
-        return _spread.Next([.. led.Select(l => (new ShardId(l.Shard), l.IsFit))], default(Instant).PlusMs(_seconds * 1000))?.Value;
+        var wanted = led.Where(static l => l.IsFit).Select(l => new LeaderMove(new ShardId(l.Shard), _to, MoveReason.Together));
+        return _schedule.Next([.. wanted], gapMs: 0, default(Instant).PlusMs(_seconds * 1000))?.Shard.Value;
     }
 }

@@ -1,0 +1,82 @@
+using Flotilla.Raft;
+using Flotilla.Topology;
+
+namespace Flotilla.Node.Operations.Leading;
+
+/// <summary>Why a shard should get another leader.</summary>
+internal enum MoveReason
+{
+    /// <summary>The other node leads more shards, and the load is light.</summary>
+    Together,
+
+    /// <summary>The other node leads more shards, and the cluster has just begun.</summary>
+    Beginning,
+
+    /// <summary>This node is busy, and the shard's preferred node is not.</summary>
+    Busy,
+
+    /// <summary>Some node keeps leaders spread.</summary>
+    Spread,
+}
+
+/// <summary>A shard that this node leads, and the node that should lead it and is fit to.</summary>
+internal readonly record struct LeaderMove(ShardId Shard, NodeId To, MoveReason Reason);
+
+/// <summary>
+/// Decides when a wanted move of a leader happens. It is slow on purpose, because frequent changes of leader cost more than a leader
+/// in the wrong place. Reads no clock and has no side effects; one thread at a time.
+/// </summary>
+/// <param name="steadyMs">How long a move must have been wanted without a break.</param>
+internal sealed class HandoverSchedule(double steadyMs = HandoverSchedule.SteadyMs)
+{
+    /// <summary>The default of that time.</summary>
+    public const double SteadyMs = 10_000;
+
+    /// <summary>How long one handover may take before it counts as failed.</summary>
+    public const double PatienceMs = 3_000;
+
+    /// <summary>
+    /// The pause after an attempt, before the same shard is handed over again. It doubles, until <see cref="MaxBackoffMs"/> have
+    /// passed after it without an attempt.
+    /// </summary>
+    public const double MinBackoffMs = 30_000;
+
+    /// <summary>The longest such pause.</summary>
+    public const double MaxBackoffMs = 600_000;
+
+    private readonly Dictionary<ShardId, (Instant At, double BackoffMs)> _attempts = [];
+    private Dictionary<LeaderMove, Instant> _wantedSince = [];
+    private (LeaderMove Move, Instant At)? _last;
+
+    /// <summary>The last call has begun a handover, or found one that waits for its turn. So the next call should come soon.</summary>
+    public bool IsMoving { get; private set; }
+
+    /// <summary>Returns the move to begin now, or null. Call it at least once a second.</summary>
+    /// <param name="wanted">The moves that are wanted now.</param>
+    /// <param name="gapMs">The least time since the last handover began.</param>
+    /// <param name="now">The time.</param>
+    public LeaderMove? Next(IReadOnlyList<LeaderMove> wanted, double gapMs, Instant now)
+    {
+        var before = _wantedSince;
+        _wantedSince = wanted.ToDictionary(static move => move, move => before.GetValueOrDefault(move, now));
+        var due = wanted.Where(move => IsDue(move, now)).Cast<LeaderMove?>().FirstOrDefault();
+        IsMoving = due is not null;
+
+        // One handover at a time. The next begins when this one has succeeded or failed.
+        if (due is not { } next
+            || (_last is var (last, at) && now.MsSince(at) < Math.Max(gapMs, _wantedSince.ContainsKey(last) ? PatienceMs : 0)))
+        {
+            return null;
+        }
+
+        // If the handover fails, or the shard returns at once, the next pause is longer.
+        var isAgain = _attempts.TryGetValue(next.Shard, out var attempt) && now.MsSince(attempt.At) < attempt.BackoffMs + MaxBackoffMs;
+        _attempts[next.Shard] = (now, isAgain ? Math.Min(attempt.BackoffMs * 2, MaxBackoffMs) : MinBackoffMs);
+        _last = (next, now);
+        return next;
+    }
+
+    private bool IsDue(LeaderMove move, Instant now) =>
+        (move.Reason == MoveReason.Beginning || now.MsSince(_wantedSince[move]) >= steadyMs)
+        && (!_attempts.TryGetValue(move.Shard, out var attempt) || now.MsSince(attempt.At) >= attempt.BackoffMs);
+}

@@ -1,0 +1,95 @@
+using Flotilla.Contracts;
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Raft;
+using Flotilla.Topology;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Node.Operations.Leading;
+
+/// <summary>Tells <see cref="LeaderRule"/> the load and the state of the cluster, and hands over the shards that it returns.</summary>
+internal sealed class LeaderMover : PeriodicTask
+{
+    /// <summary>How many entries the next leader may lack. Under load it always lacks some.</summary>
+    private const ulong MaxLag = 128;
+
+    private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan PeriodWhileMoving = TimeSpan.FromMilliseconds(50);
+
+    private readonly NodeOptions _options;
+    private readonly ClusterState _cluster;
+    private readonly ILogger _log;
+    private readonly LeaderRule _rule;
+    private readonly LoadMeter _meter;
+
+    /// <summary>Create it before gossip starts, or the other nodes would take this one for a node that keeps leaders spread.</summary>
+    public LeaderMover(NodeOptions options, ClusterState cluster, IReadOnlyList<ShardLoop> loops, ILogger log)
+        : base("the placement of leaders")
+    {
+        (_options, _cluster, _log) = (options, cluster, log);
+        _rule = new LeaderRule(cluster.Self, options.SpreadsLeaders, options.SteadyMs ?? HandoverSchedule.SteadyMs);
+        _meter = new LoadMeter(loops);
+        cluster.LearnLoad(cluster.Self, _rule.Load);
+    }
+
+    /// <summary>Whether an RPC address is on another machine than this node. Only its own machine reaches a node on loopback.</summary>
+    internal static bool IsElsewhere(HostPort own, string? other) =>
+        HostPort.TryParse(other, out var address, out _)
+        && !own.IsLoopback
+        && !address.IsLoopback
+        && !own.Host.Equals(address.Host, StringComparison.OrdinalIgnoreCase);
+
+    /// <inheritdoc/>
+    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    {
+        var (look, now) = (Look(), NodeClock.Now);
+        if (_meter.Take(now) is { } share)
+        {
+            _rule.Measure(_options.Load?.Invoke() ?? share, look, now);
+            _cluster.LearnLoad(_cluster.Self, _rule.Load);
+        }
+
+        if (_rule.Next(look, now) is var (shard, to, reason) && _cluster.Table.Of(shard) is { Hosted: { } local })
+        {
+            var why = Describe(reason);
+            _log.MovesLeader(shard, to, why);
+            local.Loop.Inbox.Post(LoopInput.ForAct(local, (replica, clock) => replica.TransferLeadership(to, clock)));
+        }
+
+        return new(_rule.IsMoving ? PeriodWhileMoving : Period);
+    }
+
+    private static string Describe(MoveReason reason) => reason switch
+    {
+        MoveReason.Busy => "this node is busy",
+        MoveReason.Spread => "a node has --leaders spread or an earlier release",
+        _ => "leaders cost less on one node",
+    };
+
+    private LeaderLook Look()
+    {
+        ShardLook[] shards = [.. _cluster.Table.Shards.Where(static route => route.Voters.Count > 0).Select(Look)];
+        var peers = shards.SelectMany(static shard => shard.Voters).Distinct().Where(voter => voter != _cluster.Self);
+        return new LeaderLook(shards, peers.ToDictionary(static peer => peer, Look), IsUpToDate);
+    }
+
+    private ShardLook Look(ShardRoute route)
+    {
+        // The replica here knows before the route whether it leads.
+        var (known, leads) = (route.Leader, route.Local is { View.Role: Role.Leader });
+        var leader = leads ? _cluster.Self : known.Leader == _cluster.Self ? default : known.Leader;
+        return new ShardLook(route.Shard, route.First, route.Voters, leader)
+        {
+            IsNew = route.Local is { View.Term.Value: 1 } && !route.First.IsNone,
+            IsLeaderless = route.Facts.IsOpen,
+        };
+    }
+
+    private PeerLook Look(NodeId peer) => new(
+        _cluster.LoadOf(peer),
+        _cluster.IsAlive(peer),
+        _cluster.IsReluctant(peer),
+        _options.Load is not null || IsElsewhere(_options.Rpc, _cluster.Nodes.GetValueOrDefault(peer).Rpc));
+
+    private bool IsUpToDate(ShardId shard, NodeId voter) => _cluster.Table.Of(shard)?.Hosted?.LagOf(voter) <= MaxLag;
+}

@@ -1,0 +1,32 @@
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Raft;
+
+namespace Flotilla.Node.Operations.Leading;
+
+/// <summary>
+/// Measures a node's load: the share of its processors that the process uses, or the share of the time in which its busiest shard
+/// loop works, whichever is higher. A loop is one thread, so it can be saturated while other processors idle. One thread at a time.
+/// </summary>
+/// <param name="loops">The node's loops.</param>
+internal sealed class LoadMeter(IReadOnlyList<ShardLoop> loops)
+{
+    /// <summary>A little less than a second, because timers may fire early.</summary>
+    private const double PeriodMs = 950;
+
+    private readonly double _processors = Math.Min(Environment.ProcessorCount, ProcessorQuota.Read("/") ?? double.MaxValue);
+    private (Instant At, double[] UsedMs)? _last;
+
+    /// <summary>Returns the load since the last result, from 0 to 1; null if that was less than a second ago.</summary>
+    public double? Take(Instant now)
+    {
+        if (_last is { } recent && now.MsSince(recent.At) < PeriodMs)
+        {
+            return null;
+        }
+
+        double[] usedMs = [Environment.CpuUsage.TotalTime.TotalMilliseconds / _processors, .. loops.Select(static loop => loop.WorkedMs)];
+        var last = _last;
+        _last = (now, usedMs);
+        return last is var (at, before) ? Math.Min(1, usedMs.Zip(before, static (to, from) => to - from).Max() / now.MsSince(at)) : null;
+    }
+}

@@ -15,11 +15,13 @@ public sealed class WatchMoveTests
 {
     private static readonly ShardId Fourth = new(4);
 
-    [Fact, Trait("Hazard", "41")]
-    public async Task Each_write_comes_once_and_in_order_while_its_slot_goes_to_a_new_shard_and_back()
+    [Theory, Trait("Hazard", "41")]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Each_write_comes_once_and_in_order_while_its_slot_goes_to_a_new_shard_and_back(bool spreadsLeaders)
     {
         await using var cluster = await TestCluster.StartAsync(
-            3, change: static o => o with { RetiredPatience = TimeSpan.FromSeconds(10) });
+            3, change: o => o with { SpreadsLeaders = spreadsLeaders, RetiredPatience = TimeSpan.FromSeconds(10) });
         await using var router = await RouterHost.StartAsync(
             new RouterOptions { Listen = new HostPort("127.0.0.1", 0), Nodes = [.. Enumerable.Range(0, 3).Select(i => cluster[i].Http)] },
             cluster.Log, TestContext.Current.CancellationToken);
@@ -28,6 +30,9 @@ public sealed class WatchMoveTests
         var first = atNode.Cursor;
         var promised = new ConcurrentBag<(string, Version)>();
         using var stop = new CancellationTokenSource();
+
+        // The writers must end after a failure too. A stopping node refuses at once, so they would spin on the thread that stops it.
+        using var stopsAtEnd = new CancelAtEnd(stop);
         var writers = Enumerable.Range(0, 3).Select(w => Task.Run(async () =>
         {
             for (var i = 0; !stop.IsCancellationRequested; i++)
@@ -47,7 +52,8 @@ public sealed class WatchMoveTests
         var fair = new Ring([.. Enumerable.Range(1, 4).Select(static s => new ShardId(s))]).SlotsOf(Fourth).Count;
         await Eventually.IsTrueAsync(() => cluster.Running.All(i => Slots(cluster, i) == fair), "all of its share is there", seconds: 120);
         await MoreAsync(promised, 200);
-        Assert.Contains(atNode.Events, static e => e.Version.SlotEpoch == 2);
+        await Eventually.IsTrueAsync(
+            () => atNode.Events.Any(static e => e.Version.SlotEpoch == 2), "the watch has a write of the new shard", seconds: 60);
         var between = atNode.Cursor;
         await Eventually.IsTrueAsync(
             async () => (await cluster[0].Changes.RemoveShardAsync(Fourth, TimeSpan.FromSeconds(20))).Code == ChangeCode.Done,
@@ -118,5 +124,10 @@ public sealed class WatchMoveTests
     {
         var until = promised.Count + more;
         return Eventually.IsTrueAsync(() => promised.Count >= until, "writes go on", seconds: 60);
+    }
+
+    private sealed class CancelAtEnd(CancellationTokenSource source) : IDisposable
+    {
+        public void Dispose() => source.Cancel();
     }
 }

@@ -11,6 +11,7 @@ export const address = node => `http://127.0.0.1:${httpBase + Number(node.slice(
 export async function startCluster() {
     const folder = mkdtempSync(`${tmpdir()}/flotilla-console-`);
     const flags = ["--data-dir", folder, "--http-base", httpBase, "--rpc-base", 28050, "--router-port", 28040];
+    flags.push("--leaders", "spread"); // So any node that is killed leads a shard.
     const dev = spawn(`${root}flotilla`, ["dev", ...flags.map(String)], { stdio: ["ignore", "pipe", "pipe"] });
     let said = "";
     const ready = new Promise((resolve, reject) => {

@@ -30,7 +30,7 @@ public sealed class MembershipTests(ITestOutputHelper output)
     [Trait("Hazard", "23")]
     public async Task A_dead_node_is_replaced_with_two_commands_while_clients_write()
     {
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await TestCluster.StartAsync(3, "--leaders", "spread"); // So n3 dies as a leader.
         await using var load = await LoadAsync(cluster);
         await cluster.Nodes[2].KillAsync();
         var died = load.NowUs;
@@ -86,7 +86,7 @@ public sealed class MembershipTests(ITestOutputHelper output)
     [Trait("Hazard", "22")]
     public async Task A_node_that_was_cut_off_while_it_was_removed_disturbs_nobody_and_may_come_back()
     {
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await TestCluster.StartAsync(3, "--leaders", "spread"); // So n2 is stopped as a leader.
         await using var load = await LoadAsync(cluster);
         var gone = cluster.Nodes[1];
         gone.Pause();

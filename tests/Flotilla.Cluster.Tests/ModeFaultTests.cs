@@ -38,7 +38,7 @@ public sealed class ModeFaultTests(ITestOutputHelper output)
     [Trait("Hazard", "50")]
     public async Task Whoever_is_killed_or_stopped_what_clients_see_is_linearizable_and_writes_go_on(string mode)
     {
-        await using var cluster = await TestCluster.StartAsync(3, "--mode", mode, "--heal-after", "1s");
+        await using var cluster = await TestCluster.StartAsync(3, "--mode", mode, "--heal-after", "1s", "--leaders", "spread");
         await cluster.OpenAsync();
         await using var load = new Workload(cluster.Endpoints, clients: 32, keys: 1000, ShardOf(await cluster.ConfigAsync()));
         await load.MoreWritesAsync(500);

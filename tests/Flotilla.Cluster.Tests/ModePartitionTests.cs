@@ -18,7 +18,7 @@ public sealed class ModePartitionTests(ITestOutputHelper output)
     [Trait("Hazard", "48")]
     public async Task While_each_node_in_turn_is_cut_off_from_the_others_all_that_clients_of_all_see_is_linearizable(string mode)
     {
-        await using var cluster = await CutCluster.StartAsync(3, ["--shards", "3", "--mode", mode, .. HealsSoon]);
+        await using var cluster = await CutCluster.StartAsync(3, ["--shards", "3", "--leaders", "spread", "--mode", mode, .. HealsSoon]);
         var load = cluster.StartLoad("14s", keys: 500);
         for (var node = 0; node < 3; node++)
         {

@@ -21,7 +21,7 @@ public sealed class TourTests
                 Assert.Contains(endpoint, said, StringComparison.Ordinal);
                 Assert.Equal(0, Shell.Flotilla("put", "hello", "world", "--endpoint", endpoint).ExitCode);
                 var pid = int.Parse(
-                    Shell.Run("pgrep", ["-f", $"node --node-id n2 .*{folder}"]).Output.Split('\n')[0],
+                    Shell.Run("pgrep", ["-f", $"node --node-id n1 .*{folder}"]).Output.Split('\n')[0],
                     System.Globalization.CultureInfo.InvariantCulture);
                 Process.GetProcessById(pid).Kill();
                 Assert.Equal("world", Shell.Flotilla("get", "hello", "--endpoint", endpoint).Output.Trim());

@@ -290,7 +290,7 @@ internal sealed class Gossip : IAsyncDisposable
     {
         if (_addresses is { } addresses)
         {
-            Carry(_gossiper.Announce(addresses, _cluster.IsReluctantHere), toAll: true);
+            Carry(_gossiper.Announce(addresses, _cluster.IsReluctantHere, _cluster.LoadOf(_cluster.Self)), toAll: true);
         }
     }
 
@@ -408,6 +408,7 @@ internal sealed class Gossip : IAsyncDisposable
                 var (http, rpc, resp, respCluster) = record.Addresses;
                 news |= _cluster.Learn(node, new NodeAddresses(http, rpc, new RedisAddresses(resp, respCluster)));
                 _cluster.LearnReluctance(node, record.IsReluctant);
+                _cluster.LearnLoad(node, record.Load);
                 _cluster.LearnDirectory(node, new Incarnation(record.Incarnation));
             }
         }

@@ -25,10 +25,17 @@ public sealed class ModeTests
         var (asked, dead) = ((leader + 1) % 3, (leader + 2) % 3);
         await cluster.KillAsync(dead);
         var sinceDeath = Stopwatch.StartNew();
-        var begun = await cluster[asked].Changes.SetModeAsync(ShardMode.Sync, shards: null, force: false, TimeSpan.FromSeconds(1));
-        Assert.Equal(ChangeCode.UnderWay, begun.Code);
-        Assert.Contains(
-            $"writes are refused: {TestCluster.Id(dead)} does not answer", Assert.Single(begun.Shards).Detail, StringComparison.Ordinal);
+
+        // On a busy machine the living follower may be late as well, and is then named first.
+        ChangeAnswer begun;
+        do
+        {
+            begun = await cluster[asked].Changes.SetModeAsync(ShardMode.Sync, shards: null, force: false, TimeSpan.FromSeconds(1));
+            Assert.Equal(ChangeCode.UnderWay, begun.Code);
+        }
+        while (Assert.Single(begun.Shards).Detail!.Contains($"{TestCluster.Id(asked)} does not answer", StringComparison.Ordinal));
+
+        Assert.Contains($"writes are refused: {TestCluster.Id(dead)} does not answer", begun.Shards[0].Detail, StringComparison.Ordinal);
         var done = await cluster[asked].Changes.SetModeAsync(ShardMode.Sync, shards: null, force: false, Patience);
         Assert.Equal(ChangeCode.Done, done.Code);
         Assert.Equal(ResultCode.Ok, (await cluster[asked].Gateway.PutAsync("a", "1")).Result.Code);

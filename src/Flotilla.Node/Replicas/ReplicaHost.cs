@@ -92,7 +92,10 @@ internal sealed class ReplicaHost
     public IReadOnlyList<(ShardId Shard, GroupId Group)> BeganHere => Volatile.Read(ref _beganHere);
 
     /// <summary>Before the loops start: creates the replicas that this node had or begins with.</summary>
-    /// <returns>The state of each shard on this node's disk, and its first voters.</returns>
+    /// <returns>
+    /// The state of each shard on this node's disk, and its first voters. None for a shard that was added later: other nodes don't know
+    /// them, and all nodes must find the same preferred leader.
+    /// </returns>
     public IReadOnlyList<(ShardDescriptor Shard, IReadOnlyList<NodeId> First)> Recover()
     {
         var known = _state.Wal.Groups.ToHashSet();
@@ -117,7 +120,7 @@ internal sealed class ReplicaHost
         var shards = new List<(ShardDescriptor Shard, IReadOnlyList<NodeId> First)>();
         foreach (var shard in first.Concat(late))
         {
-            shards.Add((AppliedShard.DescribeFirst(shard, _cluster.Nodes), shard.Voters));
+            shards.Add((AppliedShard.DescribeFirst(shard, _cluster.Nodes), late.Contains(shard) ? [] : shard.Voters));
             if (hosts.Contains(shard.Group))
             {
                 var snapshot = loaded.GetValueOrDefault(shard.Group);

@@ -43,6 +43,9 @@ public sealed class BroadcastTests : IAsyncLifetime
         for (var i = 1; i <= 100; i++)
         {
             _broadcast.Receive(N2, new Publication((ulong)i, PublicationKind.Message, "news"u8.ToArray(), new byte[mib]));
+
+            // If the first message were taken in the middle of the flood, another one would fit behind the gap.
+            await Eventually.IsTrueAsync(() => _subscribers.HasBegun, "the subscribers take the first message");
         }
 
         _subscribers.MayGoOn.Set();
@@ -75,8 +78,11 @@ public sealed class BroadcastTests : IAsyncLifetime
 
         public ManualResetEventSlim MayGoOn { get; } = new(initialState: true);
 
+        public bool HasBegun { get; private set; }
+
         public int Take(ReadOnlyMemory<byte> channel, ReadOnlyMemory<byte> message)
         {
+            HasBegun = true;
             MayGoOn.Wait();
             Heard.Enqueue($"{GatewayText.Text(channel)} {(message.Length < 10 ? GatewayText.Text(message) : "…")}");
             return 1;

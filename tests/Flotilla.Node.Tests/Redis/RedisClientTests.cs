@@ -71,13 +71,16 @@ public sealed class RedisClientTests
     public async Task No_increment_fails_or_counts_twice_while_a_leader_is_killed()
     {
         await using var cluster = await StartAsync(nodes: 3);
-        var key = Enumerable.Range(0, 1000).Select(static i => $"n{i}").First(key => IsLedBy(cluster, key, 1));
-        using var client = await RedisConnection.OpenAsync(Of(cluster, 0).Port);
+        const string key = "n";
+        var slot = Slot.Of(GatewayText.Bytes(key).Span).Value;
+        var shard = cluster[0].Gateway.View.Shards.First(shard => shard.Ranges.Any(range => range.First <= slot && slot <= range.Last));
+        var leader = await cluster.LeaderAsync(shard.Shard);
+        using var client = await RedisConnection.OpenAsync(Of(cluster, (leader + 1) % 3).Port);
         for (var i = 1; i <= 300; i++)
         {
             if (i == 100)
             {
-                await cluster.KillAsync(1);
+                await cluster.KillAsync(leader);
             }
 
             Assert.Equal($":{i}", await client.AskAsync($"INCR {key}".Split(' ')));
@@ -203,11 +206,4 @@ public sealed class RedisClientTests
         TestCluster.StartAsync(nodes, change: static options => options with { Resp = Any });
 
     private static HostPort Of(TestCluster cluster, int node) => cluster[node].Resp!.Value;
-
-    private static bool IsLedBy(TestCluster cluster, string key, int node)
-    {
-        var slot = Slot.Of(GatewayText.Bytes(key).Span).Value;
-        var shard = cluster[0].Gateway.View.Shards.First(shard => shard.Ranges.Any(range => range.First <= slot && slot <= range.Last));
-        return shard.Leader == TestCluster.Id(node);
-    }
 }

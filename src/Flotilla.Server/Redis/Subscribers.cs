@@ -33,6 +33,12 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         }
     }
 
+    /// <summary>
+    /// Every connection of StackExchange.Redis subscribes to this channel, behind a prefix if it has one. Its messages only say that a
+    /// master has changed, so missing one is no reason to close a connection that also carries commands.
+    /// </summary>
+    private static ReadOnlySpan<byte> Hints => "__Booksleeve_MasterChanged"u8;
+
     /// <summary>Any bytes as a text that can be a key: each byte is one character.</summary>
     public static string NameOf(ReadOnlyMemory<byte> bytes) => Encoding.Latin1.GetString(bytes.Span);
 
@@ -127,7 +133,8 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         HashSet<Subscriptions> all;
         lock (_gate)
         {
-            all = [.. _channels.Values.Concat(_patterns.Values).SelectMany(static audience => audience.Clients)];
+            all = [.. _channels.Values.Concat(_patterns.Values)
+                .Where(static audience => !audience.Name.Span.EndsWith(Hints)).SelectMany(static audience => audience.Clients)];
         }
 
         if (all.Count > 0)

@@ -169,6 +169,19 @@ public sealed class SubscriptionTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Missed_messages_close_subscribers_but_not_every_connection_of_StackExchange_Redis()
+    {
+        using var subscriber = await RedisConnection.OpenAsync(_server.Address!.Value.Port, protocol: 3);
+        using var other = await RedisConnection.OpenAsync(_server.Address!.Value.Port, protocol: 3);
+        await other.AskAsync("SUBSCRIBE", "__Booksleeve_MasterChanged");
+        await subscriber.AskAsync("SUBSCRIBE", "__Booksleeve_MasterChanged");
+        await subscriber.AskAsync("SUBSCRIBE", "news");
+        _server.Subscribers.Miss("node n2 is not connected");
+        Assert.Null(await subscriber.ReadAsync());
+        Assert.Equal("+PONG", await other.AskAsync("PING"));
+    }
+
+    [Fact]
     public async Task Only_known_users_publish_and_subscribe_and_a_removed_one_gets_no_more()
     {
         var access = new FakeAccess();

@@ -127,11 +127,16 @@ internal static class ClusterCommands
     private static ValueTask Nodes(RedisClient client, RespCommand command)
     {
         var nowMs = TimeProvider.System.GetUtcNow().ToUnixTimeMilliseconds();
-        return client.SayText(string.Concat(client.Masters.All.Select((master, i) => string.Create(
+
+        // Clients warn about a dead master without slots, or try to connect to it.
+        var masters = client.Masters.All.Index().Where(static one => one.Item.IsAlive || one.Item.Ranges.Count > 0);
+        return client.SayText(string.Concat(masters.Select(one => Line(one.Item, epoch: one.Index + 1))));
+
+        string Line(Master master, int epoch) => string.Create(
             CultureInfo.InvariantCulture,
             $"{master.Id} {master.Address.Host}:{master.Address.Port}@0 {(master.IsSelf ? "myself," : "")}master"
-            + $"{(master.IsAlive ? "" : ",fail")} - 0 {(master.IsAlive ? nowMs : 0)} {i + 1} {(master.IsAlive ? "" : "dis")}connected"
-            + $"{string.Concat(master.Ranges.Select(Words))}\n"))));
+            + $"{(master.IsAlive ? "" : ",fail")} - 0 {(master.IsAlive ? nowMs : 0)} {epoch} {(master.IsAlive ? "" : "dis")}connected"
+            + $"{string.Concat(master.Ranges.Select(Words))}\n");
 
         static string Words((int First, int Last) range) => range.First == range.Last ? $" {range.First}" : $" {range.First}-{range.Last}";
     }

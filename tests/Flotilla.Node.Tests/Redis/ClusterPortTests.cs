@@ -59,7 +59,7 @@ public sealed class ClusterPortTests
             async () => !(await clients[0].AskAsync("CLUSTER", "SLOTS") + await clients[1].AskAsync("CLUSTER", "SLOTS"))
                 .Contains($":{ports[2]} ", StringComparison.Ordinal),
             "the dead node has no slots");
-        Assert.Contains($":{ports[2]}@0 master,fail ", await clients[0].AskAsync("CLUSTER", "NODES"), StringComparison.Ordinal);
+        Assert.DoesNotContain($":{ports[2]}@0 ", await clients[0].AskAsync("CLUSTER", "NODES"), StringComparison.Ordinal);
         Assert.NotEqual(2, await SetAsync(from: 1, key));
         Array.ForEach(clients, static client => client.Dispose());
 

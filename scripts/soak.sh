@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # The long run of the tests. First the suites that have a long form, with all their tests, seeds and rounds, and as much load as the
 # machine takes. Then the scripts whose short forms are among the tests: kills, stops and cuts, full memory, growing and shrinking, switches
-# between the modes, an upgrade and back, and security turned on and off. Each script also runs alone.
+# between the modes, an upgrade and back, and security turned on and off. Last, real Redis clients under faults.
+# Each script also runs alone.
 #
 #   scripts/soak.sh
 set -uo pipefail
@@ -13,4 +14,6 @@ for long in faults full-memory grow switch upgrade turn-on-security; do
     echo "== scripts/$long.sh"
     "scripts/$long.sh" || failed+=("$long")
 done
+echo "== tests/redis/faults.sh"
+tests/redis/faults.sh || failed+=(redis)
 [ ${#failed[@]} -eq 0 ] || { echo "failed: ${failed[*]}" >&2; exit 1; }

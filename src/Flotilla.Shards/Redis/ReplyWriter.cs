@@ -83,7 +83,9 @@ internal sealed class ReplyWriter(int maxBytes)
         IsTooLong |= bytes.Length > maxBytes - _to.WrittenCount;
         if (!IsTooLong)
         {
-            _to.Write(bytes);
+            // Room for all of it and a line's end. Growing step by step would take four times a long value.
+            bytes.CopyTo(_to.GetSpan(bytes.Length + 2));
+            _to.Advance(bytes.Length);
         }
     }
 }

@@ -9,6 +9,10 @@ namespace Flotilla.Wire.Resp;
 internal struct ByteQueue
 {
     private const int SmallBytes = 1024;
+    private const int MaxSharedBytes = 128 << 10;
+
+    // The shared pool would keep dozens of each size, which is more than a small node has.
+    private static readonly ArrayPool<byte> LongArrays = ArrayPool<byte>.Create(maxArrayLength: 2 << 20, maxArraysPerBucket: 2);
 
     private byte[]? _array;
     private int _start;
@@ -61,7 +65,7 @@ internal struct ByteQueue
         }
         else if (_array!.Length > SmallBytes && Length <= _array.Length / 8)
         {
-            MoveTo(ArrayPool<byte>.Shared.Rent(Length));
+            MoveTo(PoolOf(Length).Rent(Length));
         }
     }
 
@@ -70,7 +74,7 @@ internal struct ByteQueue
     {
         if (_array is not null)
         {
-            ArrayPool<byte>.Shared.Return(_array);
+            PoolOf(_array.Length).Return(_array);
         }
 
         this = default;
@@ -89,8 +93,11 @@ internal struct ByteQueue
         }
 
         var wanted = length + (long)Math.Max(bytes, length);
-        MoveTo(ArrayPool<byte>.Shared.Rent((int)Math.Max(Math.Min(wanted, Array.MaxLength), checked(length + bytes))));
+        var size = (int)Math.Max(Math.Min(wanted, Array.MaxLength), checked(length + bytes));
+        MoveTo(PoolOf(size).Rent(size));
     }
+
+    private static ArrayPool<byte> PoolOf(int bytes) => bytes <= MaxSharedBytes ? ArrayPool<byte>.Shared : LongArrays;
 
     private void MoveTo(byte[] array)
     {

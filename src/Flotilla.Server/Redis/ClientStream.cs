@@ -1,5 +1,7 @@
 using System.Buffers;
+using System.Numerics;
 using System.Runtime.CompilerServices;
+using System.Text;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Wire.Resp;
 using Flotilla.Wire.Sockets;
@@ -7,21 +9,26 @@ using Flotilla.Wire.Sockets;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// The bytes of one client: receives into its <see cref="Commands"/>, sends its replies, and bounds the memory of what has arrived. A
+/// The bytes of one client: receives into its <see cref="Commands"/>, sends its replies, and bounds the memory of both. A
 /// connection that waits holds no buffer. One task uses it.
 /// </summary>
 /// <param name="socket">The connection.</param>
 /// <param name="stream">The socket, or TLS over it.</param>
-/// <param name="memory">The memory for long requests.</param>
+/// <param name="memory">The memory for long requests and replies.</param>
 internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay memory) : IDisposable
 {
     private const int ReadBytes = 16 << 10;
+
+    /// <summary>So much memory of a connection is not counted, since the limit on connections bounds it.</summary>
+    private const int FreeBytes = 8 << 10;
 
     /// <summary>The most bytes of commands that wait while their client reads no replies: a quarter of the memory at most.</summary>
     private const long MaxAheadBytes = 64 << 20;
 
     /// <summary>How long a part of a long command may wait for more. It takes memory that other clients need.</summary>
     private const int StalledMs = 30_000;
+
+    private static readonly byte[] LineEnd = "\r\n"u8.ToArray();
 
     private Task<byte[]>? _aside; // A read that goes on while something is sent.
     private long _heldBytes;
@@ -30,6 +37,14 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay me
 
     /// <summary>The commands that have arrived.</summary>
     public RespReader Commands { get; } = new(RespLimits.BeforeSignIn);
+
+    /// <summary>The bytes of commands that wait for the rest of their transaction. They count as a part of a command.</summary>
+    public int KeptBytes { get; set; }
+
+    private long WaitingBytes => Commands.Waiting + KeptBytes;
+
+    // A buffer doubles when it grows.
+    private long PartBytes => (2L * Commands.Waiting) + KeptBytes;
 
     /// <summary>Completes when <see cref="ReceiveAsync"/> need not wait. Replies may be sent meanwhile.</summary>
     public Task Arrival => _hasUnread || _hasEnded ? Task.CompletedTask : _aside ??= ReadAsideAsync();
@@ -57,35 +72,25 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay me
         return hasMore;
     }
 
-    /// <summary>
-    /// Sends replies. Many libraries read none until they have sent all commands of a pipeline. So while this waits for the client, it
-    /// goes on receiving, or both sides would wait for each other.
-    /// </summary>
+    /// <summary>Sends replies from a pooled buffer. If many must wait for the client and there is no memory, cuts the connection.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
-    public async ValueTask SendAsync(ReadOnlyMemory<byte> replies)
+    public ValueTask SendAsync(ReadOnlyMemory<byte> replies) =>
+        WriteAsync(replies, replies.Length > FreeBytes ? BitOperations.RoundUpToPowerOf2((uint)replies.Length) : 0);
+
+    /// <summary>Sends a bulk string without a copy. The value is in a record, or its memory is reserved already.</summary>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public async ValueTask SendValueAsync(ReadOnlyMemory<byte> value)
     {
-        var sent = stream.WriteAsync(replies);
-        if (sent.IsCompleted)
-        {
-            await sent;
-            return;
-        }
-
-        var sending = sent.AsTask();
-        while (!_hasEnded && Commands.Waiting < Math.Min(MaxAheadBytes, memory.MaxBytes / 4) && TryHold(Commands.Waiting + ReadBytes)
-            && await Task.WhenAny(sending, _aside ??= ReadAsideAsync()) != sending && _aside.IsCompletedSuccessfully)
-        {
-            TakeAside(await _aside);
-        }
-
-        await sending;
+        await WriteAsync(Encoding.ASCII.GetBytes($"${value.Length}\r\n"), 0);
+        await WriteAsync(value, 0);
+        await WriteAsync(LineEnd, 0);
     }
 
     /// <summary>Reserves memory for the bytes that wait, until <see cref="Release"/>. False if there is none.</summary>
-    public bool TryHold() => TryHold(Commands.Waiting);
+    public bool TryHold() => TryHold(PartBytes);
 
     /// <summary>All complete commands are answered, so only a long part of a command keeps its memory.</summary>
-    public void Release() => ReleaseAbove(Commands.Waiting > UnderWay.Small ? Commands.Waiting : 0);
+    public void Release() => ReleaseAbove(PartBytes > FreeBytes ? PartBytes : 0);
 
     /// <summary>Cuts the connection. Any thread.</summary>
     public void Abort() => socket.Abort();
@@ -97,11 +102,52 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay me
         Commands.Dispose();
     }
 
+    private ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, long cost)
+    {
+        var sent = stream.WriteAsync(bytes);
+        return sent.IsCompleted ? sent : WaitForClientAsync(sent.AsTask(), cost);
+    }
+
+    /// <summary>
+    /// Many libraries read no reply until they have sent all commands of a pipeline. So this goes on receiving, or both sides would wait
+    /// for each other.
+    /// </summary>
+    private async ValueTask WaitForClientAsync(Task sending, long cost)
+    {
+        if (cost > 0 && !memory.TryTake(cost))
+        {
+            // It does not wait for the send to fail: meanwhile other clients would need further buffers.
+            Abort();
+            throw new IOException("There is no memory for replies that the client does not read.");
+        }
+
+        try
+        {
+            while (MayReceiveAhead(cost)
+                && await Task.WhenAny(sending, _aside ??= ReadAsideAsync()) != sending && _aside.IsCompletedSuccessfully)
+            {
+                TakeAside(await _aside);
+            }
+
+            await sending;
+        }
+        finally
+        {
+            memory.Return(cost);
+        }
+    }
+
+    private bool MayReceiveAhead(long cost) =>
+        !_hasEnded && Commands.Waiting + cost < Math.Min(MaxAheadBytes, memory.MaxBytes / 4)
+        && TryHold(WaitingBytes + ReadBytes);
+
     private bool TryHold(long bytes)
     {
-        if (bytes > Math.Max(UnderWay.Small, _heldBytes))
+        if (bytes > Math.Max(FreeBytes, _heldBytes))
         {
-            if (!memory.TryTake(bytes - _heldBytes))
+            // Long commands leave a quarter of the memory to short ones and to replies.
+            var isTooMuch = bytes > 2 * UnderWay.Small && memory.Held + bytes - _heldBytes > memory.MaxBytes / 4 * 3;
+            if (isTooMuch || !memory.TryTake(bytes - _heldBytes))
             {
                 return false;
             }

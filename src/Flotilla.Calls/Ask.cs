@@ -16,6 +16,9 @@ public readonly record struct Ask(Command Command, ShardId Shard, bool Stale, bo
     /// <summary>The page wanted, of a shard's records; null for a command.</summary>
     public ScanRequest? Page { get; init; }
 
+    /// <summary>Asked before a long value from another node is kept, with its length; null to keep any. Only for gets.</summary>
+    public Func<int, bool>? TryHold { get; init; }
+
     /// <summary>It may change something.</summary>
     public bool IsWrite => Page is null && Command.Kind != CommandKind.Get;
 

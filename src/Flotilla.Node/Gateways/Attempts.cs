@@ -3,6 +3,7 @@ using Flotilla.Calls;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Wire.Peers;
@@ -41,6 +42,9 @@ internal static class Attempts
         var leader = route.Leader.Leader;
         return outcome switch
         {
+            ForwardOutcome.Answered when reply.Result.Value.Length > UnderWay.Small
+                && ask.TryHold?.Invoke(reply.Result.Value.Length) == false =>
+                Outcome.Of(ResultCode.Overloaded, "too many long values are under way here; read fewer at once", leader),
             ForwardOutcome.Answered => new Outcome(reply.Result, reply.Page, reply.Leader.IsNone ? leader : reply.Leader, reply.Detail)
             {
                 Mode = reply.Mode,

@@ -34,6 +34,7 @@ internal sealed class Gateway : IGateway, IDisposable
     private readonly CallRunner _runner;
     private readonly TimeSpan _defaultTimeout;
     private readonly ILogger _log;
+    private readonly UnderWay _fetched = new(MemoryBudget.OfProcess.UnderWayBytes);
     private int _underWay;
 
     /// <summary>Creates a gateway without sessions.</summary>
@@ -87,6 +88,8 @@ internal sealed class Gateway : IGateway, IDisposable
         // For each key under way: whether it is read. A read and a write of one key must go one after the other.
         var gets = commands.Count(static command => command.Kind == CommandKind.Get);
         var reads = gets > 0 && gets < commands.Count ? new Dictionary<ReadOnlyMemory<byte>, bool>(KeyComparer.Instance) : null;
+        using var fetched = gets > 1 ? new FetchedValues(_fetched) : null;
+        Func<int, bool>? tryHold = fetched is null ? null : fetched.TryHold;
         for (var i = 0; i < answers.Length; i++)
         {
             var command = commands[i];
@@ -103,7 +106,7 @@ internal sealed class Gateway : IGateway, IDisposable
             }
 
             reads?.TryAdd(command.Key, isRead);
-            together.Add((i, command, CallOf(in command, options, start)));
+            together.Add((i, command, CallOf(in command, options, start, tryHold)));
         }
 
         await RunTogetherAsync();
@@ -217,11 +220,11 @@ internal sealed class Gateway : IGateway, IDisposable
         }
     }
 
-    private ClientCall CallOf(in Command command, CallOptions options, Instant began)
+    private ClientCall CallOf(in Command command, CallOptions options, Instant began, Func<int, bool>? tryHold = null)
     {
         var isRead = command.Kind == CommandKind.Get;
         var ask = new Ask(command, default, isRead && options.Stale, options.Forward, DeadlineOf(began, options));
-        return isRead ? new ReadCall(_targets, in ask) : new WriteCall(_book, in ask, options.IsRetry);
+        return isRead ? new ReadCall(_targets, ask with { TryHold = tryHold }) : new WriteCall(_book, in ask, options.IsRetry);
     }
 
     private void Count(CallKind kind, ResultCode code, Instant began)

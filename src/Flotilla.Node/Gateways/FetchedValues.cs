@@ -1,0 +1,37 @@
+using Flotilla.Node.Replicas.Memory;
+
+namespace Flotilla.Node.Gateways;
+
+/// <summary>
+/// Counts the long values that other nodes have sent for the gets of one batch, until its last answer is there. A few bytes can ask for
+/// gigabytes, and the batch's caller sees their lengths only at the end. Thread-safe.
+/// </summary>
+/// <param name="memory">The memory of all batches.</param>
+internal sealed class FetchedValues(UnderWay memory) : IDisposable
+{
+    private readonly Lock _gate = new();
+    private long _bytes;
+    private bool _hasEnded;
+
+    /// <summary>Reserves memory for a value. False if there is none: drop the value.</summary>
+    public bool TryHold(int bytes)
+    {
+        lock (_gate)
+        {
+            // An attempt that was given up may get its answer after the end.
+            var isHeld = !_hasEnded && memory.TryTake(bytes);
+            _bytes += isHeld ? bytes : 0;
+            return isHeld;
+        }
+    }
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        lock (_gate)
+        {
+            memory.Return(_bytes);
+            (_bytes, _hasEnded) = (0, true);
+        }
+    }
+}

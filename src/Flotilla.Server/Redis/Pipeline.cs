@@ -1,5 +1,4 @@
 using Flotilla.Node;
-using Flotilla.Node.Replicas.Memory;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
 using Flotilla.Topology.Descriptors;
@@ -22,12 +21,13 @@ internal sealed class Pipeline(RedisClient client)
     /// <summary>The most keys of one command.</summary>
     private const int MaxKeys = 100_000;
 
-    private const int FlushBytes = 1 << 20;
+    private const int FlushBytes = 32 << 10;
     private const long MsPerSecond = 1000;
     private const string Partly = "UNCERTAIN keys are changed one by one, and only a part of them may have been. The first error: ";
 
     private readonly List<Command> _commands = [];
     private readonly List<Waiting> _waiting = [];
+    private readonly PipelineRoom _room = new(client);
 
     private enum Form
     {
@@ -42,8 +42,8 @@ internal sealed class Pipeline(RedisClient client)
         Encoded,
     }
 
-    /// <summary>No more commands should be carried out together.</summary>
-    public bool IsFull => _commands.Count >= MaxTogether;
+    /// <summary>False if no more commands should be carried out together.</summary>
+    public bool TryMakeRoom() => _commands.Count < MaxTogether && _room.TryFit(_commands.Count + 1);
 
     /// <summary>Adds a command, or returns false if it is none of the usual ones.</summary>
     public bool TryAdd(RedisCommand entry, RespCommand command)
@@ -69,7 +69,7 @@ internal sealed class Pipeline(RedisClient client)
     /// </summary>
     private bool TryAddScript(RedisCommand entry, RespCommand command)
     {
-        if (entry is not { Data.IsWrite: true, FirstKey: 1, LastKey: 1 })
+        if (entry is not { Data.IsWrite: true, FirstKey: 1, LastKey: 1 } || !LongReplies.TryReserve(client, entry, command))
         {
             return false;
         }
@@ -108,16 +108,15 @@ internal sealed class Pipeline(RedisClient client)
                 }
             }
 
-            BatchRoom.Share(answers, int.MaxValue, answer => !answer.HoldsValue || TryHold(answer.Result.Value.Length));
+            _room.Keep(_commands, answers);
             await ReplyAsync(answers);
         }
         finally
         {
             _commands.Clear();
+            _commands.Capacity = Math.Min(_commands.Capacity, 2 * MaxTogether);
             _waiting.Clear();
         }
-
-        bool TryHold(int bytes) => bytes <= UnderWay.Small || client.TryHold(bytes);
     }
 
     private async ValueTask ReplyAsync(Answer[] answers)
@@ -130,6 +129,10 @@ internal sealed class Pipeline(RedisClient client)
             if (waiting.Form == Form.Number && its[0].Result.Code == ResultCode.BadRequest)
             {
                 client.Reply.WriteError(await WhyNotAsync(waiting.Command[1]));
+            }
+            else if (waiting.Form is Form.Value or Form.Values && LongReplies.AreLong(its))
+            {
+                await LongReplies.SendAsync(client, its, isArray: waiting.Form == Form.Values);
             }
             else
             {

@@ -1,5 +1,6 @@
 using Flotilla.Node;
 using Flotilla.Node.Access;
+using Flotilla.Node.Replicas.Memory;
 using Flotilla.Wire.Connections;
 using Flotilla.Wire.Resp;
 
@@ -11,8 +12,8 @@ namespace Flotilla.Server.Redis;
 /// </summary>
 internal sealed class RedisClient : IDisposable
 {
-    /// <summary>Replies are sent once there are so many bytes of them.</summary>
-    private const int FlushBytes = 64 << 10;
+    /// <summary>Replies are sent once there are so many bytes of them. Fewer may wait for later commands, and are not counted.</summary>
+    private const int FlushBytes = 8 << 10;
 
     private readonly RedisServer _server;
     private readonly ClientStream _stream;
@@ -174,6 +175,21 @@ internal sealed class RedisClient : IDisposable
         }
     }
 
+    /// <summary>Replies with the value of a record. A long one is sent at once, and not copied.</summary>
+    public async ValueTask SendValueAsync(ReadOnlyMemory<byte> value)
+    {
+        if (value.Length <= UnderWay.Small)
+        {
+            Reply.WriteBulkString(value.Span);
+            await FlushAsync(UnderWay.Small);
+        }
+        else if (Silence == ReplySilence.None)
+        {
+            await FlushAsync();
+            await _stream.SendValueAsync(value);
+        }
+    }
+
     /// <summary>Sends the published messages that wait for it.</summary>
     public async ValueTask SendMessagesAsync()
     {
@@ -254,6 +270,7 @@ internal sealed class RedisClient : IDisposable
         }
 
         // What is left is a part of a command.
+        _stream.KeptBytes = Transaction.Bytes;
         _failure = _stream.TryHold() ? null : "OOM too many long commands are under way here; this one was not carried out";
         return false;
     }
@@ -285,7 +302,7 @@ internal sealed class RedisClient : IDisposable
             await FinishPipelineAsync();
             await RunAloneAsync(entry, command, refusal);
         }
-        else if (_pipeline.IsFull)
+        else if (!_pipeline.TryMakeRoom())
         {
             await FinishPipelineAsync();
         }
@@ -319,7 +336,8 @@ internal sealed class RedisClient : IDisposable
         }
         else
         {
-            await entry!.Run(this, command);
+            await LongReplies.RunAsync(this, entry!, command);
+            await FlushAsync(FlushBytes);
         }
     }
 
@@ -328,7 +346,8 @@ internal sealed class RedisClient : IDisposable
         !_place.IsFree ? $"TRYAGAIN {_server.Options.MaxInFlight} requests are under way here; nothing was written"
         : !entry.IsOpen && Served.Gate is { Mode: AuthMode.On } && Caller?.Identity is null
             ? "NOAUTH Authentication required." + (_caller?.Problem is { } problem ? $" {problem}" : "")
-        : Subscriptions.Objection(entry) ?? (Ends.IsCluster ? ClusterCommands.Objection(this, entry, command) : null);
+        : Subscriptions.Objection(entry) ?? (Ends.IsCluster ? ClusterCommands.Objection(this, entry, command) : null)
+            ?? LongReplies.Objection(this, entry, command);
 
     private static bool Is(RespCommand command, string name) =>
         System.Text.Ascii.EqualsIgnoreCase(command[0].Span, name);

@@ -34,6 +34,12 @@ internal sealed class Transaction
     /// <summary>Commands are kept until <c>EXEC</c>.</summary>
     public bool IsOpen { get; private set; }
 
+    /// <summary>The bytes of the commands that are kept.</summary>
+    public int Bytes => _commands.Count == 0 ? 0 : _bytes;
+
+    /// <summary>How many of them can return a record's value.</summary>
+    public int Values => _commands.Count(static one => LongReplies.ReturnsValue(one.Entry, one.Command));
+
     /// <summary>Keeps a command. Returns the error if it can't.</summary>
     public string? Add(RedisCommand entry, RespCommand command)
     {

@@ -66,6 +66,44 @@ public sealed class ConnectionTests : IAsyncDisposable
         await UntilAsync(() => _memory.Held == 0);
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Long_values_come_whole_and_in_order_even_without_free_memory(bool isTls)
+    {
+        var port = await StartAsync(isTls);
+        using var client = await (isTls ? RedisConnection.OpenTlsAsync(port, _certificates) : RedisConnection.OpenAsync(port));
+        var text = new string('x', 1 << 20);
+        _store.OnExecute = (command, options) =>
+            command.Kind == CommandKind.Get ? new ValueTask<Answer>(_store.GetAsync(command.Key, options).AsTask()) : null;
+        Assert.Equal("+OK", await client.AskAsync("MSET", "long", text, "short", "s"));
+        await UntilAsync(() => _memory.TryTake(_memory.MaxBytes));
+        await client.WriteAsync("CLIENT REPLY SKIP\r\nGET long\r\n" + string.Concat(Enumerable.Repeat("GET short\r\nGET long\r\n", 10)));
+        for (var i = 0; i < 20; i++)
+        {
+            Assert.Equal(i % 2 == 0 ? "$s" : $"${text}", await client.ReadAsync());
+        }
+
+        Assert.Equal($"*[$s ${text} _ ${text} $s]", await client.AskAsync("MGET", "short", "long", "none", "long", "short"));
+    }
+
+    [Fact]
+    public async Task A_write_that_is_done_gets_its_long_reply_even_without_free_memory()
+    {
+        var text = new string('x', 40_000);
+        using var replies = new MemoryStream();
+        using var writer = new BinaryWriter(replies);
+        writer.Write($"${text.Length}\r\n{text}\r\n"); // Behind its length, as the replies of a script are.
+        var done = FakeGateway.Answered(ResultCode.Ok) with { Result = new(ResultCode.Ok, default, replies.ToArray()), HoldsValue = true };
+        _store.OnExecute = (_, _) =>
+        {
+            Assert.True(_memory.TryTake(_memory.MaxBytes - _memory.Held));
+            return new(done);
+        };
+        using var client = await RedisConnection.OpenAsync(await StartAsync());
+        Assert.Equal($"${text}", await client.AskAsync("GETSET", "key", "new"));
+    }
+
     [Fact]
     public async Task A_client_that_has_ended_its_direction_gets_all_replies()
     {

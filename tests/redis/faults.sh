@@ -24,8 +24,10 @@ export PYTHONDONTWRITEBYTECODE=1 DOTNET_NOLOGO=1
 nodes=() clients=() steady=() hit=() roaming=()
 
 finish() {
-    { kill -9 "${clients[@]}" "${nodes[@]}"; wait; } 2> /dev/null || true
-    [ -n "${WORK:-}" ] || rm -rf "$work"
+    local status=$?
+    { kill -9 -- "${clients[@]/#/-}" "${nodes[@]}"; wait; } 2> /dev/null || true
+    [ $status -eq 0 ] || echo "faults.sh: the logs are in $work/logs" >&2
+    [ $status -ne 0 ] || [ -n "${WORK:-}" ] || rm -rf "$work"
 }
 trap finish EXIT
 
@@ -38,7 +40,7 @@ fail() {
 eventually() {
     local until=$((SECONDS + 120))
     until "${@:2}"; do
-        [ "$SECONDS" -lt "$until" ] || { tail -n 5 logs/n?.out >&2; fail "this did not happen: $1"; }
+        [ "$SECONDS" -lt "$until" ] || fail "this did not happen: $1"
         sleep 0.3
     done
 }
@@ -71,11 +73,11 @@ use() {
     fi
 }
 
-# count GROUP NAME PORT PROGRAM [ARGUMENT…]: starts a client, and adds its log to a group.
+# count GROUP NAME PORT PROGRAM [ARGUMENT…]: starts a client as a process group, and adds its log to a group.
 count() {
     local -n group=$1
     group+=("logs/$2.log")
-    $4 "$2" "$3" "${@:5}" >> "logs/$2.log" 2>&1 &
+    setsid $4 "$2" "$3" "${@:5}" >> "logs/$2.log" 2>&1 &
     clients+=($!)
     go_on "logs/$2.log" # One at a time: on a small machine, many programs that start at once run into their own timeouts.
 }
@@ -188,7 +190,6 @@ go_on "${all[@]}"
 step quiet "all is well"
 go_on "${all[@]}"
 
-kill "${clients[@]}"
-{ wait "${clients[@]}"; } 2> /dev/null || true
+{ kill -9 -- "${clients[@]/#/-}"; wait "${clients[@]}"; } 2> /dev/null || true
 clients=()
 $python "$here/judge.py" "${all[@]}"

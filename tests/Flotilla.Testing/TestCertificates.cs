@@ -25,7 +25,7 @@ public sealed class TestCertificates : IDisposable
 
     /// <summary>Writes the certificate and the key of a user.</summary>
     /// <returns>The certificate's file.</returns>
-    public string User(string name) => Write(_folder.FullName, name, "user:" + name, []);
+    public string User(string name, int days = 1) => Write(_folder.FullName, name, "user:" + name, [], days);
 
     /// <summary>Credentials of a node.</summary>
     public Credentials NodeCredentials(string identity = "node:n1", bool alsoPlain = false) =>
@@ -41,14 +41,14 @@ public sealed class TestCertificates : IDisposable
     /// <inheritdoc/>
     public void Dispose() => _folder.Delete(recursive: true);
 
-    private string Write(string folder, string name, string identity, IEnumerable<string> hosts)
+    private string Write(string folder, string name, string identity, IEnumerable<string> hosts, int days = 1)
     {
         if (!Identity.TryParse(identity, out var parsed))
         {
             throw new ArgumentException($"{identity} names nobody", nameof(identity));
         }
 
-        var made = CertificateMaker.Signed(_authority, parsed, hosts, days: 1);
+        var made = CertificateMaker.Signed(_authority, parsed, hosts, days);
         var (certificate, key) = (Path.Combine(folder, name + ".crt"), Path.Combine(folder, name + ".key"));
         File.WriteAllText(key, made.Key);
         if (!OperatingSystem.IsWindows())

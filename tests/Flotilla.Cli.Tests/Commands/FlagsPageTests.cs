@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.Text;
 using Flotilla.Cli.Commands;
 using Flotilla.Cli.Tests.Fakes;
+using Flotilla.Testing;
 
 namespace Flotilla.Cli.Tests.Commands;
 
@@ -14,7 +15,7 @@ public sealed class FlagsPageTests
     [Fact]
     public async Task The_page_lists_every_command_and_flag()
     {
-        var path = Path.Combine(Repository.Root, "docs", "flags.md");
+        var path = Path.Combine(WorkTree.Root, "docs", "flags.md");
         var rendered = Render();
         if (Environment.GetEnvironmentVariable("FLOTILLA_UPDATE") == "1")
         {

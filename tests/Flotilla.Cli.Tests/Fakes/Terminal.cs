@@ -58,3 +58,16 @@ public static class Terminal
 
 /// <summary>Environment variables.</summary>
 public sealed class Env() : Dictionary<string, string>(StringComparer.Ordinal);
+
+/// <summary>Points command lines at a cluster.</summary>
+internal static class ClusterEnv
+{
+    extension(RealCluster cluster)
+    {
+        public Env Env => new()
+        {
+            ["FLOTILLA_ENDPOINT"] = string.Join(',', cluster.Nodes.Select(static n => n.Http.ToString())),
+            ["FLOTILLA_TIMEOUT"] = "30s",
+        };
+    }
+}

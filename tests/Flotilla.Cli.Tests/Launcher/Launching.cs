@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using System.Runtime.Versioning;
 using Flotilla.Cli.Tests.Fakes;
+using Flotilla.Testing;
 
 namespace Flotilla.Cli.Tests.Launcher;
 
@@ -24,7 +25,7 @@ public sealed class Launching
             File.WriteAllText(Path.Combine(_root, "tree", file), "x");
         }
 
-        File.Copy(Path.Combine(Repository.Root, "flotilla"), Path.Combine(_root, "tree/flotilla"));
+        File.Copy(Path.Combine(WorkTree.Root, "flotilla"), Path.Combine(_root, "tree/flotilla"));
         WriteScript(Path.Combine(_bin, "dotnet"), """
             #!/usr/bin/env bash
             [ ! -e /proc/self/fd/9 ] || echo "leaked lock" >> "$LOG"

@@ -9,22 +9,16 @@ using Flotilla.Shards;
 using Flotilla.Storage;
 using Microsoft.Extensions.Logging.Abstractions;
 
-namespace Flotilla.Cli.Tests.Fakes;
+namespace Flotilla.Testing.Servers;
 
 /// <summary>Runs real nodes in this process, on free loopback ports.</summary>
 internal sealed class RealCluster : IAsyncDisposable
 {
-    private readonly string _root = Terminal.TempDir();
+    private readonly string _root = Directory.CreateTempSubdirectory("flotilla-cluster-").FullName;
     private readonly List<NodeHost> _nodes = [];
     private int[] _ports = [];
 
     public IReadOnlyList<NodeHost> Nodes => _nodes;
-
-    public Env Env => new()
-    {
-        ["FLOTILLA_ENDPOINT"] = string.Join(',', _nodes.Select(n => n.Http.ToString())),
-        ["FLOTILLA_TIMEOUT"] = "30s",
-    };
 
     /// <summary>Starts a cluster.</summary>
     /// <param name="nodes">The number of nodes.</param>

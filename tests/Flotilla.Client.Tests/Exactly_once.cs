@@ -1,8 +1,6 @@
 using System.Diagnostics;
-using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Client;
 
-namespace Flotilla.Cli.Tests.Client;
+namespace Flotilla.Client.Tests;
 
 /// <summary>Writes whose answers are lost are retried under their idempotency key, and executed once (hazard 34).</summary>
 public sealed class Exactly_once

@@ -1,7 +1,6 @@
 using System.Text;
-using Flotilla.Client;
 
-namespace Flotilla.Cli.Tests.Client;
+namespace Flotilla.Client.Tests;
 
 /// <summary>The HTTP/1.1 response parser gets its input cut at every position, and invalid input.</summary>
 public sealed class Http1_parsing

@@ -1,9 +1,7 @@
 using System.Text;
-using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Client;
 using Flotilla.Contracts;
 
-namespace Flotilla.Cli.Tests.Client;
+namespace Flotilla.Client.Tests;
 
 /// <summary>When a watch continues at another endpoint, and when it ends.</summary>
 public sealed class Watch_rules

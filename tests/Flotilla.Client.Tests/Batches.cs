@@ -1,9 +1,7 @@
 using System.Text;
-using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Client;
 using Flotilla.Contracts.Http;
 
-namespace Flotilla.Cli.Tests.Client;
+namespace Flotilla.Client.Tests;
 
 /// <summary>Many commands in one call: which ones the client retries, and the result of each.</summary>
 public sealed class Batches

@@ -1,14 +1,11 @@
 using System.Diagnostics;
-using Flotilla.Cli.Certificates;
-using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
 using Flotilla.Testing;
 using Flotilla.Wire.Connections;
 
-namespace Flotilla.Cli.Tests.Client;
+namespace Flotilla.Client.Tests;
 
 /// <summary>The client with TLS, certificates and tokens, and refusals that no retry can change.</summary>
 public sealed class Over_TLS : IDisposable
@@ -25,13 +22,15 @@ public sealed class Over_TLS : IDisposable
 
     private static CancellationToken Cancel => TestContext.Current.CancellationToken;
 
+    private string TokenFile => Path.Combine(Path.GetDirectoryName(_certificates.AuthorityFile)!, "ann.token");
+
     public void Dispose() => _certificates.Dispose();
 
     [Fact]
     public async Task Each_request_names_its_sender_by_certificate_and_token_and_a_replaced_token_counts()
     {
         await using var server = await FakeServer.StartAsync(tls: _certificates.NodeCredentials());
-        var token = Path.Combine(Terminal.TempDir(), "ann.token");
+        var token = TokenFile;
         await File.WriteAllTextAsync(token, "ann.first\n", Cancel);
         _ = _certificates.Client();
         using var client = Make(Credentials.FromFiles(_certificates.AuthorityFile, _certificates.User("ann"), token), server);
@@ -103,12 +102,11 @@ public sealed class Over_TLS : IDisposable
     [InlineData(false)]
     public async Task A_certificate_that_the_server_does_not_trust_names_nobody(bool isExpired)
     {
-        var folder = new CertificateFolder(Path.Combine(Terminal.TempDir(), "certs"));
-        folder.Begin(days: 1);
-        var (node, _) = folder.AddProcess(new Identity(IdentityKind.Node, "n1"), ["127.0.0.1"], days: 1);
-        var certificate = isExpired ? folder.AddUser("ann", days: 0).File : _certificates.User("ann");
-        await using var server = await FakeServer.StartAsync(tls: Credentials.FromFolder(node, alsoPlain: false));
-        using var client = Make(Credentials.FromFiles(folder.AuthorityFile, certificate), server);
+        using var others = new TestCertificates();
+        var certificate = isExpired ? _certificates.User("ann", days: 0) : others.User("ann");
+        await using var server = await FakeServer.StartAsync(tls: _certificates.NodeCredentials());
+        _ = _certificates.Client();
+        using var client = Make(Credentials.FromFiles(_certificates.AuthorityFile, certificate), server);
         Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Cancel)).Outcome);
         Assert.All(server.Requests, static seen => Assert.Null(seen.Security!.Identity));
         Assert.NotEmpty(server.Requests);
@@ -138,7 +136,7 @@ public sealed class Over_TLS : IDisposable
     [InlineData("ann.secret\r\nX-Injected: 1")]
     public async Task A_file_that_holds_no_token_is_refused_without_showing_it(string content)
     {
-        var file = Path.Combine(Terminal.TempDir(), "ann.token");
+        var file = TokenFile;
         await File.WriteAllTextAsync(file, content, Cancel);
         var refused = Assert.Throws<CredentialsException>(() => Credentials.FromFiles(null, null, file));
         Assert.Contains("should hold a token", refused.Message, StringComparison.Ordinal);

@@ -3,7 +3,7 @@ using System.Net;
 using System.Net.Sockets;
 using Flotilla.Contracts;
 
-namespace Flotilla.Cli.Tests.Fakes;
+namespace Flotilla.Client.Tests;
 
 /// <summary>Forwards connections to a server, as a load balancer does. It may forget them, and is then silent on them.</summary>
 internal sealed class Balancer : IDisposable

@@ -1,7 +1,6 @@
 using System.Text;
-using Flotilla.Client;
 
-namespace Flotilla.Cli.Tests.Client;
+namespace Flotilla.Client.Tests;
 
 public sealed class Key_slots
 {

@@ -1,7 +1,4 @@
-using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Client;
-
-namespace Flotilla.Cli.Tests.Client;
+namespace Flotilla.Client.Tests;
 
 /// <summary>Idle connections that lead nowhere, and endpoints that do not answer.</summary>
 public sealed class Dead_connections

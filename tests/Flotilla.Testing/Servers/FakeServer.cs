@@ -16,7 +16,7 @@ using Microsoft.AspNetCore.Server.Kestrel.Core;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 
-namespace Flotilla.Cli.Tests.Fakes;
+namespace Flotilla.Testing.Servers;
 
 /// <summary>A request that the fake server received.</summary>
 public sealed record Seen(string Method, string Key, string Target, byte[] Body, IHeaderDictionary Headers)

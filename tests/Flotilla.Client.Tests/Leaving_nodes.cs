@@ -1,9 +1,7 @@
 using System.Collections.Concurrent;
 using System.Text;
-using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Client;
 
-namespace Flotilla.Cli.Tests.Client;
+namespace Flotilla.Client.Tests;
 
 /// <summary>Nodes stop in good order while clients write without a pause.</summary>
 public sealed class Leaving_nodes

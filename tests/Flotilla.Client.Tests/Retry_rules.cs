@@ -2,12 +2,10 @@ using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
-using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 
-namespace Flotilla.Cli.Tests.Client;
+namespace Flotilla.Client.Tests;
 
 /// <summary>Which requests the client retries, and which it never retries (hazard 34).</summary>
 public sealed class Retry_rules

@@ -3,7 +3,7 @@ using System.Text.Unicode;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
 
-namespace Flotilla.Cli.Tests.Fakes;
+namespace Flotilla.Testing.Servers;
 
 /// <summary>
 /// Serves <c>POST /batch</c> of <see cref="FakeServer"/>. Each command becomes a single request, so that scripts see and refuse

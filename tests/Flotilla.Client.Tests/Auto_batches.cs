@@ -1,8 +1,6 @@
 using System.Text;
-using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Client;
 
-namespace Flotilla.Cli.Tests.Client;
+namespace Flotilla.Client.Tests;
 
 /// <summary>Calls that are made at the same time, and share a request.</summary>
 public sealed class Auto_batches

@@ -62,9 +62,6 @@ public sealed class RaftLog
     /// </summary>
     internal LogIndex RecoveredLast { get; private set; }
 
-    /// <summary>The cost of the entries in memory, in bytes.</summary>
-    public long BytesInMemory => _windowBytes;
-
     /// <summary>
     /// The term of the entry at <paramref name="index"/> (0 for index 0); null after the end of the log and below
     /// <see cref="Base"/>.

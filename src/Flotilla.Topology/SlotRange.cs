@@ -16,9 +16,6 @@ public readonly record struct SlotRange(Slot First, Slot Last)
         return new SlotRange(new Slot((ushort)first), new Slot((ushort)last));
     }
 
-    /// <summary>Whether the range contains a slot.</summary>
-    public bool Contains(Slot slot) => slot.Value >= First.Value && slot.Value <= Last.Value;
-
     /// <inheritdoc/>
     public override string ToString() => First == Last ? $"{First}" : $"{First}-{Last}";
 }

@@ -54,9 +54,6 @@ internal sealed class Inner : Node
     /// <summary>A child.</summary>
     public Node Child(int index) => _children[index];
 
-    /// <summary>The separator between child <paramref name="index"/> and the next one.</summary>
-    public ReadOnlySpan<byte> Separator(int index) => _separators[index];
-
     /// <summary>The child to which a key belongs.</summary>
     public int IndexOf(ReadOnlySpan<byte> key)
     {

@@ -165,8 +165,7 @@ internal enum RouteAccess
 /// <param name="Template">Its path in the OpenAPI document.</param>
 /// <param name="Verbs">The methods that it accepts.</param>
 /// <param name="Access">Who may use it.</param>
-/// <param name="Built">False if this build answers 501.</param>
-internal sealed record RouteInfo(Route Route, string Template, Verbs Verbs, RouteAccess Access, bool Built = true)
+internal sealed record RouteInfo(Route Route, string Template, Verbs Verbs, RouteAccess Access)
 {
     /// <summary>True for a route of an earlier program that changes something even by GET. It accepts no HEAD.</summary>
     public bool WritesByGet { get; } =

@@ -89,11 +89,11 @@ internal sealed class ServedRoutes(
                 return _users.Answer(exchange, target);
             case Route.Page or Route.Console or Route.Report or Route.ScaleNote:
                 return _console.Answer(exchange, target);
+            case Route.Watch:
+                return exchange.Fail(
+                    Problems.NotImplemented, $"{exchange.Method} {info.Template} is not in this build yet. Nothing was changed.");
             default:
-                return info.Built && route != Route.Watch
-                    ? _operations.Answer(exchange, target)
-                    : exchange.Fail(
-                        Problems.NotImplemented, $"{exchange.Method} {info.Template} is not in this build yet. Nothing was changed.");
+                return _operations.Answer(exchange, target);
         }
     }
 

@@ -16,13 +16,6 @@ internal sealed class ReplyWriter(int maxBytes)
     /// <summary>The reply so far; valid until the next change.</summary>
     public ReadOnlyMemory<byte> Written => _to.WrittenMemory;
 
-    /// <summary>Begins the next reply.</summary>
-    public void Clear()
-    {
-        _to.ResetWrittenCount();
-        IsTooLong = false;
-    }
-
     public void Ok() => Append("+OK\r\n"u8);
 
     public void Null() => Append("_\r\n"u8);

@@ -12,15 +12,11 @@ public sealed class CheckpointReader : IDisposable
     private readonly IDiskFile _file;
     private readonly BlockReader _blocks;
 
-    internal CheckpointReader(CheckpointInfo info, IDiskFile file, BlockReader blocks)
+    internal CheckpointReader(IDiskFile file, BlockReader blocks)
     {
-        Info = info;
         _file = file;
         _blocks = blocks;
     }
-
-    /// <summary>The checkpoint that is read.</summary>
-    public CheckpointInfo Info { get; }
 
     /// <summary>
     /// Reads the next block, which is valid until the next call. Returns false at the end. Only then is the whole checkpoint

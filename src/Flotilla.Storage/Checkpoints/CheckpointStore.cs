@@ -32,9 +32,6 @@ namespace Flotilla.Storage.Checkpoints;
 /// </remarks>
 public sealed class CheckpointStore
 {
-    /// <summary>The largest block, 4 MiB.</summary>
-    public const int MaxBlockBytes = BlockFormat.MaxBlockBytes;
-
     private readonly IDisk _disk;
     private readonly Lock _lock = new();
     private readonly SortedDictionary<ulong, CheckpointInfo> _files = [];
@@ -166,7 +163,6 @@ public sealed class CheckpointStore
         try
         {
             return new CheckpointReader(
-                info,
                 file,
                 new BlockReader(
                     file,

@@ -27,7 +27,7 @@ public sealed class CheckpointWriter : IDisposable
     public long Bytes => _blocks.Bytes;
 
     /// <summary>
-    /// Adds a block of 1 byte to <see cref="CheckpointStore.MaxBlockBytes"/>. The caller may reuse the memory after the call.
+    /// Adds a block of 1 byte to <see cref="BlockFormat.MaxBlockBytes"/>. The caller may reuse the memory after the call.
     /// </summary>
     public void Append(ReadOnlySpan<byte> block) => _blocks.Append(block);
 

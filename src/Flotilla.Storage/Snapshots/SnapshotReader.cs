@@ -27,9 +27,6 @@ public sealed class SnapshotReader : IDisposable
     /// <summary>The snapshot that is read.</summary>
     public SnapshotInfo Info => _expected;
 
-    /// <summary>The number of bytes read and verified so far.</summary>
-    public long Offset => _blocks?.Offset ?? 0;
-
     /// <summary>
     /// Reads the next block, which is valid until the next call. Returns false at the end. Only then is the whole snapshot
     /// verified, so the caller must not use its content finally before.

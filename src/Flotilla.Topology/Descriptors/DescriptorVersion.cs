@@ -15,18 +15,6 @@ public readonly record struct DescriptorVersion(ulong Term, ulong Index) : IComp
         return c == 0 ? Index.CompareTo(other.Index) : c;
     }
 
-    /// <summary>Ordered by age.</summary>
-    public static bool operator <(DescriptorVersion a, DescriptorVersion b) => a.CompareTo(b) < 0;
-
-    /// <summary>Ordered by age.</summary>
-    public static bool operator >(DescriptorVersion a, DescriptorVersion b) => a.CompareTo(b) > 0;
-
-    /// <summary>Ordered by age.</summary>
-    public static bool operator <=(DescriptorVersion a, DescriptorVersion b) => a.CompareTo(b) <= 0;
-
-    /// <summary>Ordered by age.</summary>
-    public static bool operator >=(DescriptorVersion a, DescriptorVersion b) => a.CompareTo(b) >= 0;
-
     /// <inheritdoc/>
     public override string ToString() => $"{Term}.{Index}";
 }

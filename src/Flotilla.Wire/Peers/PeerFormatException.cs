@@ -14,10 +14,4 @@ public sealed class PeerFormatException : Exception
         : base(message, innerException)
     {
     }
-
-    /// <summary>A malformed frame.</summary>
-    public PeerFormatException()
-        : this("not a valid peer frame")
-    {
-    }
 }

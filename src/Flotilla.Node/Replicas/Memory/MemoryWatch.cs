@@ -52,9 +52,6 @@ internal sealed class MemoryWatch : PeriodicTask
     /// <summary>The living nodes whose memory is full, possibly including this one. Any thread.</summary>
     public MemoryLevels Levels => _levels;
 
-    /// <summary>How much of the budget is in use, in percent; 0 before the first check. Any thread.</summary>
-    public int Percent => _percent;
-
     /// <summary>The bytes in use, and their limit. Any thread.</summary>
     public MemoryView View => new(Volatile.Read(ref _bytes), _budget);
 

@@ -366,7 +366,9 @@ public static class CommandCodec
     private static SessionId ReadSession(ref EncodedReader<MalformedPayloadException> reader) =>
         new(new LogIndex(reader.Varint(ulong.MaxValue)), (uint)reader.Varint(uint.MaxValue));
 
-    private static SessionTerms ReadSessionTerms(ref EncodedReader<MalformedPayloadException> reader)
+    /// <summary>Reads the terms of a session. Entries, images and moves encode them alike.</summary>
+    internal static SessionTerms ReadSessionTerms<T>(ref EncodedReader<T> reader)
+        where T : IMalformed
     {
         var terms = new SessionTerms(
             (long)reader.Varint(long.MaxValue),

@@ -115,12 +115,7 @@ internal sealed class SessionBlocksReader(SessionTable table, byte format, LogIn
                 new LogIndex(reader.Varint(lineage == 0 ? lastApplied.Value : ulong.MaxValue)),
                 (uint)reader.Varint(uint.MaxValue)));
         reader.Require(key.CompareTo(_last) > 0, "sessions are out of order");
-        var terms = new SessionTerms(
-            (long)reader.Varint(long.MaxValue),
-            (int)reader.Varint(int.MaxValue),
-            (int)reader.Varint(int.MaxValue),
-            (int)reader.Varint(int.MaxValue));
-        reader.Require(terms.IsValid, "the terms of a session cannot be");
+        var terms = CommandCodec.ReadSessionTerms(ref reader);
         _open = table.NewSession(key, terms, (long)reader.Varint((ulong)logTimeMs));
         _open.MoveMark(reader.Varint(ulong.MaxValue));
         _resultsLeft = (int)reader.Varint((ulong)terms.Window);

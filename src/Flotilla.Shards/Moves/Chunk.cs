@@ -205,12 +205,7 @@ internal static class Chunk
         var lineage = reader.Int32(0, Slot.Count - 1);
         var origin = new GroupId(reader.Varint(ulong.MaxValue));
         var id = new SessionId(reader.Index(), (uint)reader.Varint(uint.MaxValue));
-        var terms = new SessionTerms(
-            (long)reader.Varint(long.MaxValue),
-            (int)reader.Varint(int.MaxValue),
-            (int)reader.Varint(int.MaxValue),
-            (int)reader.Varint(int.MaxValue));
-        reader.Require(terms.IsValid, "the terms of a session cannot be");
+        var terms = CommandCodec.ReadSessionTerms(ref reader);
         return new CopiedSession(lineage, origin, id, terms, (long)reader.Varint(long.MaxValue), reader.Varint(ulong.MaxValue));
     }
 

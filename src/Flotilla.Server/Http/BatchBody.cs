@@ -231,7 +231,7 @@ internal sealed class BatchBody(RequestLimits limits)
                 if (reader.TokenType != JsonTokenType.Number || !reader.TryGetDouble(out var seconds)
                     || !RecordRules.TryTtl(seconds, out ttlMs))
                 {
-                    detail = "\"ttlSeconds\" must be a number of seconds, above 0 and at most 3153600000.";
+                    detail = RecordRules.BadTtl();
                 }
 
                 command = command with { TtlMs = ttlMs };

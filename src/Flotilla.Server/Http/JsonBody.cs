@@ -119,7 +119,7 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
                     || !reader.TryGetDouble(out var seconds)
                     || !RecordRules.TryTtl(seconds, out var ms))
                 {
-                    detail = "\"ttlSeconds\" must be one number of seconds, above 0 and at most 3153600000.";
+                    detail = RecordRules.BadTtl("one");
                     return Problems.BadRequest;
                 }
 

@@ -102,7 +102,7 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
         var ttlMs = 0L;
         if (query.Has(Parameters.TtlSeconds) && !JsonBody.TryTtl(query.TtlSeconds, out ttlMs))
         {
-            return exchange.Fail(Problems.BadRequest, "\"ttlSeconds\" must be a number of seconds, above 0 and at most 3153600000.");
+            return exchange.Fail(Problems.BadRequest, RecordRules.BadTtl());
         }
 
         if (value is not null)

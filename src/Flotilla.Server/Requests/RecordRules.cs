@@ -47,6 +47,10 @@ internal static class RecordRules
     /// <summary>The message for a key that is too long.</summary>
     public static string KeyOver(int length, int max) => $"The key has {length} bytes; the limit is {max}. Nothing was written.";
 
+    /// <summary>The message for a time to live in seconds that <see cref="TryTtl"/> refuses, or that is no number.</summary>
+    public static string BadTtl(string howMany = "a") =>
+        $"\"ttlSeconds\" must be {howMany} number of seconds, above 0 and at most {MaxTtlSeconds}.";
+
     /// <summary>The message for a value that is too long.</summary>
     public static string ValueOver(int max) => $"The value is over the limit of {max} bytes. Nothing was written.";
 

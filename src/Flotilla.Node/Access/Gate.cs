@@ -63,26 +63,31 @@ public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, Ti
     public Caller Identify(Caller? last, ConnectionSecurity security, ReadOnlyMemory<char>? token, IPAddress? from)
     {
         ArgumentNullException.ThrowIfNull(security);
-        var rules = AccessRules.Of(access.State);
-        if (last is not null && ReferenceEquals(last.Rules, rules)
+        var state = access.State;
+        if (last is not null && ReferenceEquals(last.Rules.State, state)
             && last.Token is null == token is null && token.GetValueOrDefault().Span.SequenceEqual(last.Token)
             && (last.Ends is not { } end || Now < end))
         {
             return last;
         }
 
-        if (token is null)
-        {
-            var identity = security.Identity;
-            return new Caller(rules, security, null, from)
-            {
-                Identity = identity,
-                User = identity is { Kind: IdentityKind.User, Name: var name } ? rules.Find(name) : null,
-                Problem = security.Objection is { } why ? $"The client certificate is refused: {why}." : null,
-            };
-        }
+        var rules = AccessRules.Of(state);
+        return token is { } given ? ByToken(rules, security, given.ToString(), from) : ByCertificate(rules, security, from);
+    }
 
-        var text = token.Value.ToString();
+    private static Caller ByCertificate(AccessRules rules, ConnectionSecurity security, IPAddress? from)
+    {
+        var identity = security.Identity;
+        return new Caller(rules, security, null, from)
+        {
+            Identity = identity,
+            User = identity is { Kind: IdentityKind.User, Name: var name } ? rules.Find(name) : null,
+            Problem = security.Objection is { } why ? $"The client certificate is refused: {why}." : null,
+        };
+    }
+
+    private Caller ByToken(AccessRules rules, ConnectionSecurity security, string text, IPAddress? from)
+    {
         var owner = text.LastIndexOf('.') is > 0 and var dot ? rules.Find(text[..dot]) : null;
         var known = owner?.Find(text);
         var problem = !security.IsTls && (from is null || !IPAddress.IsLoopback(from))

@@ -37,13 +37,17 @@ internal sealed class ServedRoutes(
     public Task Answer(HttpExchange exchange, RequestTarget target)
     {
         var route = exchange.Route;
-        var isOpen = Routes.All[(int)route].Access == RouteAccess.Open || ConsoleRoutes.IsAsset(target.Path);
-        if (Refuses(exchange, isOpen, out var answered))
+        var info = Routes.All[(int)route];
+
+        // Load balancers and Kubernetes may probe without TLS, and monitoring must work when the process is overloaded.
+        var isProbe = route is Route.Livez or Route.Readyz;
+        var isLimited = !isProbe && route != Route.Metrics;
+        if (!isProbe && SignIn(exchange, info, ConsoleRoutes.IsAsset(target.Path)) is var (kind, detail))
         {
-            return answered;
+            return exchange.Fail(kind, detail);
         }
 
-        if (exchange.Connection?.IsExtra == true && route is not (Route.Livez or Route.Readyz or Route.Metrics))
+        if (isLimited && exchange.Connection?.IsExtra == true)
         {
             exchange.ResponseHeaders.Connection = "close";
             return exchange.Fail(
@@ -51,13 +55,12 @@ internal sealed class ServedRoutes(
                 "This process has no room for more connections. Nothing was written; try again later, or at another node.");
         }
 
-        var info = Routes.All[(int)route];
         if ((info.Verbs & exchange.Verb) == Verbs.None)
         {
             return Unroutable(exchange, info, target);
         }
 
-        if (!exchange.Place.IsFree && route is not (Route.Livez or Route.Readyz or Route.Metrics))
+        if (isLimited && !exchange.Place.IsFree)
         {
             return exchange.Fail(
                 Problems.Overloaded, $"{options.MaxInFlight} requests are under way here. Nothing was written; try again later.");
@@ -97,47 +100,35 @@ internal sealed class ServedRoutes(
         }
     }
 
-    /// <summary>Finds out who sends the request, and answers it if TLS or the right for its route is missing.</summary>
-    private bool Refuses(HttpExchange exchange, bool isOpen, out Task answered)
+    /// <summary>Finds out who sends the request. Returns the error if TLS or the right for its route is missing.</summary>
+    private (ProblemKind Kind, string? Detail)? SignIn(HttpExchange exchange, RouteInfo info, bool isAsset)
     {
-        answered = Task.CompletedTask;
-        if (exchange.Route is Route.Livez or Route.Readyz)
-        {
-            return false; // Load balancers and Kubernetes may probe without TLS.
-        }
-
-        var info = Routes.All[(int)exchange.Route];
         if (!exchange.Security.IsTls && options.Credentials is { AlsoPlain: false })
         {
             served.Gate?.NoteRefusal("nobody", exchange.ClientAddress, $"{exchange.Method} {info.Template}", "no TLS");
-            answered = exchange.Fail(Problems.TlsRequired);
-            return true;
+            return (Problems.TlsRequired, null);
         }
 
         if (served.Gate is not { } gate)
         {
             // Whoever reaches the port now could make a token that is valid once rights are checked.
-            answered = info.Access != RouteAccess.Admin ? answered
-                : exchange.Fail(Problems.Forbidden, "Users can be changed once the node runs with --auth log or --auth on.");
-            return info.Access == RouteAccess.Admin;
+            return info.Access == RouteAccess.Admin
+                ? (Problems.Forbidden, "Users can be changed once the node runs with --auth log or --auth on.")
+                : null;
         }
 
-        var caller = gate.Identify(
+        var caller = exchange.Caller = gate.Identify(
             exchange.Caller, exchange.Security, BearerToken.Of(exchange.Headers.Authorization), exchange.ClientAddress);
-        exchange.Caller = caller;
-        RightKind? right = info.Access switch { RouteAccess.Operate => RightKind.Operate, RouteAccess.Admin => RightKind.Admin, _ => null };
         var what = $"{exchange.Method} {info.Template}";
-        var objection = isOpen ? null
-            : info.Access == RouteAccess.AllRecords ? gate.Check(caller, isWrite: true, [], what)
-            : gate.Check(caller, right, what);
-        if (objection is not { } refusal)
+        var objection = isAsset ? null : info.Access switch
         {
-            return false;
-        }
-
-        var kind = Problems.Of(refusal.Code);
-        answered = exchange.Fail(kind, refusal.Detail);
-        return true;
+            RouteAccess.Open => null,
+            RouteAccess.AllRecords => gate.Check(caller, isWrite: true, [], what),
+            RouteAccess.Operate => gate.Check(caller, RightKind.Operate, what),
+            RouteAccess.Admin => gate.Check(caller, RightKind.Admin, what),
+            _ => gate.Check(caller, right: null, what),
+        };
+        return objection is null ? null : (Problems.Of(objection.Code), objection.Detail);
     }
 
     /// <summary>Writes down changes of the cluster and its users. The gate writes down what it refuses.</summary>

@@ -56,7 +56,7 @@ public sealed class RouterHost : IAsyncDisposable
 
         var gate = audit is null ? null : new Gate(options.Gate, shell.Access, audit);
         gate?.Start();
-        var door = new HttpServerOptions
+        var httpOptions = new HttpServerOptions
         {
             Listen = options.Listen,
             ListenFlag = options.ListenFlag,
@@ -75,7 +75,7 @@ public sealed class RouterHost : IAsyncDisposable
             Users = new UserChanges(shell.Access),
             Reports = shell.Reports,
         };
-        var http = HttpServer.Build(door, served, loggers);
+        var http = HttpServer.Build(httpOptions, served, loggers);
         shell.Obstacles.Ask("taking new connections", () => http.Connections.Problem);
         try
         {

@@ -37,7 +37,7 @@ internal sealed class AddShardCommand : CliCommand
         }
 
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation) with { ReadAttemptTimeout = TimeSpan.FromSeconds(5) });
-        var result = await client.AddShardAsync(ShardLife.Number(invocation.Argument(_shard)), address, invocation.Shell.Stop);
-        return ShardLife.Show(invocation, result);
+        var result = await client.AddShardAsync(ShardCommands.Number(invocation.Argument(_shard)), address, invocation.Shell.Stop);
+        return ShardCommands.Show(invocation, result);
     }
 }

@@ -22,7 +22,7 @@ internal sealed class RemoveShardCommand : CliCommand
     public override async Task<int> RunAsync(Invocation invocation)
     {
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation) with { ReadAttemptTimeout = TimeSpan.FromSeconds(8) });
-        var result = await client.RemoveShardAsync(ShardLife.Number(invocation.Argument(_shard)), invocation.Shell.Stop);
-        return ShardLife.Show(invocation, result);
+        var result = await client.RemoveShardAsync(ShardCommands.Number(invocation.Argument(_shard)), invocation.Shell.Stop);
+        return ShardCommands.Show(invocation, result);
     }
 }

@@ -26,7 +26,7 @@ internal sealed class SnapshotCommand : CliCommand
     /// <inheritdoc/>
     public override Task<int> RunAsync(Invocation invocation)
     {
-        int? shard = invocation.Argument(_shard) is { } text ? ShardLife.Number(text) : null;
+        int? shard = invocation.Argument(_shard) is { } text ? ShardCommands.Number(text) : null;
         return ChangeRun.FollowAsync(
             invocation,
             (client, wait, cancel) => client.SnapshotAsync(shard, wait, cancel),

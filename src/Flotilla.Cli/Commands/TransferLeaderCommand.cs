@@ -28,7 +28,7 @@ internal sealed class TransferLeaderCommand : CliCommand
     /// <inheritdoc/>
     public override Task<int> RunAsync(Invocation invocation)
     {
-        var shard = ShardLife.Number(invocation.Argument(_shard));
+        var shard = ShardCommands.Number(invocation.Argument(_shard));
         var node = invocation.Argument(_node) is { } name ? NodeArgument.Read(name) : null;
         return ChangeRun.FollowAsync(
             invocation,

@@ -66,9 +66,9 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove) : IFleet
             return null;
         }
 
-        if (look.Door is not { } door)
+        if (look.JoinAddress is not { } member)
         {
-            return ClusterLook.NoDoor;
+            return ClusterLook.NoJoinAddress;
         }
 
         var log = directory + ".log";
@@ -80,19 +80,19 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove) : IFleet
                 NodeDirectory.SetAside(directory);
             }
 
-            Start(name, first with { Port = port }, directory, door);
+            Start(name, first with { Port = port }, directory, member);
         }
 
         return problem;
     }
 
-    private void Start(string name, HostPort rpc, string directory, HostPort door)
+    private void Start(string name, HostPort rpc, string directory, HostPort member)
     {
         Directory.CreateDirectory(directory);
         string[] node =
         [
             "node", "--node-id", name, "--http", (rpc with { Port = rpc.Port + httpAbove }).ToString(),
-            "--rpc", rpc.ToString(), "--data-dir", directory, "--join", door.ToString(),
+            "--rpc", rpc.ToString(), "--data-dir", directory, "--join", member.ToString(),
         ];
 
         // A separate session, so that Ctrl-C in the master's terminal does not reach the worker. The command line is the one that

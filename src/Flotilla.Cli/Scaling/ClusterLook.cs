@@ -14,8 +14,8 @@ internal sealed record ClusterLook(
     /// <summary>Length of a period in <see cref="Load"/>.</summary>
     public const int StretchSeconds = 10;
 
-    /// <summary>The reason why no node can be started without a <see cref="Door"/>.</summary>
-    public const string NoDoor = "No node says where a new one can join.";
+    /// <summary>The reason why no node can be started without a <see cref="JoinAddress"/>.</summary>
+    public const string NoJoinAddress = "No node says where a new one can join.";
 
     /// <summary>When members, shards or slots last changed, in milliseconds since 1970; 0 if not within the last hour.</summary>
     public long LastChangeMs { get; init; }
@@ -30,7 +30,7 @@ internal sealed record ClusterLook(
     public int Replicas => Shards.Select(static shard => shard.Voters.Count).DefaultIfEmpty().Max();
 
     /// <summary>The RPC address at which a new node can join; null if no node reports one.</summary>
-    public HostPort? Door => Nodes.FirstOrDefault(static node => node is { IsAlive: true, Rpc: not null })?.Rpc;
+    public HostPort? JoinAddress => Nodes.FirstOrDefault(static node => node is { IsAlive: true, Rpc: not null })?.Rpc;
 
     /// <summary>True while slots move between shards.</summary>
     public bool IsMoving { get; init; }

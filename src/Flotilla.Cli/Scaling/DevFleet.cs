@@ -57,9 +57,9 @@ internal sealed class DevFleet(DevCluster cluster, Func<int, HostPort, DevProces
             return null;
         }
 
-        if (look.Door is not { } door)
+        if (look.JoinAddress is not { } member)
         {
-            return ClusterLook.NoDoor;
+            return ClusterLook.NoJoinAddress;
         }
 
         var problem = _attempts.ProblemOf(name, cluster.LastLineOf(name));
@@ -70,7 +70,7 @@ internal sealed class DevFleet(DevCluster cluster, Func<int, HostPort, DevProces
                 NodeDirectory.SetAside(directory);
             }
 
-            cluster.Start(joining(number, door));
+            cluster.Start(joining(number, member));
         }
 
         return problem;

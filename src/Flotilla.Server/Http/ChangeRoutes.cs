@@ -92,7 +92,7 @@ internal sealed partial class ChangeRoutes(IClusterChanges? changes, NodeRemoval
     /// <summary>Reads the change that a request asks for, or returns what is wrong with the request.</summary>
     private async Task<(Change? Change, string? Problem)> ReadAsync(HttpExchange exchange, string path, FormFields fields)
     {
-        if (Read(exchange.Route, path, fields, out var wish) is { } wrong)
+        if (Read(exchange.Route, path, fields, out var request) is { } wrong)
         {
             return (null, wrong);
         }
@@ -104,15 +104,15 @@ internal sealed partial class ChangeRoutes(IClusterChanges? changes, NodeRemoval
                     null,
                     "\"shard\" has no meaning in the query here: name the shards in the body, {\"mode\": \"raft\", \"shards\": [2]}.");
             case Route.ConfigMode:
-                var (mode, badMode) = await ModeWish.ReadAsync(exchange);
+                var (mode, badMode) = await ModeRequest.ReadAsync(exchange);
                 return mode is null ? (null, badMode)
-                    : (new($"{mode}", default, () => changes!.SetModeAsync(mode.Mode, mode.Shards, mode.Force, wish.Patience)), null);
+                    : (new($"{mode}", default, () => changes!.SetModeAsync(mode.Mode, mode.Shards, mode.Force, request.Patience)), null);
             case Route.ConfigRing:
-                var (ring, badRing) = await RingWish.ReadAsync(exchange);
+                var (ring, badRing) = await RingRequest.ReadAsync(exchange);
                 return ring is null ? (null, badRing)
-                    : (new($"{ring}", default, () => changes!.SetRingAsync(ring.Version, ring.IsPaused, wish.Patience)), null);
+                    : (new($"{ring}", default, () => changes!.SetRingAsync(ring.Version, ring.IsPaused, request.Patience)), null);
             default:
-                return (new($"{wish}", wish.Node, () => CarryOut(exchange.Route, wish)), null);
+                return (new($"{request}", request.Node, () => CarryOut(exchange.Route, request)), null);
         }
     }
 
@@ -155,22 +155,22 @@ internal sealed partial class ChangeRoutes(IClusterChanges? changes, NodeRemoval
         }
     }
 
-    private Task<ChangeAnswer> CarryOut(Route route, Wish wish) => route switch
+    private Task<ChangeAnswer> CarryOut(Route route, Request request) => route switch
     {
-        Route.RaftJoin => changes!.AddNodeAsync(wish.Node, wish.Address, wish.Shards, wish.Patience),
-        Route.AddVoter => changes!.AddNodeAsync(wish.Node, wish.Address, wish.Shards, wish.Patience),
-        Route.RaftLeave when wish.Revokes => removal!.RunAsync(wish.Node, wish.Patience),
-        Route.RaftLeave => changes!.RemoveNodeAsync(wish.Node, wish.Shards, wish.Patience),
-        Route.RaftRecover => changes!.RecoverAsync(wish.Shards.Only!.Value, wish.IsConfirmed, wish.Patience),
-        Route.RaftTransfer => changes!.TransferAsync(wish.Shards.Only!.Value, wish.Node, wish.Patience),
-        Route.FinishUpgrade => changes!.FinishUpgradeAsync(wish.Patience),
-        Route.RenewVersions => changes!.RenewVersionsAsync(wish.Above, wish.Patience),
-        _ => changes!.SnapshotAsync(wish.Shards, wish.Patience),
+        Route.RaftJoin => changes!.AddNodeAsync(request.Node, request.Address, request.Shards, request.Patience),
+        Route.AddVoter => changes!.AddNodeAsync(request.Node, request.Address, request.Shards, request.Patience),
+        Route.RaftLeave when request.Revokes => removal!.RunAsync(request.Node, request.Patience),
+        Route.RaftLeave => changes!.RemoveNodeAsync(request.Node, request.Shards, request.Patience),
+        Route.RaftRecover => changes!.RecoverAsync(request.Shards.Only!.Value, request.IsConfirmed, request.Patience),
+        Route.RaftTransfer => changes!.TransferAsync(request.Shards.Only!.Value, request.Node, request.Patience),
+        Route.FinishUpgrade => changes!.FinishUpgradeAsync(request.Patience),
+        Route.RenewVersions => changes!.RenewVersionsAsync(request.Above, request.Patience),
+        _ => changes!.SnapshotAsync(request.Shards, request.Patience),
     };
 
-    private string? Read(Route route, string path, FormFields fields, out Wish wish)
+    private string? Read(Route route, string path, FormFields fields, out Request request)
     {
-        wish = default;
+        request = default;
         var (node, address) = (fields["nodeid"], fields["addr"]);
         if (route == Route.AddVoter && !TrySplit(path, out address, out node))
         {
@@ -235,7 +235,7 @@ internal sealed partial class ChangeRoutes(IClusterChanges? changes, NodeRemoval
             return "\"revoke\" is true or false, and only for the removal from all shards.";
         }
 
-        wish = new Wish(
+        request = new Request(
             node is null ? default : new NodeId(node), address is null ? null : rpc, shards, TimeSpan.FromSeconds(seconds),
             fields["confirm"] is "true")
         {
@@ -273,7 +273,7 @@ internal sealed partial class ChangeRoutes(IClusterChanges? changes, NodeRemoval
     /// <param name="Run">Carries it out.</param>
     private sealed record Change(string Act, NodeId Node, Func<Task<ChangeAnswer>> Run);
 
-    private readonly record struct Wish(NodeId Node, HostPort? Address, ShardChoice Shards, TimeSpan Patience, bool IsConfirmed)
+    private readonly record struct Request(NodeId Node, HostPort? Address, ShardChoice Shards, TimeSpan Patience, bool IsConfirmed)
     {
         /// <summary>For new versions.</summary>
         public uint Above { get; init; }

@@ -12,8 +12,8 @@ internal static class ShortBody
     /// <param name="exchange">The request.</param>
     /// <param name="parse">Reads the bytes.</param>
     /// <param name="maxBytes">The most bytes.</param>
-    public static async Task<(T? Wish, string? Problem)> ReadAsync<T>(
-        HttpExchange exchange, Func<ReadOnlySequence<byte>, (T? Wish, string? Problem)> parse, int maxBytes = MaxBytes)
+    public static async Task<(T? Request, string? Problem)> ReadAsync<T>(
+        HttpExchange exchange, Func<ReadOnlySequence<byte>, (T? Request, string? Problem)> parse, int maxBytes = MaxBytes)
         where T : class
     {
         var body = exchange.Body;

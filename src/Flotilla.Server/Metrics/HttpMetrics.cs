@@ -31,7 +31,7 @@ internal sealed class HttpMetrics : IDisposable
             "flotilla_http_requests_in_flight", () => intake.InFlight, null, "Requests under way, this one included.");
         _meter.CreateObservableGauge(
             "flotilla_http_body_bytes_in_flight", () => intake.HeldBytes, "By",
-            "Bytes held by request bodies and long answers, at all doors.");
+            "Bytes held by request bodies and long answers, over all protocols.");
         _meter.CreateObservableGauge(
             "flotilla_connections", () => Each(static l => l.Open), "{connection}", "Open connections, by listener.");
         _meter.CreateObservableCounter(

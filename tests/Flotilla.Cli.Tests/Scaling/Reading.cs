@@ -15,7 +15,7 @@ public sealed class Reading
         var look = Report([.. Three, Node("n4", 0) with { Alive = false }, Node("n5", 1) with { Alive = false }]).Look();
         Assert.Equal(["n1", "n2", "n3", "n5"], look.Nodes.Select(static node => node.Name));
         Assert.False(look.Nodes[3].IsAlive);
-        Assert.Equal((3, "127.0.0.1:50051"), (look.Replicas, look.Door.ToString()));
+        Assert.Equal((3, "127.0.0.1:50051"), (look.Replicas, look.JoinAddress.ToString()));
     }
 
     [Fact]

@@ -7,8 +7,8 @@ using Flotilla.Server;
 
 namespace Flotilla.Cli.Commands;
 
-/// <summary>Shared parts of <c>add-shard</c> and <c>remove-shard</c>.</summary>
-internal static class ShardLife
+/// <summary>Shared parts of the commands that name a shard.</summary>
+internal static class ShardCommands
 {
     private const int MaxShard = 1 << 20;
 
@@ -38,8 +38,8 @@ internal static class ShardLife
         }
         else
         {
-            var birth = life.Node is { } node ? $", created at {node}" : "";
-            invocation.Shell.Out.WriteLine(Printable.Field($"shard {life.Shard} is {life.State}{birth}"));
+            var place = life.Node is { } node ? $", created at {node}" : "";
+            invocation.Shell.Out.WriteLine(Printable.Field($"shard {life.Shard} is {life.State}{place}"));
         }
 
         return ExitCode.Done;

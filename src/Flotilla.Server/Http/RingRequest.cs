@@ -7,7 +7,7 @@ namespace Flotilla.Server.Http;
 /// <summary>The body of <c>PUT /config/ring</c>: <c>{"version":2}</c> or <c>{"paused":true}</c>.</summary>
 /// <param name="Version">The new version of the ring; null to keep the present one.</param>
 /// <param name="IsPaused">True to begin no new moves, false to continue them; null for no change.</param>
-internal sealed record RingWish(int? Version, bool? IsPaused)
+internal sealed record RingRequest(int? Version, bool? IsPaused)
 {
     private const string Needed = "The body must be {\"version\": 2}, {\"paused\": true or false}, or both";
 
@@ -16,10 +16,10 @@ internal sealed record RingWish(int? Version, bool? IsPaused)
         $"{(Version is { } version ? $"version {version} " : "")}{(IsPaused is { } paused ? paused ? "paused" : "resumed" : "")}";
 
     /// <summary>Reads the body. Null, with an error for the client, if it is invalid.</summary>
-    public static Task<(RingWish? Wish, string? Problem)> ReadAsync(HttpExchange exchange) =>
+    public static Task<(RingRequest? Request, string? Problem)> ReadAsync(HttpExchange exchange) =>
         ShortBody.ReadAsync(exchange, Parse);
 
-    private static (RingWish? Wish, string? Problem) Parse(ReadOnlySequence<byte> body)
+    private static (RingRequest? Request, string? Problem) Parse(ReadOnlySequence<byte> body)
     {
         try
         {
@@ -51,7 +51,7 @@ internal sealed record RingWish(int? Version, bool? IsPaused)
                 }
             }
 
-            return (new RingWish(version, isPaused), null);
+            return (new RingRequest(version, isPaused), null);
         }
         catch (Exception wrong) when (wrong is JsonException or InvalidOperationException)
         {

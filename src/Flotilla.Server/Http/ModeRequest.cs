@@ -9,7 +9,7 @@ namespace Flotilla.Server.Http;
 /// <param name="Mode">The new mode.</param>
 /// <param name="Shards">The shards; null for all.</param>
 /// <param name="Force">True to leave async without the voters that do not answer. Writes that only they hold are lost.</param>
-internal sealed record ModeWish(ShardMode Mode, IReadOnlyCollection<ShardId>? Shards, bool Force)
+internal sealed record ModeRequest(ShardMode Mode, IReadOnlyCollection<ShardId>? Shards, bool Force)
 {
     private const int MaxShards = 1000;
     private const string Needed = "The body must be {\"mode\": \"raft\", \"sync\", \"chain\", \"quorum\" or \"async\", \"shards\": "
@@ -20,10 +20,10 @@ internal sealed record ModeWish(ShardMode Mode, IReadOnlyCollection<ShardId>? Sh
         $"{ShardModes.NameOf(Mode)} {(Shards is null ? "all shards" : $"shards {string.Join(' ', Shards)}")}{(Force ? " by force" : "")}";
 
     /// <summary>Reads the body. Null, with an error for the client, if it is invalid.</summary>
-    public static Task<(ModeWish? Wish, string? Problem)> ReadAsync(HttpExchange exchange) =>
+    public static Task<(ModeRequest? Request, string? Problem)> ReadAsync(HttpExchange exchange) =>
         ShortBody.ReadAsync(exchange, Parse);
 
-    private static (ModeWish? Wish, string? Problem) Parse(ReadOnlySequence<byte> body)
+    private static (ModeRequest? Request, string? Problem) Parse(ReadOnlySequence<byte> body)
     {
         try
         {
@@ -55,7 +55,7 @@ internal sealed record ModeWish(ShardMode Mode, IReadOnlyCollection<ShardId>? Sh
 
             var force = root.TryGetProperty("force", out var forced) ? forced.ValueKind : JsonValueKind.False;
             return force is JsonValueKind.True or JsonValueKind.False
-                ? (new ModeWish(mode, shards, force == JsonValueKind.True), null)
+                ? (new ModeRequest(mode, shards, force == JsonValueKind.True), null)
                 : (null, $"\"force\" must be true or false. {Needed}.");
         }
         catch (Exception wrong) when (wrong is JsonException or InvalidOperationException)

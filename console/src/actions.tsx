@@ -1,5 +1,5 @@
 // Whatever changes the cluster goes through one dialog: what it does, the same from a terminal, and what came of it.
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type Answer, type Call, curl, send } from "./calls";
 import type { Level } from "./contract";
 import { Command } from "./parts";
@@ -18,6 +18,7 @@ export interface Deed {
     onDone?: () => void;
 }
 
+/** Opens the dialog; set once the dialog is on the page. */
 let show: (deed: Deed) => void;
 
 /** Asks before it acts. */
@@ -50,12 +51,14 @@ export function ActionDialog() {
     const obstacle = useObstacle(deed?.call.path);
     const asked = useRef<Deed | null>(null);
 
-    show = next => {
-        asked.current = next;
-        setDeed(next);
-        setAnswer(null);
-        setBusy(false);
-    };
+    useLayoutEffect(() => {
+        show = next => {
+            asked.current = next;
+            setDeed(next);
+            setAnswer(null);
+            setBusy(false);
+        };
+    }, []);
     useEffect(() => {
         if (deed) {
             dialog.current?.close(); // What was under way before may still stand in its corner.

@@ -7,30 +7,42 @@ import { current, forget, learn } from "./store";
 const sections: (keyof Told)[] = ["hello", "cluster", "ring", "replicas", "numbers", "past", "timeline"];
 const silence = 3000;
 
-/** "HOST:PORT" of everyone who may be asked; the first is where the page came from. */
-let addresses = [location.host];
+/** What the first node has said about its cluster. */
+interface Known {
+    id: string;
+    /** "HOST:PORT" of everyone who may be asked; the first is where the page came from. */
+    addresses: string[];
+    /** A node has the address of this page as its own. */
+    hasHome: boolean;
+}
+
+/** The event stream. Only while it is live is what the page shows what a change would meet. */
+interface Stream {
+    /** "opening" until a node of this cluster has said hello; "ended" only after "live". */
+    state: "opening" | "live" | "ended";
+    /** When it last said something. */
+    heard: number;
+    close(): void;
+}
+
+let cluster: Known | undefined;
+/** Which of the addresses is asked. */
 let at = 0;
-let close = () => {};
-let heard = 0;
-let clusterId = "";
+let stream: Stream = { state: "opening", heard: 0, close() {} };
 /** The node that this page was connected to before. */
 let lost: { node: string; words: string } | undefined;
-let isLive = false;
-/** The stream stands, and is this cluster's: what the page shows is what a change would meet. */
-let isCurrent = false;
-/** A node has the address of this page as its own. */
-let isKnown = true;
 /** A secret, which is kept nowhere else. Empty for nobody, and for a user with a client certificate. */
 let token = "";
 
-export const address = (): string => addresses[at]!;
+const addresses = (): string[] => cluster?.addresses ?? [location.host];
+export const address = (): string => addresses()[at]!;
 /** The path below which a proxy serves the page, such as "/flotilla"; empty without one. */
 const below = new URL(".", location.href).pathname.slice(0, -1);
 /** All nodes are asked with the scheme with which the page was loaded. */
 export const url = (path: string): string =>
     address() === location.host ? below + path : `${location.protocol}//${address()}${path}`;
 
-export const mayChange = (): boolean => isCurrent;
+export const mayChange = (): boolean => stream.state === "live";
 export const hasToken = (): boolean => token !== "";
 
 /** Sends a request to a node, as the user who is signed in. If the node does not know the user, the page asks for one. */
@@ -79,40 +91,44 @@ function begin(): void {
 
 /** Asks who the user is. */
 function question(reason: string | null): void {
-    close();
-    isCurrent = false;
+    end();
     token = "";
     forget();
     learn("link", { state: "connecting", words: "Not signed in" });
     learn("question", { reason });
 }
 
+function end(): void {
+    stream.close();
+    if (stream.state === "live") {
+        stream.state = "ended";
+    }
+}
+
 export function connect(): void {
     open();
-    document.addEventListener("visibilitychange", () => (heard = performance.now()));
+    document.addEventListener("visibilitychange", () => (stream.heard = performance.now()));
     setInterval(() => {
-        if (performance.now() - heard > silence && !current("question") && !document.hidden) {
+        if (performance.now() - stream.heard > silence && !current("question") && !document.hidden) {
             goOn();
         }
     }, 250);
 }
 
 function open(): void {
-    heard = performance.now();
-    isLive = false;
-    isCurrent = false;
-    close();
+    stream.close();
+    stream = { state: "opening", heard: performance.now(), close() {} };
     const onBreak = () => {
         // The next address at once; but no faster than once a second when none answers.
-        close();
-        isCurrent = false;
-        heard = Math.min(heard, performance.now() - silence + (at === addresses.length - 1 ? 1000 : 0));
+        end();
+        const pause = at === addresses().length - 1 ? 1000 : 0;
+        stream.heard = Math.min(stream.heard, performance.now() - silence + pause);
     };
-    close = follow(url("/console/events"), ask, {
+    stream.close = follow(url("/console/events"), ask, {
         onEvent(name, data) {
             const section = sections.find(known => known === name);
             const told = JSON.parse(data);
-            heard = performance.now();
+            stream.heard = performance.now();
             if (section && (section !== "hello" || greet(told))) {
                 learn(section, told);
             }
@@ -134,16 +150,15 @@ function open(): void {
 }
 
 function greet(hello: Hello): boolean {
-    if (!clusterId) {
-        clusterId = hello.clusterId;
-        addresses = reachable(hello.addresses);
-    } else if (hello.clusterId !== clusterId) {
+    if (!cluster?.id) {
+        cluster = { id: hello.clusterId, ...reachable(hello.addresses) };
+    } else if (hello.clusterId !== cluster.id) {
         // Another cluster listens there now, or the port leads elsewhere.
         goOn();
         return false;
     }
 
-    isLive = isCurrent = true;
+    stream.state = "live";
     const from = `${hello.isRouter ? "router" : "node"} ${hello.node}`;
     const before = !lost ? "" : lost.node === hello.node ? "Connected again: " : `${lost.words}; `;
     learn("link", { state: "live", words: `${before}${before ? "live" : "Live"} from ${from}` });
@@ -151,17 +166,18 @@ function greet(hello: Hello): boolean {
 }
 
 function goOn(): void {
-    if (isLive) {
+    if (stream.state !== "opening") {
         const node = current("hello")!.node;
         lost = { node, words: `${node} stopped answering at ${new Date().toLocaleTimeString("en-GB")}` };
     }
 
     const silent = lost?.words ?? `${address()} does not answer`;
-    const words = isKnown
-        ? `${silent}. Trying the next node`
-        : `${silent}. Perhaps only ${location.host} can be reached from here: trying it again`;
+    const words =
+        (cluster?.hasHome ?? true)
+            ? `${silent}. Trying the next node`
+            : `${silent}. Perhaps only ${location.host} can be reached from here: trying it again`;
     learn("link", { state: current("hello") ? "lost" : "connecting", words });
-    at = (at + 1) % addresses.length;
+    at = (at + 1) % addresses().length;
     open();
 }
 
@@ -169,10 +185,10 @@ function goOn(): void {
  * Whom to ask, in this order. An address that no node knows as its own may be a tunnel or a proxy, and the only one that
  * the browser reaches; or a name for a node. So it is tried again between the others.
  */
-function reachable(known: string[]): string[] {
+function reachable(known: string[]): Omit<Known, "id"> {
     const plain = (host: string) => host.replace(/^(localhost|\[::1\])(?=:|$)/, "127.0.0.1");
     const home = location.host;
     const others = known.filter(host => plain(host) !== plain(home));
-    isKnown = others.length < known.length;
-    return isKnown ? [home, ...others] : others.flatMap(host => [home, host]);
+    const hasHome = others.length < known.length;
+    return { addresses: hasHome ? [home, ...others] : others.flatMap(host => [home, host]), hasHome };
 }

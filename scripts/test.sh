@@ -152,8 +152,9 @@ install_needs
 
 echo "building Flotilla.slnx"
 started=$SECONDS
-# Without instrumented code a new compiler server takes a third less time.
-if ! DOTNET_TieredPGO=0 dotnet build Flotilla.slnx -c Release -nologo -v quiet </dev/null >artifacts/build.log 2>&1; then
+# Without instrumented code a new compiler server takes a third less time, and with a plain garbage collector a sixth less.
+if ! DOTNET_TieredPGO=0 DOTNET_gcServer=0 DOTNET_gcConcurrent=0 DOTNET_GCgen0size=4000000 \
+    dotnet build Flotilla.slnx -c Release -nologo -v quiet </dev/null >artifacts/build.log 2>&1; then
     grep -E 'error|Error' artifacts/build.log | sort -u | head -n 40 >&2
     give_up "the build failed (artifacts/build.log)"
 fi

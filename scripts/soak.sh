@@ -8,7 +8,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 failed=()
 echo "== tests"
-FLOTILLA_SOAK=1 scripts/test.sh Simulation Shards Cluster || failed+=(tests)
+FLOTILLA_SOAK=1 scripts/test.sh Simulation Shards Cluster Acceptance || failed+=(tests)
 for long in faults full-memory grow switch upgrade turn-on-security; do
     echo "== scripts/$long.sh"
     "scripts/$long.sh" || failed+=("$long")

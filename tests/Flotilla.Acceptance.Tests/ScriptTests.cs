@@ -10,17 +10,17 @@ namespace Flotilla.Acceptance.Tests;
 /// </summary>
 public abstract class ScriptTests(ITestOutputHelper output)
 {
-    /// <summary>Takes nearly as long as all others together, as it builds a checkout of its own.</summary>
-    protected const string Longest = "kv-on-raft-library.sh";
+    /// <summary>These take about as long as all others together. The two that pack or publish the program must stay in one class.</summary>
+    protected static readonly string[] FirstHalf = ["kv-on-raft-library.sh", "modes.sh", "unified.sh"];
 
     private static readonly TimeSpan Patience = TimeSpan.FromMinutes(8);
 
     private static string Folder { get; } = Path.GetFullPath(Path.Combine(Path.GetDirectoryName(Here())!, "..", "acceptance"));
 
-    /// <summary>All but the longest.</summary>
-    protected static TheoryData<string> Others =>
-        [.. Directory.GetFiles(Folder, "*.sh")
-            .Select(path => Path.GetFileName(path)!).Where(static name => name != Longest).Order(StringComparer.Ordinal)];
+    /// <summary>All other scripts.</summary>
+    protected static IEnumerable<string> SecondHalf =>
+        Directory.GetFiles(Folder, "*.sh").Select(static path => Path.GetFileName(path)!)
+            .Except(FirstHalf, StringComparer.Ordinal).Order(StringComparer.Ordinal);
 
     protected async Task RunAsync(string script)
     {
@@ -68,18 +68,20 @@ public abstract class ScriptTests(ITestOutputHelper output)
     private static string Here([CallerFilePath] string here = "") => here;
 }
 
-/// <summary>Runs the longest script.</summary>
-public sealed class LongestScriptTests(ITestOutputHelper output) : ScriptTests(output)
+/// <summary>Runs half of the scripts, one after the other.</summary>
+public sealed class FirstScriptTests(ITestOutputHelper output) : ScriptTests(output)
 {
+    public static TheoryData<string> Scripts => [.. FirstHalf];
+
     [Theory]
-    [InlineData(Longest)]
+    [MemberData(nameof(Scripts))]
     public Task Every_command_of_the_readme_works_as_written(string script) => RunAsync(script);
 }
 
 /// <summary>Runs the other scripts, one after the other.</summary>
 public sealed class OtherScriptTests(ITestOutputHelper output) : ScriptTests(output)
 {
-    public static TheoryData<string> Scripts => Others;
+    public static TheoryData<string> Scripts => [.. SecondHalf];
 
     [Theory]
     [MemberData(nameof(Scripts))]

@@ -141,7 +141,7 @@ until_true "flotilla status shows no warnings" has_no_warnings
 runs_in_pods
 follow docs/security.md
 until_true "the renewed certificate counts" shows_new_certificate
-./flotilla bench --duration 20s --clients 4 --exactly-once > bench.log 2>&1 &
+./flotilla bench --duration 20s --clients 4 --exactly-once "${steady[@]}" > bench.log 2>&1 &
 load=$!
 follow docs/membership.md
 wait "$load" || fail "clients met errors while nodes came and went"

@@ -102,7 +102,7 @@ refused '"code":"forbidden"' ann https://127.0.0.1:8002/batch --data '{"commands
 
 echo "== certificates are replaced under load"
 before=$(serial 8001)
-./flotilla bench --duration 12s --clients 8 > bench.log 2>&1 &
+./flotilla bench --duration 12s --clients 8 "${steady[@]}" > bench.log 2>&1 &
 load=$!
 pids+=("$load")
 sleep 2
@@ -130,7 +130,7 @@ sleep 60 | openssl s_client -quiet -connect 127.0.0.1:50052 -alpn h2 -cert stole
 idle=$!
 pids+=("$watching" "$idle")
 until_true "the thief watches" test -s watched
-./flotilla bench --duration 25s --clients 8 > bench.log 2>&1 &
+./flotilla bench --duration 25s --clients 8 "${steady[@]}" > bench.log 2>&1 &
 load=$!
 pids+=("$load")
 step "./flotilla cert ca --certs new"

@@ -3,6 +3,10 @@
 #   logs          patterns of the files whose ends tell why something failed
 pids=()
 
+# Flags of flotilla bench for a steady load beside a change. The long run (scripts/soak.sh) takes all that the machine gives.
+steady=(--rate 500)
+[ -z "${FLOTILLA_SOAK:-}" ] || steady=()
+
 fail() {
     echo "not accepted: $1" >&2
     local log

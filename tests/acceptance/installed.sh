@@ -48,6 +48,7 @@ XML
 use() {
     start dev.log "tools/flotilla dev"
     until_true "the cluster is ready" answers localhost:3000/readyz
+    until_true "dev has said what to try" grep -q '^Data and logs' dev.log
     step "grep -c 'flotilla put hello world' dev.log; grep -cF ./flotilla dev.log || true"
     says '1' '0'
     step 'tools/flotilla put hello world'

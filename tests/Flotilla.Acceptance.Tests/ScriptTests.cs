@@ -11,7 +11,7 @@ namespace Flotilla.Acceptance.Tests;
 public abstract class ScriptTests(ITestOutputHelper output)
 {
     /// <summary>These take about as long as all others together. The two that pack or publish the program must stay in one class.</summary>
-    protected static readonly string[] FirstHalf = ["kv-on-raft-library.sh", "modes.sh", "unified.sh"];
+    protected static readonly string[] FirstHalf = ["kv-on-raft-library.sh", "modes.sh", "unified.sh", "workers.sh"];
 
     private static readonly TimeSpan Patience = TimeSpan.FromMinutes(8);
 

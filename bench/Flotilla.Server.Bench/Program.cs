@@ -7,7 +7,7 @@ using Microsoft.AspNetCore.Hosting;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
 
-// Starts one server for wrk (see bench/http-door.sh): Flotilla's HTTP server, or a minimal one that answers "hello".
+// Starts one server for wrk (see bench/http-server.sh): Flotilla's HTTP server, or a minimal one that answers "hello".
 // Usage: Flotilla.Server.Bench door|door-async|hello|hello-slim PORT
 var port = int.Parse(args[1]);
 switch (args[0])

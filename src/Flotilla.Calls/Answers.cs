@@ -13,7 +13,7 @@ public static class Answers
         null => Naming.Plain,
         WriteIdentity.InSession => Naming.Own,
         WriteIdentity.ByKey => Naming.Given,
-        WriteIdentity.Naming => Naming.Drawing,
+        WriteIdentity.NameWanted => Naming.Drawing,
         WriteIdentity.ByRegister => ask.Command.FitsRegisters ? Naming.Register : Naming.Drawing,
         WriteIdentity.SameWrite => Naming.SameWrite,
         _ => Naming.Housekeeping,

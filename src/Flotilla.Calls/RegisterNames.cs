@@ -24,7 +24,7 @@ internal static class RegisterNames
     /// <param name="place">Where it goes.</param>
     public static Command First(in Command command, RegisterName? name, Place place) =>
         name is null && place == Place.There && command.FitsRegisters
-            ? command with { Value = default, WriteIdentity = new WriteIdentity.Naming() }
+            ? command with { Value = default, WriteIdentity = new WriteIdentity.NameWanted() }
             : command with { WriteIdentity = new WriteIdentity.ByRegister(name) };
 
     /// <summary>The name under which an attempt may have been stored; null if none is known, since this process is about to end.</summary>

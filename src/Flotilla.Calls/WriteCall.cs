@@ -77,7 +77,7 @@ public sealed class WriteCall : ClientCall
     internal Action<Outcome, Instant>? Ended { get; init; }
 
     // Whether the client has named the write. Then only the client may give it another name.
-    private bool IsNamed => _command.WriteIdentity is WriteIdentity.Naming or WriteIdentity.ByRegister or WriteIdentity.SameWrite;
+    private bool IsNamed => _command.WriteIdentity is WriteIdentity.NameWanted or WriteIdentity.ByRegister or WriteIdentity.SameWrite;
 
     private protected override Step Ask(Instant now)
     {
@@ -99,7 +99,7 @@ public sealed class WriteCall : ClientCall
     private protected override Step? Judge(in Outcome outcome, Instant now)
     {
         var once = Wanted.Command.WriteIdentity;
-        if (!IsNamed && once is WriteIdentity.Naming && NamedAnswer.NameIn(outcome.Result) is { } drawn)
+        if (!IsNamed && once is WriteIdentity.NameWanted && NamedAnswer.NameIn(outcome.Result) is { } drawn)
         {
             (_name, _namedAt) = (drawn, Target.Route!.Shard);
             Wanted = Wanted with { Command = RegisterNames.First(in _command, _name, Target.Place) };
@@ -202,7 +202,7 @@ public sealed class WriteCall : ClientCall
             _needsSession = false;
             Wanted = Wanted with { Command = RegisterNames.First(in _command, _name, target.Place) };
         }
-        else if (Wanted.Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.Naming)
+        else if (Wanted.Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.NameWanted)
         {
             Unname();
         }

@@ -20,7 +20,7 @@ public interface IGateway
 {
     /// <summary>
     /// Executes a write, with an idempotency key (<see cref="WriteIdentity.ByKey"/>) or without. Of the key's terms only a shorter lifetime
-    /// counts. With <see cref="WriteIdentity.Naming"/> it only issues a key for the write, and the key is the result's value. Any mode
+    /// counts. With <see cref="WriteIdentity.NameWanted"/> it only issues a key for the write, and the key is the result's value. Any mode
     /// accepts such a key until the shard changes between log and registers.
     /// </summary>
     ValueTask<Answer> ExecuteAsync(Command command, CallOptions options);

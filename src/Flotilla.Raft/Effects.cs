@@ -71,7 +71,7 @@ public abstract record Effect
     public sealed record Fetch(NodeId To, LogIndex From, LogIndex Through, int MaxBytes) : Effect;
 
     /// <summary>A snapshot holds the entries up to <paramref name="Through"/>, so the disk may delete them.</summary>
-    public sealed record Release(LogIndex Through) : Effect;
+    public sealed record DropEntries(LogIndex Through) : Effect;
 
     /// <summary>
     /// Reads up to <paramref name="MaxBytes"/> of a snapshot file at <paramref name="Offset"/> for <paramref name="To"/>. The

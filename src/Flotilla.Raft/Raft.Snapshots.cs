@@ -263,7 +263,7 @@ public sealed partial class Raft
         {
             Log.CompactThrough(through);
             _configurations.CompactedThrough(through);
-            _effects.Add(new Effect.Release(through));
+            _effects.Add(new Effect.DropEntries(through));
         }
     }
 

@@ -18,7 +18,7 @@ internal static class CommandRules
             command.Key.IsEmpty ? "A key must not be empty."
             : command.TtlMs < 0 ? "A time to live must not be negative."
             : command.Kind == CommandKind.LearnKeys && RestoredKeys.Fault(in command) is { } fault ? fault
-            : command.WriteIdentity is WriteIdentity.SameWrite or WriteIdentity.Naming or WriteIdentity.ByRegister { Name: not null }
+            : command.WriteIdentity is WriteIdentity.SameWrite or WriteIdentity.NameWanted or WriteIdentity.ByRegister { Name: not null }
                 && command.Kind is not (CommandKind.Put or CommandKind.Delete)
                 ? "Only a put or a delete can be a named write of a register."
             : command.WriteIdentity is null ? null : Fault(command.WriteIdentity),
@@ -58,7 +58,7 @@ internal static class CommandRules
         WriteIdentity.InSession => "A sequence must not be below the mark that comes with it.",
         WriteIdentity.ByKey { Key.Length: > 0 and <= WriteIdentity.ByKey.MaxKeyBytes, UntilMs: >= 0 } k when k.Terms.IsValid => null,
         WriteIdentity.SameWrite { Name: { Version: { IsNone: false, Counter: < HybridClock.End }, ExpiresAtMs: >= 0 } } => null,
-        WriteIdentity.Naming
+        WriteIdentity.NameWanted
             or WriteIdentity.ByRegister { Name: null or { Version: { IsNone: false, Counter: < HybridClock.End }, ExpiresAtMs: >= 0 } } =>
                 null,
         WriteIdentity.ByRegister => "The name of a write must be one that was drawn.",

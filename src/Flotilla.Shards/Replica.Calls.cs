@@ -108,7 +108,7 @@ public sealed partial class Replica
                 _output.Replies.Add((id, refusal));
             }
         }
-        else if (proposed.WriteIdentity is not (WriteIdentity.ByRegister or WriteIdentity.Naming or WriteIdentity.SameWrite)
+        else if (proposed.WriteIdentity is not (WriteIdentity.ByRegister or WriteIdentity.NameWanted or WriteIdentity.SameWrite)
             && (way == CallWay.Log || proposed.WriteIdentity is not null))
         {
             Log(id, in proposed, deadline, clock);
@@ -481,7 +481,7 @@ public sealed partial class Replica
             && isKeyCarried;
         return !isCarried && command.WriteIdentity is not WriteIdentity.InSession { IsRetry: true }
                 ? CommandResult.Of(ResultCode.UnsupportedInMode)
-            : runs && command.WriteIdentity is not null and not WriteIdentity.ByRegister and not WriteIdentity.Naming
+            : runs && command.WriteIdentity is not null and not WriteIdentity.ByRegister and not WriteIdentity.NameWanted
                 ? CommandResult.Of(ResultCode.InOtherMode)
             : null;
     }

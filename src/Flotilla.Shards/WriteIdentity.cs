@@ -60,7 +60,7 @@ public abstract record WriteIdentity
     /// epoch runs. So a gateway with an old view of the shard never puts a write without a name into its log. Every
     /// refusal is definite. After an unclear answer, the gateway retries with <see cref="SameWrite"/>.
     /// </summary>
-    /// <param name="Name">The name of the write, from <see cref="Naming"/>; null if the replica draws one.</param>
+    /// <param name="Name">The name of the write, from <see cref="NameWanted"/>; null if the replica draws one.</param>
     public sealed record ByRegister(Registers.RegisterName? Name = null) : WriteIdentity;
 
     /// <summary>
@@ -68,7 +68,7 @@ public abstract record WriteIdentity
     /// is stored, so every answer is definite. <see cref="ResultCode.Ok"/> comes with the name
     /// (<see cref="Epochs.NamedAnswer.NameIn"/>), which is valid during the epoch.
     /// </summary>
-    public sealed record Naming : WriteIdentity;
+    public sealed record NameWanted : WriteIdentity;
 
     /// <summary>The argument of <see cref="CommandKind.OpenSession"/>.</summary>
     /// <param name="Terms">The terms of the session; set by the replica that proposes.</param>

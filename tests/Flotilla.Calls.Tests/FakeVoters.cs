@@ -104,7 +104,7 @@ internal sealed class FakeVoters : IFakeReplicas
 
     private CommandResult Execute(in Command command)
     {
-        var isRegister = command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.Naming or WriteIdentity.SameWrite;
+        var isRegister = command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.NameWanted or WriteIdentity.SameWrite;
         if (!IsOpen)
         {
             Logged += isRegister ? 0 : 1;
@@ -129,7 +129,7 @@ internal sealed class FakeVoters : IFakeReplicas
             WriteIdentity.ByRegister { Name: { } given } => given,
             _ => new RegisterName(new Version(1, _modeEpoch, ++_counter, 7), 0),
         };
-        if (command.WriteIdentity is WriteIdentity.Naming)
+        if (command.WriteIdentity is WriteIdentity.NameWanted)
         {
             return NamedAnswer.Named(name);
         }

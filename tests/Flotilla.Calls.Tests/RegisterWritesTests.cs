@@ -24,7 +24,7 @@ public sealed class RegisterWritesTests
         var answer = Put("k", "b");
         Assert.Equal(ResultCode.Ok, answer.Code);
         Assert.Equal(
-            [typeof(WriteIdentity.Naming), typeof(WriteIdentity.ByRegister)],
+            [typeof(WriteIdentity.NameWanted), typeof(WriteIdentity.ByRegister)],
             _shard.Attempts.Select(static a => a.Command.WriteIdentity!.GetType()));
         Assert.Equal((0, 0), (_shard.Attempts[0].Command.Value.Length, _shard.Attempts[1].Voter));
         Assert.Equal(_shard.Stored[^1].Version, answer.Result.Version);
@@ -126,9 +126,9 @@ public sealed class RegisterWritesTests
         Assert.Equal(ResultCode.Ok, Put("k", "a").Code);
         Assert.Equal(
             [
-                typeof(WriteIdentity.Naming),
+                typeof(WriteIdentity.NameWanted),
                 typeof(WriteIdentity.ByRegister),
-                typeof(WriteIdentity.Naming),
+                typeof(WriteIdentity.NameWanted),
                 typeof(WriteIdentity.ByRegister),
             ],
             _shard.Attempts.Select(static a => a.Command.WriteIdentity!.GetType()));

@@ -49,7 +49,7 @@ public sealed class RegisterModeTests
         await Eventually.IsTrueAsync(
             () => gateways.All(g => mode == ShardMode.Raft || g.View.Shards.All(static shard => shard.IsOpen)), "the shard is open");
         var put = Command.Put(Bytes("k"), Bytes("1"));
-        var issued = await gateways[0].ExecuteAsync(put with { WriteIdentity = new WriteIdentity.Naming() }, CallOptions.Default);
+        var issued = await gateways[0].ExecuteAsync(put with { WriteIdentity = new WriteIdentity.NameWanted() }, CallOptions.Default);
         Assert.Equal((ResultCode.Ok, (string?)null), (issued.Result.Code, await gateways[1].ReadAsync("k")));
         var once = new WriteIdentity.ByKey(issued.Result.Value);
         var first = await gateways[0].ExecuteAsync(put with { WriteIdentity = once }, CallOptions.Default);
@@ -205,7 +205,7 @@ public sealed class RegisterModeTests
             seen.Add((peer, request.Command));
             switch (request.Command.WriteIdentity)
             {
-                case WriteIdentity.Naming when seen.Count > 1:
+                case WriteIdentity.NameWanted when seen.Count > 1:
                     peer.Reply(request.Id, NamedAnswer.Named(new RegisterName(new Data.Version(1, 1, (ulong)seen.Count, 1), 0)));
                     break;
                 case WriteIdentity.ByRegister { Name: { } name } when made is null:
@@ -216,7 +216,7 @@ public sealed class RegisterModeTests
                     peer.Reply(request.Id, new CommandResult(ResultCode.Ok, same.Name.Version, default));
                     break;
                 default:
-                    Assert.IsType<WriteIdentity.Naming>(request.Command.WriteIdentity);
+                    Assert.IsType<WriteIdentity.NameWanted>(request.Command.WriteIdentity);
                     break;
             }
         }
@@ -226,7 +226,7 @@ public sealed class RegisterModeTests
         Assert.NotSame(seen[0].Peer, seen[1].Peer);
         Assert.Equal(
             [0, 1],
-            seen.Where(static s => s.Command.WriteIdentity is WriteIdentity.Naming or WriteIdentity.ByRegister)
+            seen.Where(static s => s.Command.WriteIdentity is WriteIdentity.NameWanted or WriteIdentity.ByRegister)
                 .Select(static s => s.Command.Value.Length).Distinct().Order());
     }
 

@@ -63,7 +63,7 @@ public sealed class LogKeyTests
     private static byte[] Issue(Fleet fleet)
     {
         var answer = fleet.Result(
-            fleet.Execute(fleet.Leader, Command.Put(B("k"), default) with { WriteIdentity = new WriteIdentity.Naming() }));
+            fleet.Execute(fleet.Leader, Command.Put(B("k"), default) with { WriteIdentity = new WriteIdentity.NameWanted() }));
         Assert.Equal(ResultCode.InOtherMode, answer.Code);
         return LogKeys.Draw(answer.Version);
     }

@@ -149,14 +149,14 @@ internal sealed class DevCommand : CliCommand
             }
 
             await using var clients = new LabClients([.. plan.SkipLast(1).Select(static node => node.Http)], security?.Client);
-            await using var door = await LabDoor.StartAsync(
+            await using var lab = await LabServer.StartAsync(
                 new ChaosLab(cluster, clients), clients,
                 () => cluster.Nodes.Append(plan[^1]).Select(static process => process.Http),
                 NodeFlags.AllowedHostsOf(invocation), isSecure: security is not null);
-            cluster.TellAll(LabLink.AddressWord + string.Join(' ', new[] { door.Address.ToString(), door.Key }.OfType<string>()));
+            cluster.TellAll(LabLink.AddressWord + string.Join(' ', new[] { lab.Address.ToString(), lab.Key }.OfType<string>()));
             using var ending = CancellationTokenSource.CreateLinkedTokenSource(shell.Stop);
             using var scaled = new ScaledCluster(new FlotillaClientOptions { Endpoints = endpoints, Credentials = security?.Client });
-            var fleet = new DevFleet(cluster, (number, door) => redis.Serve(Joining(number, door)), dataDir);
+            var fleet = new DevFleet(cluster, (number, contact) => redis.Serve(Joining(number, contact)), dataDir);
             var scaler = rules is null ? Task.CompletedTask : new Scaler(scaled, rules, fleet, say).RunAsync(ending.Token);
             try
             {
@@ -182,7 +182,7 @@ internal sealed class DevCommand : CliCommand
 
         DevProcess Protected(DevProcess process) => security?.Protect(process) ?? process;
 
-        DevProcess Joining(int number, HostPort door) => Protected(DevPlan.Join(number, door, httpBase, rpcBase, dataDir, tuning));
+        DevProcess Joining(int number, HostPort contact) => Protected(DevPlan.Join(number, contact, httpBase, rpcBase, dataDir, tuning));
     }
 
     /// <summary>Switches an existing cluster to the given mode, and reports the flags that no longer have an effect.</summary>

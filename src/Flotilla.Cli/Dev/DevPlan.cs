@@ -58,9 +58,9 @@ internal static class DevPlan
         return processes;
     }
 
-    /// <summary>Node <c>n</c><paramref name="number"/>, which joins the cluster at the RPC address <paramref name="door"/>.</summary>
+    /// <summary>Node <c>n</c><paramref name="number"/>, which joins the cluster at the RPC address <paramref name="contact"/>.</summary>
     public static DevProcess Join(
-        int number, HostPort door, int httpBase, int rpcBase, string dataDir, IReadOnlyList<string> tuning)
+        int number, HostPort contact, int httpBase, int rpcBase, string dataDir, IReadOnlyList<string> tuning)
     {
         var name = string.Create(CultureInfo.InvariantCulture, $"n{number}");
         var (http, rpc) = (httpBase + number, rpcBase + number);
@@ -68,7 +68,7 @@ internal static class DevPlan
             name, new HostPort("127.0.0.1", http), [(http, "HTTP", "--http-base"), (rpc, "RPC", "--rpc-base")],
             [
                 "node", "--node-id", name, "--http", At(http), "--rpc", At(rpc), "--data-dir", Path.Combine(dataDir, name),
-                "--join", door.ToString(), .. tuning,
+                "--join", contact.ToString(), .. tuning,
             ]);
     }
 

@@ -19,7 +19,7 @@ internal static class Attempts
     /// <summary>Asks the local replica. With <paramref name="more"/> it does not wake the replica's loop.</summary>
     public static ValueTask<Outcome> LocalAsync(HostedReplica local, in Ask ask, NodeId leader, bool more = false)
     {
-        var call = new LocalCall(in ask, leader);
+        var call = new LocalAttempt(in ask, leader);
         var posted = local.Loop.TrySubmit(local, call, more);
         return posted == Posted.Taken ? call.Outcome : new(NotTaken(posted, leader));
     }
@@ -38,7 +38,7 @@ internal static class Attempts
         var request = ask.Page is { } page ? CallRequest.ScanPage(0, route.Shard, hops, timeoutMs, page, ask.Stale)
             : ask.IsWrite ? CallRequest.Write(0, route.Shard, hops, timeoutMs, ask.Command)
             : CallRequest.Get(0, route.Shard, hops, timeoutMs, ask.Command.Key, ask.Stale);
-        var (outcome, reply) = await session.ForwardAsync(new ForwardCall(route, anyReplica, ask.Deadline), request, more);
+        var (outcome, reply) = await session.ForwardAsync(new AwaitedReply(route, anyReplica, ask.Deadline), request, more);
         var leader = route.Leader.Leader;
         return outcome switch
         {

@@ -187,7 +187,7 @@ internal sealed class Gateway : IGateway, IDisposable
             : command.TtlMs < 0 ? "a time to live must not be negative"
             : command.Kind != CommandKind.Run && RecordTypes.FaultOf(command.Value) is { } marked ? marked
             : command.WriteIdentity is not (null
-                or WriteIdentity.Naming
+                or WriteIdentity.NameWanted
                 or WriteIdentity.ByKey { Key.Length: > 0 and <= WriteIdentity.ByKey.MaxKeyBytes })
                 ? $"an idempotency key has 1 to {WriteIdentity.ByKey.MaxKeyBytes} bytes"
             : options.IsRetry && command.WriteIdentity is not WriteIdentity.ByKey && command.Kind != CommandKind.Get

@@ -73,12 +73,12 @@ internal static class IssuedKeys
     {
         switch (command.WriteIdentity)
         {
-            case WriteIdentity.Naming when NamedAnswer.NameIn(outcome.Result) is { } name:
+            case WriteIdentity.NameWanted when NamedAnswer.NameIn(outcome.Result) is { } name:
                 var key = string.Create(
                     CultureInfo.InvariantCulture,
                     $"{Prefix}{name.Version}:{name.ExpiresAtMs}:{NodeClock.Read().WallMs}:{command.Digest():x32}");
                 return outcome with { Result = new CommandResult(ResultCode.Ok, default, Encoding.ASCII.GetBytes(key)) };
-            case WriteIdentity.Naming when outcome.Code == ResultCode.InOtherMode:
+            case WriteIdentity.NameWanted when outcome.Code == ResultCode.InOtherMode:
                 byte[] drawn =
                 [
                     .. LogKeys.Draw(outcome.Result.Version),

@@ -35,7 +35,7 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
             ? route.Hosted
             : request.IsWrite ? null : route.Serving) is { } local)
         {
-            var call = new ForwardedCall(AskOf(in request), request.Id, session, route, cluster);
+            var call = new ForwardedAttempt(AskOf(in request), request.Id, session, route, cluster);
             var posted = local.Loop.TrySubmit(local, call, more: true);
             if (posted != Posted.Taken)
             {
@@ -65,7 +65,7 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
 
     /// <summary>Requests for registers are not forwarded: any voter of the register epoch executes them, or answers why it can't.</summary>
     private bool IsForRegisters(ShardRoute route, in CallRequest request) =>
-        request.Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.Naming or WriteIdentity.SameWrite
+        request.Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.NameWanted or WriteIdentity.SameWrite
             || route.Facts.EpochVoters.Contains(cluster.Self);
 
     /// <summary>Forwards a request and returns the answer to its sender. Never throws, so it needs no awaiter.</summary>

@@ -20,8 +20,9 @@ internal sealed record NodeProbe(NodeId Node, string Rpc, ShardId? OnlyShard)
 
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(2);
 
-    /// <summary>Asks an address for its node. Returns null and a reason if no node answers there. Never throws.</summary>
-    public static async Task<(NodeProbe? Node, string Reason)> ProbeAsync(HostPort address, Credentials? credentials = null)
+    /// <summary>Asks an address for its node. Never throws.</summary>
+    /// <returns>The node; or null and a reason, and whether a node may be there that starts or is too busy to answer.</returns>
+    public static async Task<(NodeProbe? Node, string Reason, bool IsLate)> ProbeAsync(HostPort address, Credentials? credentials = null)
     {
         using var http = DirectHttp.Client(Patience, Patience, credentials);
         try
@@ -36,19 +37,19 @@ internal sealed record NodeProbe(NodeId Node, string Rpc, ShardId? OnlyShard)
                         {
                             Waits = true,
                         },
-                        "")
-                    : (null, problem?.Detail ?? "it serves nothing");
+                        "", false)
+                    : (null, problem?.Detail ?? "it serves nothing", true);
             }
 
             var status = await answer.EnsureSuccessStatusCode().Content.ReadFromJsonAsync(DocumentsJson.Default.StatusDocument);
             var rpc = status?.Nodes.FirstOrDefault(node => string.Equals(node.Id, status.Node, StringComparison.Ordinal))?.Rpc;
             return rpc is { Length: > 0 }
-                ? (new NodeProbe(new NodeId(status!.Node), rpc, null), "")
-                : (null, "no node of a shard answers there");
+                ? (new NodeProbe(new NodeId(status!.Node), rpc, null), "", false)
+                : (null, "no node of a shard answers there", false);
         }
         catch (Exception e) when (e is HttpRequestException or OperationCanceledException or JsonException or NotSupportedException)
         {
-            return (null, e is HttpRequestException ? e.Message : "no node answers there");
+            return (null, e is HttpRequestException ? e.Message : "no node answers there", e is OperationCanceledException);
         }
     }
 }

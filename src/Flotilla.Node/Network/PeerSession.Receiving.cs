@@ -97,7 +97,7 @@ internal sealed partial class PeerSession
 
         foreach (var reply in frame.Replies)
         {
-            ForwardCall? call;
+            AwaitedReply? call;
             lock (_gate)
             {
                 _forwards.Remove(reply.Id, out call);

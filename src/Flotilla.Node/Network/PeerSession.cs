@@ -23,7 +23,7 @@ internal sealed partial class PeerSession
     private readonly Action _kick;
     private readonly OutboundQueue _queue;
     private readonly AsyncSignal _signal = new();
-    private readonly Dictionary<ulong, ForwardCall> _forwards = [];
+    private readonly Dictionary<ulong, AwaitedReply> _forwards = [];
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private TaskCompletionSource? _pong;
     private ulong _lastPing;
@@ -242,7 +242,7 @@ internal sealed partial class PeerSession
     /// Forwards a request under a number of this session. If the queue is full, the request completes as not sent. With
     /// <paramref name="more"/> it does not wake the sender; <see cref="KickIfDirty"/> does.
     /// </summary>
-    public ValueTask<Forwarded> ForwardAsync(ForwardCall call, in CallRequest request, bool more = false)
+    public ValueTask<Forwarded> ForwardAsync(AwaitedReply call, in CallRequest request, bool more = false)
     {
         bool queued;
         bool isAlone;
@@ -278,9 +278,9 @@ internal sealed partial class PeerSession
     }
 
     /// <summary>Completes as unclear the requests for which <paramref name="giveUp"/> returns true.</summary>
-    public void Sweep(Func<PeerSession, ForwardCall, bool> giveUp)
+    public void Sweep(Func<PeerSession, AwaitedReply, bool> giveUp)
     {
-        List<ForwardCall>? gone = null;
+        List<AwaitedReply>? gone = null;
         lock (_gate)
         {
             if (_forwards.Count == 0)
@@ -326,7 +326,7 @@ internal sealed partial class PeerSession
     /// <summary>Closes the stream and completes waiting requests. Any thread may call it repeatedly; returns true the first time.</summary>
     public bool Close()
     {
-        ForwardCall[] forwards;
+        AwaitedReply[] forwards;
         lock (_gate)
         {
             if (_closed)

@@ -30,7 +30,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
     private readonly PeriodicCheck _streams;
     private readonly PeriodicCheck _certificates;
     private readonly Complaints _refusals = new();
-    private readonly Func<PeerSession, ForwardCall, bool> _giveUp;
+    private readonly Func<PeerSession, AwaitedReply, bool> _giveUp;
     private readonly TaskCompletionSource<Hello> _started = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private Dictionary<NodeId, PeerLink> _links = [];
     private volatile bool _rests;
@@ -475,7 +475,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
         }
     }
 
-    private bool GiveUp(PeerSession session, ForwardCall call)
+    private bool GiveUp(PeerSession session, AwaitedReply call)
     {
         var now = NodeClock.Now;
         if (now >= call.Deadline.PlusMs(_options.AnswerGraceMs))

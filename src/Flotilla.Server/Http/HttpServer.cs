@@ -66,9 +66,9 @@ public sealed class HttpServer : IAsyncDisposable
     /// <param name="loggers">Loggers for the server's warnings; null for none. Requests are not logged.</param>
     public static HttpServer Build(HttpServerOptions options, Served served, ILoggerFactory? loggers = null)
     {
-        var door = new HttpServer(options, loggers ?? NullLoggerFactory.Instance);
-        door.Serve(served);
-        return door;
+        var server = new HttpServer(options, loggers ?? NullLoggerFactory.Instance);
+        server.Serve(served);
+        return server;
     }
 
     /// <summary>
@@ -83,9 +83,9 @@ public sealed class HttpServer : IAsyncDisposable
     public static HttpServer BuildWaiting(
         HttpServerOptions options, Func<string?> reason, Func<WaitingDocument?> node, bool hasMetrics, ILoggerFactory loggers)
     {
-        var door = new HttpServer(options, loggers);
-        door._application.Answers = new WaitingRoutes(reason, node, hasMetrics ? door._exporter : null, options.Credentials);
-        return door;
+        var server = new HttpServer(options, loggers);
+        server._application.Answers = new WaitingRoutes(reason, node, hasMetrics ? server._exporter : null, options.Credentials);
+        return server;
     }
 
     /// <summary>From now on the process serves. Call it once.</summary>

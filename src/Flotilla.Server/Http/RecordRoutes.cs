@@ -198,7 +198,7 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
         await Answer(exchange, command, await pending);
 
     private static Task Answer(HttpExchange exchange, in Command command, in Answer answer) =>
-        command.WriteIdentity is WriteIdentity.Naming
+        command.WriteIdentity is WriteIdentity.NameWanted
             ? RecordAnswers.Prepared(exchange, command.Key, answer)
             : RecordAnswers.Done(exchange, command.Kind, command.Key, answer);
 }

@@ -33,7 +33,7 @@ internal static class IdempotencyHeader
     /// <param name="isRetry">True if the client has sent the request before.</param>
     public static string? TryParse(string? key, string? retry, bool prepares, out WriteIdentity? once, out bool isRetry)
     {
-        once = prepares ? new WriteIdentity.Naming() : null;
+        once = prepares ? new WriteIdentity.NameWanted() : null;
         isRetry = retry is not null;
         if (key is null)
         {

@@ -19,9 +19,8 @@ public sealed class Served(IGateway gateway, Gate? gate = null, IWatches? watche
     public Gate? Gate => gate;
 
     /// <summary>Carries out what the caller may do. It never throws.</summary>
-    public IGateway Gateway { get; } = new SafeGateway(
-        gate is null ? gateway : new GuardedGateway(gateway, gate),
-        (loggers ?? NullLoggerFactory.Instance).CreateLogger("Flotilla.Requests"));
+    public IGateway Gateway { get; } = new GuardedGateway(
+        gateway, gate, (loggers ?? NullLoggerFactory.Instance).CreateLogger("Flotilla.Requests"));
 
     /// <summary>Provides the changes that the caller may see; null if the process can't.</summary>
     public IWatches? Watches { get; } = gate is null || watches is null ? watches : new GuardedWatches(watches, gate);

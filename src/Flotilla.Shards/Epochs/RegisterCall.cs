@@ -34,10 +34,10 @@ internal sealed class RegisterCall
     public RegisterName? Name => (Command.WriteIdentity as WriteIdentity.ByRegister)?.Name;
 
     /// <summary>Whether the request is only for a name.</summary>
-    public bool NamesOnly => Command.WriteIdentity is WriteIdentity.Naming;
+    public bool NamesOnly => Command.WriteIdentity is WriteIdentity.NameWanted;
 
     /// <summary>Whether only the registers may execute the request.</summary>
-    public bool IsForRegisters => Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.Naming;
+    public bool IsForRegisters => Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.NameWanted;
 
     /// <summary>A write. Key and value are copied.</summary>
     public static RegisterCall Write(RequestId id, in Command command, Instant deadline)

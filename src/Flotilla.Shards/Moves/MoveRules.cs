@@ -62,7 +62,7 @@ internal sealed class MoveRules(
             ShardLogEntry.Begin s => Begin(s, index),
             ShardLogEntry.Cancel s => Move(s.Move, OutgoingPhase.Copying) is { } move && End(move, OutgoingPhase.Cancelled),
             ShardLogEntry.Freeze s => Move(s.Move, OutgoingPhase.Copying) is { } move && Freeze(move, index, logTimeMs),
-            ShardLogEntry.Release s => Move(s.Move, OutgoingPhase.Frozen) is { } move && Release(move),
+            ShardLogEntry.Cede s => Move(s.Move, OutgoingPhase.Frozen) is { } move && Cede(move),
             ShardLogEntry.Unfreeze s => Move(s.Move, OutgoingPhase.Frozen) is { } move && End(move, OutgoingPhase.Cancelled),
             ShardLogEntry.Close s =>
                 ownership.OutgoingByBegin.TryGetValue(s.Move, out var move)
@@ -195,7 +195,7 @@ internal sealed class MoveRules(
         return true;
     }
 
-    private bool Release(OutgoingMove move)
+    private bool Cede(OutgoingMove move)
     {
         Give(move.Slots.Next(), move.TargetShard, move.Target, move.FrozenAt);
         return End(move, OutgoingPhase.Released);

@@ -14,7 +14,7 @@ namespace Flotilla.Shards.Moves;
 /// <code>
 /// payload = format:u8 (0x81)  stamp:i64 little-endian, milliseconds since the Unix epoch, not negative   kind:u8   by kind
 ///    1 Begin     source:varint  targetShard:varint (1 or more)  target:varint  slots
-///    2 Cancel    move:varint (an index)      3 Freeze, 4 Release, 5 Unfreeze, 6 Close   likewise
+///    2 Cancel    move:varint (an index)      3 Freeze, 4 Cede, 5 Unfreeze, 6 Close   likewise
 ///    7 Receive   id  attempt  sourceShard:varint  slots   lineages:varint (1 or more)  lineages × set
 ///    8 Stage     id  attempt  number:varint  items:bytes
 ///    9 Prepare   id  attempt
@@ -76,7 +76,7 @@ public static class ShardLogCodec
             case ShardLogEntry.Freeze s:
                 WriteMove(writer, 3, s.Move);
                 break;
-            case ShardLogEntry.Release s:
+            case ShardLogEntry.Cede s:
                 WriteMove(writer, 4, s.Move);
                 break;
             case ShardLogEntry.Unfreeze s:
@@ -204,7 +204,7 @@ public static class ShardLogCodec
             case 3:
                 return new ShardLogEntry.Freeze(reader.Index());
             case 4:
-                return new ShardLogEntry.Release(reader.Index());
+                return new ShardLogEntry.Cede(reader.Index());
             case 5:
                 return new ShardLogEntry.Unfreeze(reader.Index());
             case 6:

@@ -30,7 +30,7 @@ public abstract record ShardLogEntry
     public sealed record Freeze(LogIndex Move) : ShardLogEntry;
 
     /// <summary>Source: the target has accepted, so the slots are gone.</summary>
-    public sealed record Release(LogIndex Move) : ShardLogEntry;
+    public sealed record Cede(LogIndex Move) : ShardLogEntry;
 
     /// <summary>Source: the target's log contains the Abort. The slots are served again, with their old epochs.</summary>
     public sealed record Unfreeze(LogIndex Move) : ShardLogEntry;

@@ -14,7 +14,7 @@ namespace Flotilla.Shards.Moves;
 /// <item>Copy a view. Then catch up in rounds: each sends the changes made during the previous one, until a round was small.</item>
 /// <item>Get the target's promise to accept, and freeze the slots.</item>
 /// <item>Send the last changes and the sessions, and ask the target to decide.</item>
-/// <item>Release the slots, or unfreeze them if the target aborted. Tell the target that the move is over.</item>
+/// <item>Cede the slots, or unfreeze them if the target aborted. Tell the target that the move is over.</item>
 /// </list>
 /// A leader that finds the slots frozen takes the same steps, with rounds that find no changes. A move can be cancelled
 /// at any time before Freeze.
@@ -223,7 +223,7 @@ internal sealed class SourceMove
         switch (_answer?.State)
         {
             case TargetState.Accepted:
-                Propose(new ShardLogEntry.Release(Id.Begin), now, output);
+                Propose(new ShardLogEntry.Cede(Id.Begin), now, output);
                 return true;
             case TargetState.Aborted:
                 Propose(new ShardLogEntry.Unfreeze(Id.Begin), now, output);

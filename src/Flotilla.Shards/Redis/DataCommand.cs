@@ -28,7 +28,7 @@ public sealed class DataCommand
     private static readonly FrozenDictionary<string, DataCommand> ByName =
         DataCommands.All.ToFrozenDictionary(static command => command.Name, StringComparer.OrdinalIgnoreCase);
 
-    internal DataCommand(string name, int arity, DataFlags flags, (int First, int Last, int Step) keys, Action<DataCall> run) =>
+    internal DataCommand(string name, int arity, DataFlags flags, (int First, int Last, int Step) keys, Action<DataRun> run) =>
         (Name, Arity, Flags, FirstKey, LastKey, KeyStep, Run) = (name, arity, flags, keys.First, keys.Last, keys.Step, run);
 
     /// <summary>All commands.</summary>
@@ -59,7 +59,7 @@ public sealed class DataCommand
     internal bool MayAdd => Flags.HasFlag(DataFlags.Grows) || (IsWrite && LastKey > FirstKey);
 
     /// <summary>Runs the command, and writes its reply.</summary>
-    internal Action<DataCall> Run { get; }
+    internal Action<DataRun> Run { get; }
 
     internal string WrongCount => $"ERR wrong number of arguments for '{Name}' command";
 

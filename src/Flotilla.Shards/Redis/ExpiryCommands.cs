@@ -16,7 +16,7 @@ internal static class ExpiryCommands
     }
 
     /// <summary>Sets the expiry. A time that is over deletes the record.</summary>
-    public static void Expire(DataCall call, bool isAbsolute, int unitMs)
+    public static void Expire(DataRun call, bool isAbsolute, int unitMs)
     {
         if (!TryCondition(call, out var condition) || !call.TryInteger(call[2], out var time))
         {
@@ -50,7 +50,7 @@ internal static class ExpiryCommands
     }
 
     /// <summary>Tells the expiry, or the time until then; -1 for a record without one, and -2 for no record.</summary>
-    public static void Tell(DataCall call, bool isAbsolute, int unitMs)
+    public static void Tell(DataRun call, bool isAbsolute, int unitMs)
     {
         if (!call.Records.TryFind(call[1], out var record))
         {
@@ -68,7 +68,7 @@ internal static class ExpiryCommands
         call.Reply.Number((timeMs / unitMs) + (timeMs % unitMs >= 500 ? 1 : 0)); // rounded, without overflow
     }
 
-    public static void Persist(DataCall call)
+    public static void Persist(DataRun call)
     {
         var expires = call.Records.TryFind(call[1], out var record) && record.ExpiresAtMs != 0;
         if (expires)
@@ -79,7 +79,7 @@ internal static class ExpiryCommands
         call.Reply.Number(expires);
     }
 
-    private static bool TryCondition(DataCall call, out Condition condition)
+    private static bool TryCondition(DataRun call, out Condition condition)
     {
         condition = Condition.None;
         for (var at = 3; at < call.Count; at++)

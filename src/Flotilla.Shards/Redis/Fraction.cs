@@ -53,7 +53,7 @@ internal readonly struct Fraction
     }
 
     /// <summary>Adds two numbers. The text of the sum has up to 17 decimals and no exponent.</summary>
-    public static bool TrySum(DataCall call, Fraction a, Fraction b, out byte[] sum)
+    public static bool TrySum(DataRun call, Fraction a, Fraction b, out byte[] sum)
     {
         var binary = a._binary + b._binary;
         var text = a._exact + b._exact is { } exact

@@ -5,7 +5,7 @@ internal static class HashCommands
 {
     private const string NoFraction = "ERR value is not a valid float";
 
-    public static void Set(DataCall call)
+    public static void Set(DataRun call)
     {
         if (TrySet(call, out var added))
         {
@@ -14,7 +14,7 @@ internal static class HashCommands
     }
 
     /// <summary>HMSET, the earlier form of HSET.</summary>
-    public static void SetMany(DataCall call)
+    public static void SetMany(DataRun call)
     {
         if (TrySet(call, out _))
         {
@@ -22,7 +22,7 @@ internal static class HashCommands
         }
     }
 
-    public static void SetIfAbsent(DataCall call)
+    public static void SetIfAbsent(DataRun call)
     {
         if (!TryFind(call, out var hash, out var expiresAtMs))
         {
@@ -36,7 +36,7 @@ internal static class HashCommands
         }
     }
 
-    public static void Get(DataCall call)
+    public static void Get(DataRun call)
     {
         if (TryFind(call, out var hash, out _))
         {
@@ -44,7 +44,7 @@ internal static class HashCommands
         }
     }
 
-    public static void GetMany(DataCall call)
+    public static void GetMany(DataRun call)
     {
         if (TryFind(call, out var hash, out _))
         {
@@ -56,7 +56,7 @@ internal static class HashCommands
         }
     }
 
-    public static void GetAll(DataCall call)
+    public static void GetAll(DataRun call)
     {
         if (TryFind(call, out var hash, out _))
         {
@@ -69,11 +69,11 @@ internal static class HashCommands
         }
     }
 
-    public static void Keys(DataCall call) => List(call, static field => field.Name);
+    public static void Keys(DataRun call) => List(call, static field => field.Name);
 
-    public static void Values(DataCall call) => List(call, static field => field.Value);
+    public static void Values(DataRun call) => List(call, static field => field.Value);
 
-    public static void Count(DataCall call)
+    public static void Count(DataRun call)
     {
         if (TryFind(call, out var hash, out _))
         {
@@ -81,7 +81,7 @@ internal static class HashCommands
         }
     }
 
-    public static void Exists(DataCall call)
+    public static void Exists(DataRun call)
     {
         if (TryFind(call, out var hash, out _))
         {
@@ -89,7 +89,7 @@ internal static class HashCommands
         }
     }
 
-    public static void Length(DataCall call)
+    public static void Length(DataRun call)
     {
         if (TryFind(call, out var hash, out _))
         {
@@ -98,7 +98,7 @@ internal static class HashCommands
     }
 
     /// <summary>The record goes with its last field.</summary>
-    public static void Delete(DataCall call)
+    public static void Delete(DataRun call)
     {
         if (!TryFind(call, out var hash, out var expiresAtMs))
         {
@@ -123,7 +123,7 @@ internal static class HashCommands
         call.Reply.Number(removed);
     }
 
-    public static void Add(DataCall call)
+    public static void Add(DataRun call)
     {
         if (call.TryInteger(call[3], out var amount)
             && TryFind(call, out var hash, out var expiresAtMs)
@@ -134,7 +134,7 @@ internal static class HashCommands
         }
     }
 
-    public static void AddFraction(DataCall call)
+    public static void AddFraction(DataRun call)
     {
         if (!Fraction.TryParse(call[3].Span, out var amount))
         {
@@ -159,7 +159,7 @@ internal static class HashCommands
     }
 
     /// <summary>Lists all fields at once, whatever the cursor. Redis does so too for small hashes.</summary>
-    public static void Scan(DataCall call)
+    public static void Scan(DataRun call)
     {
         if (call[2].Span.ContainsAnyExceptInRange((byte)'0', (byte)'9')
             || (!call[2].IsEmpty && !ulong.TryParse(call[2].Span, System.Globalization.CultureInfo.InvariantCulture, out _)))
@@ -185,7 +185,7 @@ internal static class HashCommands
         }
     }
 
-    private static bool TryScanOptions(DataCall call, out ReadOnlyMemory<byte>? pattern)
+    private static bool TryScanOptions(DataRun call, out ReadOnlyMemory<byte>? pattern)
     {
         pattern = null;
         for (var at = 3; at < call.Count; at += 2)
@@ -197,9 +197,9 @@ internal static class HashCommands
             }
             else if (option != "COUNT")
             {
-                return call.Fail(DataCall.SyntaxError);
+                return call.Fail(DataRun.SyntaxError);
             }
-            else if (!call.TryInteger(call[at + 1], out var count) || !(count > 0 || call.Fail(DataCall.SyntaxError)))
+            else if (!call.TryInteger(call[at + 1], out var count) || !(count > 0 || call.Fail(DataRun.SyntaxError)))
             {
                 return false;
             }
@@ -208,7 +208,7 @@ internal static class HashCommands
         return true;
     }
 
-    private static void List(DataCall call, Func<HashField, ReadOnlyMemory<byte>> part)
+    private static void List(DataRun call, Func<HashField, ReadOnlyMemory<byte>> part)
     {
         if (TryFind(call, out var hash, out _))
         {
@@ -220,7 +220,7 @@ internal static class HashCommands
         }
     }
 
-    private static void Write(DataCall call, HashValue? hash, ReadOnlyMemory<byte> name)
+    private static void Write(DataRun call, HashValue? hash, ReadOnlyMemory<byte> name)
     {
         if (hash?.Find(name) is { } value)
         {
@@ -232,7 +232,7 @@ internal static class HashCommands
         }
     }
 
-    private static bool TryFind(DataCall call, out HashValue? hash, out long expiresAtMs)
+    private static bool TryFind(DataRun call, out HashValue? hash, out long expiresAtMs)
     {
         (hash, expiresAtMs) = (null, 0);
         if (!call.TryFind(1, RecordType.Hash, out var record))
@@ -250,7 +250,7 @@ internal static class HashCommands
         return hash is not null || call.Fail("ERR the record begins like a hash, but is none");
     }
 
-    private static bool TrySet(DataCall call, out int added)
+    private static bool TrySet(DataRun call, out int added)
     {
         added = 0;
         if (call.Count % 2 != 0)
@@ -273,7 +273,7 @@ internal static class HashCommands
         return TryPut(call, hash, expiresAtMs, oldBytes);
     }
 
-    private static bool TryPut(DataCall call, HashValue? hash, long expiresAtMs, ReadOnlyMemory<byte> name, ReadOnlyMemory<byte> value)
+    private static bool TryPut(DataRun call, HashValue? hash, long expiresAtMs, ReadOnlyMemory<byte> name, ReadOnlyMemory<byte> value)
     {
         hash ??= HashValue.Empty();
         var oldBytes = hash.EncodedBytes;
@@ -281,7 +281,7 @@ internal static class HashCommands
         return TryPut(call, hash, expiresAtMs, oldBytes);
     }
 
-    private static bool TryPut(DataCall call, HashValue hash, long expiresAtMs, long oldBytes)
+    private static bool TryPut(DataRun call, HashValue hash, long expiresAtMs, long oldBytes)
     {
         if (!call.TryFit(hash.EncodedBytes, oldBytes))
         {

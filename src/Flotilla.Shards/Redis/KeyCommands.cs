@@ -3,7 +3,7 @@ namespace Flotilla.Shards.Redis;
 /// <summary>Commands for whole records of any type.</summary>
 internal static class KeyCommands
 {
-    public static void Delete(DataCall call)
+    public static void Delete(DataRun call)
     {
         var removed = 0;
         for (var at = 1; at < call.Count; at++)
@@ -19,7 +19,7 @@ internal static class KeyCommands
     }
 
     /// <summary>A key counts as often as it is named.</summary>
-    public static void Exists(DataCall call)
+    public static void Exists(DataRun call)
     {
         var there = 0;
         for (var at = 1; at < call.Count; at++)
@@ -30,7 +30,7 @@ internal static class KeyCommands
         call.Reply.Number(there);
     }
 
-    public static void Type(DataCall call) =>
+    public static void Type(DataRun call) =>
         call.Reply.Status(!call.Records.TryFind(call[1], out var record) ? "none"u8 : RecordTypes.Of(record.Value.Span) switch
         {
             RecordType.String => "string"u8,
@@ -38,7 +38,7 @@ internal static class KeyCommands
             _ => "unknown"u8,
         });
 
-    public static void Rename(DataCall call)
+    public static void Rename(DataRun call)
     {
         if (TryRename(call, onlyIfAbsent: false, out _))
         {
@@ -46,7 +46,7 @@ internal static class KeyCommands
         }
     }
 
-    public static void RenameIfAbsent(DataCall call)
+    public static void RenameIfAbsent(DataRun call)
     {
         if (TryRename(call, onlyIfAbsent: true, out var isRenamed))
         {
@@ -54,7 +54,7 @@ internal static class KeyCommands
         }
     }
 
-    public static void Copy(DataCall call)
+    public static void Copy(DataRun call)
     {
         var replaces = false;
         for (var at = 3; at < call.Count; at++)
@@ -72,7 +72,7 @@ internal static class KeyCommands
 
                     break;
                 default:
-                    _ = call.Fail(DataCall.SyntaxError);
+                    _ = call.Fail(DataRun.SyntaxError);
                     return;
             }
         }
@@ -92,7 +92,7 @@ internal static class KeyCommands
         }
     }
 
-    private static bool TryRename(DataCall call, bool onlyIfAbsent, out bool isRenamed)
+    private static bool TryRename(DataRun call, bool onlyIfAbsent, out bool isRenamed)
     {
         isRenamed = false;
         if (!call.Records.TryFind(call[1], out var record))

@@ -6,7 +6,7 @@ namespace Flotilla.Shards.Redis;
 /// <summary>Commands that add to a number.</summary>
 internal static class NumberCommands
 {
-    public static void Add(DataCall call)
+    public static void Add(DataRun call)
     {
         if (call.TryInteger(call[2], out var amount))
         {
@@ -14,7 +14,7 @@ internal static class NumberCommands
         }
     }
 
-    public static void Subtract(DataCall call)
+    public static void Subtract(DataRun call)
     {
         if (call.TryInteger(call[2], out var amount) && (amount != long.MinValue || call.Fail("ERR decrement would overflow")))
         {
@@ -22,7 +22,7 @@ internal static class NumberCommands
         }
     }
 
-    public static void Add(DataCall call, long amount)
+    public static void Add(DataRun call, long amount)
     {
         if (call.TryFindText(1, out var text)
             && TrySum(call, text?.Value, amount, out var sum)
@@ -32,7 +32,7 @@ internal static class NumberCommands
         }
     }
 
-    public static void AddFraction(DataCall call)
+    public static void AddFraction(DataRun call)
     {
         if (!call.TryFindText(1, out var text))
         {
@@ -52,7 +52,7 @@ internal static class NumberCommands
 
     /// <summary>Adds to a number in decimal; none counts as 0.</summary>
     public static bool TrySum(
-        DataCall call, ReadOnlyMemory<byte>? text, long amount, out long sum,
+        DataRun call, ReadOnlyMemory<byte>? text, long amount, out long sum,
         string otherwise = "ERR value is not an integer or out of range")
     {
         sum = amount;

@@ -99,7 +99,7 @@ public static class RedisScript
             throw new ArgumentException("Only a valid command that reads can run outside of a log.", nameof(command));
         }
 
-        known.Run(new DataCall(known, command, new FetchedRecords(records, nowMs), reply));
+        known.Run(new DataRun(known, command, new FetchedRecords(records, nowMs), reply));
         return reply.IsTooLong ? NotKept : reply.Written;
     }
 
@@ -169,7 +169,7 @@ public static class RedisScript
         foreach (var (command, arguments) in commands)
         {
             var reply = new ReplyWriter(left);
-            var call = new DataCall(command, arguments, records, reply);
+            var call = new DataRun(command, arguments, records, reply);
             if (records.WrittenBytes <= MaxWrittenBytes)
             {
                 command.Run(call);

@@ -13,7 +13,7 @@ internal static class SetCommands
         IsEqual = 3,
     }
 
-    public static void Set(DataCall call)
+    public static void Set(DataRun call)
     {
         if (!TryOptions(call, 3, out var options)
             || !TryExpiry(call, in options, out var expiresAtMs)
@@ -55,7 +55,7 @@ internal static class SetCommands
     }
 
     /// <summary>SETEX and PSETEX.</summary>
-    public static void SetWithExpiry(DataCall call)
+    public static void SetWithExpiry(DataRun call)
     {
         var options = new Options { Unit = call.Option(0) == "SETEX" ? "EX" : "PX", Time = call[2] };
         if (TryExpiry(call, in options, out var expiresAtMs) && call.TryPut(call[1], call[3], expiresAtMs))
@@ -64,7 +64,7 @@ internal static class SetCommands
         }
     }
 
-    public static void SetIfAbsent(DataCall call)
+    public static void SetIfAbsent(DataRun call)
     {
         if (call.Records.TryFind(call[1], out _))
         {
@@ -76,7 +76,7 @@ internal static class SetCommands
         }
     }
 
-    public static void GetSet(DataCall call)
+    public static void GetSet(DataRun call)
     {
         if (call.TryFindText(1, out var old) && call.TryPut(call[1], call[2], 0))
         {
@@ -84,7 +84,7 @@ internal static class SetCommands
         }
     }
 
-    public static void GetWithExpiry(DataCall call)
+    public static void GetWithExpiry(DataRun call)
     {
         if (!TryOptions(call, 2, out var options) || !call.TryFindText(1, out var text))
         {
@@ -106,7 +106,7 @@ internal static class SetCommands
     }
 
     // Redis lets an option repeat, but not contradict another one.
-    private static bool TryOptions(DataCall call, int from, out Options options)
+    private static bool TryOptions(DataRun call, int from, out Options options)
     {
         options = default;
         var isSet = from == 3;
@@ -140,14 +140,14 @@ internal static class SetCommands
                     options.Time = call[++at];
                     break;
                 default:
-                    return call.Fail(DataCall.SyntaxError);
+                    return call.Fail(DataRun.SyntaxError);
             }
         }
 
         return true;
     }
 
-    private static bool TryExpiry(DataCall call, in Options options, out long expiresAtMs)
+    private static bool TryExpiry(DataRun call, in Options options, out long expiresAtMs)
     {
         expiresAtMs = 0;
         if (options.Unit is not { } unit)

@@ -5,7 +5,7 @@ namespace Flotilla.Shards.Redis;
 /// <summary>Commands that read and change strings, except those with the options of SET, and those that count.</summary>
 internal static class StringCommands
 {
-    public static void Get(DataCall call)
+    public static void Get(DataRun call)
     {
         if (call.TryFindText(1, out var text))
         {
@@ -13,7 +13,7 @@ internal static class StringCommands
         }
     }
 
-    public static void GetDelete(DataCall call)
+    public static void GetDelete(DataRun call)
     {
         if (call.TryFindText(1, out var text))
         {
@@ -22,7 +22,7 @@ internal static class StringCommands
         }
     }
 
-    public static void Length(DataCall call)
+    public static void Length(DataRun call)
     {
         if (call.TryFindText(1, out var text))
         {
@@ -30,7 +30,7 @@ internal static class StringCommands
         }
     }
 
-    public static void Append(DataCall call)
+    public static void Append(DataRun call)
     {
         if (call.TryFindText(1, out var text))
         {
@@ -38,7 +38,7 @@ internal static class StringCommands
         }
     }
 
-    public static void SetRange(DataCall call)
+    public static void SetRange(DataRun call)
     {
         if (!call.TryInteger(call[2], out var offset)
             || !(offset >= 0 || call.Fail("ERR offset is out of range"))
@@ -57,7 +57,7 @@ internal static class StringCommands
         }
     }
 
-    public static void GetRange(DataCall call)
+    public static void GetRange(DataRun call)
     {
         if (!call.TryInteger(call[2], out var start) || !call.TryInteger(call[3], out var end) || !call.TryFindText(1, out var text))
         {
@@ -72,7 +72,7 @@ internal static class StringCommands
     }
 
     /// <summary>A value that is no string counts as missing.</summary>
-    public static void GetMany(DataCall call)
+    public static void GetMany(DataRun call)
     {
         call.Reply.Array(call.Count - 1);
         for (var at = 1; at < call.Count; at++)
@@ -82,7 +82,7 @@ internal static class StringCommands
         }
     }
 
-    public static void SetMany(DataCall call)
+    public static void SetMany(DataRun call)
     {
         if (TryAcceptMany(call))
         {
@@ -91,7 +91,7 @@ internal static class StringCommands
         }
     }
 
-    public static void SetManyIfAbsent(DataCall call)
+    public static void SetManyIfAbsent(DataRun call)
     {
         if (!TryAcceptMany(call))
         {
@@ -111,7 +111,7 @@ internal static class StringCommands
         call.Reply.Number(1);
     }
 
-    private static bool TryAcceptMany(DataCall call)
+    private static bool TryAcceptMany(DataRun call)
     {
         if (call.Count % 2 == 0)
         {
@@ -129,7 +129,7 @@ internal static class StringCommands
         return true;
     }
 
-    private static void PutMany(DataCall call)
+    private static void PutMany(DataRun call)
     {
         for (var at = 1; at < call.Count; at += 2)
         {
@@ -138,7 +138,7 @@ internal static class StringCommands
     }
 
     // Puts a part into a string, with zeros before it if the string is too short.
-    private static void Write(DataCall call, Record? text, long offset, ReadOnlyMemory<byte> part)
+    private static void Write(DataRun call, Record? text, long offset, ReadOnlyMemory<byte> part)
     {
         var old = text?.Value ?? default;
         if (offset > int.MaxValue)

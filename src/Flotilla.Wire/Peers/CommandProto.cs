@@ -68,7 +68,7 @@ internal static class CommandProto
             case WriteIdentity.ByRegister w:
                 proto.ByRegister = w.Name is { } name ? Of(name) : new Proto.RegisterName();
                 break;
-            case WriteIdentity.Naming:
+            case WriteIdentity.NameWanted:
                 proto.Naming = new Proto.RegisterName();
                 break;
             default:
@@ -114,12 +114,12 @@ internal static class CommandProto
         WriteIdentity.ByKey k => k.Key.Length is > 0 and <= WriteIdentity.ByKey.MaxKeyBytes && k.Terms.LifeMs >= 0 && k.UntilMs >= 0,
         WriteIdentity.SameWrite w => IsSound(w.Name),
         WriteIdentity.ByRegister { Name: var name } => name is not { } given || IsSound(given),
-        WriteIdentity.Naming => true,
+        WriteIdentity.NameWanted => true,
         _ => false,
     };
 
     private static bool IsNamed(WriteIdentity? once) =>
-        once is WriteIdentity.SameWrite or WriteIdentity.Naming or WriteIdentity.ByRegister { Name: not null };
+        once is WriteIdentity.SameWrite or WriteIdentity.NameWanted or WriteIdentity.ByRegister { Name: not null };
 
     private static bool IsSound(RegisterName name) =>
         !name.Version.IsNone && name.Version.Counter < HybridClock.End && name.ExpiresAtMs >= 0;
@@ -152,7 +152,7 @@ internal static class CommandProto
                     ? new WriteIdentity.ByRegister()
                     : new WriteIdentity.ByRegister(Read(proto.ByRegister));
             case Proto.Command.OnceOneofCase.Naming:
-                return new WriteIdentity.Naming();
+                return new WriteIdentity.NameWanted();
             default:
                 throw new PeerFormatException("a write says that it closes a session");
         }

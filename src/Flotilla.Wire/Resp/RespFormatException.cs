@@ -8,16 +8,4 @@ public sealed class RespFormatException : Exception
         : base(message)
     {
     }
-
-    /// <summary>Says what is wrong with the reply, and has the exception that was thrown for it.</summary>
-    public RespFormatException(string message, Exception innerException)
-        : base(message, innerException)
-    {
-    }
-
-    /// <summary>A malformed reply.</summary>
-    public RespFormatException()
-        : this("not a valid reply of a Redis server")
-    {
-    }
 }

@@ -51,24 +51,6 @@ public sealed class RpcException : Exception
     {
     }
 
-    /// <summary>An unknown failure.</summary>
-    public RpcException()
-        : this(new RpcStatus(RpcCode.Unknown, null))
-    {
-    }
-
-    /// <summary>An unknown failure with a message.</summary>
-    public RpcException(string message)
-        : this(new RpcStatus(RpcCode.Unknown, message))
-    {
-    }
-
-    /// <summary>An unknown failure with a message and its cause.</summary>
-    public RpcException(string message, Exception innerException)
-        : this(RpcFailure.Closed, new RpcStatus(RpcCode.Unknown, message), innerException)
-    {
-    }
-
     /// <summary>How the call failed.</summary>
     public RpcFailure Failure { get; }
 
@@ -92,7 +74,7 @@ public sealed class RpcException : Exception
     internal static RpcException Protocol(RpcCode code, string message, string? flotillaCode = null) =>
         new(RpcFailure.Protocol, flotillaCode is null ? new RpcStatus(code, message) : RpcStatus.WithCode(code, flotillaCode, message));
 
-    internal static RpcException WrongDoor(string target, Exception? inner = null) =>
+    internal static RpcException WrongPort(string target, Exception? inner = null) =>
         new(RpcFailure.Closed, new RpcStatus(RpcCode.Unavailable, $"{target} {OtherDoor}"), inner);
 
     internal static RpcException Deadline() =>
@@ -123,7 +105,7 @@ public sealed class RpcException : Exception
                 case SocketException { SocketErrorCode: SocketError.ConnectionRefused }:
                     return new(RpcFailure.Refused, new RpcStatus(RpcCode.Unavailable, $"cannot connect to {target}: {e.Message}"), error);
                 case HttpProtocolException { ErrorCode: Http11Required }:
-                    return WrongDoor(target, error);
+                    return WrongPort(target, error);
                 case HttpProtocolException { ErrorCode: 1 } when e.Message.Contains("ping", StringComparison.OrdinalIgnoreCase):
                     // The framework has no exception type for an unanswered ping. Only the message tells it from other protocol errors.
                     return new(RpcFailure.TimedOut, new RpcStatus(RpcCode.Unavailable, $"{target} did not answer pings"), error);

@@ -44,9 +44,6 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
     /// </summary>
     public Task<RpcServices>? Later { get; init; }
 
-    /// <summary>The paths that are served.</summary>
-    public IReadOnlyCollection<string> Paths => _methods.Keys;
-
     /// <summary>Adds a unary method: one request, one answer.</summary>
     /// <param name="path"><c>/package.Service/Method</c>.</param>
     /// <param name="parser">Parses the request.</param>

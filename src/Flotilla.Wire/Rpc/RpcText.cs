@@ -7,9 +7,6 @@ namespace Flotilla.Wire.Rpc;
 /// <summary>Encodes texts in gRPC's headers and trailers (grpc/grpc, doc/PROTOCOL-HTTP2.md).</summary>
 public static class RpcText
 {
-    /// <summary>The longest timeout that the header allows: eight digits of hours.</summary>
-    public static TimeSpan MaxTimeout => TimeSpan.FromHours(99_999_999);
-
     /// <summary>
     /// Encodes any text for <c>grpc-message</c>. The UTF-8 bytes of <c>%</c> and of everything except printable ASCII become <c>%XX</c>.
     /// </summary>

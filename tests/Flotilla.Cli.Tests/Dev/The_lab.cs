@@ -14,7 +14,7 @@ public sealed class The_lab
     {
         using var cluster = new DevCluster([], "", TextWriter.Null);
         await using var clients = new LabClients([new("127.0.0.1", 1)]);
-        await using var door = await LabDoor.StartAsync(new ChaosLab(cluster, clients), clients, static () => [], [], isSecure);
+        await using var door = await LabServer.StartAsync(new ChaosLab(cluster, clients), clients, static () => [], [], isSecure);
         using var http = new HttpClient { BaseAddress = new Uri($"http://{door.Address}") };
         Assert.Equal(isSecure ? HttpStatusCode.Unauthorized : HttpStatusCode.OK, await AskAsync(null));
         Assert.Equal(isSecure, door.Key is not null);

@@ -93,7 +93,7 @@ internal sealed class LoneLoop : IDisposable
         return (await call.Outcome).Page!;
     }
 
-    public static LocalCall Call(Command command, ScanRequest? page = null) =>
+    public static LocalAttempt Call(Command command, ScanRequest? page = null) =>
         new(new Calls.Ask(command, default, Stale: false, Forward: true, NodeClock.Now.PlusMs(60_000)) { Page = page });
 
     public void Dispose()

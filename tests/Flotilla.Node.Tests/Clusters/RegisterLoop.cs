@@ -132,7 +132,7 @@ internal sealed class RegisterLoop : IDisposable
         _snapshots.Write(hosted, checkpoint, through);
     }
 
-    private async Task<CommandResult> Ask(LocalCall call)
+    private async Task<CommandResult> Ask(LocalAttempt call)
     {
         Assert.Equal(Posted.Taken, Loop.TrySubmit(Hosted, call));
         return (await call.Outcome).Result;

@@ -206,7 +206,7 @@ internal sealed class Host(NodeId id, IReadOnlyList<NodeId> voters, ScenarioWorl
             case Effect.RoleChanged role:
                 world.Say($"{Id} is {role.Role} in {role.Term}, leader {role.Leader}");
                 break;
-            case Effect.Release release:
+            case Effect.DropEntries release:
                 world.Say($"{Id} releases its log up to {release.Through}");
                 Disk.RemoveAll(e => e.Index <= release.Through);
                 DiskBase = new LogBase(release.Through, Raft!.Log.TermAt(release.Through)!.Value);

@@ -111,7 +111,7 @@ public sealed class KvServiceTests
         kv.Gateway.OnExecute = static (_, _) => new(
             FakeGateway.Answered(ResultCode.Ok) with { Result = new CommandResult(ResultCode.Ok, default, "an:id;until=5"u8.ToArray()) });
         Assert.Equal("an:id;until=5", (await kv.PutAsync(new PutRequest { Key = Bytes("k"), Prepare = true })).IdempotencyKey);
-        Assert.IsType<WriteIdentity.Naming>(kv.Gateway.LastCommand.WriteIdentity);
+        Assert.IsType<WriteIdentity.NameWanted>(kv.Gateway.LastCommand.WriteIdentity);
         Assert.Equal("an:id;until=5", (await kv.DeleteAsync(new DeleteRequest { Key = Bytes("k"), Prepare = true })).IdempotencyKey);
         Assert.Equal(
             "bad_request",

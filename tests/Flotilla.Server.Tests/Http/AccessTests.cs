@@ -205,7 +205,7 @@ public sealed class AccessTests : IDisposable
     [Fact]
     public async Task A_request_that_names_no_caller_is_refused_by_the_gateway()
     {
-        var gateway = new GuardedGateway(new FakeGateway(), _access.Gate());
+        var gateway = new Server.Requests.Served(new FakeGateway(), _access.Gate()).Gateway;
         var key = Encoding.UTF8.GetBytes("a");
         Assert.Equal(ResultCode.Forbidden, (await gateway.GetAsync(key, CallOptions.Default)).Result.Code);
         Assert.Equal(ResultCode.Forbidden, (await gateway.ExecuteAsync(Command.Put(key, key), CallOptions.Default)).Result.Code);
@@ -220,7 +220,7 @@ public sealed class AccessTests : IDisposable
         var (gate, store) = (_access.Gate(), new FakeGateway());
         store.AnswerAll(static () => Task.FromResult(new Answer(CommandResult.Of(ResultCode.Ok), default, default, null, null)));
         var caller = gate.Identify(null, new ConnectionSecurity { IsTls = true }, token.AsMemory(), null);
-        var gateway = new GuardedGateway(store, gate);
+        var gateway = new Server.Requests.Served(store, gate).Gateway;
         foreach (var (commands, watched, code) in new[]
         {
             (new[] { "SET a/1 v", "GET b/1" }, "b/1", ResultCode.Ok),

@@ -52,7 +52,7 @@ public sealed class IdempotencyTests
         });
         var answer = await door.SendAsync(method, target, value is null ? null : $"{{\"value\":\"{value}\"}}");
         Assert.Equal($$"""{"key":"{{key}}","idempotencyKey":"for {{value?.Length ?? 0}} bytes"}""", answer.Text);
-        Assert.IsType<WriteIdentity.Naming>(Assert.Single(door.Gateway.Writes).Command.WriteIdentity);
+        Assert.IsType<WriteIdentity.NameWanted>(Assert.Single(door.Gateway.Writes).Command.WriteIdentity);
     }
 
     [Theory]

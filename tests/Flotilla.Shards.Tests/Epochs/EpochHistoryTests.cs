@@ -291,7 +291,7 @@ public sealed class EpochHistoryTests
                 2 => new ShardLogEntry.Unfreeze(move),
                 3 => new ShardLogEntry.Cancel(move),
                 4 or 5 => new ShardLogEntry.Close(move),
-                6 when _random.Chance(0.2) => new ShardLogEntry.Release(move),
+                6 when _random.Chance(0.2) => new ShardLogEntry.Cede(move),
                 7 when _random.Chance(0.3) => new ShardLogEntry.Abort(id),
                 8 or 9 => new ShardLogEntry.Settle(id.Source, id.Begin),
                 10 => new ShardLogEntry.Purge(_log.Machine.Ownership.Purge.Walk + 1, default, default),

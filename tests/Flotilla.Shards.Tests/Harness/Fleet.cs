@@ -278,7 +278,7 @@ internal sealed class Fleet
             case Effect.Send send:
                 node.Held.Add(send);
                 break;
-            case Effect.Release release:
+            case Effect.DropEntries release:
                 node.Log.RemoveAll(e => e.Index <= release.Through);
                 node.Base = new LogBase(release.Through, node.Replica!.Raft.Log.TermAt(release.Through)!.Value);
                 break;

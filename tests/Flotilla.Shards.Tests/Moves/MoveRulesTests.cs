@@ -88,13 +88,13 @@ public sealed class MoveRulesTests
         var move = log.Machine.LastApplied;
         Assert.False(Take(log, new ShardLogEntry.Begin(Here, new ShardId(3), new GroupId(9), Slots(1, A, B1))));
         Assert.False(Take(log, new ShardLogEntry.Begin(There, new ShardId(3), new GroupId(9), Slots(1, B1))));
-        Assert.False(Take(log, new ShardLogEntry.Release(move)));
+        Assert.False(Take(log, new ShardLogEntry.Cede(move)));
         Assert.False(Take(log, new ShardLogEntry.Unfreeze(move)));
         Assert.True(Take(log, new ShardLogEntry.Freeze(move)));
         Assert.False(Take(log, new ShardLogEntry.Cancel(move)));
         Assert.False(Take(log, new ShardLogEntry.Close(move)));
         Assert.True(Take(log, new ShardLogEntry.Unfreeze(move)));
-        Assert.False(Take(log, new ShardLogEntry.Release(move)));
+        Assert.False(Take(log, new ShardLogEntry.Cede(move)));
         Assert.True(Take(log, new ShardLogEntry.Begin(Here, new ShardId(3), new GroupId(9), Slots(1, A, B1))));
         Assert.True(Take(log, new ShardLogEntry.Close(move)));
     }
@@ -177,7 +177,7 @@ public sealed class MoveRulesTests
         source.Propose(ShardLogCodec.Encode(1000, new ShardLogEntry.Begin(source.Group, new ShardId(2), new GroupId(2), Slots(1, A))));
         var begin = source.Machine.LastApplied.Next.Next;
         source.Propose(ShardLogCodec.Encode(1000, new ShardLogEntry.Freeze(begin)));
-        source.Propose(ShardLogCodec.Encode(1000, new ShardLogEntry.Release(begin)));
+        source.Propose(ShardLogCodec.Encode(1000, new ShardLogEntry.Cede(begin)));
         while (source.Waiting > 0)
         {
             source.Commit();

@@ -28,7 +28,7 @@ public sealed class ShardLogCodecTests
         new ShardLogEntry.Begin(new GroupId(1), new ShardId(2), new GroupId(300), Slots),
         new ShardLogEntry.Cancel(new LogIndex(9)),
         new ShardLogEntry.Freeze(new LogIndex(9)),
-        new ShardLogEntry.Release(new LogIndex(9)),
+        new ShardLogEntry.Cede(new LogIndex(9)),
         new ShardLogEntry.Unfreeze(new LogIndex(9)),
         new ShardLogEntry.Close(new LogIndex(9)),
         new ShardLogEntry.Receive(

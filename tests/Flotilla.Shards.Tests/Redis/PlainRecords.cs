@@ -27,7 +27,7 @@ internal sealed class PlainRecords : IDataRecords
         }
         else
         {
-            command.Run(new DataCall(command, arguments, this, reply));
+            command.Run(new DataRun(command, arguments, this, reply));
         }
 
         return reply.Written;

@@ -34,7 +34,7 @@ public sealed class AcknowledgedIsMerged(World world)
     public void Acknowledged(ShardGenesis shard, in Command command, in CommandResult result)
     {
         if (command.Kind != CommandKind.Put
-            || command.WriteIdentity is WriteIdentity.Naming
+            || command.WriteIdentity is WriteIdentity.NameWanted
             || result.Code != ResultCode.Ok
             || !IsOfEpoch(result.Version))
         {

@@ -13,7 +13,7 @@ public sealed class OneLine : MeaningInvariant
     /// <inheritdoc/>
     public override void Applied(LogMeaning meaning, ShardGenesis shard, ShardLogEntry step, bool took)
     {
-        if (!took || step is not (ShardLogEntry.Accept or ShardLogEntry.Release or ShardLogEntry.Unfreeze))
+        if (!took || step is not (ShardLogEntry.Accept or ShardLogEntry.Cede or ShardLogEntry.Unfreeze))
         {
             return;
         }

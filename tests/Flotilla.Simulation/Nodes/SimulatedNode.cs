@@ -431,7 +431,7 @@ public sealed partial class SimulatedNode
             case Effect.Fetch fetch:
                 Fetch(hosted, fetch);
                 break;
-            case Effect.Release release:
+            case Effect.DropEntries release:
                 _toRelease.Add((hosted, release.Through));
                 break;
             case Effect.ReadSnapshot read:

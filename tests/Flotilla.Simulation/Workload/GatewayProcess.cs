@@ -176,7 +176,7 @@ public sealed class GatewayProcess : ITargets
         {
             if (outcome is { } told)
             {
-                errand.Story?.Told(in told, ask.Command.WriteIdentity is WriteIdentity.Naming);
+                errand.Story?.Told(in told, ask.Command.WriteIdentity is WriteIdentity.NameWanted);
             }
 
             Answered(errand, number, outcome);

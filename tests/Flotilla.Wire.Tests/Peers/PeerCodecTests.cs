@@ -158,7 +158,7 @@ public sealed class PeerCodecTests
             put with { WriteIdentity = new WriteIdentity.ByKey(new byte[256]) },
             put with { WriteIdentity = new WriteIdentity.SameWrite(default) },
             put with { WriteIdentity = new WriteIdentity.ByRegister(new Registers.RegisterName(new(1, 1, 1, 1), -1)) },
-            Command.Increment("k"u8.ToArray(), 1) with { WriteIdentity = new WriteIdentity.Naming() },
+            Command.Increment("k"u8.ToArray(), 1) with { WriteIdentity = new WriteIdentity.NameWanted() },
             Command.CloseSession(default),
             Command.OpenSession() with { WriteIdentity = null },
         ];

@@ -299,7 +299,7 @@ internal sealed class RandomFrames(int seed)
         {
             0 => new WriteIdentity.SameWrite(name),
             1 => new WriteIdentity.ByRegister(Chance(50) ? name : null),
-            _ => new WriteIdentity.Naming(),
+            _ => new WriteIdentity.NameWanted(),
         };
     }
 

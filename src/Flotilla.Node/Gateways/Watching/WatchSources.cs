@@ -151,7 +151,7 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
     private static async Task<WatchReply> AskAsync(PeerSession session, ShardRoute route, WatchPull pull, int waitMs)
     {
         // Any replica may answer, so a change of leader does not make the answer unclear.
-        var call = new ForwardCall(route, anyReplica: true, NodeClock.Now.PlusMs(waitMs));
+        var call = new AwaitedReply(route, anyReplica: true, NodeClock.Now.PlusMs(waitMs));
         var request = CallRequest.WatchOf(0, route.Shard, waitMs, pull);
         var (outcome, reply) = await session.ForwardAsync(call, request);
         return outcome == ForwardOutcome.Answered

@@ -362,7 +362,7 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
             return (new Asked(ChangeCode.NeedsUpgrade), $"its leader {leader} runs release {session.Remote.Release.Name}");
         }
 
-        var call = new ForwardCall(route, anyReplica: false, NodeClock.Now.PlusMs(AnswerPatience.TotalMilliseconds));
+        var call = new AwaitedReply(route, anyReplica: false, NodeClock.Now.PlusMs(AnswerPatience.TotalMilliseconds));
         var request = CallRequest.ChangeOf(0, route.Shard, (int)AnswerPatience.TotalMilliseconds, change);
         var (outcome, answered) = await session.ForwardAsync(call, request);
         return outcome == ForwardOutcome.Answered && answered.Change is { } said

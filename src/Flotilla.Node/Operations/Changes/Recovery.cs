@@ -155,7 +155,7 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
             return nobody;
         }
 
-        var call = new ForwardCall(route, anyReplica: true, NodeClock.Now.PlusMs(AnswerPatience.TotalMilliseconds));
+        var call = new AwaitedReply(route, anyReplica: true, NodeClock.Now.PlusMs(AnswerPatience.TotalMilliseconds));
         var request = CallRequest.ChangeOf(0, route.Shard, (int)AnswerPatience.TotalMilliseconds, change);
         var (outcome, answered) = await session.ForwardAsync(call, request);
         return outcome == ForwardOutcome.Answered && answered.Change is { } said ? (said, answered.Detail) : nobody;

@@ -110,9 +110,11 @@ internal sealed class ShardCreation(ClusterState cluster, PeerTransport transpor
     /// <returns>The connected node; or no node and the reason; or neither, if no node answers there.</returns>
     private async Task<(NodeId Node, ShardAnswer? Objection)> AdoptAsync(ShardId shard, HostPort address)
     {
-        if (here is null || (await NodeProbe.ProbeAsync(address, transport.Credentials)).Node is not { } visit)
+        var (visit, reason, isLate) = here is null ? default : await NodeProbe.ProbeAsync(address, transport.Credentials);
+        if (visit is null)
         {
-            return default;
+            // "Unknown" would tell the operator that the address is wrong.
+            return (default, isLate ? Refused(shard, ChangeCode.Unreachable, $"{address} is not ready, so ask again: {reason}") : null);
         }
 
         if (visit.OnlyShard is { } only && only != shard)
@@ -123,7 +125,7 @@ internal sealed class ShardCreation(ClusterState cluster, PeerTransport transpor
                 $"At {address} is node {visit.Node}, a process of shard {only} alone. Start another one for shard {shard}."));
         }
 
-        var (code, detail) = await here.AdoptAsync(visit.Node, visit.Rpc, Patience);
+        var (code, detail) = await here!.AdoptAsync(visit.Node, visit.Rpc, Patience);
         return code == ChangeCode.Done ? (visit.Node, null) : (default, Refused(shard, code, $"Node {visit.Node}: {detail}."));
     }
 
@@ -142,7 +144,7 @@ internal sealed class ShardCreation(ClusterState cluster, PeerTransport transpor
 
         // The shard has no leader yet, so the call ends with the answer or at its deadline.
         var nobody = new ShardRoute(shard, default, ShardMembers.First([node]), SlotSet.Empty, local: null);
-        var call = new ForwardCall(nobody, anyReplica: true, NodeClock.Now.PlusMs(Patience.TotalMilliseconds));
+        var call = new AwaitedReply(nobody, anyReplica: true, NodeClock.Now.PlusMs(Patience.TotalMilliseconds));
         var create = new ShardChange(ChangeKind.CreateShard, node);
         var request = CallRequest.ChangeOf(0, shard, (int)Patience.TotalMilliseconds, create);
         var (outcome, answered) = await session.ForwardAsync(call, request);

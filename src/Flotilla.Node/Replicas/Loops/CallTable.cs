@@ -12,7 +12,7 @@ internal sealed class CallTable
     // The arrays are empty before the first request. Most replicas of a node with hundreds never get one.
     private const int Smallest = 64;
 
-    private Call?[] _calls = [];
+    private Attempt?[] _calls = [];
     private uint[] _generations = [];
     private int[] _free = [];
     private int _freeCount;
@@ -27,7 +27,7 @@ internal sealed class CallTable
     public (long Reads, long Writes) Answered => (Volatile.Read(ref _reads), Volatile.Read(ref _writes));
 
     /// <summary>Stores a request under a new id.</summary>
-    public RequestId Add(Call call)
+    public RequestId Add(Attempt call)
     {
         int place;
         if (_freeCount > 0)
@@ -52,7 +52,7 @@ internal sealed class CallTable
     }
 
     /// <summary>Removes and returns the request of an id; null if there is none.</summary>
-    public Call? Remove(RequestId id)
+    public Attempt? Remove(RequestId id)
     {
         var place = (int)(uint)id.Value;
         if (place >= _used || _generations[place] != (uint)(id.Value >> 32) || _calls[place] is not { } call)
@@ -69,9 +69,9 @@ internal sealed class CallTable
     }
 
     /// <summary>Removes and returns all requests.</summary>
-    public List<Call> RemoveAll()
+    public List<Attempt> RemoveAll()
     {
-        var all = new List<Call>(Count);
+        var all = new List<Attempt>(Count);
         for (var place = 0; place < _used; place++)
         {
             if (_calls[place] is { } call)

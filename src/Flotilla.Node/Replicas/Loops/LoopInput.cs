@@ -8,7 +8,7 @@ namespace Flotilla.Node.Replicas.Loops;
 /// <summary>The kinds of <see cref="LoopInput"/>.</summary>
 internal enum LoopInputKind : byte
 {
-    /// <summary>A client's request: <see cref="LoopInput.Payload"/> is the <see cref="Call"/>.</summary>
+    /// <summary>A client's request: <see cref="LoopInput.Payload"/> is the <see cref="Attempt"/>.</summary>
     Call,
 
     /// <summary>
@@ -61,7 +61,7 @@ internal enum LoopInputKind : byte
 /// <param name="Number">Depends on the kind.</param>
 internal readonly record struct LoopInput(LoopInputKind Kind, HostedReplica? Target, object? Payload, NodeId Peer, ulong Number)
 {
-    public static LoopInput ForCall(HostedReplica target, Call call) => new(LoopInputKind.Call, target, call, default, 0);
+    public static LoopInput ForCall(HostedReplica target, Attempt call) => new(LoopInputKind.Call, target, call, default, 0);
 
     public static LoopInput ForMessage(HostedReplica target, NodeId from, Incarnation incarnation, Message message) =>
         new(LoopInputKind.Message, target, message, from, incarnation.Value);

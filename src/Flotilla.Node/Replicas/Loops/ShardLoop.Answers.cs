@@ -28,7 +28,7 @@ internal sealed partial class ShardLoop
     {
         foreach (ref readonly var input in inputs)
         {
-            if (input.Payload is Call call)
+            if (input.Payload is Attempt call)
             {
                 call.Fail(ResultCode.NotLeader);
             }

@@ -35,7 +35,7 @@ internal sealed partial class ShardLoop
             case Effect.Fetch fetch:
                 _services.Wal.Fetch(hosted, fetch);
                 return false;
-            case Effect.Release release:
+            case Effect.DropEntries release:
                 _job.Releases.Add((hosted, release.Through));
                 return false;
             case Effect.ReadSnapshot read:

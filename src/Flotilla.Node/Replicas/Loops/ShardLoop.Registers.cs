@@ -53,11 +53,11 @@ internal sealed partial class ShardLoop
     /// reads while the disk is full, because new writes are missing here. Stale reads are served. Registers check the disk for
     /// writes themselves.
     /// </summary>
-    private bool FailsInRegisters(HostedReplica target, Call call)
+    private bool FailsInRegisters(HostedReplica target, Attempt call)
     {
         // Other kinds of writes do not go to registers, or were begun earlier, perhaps here.
         var isNewWrite =
-            call is { Kind: CallKind.Command, Ask.Command.WriteIdentity: null or WriteIdentity.ByRegister or WriteIdentity.Naming };
+            call is { Kind: CallKind.Command, Ask.Command.WriteIdentity: null or WriteIdentity.ByRegister or WriteIdentity.NameWanted };
         var objection = isNewWrite
             ? _services.Host.NoRegisterWritesBecause
             : call is { Kind: not CallKind.Command, Ask.Stale: false }

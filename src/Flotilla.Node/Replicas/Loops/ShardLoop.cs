@@ -85,7 +85,7 @@ internal sealed partial class ShardLoop
     /// <param name="target">The replica.</param>
     /// <param name="call">The request.</param>
     /// <param name="more">Do not wake the loop; <see cref="Go"/> follows.</param>
-    public Posted TrySubmit(HostedReplica target, Call call, bool more = false)
+    public Posted TrySubmit(HostedReplica target, Attempt call, bool more = false)
     {
         var posted = _inbox.TryPostCall(LoopInput.ForCall(target, call), call.Cost, more: true);
         if (!more)
@@ -233,7 +233,7 @@ internal sealed partial class ShardLoop
         {
             if (target.IsGone)
             {
-                (input.Payload as Call)?.Fail(ResultCode.NotLeader);
+                (input.Payload as Attempt)?.Fail(ResultCode.NotLeader);
                 return;
             }
 
@@ -250,7 +250,7 @@ internal sealed partial class ShardLoop
             switch (input.Kind)
             {
                 case LoopInputKind.Call:
-                    Begin(target, (Call)input.Payload!, clock);
+                    Begin(target, (Attempt)input.Payload!, clock);
                     break;
                 case LoopInputKind.Message:
                     _quiet.BeforeMessage(target);
@@ -331,7 +331,7 @@ internal sealed partial class ShardLoop
         _services.Snapshots.Remove(target);
     }
 
-    private void Begin(HostedReplica target, Call call, ClockReading clock)
+    private void Begin(HostedReplica target, Attempt call, ClockReading clock)
     {
         if (target.Replica.ServesByRegisters ? FailsInRegisters(target, call) : FailsInLog(target, call, clock))
         {
@@ -356,7 +356,7 @@ internal sealed partial class ShardLoop
     }
 
     /// <summary>Refuses requests that the shard's log can't accept, or that this replica can't serve with new data.</summary>
-    private bool FailsInLog(HostedReplica target, Call call, ClockReading clock)
+    private bool FailsInLog(HostedReplica target, Attempt call, ClockReading clock)
     {
         if (call.Kind == CallKind.Command && _services.Host.NoWritesBecause is { } objection)
         {

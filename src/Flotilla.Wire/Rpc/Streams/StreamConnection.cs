@@ -333,7 +333,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
                 throw Cut($"{Target} cut the stream");
             case FrameType.GoAway when BinaryPrimitives.ReadInt32BigEndian(payload) < StreamNumber:
                 throw BinaryPrimitives.ReadInt32BigEndian(payload[4..]) == RpcException.Http11Required
-                    ? RpcException.WrongDoor(Target)
+                    ? RpcException.WrongPort(Target)
                     : Cut($"{Target} takes no stream");
             case FrameType.Headers or FrameType.Continuation:
                 throw Broken(); // Headers longer than a frame never occur here.

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # What the HTTP door costs: requests per second of wrk against the door in front of a gateway that does nothing, beside a
 # bare Kestrel that answers "hello", one after the other in the same run. Needs wrk (Debian: apt-get install wrk).
-# Usage: bench/http-door.sh [SECONDS] [CONNECTIONS]
+# Usage: bench/http-server.sh [SECONDS] [CONNECTIONS]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 seconds=${1:-8}; connections=${2:-64}; port=${PORT:-18999}

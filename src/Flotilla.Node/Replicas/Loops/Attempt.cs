@@ -7,7 +7,7 @@ using Flotilla.Wire.Sockets;
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>An attempt that waits for a replica, and where its outcome goes. The loop that takes it completes it exactly once.</summary>
-internal abstract class Call(in Ask ask)
+internal abstract class Attempt(in Ask ask)
 {
     private readonly Ask _ask = ask;
 
@@ -34,7 +34,7 @@ internal abstract class Call(in Ask ask)
 /// <summary>An attempt of a gateway in this process.</summary>
 /// <param name="ask">The request.</param>
 /// <param name="leader">The shard's leader as the gateway knows it, for the outcome.</param>
-internal sealed class LocalCall(in Ask ask, NodeId leader = default) : Call(in ask)
+internal sealed class LocalAttempt(in Ask ask, NodeId leader = default) : Attempt(in ask)
 {
     private readonly Completion<Outcome> _outcome = new();
 

@@ -25,7 +25,7 @@ internal readonly record struct Forwarded(ForwardOutcome Outcome, CallReply Repl
 /// The sender's side of a request to another node. Only the thread that removes it from its session completes it, so it is completed
 /// once. The request itself is in the session's queue.
 /// </summary>
-internal sealed class ForwardCall(IRoute route, bool anyReplica, Instant deadline) : Completion<Forwarded>
+internal sealed class AwaitedReply(IRoute route, bool anyReplica, Instant deadline) : Completion<Forwarded>
 {
     /// <summary>The shard asked.</summary>
     public IRoute Route => route;

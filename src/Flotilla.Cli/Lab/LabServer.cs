@@ -20,7 +20,7 @@ namespace Flotilla.Cli.Lab;
 /// for browsers (<see cref="BrowserRules"/>): only pages of this cluster may use it. Where the nodes check rights, it wants a key, which
 /// they tell to users with the right <c>operate</c>.
 /// </summary>
-internal sealed class LabDoor : IAsyncDisposable
+internal sealed class LabServer : IAsyncDisposable
 {
     private static readonly TimeSpan TellPeriod = TimeSpan.FromMilliseconds(500);
 
@@ -29,7 +29,7 @@ internal sealed class LabDoor : IAsyncDisposable
     private readonly BrowserRules _rules;
     private readonly WebApplication _server;
 
-    private LabDoor(
+    private LabServer(
         ChaosLab lab, LabClients clients, Func<IEnumerable<HostPort>> pages, IReadOnlyList<HostPort> allowed, bool isSecure)
     {
         Key = isSecure ? RandomNumberGenerator.GetHexString(32, lowercase: true) : null;
@@ -55,14 +55,14 @@ internal sealed class LabDoor : IAsyncDisposable
     /// <param name="pages">The addresses where the nodes and the router serve the console.</param>
     /// <param name="allowed">Other host names for them: <c>--allowed-hosts</c>.</param>
     /// <param name="isSecure">The nodes check rights.</param>
-    public static async Task<LabDoor> StartAsync(
+    public static async Task<LabServer> StartAsync(
         ChaosLab lab, LabClients clients, Func<IEnumerable<HostPort>> pages, IReadOnlyList<HostPort> allowed, bool isSecure)
     {
-        var door = new LabDoor(lab, clients, pages, allowed, isSecure);
-        await door._server.StartAsync();
-        var url = new Uri(door._server.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.First());
-        door.Address = new HostPort(url.Host, url.Port);
-        return door;
+        var server = new LabServer(lab, clients, pages, allowed, isSecure);
+        await server._server.StartAsync();
+        var url = new Uri(server._server.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.First());
+        server.Address = new HostPort(url.Host, url.Port);
+        return server;
     }
 
     /// <inheritdoc/>

@@ -5,7 +5,7 @@ namespace Flotilla.Shards.Redis;
 
 /// <summary>One command with its arguments, the records that it works on, and its reply.</summary>
 /// <remarks>A method that begins with <c>Try</c> has written the error as the reply if it returns false.</remarks>
-internal sealed class DataCall(
+internal sealed class DataRun(
     DataCommand command, IReadOnlyList<ReadOnlyMemory<byte>> arguments, IDataRecords records, ReplyWriter reply)
 {
     public const string SyntaxError = "ERR syntax error";

@@ -1,0 +1,191 @@
+using System.Collections.Frozen;
+using Flotilla.Node;
+using Flotilla.Node.Access;
+using Flotilla.Node.Gateways;
+using Flotilla.Shards;
+using Flotilla.Shards.Redis;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Server.Requests;
+
+/// <summary>
+/// The one entrance of all protocols. It lets requests for records pass if the <see cref="CallOptions.Caller"/> has the right for all
+/// their keys, and never throws: a defect is <c>indeterminate</c> after a write, and <c>internal</c> after a read.
+/// </summary>
+/// <remarks>
+/// The real gateway itself catches what a single write or get meets later. Another asynchronous method would cost each of them memory.
+/// </remarks>
+/// <param name="gateway">Carries the requests out.</param>
+/// <param name="gate">Decides; null to let everybody do everything.</param>
+/// <param name="log">Gets the defects.</param>
+internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) : IGateway
+{
+    private static readonly FrozenDictionary<CommandKind, string> Names =
+        Enum.GetValues<CommandKind>().ToFrozenDictionary(static kind => kind, static kind => kind.ToString().ToLowerInvariant());
+
+    /// <inheritdoc/>
+    public ClusterView View => gateway.View;
+
+    /// <inheritdoc/>
+    public ValueTask<Answer> ExecuteAsync(Command command, CallOptions options)
+    {
+        try
+        {
+            return Check(in command, options.Caller) is { } refusal ? new(refusal) : gateway.ExecuteAsync(command, options);
+        }
+        catch (Exception e)
+        {
+            return new(Defects.After(command.Kind, e, log));
+        }
+    }
+
+    /// <inheritdoc/>
+    public ValueTask<Answer> GetAsync(ReadOnlyMemory<byte> key, CallOptions options)
+    {
+        try
+        {
+            return Check(Command.Get(key), options.Caller) is { } refusal ? new(refusal) : gateway.GetAsync(key, options);
+        }
+        catch (Exception e)
+        {
+            return new(Defects.After(CommandKind.Get, e, log));
+        }
+    }
+
+    /// <inheritdoc/>
+    public async Task<Answer[]> ExecuteManyAsync(IReadOnlyList<Command> commands, CallOptions options)
+    {
+        try
+        {
+            return await (gate is null ? gateway.ExecuteManyAsync(commands, options) : ExecuteAllowedAsync(commands, options));
+        }
+        catch (Exception e)
+        {
+            var write = Defects.After(CommandKind.Put, e, log);
+            var read = write with { Result = CommandResult.Of(ResultCode.Internal) };
+            return [.. commands.Select(command => command.Kind == CommandKind.Get ? read : write)];
+        }
+    }
+
+    /// <inheritdoc/>
+    public ValueTask<ScanAnswer> ScanAsync(ScanRequest request, CallOptions options) =>
+        ReadAsync([request.Prefix], "list", options, () => gateway.ScanAsync(request, options));
+
+    /// <inheritdoc/>
+    public ValueTask<ScanAnswer> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CallOptions options) =>
+        ReadAsync(keys, "get together", options, () => gateway.GetManyAsync(keys, options));
+
+    private async ValueTask<ScanAnswer> ReadAsync(
+        IReadOnlyList<ReadOnlyMemory<byte>> prefixes, string what, CallOptions options, Func<ValueTask<ScanAnswer>> read)
+    {
+        try
+        {
+            foreach (var prefix in prefixes)
+            {
+                if (gate?.Check(options.Caller, isWrite: false, prefix.Span, what) is { } refusal)
+                {
+                    return new ScanAnswer(CodeOf(refusal), [], null, default, default, null, refusal.Detail);
+                }
+            }
+
+            return await read();
+        }
+        catch (Exception e)
+        {
+            return new ScanAnswer(Defects.After(CommandKind.Get, e, log).Result.Code, [], null, default, default, null, null);
+        }
+    }
+
+    private async Task<Answer[]> ExecuteAllowedAsync(IReadOnlyList<Command> commands, CallOptions options)
+    {
+        var answers = new Answer[commands.Count];
+        var (allowed, places) = (new List<Command>(commands.Count), new List<int>(commands.Count));
+        for (var i = 0; i < commands.Count; i++)
+        {
+            var command = commands[i];
+            if (Check(in command, options.Caller) is { } refusal)
+            {
+                answers[i] = refusal;
+            }
+            else
+            {
+                allowed.Add(command);
+                places.Add(i);
+            }
+        }
+
+        if (allowed.Count == commands.Count)
+        {
+            return await gateway.ExecuteManyAsync(commands, options);
+        }
+
+        var done = allowed.Count == 0 ? [] : await gateway.ExecuteManyAsync(allowed, options);
+        for (var i = 0; i < done.Length; i++)
+        {
+            answers[places[i]] = done[i];
+        }
+
+        return answers;
+    }
+
+    private static ResultCode CodeOf(GateRefusal refusal) =>
+        refusal.Code == GateCode.Unknown ? ResultCode.NoQuorum : ResultCode.Forbidden;
+
+    private static Answer Refused(GateRefusal refusal) =>
+        new(CommandResult.Of(CodeOf(refusal)), default, default, null, refusal.Detail);
+
+    private Answer? Check(in Command command, Caller? caller)
+    {
+        if (gate is null)
+        {
+            return null;
+        }
+
+        try
+        {
+            switch (command.Kind)
+            {
+                case CommandKind.Atomic:
+                    return AtomicBatch.CommandsOf(in command)
+                        .Select(part => Check(in part, caller)).FirstOrDefault(static refusal => refusal is not null);
+                case CommandKind.Run:
+                    return CheckScript(gate, in command, caller);
+            }
+        }
+        catch (MalformedPayloadException)
+        {
+            return new Answer(CommandResult.Of(ResultCode.BadRequest), default, default, null, null);
+        }
+
+        // Idempotency keys of a backup belong to all keys of a slot.
+        return command.Kind == CommandKind.LearnKeys
+            ? gate.Check(caller, isWrite: true, [], "restore idempotency keys") is { } objection ? Refused(objection) : null
+            : gate.Check(
+                caller, isWrite: command.Kind is not (CommandKind.Get or CommandKind.Check), command.Key.Span,
+                Names[command.Kind]) is { } refused ? Refused(refused) : null;
+    }
+
+    private static Answer? CheckScript(Gate gate, in Command script, Caller? caller)
+    {
+        foreach (var (key, _) in RedisScript.WatchedOf(in script))
+        {
+            if (gate.Check(caller, isWrite: false, key.Span, "watch") is { } refusal)
+            {
+                return Refused(refusal);
+            }
+        }
+
+        foreach (var (command, arguments) in RedisScript.CommandsOf(in script))
+        {
+            foreach (var key in command.KeysOf(arguments))
+            {
+                if (gate.Check(caller, command.IsWrite, key.Span, command.Name) is { } refusal)
+                {
+                    return Refused(refusal);
+                }
+            }
+        }
+
+        return null;
+    }
+}

@@ -137,12 +137,12 @@ measure_redis() {
     measure redis "${server[*]}" load
 }
 
-# One server: Garnet can't wait for a replica.
+# One server: Garnet cannot wait for a replica. Each write blocks a thread, and its native device needs a newer glibc than Debian 12 has.
 measure_garnet() {
     local server
     ports server
     start g garnet-server --port "${server[0]}" --bind 127.0.0.1 --checkpointdir "$work/g" --memory 1g --index 64m \
-        --aof --aof-commit-freq 0 --aof-commit-wait
+        --aof --aof-commit-freq 0 --aof-commit-wait --device-type RandomAccess --minthreads 300
     until_ready "exec 3<>/dev/tcp/127.0.0.1/${server[0]}"
     measure garnet "${server[0]}" "${clients[@]}"
     measure garnet "${server[0]}" load

@@ -85,7 +85,7 @@ public readonly record struct CallOptions(bool Forward, bool Stale, int TimeoutM
 /// <param name="Result">The result.</param>
 /// <param name="Shard">The shard asked.</param>
 /// <param name="Leader">The shard's leader, as a hint for NotLeader. None if unknown.</param>
-/// <param name="LeaderHttp">The leader's HTTP address (<c>HOST:PORT</c>), or null.</param>
+/// <param name="LeaderHttp">For an error: the leader's HTTP address (<c>HOST:PORT</c>), or null.</param>
 /// <param name="Detail">For an error: an explanation for users, or null.</param>
 public readonly record struct Answer(CommandResult Result, ShardId Shard, NodeId Leader, string? LeaderHttp, string? Detail)
 {

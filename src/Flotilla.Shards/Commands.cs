@@ -285,8 +285,8 @@ public readonly record struct ScanRequest(ReadOnlyMemory<byte> From, ReadOnlyMem
     public const int MaxKeys = 1000;
 
     /// <summary>
-    /// Reads only these 1 to <see cref="MaxKeys"/> keys, all from one state. They are distinct and in key order;
-    /// missing records are left out. <c>From</c> and <c>Prefix</c> are then ignored. Null for a scan.
+    /// Reads only these 1 to <see cref="MaxKeys"/> keys, all from one state and in this order. Between nodes they are distinct and
+    /// sorted. Missing records are left out. <c>From</c> and <c>Prefix</c> are then ignored. Null for a scan.
     /// </summary>
     public IReadOnlyList<ReadOnlyMemory<byte>>? Keys { get; init; }
 }

@@ -30,8 +30,11 @@ internal static class ScanPages
         {
             foreach (var key in keys)
             {
-                if (records.TryGet(key.Span, out var record)
-                    && !collector.Visit(key.Span, record.Value.Span, record.Version, record.ExpiresAtMs))
+                if (records.TryGet(key.Span, out var record) && collector.Admits(key.Span, record.Value.Length, record.ExpiresAtMs))
+                {
+                    collector.Records.Add(record with { Key = key, Value = record.KeepValue() });
+                }
+                else if (collector.More)
                 {
                     break;
                 }
@@ -49,31 +52,35 @@ internal static class ScanPages
         private readonly int _maxBytes = Math.Min(request.MaxBytes, MaxPageBytes);
         private long _bytes;
 
-        public List<Record> Records { get; } = [];
+        public List<Record> Records { get; } = new(request.Keys?.Count ?? 0);
 
         public bool More { get; private set; }
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
-            if (StateMachine.IsExpired(expiresAtMs, logTimeMs) || !slots.Contains(Slot.Of(key)))
+            if (Admits(key, value.Length, expiresAtMs))
             {
-                return true;
+                // One array for key and value halves the allocations.
+                var copy = new byte[key.Length + value.Length];
+                key.CopyTo(copy);
+                value.CopyTo(copy.AsSpan(key.Length));
+                Records.Add(new Record(copy.AsMemory(0, key.Length), copy.AsMemory(key.Length), version, expiresAtMs));
             }
 
-            var bytes = key.Length + value.Length + RecordOverheadBytes;
-            if (Records.Count == request.Limit || (Records.Count > 0 && _bytes + bytes > _maxBytes))
+            return !More;
+        }
+
+        /// <summary>Whether a record is the next one of the page. Sets <see cref="More"/> if it would be, but the page is full.</summary>
+        public bool Admits(ReadOnlySpan<byte> key, int valueBytes, long expiresAtMs)
+        {
+            if (StateMachine.IsExpired(expiresAtMs, logTimeMs) || !slots.Contains(Slot.Of(key)))
             {
-                More = true;
                 return false;
             }
 
-            // One array for key and value halves the allocations.
-            var copy = new byte[key.Length + value.Length];
-            key.CopyTo(copy);
-            value.CopyTo(copy.AsSpan(key.Length));
-            Records.Add(new Record(copy.AsMemory(0, key.Length), copy.AsMemory(key.Length), version, expiresAtMs));
-            _bytes += bytes;
-            return true;
+            _bytes += key.Length + valueBytes + RecordOverheadBytes;
+            More = Records.Count == request.Limit || (Records.Count > 0 && _bytes > _maxBytes);
+            return !More;
         }
     }
 }

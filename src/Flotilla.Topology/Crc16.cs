@@ -6,16 +6,22 @@ namespace Flotilla.Topology;
 /// </summary>
 public static class Crc16
 {
+    // Row n is the checksum of a byte that n zero bytes follow. So four bytes need four lookups that don't wait for each other.
     private static readonly ushort[] Table = MakeTable();
 
     /// <summary>The checksum of <paramref name="data"/>; 0 for nothing.</summary>
     public static ushort Compute(ReadOnlySpan<byte> data)
     {
         var table = Table;
-        uint crc = 0;
+        var crc = 0;
+        for (; data.Length >= 4; data = data[4..])
+        {
+            crc = table[768 + (byte)((crc >> 8) ^ data[0])] ^ table[512 + (byte)(crc ^ data[1])] ^ table[256 + data[2]] ^ table[data[3]];
+        }
+
         foreach (var b in data)
         {
-            crc = ((crc << 8) ^ table[(byte)((crc >> 8) ^ b)]) & 0xFFFF;
+            crc = (ushort)((crc << 8) ^ table[(byte)((crc >> 8) ^ b)]);
         }
 
         return (ushort)crc;
@@ -23,10 +29,10 @@ public static class Crc16
 
     private static ushort[] MakeTable()
     {
-        var table = new ushort[256];
+        var table = new ushort[4 * 256];
         for (var i = 0; i < table.Length; i++)
         {
-            var crc = i << 8;
+            var crc = i < 256 ? i << 8 : table[i - 256];
             for (var bit = 0; bit < 8; bit++)
             {
                 crc = (crc & 0x8000) != 0 ? (crc << 1) ^ 0x1021 : crc << 1;

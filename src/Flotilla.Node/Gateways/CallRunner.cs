@@ -1,4 +1,3 @@
-using System.Runtime.CompilerServices;
 using Flotilla.Calls;
 using Flotilla.Calls.Sessions;
 using Flotilla.Raft;
@@ -18,9 +17,8 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     /// <summary>The process stops, so waiting calls end without an answer.</summary>
     public bool HasEnded => _ended.IsCancellationRequested;
 
-    /// <summary>Executes one call.</summary>
-    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
-    public async ValueTask<Outcome> RunAsync(ClientCall call)
+    /// <summary>Executes one call, until it has its <see cref="ClientCall.Outcome"/>.</summary>
+    public async Task RunAsync(ClientCall call)
     {
         var step = Go(call, null, out var housekept);
         while (step != Step.Done)
@@ -35,8 +33,6 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
                 step = Go(call, null, out housekept);
             }
         }
-
-        return call.Outcome;
     }
 
     /// <summary>
@@ -219,8 +215,8 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
 
     private async Task HousekeepAsync(ClientCall call)
     {
-        var outcome = await RunAsync(call);
-        if (outcome.Code == ResultCode.Ok && call.Attempt.Command.Kind == CommandKind.OpenSession)
+        await RunAsync(call);
+        if (call.Outcome.Code == ResultCode.Ok && call.Attempt.Command.Kind == CommandKind.OpenSession)
         {
             NodeMetrics.SessionsOpened.Add(1);
         }

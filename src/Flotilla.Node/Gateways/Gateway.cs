@@ -1,4 +1,3 @@
-using System.Runtime.CompilerServices;
 using Flotilla.Calls;
 using Flotilla.Calls.Sessions;
 using Flotilla.Node.Cluster;
@@ -59,19 +58,28 @@ internal sealed class Gateway : IGateway, IDisposable
     public ClusterView View => _views.Now;
 
     /// <inheritdoc/>
-    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
     public async ValueTask<Answer> ExecuteAsync(Command command, CallOptions options)
     {
+        Interlocked.Increment(ref _underWay);
         try
         {
             var began = NodeClock.Now;
-            return RefusalOf(ref command, options) is { } refusal
-                ? ToAnswer(command, began, refusal, options)
-                : ToAnswer(command, began, ToldOf(in command, await RunAsync(CallOf(in command, options, began)), options), options);
+            if (RefusalOf(ref command, options) is { } refusal)
+            {
+                return ToAnswer(in command, began, in refusal, options);
+            }
+
+            var call = CallOf(in command, options, began);
+            await _runner.RunAsync(call);
+            return ToAnswer(in command, began, ToldOf(in command, in call.Outcome, options), options);
         }
         catch (Exception e)
         {
             return Defects.After(command.Kind, e, _log);
+        }
+        finally
+        {
+            Interlocked.Decrement(ref _underWay);
         }
     }
 
@@ -82,56 +90,28 @@ internal sealed class Gateway : IGateway, IDisposable
     public async Task<Answer[]> ExecuteManyAsync(IReadOnlyList<Command> commands, CallOptions options)
     {
         var start = NodeClock.Now; // The timeout is for the whole batch, so later commands get no extra time.
-        var answers = new Answer[commands.Count];
-        var together = new List<(int Place, Command Command, ClientCall Call)>();
-
-        // For each key under way: whether it is read. A read and a write of one key must go one after the other.
+        var (answers, isAnswered) = (new Answer[commands.Count], new bool[commands.Count]);
         var gets = commands.Count(static command => command.Kind == CommandKind.Get);
-        var reads = gets > 0 && gets < commands.Count ? new Dictionary<ReadOnlyMemory<byte>, bool>(KeyComparer.Instance) : null;
-        using var fetched = gets > 1 ? new FetchedValues(_fetched) : null;
-        Func<int, bool>? tryHold = fetched is null ? null : fetched.TryHold;
-        for (var i = 0; i < answers.Length; i++)
+        Interlocked.Add(ref _underWay, answers.Length);
+        try
         {
-            var command = commands[i];
-            if (RefusalOf(ref command, options) is { } refusal)
+            if (gets == answers.Length)
             {
-                answers[i] = ToAnswer(command, start, refusal, options);
-                continue;
+                var how = new Ask(default, default, options.Stale, options.Forward, DeadlineOf(start, options));
+                await LocalGets.RunAsync(commands, _cluster.Table, _targets, how, (place, route, outcome) =>
+                    (answers[place], isAnswered[place]) = (ToAnswer(isRead: true, route, start, in outcome, options), true));
             }
 
-            var isRead = command.Kind == CommandKind.Get;
-            if (together.Count == MaxTogether || (reads is not null && reads.TryGetValue(command.Key, out var other) && other != isRead))
+            if (isAnswered.Contains(false))
             {
-                await RunTogetherAsync();
+                await CallAllAsync(commands, options, start, gets, answers, isAnswered);
             }
 
-            reads?.TryAdd(command.Key, isRead);
-            together.Add((i, command, CallOf(in command, options, start, tryHold)));
+            return answers;
         }
-
-        await RunTogetherAsync();
-        return answers;
-
-        async Task RunTogetherAsync()
+        finally
         {
-            var began = NodeClock.Now;
-            Interlocked.Add(ref _underWay, together.Count);
-            try
-            {
-                await _runner.RunAsync([.. together.Select(static one => one.Call)]);
-            }
-            finally
-            {
-                Interlocked.Add(ref _underWay, -together.Count);
-            }
-
-            foreach (var (place, command, call) in together)
-            {
-                answers[place] = ToAnswer(command, began, ToldOf(in command, call.Outcome, options), options);
-            }
-
-            together.Clear();
-            reads?.Clear();
+            Interlocked.Add(ref _underWay, -answers.Length);
         }
     }
 
@@ -175,6 +155,60 @@ internal sealed class Gateway : IGateway, IDisposable
 
     /// <summary>The process stops: ends the waiting calls, because no attempt gets an answer any more.</summary>
     public void Dispose() => _runner.Dispose();
+
+    /// <summary>Makes a call of each command of a batch that has no answer yet.</summary>
+    private async Task CallAllAsync(
+        IReadOnlyList<Command> commands, CallOptions options, Instant start, int gets, Answer[] answers, bool[] isAnswered)
+    {
+        var calls = new List<ClientCall>(Math.Min(answers.Length, MaxTogether));
+        var asked = new List<(int Place, Command Command)>(calls.Capacity);
+
+        // For each key under way: whether it is read. A read and a write of one key must go one after the other.
+        var reads = gets > 0 && gets < commands.Count ? new Dictionary<ReadOnlyMemory<byte>, bool>(KeyComparer.Instance) : null;
+        using var fetched = gets > 1 ? new FetchedValues(_fetched) : null;
+        Func<int, bool>? tryHold = fetched is null ? null : fetched.TryHold;
+        for (var i = 0; i < answers.Length; i++)
+        {
+            var command = commands[i];
+            if (isAnswered[i])
+            {
+                continue;
+            }
+
+            if (RefusalOf(ref command, options) is { } refusal)
+            {
+                answers[i] = ToAnswer(command, start, refusal, options);
+                continue;
+            }
+
+            var isRead = command.Kind == CommandKind.Get;
+            if (calls.Count == MaxTogether || (reads is not null && reads.TryGetValue(command.Key, out var other) && other != isRead))
+            {
+                await RunTogetherAsync();
+            }
+
+            reads?.TryAdd(command.Key, isRead);
+            calls.Add(CallOf(in command, options, start, tryHold));
+            asked.Add((i, command));
+        }
+
+        await RunTogetherAsync();
+
+        async Task RunTogetherAsync()
+        {
+            var began = NodeClock.Now;
+            await _runner.RunAsync(calls);
+            for (var i = 0; i < calls.Count; i++)
+            {
+                var (place, command) = asked[i];
+                answers[place] = ToAnswer(in command, began, ToldOf(in command, in calls[i].Outcome, options), options);
+            }
+
+            calls.Clear();
+            asked.Clear();
+            reads?.Clear();
+        }
+    }
 
     private const string EmptyKey = "a key must not be empty";
     private const string OnlyStale = "in mode async one replica answers with what it has, which may not be the newest. "
@@ -261,13 +295,15 @@ internal sealed class Gateway : IGateway, IDisposable
         return _cluster.WithMissing(why, route);
     }
 
-    private Answer ToAnswer(in Command command, Instant began, in Outcome outcome, CallOptions options)
+    private Answer ToAnswer(in Command command, Instant began, in Outcome outcome, CallOptions options) =>
+        ToAnswer(command.Kind == CommandKind.Get, _cluster.Table.Of(command.Key.Span), began, in outcome, options);
+
+    private Answer ToAnswer(bool isRead, ShardRoute? route, Instant began, in Outcome outcome, CallOptions options)
     {
-        var isRead = command.Kind == CommandKind.Get;
         Count(isRead ? CallKind.Get : CallKind.Command, outcome.Code, began);
-        var route = _cluster.Table.Of(command.Key.Span);
         var detail = WithMissing(outcome.Code, outcome.Detail, route);
-        return new Answer(outcome.Result, route?.Shard ?? default, outcome.Leader, _cluster.HttpOf(outcome.Leader), detail)
+        var hint = outcome.Code is ResultCode.Ok or ResultCode.NotFound ? null : _cluster.HttpOf(outcome.Leader);
+        return new Answer(outcome.Result, route?.Shard ?? default, outcome.Leader, hint, detail)
         {
             Mode = outcome.Mode ?? route?.Facts.Mode,
             IsStale = (isRead && options.Stale) || outcome.Mode == ShardMode.Async,
@@ -275,15 +311,14 @@ internal sealed class Gateway : IGateway, IDisposable
         };
     }
 
-    private ValueTask<Outcome> ReadAsync(Ask ask) => RunAsync(new ReadCall(_targets, in ask));
-
-    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
-    private async ValueTask<Outcome> RunAsync(ClientCall call)
+    private async ValueTask<Outcome> ReadAsync(Ask ask)
     {
+        var call = new ReadCall(_targets, in ask);
         Interlocked.Increment(ref _underWay);
         try
         {
-            return await _runner.RunAsync(call);
+            await _runner.RunAsync(call);
+            return call.Outcome;
         }
         finally
         {

@@ -156,7 +156,7 @@ internal sealed class RedisClient : IDisposable
     }
 
     /// <summary>Carries out the commands that wait for each other, and sends the replies if there are many.</summary>
-    public async ValueTask FinishPipelineAsync()
+    private async ValueTask FinishPipelineAsync()
     {
         await _pipeline.FinishAsync();
         await FlushAsync(FlushBytes);
@@ -243,7 +243,7 @@ internal sealed class RedisClient : IDisposable
             await RunAsync(command);
         }
 
-        await FinishPipelineAsync();
+        await _pipeline.FinishAsync();
         _failure ??= _stream.Commands.Error is { } error ? $"ERR {error}" : null;
         if (_failure is not null)
         {

@@ -127,7 +127,7 @@ public sealed class Ownership
     internal OutgoingMove FrozenBy(Slot slot) => Outgoing.First(m => m.Phase == OutgoingPhase.Frozen && m.Slots.Slots.Contains(slot));
 
     /// <summary>The slots that the shard serves: owned and not frozen.</summary>
-    internal SlotSet Served => Slots.Slots.Except(Frozen);
+    internal SlotSet Served => Frozen.IsEmpty ? Slots.Slots : Slots.Slots.Except(Frozen);
 
     /// <summary>Whether the shard owns all these slots with these epochs.</summary>
     internal bool Owns(SlotEpochs slots)

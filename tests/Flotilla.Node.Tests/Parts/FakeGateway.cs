@@ -21,8 +21,12 @@ internal sealed class FakeGateway : IDisposable
 
     public CallRunner Runner { get; }
 
-    public Task<Outcome> RunAsync(Command command, int timeoutMs) =>
-        Runner.RunAsync(new WriteCall(_book, Asked(command, timeoutMs))).AsTask();
+    public async Task<Outcome> RunAsync(Command command, int timeoutMs)
+    {
+        var call = new WriteCall(_book, Asked(command, timeoutMs));
+        await Runner.RunAsync(call);
+        return call.Outcome;
+    }
 
     public async Task<Outcome[]> RunAsync(IEnumerable<Command> commands, int timeoutMs)
     {

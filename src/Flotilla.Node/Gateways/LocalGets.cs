@@ -1,0 +1,113 @@
+using Flotilla.Calls;
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Shards;
+using Flotilla.Topology;
+using Flotilla.Topology.Descriptors;
+
+namespace Flotilla.Node.Gateways;
+
+/// <summary>
+/// The gets of one batch for one replica of this node, read as one page. That costs a third of a call for each get. It is only a first
+/// try: a get that the page does not answer becomes a call like any other, which is safe for a read.
+/// </summary>
+internal sealed class LocalGets
+{
+    /// <summary>The most bytes of a page. Gets behind its end become calls.</summary>
+    private const int PageBytes = 256 << 10;
+
+    private readonly ShardRoute _route;
+    private readonly List<(int Place, Slot Slot)> _gets;
+    private readonly List<ReadOnlyMemory<byte>> _keys;
+    private ValueTask<Outcome> _page;
+
+    private LocalGets(ShardRoute route, int expected) => (_route, _gets, _keys) = (route, new(expected), new(expected));
+
+    /// <summary>Answers the gets that it can.</summary>
+    /// <param name="gets">A batch of gets.</param>
+    /// <param name="table">The routing table.</param>
+    /// <param name="targets">Says whether a shard is read here.</param>
+    /// <param name="how">All of the request but its keys.</param>
+    /// <param name="answer">Gets the place in the batch, the shard and the outcome.</param>
+    public static async ValueTask RunAsync(
+        IReadOnlyList<Command> gets, RoutingTable table, Targets targets, Ask how, Action<int, ShardRoute, Outcome> answer)
+    {
+        var groups = Group(gets, table);
+        groups.RemoveAll(group => !group.TryBegin(targets, in how));
+        foreach (var group in groups)
+        {
+            group._route.Hosted?.Loop.Go();
+        }
+
+        foreach (var group in groups)
+        {
+            group.Answer(await group._page, answer);
+        }
+    }
+
+    private static List<LocalGets> Group(IReadOnlyList<Command> gets, RoutingTable table)
+    {
+        var groups = new List<LocalGets>();
+        var byShard = new Dictionary<ShardRoute, LocalGets>();
+        for (var place = 0; place < gets.Count; place++)
+        {
+            var key = gets[place].Key;
+            var slot = Slot.Of(key.Span);
+            if (key.IsEmpty || table.Of(slot) is not { Local: not null } route)
+            {
+                continue;
+            }
+
+            if (!byShard.TryGetValue(route, out var group) || group._keys.Count == ScanRequest.MaxKeys)
+            {
+                groups.Add(byShard[route] = group = new LocalGets(route, (2 * gets.Count / table.Shards.Count) + 1));
+            }
+
+            group._gets.Add((place, slot));
+            group._keys.Add(key);
+        }
+
+        return groups;
+    }
+
+    private bool TryBegin(Targets targets, in Ask how)
+    {
+        var ask = how with { Shard = _route.Shard, Page = new ScanRequest(default, default, _keys.Count, PageBytes) { Keys = _keys } };
+        if (targets.Choose(in ask, default, 0) is not { Place: Place.Here, IsOpen: false } target || _route.Hosted is not { } local)
+        {
+            return false;
+        }
+
+#pragma warning disable CA2012 // RunAsync awaits it once.
+        _page = Attempts.LocalAsync(local, in ask, target.Leader, more: true);
+#pragma warning restore CA2012
+        return true;
+    }
+
+    private void Answer(in Outcome outcome, Action<int, ShardRoute, Outcome> answer)
+    {
+        if (outcome is not { Page: { Code: ResultCode.Ok } page, Mode: not (ShardMode.Quorum or ShardMode.Async) })
+        {
+            return;
+        }
+
+        // The page has the records in the order of the keys, without the missing ones, and only those of the slots that it names.
+        var next = 0;
+        for (var i = 0; i < _gets.Count && (next < page.Records.Count || !page.More); i++)
+        {
+            if (!page.Slots.Contains(_gets[i].Slot))
+            {
+                continue;
+            }
+
+            var result = CommandResult.Of(ResultCode.NotFound);
+            if (next < page.Records.Count && page.Records[next] is var record && record.Key.Span.SequenceEqual(_keys[i].Span))
+            {
+                result = new CommandResult(ResultCode.Ok, record.Version, record.Value);
+                next++;
+            }
+
+            answer(_gets[i].Place, _route, new Outcome(result, null, outcome.Leader, null) { Mode = outcome.Mode });
+        }
+    }
+}

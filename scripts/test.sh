@@ -164,7 +164,7 @@ echo "built in $((SECONDS - started)) s"
 results=artifacts/tests/results
 : >"$results"
 others=$(basename -a -s .Tests.csproj tests/*.Tests/*.csproj | sed 's/^Flotilla\.//' | grep -vxE 'Acceptance|Cli|Cluster|Node|Wire')
-side_by_side "Acceptance Cli" "$others Node Console Wire"
+side_by_side "Acceptance Cli Node" "$others Console Wire"
 run_suites Cluster
 
 broken=()

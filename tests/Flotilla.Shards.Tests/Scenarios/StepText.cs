@@ -28,7 +28,7 @@ internal static class StepText
         ShardLogEntry.Begin s => $"Begin to {s.TargetShard} {Of(s.Slots)}",
         ShardLogEntry.Cancel s => $"Cancel {s.Move}",
         ShardLogEntry.Freeze s => $"Freeze {s.Move}",
-        ShardLogEntry.Cede s => $"Release {s.Move}",
+        ShardLogEntry.Cede s => $"Cede {s.Move}",
         ShardLogEntry.Unfreeze s => $"Unfreeze {s.Move}",
         ShardLogEntry.Close s => $"Close {s.Move}",
         ShardLogEntry.Receive s => $"Receive {Of(s.Id)} {s.Attempt} {Of(s.Slots)}",

@@ -72,13 +72,18 @@ public sealed class SocketLoopTests : IAsyncDisposable
         var serving = Task.Run(
             async () =>
             {
-                _ = await server.ReadAsync(new byte[1], Cancel);
+                // The loop may end a read before this thread has begun to await it.
+                while (SocketLoop.Current is null)
+                {
+                    _ = client.Send([1]);
+                    _ = await server.ReadAsync(new byte[1], Cancel);
+                }
+
                 steps.Add($"put off: {SocketLoop.TryPutOff(wake)} {SocketLoop.TryPutOff(wake)}");
                 steps.Add($"{await result.Result} on the loop: {SocketLoop.Current == _loop}");
             },
             Cancel);
         Assert.False(SocketLoop.TryPutOff(wake));
-        client.Send([1]);
         await woken.Task.WaitAsync(Patience, Cancel);
         result.Set(7);
         await serving.WaitAsync(Patience, Cancel);

@@ -4,8 +4,9 @@
 pids=()
 
 # Flags of flotilla bench for a steady load beside a change. The long run (scripts/soak.sh) takes all that the machine gives.
-steady=(--rate 500)
-[ -z "${FLOTILLA_SOAK:-}" ] || steady=()
+# It waits for answers as long as other clients do: by default it counts a pause of 0.5 s as errors, and a busy machine has those.
+steady=(--op-timeout 5s)
+[ -n "${FLOTILLA_SOAK:-}" ] || steady+=(--rate 500)
 
 fail() {
     echo "not accepted: $1" >&2

@@ -163,7 +163,10 @@ internal sealed class Pipeline(RedisClient client)
         for (var i = 1; i < command.Count; i++)
         {
             var length = command[i].Length;
-            if (entry.IsKey(i, command.Count) ? length == 0 || length > options.MaxKeyBytes : length > options.MaxValueBytes)
+            var problem = entry.IsKey(i, command.Count)
+                ? RecordRules.KeyProblem(length, CommandKind.Put, options.MaxKeyBytes, out _)
+                : RecordRules.ValueProblem(length, options.MaxValueBytes);
+            if (problem is not null)
             {
                 return false;
             }

@@ -195,6 +195,17 @@ public sealed class MembershipTests
     }
 
     [Fact]
+    public async Task The_removal_of_a_node_waits_until_a_shard_that_was_just_created_there_has_another_voter()
+    {
+        await using var cluster = await TestCluster.StartAsync(3, shards: 1);
+        var (changes, born) = (cluster[2].Changes, new ShardId(2));
+        Assert.Equal(ChangeCode.Done, (await changes.AddShardAsync(born, cluster.OptionsOf(2).Http)).Code);
+        await Eventually.IsTrueAsync(() => cluster[2].Gateway.View.Shards.Any(s => s.Shard == born), "the node knows its new shard");
+
+        Assert.Equal(ChangeCode.Done, (await changes.RemoveNodeAsync(TestCluster.Id(2), ShardChoice.One(born), Patience)).Code);
+    }
+
+    [Fact]
     public async Task A_removal_that_would_stop_a_shard_is_refused_before_it_begins()
     {
         await using var cluster = await TestCluster.StartAsync(3, shards: 1);

@@ -144,8 +144,8 @@ until_true "the renewed certificate counts" shows_new_certificate
 ./flotilla bench --duration 20s --clients 4 --exactly-once "${steady[@]}" > bench.log 2>&1 &
 load=$!
 follow docs/membership.md
-wait "$load" || fail "clients met errors while nodes came and went"
-! grep -qE 'errors ([1-9]|\()' bench.log || fail "clients met errors while nodes came and went"
+wait "$load" && ! grep -qE 'errors ([1-9]|\()' bench.log ||
+    fail "clients met errors while nodes came and went: $(grep -v 'errors 0' bench.log)"
 until_true "flotilla status shows no warnings after nodes came and went" has_no_warnings
 : > heard
 follow docs/backup.md

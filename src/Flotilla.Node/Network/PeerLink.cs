@@ -7,6 +7,9 @@ namespace Flotilla.Node.Network;
 /// <summary>The connection to one other process, with or without an open stream. Thread-safe.</summary>
 internal sealed class PeerLink(NodeId peer, bool isRouter)
 {
+    private const int MaxComplaints = 8;
+
+    private volatile string[] _complaints = [];
     private PeerSession? _session;
     private string? _address;
     private int _dialling;
@@ -39,11 +42,25 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     /// <summary>The thumbprint of the own certificate with which the open stream began; null without TLS.</summary>
     public string? Shown { get; set; }
 
-    /// <summary>The dialler's last log message, so that it does not repeat itself.</summary>
-    public string? LastComplaint { get; set; }
+    /// <summary>The last reason why the peer can't be reached; null once a stream has opened.</summary>
+    public string? LastComplaint => _complaints is [.., var last] ? last : null;
 
     /// <summary>A dialler keeps the stream open.</summary>
     public bool IsDialled => Volatile.Read(ref _dialling) != 0;
+
+    /// <summary>
+    /// Notes why the peer can't be reached, and returns true if that is news. A machine that is off gives two reasons in turn:
+    /// no answer, and no route.
+    /// </summary>
+    public bool Complain(string reason)
+    {
+        var known = _complaints;
+        _complaints = [.. known.Where(other => other != reason).TakeLast(MaxComplaints - 1), reason];
+        return !known.Contains(reason);
+    }
+
+    /// <summary>A stream has opened, so every reason is news again.</summary>
+    public void ForgetComplaints() => _complaints = [];
 
     /// <summary>Returns true the first time: the caller then becomes the dialler.</summary>
     public bool BeginDialling() => Interlocked.Exchange(ref _dialling, 1) == 0;

@@ -47,10 +47,9 @@ internal sealed partial class PeerTransport
             {
                 // Try again after any exception, because without a dialler this peer would be cut off for good.
                 _refusal = e is HandshakeException ? e.Message : _refusal;
-                if (!_stop.IsCancellationRequested && link.LastComplaint != e.Message)
+                if (!_stop.IsCancellationRequested && link.Complain(e.Message))
                 {
-                    link.LastComplaint = e.Message;
-                    _log.CannotReachPeer(link.Peer, link.Address ?? "?", e.Message);
+                    _log.CannotReachPeer(link.Peer, link.Address ?? "?", e.Message.TrimEnd('.'));
                 }
             }
 

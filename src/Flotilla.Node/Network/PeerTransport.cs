@@ -360,7 +360,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
             throw new HandshakeException(reason);
         }
 
-        link.LastComplaint = null;
+        link.ForgetComplaints();
         link.Shown = Credentials?.Set.Thumbprint;
         _log.PeerUp(link.Peer, session.Remote.BootNumber);
         _events.OnUp(session);

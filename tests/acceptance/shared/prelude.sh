@@ -9,11 +9,11 @@ steady=(--op-timeout 5s)
 [ -n "${FLOTILLA_SOAK:-}" ] || steady+=(--rate 500)
 
 fail() {
-    echo "not accepted: $1" >&2
     local log
     for log in $logs; do
         [ ! -e "$log" ] || { echo "--- the end of $log:" >&2; tail -n 15 "$log" >&2; }
     done
+    echo "not accepted: $1" >&2 # Last, since a summary shows only the end.
     exit 1
 }
 

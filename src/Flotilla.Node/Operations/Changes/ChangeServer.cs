@@ -401,6 +401,8 @@ internal sealed class ChangeServer(
         return replica.RemoveMember(id, clock) switch
         {
             ChangeOutcome.Accepted or ChangeOutcome.AlreadyDone => (new ChangeReply(ChangeCode.UnderWay, known), $"{id} is being removed"),
+            ChangeOutcome.LastVoter when replica.Ownership.State == ShardState.Joining && !IsSingle => (
+                new ChangeReply(ChangeCode.UnderWay, known), $"it is new, and {id} stays until it has another voter"),
             ChangeOutcome.LastVoter => (
                 new ChangeReply(ChangeCode.LastVoter, known),
                 $"{id} is its last voter, with the only copy of its records: add another node first"),

@@ -25,7 +25,7 @@ internal static class DataRequests
         }
         else if (data.IsWrite)
         {
-            await WriteAsync(client, arguments);
+            Reply(client, await client.Served.Gateway.ExecuteAsync(RedisScript.Of([arguments], []), client.Options));
         }
         else
         {
@@ -45,9 +45,9 @@ internal static class DataRequests
         return arguments;
     }
 
-    private static async ValueTask WriteAsync(RedisClient client, ReadOnlyMemory<byte>[] arguments)
+    /// <summary>Writes the reply to a script of one command.</summary>
+    public static void Reply(RedisClient client, in Answer answer)
     {
-        var answer = await client.Served.Gateway.ExecuteAsync(RedisScript.Of([arguments], []), client.Options);
         if (answer.Result.Code == ResultCode.Ok)
         {
             client.Reply.WriteEncoded(RedisScript.RepliesOf(answer.Result)[0].Span);

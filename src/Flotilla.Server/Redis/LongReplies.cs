@@ -43,7 +43,7 @@ internal static class LongReplies
         return bytes > UnderWay.Small;
     }
 
-    /// <summary>Sends the values of answers that <see cref="AreLong"/>, one after the other.</summary>
+    /// <summary>Sends the values of answers to gets that have no error, one after the other.</summary>
     public static async ValueTask SendAsync(RedisClient client, ArraySegment<Answer> answers, bool isArray)
     {
         if (isArray)

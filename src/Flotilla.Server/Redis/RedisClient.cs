@@ -297,7 +297,12 @@ internal sealed class RedisClient : IDisposable
         var entry = RedisCommand.Find(command, out var refusal);
         refusal ??= Refusal(entry!, command);
         LastCommand = entry?.Name ?? "unknown";
-        if (Transaction.IsOpen || refusal is not null || !_pipeline.TryAdd(entry!, command))
+        var isAlone = Transaction.IsOpen || refusal is not null;
+        if (!isAlone && OneSlot.Has(entry!, command) && await TryRunAtomicallyAsync(entry!, command))
+        {
+            await FlushAsync(FlushBytes);
+        }
+        else if (isAlone || !_pipeline.TryAdd(entry!, command))
         {
             await FinishPipelineAsync();
             await RunAloneAsync(entry, command, refusal);
@@ -312,6 +317,12 @@ internal sealed class RedisClient : IDisposable
             await FinishPipelineAsync();
             Silence = ReplySilence.None;
         }
+    }
+
+    private async ValueTask<bool> TryRunAtomicallyAsync(RedisCommand entry, RespCommand command)
+    {
+        await FinishPipelineAsync();
+        return await OneSlot.TryRunAsync(this, entry, command);
     }
 
     private async ValueTask RunAloneAsync(RedisCommand? entry, RespCommand command, string? refusal)

@@ -118,6 +118,22 @@ public sealed class RedisClientTests
     }
 
     [Fact]
+    public async Task An_MSET_in_one_slot_is_one_write_unless_it_is_too_long()
+    {
+        await using var cluster = await StartAsync(nodes: 1);
+        using var client = await RedisConnection.OpenAsync(Of(cluster, 0).Port);
+        Assert.Equal("+OK", await client.AskAsync("MSET {t}a 1 {t}b 2".Split(' ')));
+        var page = await cluster[0].Gateway.GetManyAsync([GatewayText.Bytes("{t}a"), GatewayText.Bytes("{t}b")], CallOptions.Default);
+        Assert.Equal(page.Records[0].Version, page.Records[1].Version);
+        Assert.Equal("*[$2 _ $1 $2]", await client.AskAsync("MGET {t}b {t}none {t}a {t}b".Split(' ')));
+        Assert.Equal(":2", await client.AskAsync("DEL {t}a {t}none {t}b {t}a".Split(' ')));
+
+        var (keys, text) = (Enumerable.Range(0, 6).Select(static i => $"{{t}}{i}").ToArray(), new string('x', 1 << 20));
+        Assert.Equal("+OK", await client.AskAsync(["MSET", .. keys.SelectMany(key => new[] { key, text })]));
+        Assert.Equal($"*[{string.Join(' ', keys.Select(_ => $"${text}"))}]", await client.AskAsync(["MGET", .. keys]));
+    }
+
+    [Fact]
     public async Task A_scan_tells_every_key_at_any_node_while_slots_move_and_a_node_dies()
     {
         await using var cluster = await StartAsync(nodes: 3);
@@ -157,6 +173,8 @@ public sealed class RedisClientTests
         using var client = await RedisConnection.OpenAsync(Of(cluster, 0).Port);
         Assert.Equal("+OK", await client.AskAsync("SET a 1".Split(' ')));
         Assert.Equal("$1", await client.AskAsync("GET a".Split(' ')));
+        Assert.Equal("+OK", await client.AskAsync("MSET {t}a 1 {t}b 2".Split(' ')));
+        Assert.Equal("*[$1 $2]", await client.AskAsync("MGET {t}a {t}b".Split(' ')));
         foreach (var command in new[] { "INCR a", "SET a 2 NX", "APPEND a 1", "HSET h f v", "DEL a" })
         {
             Assert.Matches($"^-ERR .*mode.* {name}", await client.AskAsync(command.Split(' ')));

@@ -358,7 +358,7 @@ internal sealed class RedisClient : IDisposable
         : !entry.IsOpen && Served.Gate is { Mode: AuthMode.On } && Caller?.Identity is null
             ? "NOAUTH Authentication required." + (_caller?.Problem is { } problem ? $" {problem}" : "")
         : Subscriptions.Objection(entry) ?? (Ends.IsCluster ? ClusterCommands.Objection(this, entry, command) : null)
-            ?? LongReplies.Objection(this, entry, command);
+            ?? Patterns.Objection(this, entry, command) ?? LongReplies.Objection(this, entry, command);
 
     private static bool Is(RespCommand command, string name) =>
         System.Text.Ascii.EqualsIgnoreCase(command[0].Span, name);

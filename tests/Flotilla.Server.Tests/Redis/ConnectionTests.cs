@@ -106,6 +106,31 @@ public sealed class ConnectionTests : IAsyncDisposable
         Assert.Equal($"${text}", await client.AskAsync("GETSET", "key", "new"));
     }
 
+    [Theory]
+    [InlineData("KEYS")]
+    [InlineData("SCAN 0 COUNT 5 MATCH")]
+    [InlineData("HSCAN h 0 MATCH")]
+    [InlineData("PUBSUB CHANNELS")]
+    [InlineData("PSUBSCRIBE")]
+    public async Task A_pattern_that_could_delay_all_clients_is_refused(string command)
+    {
+        using var client = await RedisConnection.OpenAsync(await StartAsync());
+        var longest = $"{new string('p', 1000)}*{new string('a', 511)}";
+        Assert.StartsWith("-ERR a pattern may", await client.AskAsync([.. command.Split(' '), $"{longest}b"]), StringComparison.Ordinal);
+        Assert.StartsWith("*[", await client.AskAsync([.. command.Split(' '), longest]), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task No_pattern_gets_into_the_log()
+    {
+        using var client = await RedisConnection.OpenAsync(await StartAsync());
+        Assert.Equal("+OK", await client.AskAsync("MULTI"));
+        Assert.Equal("+QUEUED", await client.AskAsync("HSCAN", "h", "0", "COUNT", "5"));
+        Assert.StartsWith("-ERR HSCAN with MATCH", await client.AskAsync("HSCAN", "h", "0", "MATCH", "*a"), StringComparison.Ordinal);
+        Assert.StartsWith("-EXECABORT ", await client.AskAsync("EXEC"), StringComparison.Ordinal);
+        Assert.Empty(_store.Writes);
+    }
+
     [Fact]
     public async Task A_client_that_has_ended_its_direction_gets_all_replies()
     {

@@ -1,0 +1,47 @@
+using Flotilla.Shards.Redis;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis;
+
+/// <summary>
+/// Bounds the time of <see cref="Glob"/> patterns. A match can take the product of both lengths, and other clients wait meanwhile. In a
+/// transaction it would run on the replicas: all shards of their loop would wait, and again whenever the log is replayed.
+/// </summary>
+internal static class Patterns
+{
+    /// <summary>The most bytes of a pattern from its first special character on.</summary>
+    private const int MaxBytes = 512;
+
+    /// <summary>Why a command is refused because of a pattern; null if it is not.</summary>
+    public static string? Objection(RedisClient client, RedisCommand entry, RespCommand command)
+    {
+        // Options come in pairs of a name and a value.
+        var (first, step) = entry.Plain != PlainCommand.None ? default : entry.Name switch
+        {
+            "keys" or "psubscribe" => (1, 1),
+            "pubsub" when ConnectionCommands.Is(command[1], "channels") => (2, 1),
+            "scan" => (3, 2),
+            "hscan" => (4, 2),
+            _ => default,
+        };
+        for (var i = first; step > 0 && i < command.Count; i += step)
+        {
+            if (step == 2 && !ConnectionCommands.Is(command[i - 1], "match"))
+            {
+                continue;
+            }
+
+            if (entry.Data is not null && client.Transaction.IsOpen)
+            {
+                return "ERR HSCAN with MATCH is not allowed inside a transaction";
+            }
+
+            if (command[i].Length - Glob.PrefixOf(command[i]).Length > MaxBytes)
+            {
+                return $"ERR a pattern may have {MaxBytes} bytes from its first special character on";
+            }
+        }
+
+        return null;
+    }
+}

@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Net.Security;
 using System.Numerics;
 using System.Runtime.CompilerServices;
 using System.Text;
@@ -91,6 +92,29 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay me
 
     /// <summary>All complete commands are answered, so only a long part of a command keeps its memory.</summary>
     public void Release() => ReleaseAbove(PartBytes > FreeBytes ? PartBytes : 0);
+
+    /// <summary>Tells the client that no more replies follow.</summary>
+    /// <param name="dropsRest">
+    /// Also reads and drops what the client still sends. A socket that is closed with unread bytes resets the connection, so a client in
+    /// the middle of a long command would never read its error.
+    /// </param>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public async Task EndAsync(bool dropsRest)
+    {
+        Dispose();
+        using var patience = socket.AbortAfter(StalledMs);
+        if (stream is SslStream tls)
+        {
+            await tls.ShutdownAsync();
+        }
+
+        socket.EndWriting();
+        while (dropsRest && !_hasEnded)
+        {
+            _hasEnded = (await (_aside ?? ReadAsideAsync())).Length == 0;
+            _aside = null;
+        }
+    }
 
     /// <summary>Cuts the connection. Any thread.</summary>
     public void Abort() => socket.Abort();

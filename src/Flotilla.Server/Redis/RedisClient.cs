@@ -123,6 +123,10 @@ internal sealed class RedisClient : IDisposable
                 connection.End();
             }
         }
+
+        Transaction.End();
+        Subscriptions.End();
+        await _stream.EndAsync(dropsRest: _failure is not null && !connection.IsExtra);
     }
 
     /// <summary>Signs in with a token. False if it is not valid.</summary>

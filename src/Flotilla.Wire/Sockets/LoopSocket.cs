@@ -67,19 +67,14 @@ public sealed class LoopSocket : ConnectionStream
         _readable.Set(here: false);
     }
 
+    /// <summary>Tells the other side that no more bytes follow. Reads go on.</summary>
+    public void EndWriting() => Shut(SocketShutdown.Send);
+
     /// <summary>Cuts the connection: reads and writes fail, also those that wait. Any thread.</summary>
     public void Abort()
     {
         _isAborted = true;
-        try
-        {
-            _socket.Shutdown(SocketShutdown.Both);
-        }
-        catch (Exception e) when (e is SocketException or ObjectDisposedException)
-        {
-            // It is closed already.
-        }
-
+        Shut(SocketShutdown.Both);
         EndReading();
         _writable.Set(here: false);
     }
@@ -153,6 +148,18 @@ public sealed class LoopSocket : ConnectionStream
             {
                 return 0;
             }
+        }
+    }
+
+    private void Shut(SocketShutdown how)
+    {
+        try
+        {
+            _socket.Shutdown(how);
+        }
+        catch (Exception e) when (e is SocketException or ObjectDisposedException)
+        {
+            // It is closed already.
         }
     }
 

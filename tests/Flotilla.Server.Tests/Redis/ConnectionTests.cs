@@ -131,6 +131,19 @@ public sealed class ConnectionTests : IAsyncDisposable
         Assert.Empty(_store.Writes);
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task A_client_that_sends_a_far_too_long_value_gets_its_error(bool isTls)
+    {
+        // The value has more bytes than the system keeps for a connection, so the client still sends when the error is written.
+        var port = await StartAsync(isTls);
+        using var client = await (isTls ? RedisConnection.OpenTlsAsync(port, _certificates) : RedisConnection.OpenAsync(port));
+        Assert.Equal("-ERR Protocol error: invalid bulk length", await client.AskAsync("SET", "a", new string('x', 20 << 20)));
+        Assert.Null(await client.ReadAsync());
+        Assert.Empty(_store.Writes);
+    }
+
     [Fact]
     public async Task A_client_that_has_ended_its_direction_gets_all_replies()
     {

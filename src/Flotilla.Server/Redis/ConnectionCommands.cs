@@ -9,6 +9,9 @@ namespace Flotilla.Server.Redis;
 /// <summary>Commands about the connection itself.</summary>
 internal static class ConnectionCommands
 {
+    /// <summary>Names stay as long as their connection, and their memory is not counted.</summary>
+    private const int MaxNameBytes = 1024;
+
     private static readonly string[] Usual = ["noscript", "loading", "stale", "fast"];
 
     public static RedisCommand[] All { get; } =
@@ -323,9 +326,9 @@ internal static class ConnectionCommands
 
     private const string BadName = "ERR Client names cannot contain spaces, newlines or special characters.";
 
-    /// <summary>A text of visible ASCII characters without spaces, as Redis wants names; null for any other.</summary>
-    private static string? NameIn(ReadOnlyMemory<byte> text) =>
-        text.Span.ContainsAnyExceptInRange((byte)'!', (byte)'~') ? null : Encoding.ASCII.GetString(text.Span);
+    /// <summary>A text of visible ASCII characters without spaces, as Redis wants names; null for any other. Cuts a long one.</summary>
+    private static string? NameIn(ReadOnlyMemory<byte> text) => text.Span.ContainsAnyExceptInRange((byte)'!', (byte)'~') ? null
+        : Encoding.ASCII.GetString(text.Span[..Math.Min(text.Length, MaxNameBytes)]);
 
     internal static bool Is(ReadOnlyMemory<byte> text, string word) => Ascii.EqualsIgnoreCase(text.Span, word);
 }

@@ -21,6 +21,9 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// <summary>The bytes of messages that wait for clients.</summary>
     public UnderWay Waiting { get; } = new(maxWaitingBytes);
 
+    /// <summary>The bytes of all subscriptions. They have a limit of their own, so that they leave room for messages.</summary>
+    public UnderWay Subscribed { get; } = new(maxWaitingBytes / 2);
+
     /// <summary>How many patterns have subscribers.</summary>
     public int PatternCount
     {

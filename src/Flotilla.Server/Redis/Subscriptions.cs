@@ -129,6 +129,7 @@ internal sealed class Subscriptions(RedisClient client)
             foreach (var name in names)
             {
                 client.Server.Subscribers.Remove(this, name, isPattern);
+                client.Server.Subscribers.Subscribed.Return(CostOf(name));
             }
 
             names.Clear();
@@ -136,6 +137,9 @@ internal sealed class Subscriptions(RedisClient client)
     }
 
     private static bool IsPattern(RespCommand command) => command[0].Span[0] is (byte)'p' or (byte)'P';
+
+    // A name is kept as two strings and as bytes, in three tables.
+    private static long CostOf(string name) => (5L * name.Length) + 400;
 
     private HashSet<string> Names(bool isPattern) => isPattern ? _patterns : _channels;
 
@@ -149,8 +153,15 @@ internal sealed class Subscriptions(RedisClient client)
         var (own, isPattern) = (client.Subscriptions, IsPattern(command));
         for (var i = 1; i < command.Count; i++)
         {
-            if (own.Names(isPattern).Add(Subscribers.NameOf(command[i])))
+            var name = Subscribers.NameOf(command[i]);
+            if (!own.Names(isPattern).Contains(name))
             {
+                if (!client.Server.Subscribers.Subscribed.TryTake(CostOf(name)))
+                {
+                    return client.Fail("OOM this node has no memory for more subscriptions; those that were confirmed stay");
+                }
+
+                own.Names(isPattern).Add(name);
                 client.Server.Subscribers.Add(own, command[i], isPattern);
             }
 
@@ -180,7 +191,7 @@ internal sealed class Subscriptions(RedisClient client)
         await client.SendMessagesAsync(); // None may come behind the confirmation.
         foreach (var name in leaving)
         {
-            names.Remove(name);
+            client.Server.Subscribers.Subscribed.Return(names.Remove(name) ? CostOf(name) : 0);
             own.Confirm(isPattern ? "punsubscribe"u8 : "unsubscribe"u8, System.Text.Encoding.Latin1.GetBytes(name));
         }
 

@@ -17,6 +17,7 @@ internal sealed class Transaction
     private readonly List<(ReadOnlyMemory<byte> Key, Version Version)> _watched = [];
     private bool _isSpoilt;
     private int _bytes;
+    private int _watchedBytes;
 
     /// <summary>The commands of transactions.</summary>
     public static RedisCommand[] All { get; } =
@@ -34,8 +35,8 @@ internal sealed class Transaction
     /// <summary>Commands are kept until <c>EXEC</c>.</summary>
     public bool IsOpen { get; private set; }
 
-    /// <summary>The bytes of the commands that are kept.</summary>
-    public int Bytes => _commands.Count == 0 ? 0 : _bytes;
+    /// <summary>The bytes of the commands and the watched keys that are kept.</summary>
+    public int Bytes => (_commands.Count == 0 ? 0 : _bytes) + _watchedBytes;
 
     /// <summary>How many of them can return a record's value.</summary>
     public int Values => _commands.Count(static one => LongReplies.ReturnsValue(one.Entry, one.Command));
@@ -43,7 +44,7 @@ internal sealed class Transaction
     /// <summary>Keeps a command. Returns the error if it can't.</summary>
     public string? Add(RedisCommand entry, RespCommand command)
     {
-        _bytes += command.Bytes;
+        _bytes = Math.Min(_bytes + command.Bytes, RedisScript.MaxBytes + 1);
         if (entry.IsListing || _commands.Count == RedisScript.MaxCommands || _bytes > RedisScript.MaxBytes)
         {
             _commands.Clear();
@@ -71,7 +72,7 @@ internal sealed class Transaction
     /// <summary>Forgets everything.</summary>
     public void End()
     {
-        (IsOpen, _isSpoilt, _bytes) = (false, false, 0);
+        (IsOpen, _isSpoilt, _bytes, _watchedBytes) = (false, false, 0, 0);
         _commands.Clear();
         _watched.Clear();
     }
@@ -109,6 +110,7 @@ internal sealed class Transaction
     private static ValueTask Unwatch(RedisClient client, RespCommand command)
     {
         client.Transaction._watched.Clear();
+        client.Transaction._watchedBytes = 0;
         client.Reply.WriteSimpleString("OK"u8);
         return default;
     }
@@ -136,6 +138,7 @@ internal sealed class Transaction
                 return;
             }
 
+            client.Transaction._watchedBytes += command[i].Length;
             client.Transaction._watched.Add(
                 (command[i].ToArray(), answer.Result.Code == ResultCode.Ok ? answer.Result.Version : Version.None));
         }

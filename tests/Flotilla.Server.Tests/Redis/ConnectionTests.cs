@@ -145,6 +145,36 @@ public sealed class ConnectionTests : IAsyncDisposable
     }
 
     [Fact]
+    public async Task Subscriptions_have_a_limit_and_return_their_memory()
+    {
+        using var client = await RedisConnection.OpenAsync(await StartAsync());
+        var (text, count) = (new string('x', 1 << 20), 0);
+        while (await client.AskAsync("SUBSCRIBE", $"{count}{text}") is ['*', ..])
+        {
+            Assert.InRange(++count, 1, 20);
+        }
+
+        Assert.StartsWith("-OOM ", await client.AskAsync("SUBSCRIBE", $"last{text}"), StringComparison.Ordinal);
+        _ = await client.AskAsync("UNSUBSCRIBE", $"0{text}");
+        Assert.EndsWith($" :{count}]", await client.AskAsync("SUBSCRIBE", $"last{text}"), StringComparison.Ordinal);
+        Assert.Equal("+RESET", await client.AskAsync("RESET"));
+        Assert.Equal(0, _server!.Subscribers.Subscribed.Held);
+    }
+
+    [Fact]
+    public async Task Watched_keys_count_as_memory_and_a_long_name_is_cut()
+    {
+        using var client = await RedisConnection.OpenAsync(await StartAsync());
+        var text = new string('x', 4000);
+        Assert.Equal("+OK", await client.AskAsync(["WATCH", .. Enumerable.Range(0, 100).Select(i => $"{i}{text}")]));
+        Assert.InRange(_memory.Held, 100 * text.Length, long.MaxValue);
+        Assert.Equal("+OK", await client.AskAsync("UNWATCH"));
+        Assert.Equal("+OK", await client.AskAsync("CLIENT", "SETNAME", text));
+        Assert.Equal($"${text[..1024]}", await client.AskAsync("CLIENT", "GETNAME"));
+        Assert.Equal(0, _memory.Held);
+    }
+
+    [Fact]
     public async Task A_client_that_has_ended_its_direction_gets_all_replies()
     {
         using var client = await RedisConnection.OpenAsync(await StartAsync());

@@ -58,6 +58,21 @@ internal static class DataRequests
         }
     }
 
+    /// <summary>Writes the reply to a command that reads one value, from the answer to a get.</summary>
+    public static void ReplyToRead(RedisClient client, RespCommand command, in Answer answer)
+    {
+        var (code, version, value) = answer.Result;
+        if (code is ResultCode.Ok or ResultCode.NotFound)
+        {
+            Data.Record[] records = code == ResultCode.Ok ? [new(command[1], value, version, ExpiresAtMs: 0)] : [];
+            client.Reply.WriteEncoded(RedisScript.Read(ArgumentsOf(command), records, nowMs: 0).Span);
+        }
+        else
+        {
+            client.Reply.WriteError(RedisErrors.Of(in answer));
+        }
+    }
+
     private static async ValueTask ReadAsync(RedisClient client, DataCommand data, ReadOnlyMemory<byte>[] arguments)
     {
         var keys = data.KeysOf(arguments).ToArray();

@@ -40,6 +40,7 @@ internal sealed class Pipeline(RedisClient client)
         Found,
         Deleted,
         Encoded,
+        PartOfValue,
     }
 
     /// <summary>False if no more commands should be carried out together.</summary>
@@ -50,7 +51,7 @@ internal sealed class Pipeline(RedisClient client)
     {
         if (entry.Plain == PlainCommand.None || !HasUsualSizes(entry, command))
         {
-            return TryAddScript(entry, command);
+            return TryAddScript(entry, command) || TryAddRead(entry, command);
         }
 
         var before = _commands.Count;
@@ -76,6 +77,20 @@ internal sealed class Pipeline(RedisClient client)
 
         _commands.Add(RedisScript.Of([DataRequests.ArgumentsOf(command)], []));
         _waiting.Add(new Waiting(command, Form.Encoded, 1));
+        return true;
+    }
+
+    /// <summary>Adds a command such as <c>HMGET</c>, whose reply follows from one value. A get does not tell the expiry.</summary>
+    private bool TryAddRead(RedisCommand entry, RespCommand command)
+    {
+        if (entry is not { Data.IsWrite: false, FirstKey: 1, LastKey: 1, Name: not ("ttl" or "pttl" or "expiretime" or "pexpiretime") }
+            || !HasUsualSizes(entry, command) || entry.Data.Fault(DataRequests.ArgumentsOf(command)) is not null)
+        {
+            return false;
+        }
+
+        _commands.Add(Command.Get(command[1]));
+        _waiting.Add(new Waiting(command, Form.PartOfValue, 1));
         return true;
     }
 
@@ -128,7 +143,11 @@ internal sealed class Pipeline(RedisClient client)
             at += waiting.Count;
             if (waiting.Form == Form.Number && its[0].Result.Code == ResultCode.BadRequest)
             {
-                client.Reply.WriteError(await WhyNotAsync(waiting.Command[1]));
+                client.Reply.WriteError(await WhyNotAsync(_commands[at - 1]));
+            }
+            else if (waiting.Form == Form.PartOfValue)
+            {
+                DataRequests.ReplyToRead(client, waiting.Command, its[0]);
             }
             else if (waiting.Form is Form.Value or Form.Values && LongReplies.AreLong(its))
             {
@@ -144,11 +163,12 @@ internal sealed class Pipeline(RedisClient client)
     }
 
     /// <summary>Why a record was not increased, as far as its present value tells.</summary>
-    private async ValueTask<string> WhyNotAsync(ReadOnlyMemory<byte> key)
+    private async ValueTask<string> WhyNotAsync(Command increment)
     {
-        var value = (await client.Served.Gateway.GetAsync(key, client.Options)).Result.Value;
+        var value = (await client.Served.Gateway.GetAsync(increment.Key, client.Options)).Result.Value;
         return RecordTypes.Of(value.Span) != RecordType.String ? RedisErrors.WrongType
-            : RespInteger.TryParse(value.Span, out _) ? "ERR increment or decrement would overflow"
+            : RespInteger.TryParse(value.Span, out var number) && (Int128)number + increment.Delta != unchecked(number + increment.Delta)
+                ? "ERR increment or decrement would overflow"
             : RedisErrors.NotInteger;
     }
 

@@ -184,6 +184,24 @@ public sealed class RedisClientTests
     }
 
     [Fact]
+    public async Task Reads_of_hashes_in_a_pipeline_see_the_writes_before_them_and_not_those_behind()
+    {
+        await using var cluster = await StartAsync(nodes: 1);
+        using var client = await RedisConnection.OpenAsync(Of(cluster, 0).Port);
+        (string Command, string Reply)[] steps =
+        [
+            ("HGET h f", "_"), ("HSET h f 1", ":1"), ("HGET h f", "$1"), ("HMGET h g f", "*[_ $1]"), ("HSET h f 2", ":0"),
+            ("HGET h f", "$2"), ("TYPE h", "+hash"), ("DEL h", ":1"), ("HLEN h", ":0"),
+            ("SET z abc", "+OK"), ("INCR z", "-ERR value is not an integer or out of range"), ("SET z 1", "+OK"), ("STRLEN z", ":1"),
+        ];
+        await client.WriteAsync(string.Concat(steps.Select(static step => step.Command + "\r\n")));
+        foreach (var (command, reply) in steps)
+        {
+            Assert.Equal((command, reply), (command, await client.ReadAsync()));
+        }
+    }
+
+    [Fact]
     public async Task Http_shows_the_fields_of_a_hash_and_the_text_of_a_string()
     {
         await using var cluster = await StartAsync(nodes: 1);

@@ -62,6 +62,11 @@ internal sealed class FakeGateway : IGateway
 
     public ValueTask<Answer> ExecuteAsync(Command command, CallOptions options)
     {
+        if (command.Kind == CommandKind.Get)
+        {
+            return GetAsync(command.Key, options);
+        }
+
         Writes.Enqueue((command, options));
         LastCommand = command;
         LastOptions = options;
@@ -73,8 +78,7 @@ internal sealed class FakeGateway : IGateway
         var answers = new Answer[commands.Count];
         for (var i = 0; i < answers.Length; i++)
         {
-            var command = commands[i];
-            answers[i] = await (command.Kind == CommandKind.Get ? GetAsync(command.Key, options) : ExecuteAsync(command, options));
+            answers[i] = await ExecuteAsync(commands[i], options);
         }
 
         return answers;

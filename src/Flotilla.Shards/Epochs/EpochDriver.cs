@@ -40,19 +40,11 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     private const double StrangerMs = 1000;
     private const double StrangerLastsMs = 5000;
 
-    private readonly Dictionary<NodeId, (Incarnation Incarnation, Instant First, Instant Last)> _strangers = [];
-    private readonly Pauses _pauses = new();
-    private Leading? _leading; // null while this replica does not lead
-    private Reading? _reading; // null while no overlays are read
-    private (ShardMode Mode, bool Force, Instant Until)? _switch;
-    private RegisterEpoch _renewed; // the epoch to restart
-    private IReadOnlyList<NodeId> _overfull = [];
-
     /// <summary>When <see cref="Step"/> has work, if nothing is applied, received or requested before.</summary>
     public Instant NextDeadline { get; private set; } = Instant.Never;
 
     /// <summary>An Open is under way. A write that enters the log now would follow it.</summary>
-    public bool IsOpening { get; private set; }
+    public bool IsOpening => _leading?.Work is Work.Awaiting { IsOpen: true };
 
     /// <summary>The open epoch is about to be sealed.</summary>
     public bool IsSealing { get; private set; }
@@ -61,18 +53,24 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     public bool IsBusy { get; private set; }
 
     /// <summary>A part of the merge waits to be proposed.</summary>
-    public bool HasPart => _reading?.Part is not null;
+    public bool HasPart => _leading?.Work is Work.Reading { Part: not null };
 
     /// <summary>
     /// The voters that a switch waits for; otherwise those that the merge does not read. After the epoch,
     /// <see cref="EpochState.Lost"/> names them.
     /// </summary>
-    public IReadOnlyList<NodeId> Missing => _leading?.Silent is { Count: > 0 } silent ? silent : _reading?.Lost ?? [];
+    public IReadOnlyList<NodeId> Missing => _leading switch
+    {
+        { Silent: { Count: > 0 } silent } => silent,
+        { Work: Work.Reading reading } => reading.Lost,
+        { Work: Work.Merged merged } => merged.Lost,
+        _ => [],
+    };
 
     private double RoundMs => 2.0 * options.Raft.ElectionTimeoutMs;
 
     /// <summary>Requests entries that an epoch forbids: the running epoch ends, and none opens for a while.</summary>
-    public void WishForLog() => _pauses.IsLogWished = true;
+    public void WishForLog() => _isLogWished = true;
 
     /// <summary>Restarts this epoch.</summary>
     public void Renew(RegisterEpoch epoch) => _renewed = epoch;
@@ -82,6 +80,11 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     /// </summary>
     public SwitchState Switch(ShardMode mode, bool force, StateMachine machine, Instant now)
     {
+        if (_leading is not { } leading)
+        {
+            return SwitchState.NotLeader;
+        }
+
         var state = machine.Epochs.State;
         var kind = StateMachine.KindOf(mode);
         // Without slots, no epoch can be open.
@@ -89,12 +92,12 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
             : (state.IsRunning && !state.IsSealed && state.Kind == kind) || machine.Ownership.State != ShardState.Active;
         if (machine.Ownership.Mode == mode && isThere)
         {
-            _switch = null;
+            leading.Switch = null;
             return SwitchState.Done;
         }
 
-        _switch = (mode, force, now.PlusMs(SwitchMs));
-        return state is { IsRunning: true, IsSealed: false } && !force && _leading?.Silent.Count > 0
+        leading.Switch = (mode, force, now.PlusMs(SwitchMs));
+        return state is { IsRunning: true, IsSealed: false } && !force && leading.Silent.Count > 0
             ? SwitchState.HeldUp
             : SwitchState.UnderWay;
     }
@@ -119,7 +122,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     /// <summary>Receives a part of the merge from the registers.</summary>
     public void Hand(RegisterEffect.Merged part)
     {
-        if (_reading is { } reading && part.Epoch == reading.Epoch)
+        if (_leading?.Work is Work.Reading reading && part.Epoch == reading.Epoch)
         {
             reading.Part = part;
         }
@@ -130,13 +133,12 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     {
         var state = machine.Epochs.State;
         NextDeadline = Instant.Never;
-        _overfull = host.Overfull;
         if (raft.Role != Role.Leader || _leading?.Term != raft.Term)
         {
             Begin(raft, host, clock);
         }
 
-        IsOpening = _leading?.IsOpening(machine) == true;
+        _leading?.NoteApplied(machine.LastApplied);
         var isUpToDate = _leading is not null && machine.LastTerm == raft.Term;
         raft.HoldsMembers = !isUpToDate || state.IsRunning || IsOpening;
         var wantsEpoch = !state.IsRunning && StateMachine.KindOf(machine.Ownership.Mode) is not null
@@ -149,14 +151,14 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         }
 
         var now = clock.Now;
-        _switch = _switch is { } wish && wish.Until > now ? wish : null;
-        if (_pauses.IsLogWished || (state.IsRunning && raft.IsHeldBack))
+        leading.Switch = leading.Switch is { } wish && wish.Until > now ? wish : null;
+        if (_isLogWished || (state.IsRunning && raft.IsHeldBack))
         {
-            (_pauses.IsLogWished, _pauses.LogUntil) = (false, now.PlusMs(options.LogWishMs));
+            (_isLogWished, _logUntil) = (false, now.PlusMs(options.LogWishMs));
         }
 
-        IsBusy |= now < _pauses.LogUntil || _switch is not null || machine.LastApplied < leading.Awaited;
-        if (machine.LastApplied < leading.Awaited)
+        IsBusy |= now < _logUntil || leading.Switch is not null || leading.Work is Work.Awaiting;
+        if (leading.Work is Work.Awaiting)
         {
             IsSealing = state is { IsRunning: true, IsSealed: false };
             return false;
@@ -167,9 +169,8 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
             ? Between(leading, machine, raft, now)
             : !state.IsSealed ? Running(leading, state, machine, raft, host, now)
             : Ending(leading, state, raft, host, clock));
-        IsOpening = leading.IsOpening(machine);
         raft.HoldsMembers |= IsOpening;
-        NextDeadline = Instant.Min(NextDeadline, _switch?.Until ?? Instant.Never);
+        NextDeadline = Instant.Min(NextDeadline, leading.Switch?.Until ?? Instant.Never);
         return proposed;
     }
 
@@ -182,7 +183,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         }
 
         leading.Told = (state.Epoch, state.IsSealed);
-        leading.Round = (raft.BeginRound(now), now);
+        leading.Round = new Round(raft.BeginRound(now), now, leading.Silent);
         return true;
     }
 
@@ -191,20 +192,18 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     {
         if (_leading is not null)
         {
-            StopReading(host, clock);
-            _switch = null;
+            StopReading(_leading, host, clock);
         }
 
         _leading = raft.Role == Role.Leader ? new Leading(raft.Term) : null;
-        _pauses.IsLogWished &= _leading is not null;
+        _isLogWished &= _leading is not null;
     }
 
     // No epoch runs, so the log serves. A switch of the mode comes first, then other requests for the log.
     private bool Between(Leading leading, StateMachine machine, Raft.Raft raft, Instant now)
     {
-        _reading = null; // The applied state has the names of the lost voters now.
-        (leading.Opening, leading.Round, leading.Silent) = (false, null, []);
-        if (_switch is { } wish && wish.Mode != machine.Ownership.Mode)
+        (leading.Work, leading.Round) = (Work.None, null); // The applied state has the names of the lost voters now.
+        if (leading.Switch is { } wish && wish.Mode != machine.Ownership.Mode)
         {
             return leading.Await(setMode(wish.Mode)) || Again(now);
         }
@@ -214,9 +213,9 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
             return false;
         }
 
-        if (now < _pauses.LogUntil || now < _pauses.OpenAgainAt)
+        if (now < _logUntil || now < _openAgainAt)
         {
-            NextDeadline = _pauses.LogUntil > _pauses.OpenAgainAt ? _pauses.LogUntil : _pauses.OpenAgainAt;
+            NextDeadline = _logUntil > _openAgainAt ? _logUntil : _openAgainAt;
             return false;
         }
 
@@ -232,38 +231,36 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
             return leading.Await(raft.Log.LastIndex);
         }
 
-        _pauses.OpenAgainAt = now.PlusMs(AgainMs);
-        leading.Opening = leading.Await(propose(EpochStepCodec.Encode(
-            new EpochStep.Open(kind, [.. configuration.Voters.Select(static voter => voter.Value)]), machine.ConfigurationIndex)));
-        return leading.Opening || Again(now);
+        _openAgainAt = now.PlusMs(AgainMs);
+        var open = new EpochStep.Open(kind, [.. configuration.Voters.Select(static voter => voter.Value)]);
+        return leading.Await(propose(EpochStepCodec.Encode(open, machine.ConfigurationIndex)), isOpen: true) || Again(now);
     }
 
     // The registers serve until there is a reason to end the epoch.
     private bool Running(Leading leading, EpochState state, StateMachine machine, Raft.Raft raft, RegisterHost host, Instant now)
     {
-        leading.Opening = false;
-        var next = _switch is { } wish && wish.Mode != machine.Ownership.Mode ? wish.Mode : (ShardMode?)null;
-        IsSealing = next is not null || now < _pauses.LogUntil
+        var next = leading.Switch is { } wish && wish.Mode != machine.Ownership.Mode ? wish.Mode : (ShardMode?)null;
+        IsSealing = next is not null || now < _logUntil
             || host.Registers.WantsRenewal || _renewed == state.Epoch
             || state.Voters.Any(voter => IsShutOut(raft, voter));
         IsBusy |= IsSealing;
         if (!IsSealing)
         {
-            (leading.Round, leading.Silent) = (null, []);
+            leading.Round = null;
             return false;
         }
 
-        NextDeadline = now < _pauses.LogUntil ? _pauses.LogUntil : Instant.Never;
+        NextDeadline = now < _logUntil ? _logUntil : Instant.Never;
         if (state.Kind == RegisterKind.Async)
         {
-            var isForced = next is not null && _switch is { Force: true };
-            if (now < _pauses.SealAgainAt && !isForced)
+            var isForced = next is not null && leading.Switch is { Force: true };
+            if (now < _sealAgainAt && !isForced)
             {
-                NextDeadline = Instant.Min(NextDeadline, _pauses.SealAgainAt);
+                NextDeadline = Instant.Min(NextDeadline, _sealAgainAt);
                 return false;
             }
 
-            if (!AllAnswer(leading, state, raft, now) && !(isForced && leading.Silent.Count > 0))
+            if (!AllAnswer(leading, state, raft, host, now) && !(isForced && leading.Silent.Count > 0))
             {
                 return false;
             }
@@ -276,43 +273,37 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     private bool Ending(Leading leading, EpochState state, Raft.Raft raft, RegisterHost host, ClockReading clock)
     {
         var now = clock.Now;
-        if (host.Registers.Terms?.Epoch != state.Epoch)
+        if (host.Registers.Terms?.Epoch != state.Epoch || leading.Work is Work.Merged)
         {
             return false;
         }
 
-        if (_reading?.Epoch != state.Epoch)
+        if (leading.Work is not Work.Reading reading || reading.Epoch != state.Epoch)
         {
-            _reading = new Reading(state.Epoch, now);
+            leading.Work = reading = new Work.Reading(state.Epoch, now);
         }
 
-        var reading = _reading;
-        if (reading.IsOver)
-        {
-            return false; // The last part is not applied yet.
-        }
-
-        var proposed = ProposePart(reading, host, clock);
-        if (reading.IsOver)
+        var proposed = ProposePart(leading, reading, host, clock);
+        if (leading.Work is Work.Merged)
         {
             return true;
         }
 
-        var isForced = _switch is { Force: true };
+        var isForced = leading.Switch is { Force: true };
         var isStuck = reading.Part is null && now.MsSince(reading.ProgressAt) >= options.MergePatienceMs;
         if (state.Kind == RegisterKind.Async && (isForced || isStuck || leading.Round is not null))
         {
-            _ = AllAnswer(leading, state, raft, now);
+            _ = AllAnswer(leading, state, raft, host, now);
         }
 
         if (isStuck && state.Kind == RegisterKind.Async && !isForced)
         {
-            StopReading(host, clock);
-            _pauses.SealAgainAt = now.PlusMs(AfterReopenMs);
+            StopReading(leading, host, clock);
+            _sealAgainAt = now.PlusMs(AfterReopenMs);
             return leading.Await(propose(EpochStepCodec.Encode(new EpochStep.Reopen(state.Epoch)))) || Again(now) || proposed;
         }
 
-        if (reading.Readers is null && now.MsSince(reading.ProgressAt) < SealMs && !AllAnswer(leading, state, raft, now))
+        if (reading.Readers is null && now.MsSince(reading.ProgressAt) < SealMs && !AllAnswer(leading, state, raft, host, now))
         {
             // A voter that has not applied the Seal would not answer, and the next request to it would come only after a while.
             NextDeadline = Instant.Min(NextDeadline, reading.ProgressAt.PlusMs(SealMs));
@@ -322,7 +313,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         if (isForced && state.Kind == RegisterKind.Async && reading.Part is null
             && now.MsSince(reading.ProgressAt) >= 2.0 * options.MergePatienceMs)
         {
-            reading = GiveUpStalled(reading, state, host, clock);
+            reading = GiveUpStalled(leading, reading, state, host, clock);
         }
 
         Read(reading, leading, state, raft, host, isForced, clock);
@@ -339,7 +330,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         return proposed;
     }
 
-    private bool ProposePart(Reading reading, RegisterHost host, ClockReading clock)
+    private bool ProposePart(Leading leading, Work.Reading reading, RegisterHost host, ClockReading clock)
     {
         if (reading.Part is not { } part)
         {
@@ -357,28 +348,32 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
             return false;
         }
 
-        (reading.Part, reading.IsOver) = (null, part.IsLast);
-        if (!part.IsLast)
+        if (part.IsLast)
         {
+            leading.Work = new Work.Merged(reading.Lost);
+        }
+        else
+        {
+            reading.Part = null;
             host.Step(new RegisterInput.MergeOn(part.Epoch), clock);
         }
 
         return true;
     }
 
-    private void StopReading(RegisterHost host, ClockReading clock)
+    private static void StopReading(Leading leading, RegisterHost host, ClockReading clock)
     {
-        _reading = null;
+        leading.Work = Work.None;
         host.Step(new RegisterInput.MergeOff(), clock);
     }
 
     // Starts to read the overlays. After the first part, the voters to read are fixed: earlier keys were read without a
     // voter that returns later. So writes of skipped voters are lost, unless a new reading starts.
     private void Read(
-        Reading reading, Leading leading, EpochState state, Raft.Raft raft, RegisterHost host, bool isForced, ClockReading clock)
+        Work.Reading reading, Leading leading, EpochState state, Raft.Raft raft, RegisterHost host, bool isForced, ClockReading clock)
     {
         if (host.Registers.HasHandedOut
-            || (Readers(reading, leading, state, raft, isForced, clock.Now) is var readers
+            || (Readers(reading, leading, state, raft, host, isForced, clock.Now) is var readers
                 && reading.Readers is { } present && readers.SequenceEqual(present)))
         {
             return;
@@ -398,7 +393,8 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     }
 
     // A voter answers, but does not let itself be read to the end. Starts anew without it if a majority remains.
-    private Reading GiveUpStalled(Reading reading, EpochState state, RegisterHost host, ClockReading clock)
+    private static Work.Reading GiveUpStalled(
+        Leading leading, Work.Reading reading, EpochState state, RegisterHost host, ClockReading clock)
     {
         var lagging = host.Registers.MergeLacks;
         List<NodeId> stalled =
@@ -408,14 +404,15 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
             return reading;
         }
 
-        StopReading(host, clock);
-        return _reading = new Reading(state.Epoch, clock.Now) { Stalled = stalled };
+        StopReading(leading, host, clock);
+        leading.Work = reading = new Work.Reading(state.Epoch, clock.Now) { Stalled = stalled };
+        return reading;
     }
 
     // The voters to read. In quorum, any majority of all is enough. In async, strangers are skipped. A forced switch
     // also skips silent and stalled voters, as long as a majority remains.
     private List<Voter> Readers(
-        Reading reading, Leading leading, EpochState state, Raft.Raft raft, bool isForced, Instant now)
+        Work.Reading reading, Leading leading, EpochState state, Raft.Raft raft, RegisterHost host, bool isForced, Instant now)
     {
         var all = Enumerable.Range(0, state.Voters.Count)
             .Where(place => !IsShutOut(raft, state.Voters[place]))
@@ -431,7 +428,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         // Overfull nodes are alive.
         List<Voter> heard = [.. known.Where(voter =>
             new NodeId(state.Voters[voter.Number]) is var node
-            && (!leading.Silent.Contains(node) || _overfull.Contains(node)))];
+            && (!leading.Silent.Contains(node) || host.Overfull.Contains(node)))];
         return isForced && heard.Count >= Math.Min(MajorityOf(state), known.Count) ? heard : known;
     }
 
@@ -444,13 +441,13 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     private static int MajorityOf(EpochState state) => (state.Voters.Count / 2) + 1;
 
     /// <summary>Whether every voter that can still have data has answered a round of heartbeats. Starts and repeats these rounds.</summary>
-    private bool AllAnswer(Leading leading, EpochState state, Raft.Raft raft, Instant now)
+    private bool AllAnswer(Leading leading, EpochState state, Raft.Raft raft, RegisterHost host, Instant now)
     {
-        var round = leading.Round ??= (raft.BeginRound(now), now);
+        var round = leading.Round ??= new Round(raft.BeginRound(now), now, []);
 
         // A full disk could not store the Seal, and without it the voter can't be read. The merge would give a node
         // with overfull memory the values that async withholds from it.
-        IReadOnlyList<NodeId> full = state.IsSealed ? [] : [.. raft.WithoutRoom, .. _overfull];
+        IReadOnlyList<NodeId> full = state.IsSealed ? [] : [.. raft.WithoutRoom, .. host.Overfull];
         var silent = new List<NodeId>();
         foreach (var voter in state.Voters)
         {
@@ -463,12 +460,11 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
 
         if (silent.Count == 0)
         {
-            leading.Silent = [];
+            leading.Round = round with { Silent = [] };
         }
         else if (now.MsSince(round.At) >= RoundMs)
         {
-            leading.Silent = silent;
-            leading.Round = round = (raft.BeginRound(now), now);
+            leading.Round = round = new Round(raft.BeginRound(now), now, silent);
         }
 
         NextDeadline = silent.Count == 0 ? NextDeadline : Instant.Min(NextDeadline, round.At.PlusMs(RoundMs));

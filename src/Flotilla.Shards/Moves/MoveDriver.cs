@@ -141,8 +141,7 @@ public sealed class MoveDriver
                 continue;
             }
 
-            move.Step(outgoing, machine, now, ref allowance, output);
-            next = Instant.Min(next, move.NextDeadline);
+            next = Instant.Min(next, move.Step(outgoing, machine, now, ref allowance, output));
         }
 
         Purge(machine, now, allowance, output);

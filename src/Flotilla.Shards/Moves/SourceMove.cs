@@ -1,5 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Topology;
+using static Flotilla.Shards.Moves.SourceSlots;
 using static Flotilla.Shards.Moves.SourceState;
 
 namespace Flotilla.Shards.Moves;
@@ -19,169 +20,100 @@ namespace Flotilla.Shards.Moves;
 /// A leader that finds the slots frozen takes the same steps, with rounds that find no changes. A move can be cancelled
 /// at any time before Freeze.
 /// </remarks>
-internal sealed class SourceMove
+internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, Term term, Instant start)
 {
     private const double SoonestMs = 5;
 
-    private readonly MoveOptions _options;
-    private readonly ShardId _shard;
-    private readonly Term _term;
-
-    private Attempt _attempt;
+    private Attempt _attempt = new(term, 1);
     private SourceState _state = new Offering();
-    private Freeze? _freeze; // null before the slots are frozen
-    private Progressing _progress;
-    private MoveMessage.Answer? _answer;
-    private long _bytesSent;
-    private long _recordsSent; // by earlier attempts
-    private int _rounds;
-    private Instant _lastRound;
-    private Instant _lastSaid;
-    private (ShardLogEntry Step, Instant At)? _proposed;
-    private Instant _lastStep;
-    private double _retryMs;
+    private SourceSlots _slots = new Served(default, start);
     private bool _isStale;
-    private bool _isThrottled;
 
-    public SourceMove(MoveOptions options, ShardId shard, MoveId id, Term term, Instant now)
-    {
-        _options = options;
-        _shard = shard;
-        _term = term;
-        Id = id;
-        _retryMs = options.RetryMs;
-        _progress = new Progressing(default, now);
-        Restart();
-    }
+    // The totals of all attempts. The records of the present attempt are added when it ends.
+    private long _bytesSent;
+    private long _recordsSent;
+    private int _rounds;
 
-    /// <summary>The move.</summary>
-    public MoveId Id { get; }
+    // What was last heard, said and proposed, in any state. Requests are repeated only after a pause.
+    private MoveMessage.Answer? _answer;
+    private Instant _lastSaid;
+    private double _retryMs = options.RetryMs;
+    private (ShardLogEntry Step, Instant At)? _proposed;
 
-    /// <summary>The progress of the move.</summary>
-    public MoveStage Stage => _state switch
-    {
-        Copy copy => copy.Stage,
-        Over => MoveStage.Ending,
-        _ => MoveStage.Offering,
-    };
+    private Copy? Copy => (_state as Sending)?.Copy;
 
     /// <summary>Receives an answer from the target's leader.</summary>
     public void Hear(MoveMessage.Answer answer, Instant now)
     {
         _answer = answer;
-        _retryMs = _options.RetryMs;
+        _retryMs = options.RetryMs;
         _isStale |= answer.Attempt > _attempt;
         if (answer.Attempt != _attempt || answer.State is not (TargetState.Staging or TargetState.Prepared))
         {
             return;
         }
 
-        if (_state is Offering offering && answer.Chunks == 0)
+        if (_state is Offering { Staged: null } && answer.Chunks == 0)
         {
-            offering.Staged ??= answer.Digests;
+            _state = new Offering(answer.Digests);
         }
 
-        while (_state is Copy copy && copy.Unacknowledged.TryPeek(out var first) && first.Number < answer.Chunks)
+        while (Copy is { } copy && copy.Unacknowledged.TryPeek(out var first) && first.Number < answer.Chunks)
         {
             copy.Unacknowledged.Dequeue();
             copy.LastResent = now;
-            _freeze?.Acknowledged(_attempt, now);
-            _lastSaid = copy.Unacknowledged.Count == 0 && Stage == MoveStage.Deciding ? default : _lastSaid;
+            _slots = _slots is Frozen frozen && frozen.By == _attempt ? frozen with { AcknowledgedAt = now } : _slots;
+            _lastSaid = copy.Unacknowledged.Count == 0 && _state is Deciding ? default : _lastSaid;
         }
     }
 
-    /// <summary>Does all that is possible now.</summary>
-    public void Step(OutgoingMove move, StateMachine machine, Instant now, ref long allowance, MoveOutput output)
+    /// <summary>
+    /// Does all that is possible now. Returns when there is work again, unless a message, an applied entry or more allowance comes first.
+    /// </summary>
+    public Instant Step(OutgoingMove move, StateMachine machine, Instant now, ref long allowance, MoveOutput output)
     {
-        _lastStep = now;
-        _isThrottled = allowance <= 0 && !MayNotWait(move);
         if (_isStale)
         {
-            return; // A later leader of this shard drives the move. This one will learn it from its own log.
+            return Instant.Never; // A later leader of this shard drives the move. This one will learn it from its own log.
         }
 
+        var isThrottled = allowance <= 0 && !MayNotWait(move);
         if (move.Phase is OutgoingPhase.Released or OutgoingPhase.Cancelled)
         {
             End(move, machine, now, output);
-            return;
         }
-
-        if (move.Phase == OutgoingPhase.Frozen)
+        else if (!(move.Phase == OutgoingPhase.Frozen ? EndsFrozen(move, now, output) : Cancels(isThrottled, now, output)))
         {
-            _freeze ??= new Freeze(_attempt, now);
-            if (Decided(now, output))
+            // Continue as long as no step has to wait.
+            var looks = options.LooksPerStep;
+            MoveStage before;
+            do
             {
-                return;
+                before = _state.Stage;
+                Advance(move, machine, now, output);
+                Send(move, now, ref allowance, ref looks, output);
             }
-
-            // The rest is finite. As long as the target takes some of it, another attempt would only freeze the slots again.
-            if (now.MsSince(_freeze.AcknowledgedAt) >= _options.FrozenMs)
-            {
-                Say(move, () => new MoveMessage.GiveUp(Id, _shard), now, output);
-                if (Stage == MoveStage.Deciding)
-                {
-                    return;
-                }
-            }
-        }
-        else if (_answer?.State is TargetState.Aborted or TargetState.Over || IsStuck(now))
-        {
-            Propose(new ShardLogEntry.Cancel(Id.Begin), now, output);
-            return;
+            while (_state.Stage != before);
         }
 
-        // Continue as long as no step has to wait.
-        var looks = _options.LooksPerStep;
-        MoveStage before;
-        do
-        {
-            before = Stage;
-            Advance(move, machine, now, output);
-            Send(move, now, ref allowance, ref looks, output);
-        }
-        while (Stage != before);
-    }
-
-    /// <summary>When <see cref="Step"/> has work, unless a message, an applied entry or more allowance comes first.</summary>
-    public Instant NextDeadline
-    {
-        get
-        {
-            if (_isStale)
-            {
-                return Instant.Never;
-            }
-
-            var copy = _state as Copy;
-            if (copy is { Content.IsDone: false } && copy.Unacknowledged.Count < _options.Window && !_isThrottled)
-            {
-                return _lastStep;
-            }
-
-            var due = Instant.Min(_lastSaid.PlusMs(_retryMs), _proposed?.At.PlusMs(_options.RetryMs) ?? Instant.Never);
-            due = copy is { Unacknowledged.Count: > 0 } ? Instant.Min(due, copy.LastResent.PlusMs(_retryMs))
-                : Stage == MoveStage.CatchingUp ? Instant.Min(due, _lastRound.PlusMs(_options.RoundMs))
-                : due;
-            var soonest = _lastStep.PlusMs(SoonestMs);
-            return due < soonest ? soonest : due;
-        }
+        return NextDeadline(isThrottled, now);
     }
 
     /// <summary>The progress of the move, in numbers.</summary>
     public MoveStatus Progress(OutgoingMove move, Instant now)
     {
-        var copy = _state as Copy;
+        var copy = Copy;
         return new(
-            Id, move.TargetShard, move.Slots.Count, Stage, _attempt, copy?.Content.Looked ?? 0, copy?.Content.ToLook ?? 0,
+            id, move.TargetShard, move.Slots.Count, _state.Stage, _attempt, copy?.Content.Looked ?? 0, copy?.Content.ToLook ?? 0,
             _bytesSent, _rounds, copy?.Unacknowledged.Count ?? 0,
-            move.Phase == OutgoingPhase.Frozen && _freeze is { } freeze ? now.MsSince(freeze.Since) : 0,
+            move.Phase == OutgoingPhase.Frozen && _slots is Frozen frozen ? now.MsSince(frozen.Since) : 0,
             _answer?.State ?? TargetState.Unknown, _recordsSent + (copy?.Content.Sent ?? 0));
     }
 
     /// <summary>False if the step was proposed only a moment ago.</summary>
     public bool MayPropose(ShardLogEntry step, Instant now)
     {
-        if (_proposed is { } last && last.Step == step && now.MsSince(last.At) < _options.RetryMs)
+        if (_proposed is { } last && last.Step == step && now.MsSince(last.At) < options.RetryMs)
         {
             return false;
         }
@@ -190,155 +122,188 @@ internal sealed class SourceMove
         return true;
     }
 
-    private void Restart()
+    private Instant NextDeadline(bool isThrottled, Instant now)
     {
-        _attempt = new Attempt(_term, _attempt.Number + 1);
-        Become(new Offering());
-        _lastSaid = default;
-    }
-
-    private void Become(SourceState next)
-    {
-        _recordsSent += (_state as Copy)?.Content.Sent ?? 0;
-        _state = next;
-    }
-
-    // There are several possible reasons: no answer, an unwilling target, or an attempt without progress.
-    private bool IsStuck(Instant now)
-    {
-        var copy = _state as Copy;
-        var waiting = copy?.Unacknowledged.Count ?? 0;
-        var come = (Stage, copy?.Sent ?? 0, waiting, copy?.Content.Looked ?? 0, _rounds);
-        if (come != _progress.Come || (_isThrottled && waiting == 0))
+        var copy = Copy;
+        if (copy is { Content.IsDone: false } && copy.Unacknowledged.Count < options.Window && !isThrottled)
         {
-            _progress = new Progressing(come, now);
+            return now;
         }
 
-        return now.MsSince(_progress.At) >= _options.PatienceMs;
+        var due = Instant.Min(_lastSaid.PlusMs(_retryMs), _proposed?.At.PlusMs(options.RetryMs) ?? Instant.Never);
+        due = copy is { Unacknowledged.Count: > 0 } ? Instant.Min(due, copy.LastResent.PlusMs(_retryMs))
+            : _state is CatchingUp round ? Instant.Min(due, round.RoundAt.PlusMs(options.RoundMs))
+            : due;
+        var soonest = now.PlusMs(SoonestMs);
+        return due < soonest ? soonest : due;
     }
 
-    // True if the target has decided on frozen slots.
-    private bool Decided(Instant now, MoveOutput output)
+    private void EndAttempt(SourceState next)
     {
+        _recordsSent += Copy?.Content.Sent ?? 0;
+        (_state, _lastSaid) = (next, default);
+    }
+
+    // Cancels a move whose slots are not frozen, if the target is unwilling, or the move makes no progress. True if it does.
+    private bool Cancels(bool isThrottled, Instant now, MoveOutput output)
+    {
+        var cancels = _answer?.State is TargetState.Aborted or TargetState.Over || IsStuck(isThrottled, now);
+        if (cancels)
+        {
+            Propose(new ShardLogEntry.Cancel(id.Begin), now, output);
+        }
+
+        return cancels;
+    }
+
+    private bool IsStuck(bool isThrottled, Instant now)
+    {
+        var waiting = Copy?.Unacknowledged.Count ?? 0;
+        var progress = (_state.Stage, Copy?.Sent ?? 0, waiting, Copy?.Content.Looked ?? 0, _rounds);
+        if (_slots is not Served served || progress != served.Progress || (isThrottled && waiting == 0))
+        {
+            _slots = served = new Served(progress, now);
+        }
+
+        return now.MsSince(served.ProgressAt) >= options.PatienceMs;
+    }
+
+    // Follows the target's decision on frozen slots, or asks it to give up. True if nothing is left to send.
+    private bool EndsFrozen(OutgoingMove move, Instant now, MoveOutput output)
+    {
+        if (_slots is not Frozen frozen)
+        {
+            _slots = frozen = new Frozen(_attempt, now, now);
+        }
+
         switch (_answer?.State)
         {
             case TargetState.Accepted:
-                Propose(new ShardLogEntry.Cede(Id.Begin), now, output);
+                Propose(new ShardLogEntry.Cede(id.Begin), now, output);
                 return true;
             case TargetState.Aborted:
-                Propose(new ShardLogEntry.Unfreeze(Id.Begin), now, output);
+                Propose(new ShardLogEntry.Unfreeze(id.Begin), now, output);
                 return true;
-            default:
-                return false;
         }
+
+        // The rest is finite. As long as the target takes some of it, another attempt would only freeze the slots again.
+        if (now.MsSince(frozen.AcknowledgedAt) < options.FrozenMs)
+        {
+            return false;
+        }
+
+        Say(move, () => new MoveMessage.GiveUp(id, shard), now, output);
+        return _state is Deciding;
     }
 
     private void Advance(OutgoingMove move, StateMachine machine, Instant now, MoveOutput output)
     {
-        if (_state is Copy copy)
-        {
-            Advance(copy, move, machine, now, output);
-        }
-        else if (_state is Offering { Staged: { } staged })
-        {
-            Become(Copy.Begin(staged, move, machine));
-        }
-        else
-        {
-            Say(
-                move,
-                () => new MoveMessage.Offer(
-                    Id, _shard, _attempt, move.Slots, MoveRules.LineagesOf(machine.Ownership, move.Slots.Slots)),
-                now, output);
-        }
-    }
-
-    private void Advance(Copy copy, OutgoingMove move, StateMachine machine, Instant now, MoveOutput output)
-    {
         var isFrozen = move.Phase == OutgoingPhase.Frozen;
-        var isDone = copy.Content.IsDone;
-        switch (copy.Stage)
+        switch (_state)
         {
-            case MoveStage.Comparing when isDone:
-                copy.Content.SendDiffering(copy.Staged, machine.KeyImage());
-                copy.Stage = MoveStage.Copying;
+            case Offering { Staged: { } staged }:
+                _state = BeginCopy(staged, move, machine);
                 break;
-            case MoveStage.Copying when isDone:
-                copy.Stage = MoveStage.CatchingUp;
-                copy.RoundBytes = long.MaxValue; // The copy was not a small round.
+            case Offering:
+                Say(
+                    move,
+                    () => new MoveMessage.Offer(
+                        id, shard, _attempt, move.Slots, MoveRules.LineagesOf(machine.Ownership, move.Slots.Slots)),
+                    now, output);
                 break;
-            case MoveStage.CatchingUp when isDone && isFrozen:
-                copy.Finish(move, machine);
+            case Comparing({ Content.IsDone: true } copy, var staged):
+                copy.Content.SendDiffering(staged, machine.KeyImage());
+                _state = new Copying(copy);
                 break;
-            case MoveStage.CatchingUp when isDone && copy.Unacknowledged.Count == 0:
-                CatchUp(copy, machine, now);
+            case Copying({ Content.IsDone: true } copy):
+                _state = new CatchingUp(copy);
                 break;
-            case MoveStage.Preparing when isFrozen:
-                copy.Finish(move, machine);
+            case Sending { Copy: var copy } and (CatchingUp { Copy.Content.IsDone: true } or Preparing or Freezing) when isFrozen:
+                copy.Content.SendChanges(machine.RecordSnapshot(), machine.KeyImage());
+                copy.Content.SendSessions(move.Sessions);
+                _state = new Finishing(copy);
                 break;
-            case MoveStage.Preparing when _answer is { State: TargetState.Prepared } answer && answer.Attempt == _attempt:
-                copy.Stage = MoveStage.Freezing;
-                Propose(new ShardLogEntry.Freeze(Id.Begin), now, output);
+            case CatchingUp { Copy: { Content.IsDone: true, Unacknowledged.Count: 0 } } round:
+                CatchUp(round, machine, now);
                 break;
-            case MoveStage.Preparing:
-                Say(move, () => new MoveMessage.Ready(Id, _shard, _attempt), now, output);
+            case Preparing(var copy) when _answer is { State: TargetState.Prepared } answer && answer.Attempt == _attempt:
+                _state = new Freezing(copy);
+                Propose(new ShardLogEntry.Freeze(id.Begin), now, output);
                 break;
-            case MoveStage.Freezing when isFrozen:
-                copy.Finish(move, machine);
+            case Preparing:
+                Say(move, () => new MoveMessage.Ready(id, shard, _attempt), now, output);
                 break;
-            case MoveStage.Freezing:
-                Propose(new ShardLogEntry.Freeze(Id.Begin), now, output);
+            case Freezing:
+                Propose(new ShardLogEntry.Freeze(id.Begin), now, output);
                 break;
-            case MoveStage.Finishing when isDone:
+            case Finishing({ Content.IsDone: true } copy):
                 // Don't wait for acknowledgements of the last chunks. They arrive before this request, which has no effect otherwise.
-                copy.Stage = MoveStage.Deciding;
                 _lastSaid = default;
-                AskToDecide(copy, move, machine.Renewal, now, output);
+                AskToDecide(new Deciding(copy), move, machine.Renewal, now, output);
                 break;
-            case MoveStage.Deciding when isFrozen:
-                AskToDecide(copy, move, machine.Renewal, now, output);
+            case Deciding deciding when isFrozen:
+                AskToDecide(deciding, move, machine.Renewal, now, output);
                 break;
         }
     }
 
-    private void CatchUp(Copy copy, StateMachine machine, Instant now)
+    // If an earlier attempt left data, it is compared first.
+    private static Sending BeginCopy(IReadOnlyList<UInt128> staged, OutgoingMove move, StateMachine machine)
     {
-        if (copy.RoundBytes <= (long)_options.SmallRestBytes << Math.Min(_rounds / 8, 20))
+        var copy = new Copy(move);
+        if (staged.Count == move.Slots.Count && staged.Any(d => d != 0))
         {
-            copy.Stage = MoveStage.Preparing;
-            _lastSaid = default;
+            copy.Content.Compare(machine.RecordSnapshot());
+            return new Comparing(copy, staged);
         }
-        else if (_rounds == 0 || now.MsSince(_lastRound) >= _options.RoundMs)
+
+        copy.Content.SendAll(machine.RecordSnapshot(), machine.KeyImage());
+        return new Copying(copy);
+    }
+
+    private void CatchUp(CatchingUp round, StateMachine machine, Instant now)
+    {
+        if (round.BytesBefore is { } before && _bytesSent - before <= (long)options.SmallRestBytes << Math.Min(_rounds / 8, 20))
+        {
+            (_state, _lastSaid) = (new Preparing(round.Copy), default);
+        }
+        else if (round.BytesBefore is null || now.MsSince(round.RoundAt) >= options.RoundMs)
         {
             _rounds++;
-            copy.RoundBytes = 0;
-            _lastRound = now;
-            copy.Content.SendChanges(machine.RecordSnapshot(), machine.KeyImage());
+            _state = new CatchingUp(round.Copy, now, _bytesSent);
+            round.Copy.Content.SendChanges(machine.RecordSnapshot(), machine.KeyImage());
         }
     }
 
-    private void AskToDecide(Copy copy, OutgoingMove move, Renewal renewal, Instant now, MoveOutput output)
+    private void AskToDecide(Deciding deciding, OutgoingMove move, Renewal renewal, Instant now, MoveOutput output)
     {
+        var (copy, asked) = deciding;
+        _state = deciding;
         if (_answer is { State: TargetState.Staging } answer && answer.Attempt == _attempt)
         {
-            Say(move, () => new MoveMessage.Ready(Id, _shard, _attempt), now, output);
+            Say(move, () => new MoveMessage.Ready(id, shard, _attempt), now, output);
         }
         else if (Say(
-                move,
-                () => new MoveMessage.Decide(Id, _shard, _attempt, copy.Sent, copy.Content.Digest(move.FrozenTimeMs), move.FrozenTimeMs)
-                {
-                    Renewal = renewal with { EventsFrom = 0 },
-                },
-                now, output)
-            && ++copy.Decisions > 4 && _answer?.State == TargetState.Prepared)
+            move,
+            () => new MoveMessage.Decide(id, shard, _attempt, copy.Sent, copy.Content.Digest(move.FrozenTimeMs), move.FrozenTimeMs)
+            {
+                Renewal = renewal with { EventsFrom = 0 },
+            },
+            now, output))
         {
-            Restart(); // The target answers, but does not accept. Perhaps its staged data is wrong.
+            _state = new Deciding(copy, asked + 1);
+            if (asked >= 4 && _answer?.State == TargetState.Prepared)
+            {
+                // The target answers, but does not accept. Perhaps its staged data is wrong.
+                _attempt = _attempt with { Number = _attempt.Number + 1 };
+                EndAttempt(new Offering());
+            }
         }
     }
 
     private void Send(OutgoingMove move, Instant now, ref long allowance, ref int looks, MoveOutput output)
     {
-        if (_state is not Copy copy)
+        if (Copy is not { } copy)
         {
             return;
         }
@@ -346,7 +311,7 @@ internal sealed class SourceMove
         if (copy.Unacknowledged.Count > 0 && now.MsSince(copy.LastResent) >= _retryMs)
         {
             copy.LastResent = now;
-            _retryMs = Math.Min(_retryMs * 2, _options.SlowRetryMs);
+            _retryMs = Math.Min(_retryMs * 2, options.SlowRetryMs);
             foreach (var (number, items) in copy.Unacknowledged)
             {
                 Emit(move, number, items, ref allowance, output);
@@ -354,9 +319,9 @@ internal sealed class SourceMove
         }
 
         var mayNotWait = MayNotWait(move);
-        while (!copy.Content.IsDone && looks > 0 && (allowance > 0 || mayNotWait) && copy.Unacknowledged.Count < _options.Window)
+        while (!copy.Content.IsDone && looks > 0 && (allowance > 0 || mayNotWait) && copy.Unacknowledged.Count < options.Window)
         {
-            if (copy.Content.Next(_options.ChunkBytes, ref looks) is not { } items)
+            if (copy.Content.Next(options.ChunkBytes, ref looks) is not { } items)
             {
                 continue;
             }
@@ -365,28 +330,30 @@ internal sealed class SourceMove
             copy.Unacknowledged.Enqueue((copy.Sent, items));
             Emit(move, copy.Sent++, items, ref allowance, output);
             _bytesSent += items.Length;
-            copy.RoundBytes += copy.RoundBytes == long.MaxValue ? 0 : items.Length;
         }
     }
 
     // Two cases may exceed the allowance. Changes must be sent faster than clients write, or the rounds would never get
     // small. And nobody serves frozen slots.
-    private bool MayNotWait(OutgoingMove move) => move.Phase == OutgoingPhase.Frozen || Stage == MoveStage.CatchingUp;
+    private bool MayNotWait(OutgoingMove move) => move.Phase == OutgoingPhase.Frozen || _state is CatchingUp;
 
     private void Emit(OutgoingMove move, uint number, byte[] items, ref long allowance, MoveOutput output)
     {
-        output.Messages.Add((move.TargetShard, move.Target, new MoveMessage.Data(Id, _shard, _attempt, number, items)));
+        output.Messages.Add((move.TargetShard, move.Target, new MoveMessage.Data(id, shard, _attempt, number, items)));
         output.Spent += items.Length;
         allowance -= items.Length;
     }
 
     private void End(OutgoingMove move, StateMachine machine, Instant now, MoveOutput output)
     {
-        _lastSaid = _state is Over ? _lastSaid : default;
-        Become(new Over());
+        if (_state is not Ending)
+        {
+            EndAttempt(new Ending());
+        }
+
         if (_answer?.State == TargetState.Over)
         {
-            Propose(new ShardLogEntry.Close(Id.Begin), now, output);
+            Propose(new ShardLogEntry.Close(id.Begin), now, output);
             return;
         }
 
@@ -399,9 +366,9 @@ internal sealed class SourceMove
             }
         }
 
-        if (floor >= Id.Begin)
+        if (floor >= id.Begin)
         {
-            Say(move, () => new MoveMessage.Over(Id, _shard, floor), now, output);
+            Say(move, () => new MoveMessage.Over(id, shard, floor), now, output);
         }
     }
 
@@ -413,7 +380,7 @@ internal sealed class SourceMove
             return false;
         }
 
-        _retryMs = _lastSaid == default ? _options.RetryMs : Math.Min(_retryMs * 2, _options.SlowRetryMs);
+        _retryMs = _lastSaid == default ? options.RetryMs : Math.Min(_retryMs * 2, options.SlowRetryMs);
         _lastSaid = now;
         output.Messages.Add((move.TargetShard, move.Target, message())); // Created only now, since some messages take a while.
         return true;
@@ -426,19 +393,4 @@ internal sealed class SourceMove
             output.Steps.Add(step);
         }
     }
-
-    /// <summary>The time in which nobody serves the slots.</summary>
-    private sealed class Freeze(Attempt attempt, Instant now)
-    {
-        public Instant Since { get; } = now;
-
-        /// <summary>When the target last took something of the attempt in which the slots were frozen.</summary>
-        public Instant AcknowledgedAt { get; private set; } = now;
-
-        public void Acknowledged(Attempt by, Instant at) => AcknowledgedAt = by == attempt ? at : AcknowledgedAt;
-    }
-
-    /// <summary>How far the move had come when it last made progress.</summary>
-    private readonly record struct Progressing(
-        (MoveStage Stage, uint Sent, int Unacknowledged, long Looked, int Rounds) Come, Instant At);
 }

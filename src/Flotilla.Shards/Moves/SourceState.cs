@@ -2,71 +2,75 @@ using Flotilla.Raft;
 
 namespace Flotilla.Shards.Moves;
 
-/// <summary>What the source of a move does: one of the nested classes.</summary>
-internal abstract class SourceState
+/// <summary>What the source of a move does: one case for each <see cref="MoveStage"/>, with what only that stage needs.</summary>
+internal abstract record SourceState
 {
-    /// <summary>An attempt begins.</summary>
-    public sealed class Offering : SourceState
+    private SourceState(MoveStage stage) => Stage = stage;
+
+    /// <summary>The case, for status pages.</summary>
+    public MoveStage Stage { get; }
+
+    /// <param name="Staged">What the target has of earlier attempts: the digest of each slot. Null until it answers the offer.</param>
+    public sealed record Offering(IReadOnlyList<UInt128>? Staged = null) : SourceState(MoveStage.Offering);
+
+    /// <summary>The cases in which the attempt has a copy.</summary>
+    public abstract record Sending(Copy Copy, MoveStage Stage) : SourceState(Stage);
+
+    public sealed record Comparing(Copy Copy, IReadOnlyList<UInt128> Staged) : Sending(Copy, MoveStage.Comparing);
+
+    public sealed record Copying(Copy Copy) : Sending(Copy, MoveStage.Copying);
+
+    /// <param name="Copy">The copy.</param>
+    /// <param name="RoundAt">When the last round began.</param>
+    /// <param name="BytesBefore">The bytes that the move had sent then; null before the first round.</param>
+    public sealed record CatchingUp(Copy Copy, Instant RoundAt = default, long? BytesBefore = null) : Sending(Copy, MoveStage.CatchingUp);
+
+    public sealed record Preparing(Copy Copy) : Sending(Copy, MoveStage.Preparing);
+
+    public sealed record Freezing(Copy Copy) : Sending(Copy, MoveStage.Freezing);
+
+    public sealed record Finishing(Copy Copy) : Sending(Copy, MoveStage.Finishing);
+
+    /// <param name="Copy">The copy.</param>
+    /// <param name="Asked">How often the target was asked to decide.</param>
+    public sealed record Deciding(Copy Copy, int Asked = 0) : Sending(Copy, MoveStage.Deciding);
+
+    public sealed record Ending() : SourceState(MoveStage.Ending);
+}
+
+/// <summary>The data that one attempt sends, and how much of it has arrived.</summary>
+internal sealed class Copy(OutgoingMove move)
+{
+    /// <summary>The data.</summary>
+    public MoveContent Content { get; } = new(move.Slots);
+
+    /// <summary>How many chunks were sent.</summary>
+    public uint Sent { get; set; }
+
+    /// <summary>The chunks that the target has not acknowledged.</summary>
+    public Queue<(uint Number, byte[] Items)> Unacknowledged { get; } = [];
+
+    /// <summary>When these chunks were last sent, or one was acknowledged.</summary>
+    public Instant LastResent { get; set; }
+}
+
+/// <summary>
+/// Whether the source still serves the slots, and since when it waits for progress. Frozen slots occur with every
+/// <see cref="SourceState"/>: a new leader, or a new attempt, offers them again.
+/// </summary>
+internal abstract record SourceSlots
+{
+    private SourceSlots()
     {
-        /// <summary>What the target has of earlier attempts, from its answer to the offer: the digest of each slot.</summary>
-        public IReadOnlyList<UInt128>? Staged { get; set; }
     }
 
-    /// <summary>The move is released or cancelled, and the target is told.</summary>
-    public sealed class Over : SourceState;
+    /// <param name="Progress">How far the move had come when it last made progress.</param>
+    /// <param name="ProgressAt">When that was.</param>
+    public sealed record Served((MoveStage Stage, uint Sent, int Unacknowledged, long Looked, int Rounds) Progress, Instant ProgressAt)
+        : SourceSlots;
 
-    /// <summary>The attempt sends a copy.</summary>
-    public sealed class Copy : SourceState
-    {
-        private Copy(OutgoingMove move, IReadOnlyList<UInt128> staged) => (Content, Staged) = (new MoveContent(move.Slots), staged);
-
-        /// <summary>The data.</summary>
-        public MoveContent Content { get; }
-
-        /// <summary>As in <see cref="Offering"/>.</summary>
-        public IReadOnlyList<UInt128> Staged { get; }
-
-        /// <summary>From Comparing to Deciding.</summary>
-        public MoveStage Stage { get; set; } = MoveStage.Copying;
-
-        /// <summary>How many chunks were sent.</summary>
-        public uint Sent { get; set; }
-
-        /// <summary>The chunks that the target has not acknowledged.</summary>
-        public Queue<(uint Number, byte[] Items)> Unacknowledged { get; } = [];
-
-        /// <summary>When these chunks were last sent, or one was acknowledged.</summary>
-        public Instant LastResent { get; set; }
-
-        /// <summary>Bytes sent in this round of catching up.</summary>
-        public long RoundBytes { get; set; }
-
-        /// <summary>How often the target was asked to decide.</summary>
-        public int Decisions { get; set; }
-
-        /// <summary>Begins the copy. If an earlier attempt left data, it is compared first.</summary>
-        public static Copy Begin(IReadOnlyList<UInt128> staged, OutgoingMove move, StateMachine machine)
-        {
-            var copy = new Copy(move, staged);
-            if (staged.Count == move.Slots.Count && staged.Any(d => d != 0))
-            {
-                copy.Content.Compare(machine.RecordSnapshot());
-                copy.Stage = MoveStage.Comparing;
-            }
-            else
-            {
-                copy.Content.SendAll(machine.RecordSnapshot(), machine.KeyImage());
-            }
-
-            return copy;
-        }
-
-        /// <summary>Sends the last changes and the sessions of frozen slots.</summary>
-        public void Finish(OutgoingMove move, StateMachine machine)
-        {
-            Content.SendChanges(machine.RecordSnapshot(), machine.KeyImage());
-            Content.SendSessions(move.Sessions);
-            Stage = MoveStage.Finishing;
-        }
-    }
+    /// <param name="By">The attempt in which this leader first saw them frozen.</param>
+    /// <param name="Since">When that was.</param>
+    /// <param name="AcknowledgedAt">When the target last took a chunk of that attempt.</param>
+    public sealed record Frozen(Attempt By, Instant Since, Instant AcknowledgedAt) : SourceSlots;
 }

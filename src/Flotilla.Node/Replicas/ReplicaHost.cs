@@ -172,7 +172,7 @@ internal sealed class ReplicaHost
     {
         if (Of(group) is { } hosted)
         {
-            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (_, _) => hosted.WantsCheckpoint = true));
+            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (_, _) => hosted.WantCheckpoint()));
         }
     }
 

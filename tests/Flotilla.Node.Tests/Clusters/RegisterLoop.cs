@@ -58,7 +58,7 @@ internal sealed class RegisterLoop : IDisposable
             static _ => { },
             new WalRelief(
                 static (_, _, _) => { },
-                _ => Loop.Inbox.Post(LoopInput.ForAct(Hosted, (_, _) => Hosted.WantsCheckpoint = true)),
+                _ => Loop.Inbox.Post(LoopInput.ForAct(Hosted, (_, _) => Hosted.WantCheckpoint())),
                 () => _snapshots.IsWriting, WriteCheckpoint));
         _snapshots.Start();
         Loop.Start();

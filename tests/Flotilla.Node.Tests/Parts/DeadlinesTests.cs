@@ -41,12 +41,12 @@ public sealed class DeadlinesTests
         var deadlines = new Deadlines();
         var gone = Make(1);
         deadlines.Set(gone, new Instant(5));
-        gone.IsGone = true;
+        gone.End();
         Assert.Equal(Instant.Never, deadlines.Next);
         Assert.Null(deadlines.TakeDue(new Instant(10)));
     }
 
-    private static HostedReplica Make(int number)
+    internal static HostedReplica Make(int number)
     {
         var shard = new ShardGenesis(new ShardId((ushort)number), new GroupId((ulong)number), [Node], [new Slot(1)]);
         var replica = new Replica(shard, Node, new Incarnation(1), new ReplicaOptions(), RaftRecovery.Empty, 1, NodeClock.Read());

@@ -201,7 +201,11 @@ public sealed class RegisterDiskTests
             }
 
             // A checkpoint is under way when the replica is removed.
-            _ = await loop.On((_, _) => loop.Hosted.WantsCheckpoint = true);
+            _ = await loop.On((_, _) =>
+            {
+                loop.Hosted.WantCheckpoint();
+                return true;
+            });
             loop.Loop.TakeAway(loop.Hosted);
             await Eventually.IsTrueAsync(() => loop.Wal.RegisterNumbers(RegisterLoop.Group) == default, "the log has forgotten it");
             await Eventually.IsTrueAsync(() => loop.Checkpoints.Find(RegisterLoop.Group) is null, "its file is removed");

@@ -129,12 +129,7 @@ internal sealed class SnapshotWorker : IDisposable
         }
 
         _checkpointEnded(hosted, ended);
-        Tell(hosted, (_, _) =>
-        {
-            // After the end of an epoch, nothing else may request this checkpoint again.
-            hosted.CheckpointUnderWay = false;
-            hosted.WantsCheckpoint |= failed;
-        });
+        Tell(hosted, (_, _) => hosted.EndCheckpoint(failed));
     });
 
     /// <summary>Reads a piece to send.</summary>

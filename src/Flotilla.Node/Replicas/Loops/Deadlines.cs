@@ -21,10 +21,8 @@ internal sealed class Deadlines
     /// <summary>Sets the deadline of a replica after a step.</summary>
     public void Set(HostedReplica hosted, Instant deadline)
     {
-        hosted.Deadline = deadline;
-        if (deadline < hosted.ComesUp)
+        if (hosted.SetDeadline(deadline))
         {
-            hosted.ComesUp = deadline;
             _heap.Enqueue(hosted, deadline);
         }
     }
@@ -38,7 +36,7 @@ internal sealed class Deadlines
         }
 
         _heap.Dequeue();
-        hosted.ComesUp = Instant.Never;
+        hosted.CameUp();
         return hosted;
     }
 
@@ -56,7 +54,7 @@ internal sealed class Deadlines
             _heap.Dequeue();
             if (counts)
             {
-                hosted.ComesUp = Instant.Never;
+                hosted.CameUp();
                 Set(hosted, hosted.Deadline);
             }
         }

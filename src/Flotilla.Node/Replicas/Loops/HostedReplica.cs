@@ -15,7 +15,7 @@ namespace Flotilla.Node.Replicas.Loops;
 /// One replica on this node, and what the node stores beside it. Only the thread of its loop may use it, except where a member says
 /// otherwise.
 /// </summary>
-internal sealed class HostedReplica : ILocalReplica
+internal sealed partial class HostedReplica : ILocalReplica
 {
     private readonly NodeId _self;
     private Instant _published;
@@ -44,7 +44,7 @@ internal sealed class HostedReplica : ILocalReplica
     }
 
     /// <summary>Publishes applied events to watches. On the loop, after a flush.</summary>
-    public void ShowEvents()
+    private void ShowEvents()
     {
         if (!Replica.AwaitsRecovery)
         {
@@ -67,23 +67,25 @@ internal sealed class HostedReplica : ILocalReplica
     /// <summary>Requests without an answer.</summary>
     public CallTable Calls { get; } = new();
 
-    /// <summary>The loop steps the replica. It begins with the first input, whichever thread posts that.</summary>
-    public bool IsTaken { get; set; }
-
-    /// <summary>The replica was deleted: the loop no longer steps it, and drops its inputs.</summary>
-    public bool IsGone { get; set; }
-
     /// <summary>
     /// The mode for the answers of a pass. If the mode changed during the pass from or to async, it is async, because some answers
     /// may come from there.
     /// </summary>
     public ShardMode AnswersIn { get; private set; } = ShardMode.Raft;
 
-    /// <summary>Updates the mode after the flush of a pass.</summary>
-    public void NoteMode()
+    /// <summary>The effects of the last flush; valid until the next one.</summary>
+    public ReplicaOutput Output { get; private set; } = new();
+
+    /// <summary>Flushes the replica at the end of a pass, and returns the new <see cref="Output"/>.</summary>
+    public ReplicaOutput Flush(ClockReading clock)
     {
-        var now = Replica.Ownership.Mode;
-        (AnswersIn, _mode) = (_mode == ShardMode.Async ? ShardMode.Async : now, now);
+        Change(Life.Touched, Life.Idle);
+        Output = Replica.Flush(clock);
+        ShowEvents();
+        var mode = Replica.Ownership.Mode;
+        (AnswersIn, _mode) = (_mode == ShardMode.Async ? ShardMode.Async : mode, mode);
+        NoteArriving();
+        return Output;
     }
 
     /// <summary>Bytes that the records here will grow by when the snapshot that is arriving is installed. Any thread.</summary>
@@ -92,34 +94,11 @@ internal sealed class HostedReplica : ILocalReplica
     /// <summary>Updates <see cref="ArrivingBytes"/> after a message or a flush.</summary>
     public void NoteArriving() => Volatile.Write(ref _arriving, Replica.ArrivingBytes);
 
-    /// <summary>The replica got an input in this pass.</summary>
-    public bool Touched { get; set; }
-
-    /// <summary>
-    /// The replica's <see cref="Replica.NextDeadline"/> after its last flush. Only inputs change it, and a flush follows each.
-    /// </summary>
-    public Instant Deadline { get; set; } = Instant.Never;
-
-    /// <summary>When its loop next checks <see cref="Deadline"/>, at the latest. See <see cref="Deadlines"/>.</summary>
-    public Instant ComesUp { get; set; } = Instant.Never;
-
-    /// <summary>The effects of the last flush; valid until the next one.</summary>
-    public ReplicaOutput Output { get; set; } = new();
-
-    /// <summary>The newest persist with a sync. A send that waits for a later persist requests a sync of its own.</summary>
-    public PersistSequence SyncAsked { get; set; }
-
     /// <summary>What of it is on the disk. Only for the log's thread.</summary>
     public ReplicaOnDisk OnDisk { get; } = new();
 
     /// <summary>What the other nodes are told of its shard.</summary>
     public ShardNews News { get; }
-
-    /// <summary>A checkpoint of the registers should be written.</summary>
-    public bool WantsCheckpoint { get; set; }
-
-    /// <summary>A checkpoint is being written. The next one waits for its end.</summary>
-    public bool CheckpointUnderWay { get; set; }
 
     /// <summary>
     /// The replica has learned that another data directory is the member, or that its own was rolled back, and the view does not

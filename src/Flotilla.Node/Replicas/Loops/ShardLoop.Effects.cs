@@ -13,11 +13,7 @@ internal sealed partial class ShardLoop
         {
             case Effect.Persist persist:
                 _job.Add(hosted, persist);
-                if (persist.MustSync)
-                {
-                    hosted.SyncAsked = persist.Sequence;
-                }
-
+                hosted.NotePersist(persist);
                 return false;
             case Effect.Send send:
                 var message = new OutboundMessage(send.To, hosted.Genesis.Group, send.Message);
@@ -28,7 +24,7 @@ internal sealed partial class ShardLoop
                 else
                 {
                     // Jobs are written in order, so the persist that this message waits for is in this job or an earlier one.
-                    _job.Add(message, mustSync: send.After.Value > hosted.SyncAsked.Value);
+                    _job.Add(message, mustSync: hosted.LacksSync(send.After));
                 }
 
                 return false;

@@ -21,14 +21,14 @@ internal sealed partial class ShardLoop
             hosted.OnDisk.Registers.OverlayBytes = hosted.Replica.OverlayBytes;
 
             // After an epoch only a few milestones remain. A checkpoint of them replaces all of its records in the log.
-            hosted.WantsCheckpoint |= persist.Records.Any(
-                static record => record is RegisterRecord.Milestone { Kind: MilestoneKind.Ended });
+            if (persist.Records.Any(static record => record is RegisterRecord.Milestone { Kind: MilestoneKind.Ended }))
+            {
+                hosted.WantCheckpoint();
+            }
         }
 
-        if (hosted is { WantsCheckpoint: true, CheckpointUnderWay: false })
+        if (hosted.TryBeginCheckpoint())
         {
-            hosted.WantsCheckpoint = false;
-            hosted.CheckpointUnderWay = true;
             _job.Checkpoints.Add((hosted, hosted.Replica.TakeRegisterCheckpoint()));
         }
 

@@ -64,7 +64,7 @@ internal sealed partial class ShardLoop
     {
         if (_thread.ThreadState.HasFlag(ThreadState.Unstarted))
         {
-            Take(replica);
+            TryTake(replica);
         }
         else
         {
@@ -237,10 +237,9 @@ internal sealed partial class ShardLoop
                 return;
             }
 
-            if (!target.IsTaken)
+            if (TryTake(target))
             {
                 // The first input may be a message, which needs the limits of disk and memory.
-                Take(target);
                 SetReluctance();
             }
 
@@ -310,15 +309,20 @@ internal sealed partial class ShardLoop
         }
     }
 
-    private void Take(HostedReplica replica)
+    private bool TryTake(HostedReplica replica)
     {
-        replica.IsTaken = true;
-        _replicas.Add(replica);
+        var isNew = replica.TryTake();
+        if (isNew)
+        {
+            _replicas.Add(replica);
+        }
+
+        return isNew;
     }
 
     private void End(HostedReplica target)
     {
-        target.IsGone = true;
+        target.End();
         _replicas.Remove(target);
         _quiet.Forget(target);
         foreach (var call in target.Calls.RemoveAll())
@@ -398,9 +402,8 @@ internal sealed partial class ShardLoop
 
     private void Touch(HostedReplica hosted)
     {
-        if (!hosted.Touched)
+        if (hosted.TryTouch())
         {
-            hosted.Touched = true;
             _touched.Add(hosted);
         }
     }
@@ -414,12 +417,8 @@ internal sealed partial class ShardLoop
         _touched.RemoveAll(static hosted => hosted.IsGone);
         foreach (var hosted in _touched)
         {
-            hosted.Touched = false;
             hosted.Replica.OthersWriteSnapshots = _services.Snapshots.IsWriting;
-            var output = hosted.Output = hosted.Replica.Flush(clock);
-            hosted.ShowEvents();
-            hosted.NoteMode();
-            hosted.NoteArriving();
+            var output = hosted.Flush(clock);
             var changed = hosted.LostItsMembership;
             foreach (var effect in output.Effects)
             {

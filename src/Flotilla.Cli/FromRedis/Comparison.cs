@@ -1,4 +1,3 @@
-using Flotilla.Cli.Load;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
 using Flotilla.Server.Requests;
@@ -20,7 +19,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
     private const string Surplus = "only in Flotilla";
 
     // Flotilla cuts a longer time to live to 100 years from the day of the copy, so such times can't be compared.
-    private const long FarMs = (long)BulkPuts.MaxTtlSeconds * 990;
+    private const long FarMs = RecordRules.MaxTtlSeconds * 990;
 
     private long _listed;
     private long _compared;

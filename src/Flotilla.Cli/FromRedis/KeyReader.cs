@@ -1,4 +1,4 @@
-using Flotilla.Cli.Load;
+using Flotilla.Server.Requests;
 using Flotilla.Shards.Redis;
 using Flotilla.Wire.Resp;
 
@@ -32,7 +32,7 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
         {
             -2 => Absent,
             -1 => 0,
-            _ => now + Math.Min(ms.Integer, (long)BulkPuts.MaxTtlSeconds * 1000),
+            _ => now + Math.Min(ms.Integer, RecordRules.MaxTtlMs),
         });
     }
 

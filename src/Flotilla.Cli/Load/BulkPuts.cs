@@ -1,5 +1,6 @@
 using System.Threading.Channels;
 using Flotilla.Client;
+using Flotilla.Server.Requests;
 
 namespace Flotilla.Cli.Load;
 
@@ -33,9 +34,6 @@ internal sealed class BulkPuts(
     private const int MaxBatchRecords = 500;
     private const int MaxBatchBytes = 256 << 10;
     private const int MaxHeldBytes = 8 << 20;
-
-    /// <summary>The longest time to live that the HTTP API accepts: 100 years.</summary>
-    internal const double MaxTtlSeconds = 3_153_600_000;
 
     private readonly Channel<bool> _room =
         Channel.CreateBounded<bool>(new BoundedChannelOptions(1) { FullMode = BoundedChannelFullMode.DropWrite });
@@ -202,5 +200,5 @@ internal sealed class BulkPuts(
 
     private static PutOptions? OptionsOf(in OutgoingRecord record, long now) =>
         record.ExpiresAtMs == 0 ? null
-            : new PutOptions { TimeToLive = TimeSpan.FromSeconds(Math.Min((record.ExpiresAtMs - now) / 1000.0, MaxTtlSeconds)) };
+            : new PutOptions { TimeToLive = TimeSpan.FromSeconds(Math.Min(record.ExpiresAtMs - now, RecordRules.MaxTtlMs) / 1000.0) };
 }

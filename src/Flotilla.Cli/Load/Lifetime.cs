@@ -1,4 +1,5 @@
 using System.Globalization;
+using Flotilla.Server.Requests;
 
 namespace Flotilla.Cli.Load;
 
@@ -39,7 +40,7 @@ internal static class Lifetime
     }
 
     private static long InMs(double ms, string name, string unit) =>
-        ms is > 0 and <= BulkPuts.MaxTtlSeconds * 1000.0 ? DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() + (long)Math.Ceiling(ms)
+        ms is > 0 and <= RecordRules.MaxTtlMs ? DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() + (long)Math.Ceiling(ms)
             : throw new FormatException($"\"{name}\" must be a number of {unit} above 0, at most a hundred years");
 
     private static string Plain(string name) =>

@@ -14,8 +14,6 @@ namespace Flotilla.Server.Grpc;
 /// </summary>
 internal sealed class KvCommands(RequestLimits limits)
 {
-    private const long MaxTtlMs = RecordRules.MaxTtlSeconds * 1000;
-
     /// <summary>Reads a Get.</summary>
     public RpcStatus? Read(GetRequest request, out Command command)
     {
@@ -47,10 +45,14 @@ internal sealed class KvCommands(RequestLimits limits)
             return KvStatus.Of(Problems.TooLarge, tooLong);
         }
 
-        if (request.TtlMs > MaxTtlMs || conditions > 1)
+        if (conditions > 1)
         {
-            return KvStatus.BadRequest(
-                conditions > 1 ? "Use either expected_version or only_if_absent, not both." : $"ttl_ms must be at most {MaxTtlMs}.");
+            return KvStatus.BadRequest("Use either expected_version or only_if_absent, not both.");
+        }
+
+        if (RecordRules.TtlMsProblem(request.TtlMs) is { } badTtl)
+        {
+            return KvStatus.BadRequest(badTtl);
         }
 
         command = Command.Put(key, request.Value.Memory, (long)request.TtlMs);

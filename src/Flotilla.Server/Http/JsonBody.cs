@@ -210,14 +210,9 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
             }
         }
 
-        if (length > maxBytes)
-        {
-            detail = name.StartsWith("key", StringComparison.Ordinal)
-                ? RecordRules.KeyOver(length, maxBytes)
-                : RecordRules.ValueOver(maxBytes);
-            return Problems.TooLarge;
-        }
-
-        return null;
+        detail = name.StartsWith("key", StringComparison.Ordinal)
+            ? RecordRules.KeyLengthProblem(length, maxBytes)
+            : RecordRules.ValueProblem(length, maxBytes);
+        return detail is null ? null : Problems.TooLarge;
     }
 }

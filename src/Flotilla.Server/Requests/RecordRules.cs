@@ -8,6 +8,9 @@ internal static class RecordRules
     /// <summary>The longest time to live: 100 years.</summary>
     public const long MaxTtlSeconds = 3_153_600_000;
 
+    /// <summary>The longest time to live in milliseconds.</summary>
+    public const long MaxTtlMs = MaxTtlSeconds * 1000;
+
     /// <summary>The most records on a page.</summary>
     public const int MaxPage = 10_000;
 
@@ -23,7 +26,7 @@ internal static class RecordRules
     {
         var longest = ReplicaOptions.LongestKeyFor(kind, maxKeyBytes);
         kindOfProblem = length == 0 ? Problems.BadRequest : Problems.TooLarge;
-        return length == 0 ? "The key is empty." : length > longest ? KeyOver(length, longest) : null;
+        return length == 0 ? "The key is empty." : KeyLengthProblem(length, longest);
     }
 
     /// <summary>What is wrong with a value; null if nothing is. The replicas check it again (<c>Replica.Calls.cs</c>).</summary>
@@ -44,8 +47,12 @@ internal static class RecordRules
             : null;
     }
 
-    /// <summary>The message for a key that is too long.</summary>
-    public static string KeyOver(int length, int max) => $"The key has {length} bytes; the limit is {max}. Nothing was written.";
+    /// <summary>The message if a key has more than <paramref name="max"/> bytes; otherwise null.</summary>
+    public static string? KeyLengthProblem(int length, int max) =>
+        length > max ? $"The key has {length} bytes; the limit is {max}. Nothing was written." : null;
+
+    /// <summary>What is wrong with a time to live in milliseconds, where 0 means none; null if nothing is.</summary>
+    public static string? TtlMsProblem(ulong ttlMs) => ttlMs > MaxTtlMs ? $"ttl_ms must be at most {MaxTtlMs}." : null;
 
     /// <summary>The message for a time to live in seconds that <see cref="TryTtl"/> refuses, or that is no number.</summary>
     public static string BadTtl(string howMany = "a") =>

@@ -157,8 +157,7 @@ internal sealed partial class ChangeRoutes(IClusterChanges? changes, NodeRemoval
 
     private Task<ChangeAnswer> CarryOut(Route route, Request request) => route switch
     {
-        Route.RaftJoin => changes!.AddNodeAsync(request.Node, request.Address, request.Shards, request.Patience),
-        Route.AddVoter => changes!.AddNodeAsync(request.Node, request.Address, request.Shards, request.Patience),
+        Route.RaftJoin or Route.AddVoter => changes!.AddNodeAsync(request.Node, request.Address, request.Shards, request.Patience),
         Route.RaftLeave when request.Revokes => removal!.RunAsync(request.Node, request.Patience),
         Route.RaftLeave => changes!.RemoveNodeAsync(request.Node, request.Shards, request.Patience),
         Route.RaftRecover => changes!.RecoverAsync(request.Shards.Only!.Value, request.IsConfirmed, request.Patience),
@@ -172,9 +171,9 @@ internal sealed partial class ChangeRoutes(IClusterChanges? changes, NodeRemoval
     {
         request = default;
         var (node, address) = (fields["nodeid"], fields["addr"]);
-        if (route == Route.AddVoter && !TrySplit(path, out address, out node))
+        if (route == Route.AddVoter && AddVoterPath.Read(path, out address, out node) is { } badPath)
         {
-            return "The path is /AddVoter/HOST:RPC/ID.";
+            return badPath;
         }
 
         var needsNode = route is Route.RaftJoin or Route.RaftLeave or Route.AddVoter;
@@ -243,20 +242,6 @@ internal sealed partial class ChangeRoutes(IClusterChanges? changes, NodeRemoval
             Above = above,
         };
         return null;
-    }
-
-    private static bool TrySplit(string path, out string? address, out string? node)
-    {
-        (address, node) = (null, null);
-        var rest = path["/AddVoter/".Length..];
-        var slash = rest.LastIndexOf('/');
-        if (slash <= 0 || slash == rest.Length - 1)
-        {
-            return false;
-        }
-
-        (address, node) = (Uri.UnescapeDataString(rest[..slash]), Uri.UnescapeDataString(rest[(slash + 1)..]));
-        return true;
     }
 
     private static ChangeDocument Document(NodeId node, ChangeAnswer answer) => new(

@@ -67,7 +67,6 @@ internal sealed class Gossip : IAsyncDisposable
         _gossiper = new Gossiper(options, GossipTable.Empty.Merge(table.Nodes, out _));
         _unconfirmed = new UnconfirmedShards(table);
         _work = new PeriodicCheck("the exchange of shards and nodes with other nodes", Work);
-        cluster.Access.HasCompared = () => IsCompared || cluster.Nodes.Count <= 1;
     }
 
     /// <summary>The table from other nodes, and the stored one of an earlier run.</summary>
@@ -78,6 +77,12 @@ internal sealed class Gossip : IAsyncDisposable
 
     /// <summary>Some exchange since the start has brought no news, and the routing table contains all earlier news.</summary>
     public bool IsCompared => Volatile.Read(ref _isCompared);
+
+    /// <summary>
+    /// <see cref="IsCompared"/>, or there is no other node. Before that, a leader here may not have heard of the shard that retired last,
+    /// and of the versions of the users there.
+    /// </summary>
+    public bool IsComparedOrAlone => IsCompared || _cluster.Nodes.Count <= 1;
 
     /// <summary>The present and the intended owner of each slot, as far as known here.</summary>
     public Flotilla.Topology.Ownership.OwnershipView View

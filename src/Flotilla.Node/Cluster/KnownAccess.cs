@@ -22,12 +22,6 @@ internal sealed class KnownAccess
     /// <summary>The shard that keeps the document (<see cref="AccessHolders"/>); null while unknown.</summary>
     public ShardDescriptor? Keeper => _keeper;
 
-    /// <summary>
-    /// This process has compared what it knows with another one since its start, or there is no other one. Before that, a leader here
-    /// may not have heard of the shard that retired last, and of the versions there.
-    /// </summary>
-    public Func<bool> HasCompared { get; set; } = static () => true;
-
     /// <summary>The keeper has the newest pages in its log. Otherwise they are only in the log of a retired shard, or were lost.</summary>
     public bool IsKept => !_isWaiting && State.Pages.AreCoveredBy(_keeper?.AccessVersions ?? []);
 

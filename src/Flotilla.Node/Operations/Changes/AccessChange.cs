@@ -28,10 +28,12 @@ internal static class AccessChange
     /// <param name="key">Its shard.</param>
     /// <param name="change">The new document, and the version that it was made from.</param>
     /// <param name="known">The newest document that this node has heard of.</param>
-    public static (ChangeReply Reply, string? Detail) Replace(Replica replica, ShardKey key, ShardChange change, KnownAccess known)
+    /// <param name="gossip">Tells whether this node may have missed a newer one.</param>
+    public static (ChangeReply Reply, string? Detail) Replace(
+        Replica replica, ShardKey key, ShardChange change, KnownAccess known, Gossip gossip)
     {
         var present = replica.Ownership.AccessVersion;
-        if (Objection(replica, key, known) is { } objection)
+        if (Objection(replica, key, known, gossip) is { } objection)
         {
             return objection;
         }
@@ -49,7 +51,7 @@ internal static class AccessChange
             return (NotReady, "its format level is being raised: try again");
         }
 
-        if (present < change.AccessVersion || (present == 0 && !known.HasCompared()))
+        if (present < change.AccessVersion || (present == 0 && !gossip.IsComparedOrAlone))
         {
             return (NotReady, "its leader may not have heard of the newest users yet: try again");
         }
@@ -75,7 +77,8 @@ internal static class AccessChange
     /// As for linearizable reads (docs/raft.md): the leader has applied an entry of its term, so it knows all that was committed before the
     /// call. The heartbeats show that there was no later leader then.
     /// </remarks>
-    public static async Task<(ChangeReply Reply, string? Detail)> ConfirmAsync(HostedReplica local, KnownAccess known, TimeSpan patience)
+    public static async Task<(ChangeReply Reply, string? Detail)> ConfirmAsync(
+        HostedReplica local, KnownAccess known, Gossip gossip, TimeSpan patience)
     {
         var key = new ShardKey(local.Genesis.Shard, local.Genesis.Group.Value);
         var deadline = NodeClock.Now.PlusMs(patience.TotalMilliseconds);
@@ -83,7 +86,7 @@ internal static class AccessChange
         var index = LogIndex.Zero;
         var (reply, detail) = await ActAsync((replica, clock) =>
         {
-            if (Objection(replica, key, known) is { } objection)
+            if (Objection(replica, key, known, gossip) is { } objection)
             {
                 return objection;
             }
@@ -110,7 +113,7 @@ internal static class AccessChange
     private static ChangeReply Reply(ChangeCode code, ulong version) => new(code) { AccessVersion = version };
 
     /// <summary>Why this leader can't answer for the document, or not yet; null if it can. It first copies a newer version.</summary>
-    private static (ChangeReply Reply, string? Detail)? Objection(Replica replica, ShardKey key, KnownAccess known)
+    private static (ChangeReply Reply, string? Detail)? Objection(Replica replica, ShardKey key, KnownAccess known, Gossip gossip)
     {
         if (replica.Raft.Role != Role.Leader)
         {
@@ -144,7 +147,7 @@ internal static class AccessChange
             return (NotReady, "its format level is being raised: try again");
         }
 
-        _ = known.HasCompared() && replica.Propose(new ShardLogEntry.SetAccess(
+        _ = gossip.IsComparedOrAlone && replica.Propose(new ShardLogEntry.SetAccess(
             replica.Ownership.Access.With(missing).Version,
             replica.Raft.Level < FormatLevel.ManyUsers ? missing[0].Content : AccessPages.Write(missing)));
         return (NotReady, $"it takes over version {known.State.Version} of the users: try again");

@@ -80,7 +80,7 @@ internal sealed class ChangeServer(
     {
         if (change.Kind == ChangeKind.ConfirmAccess)
         {
-            return await AccessChange.ConfirmAsync(local, cluster.Access, patience);
+            return await AccessChange.ConfirmAsync(local, cluster.Access, gossip, patience);
         }
 
         Act act = change.Kind switch
@@ -136,7 +136,7 @@ internal sealed class ChangeServer(
             ChangeKind.RaiseLevel => Raise(replica, change.Level, clock),
             ChangeKind.SetRing => RingChange.Ask(replica, key, change, gossip.View),
             ChangeKind.RenewVersions => VersionRenewal.Ask(replica, change),
-            ChangeKind.SetAccess => AccessChange.Replace(replica, key, change, cluster.Access),
+            ChangeKind.SetAccess => AccessChange.Replace(replica, key, change, cluster.Access, gossip),
             _ => Snapshot(replica, change.Index),
         };
     }

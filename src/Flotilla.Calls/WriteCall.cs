@@ -231,11 +231,11 @@ public sealed class WriteCall : ClientCall
 
         switch (sessions.Take(now, out _ticket))
         {
-            case Admission.Full:
+            case TicketAnswer.Full:
                 return End(Calls.Outcome.Of(ResultCode.Overloaded, TooMany, Target.Leader), now);
-            case Admission.Opening when now >= Deadline:
+            case TicketAnswer.Opening when now >= Deadline:
                 return End(Course.OutOfTime(Target.Route, sessions.LastRefusal), now);
-            case Admission.Opening:
+            case TicketAnswer.Opening:
                 // The target may change before the session is open.
                 _awaited = (sessions, sessions.Openings);
                 (WaitMs, News, WaitsForSession) = (Deadline.MsSince(now), Target.TableNews, true);

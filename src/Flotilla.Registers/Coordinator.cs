@@ -1,7 +1,7 @@
 namespace Flotilla.Registers;
 
 /// <summary>The coordinator role of a replica: carries out the requests of clients in one mode. Every voter is a coordinator.</summary>
-internal abstract class Coordinator(RegisterContext context, Acceptor acceptor)
+internal abstract class Coordinator(RegisterContext context, RegisterAcceptor acceptor)
 {
     private HybridClock _clock;
 
@@ -13,7 +13,7 @@ internal abstract class Coordinator(RegisterContext context, Acceptor acceptor)
 
     protected RegisterContext Context => context;
 
-    protected Acceptor Acceptor => acceptor;
+    protected RegisterAcceptor Acceptor => acceptor;
 
     protected EpochTerms Terms => acceptor.Terms!;
 

@@ -13,13 +13,13 @@ namespace Flotilla.Registers;
 /// </summary>
 /// <remarks>
 /// It learns from the log only which epoch is open, sealed or ended. Replicas apply their logs at different times, so some learn
-/// it earlier than others. <see cref="EpochMilestones"/>, <c>Acceptor</c>, <c>QuorumCoordinator</c>, <c>AsyncCoordinator</c> and
+/// it earlier than others. <see cref="EpochMilestones"/>, <c>RegisterAcceptor</c>, <c>QuorumCoordinator</c>, <c>AsyncCoordinator</c> and
 /// <c>MergeReader</c> explain why this is safe.
 /// </remarks>
 public sealed class RegisterReplica
 {
     private readonly RegisterContext _context;
-    private readonly Acceptor _acceptor;
+    private readonly RegisterAcceptor _acceptor;
     private Coordinator? _coordinator;
     private MergeReader? _merge;
 
@@ -34,7 +34,7 @@ public sealed class RegisterReplica
         ArgumentNullException.ThrowIfNull(options);
         ArgumentNullException.ThrowIfNull(recovered);
         _context = new RegisterContext(options, boot, recovered.Milestones);
-        _acceptor = new Acceptor(_context, recovered.Overlay);
+        _acceptor = new RegisterAcceptor(_context, recovered.Overlay);
     }
 
     /// <summary>The state of the current epoch here.</summary>
@@ -68,7 +68,9 @@ public sealed class RegisterReplica
     public bool WantsRenewal => Overlay.Count > Math.Min(_context.Options.RenewAboveKeys, _context.Options.MaxOverlayKeys / 2)
         || Overlay.Bytes > Math.Min(_context.Options.RenewAboveBytes, _context.Options.MaxOverlayBytes / 2);
 
-    /// <summary>This replica's disk is full (see <c>Acceptor.Takes</c>). The host sets this; it takes effect with the next input.</summary>
+    /// <summary>
+    /// This replica's disk is full (see <c>RegisterAcceptor.Takes</c>). The host sets this; it takes effect with the next input.
+    /// </summary>
     public bool HasNoRoom
     {
         get => _acceptor.HasNoRoom;

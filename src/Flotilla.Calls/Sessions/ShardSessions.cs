@@ -5,7 +5,7 @@ using Flotilla.Topology;
 namespace Flotilla.Calls.Sessions;
 
 /// <summary>Whether a write may begin.</summary>
-internal enum Admission : byte
+internal enum TicketAnswer : byte
 {
     /// <summary>With the ticket.</summary>
     Taken,
@@ -65,7 +65,7 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
     public bool IsInOtherMode { get; private set; }
 
     /// <summary>Gives a write its place.</summary>
-    public Admission Take(Instant now, out Ticket ticket)
+    public TicketAnswer Take(Instant now, out Ticket ticket)
     {
         if (Begin(_current, out ticket))
         {
@@ -74,7 +74,7 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
                 Open(now); // Before it is needed.
             }
 
-            return Admission.Taken;
+            return TicketAnswer.Taken;
         }
 
         foreach (var session in _sessions)
@@ -82,17 +82,17 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
             if (Begin(session, out ticket))
             {
                 _current = session;
-                return Admission.Taken;
+                return TicketAnswer.Taken;
             }
         }
 
         if (_closed || now < _plainUntil)
         {
-            return Admission.Plain;
+            return TicketAnswer.Plain;
         }
 
         Open(now);
-        return _isOpening ? Admission.Opening : Admission.Full;
+        return _isOpening ? TicketAnswer.Opening : TicketAnswer.Full;
     }
 
     /// <summary>Opens a first session, so that the first write finds one.</summary>

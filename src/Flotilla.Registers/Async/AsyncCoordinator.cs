@@ -27,7 +27,7 @@ internal sealed class AsyncCoordinator : Coordinator
     private ulong _calls;
     private long _deadlineUs = Clocks.Never; // Never later than the earliest deadline in _waiting.
 
-    public AsyncCoordinator(RegisterContext context, Acceptor acceptor)
+    public AsyncCoordinator(RegisterContext context, RegisterAcceptor acceptor)
         : base(context, acceptor)
     {
         for (ushort i = 0; i < Terms.Voters; i++)

@@ -25,7 +25,7 @@ internal sealed class Comparison
     private const int LongestPause = 16;
 
     private readonly RegisterContext _context;
-    private readonly Acceptor _acceptor;
+    private readonly RegisterAcceptor _acceptor;
     private readonly SortedDictionary<Voter, Outbox> _outboxes;
     private readonly Func<Item, ulong> _take;
     private readonly Voter[] _peers;
@@ -40,7 +40,7 @@ internal sealed class Comparison
     private int _equal; // The number of successive comparisons without a difference.
     private ulong _changes;
 
-    public Comparison(RegisterContext context, Acceptor acceptor, SortedDictionary<Voter, Outbox> outboxes, Func<Item, ulong> take)
+    public Comparison(RegisterContext context, RegisterAcceptor acceptor, SortedDictionary<Voter, Outbox> outboxes, Func<Item, ulong> take)
     {
         (_context, _acceptor, _outboxes, _take) = (context, acceptor, outboxes, take);
         _peers = [.. outboxes.Keys];

@@ -14,7 +14,7 @@ namespace Flotilla.Registers.Async;
 /// <item>A peer whose memory is overfull gets only deletions. Comparing overlays finds the values once there is memory.</item>
 /// </list>
 /// </remarks>
-internal sealed class Outbox(RegisterContext context, Acceptor acceptor, Voter to)
+internal sealed class Outbox(RegisterContext context, RegisterAcceptor acceptor, Voter to)
 {
     private const int PatientTries = 2;
 

@@ -9,7 +9,7 @@ namespace Flotilla.Registers.Merging;
 /// <remarks>
 /// <para><b>Completeness.</b> A key is returned once the required number of voters has been read up to it. These may be different
 /// voters for each range of keys. Only sealed replicas answer, so what they say is final. In mode quorum a majority is required,
-/// and the result contains every write that was acknowledged or read (<see cref="Acceptor"/>, invariant 3). In mode async all
+/// and the result contains every write that was acknowledged or read (<see cref="RegisterAcceptor"/>, invariant 3). In mode async all
 /// voters are required, and the result contains everything that any replica holds.</para>
 /// <para><b>Only differences are sent,</b> because nearly all keys are equal at all voters. The leader first reads its own
 /// overlay, one range at a time. It sends digests of that range to the others, and they answer with what differs
@@ -27,7 +27,7 @@ internal sealed class MergeReader
 {
     private readonly RegisterContext _context;
     private readonly EpochTerms _terms;
-    private readonly Acceptor _acceptor;
+    private readonly RegisterAcceptor _acceptor;
     private readonly Source[] _sources;
     private readonly Source _own;
     private Position _handedOut;
@@ -36,7 +36,7 @@ internal sealed class MergeReader
     private bool _isWaitedFor = true;
     private bool _isOff;
 
-    public MergeReader(RegisterContext context, Acceptor acceptor, int needed, IReadOnlyList<Voter>? among)
+    public MergeReader(RegisterContext context, RegisterAcceptor acceptor, int needed, IReadOnlyList<Voter>? among)
     {
         (_context, _acceptor, _terms) = (context, acceptor, acceptor.Terms!);
         _sources = [.. Enumerable.Range(0, _terms.Voters).Select(static i => new Source(new Voter((ushort)i)))];

@@ -51,7 +51,7 @@ internal sealed class QuorumCoordinator : Coordinator
     private long _dueUs = Clocks.Never; // Never later than the next deadline or retry.
     private ulong _full; // Voters whose last reply said that their disks are full.
 
-    public QuorumCoordinator(RegisterContext context, Acceptor acceptor)
+    public QuorumCoordinator(RegisterContext context, RegisterAcceptor acceptor)
         : base(context, acceptor) => _scans = new QuorumScans(context, acceptor, Later, StoreForScan);
 
     public override int Calls => _operations.Count + _scans.Count;

@@ -6,7 +6,8 @@ namespace Flotilla.Registers.Scanning;
 /// Scans in mode async: this replica alone answers, from its overlay and the state below. A page is answered once everything that
 /// it depends on is durable, including tombstones. So a client of this replica never sees older data after a crash.
 /// </summary>
-internal sealed class AsyncScans(RegisterContext context, Acceptor acceptor, Func<Item, ulong> holdAndTell) : ScanRunner(context, acceptor)
+internal sealed class AsyncScans(RegisterContext context, RegisterAcceptor acceptor, Func<Item, ulong> holdAndTell)
+    : ScanRunner(context, acceptor)
 {
     protected override void GoOn(Scan scan)
     {

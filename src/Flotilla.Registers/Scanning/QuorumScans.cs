@@ -18,7 +18,7 @@ namespace Flotilla.Registers.Scanning;
 /// </remarks>
 internal sealed class QuorumScans(
     RegisterContext context,
-    Acceptor acceptor,
+    RegisterAcceptor acceptor,
     Action<RegisterMessage, ulong> toSelf,
     Action<Scan, Newest> store) : ScanRunner(context, acceptor)
 {

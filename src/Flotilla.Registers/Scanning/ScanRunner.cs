@@ -34,7 +34,7 @@ internal sealed class Scan(RegisterInput.Scan call, RangePage page)
 /// The scans of one coordinator. Only a limited number runs at once, so that their pages fit into memory. Others wait in order. A
 /// scan changes nothing, so if it is interrupted, the answer can say that it had no effect.
 /// </summary>
-internal abstract class ScanRunner(RegisterContext context, Acceptor acceptor)
+internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acceptor)
 {
     private readonly List<Scan> _running = [];
     private readonly Queue<Scan> _queued = new();
@@ -47,7 +47,7 @@ internal abstract class ScanRunner(RegisterContext context, Acceptor acceptor)
 
     protected RegisterContext Context => context;
 
-    protected Acceptor Acceptor => acceptor;
+    protected RegisterAcceptor Acceptor => acceptor;
 
     protected EpochTerms Terms => acceptor.Terms!;
 

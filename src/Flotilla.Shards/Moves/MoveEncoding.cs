@@ -14,7 +14,7 @@ internal static class MoveEncoding
         writer.Varint(id.Begin.Value);
     }
 
-    public static void Attempt(this EncodedWriter writer, Attempt attempt)
+    public static void Attempt(this EncodedWriter writer, MoveAttempt attempt)
     {
         writer.Varint(attempt.Term.Value);
         writer.Varint(attempt.Number);
@@ -99,7 +99,7 @@ internal static class MoveEncoding
     public static LogIndex Index<T>(this ref EncodedReader<T> reader)
         where T : IMalformed => new(reader.Varint(ulong.MaxValue));
 
-    public static Attempt Attempt<T>(this ref EncodedReader<T> reader)
+    public static MoveAttempt Attempt<T>(this ref EncodedReader<T> reader)
         where T : IMalformed => new(new Term(reader.Varint(ulong.MaxValue)), (uint)reader.Varint(uint.MaxValue));
 
     public static SlotSet Set<T>(this ref EncodedReader<T> reader)

@@ -27,26 +27,26 @@ public readonly record struct MoveId(GroupId Source, LogIndex Begin) : IComparab
 /// </summary>
 /// <param name="Term">The term of the source's leader.</param>
 /// <param name="Number">Counted by this leader, from 1.</param>
-public readonly record struct Attempt(Term Term, uint Number) : IComparable<Attempt>
+public readonly record struct MoveAttempt(Term Term, uint Number) : IComparable<MoveAttempt>
 {
     /// <inheritdoc/>
-    public int CompareTo(Attempt other)
+    public int CompareTo(MoveAttempt other)
     {
         var c = Term.CompareTo(other.Term);
         return c != 0 ? c : Number.CompareTo(other.Number);
     }
 
     /// <summary>Ordered by age.</summary>
-    public static bool operator <(Attempt a, Attempt b) => a.CompareTo(b) < 0;
+    public static bool operator <(MoveAttempt a, MoveAttempt b) => a.CompareTo(b) < 0;
 
     /// <summary>Ordered by age.</summary>
-    public static bool operator >(Attempt a, Attempt b) => a.CompareTo(b) > 0;
+    public static bool operator >(MoveAttempt a, MoveAttempt b) => a.CompareTo(b) > 0;
 
     /// <summary>Ordered by age.</summary>
-    public static bool operator <=(Attempt a, Attempt b) => a.CompareTo(b) <= 0;
+    public static bool operator <=(MoveAttempt a, MoveAttempt b) => a.CompareTo(b) <= 0;
 
     /// <summary>Ordered by age.</summary>
-    public static bool operator >=(Attempt a, Attempt b) => a.CompareTo(b) >= 0;
+    public static bool operator >=(MoveAttempt a, MoveAttempt b) => a.CompareTo(b) >= 0;
 
     /// <inheritdoc/>
     public override string ToString() => $"{Term}#{Number}";

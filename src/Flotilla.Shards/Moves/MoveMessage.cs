@@ -12,18 +12,18 @@ namespace Flotilla.Shards.Moves;
 public abstract record MoveMessage(MoveId Id, ShardId From)
 {
     /// <summary>Source: start to receive these slots, or start again with this attempt.</summary>
-    public sealed record Offer(MoveId Id, ShardId From, Attempt Attempt, SlotEpochs Slots, IReadOnlyList<SlotSet> Lineages)
+    public sealed record Offer(MoveId Id, ShardId From, MoveAttempt Attempt, SlotEpochs Slots, IReadOnlyList<SlotSet> Lineages)
         : MoveMessage(Id, From);
 
     /// <summary>Source: a chunk to stage.</summary>
-    public sealed record Data(MoveId Id, ShardId From, Attempt Attempt, uint Number, ReadOnlyMemory<byte> Items)
+    public sealed record Data(MoveId Id, ShardId From, MoveAttempt Attempt, uint Number, ReadOnlyMemory<byte> Items)
         : MoveMessage(Id, From);
 
     /// <summary>Source: nearly all data was sent; promise to accept.</summary>
-    public sealed record Ready(MoveId Id, ShardId From, Attempt Attempt) : MoveMessage(Id, From);
+    public sealed record Ready(MoveId Id, ShardId From, MoveAttempt Attempt) : MoveMessage(Id, From);
 
     /// <summary>Source: the slots are frozen and all data was sent; accept.</summary>
-    public sealed record Decide(MoveId Id, ShardId From, Attempt Attempt, uint Chunks, UInt128 Digest, long LogTimeMs)
+    public sealed record Decide(MoveId Id, ShardId From, MoveAttempt Attempt, uint Chunks, UInt128 Digest, long LogTimeMs)
         : MoveMessage(Id, From)
     {
         /// <summary>See <see cref="ShardLogEntry.Accept.Renewal"/>.</summary>
@@ -44,7 +44,7 @@ public abstract record MoveMessage(MoveId Id, ShardId From)
     /// <param name="Chunks">The number of staged chunks of this attempt.</param>
     /// <param name="Digests">The digests of the staged slots, in order. Only in the answer to an offer, before the first chunk.</param>
     public sealed record Answer(
-        MoveId Id, ShardId From, TargetState State, Attempt Attempt, uint Chunks, IReadOnlyList<UInt128>? Digests)
+        MoveId Id, ShardId From, TargetState State, MoveAttempt Attempt, uint Chunks, IReadOnlyList<UInt128>? Digests)
         : MoveMessage(Id, From);
 }
 

@@ -70,6 +70,6 @@ public enum MoveStage : byte
 /// <param name="TargetSays">The last state that the target reported.</param>
 /// <param name="RecordsSent">Records and deletions that this leader has sent. A record that changed again counts again.</param>
 public readonly record struct MoveStatus(
-    MoveId Id, ShardId Target, int Slots, MoveStage Stage, Attempt Attempt,
+    MoveId Id, ShardId Target, int Slots, MoveStage Stage, MoveAttempt Attempt,
     long Looked, long ToLook, long BytesSent, int Rounds, int Unacknowledged,
     double FrozenMs, TargetState TargetSays, long RecordsSent);

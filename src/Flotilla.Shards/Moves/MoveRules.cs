@@ -156,7 +156,7 @@ internal sealed class MoveRules(
     private OutgoingMove? Move(LogIndex begin, OutgoingPhase phase) =>
         ownership.OutgoingByBegin.TryGetValue(begin, out var move) && move.Phase == phase ? move : null;
 
-    private IncomingMove? Staged(MoveId id, Attempt attempt) =>
+    private IncomingMove? Staged(MoveId id, MoveAttempt attempt) =>
         ownership.IncomingById.TryGetValue(id, out var move) && move.IsUndecided && move.Attempt == attempt ? move : null;
 
     private bool Begin(ShardLogEntry.Begin step, LogIndex index)

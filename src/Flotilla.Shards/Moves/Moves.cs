@@ -94,7 +94,7 @@ public sealed class IncomingMove
     public bool IsUndecided => Phase is IncomingPhase.Staging or IncomingPhase.Prepared;
 
     /// <summary>The attempt whose data the target takes.</summary>
-    public Attempt Attempt { get; internal set; }
+    public MoveAttempt Attempt { get; internal set; }
 
     /// <summary>The number of staged chunks of that attempt.</summary>
     public uint Chunks { get; internal set; }

@@ -183,7 +183,7 @@ public static class ShardLogCodec
         writer.Varint(move.Value);
     }
 
-    private static void WriteHead(EncodedWriter writer, byte kind, MoveId id, Attempt attempt)
+    private static void WriteHead(EncodedWriter writer, byte kind, MoveId id, MoveAttempt attempt)
     {
         writer.Byte(kind);
         writer.Id(id);

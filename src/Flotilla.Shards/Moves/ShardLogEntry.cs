@@ -44,7 +44,7 @@ public abstract record ShardLogEntry
     /// <param name="SourceShard">The source.</param>
     /// <param name="Slots">The slots with their epochs at the source.</param>
     /// <param name="Lineages">The same slots, split by the sessions that serve them at the source; equal in all attempts.</param>
-    public sealed record Receive(MoveId Id, Attempt Attempt, ShardId SourceShard, SlotEpochs Slots, IReadOnlyList<SlotSet> Lineages)
+    public sealed record Receive(MoveId Id, MoveAttempt Attempt, ShardId SourceShard, SlotEpochs Slots, IReadOnlyList<SlotSet> Lineages)
         : ShardLogEntry;
 
     /// <summary>Target: stages a chunk, which is not served yet.</summary>
@@ -52,10 +52,10 @@ public abstract record ShardLogEntry
     /// <param name="Attempt">The attempt that sent it; only the newest has an effect.</param>
     /// <param name="Number">The number of the chunk in this attempt, from 0. Only the next one has an effect.</param>
     /// <param name="Items">The chunk (<see cref="ChunkItem"/>). It must never change.</param>
-    public sealed record Stage(MoveId Id, Attempt Attempt, uint Number, ReadOnlyMemory<byte> Items) : ShardLogEntry;
+    public sealed record Stage(MoveId Id, MoveAttempt Attempt, uint Number, ReadOnlyMemory<byte> Items) : ShardLogEntry;
 
     /// <summary>Target: promises that it will accept.</summary>
-    public sealed record Prepare(MoveId Id, Attempt Attempt) : ShardLogEntry;
+    public sealed record Prepare(MoveId Id, MoveAttempt Attempt) : ShardLogEntry;
 
     /// <summary>Target: takes over the slots, each with the epoch after the source's, if exactly the source's data is staged.</summary>
     /// <param name="Id">The move.</param>
@@ -63,7 +63,7 @@ public abstract record ShardLogEntry
     /// <param name="Chunks">The number of chunks that this attempt sent.</param>
     /// <param name="Digest">The digest of all data of the slots (<see cref="ItemDigest"/>).</param>
     /// <param name="LogTimeMs">The source's log time at the Freeze.</param>
-    public sealed record Accept(MoveId Id, Attempt Attempt, uint Chunks, UInt128 Digest, long LogTimeMs) : ShardLogEntry
+    public sealed record Accept(MoveId Id, MoveAttempt Attempt, uint Chunks, UInt128 Digest, long LogTimeMs) : ShardLogEntry
     {
         /// <summary>
         /// The source's last renewal of versions, which the target adopts if its own is older. None below format level

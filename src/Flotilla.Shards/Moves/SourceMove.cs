@@ -24,7 +24,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
 {
     private const double SoonestMs = 5;
 
-    private Attempt _attempt = new(term, 1);
+    private MoveAttempt _attempt = new(term, 1);
     private SourceState _state = new Offering();
     private SourceSlots _slots = new Served(default, start);
     private bool _isStale;

@@ -72,5 +72,5 @@ internal abstract record SourceSlots
     /// <param name="By">The attempt in which this leader first saw them frozen.</param>
     /// <param name="Since">When that was.</param>
     /// <param name="AcknowledgedAt">When the target last took a chunk of that attempt.</param>
-    public sealed record Frozen(Attempt By, Instant Since, Instant AcknowledgedAt) : SourceSlots;
+    public sealed record Frozen(MoveAttempt By, Instant Since, Instant AcknowledgedAt) : SourceSlots;
 }

@@ -154,7 +154,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
         return true;
     }
 
-    private bool Propose(ShardLogEntry step, (int Kind, Attempt Attempt) what, Asker asker, Instant now, MoveOutput output)
+    private bool Propose(ShardLogEntry step, (int Kind, MoveAttempt Attempt) what, Asker asker, Instant now, MoveOutput output)
     {
         if (asker.Proposed is not { } last || last.What != what || now.MsSince(last.At) >= options.RetryMs)
         {
@@ -177,7 +177,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
         }
     }
 
-    private static (TargetState State, Attempt Attempt, uint Chunks) StateOf(MoveId id, Ownership ownership)
+    private static (TargetState State, MoveAttempt Attempt, uint Chunks) StateOf(MoveId id, Ownership ownership)
     {
         if (!ownership.IncomingById.TryGetValue(id, out var move))
         {
@@ -203,14 +203,14 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
 
         public TargetState? Refusal { get; set; }
 
-        public (TargetState State, Attempt Attempt, uint Chunks) Told { get; set; }
+        public (TargetState State, MoveAttempt Attempt, uint Chunks) Told { get; set; }
 
-        public ((int Kind, Attempt Attempt) What, Instant At)? Proposed { get; set; }
+        public ((int Kind, MoveAttempt Attempt) What, Instant At)? Proposed { get; set; }
 
         /// <summary>The applied index when the Accept was first found here.</summary>
         public LogIndex? AcceptedBy { get; set; }
 
-        public Attempt StagedOf { get; set; }
+        public MoveAttempt StagedOf { get; set; }
 
         public uint NextChunk { get; set; }
 

@@ -103,7 +103,7 @@ public sealed class OpeningTests
         var slots = SlotEpochs.Of(SlotSet.Of(AllSlots[..2]), SlotEpoch.First);
         var id = new MoveId(There, new LogIndex(3));
         Assert.True(log.Step(
-            0, new ShardLogEntry.Receive(id, new Shards.Moves.Attempt(new Term(1), 1), new ShardId(2), slots, [slots.Slots])));
+            0, new ShardLogEntry.Receive(id, new Shards.Moves.MoveAttempt(new Term(1), 1), new ShardId(2), slots, [slots.Slots])));
         Assert.Equal(EpochChange.None, log.Step(Open(RegisterKind.Async)));
         Assert.True(log.Step(0, new ShardLogEntry.Abort(id)));
         Assert.Equal(EpochChange.None, log.Step(Open(RegisterKind.Async)));

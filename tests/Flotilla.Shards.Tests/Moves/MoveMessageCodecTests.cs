@@ -8,7 +8,7 @@ public sealed class MoveMessageCodecTests
 {
     private static readonly MoveId Id = new(new GroupId(0xFEDCBA9876543210), new LogIndex(77));
     private static readonly ShardId From = new(3);
-    private static readonly Attempt Attempt = new(new Term(5), 2);
+    private static readonly MoveAttempt Attempt = new(new Term(5), 2);
 
     private static MoveMessage[] Samples()
     {

@@ -16,8 +16,8 @@ public sealed class MoveRulesTests
     private static readonly GroupId There = new(8);
     private static readonly Slot A = Slot.Of("{a}"u8);
     private static readonly Slot B1 = Slot.Of("{b}"u8);
-    private static readonly Attempt First = new(new Term(3), 1);
-    private static readonly Attempt Second = new(new Term(4), 1);
+    private static readonly MoveAttempt First = new(new Term(3), 1);
+    private static readonly MoveAttempt Second = new(new Term(4), 1);
 
     [Fact]
     [Trait("Hazard", "42")]
@@ -208,10 +208,10 @@ public sealed class MoveRulesTests
         return log.Machine.LastStepTook;
     }
 
-    private static ShardLogEntry.Receive Receive(MoveId id, Attempt attempt) =>
+    private static ShardLogEntry.Receive Receive(MoveId id, MoveAttempt attempt) =>
         new(id, attempt, new ShardId(1), Slots(1, A), [SlotSet.Of([A])]);
 
-    private static ShardLogEntry.Stage Stage(MoveId id, Attempt attempt, uint number, string key)
+    private static ShardLogEntry.Stage Stage(MoveId id, MoveAttempt attempt, uint number, string key)
     {
         var chunk = new EncodedWriter();
         Chunk.Record(chunk, B(key), "v"u8, new(1, 0, 9, 0), 0);

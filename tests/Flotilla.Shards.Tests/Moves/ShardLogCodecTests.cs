@@ -9,7 +9,7 @@ namespace Flotilla.Shards.Tests.Moves;
 public sealed class ShardLogCodecTests
 {
     private static readonly MoveId Id = new(new GroupId(300), new LogIndex(9));
-    private static readonly Attempt Attempt = new(new Term(4), 2);
+    private static readonly MoveAttempt Attempt = new(new Term(4), 2);
 
     private static SlotEpochs Slots
     {

@@ -15,7 +15,7 @@ namespace Flotilla.Simulation.Invariants;
 public sealed class WholeMoves(World world) : MeaningInvariant
 {
     private readonly SortedDictionary<MoveId, Frozen> _frozen = [];
-    private readonly SortedDictionary<MoveId, Attempt> _first = [];
+    private readonly SortedDictionary<MoveId, MoveAttempt> _first = [];
 
     /// <inheritdoc/>
     public override void Applied(LogMeaning meaning, ShardGenesis shard, ShardLogEntry step, bool took)

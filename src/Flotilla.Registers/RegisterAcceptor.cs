@@ -40,7 +40,7 @@ public enum EpochStanding
 /// <para>Source: Attiya, Bar-Noy and Dolev (ABD), "Sharing Memory Robustly in Message-Passing Systems", 1995; Lynch and
 /// Shvartsman, "Robust Emulation of Shared Memory Using Dynamic Quorum-Acknowledged Broadcasts", 1997.</para>
 /// </remarks>
-internal sealed class Acceptor(RegisterContext context, Overlay recovered)
+internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovered)
 {
     private ulong _sealedIn;
     private long _keptWhileFull;

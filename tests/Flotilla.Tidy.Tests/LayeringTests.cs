@@ -6,9 +6,12 @@ namespace Flotilla.Tidy.Tests;
 /// <summary>Projects reference only lower ones, so the compiler enforces the layers (docs/architecture.md).</summary>
 public sealed partial class LayeringTests
 {
-    /// <summary>All projects from top to bottom. Each may reference only those below it.</summary>
-    private static readonly string[] TopToBottom =
-        ["Cli", "Client", "Server", "Node", "Storage", "Wire", "Calls", "Contracts", "Shards", "Raft", "Registers", "Topology", "Data"];
+    private const string Node = "src/Flotilla.Node/";
+
+    private static readonly string Architecture = Repository.Find("docs/architecture.md")!.Text;
+
+    /// <summary>All projects from top to bottom, as the page's table lists them. Each may reference only those below it.</summary>
+    private static readonly string[] TopToBottom = [.. ProjectRow().Matches(Architecture).Select(static row => row.Groups[1].Value)];
 
     /// <summary>Projects that may reference only some of those below them.</summary>
     private static readonly Dictionary<string, string[]> Only = new(StringComparer.Ordinal)
@@ -37,7 +40,7 @@ public sealed partial class LayeringTests
     public void Every_project_in_src_has_a_place_in_the_house() =>
         Findings.None(
             SourceProjects().Where(p => !TopToBottom.Contains(p.Name, StringComparer.Ordinal)).Select(p => p.File.Path),
-            "Give the new assembly its place in LayeringTests.TopToBottom and in docs/architecture.md:");
+            "Give the new assembly its place in the table of docs/architecture.md:");
 
     [Fact]
     public void References_point_down_only()
@@ -64,8 +67,7 @@ public sealed partial class LayeringTests
     [Fact]
     public void The_parts_of_a_node_use_only_those_below_them()
     {
-        const string Node = "src/Flotilla.Node/";
-        var drawing = Parts().Match(Repository.Find("docs/architecture.md")!.Text).Groups[1].Captures.Select(static c => c.Value).ToList();
+        var drawing = Parts().Match(Architecture).Groups[1].Captures.Select(static c => c.Value).ToList();
         var wrong = new List<string>();
         foreach (var file in Repository.CSharp.Where(static file => file.Path.StartsWith(Node, StringComparison.Ordinal)))
         {
@@ -77,9 +79,14 @@ public sealed partial class LayeringTests
             }
 
             var place = part.EndsWith(".cs", StringComparison.Ordinal) ? drawing.Count : drawing.IndexOf(part);
-            wrong.AddRange(PartUsed().Matches(file.Text)
-                .Where(used => place < 0 || drawing.IndexOf(used.Groups[1].Value) < place)
-                .Select(used => $"{file.Path} uses {used.Groups[1].Value}"));
+
+            // The one exception, which the page names: a request carries its caller down through the parts.
+            var text = part is "IGateway.cs" or "IWatches.cs"
+                ? file.Text.Replace("public Access.Caller? Caller", "", StringComparison.Ordinal)
+                : file.Text;
+            wrong.AddRange(PartsUsedBy(text)
+                .Where(used => place < 0 || drawing.IndexOf(used) < place)
+                .Select(used => $"{file.Path} uses {used}"));
         }
 
         Findings.None(wrong, "Move what is shared down, or hand it in as an interface of the lower part (see docs/architecture.md):");
@@ -90,11 +97,54 @@ public sealed partial class LayeringTests
             drawing.Order(StringComparer.Ordinal));
     }
 
+    [Theory]
+    [InlineData("using Flotilla.Node.Operations;", "Operations")]
+    [InlineData("using static Flotilla.Node.Operations.NodeOperations;", "Operations")]
+    [InlineData("using Own = Flotilla.Node.Earlier.OwnShard;", "Earlier")]
+    [InlineData("    Node.Earlier.OwnShard own;", "Earlier")]
+    [InlineData("    Earlier.OwnShard own;", "Earlier")]
+    [InlineData("    var loop = new Replicas.Loops.ShardLoop();", "Replicas")]
+    [InlineData("    var count = Replicas.Count + host.Replicas.Loops.Count;", null)]
+    [InlineData("    // See Earlier.OwnShard.", null)]
+    public void A_part_is_used_by_a_using_or_by_a_qualified_name(string code, string? part) =>
+        Assert.Equal(part, PartsUsedBy(code).SingleOrDefault());
+
+    /// <summary>How a name that is relative to <c>Flotilla.Node</c> can begin: a part, and one of its folders or types.</summary>
+    private static HashSet<string> NamesInParts => field ??= Repository.CSharp
+        .Where(static file => file.Path.StartsWith(Node, StringComparison.Ordinal))
+        .Select(static file => (Path: file.Path[Node.Length..].Split('/'), file.Text))
+        .SelectMany(static file => file.Path switch
+        {
+            [var part, _] => TypeDeclared().Matches(file.Text).Select(type => $"{part}.{type.Groups[1].Value}"),
+            [var part, var folder, ..] => [$"{part}.{folder}"],
+            _ => [],
+        })
+        .ToHashSet(StringComparer.Ordinal);
+
+    private static IEnumerable<string> PartsUsedBy(string source)
+    {
+        var code = CommentLine().Replace(source, "");
+        var relative = RelativeName().Matches(code).Where(static name => NamesInParts.Contains($"{name.Groups[1]}.{name.Groups[2]}"));
+        return PartUsed().Matches(code).Concat(relative).Select(static name => name.Groups[1].Value).Distinct(StringComparer.Ordinal);
+    }
+
+    [GeneratedRegex(@"^\| `Flotilla\.(\w+)` \|", RegexOptions.Multiline)]
+    private static partial Regex ProjectRow();
+
     [GeneratedRegex(@"## The parts of a node.*?```text\n(?:(\w+) [^\n]*\n)+```", RegexOptions.Singleline)]
     private static partial Regex Parts();
 
-    [GeneratedRegex(@"^using Flotilla\.Node\.(\w+)", RegexOptions.Multiline)]
+    [GeneratedRegex(@"\bFlotilla\.Node\.(\w+)")]
     private static partial Regex PartUsed();
+
+    [GeneratedRegex(@"(?<![\w.])(?:Node\.)?(\w+)\.(\w+)")]
+    private static partial Regex RelativeName();
+
+    [GeneratedRegex(@"\b(?:class|struct|interface|enum|record) ([A-Z]\w*)")]
+    private static partial Regex TypeDeclared();
+
+    [GeneratedRegex(@"^ *//.*", RegexOptions.Multiline)]
+    private static partial Regex CommentLine();
 
     [Fact]
     public void The_deciding_assemblies_are_sans_io()

@@ -123,6 +123,10 @@ internal sealed class RedisClient : IDisposable
                 connection.End();
             }
         }
+
+        Transaction.End();
+        Subscriptions.End();
+        await _stream.EndAsync(dropsRest: _failure is not null && !connection.IsExtra);
     }
 
     /// <summary>Signs in with a token. False if it is not valid.</summary>
@@ -297,7 +301,12 @@ internal sealed class RedisClient : IDisposable
         var entry = RedisCommand.Find(command, out var refusal);
         refusal ??= Refusal(entry!, command);
         LastCommand = entry?.Name ?? "unknown";
-        if (Transaction.IsOpen || refusal is not null || !_pipeline.TryAdd(entry!, command))
+        var isAlone = Transaction.IsOpen || refusal is not null;
+        if (!isAlone && OneSlot.Has(entry!, command) && await TryRunAtomicallyAsync(entry!, command))
+        {
+            await FlushAsync(FlushBytes);
+        }
+        else if (isAlone || !_pipeline.TryAdd(entry!, command))
         {
             await FinishPipelineAsync();
             await RunAloneAsync(entry, command, refusal);
@@ -312,6 +321,12 @@ internal sealed class RedisClient : IDisposable
             await FinishPipelineAsync();
             Silence = ReplySilence.None;
         }
+    }
+
+    private async ValueTask<bool> TryRunAtomicallyAsync(RedisCommand entry, RespCommand command)
+    {
+        await FinishPipelineAsync();
+        return await OneSlot.TryRunAsync(this, entry, command);
     }
 
     private async ValueTask RunAloneAsync(RedisCommand? entry, RespCommand command, string? refusal)
@@ -347,7 +362,7 @@ internal sealed class RedisClient : IDisposable
         : !entry.IsOpen && Served.Gate is { Mode: AuthMode.On } && Caller?.Identity is null
             ? "NOAUTH Authentication required." + (_caller?.Problem is { } problem ? $" {problem}" : "")
         : Subscriptions.Objection(entry) ?? (Ends.IsCluster ? ClusterCommands.Objection(this, entry, command) : null)
-            ?? LongReplies.Objection(this, entry, command);
+            ?? Patterns.Objection(this, entry, command) ?? LongReplies.Objection(this, entry, command);
 
     private static bool Is(RespCommand command, string name) =>
         System.Text.Ascii.EqualsIgnoreCase(command[0].Span, name);

@@ -106,6 +106,74 @@ public sealed class ConnectionTests : IAsyncDisposable
         Assert.Equal($"${text}", await client.AskAsync("GETSET", "key", "new"));
     }
 
+    [Theory]
+    [InlineData("KEYS")]
+    [InlineData("SCAN 0 COUNT 5 MATCH")]
+    [InlineData("HSCAN h 0 MATCH")]
+    [InlineData("PUBSUB CHANNELS")]
+    [InlineData("PSUBSCRIBE")]
+    public async Task A_pattern_that_could_delay_all_clients_is_refused(string command)
+    {
+        using var client = await RedisConnection.OpenAsync(await StartAsync());
+        var longest = $"{new string('p', 1000)}*{new string('a', 511)}";
+        Assert.StartsWith("-ERR a pattern may", await client.AskAsync([.. command.Split(' '), $"{longest}b"]), StringComparison.Ordinal);
+        Assert.StartsWith("*[", await client.AskAsync([.. command.Split(' '), longest]), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task No_pattern_gets_into_the_log()
+    {
+        using var client = await RedisConnection.OpenAsync(await StartAsync());
+        Assert.Equal("+OK", await client.AskAsync("MULTI"));
+        Assert.Equal("+QUEUED", await client.AskAsync("HSCAN", "h", "0", "COUNT", "5"));
+        Assert.StartsWith("-ERR HSCAN with MATCH", await client.AskAsync("HSCAN", "h", "0", "MATCH", "*a"), StringComparison.Ordinal);
+        Assert.StartsWith("-EXECABORT ", await client.AskAsync("EXEC"), StringComparison.Ordinal);
+        Assert.Empty(_store.Writes);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task A_client_that_sends_a_far_too_long_value_gets_its_error(bool isTls)
+    {
+        // The value has more bytes than the system keeps for a connection, so the client still sends when the error is written.
+        var port = await StartAsync(isTls);
+        using var client = await (isTls ? RedisConnection.OpenTlsAsync(port, _certificates) : RedisConnection.OpenAsync(port));
+        Assert.Equal("-ERR Protocol error: invalid bulk length", await client.AskAsync("SET", "a", new string('x', 20 << 20)));
+        Assert.Null(await client.ReadAsync());
+        Assert.Empty(_store.Writes);
+    }
+
+    [Fact]
+    public async Task Subscriptions_have_a_limit_and_return_their_memory()
+    {
+        using var client = await RedisConnection.OpenAsync(await StartAsync());
+        var (text, count) = (new string('x', 1 << 20), 0);
+        while (await client.AskAsync("SUBSCRIBE", $"{count}{text}") is ['*', ..])
+        {
+            Assert.InRange(++count, 1, 20);
+        }
+
+        Assert.StartsWith("-OOM ", await client.AskAsync("SUBSCRIBE", $"last{text}"), StringComparison.Ordinal);
+        _ = await client.AskAsync("UNSUBSCRIBE", $"0{text}");
+        Assert.EndsWith($" :{count}]", await client.AskAsync("SUBSCRIBE", $"last{text}"), StringComparison.Ordinal);
+        Assert.Equal("+RESET", await client.AskAsync("RESET"));
+        Assert.Equal(0, _server!.Subscribers.Subscribed.Held);
+    }
+
+    [Fact]
+    public async Task Watched_keys_count_as_memory_and_a_long_name_is_cut()
+    {
+        using var client = await RedisConnection.OpenAsync(await StartAsync());
+        var text = new string('x', 4000);
+        Assert.Equal("+OK", await client.AskAsync(["WATCH", .. Enumerable.Range(0, 100).Select(i => $"{i}{text}")]));
+        Assert.InRange(_memory.Held, 100 * text.Length, long.MaxValue);
+        Assert.Equal("+OK", await client.AskAsync("UNWATCH"));
+        Assert.Equal("+OK", await client.AskAsync("CLIENT", "SETNAME", text));
+        Assert.Equal($"${text[..1024]}", await client.AskAsync("CLIENT", "GETNAME"));
+        Assert.Equal(0, _memory.Held);
+    }
+
     [Fact]
     public async Task A_client_that_has_ended_its_direction_gets_all_replies()
     {

@@ -5,8 +5,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 NO_COLOR=1
 started=$SECONDS
 
-# dotnet format checks the layout. The build runs the analyzers, and warnings are errors. Neither checks unused usings, or the names of
-# fields in .editorconfig (IDE1006): only editors show those.
+# dotnet format checks the layout. The build runs the analyzers and the rules for names, and warnings are errors.
 echo "== format"
 dotnet format whitespace Flotilla.slnx --verify-no-changes --no-restore </dev/null ||
     { echo "check.sh: mend the layout with: dotnet format whitespace Flotilla.slnx" >&2; exit 1; }

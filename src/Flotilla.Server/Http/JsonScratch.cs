@@ -18,7 +18,7 @@ internal sealed class JsonScratch
     private const int KeepBytes = 64 << 10;
 
     [ThreadStatic]
-    private static JsonScratch? current;
+    private static JsonScratch? _current;
 
     private readonly Utf8JsonWriter _writer;
     private ArrayBufferWriter<byte> _buffer = new(1024);
@@ -43,7 +43,7 @@ internal sealed class JsonScratch
     /// <summary>This thread's scratch buffer, empty.</summary>
     public static JsonScratch Begin(out Utf8JsonWriter writer)
     {
-        var scratch = current ??= new JsonScratch();
+        var scratch = _current ??= new JsonScratch();
         if (scratch._buffer.Capacity > KeepBytes)
         {
             scratch._buffer = new ArrayBufferWriter<byte>(1024);

@@ -15,7 +15,7 @@ namespace Flotilla.Wire.Sockets;
 public sealed class SocketLoop : IDisposable
 {
     [ThreadStatic]
-    private static SocketLoop? t_current;
+    private static SocketLoop? _current;
 
     private readonly Lock _gate = new();
     private readonly Epoll _epoll = new();
@@ -37,7 +37,7 @@ public sealed class SocketLoop : IDisposable
     }
 
     /// <summary>The loop whose thread this is, or null.</summary>
-    public static SocketLoop? Current => t_current;
+    public static SocketLoop? Current => _current;
 
     /// <summary>
     /// On a loop's thread: has <paramref name="wake"/> called once at the end of this pass, however often it is asked for. Returns false
@@ -45,7 +45,7 @@ public sealed class SocketLoop : IDisposable
     /// </summary>
     public static bool TryPutOff(Action wake)
     {
-        if (t_current is not { _isAtEnd: false } loop)
+        if (_current is not { _isAtEnd: false } loop)
         {
             return false;
         }
@@ -95,7 +95,7 @@ public sealed class SocketLoop : IDisposable
             _epoll.Wake();
         }
 
-        if (t_current != this)
+        if (_current != this)
         {
             _thread.Join();
         }
@@ -153,7 +153,7 @@ public sealed class SocketLoop : IDisposable
 
     private void Run()
     {
-        t_current = this;
+        _current = this;
         for (var isLast = false; !isLast;)
         {
             int timeoutMs;

@@ -47,11 +47,17 @@ public sealed class Lateness(IReadOnlyDictionary<NodeId, int> processes)
 /// </summary>
 public sealed class LatenessMeter
 {
-    /// <summary>The highest value. Milliseconds.</summary>
+    /// <summary>The highest value that another process may tell. Milliseconds.</summary>
     public const int LongestMs = 8192;
 
     /// <summary>Shorter delays are normal, and count as none. Milliseconds.</summary>
     private const int NormalMs = 64;
+
+    /// <summary>
+    /// A longer delay is a frozen process, and counts as none. No election timeout bridges it, so a longer one would only delay the next
+    /// failover. Milliseconds.
+    /// </summary>
+    private const int FrozenMs = RaftOptions.LongestByDefaultMs;
 
     private const int PeriodMs = 15_000;
 
@@ -76,7 +82,7 @@ public sealed class LatenessMeter
             _periodEnds = now.PlusMs(PeriodMs);
         }
 
-        if (ms > NormalMs)
+        if (ms is > NormalMs and <= FrozenMs)
         {
             Add(StepOf(ms), isSame: now.PlusMs(-ms) < _delayEnded);
             _delayEnded = now;
@@ -96,7 +102,7 @@ public sealed class LatenessMeter
     private static int StepOf(double ms)
     {
         var step = 2 * NormalMs;
-        while (step < ms && step < LongestMs)
+        while (step < ms)
         {
             step *= 2;
         }

@@ -9,9 +9,20 @@ public sealed class LatenessTests
     public void One_pause_is_no_overload_though_several_loops_notice_it()
     {
         var meter = new LatenessMeter();
-        Assert.False(meter.Note(6000, At(10_000)));
-        Assert.False(meter.Note(5990, At(10_001)));
+        Assert.False(meter.Note(2000, At(10_000)));
+        Assert.False(meter.Note(1990, At(10_001)));
         Assert.Equal(0, meter.Ms);
+    }
+
+    [Fact]
+    public void A_process_that_is_frozen_again_and_again_is_not_overloaded()
+    {
+        var meter = new LatenessMeter();
+        meter.Note(100, At(1000));
+        for (var ms = 10_000; ms < 60_000; ms += 6000)
+        {
+            Assert.False(meter.Note(5000, At(ms)));
+        }
     }
 
     [Fact]

@@ -32,8 +32,8 @@ public sealed record NodeOptions
     /// <summary>If another process uses one of these two ports, the node runs without it. Default false: it does not start.</summary>
     public bool RespIfFree { get; init; }
 
-    /// <summary>How many threads step the replicas. As many serve Redis clients.</summary>
-    public static int Loops => Math.Max(1, Environment.ProcessorCount / 4);
+    /// <summary>How many loops step the replicas, and serve other nodes and Redis clients. Default one for four processors.</summary>
+    public int Loops { get; init; } = Wire.Sockets.EventLoops.UsualCount;
 
     /// <summary>The flag that sets <see cref="Http"/>, with its value, for messages. Default <c>--http HOST:PORT</c>.</summary>
     public string HttpFlag { get; init; } = "--http HOST:PORT";

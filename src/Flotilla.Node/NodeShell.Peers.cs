@@ -26,7 +26,8 @@ public sealed partial class NodeShell : IPeerEvents
     {
         if (request.Change is { } change)
         {
-            _ = _operations.Changes.ServeAsync(session, request, change);
+            var asked = request;
+            _ = Task.Run(() => _operations.Changes.ServeAsync(session, asked, change)); // It may wait for a lock or a file.
         }
         else
         {

@@ -15,6 +15,7 @@ using Flotilla.Raft;
 using Flotilla.Topology.Gossip;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Rpc;
+using Flotilla.Wire.Sockets;
 using Microsoft.Extensions.Logging;
 using Addresses = Flotilla.Topology.Descriptors.NodeAddresses;
 
@@ -57,8 +58,8 @@ public sealed partial class NodeShell : IAsyncDisposable
     private readonly TaskCompletionSource<Exception> _failed = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private int _ended;
 
-    /// <summary>Builds a node; nothing runs before <see cref="Start"/>.</summary>
-    public NodeShell(NodeOptions options, NodeState state, ILoggerFactory loggers)
+    /// <summary>Builds a node; nothing runs before <see cref="Start"/>. The loops must run until it has ended.</summary>
+    public NodeShell(NodeOptions options, NodeState state, EventLoops loops, ILoggerFactory loggers)
     {
         ArgumentNullException.ThrowIfNull(options);
         ArgumentNullException.ThrowIfNull(state);
@@ -70,6 +71,7 @@ public sealed partial class NodeShell : IAsyncDisposable
         _transport = new PeerTransport(
             new TransportOptions
             {
+                Loops = loops,
                 Way = options.Way,
                 IsCutOff = () => options.Lab.IsCutOff,
                 Contacts = PeerContact.Of(options),
@@ -92,7 +94,7 @@ public sealed partial class NodeShell : IAsyncDisposable
         var self = new GossipOptions(state.Genesis.ClusterId, options.NodeId.Value, state.Incarnation.Value, state.BootNumber);
         _gossip = new Gossip(_cluster, _transport, self, KeptTopology.Read(state, _log), _saver, _log);
 
-        _replicas = new LocalReplicas(options, state, _transport, _cluster, _gossip, Fail, _log);
+        _replicas = new LocalReplicas(options, state, loops, _transport, _cluster, _gossip, Fail, _log);
 
         var views = new ClusterViews(_cluster, _transport)
         {

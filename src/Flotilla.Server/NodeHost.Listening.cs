@@ -170,7 +170,7 @@ public sealed partial class NodeHost
                 Listen = _options.Resp,
                 ListenAsCluster = _options.RespCluster,
                 IfFree = _options.RespIfFree,
-                Loops = NodeOptions.Loops,
+                Loops = _loops,
                 Credentials = _options.Credentials,
             },
             _loggers,
@@ -232,7 +232,7 @@ public sealed partial class NodeHost
     /// <summary>Opens the RPC listener, for other nodes and gRPC clients.</summary>
     private async Task ListenRpcAsync(RpcServices services, CancellationToken cancellation)
     {
-        _rpc = await Ports.ListenAsync(_options, services, _loggers, cancellation);
+        _rpc = await Ports.ListenAsync(_options, services, _loops, _loggers, cancellation);
         Rpc = _options.Rpc with { Port = _rpc.Port };
         var reach = new Reach(_loggers.CreateLogger("Flotilla.Node"), Dns.GetHostAddressesAsync);
         await reach.CheckAsync(_options, Reachable(Http), Reachable(Rpc), cancellation);

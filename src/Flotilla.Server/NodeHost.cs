@@ -23,6 +23,7 @@ using Flotilla.Topology.Gossip;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Protos;
 using Flotilla.Wire.Rpc;
+using Flotilla.Wire.Sockets;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server;
@@ -41,6 +42,7 @@ public sealed partial class NodeHost : IAsyncDisposable
     private readonly TaskCompletionSource<RpcServices> _services = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly UnderWay _underWay = new(MemoryBudget.OfProcess.UnderWayBytes);
     private readonly Obstacles _obstacles;
+    private readonly EventLoops _loops;
     private DataDirectory? _directory;
     private Wal? _wal;
     private NodeShell? _shell;
@@ -57,6 +59,7 @@ public sealed partial class NodeHost : IAsyncDisposable
     {
         _options = options;
         _loggers = loggers;
+        _loops = new EventLoops(options.Loops);
         (Http, Rpc) = (options.Http, options.Rpc);
         _obstacles = new Obstacles(loggers.CreateLogger("Flotilla.Node"));
         _obstacles.Ask("writing the log", () => (loggers as TextLoggerFactory)?.Problem);
@@ -190,7 +193,7 @@ public sealed partial class NodeHost : IAsyncDisposable
         await ListenRedisAsync(cancellation);
         if (_directory.ClusterId == 0 && !_options.Enters)
         {
-            await Ports.TryAsync(_options, _loggers, cancellation);
+            await Ports.TryAsync(_options, _loops, _loggers, cancellation);
             await BeginOrEnterAsync(_directory, log, cancellation);
         }
 
@@ -253,6 +256,7 @@ public sealed partial class NodeHost : IAsyncDisposable
                 IsInPlace = () => _directory.IsInPlace,
                 Obstacles = _obstacles,
             },
+            _loops,
             _loggers));
         var served = Served(_shell);
         var invitee = _invitee ?? new Invitee(_options.NodeId, _directory.Incarnation, _directory.ClusterId);
@@ -419,6 +423,7 @@ public sealed partial class NodeHost : IAsyncDisposable
 
     private void CloseFiles()
     {
+        _loops.Dispose();
         _audit?.Dispose();
         _wal?.Dispose();
         _directory?.Dispose();

@@ -3,6 +3,7 @@ using System.Net.Sockets;
 using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Wire.Rpc;
+using Flotilla.Wire.Sockets;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.Extensions.Logging;
 
@@ -14,11 +15,12 @@ internal static class Ports
     /// <summary>Opens the RPC listener.</summary>
     /// <exception cref="NodeFailedException">The address can't be used; the message says why and what to do.</exception>
     public static async Task<RpcListener> ListenAsync(
-        NodeOptions options, RpcServices services, ILoggerFactory loggers, CancellationToken cancellation)
+        NodeOptions options, RpcServices services, EventLoops loops, ILoggerFactory loggers, CancellationToken cancellation)
     {
         try
         {
-            return await RpcListener.StartAsync(options.Rpc, services, loggers, options.Credentials, cancellation: cancellation);
+            return await RpcListener.StartAsync(
+                options.Rpc, services, loggers, options.Credentials, loops: loops, cancellation: cancellation);
         }
         catch (Exception e) when (e is IOException or SocketException)
         {
@@ -30,9 +32,9 @@ internal static class Ports
 
     /// <summary>Opens the RPC port for a moment, to check it.</summary>
     /// <exception cref="NodeFailedException">The port can't be used; the message says why and what to do.</exception>
-    public static async Task TryAsync(NodeOptions options, ILoggerFactory loggers, CancellationToken cancellation)
+    public static async Task TryAsync(NodeOptions options, EventLoops loops, ILoggerFactory loggers, CancellationToken cancellation)
     {
-        await using var rpc = await ListenAsync(options, new RpcServices(loggers), loggers, cancellation);
+        await using var rpc = await ListenAsync(options, new RpcServices(loggers), loops, loggers, cancellation);
     }
 
     /// <summary>The addresses to listen on for a host, those of IPv4 first.</summary>

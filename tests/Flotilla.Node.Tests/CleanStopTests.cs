@@ -88,6 +88,7 @@ public sealed class CleanStopTests
                 Interlocked.Decrement(ref writers);
             },
         };
+        using var loops = new Wire.Sockets.EventLoops(1);
         await using var shell = new NodeShell(
             options,
             new NodeState(
@@ -97,6 +98,7 @@ public sealed class CleanStopTests
             {
                 Rollback = new RollbackFiles(disk, directory.Incarnation),
             },
+            loops,
             cluster.Log);
         shell.Start(options.Http, options.Rpc, new Cluster.RedisAddresses(null, null));
         await Eventually.IsTrueAsync(() => Volatile.Read(ref writers) == 1, "the task writes");

@@ -15,11 +15,10 @@ public sealed partial class BackgroundWorkTests
         "src/Flotilla.Node/Replicas/Disk/WalWriter.Upkeep.cs",
         "src/Flotilla.Node/Replicas/Disk/WalWriter.cs",
         "src/Flotilla.Node/Replicas/Disk/WorkLane.cs",
-        "src/Flotilla.Node/Replicas/Loops/ShardLoop.cs",
         "src/Flotilla.Server/LineQueue.cs",
-        "src/Flotilla.Wire/Rpc/Streams/AcceptedStream.cs",
-        "src/Flotilla.Wire/Rpc/Streams/DialledStream.cs",
-        "src/Flotilla.Wire/Sockets/SocketLoop.cs", // It only continues tasks, which keep their own exceptions.
+        "src/Flotilla.Wire/Sockets/EventLoop.Disk.cs",
+        "src/Flotilla.Wire/Sockets/EventLoop.cs", // It continues tasks, which keep their exceptions, and work that catches its own.
+        "src/Flotilla.Wire/Sockets/Watchdog.cs",
     ];
 
     [GeneratedRegex(@"\bnew (System\.Threading\.)?Timer\(|\bTimer\?? \w+ = new\(|\bSystem\.Timers\b|\basync void\b|\bFileSystemWatcher\b")]

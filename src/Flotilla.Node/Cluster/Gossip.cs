@@ -28,6 +28,8 @@ internal sealed class Gossip : IAsyncDisposable
     // ms, or some 50 ms if the ring is new.
     private const int CatchUpMs = 100;
 
+    private const int MaxArrivedBytes = 16 << 20;
+
     private readonly Lock _gate = new();
     private readonly ClusterState _cluster;
     private readonly PeerTransport _network;
@@ -38,10 +40,12 @@ internal sealed class Gossip : IAsyncDisposable
     private readonly UnconfirmedShards _unconfirmed;
     private readonly ConcurrentQueue<AppliedShard> _news = new();
     private readonly ConcurrentQueue<(ShardKey Shard, bool IsMember)> _memberships = new();
+    private readonly ConcurrentQueue<(Hello From, ReadOnlyMemory<byte> Bytes)> _arrived = new();
     private readonly Dictionary<ShardKey, ShardDescriptor> _published = [];
     private readonly PeriodicCheck _work;
     private Addresses? _addresses;
     private long _currentAtUs = NodeClock.Now.Microseconds;
+    private long _arrivedBytes;
     private Instant _tickAt;
     private bool _isStale;
     private bool _isBehind;
@@ -181,8 +185,25 @@ internal sealed class Gossip : IAsyncDisposable
         }
     }
 
-    /// <summary>Handles a message.</summary>
+    /// <summary>A message has arrived. If too many wait, it is dropped; later exchanges replace it. Never waits.</summary>
     public void Receive(Hello from, ReadOnlyMemory<byte> bytes)
+    {
+        if (Volatile.Read(ref _arrivedBytes) < MaxArrivedBytes)
+        {
+            Interlocked.Add(ref _arrivedBytes, CostOf(bytes));
+            _arrived.Enqueue((from, bytes));
+            _work.Wake();
+        }
+    }
+
+    /// <inheritdoc/>
+    public ValueTask DisposeAsync() => _work.DisposeAsync();
+
+    private static ulong Draw() => (ulong)Random.Shared.NextInt64(long.MinValue, long.MaxValue);
+
+    private static int CostOf(ReadOnlyMemory<byte> message) => message.Length + 64;
+
+    private void Handle(Hello from, ReadOnlyMemory<byte> bytes)
     {
         if (!GossipCodec.TryDecode(bytes, out var message, out var problem))
         {
@@ -219,13 +240,23 @@ internal sealed class Gossip : IAsyncDisposable
         }
     }
 
-    /// <inheritdoc/>
-    public ValueTask DisposeAsync() => _work.DisposeAsync();
-
-    private static ulong Draw() => (ulong)Random.Shared.NextInt64(long.MinValue, long.MaxValue);
-
     private double Work()
     {
+        for (var left = _arrived.Count; left > 0 && _arrived.TryDequeue(out var next); left--)
+        {
+            Interlocked.Add(ref _arrivedBytes, -CostOf(next.Bytes));
+            try
+            {
+                Handle(next.From, next.Bytes);
+            }
+            catch (Exception e) when (e is not OutOfMemoryException)
+            {
+                // No message of another process may end this one.
+                NodeMetrics.GossipRefused.Add(1);
+                Complain(next.From.Node, e.Message);
+            }
+        }
+
         lock (_gate)
         {
             TakeMemberships();

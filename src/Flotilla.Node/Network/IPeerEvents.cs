@@ -4,7 +4,7 @@ using Flotilla.Wire.Peers.Reports;
 
 namespace Flotilla.Node.Network;
 
-/// <summary>Receives messages and changes of streams. The streams' tasks call it, so it must not block.</summary>
+/// <summary>Receives messages and changes of streams. The loops call it, so it must not block.</summary>
 internal interface IPeerEvents
 {
     /// <summary>The highest format level of the cluster's shards. Processes that can't read it are refused.</summary>

@@ -39,10 +39,9 @@ internal sealed partial class PeerSession
             if (ping != 0)
             {
                 _queue.AddPong(ping);
+                _dirty = true;
             }
         }
-
-        _signal.Set();
     }
 
     /// <summary>
@@ -137,6 +136,6 @@ internal sealed partial class PeerSession
         }
 
         _events.OnAll();
-        KickIfDirty(); // Sends the refusals of requests that no loop has accepted.
+        KickIfDirty(); // Sends pongs, and the refusals of requests that no loop has accepted.
     }
 }

@@ -15,6 +15,8 @@ internal sealed partial class PeerSession
     /// <summary>A longer silence is never put down to an overload.</summary>
     private const int MaxSilenceMs = 10_000;
 
+    private const int JustSentMs = 150;
+
     private readonly Lock _gate = new();
     private readonly RpcDuplex _stream;
     private readonly IPeerEvents _events;
@@ -32,6 +34,7 @@ internal sealed partial class PeerSession
     private bool _sendingReplies;
     private volatile bool _dirty;
     private long _lastHeardUs;
+    private long _lastSentUs;
     private long _suspectedAtUs;
     private volatile int _memoryPercent;
     private long _memoryBudget;
@@ -136,12 +139,12 @@ internal sealed partial class PeerSession
     public void Enqueue(in CallReply reply) => Queue(reply, static (queue, reply) => queue.Add(reply));
 
     /// <summary>
-    /// Sends what was queued since the last call, on this thread. If another thread already sends, that one continues with it. A
-    /// <see cref="SocketLoop"/> sends at the end of its pass.
+    /// Sends what was queued since the last call, on this thread. If another thread already sends, that one continues with it. An
+    /// <see cref="EventLoop"/> sends once in its pass, after the step.
     /// </summary>
     public void KickIfDirty()
     {
-        if (_dirty && !SocketLoop.TryPutOff(_kick))
+        if (_dirty && !EventLoop.TryPutOff(_kick))
         {
             _dirty = false;
             _signal.Set(here: true);
@@ -199,15 +202,13 @@ internal sealed partial class PeerSession
         }
     }
 
-    /// <summary>Sends a sign of life, even if nothing else waits.</summary>
+    /// <summary>Sends a sign of life, unless something else was just sent.</summary>
     public void Pulse()
     {
-        lock (_gate)
+        if (NodeClock.Now.MsSince(new Instant(Volatile.Read(ref _lastSentUs))) > JustSentMs)
         {
-            _queue.Pulse();
+            Say(0, static (queue, _) => queue.Pulse());
         }
-
-        _signal.Set();
     }
 
     /// <summary>Whether the other process answers a ping sent now. Only for releases that know pings.</summary>
@@ -222,7 +223,7 @@ internal sealed partial class PeerSession
             Ping();
         }
 
-        _signal.Set();
+        KickIfDirty();
         await Task.WhenAny(answered, Ended, Task.Delay(patience));
         return answered.IsCompleted;
     }
@@ -235,7 +236,7 @@ internal sealed partial class PeerSession
             Ping();
         }
 
-        _signal.Set();
+        KickIfDirty();
     }
 
     /// <summary>
@@ -262,7 +263,7 @@ internal sealed partial class PeerSession
         {
             NodeMetrics.Forwarded.Add(1);
             _dirty = true;
-            if (!more && !SocketLoop.TryPutOff(_kick))
+            if (!more && !EventLoop.TryPutOff(_kick))
             {
                 _signal.Set(here: isAlone); // If others wait, more will follow, and all share the next frame.
             }
@@ -354,14 +355,15 @@ internal sealed partial class PeerSession
     private void Ping()
     {
         _queue.AddPing(++_lastPing);
+        _dirty = true;
         _pingedAtMs = NodeClock.Read().WallMs;
     }
 
-    /// <summary>Adds something to the queue and wakes the sender. Does nothing if the session has ended.</summary>
+    /// <summary>Adds something to the queue and sends it. Does nothing if the session has ended.</summary>
     private void Say<T>(T what, Action<OutboundQueue, T> add)
     {
         Queue(what, add);
-        _signal.Set();
+        KickIfDirty();
     }
 
     private void Queue<T>(T what, Action<OutboundQueue, T> add)
@@ -392,6 +394,7 @@ internal sealed partial class PeerSession
                 if (pulse || !frame.IsEmpty)
                 {
                     await splitter.SendAsync(frame, _stream);
+                    Volatile.Write(ref _lastSentUs, NodeClock.Now.Microseconds);
                     RepliesSent();
                 }
             }

@@ -126,7 +126,7 @@ internal sealed partial class PeerTransport
         ThrowIfCutOff();
         using var channel = new RpcChannel(
             HostPort.Parse(expected.IsNone ? address : _options.Way(expected, address)),
-            new RpcChannelOptions { Credentials = Credentials });
+            new RpcChannelOptions { Credentials = Credentials, Loops = _options.Loops });
         var stream = await channel.OpenDuplexAsync(PeerCodec.StreamPath, _options.OpenTimeout, _stop.Token);
         try
         {

@@ -353,6 +353,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
     /// name.</exception>
     private async Task RunAsync(PeerLink link, PeerSession session)
     {
+        await Task.Yield(); // The Hello has arrived on a loop, and the greeting waits for locks.
         if (link.Install(session) is { } reason)
         {
             session.Close();

@@ -1,5 +1,6 @@
 using Flotilla.Contracts.Security;
 using Flotilla.Raft;
+using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Node.Network;
 
@@ -64,6 +65,9 @@ internal sealed record TransportOptions
     /// How long after the start <see cref="Contacts"/> are first tried. If no node has moved, all streams are open by then. Default 200 ms.
     /// </summary>
     public int SearchAfterMs { get; init; } = 200;
+
+    /// <summary>The loops for the streams. Null, the default, for the shared ones.</summary>
+    public EventLoops? Loops { get; init; }
 
     /// <summary>What this process shows and trusts; null for no TLS.</summary>
     public Credentials? Credentials { get; init; }

@@ -14,6 +14,7 @@ using Flotilla.Topology;
 using ShardKey = Flotilla.Topology.Descriptors.ShardKey;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Peers.Reports;
+using Flotilla.Wire.Sockets;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Replicas;
@@ -42,14 +43,15 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     /// <summary>Creates the replicas that this node had or begins with. Nothing runs before <see cref="Start"/>.</summary>
     /// <param name="options">The node's options.</param>
     /// <param name="state">What is on its disk.</param>
+    /// <param name="loops">Step the replicas.</param>
     /// <param name="network">The streams to other nodes.</param>
     /// <param name="cluster">The routing table.</param>
     /// <param name="gossip">Gets the news of the shards here.</param>
     /// <param name="fail">Called when the node can't continue.</param>
     /// <param name="log">The log.</param>
     public LocalReplicas(
-        NodeOptions options, NodeState state, PeerTransport network, ClusterState cluster, Gossip gossip, Action<Exception> fail,
-        ILogger log)
+        NodeOptions options, NodeState state, EventLoops loops, PeerTransport network, ClusterState cluster, Gossip gossip,
+        Action<Exception> fail, ILogger log)
     {
         (_options, _state, _network, _cluster, _gossip, _fail, _log) = (options, state, network, cluster, gossip, fail, log);
         var budget = MemoryBudget.OfProcess;
@@ -69,7 +71,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             Haste = () => _wal.Haste,
             Obstacles = state.Obstacles,
         };
-        Host = new ReplicaHost(options, budget, state, cluster, new LoopServices(_wal, _snapshots, _heard, _lateness, this), log);
+        Host = new ReplicaHost(options, budget, state, cluster, loops, new LoopServices(_wal, _snapshots, _heard, _lateness, this), log);
         Memory = new MemoryWatch(options, budget, () => Host.Replicas, network, log);
         _courier = new MoveCourier(cluster, network, Host.Of);
         Handover = new Handover(cluster, network, Host.Loops);

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Runtime.ExceptionServices;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Disk;
@@ -15,6 +16,7 @@ using Flotilla.Storage.Snapshots;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
+using Flotilla.Wire.Sockets;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Replicas;
@@ -43,12 +45,15 @@ internal sealed class ReplicaHost
     private readonly ILogger _log;
     private readonly ShardLoop[] _loops;
     private readonly HashSet<GroupId> _retired;
+    private readonly ConcurrentDictionary<GroupId, bool> _beginning = new();
+    private readonly Action<Exception> _fail;
     private int _level;
     private Dictionary<GroupId, HostedReplica> _replicas = [];
     private (ShardId Shard, GroupId Group)[] _beganHere;
     private Instant _keepsNotBefore;
 
-    public ReplicaHost(NodeOptions options, MemoryBudget budget, NodeState state, ClusterState cluster, LoopServices services, ILogger log)
+    public ReplicaHost(
+        NodeOptions options, MemoryBudget budget, NodeState state, ClusterState cluster, EventLoops loops, LoopServices services, ILogger log)
     {
         _options = options;
         _budget = budget;
@@ -69,8 +74,10 @@ internal sealed class ReplicaHost
         ];
         _level = state.Level;
         _retired = [.. state.Retired.Select(static shard => shard.Group)];
-        _loops = [.. Enumerable.Range(0, NodeOptions.Loops).Select(i => new ShardLoop(
-            i, budget.Loop, services, new QuietShards(options.NodeId, options.Replica.Raft, (uint)i, services.Heard, services.Host.Beat)))];
+        _loops = [.. loops.All.Select((loop, i) => new ShardLoop(
+            loop, budget.Loop, services,
+            new QuietShards(options.NodeId, options.Replica.Raft, (uint)i, services.Heard, services.Host.Beat)))];
+        _fail = services.Host.Fail;
     }
 
     /// <summary>The loops.</summary>
@@ -188,14 +195,16 @@ internal sealed class ReplicaHost
     /// <summary>Handles a Raft message. Any thread may call it. More messages or <see cref="Go"/> must follow.</summary>
     public void Receive(Hello from, in PeerEnvelope envelope)
     {
-        var hosted = Of(envelope.Group) ?? BeginToHost(from, envelope);
-        if (hosted is not null)
+        if (Of(envelope.Group) is not { } hosted)
         {
-            var input = LoopInput.ForMessage(hosted, from.Node, from.Incarnation, envelope.Message);
-            if (hosted.Loop.Inbox.TryPostMessage(input, PeerFrame.ApproximateBytes(envelope.Message), more: true) != Posted.Taken)
-            {
-                NodeMetrics.MessagesDropped.Add(1);
-            }
+            BeginToHost(from, envelope);
+            return;
+        }
+
+        var input = LoopInput.ForMessage(hosted, from.Node, from.Incarnation, envelope.Message);
+        if (hosted.Loop.Inbox.TryPostMessage(input, PeerFrame.ApproximateBytes(envelope.Message)) != Posted.Taken)
+        {
+            NodeMetrics.MessagesDropped.Add(1);
         }
     }
 
@@ -222,14 +231,17 @@ internal sealed class ReplicaHost
         }
 
         var input = LoopInput.ForRegister(hosted, from.Node, from.Incarnation, message);
-        if (hosted.Loop.Inbox.TryPostRegister(input, envelope.Cost, more: true) != Posted.Taken)
+        if (hosted.Loop.Inbox.TryPostRegister(input, envelope.Cost) != Posted.Taken)
         {
             NodeMetrics.MessagesDropped.Add(1);
         }
     }
 
-    /// <summary>Creates an empty replica if the leader's configuration names this data directory. Returns null if it does not.</summary>
-    private HostedReplica? BeginToHost(Hello from, in PeerEnvelope envelope)
+    /// <summary>
+    /// Creates an empty replica if the leader's configuration names this data directory, and gives it the message. That may write a
+    /// file, so the thread pool does it. Further messages for the group are dropped meanwhile; the leader repeats them.
+    /// </summary>
+    private void BeginToHost(Hello from, PeerEnvelope envelope)
     {
         var receiver = envelope.Message switch
         {
@@ -238,11 +250,36 @@ internal sealed class ReplicaHost
             _ => default,
         };
         var group = envelope.Group;
-        if (receiver != _state.Incarnation || _cluster.Table.Shards.FirstOrDefault(r => r.Group == group) is not { } route)
+        if (receiver != _state.Incarnation
+            || _cluster.Table.Shards.FirstOrDefault(r => r.Group == group) is not { } route
+            || !_beginning.TryAdd(group, true))
         {
-            return null;
+            return;
         }
 
+        _ = Task.Run(() =>
+        {
+            try
+            {
+                if (HostFor(from, route.Shard, group) is { } hosted)
+                {
+                    Receive(from, envelope);
+                    hosted.Loop.Go();
+                }
+            }
+            catch (Exception e)
+            {
+                _fail(new NodeFailedException($"Internal error while a replica of shard {route.Shard} was created: {e.Message}", e));
+            }
+            finally
+            {
+                _beginning.TryRemove(group, out _);
+            }
+        });
+    }
+
+    private HostedReplica? HostFor(Hello leader, ShardId number, GroupId group)
+    {
         lock (_gate)
         {
             if (_replicas.TryGetValue(group, out var hosted) || _retired.Contains(group))
@@ -255,16 +292,16 @@ internal sealed class ReplicaHost
             if (shard is null)
             {
                 // The first voters are in the shard's log, or in the leader's snapshot.
-                if (!Keep(new LateShard(route.Shard, group, CreatedHere: false)))
+                if (!Keep(new LateShard(number, group, CreatedHere: false)))
                 {
                     return null;
                 }
 
-                shard = Begin(route.Shard, group, createdHere: false);
+                shard = Begin(number, group, createdHere: false);
             }
 
             hosted = Host(shard);
-            _log.BeginsToHost(shard.Shard, from.Node);
+            _log.BeginsToHost(shard.Shard, leader.Node);
             return hosted;
         }
     }

@@ -12,14 +12,14 @@ namespace Flotilla.Server.Redis;
 
 /// <summary>
 /// The listeners for Redis clients: one looks like a single Redis, whatever the cluster's shards do, and one speaks Redis Cluster. Each
-/// connection is a task (<see cref="RedisClient"/>) on one of a few <see cref="SocketLoop"/>s. It translates commands into requests and
+/// connection is a task (<see cref="RedisClient"/>) on one of the node's <see cref="EventLoops"/>. It translates commands into requests and
 /// makes no decisions.
 /// </summary>
 public sealed partial class RedisServer : IAsyncDisposable
 {
     private readonly ILogger _log;
     private readonly TlsConnections? _tls;
-    private readonly SocketLoop[] _loops;
+    private readonly EventLoops _loops;
     private readonly List<(Acceptor Acceptor, Task Accepting)> _listeners = [];
     private readonly ConcurrentDictionary<LoopSocket, Task> _open = new();
     private volatile bool _isStopping;
@@ -33,7 +33,7 @@ public sealed partial class RedisServer : IAsyncDisposable
         Connections = new ConnectionLimit("redis", 1, options.MaxConnections, _log);
         Subscribers = new Subscribers(options.UnderWay.MaxBytes, _log);
         _tls = options.Credentials is { } credentials ? new TlsConnections(credentials, protocol: null, _log) : null;
-        _loops = [.. Enumerable.Range(0, options.Loops).Select(static i => new SocketLoop($"redis-loop-{i}"))];
+        _loops = options.Loops ?? EventLoops.Shared;
     }
 
     /// <summary>The limit on its connections.</summary>
@@ -123,11 +123,7 @@ public sealed partial class RedisServer : IAsyncDisposable
     }
 
     /// <summary>Stops at once and closes all connections.</summary>
-    public async ValueTask DisposeAsync()
-    {
-        await StopAsync(new CancellationToken(canceled: true));
-        Array.ForEach(_loops, static loop => loop.Dispose());
-    }
+    public async ValueTask DisposeAsync() => await StopAsync(new CancellationToken(canceled: true));
 
     private async Task<HostPort?> ListenAsync(HostPort? wanted, bool isCluster, CancellationToken cancellation)
     {
@@ -182,7 +178,7 @@ public sealed partial class RedisServer : IAsyncDisposable
     {
         var id = Interlocked.Increment(ref _lastId);
         var ends = new ClientEnds(id, (IPEndPoint)accepted.RemoteEndPoint!, (IPEndPoint)accepted.LocalEndPoint!, isCluster);
-        return ServeAsync(_loops[id % _loops.Length].Add(accepted), ends);
+        return ServeAsync(_loops.Next().Add(accepted), ends);
     }
 
     private async Task ServeAsync(LoopSocket socket, ClientEnds ends)

@@ -1,5 +1,6 @@
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
+using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Server.Redis;
 
@@ -18,8 +19,8 @@ public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(li
     /// <summary>If another process uses a port, do without it instead of failing.</summary>
     public bool IfFree { get; init; }
 
-    /// <summary>How many threads serve the clients. Default 1.</summary>
-    public int Loops { get; init; } = 1;
+    /// <summary>The loops that serve the clients. Null, the default, for the shared ones.</summary>
+    public EventLoops? Loops { get; init; }
 
     /// <summary>What the listeners show and trust; null, the default, for no TLS.</summary>
     public Credentials? Credentials { get; init; }

@@ -1,4 +1,5 @@
 using Flotilla.Contracts.Security;
+using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Wire.Rpc;
 
@@ -16,6 +17,9 @@ public sealed record RpcChannelOptions
 
     /// <summary>What this side shows and trusts. Null, the default, for connections without TLS.</summary>
     public Credentials? Credentials { get; init; }
+
+    /// <summary>The loops for duplex streams. Null, the default, for the shared ones.</summary>
+    public EventLoops? Loops { get; init; }
 
     /// <summary>The longest answer of a call, in bytes. Default 4 MiB.</summary>
     public int MaxMessageBytes { get; init; } = RpcFraming.DefaultMaxMessageBytes;

@@ -3,6 +3,7 @@ using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
 using Flotilla.Wire.Connections;
 using Flotilla.Wire.Rpc.Streams;
+using Flotilla.Wire.Sockets;
 using Microsoft.AspNetCore.Hosting.Server;
 using Microsoft.AspNetCore.Hosting.Server.Abstractions;
 using Microsoft.AspNetCore.Hosting.Server.Features;
@@ -45,6 +46,7 @@ public sealed class RpcListener : IAsyncDisposable
     /// <param name="loggers">Where Kestrel logs; null for nowhere.</param>
     /// <param name="credentials">What the server shows and trusts; null for no TLS.</param>
     /// <param name="maxConnections">How many connections it may have, if this process may open enough files.</param>
+    /// <param name="loops">The loops for the streams of other processes; null for the shared ones.</param>
     /// <param name="cancellation">Cancels the start.</param>
     /// <exception cref="IOException">The port is in use.</exception>
     /// <exception cref="System.Net.Sockets.SocketException">The name is unknown, or the address does not belong to this
@@ -55,6 +57,7 @@ public sealed class RpcListener : IAsyncDisposable
         ILoggerFactory? loggers = null,
         Credentials? credentials = null,
         int maxConnections = RpcKestrel.MaxConnections,
+        EventLoops? loops = null,
         CancellationToken cancellation = default)
     {
         ArgumentNullException.ThrowIfNull(services);
@@ -69,7 +72,7 @@ public sealed class RpcListener : IAsyncDisposable
 
         var limit = new ConnectionLimit("rpc", 1, maxConnections, log);
         var application = new Application { Services = services };
-        var streams = new StreamListener((path, stream) => application.Services.ServeAsync(path, stream), credentials, log);
+        var streams = new StreamListener((path, stream) => application.Services.ServeAsync(path, stream), credentials, loops, log);
         var strays = new StrayRequests(services.Http1Answer);
         var server = new KestrelServer(
             Options.Create(options),

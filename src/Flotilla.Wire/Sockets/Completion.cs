@@ -3,7 +3,7 @@ using System.Threading.Tasks.Sources;
 namespace Flotilla.Wire.Sockets;
 
 /// <summary>
-/// A result that any thread sets once, and one task awaits. The task continues on the <see cref="SocketLoop"/> where it began to wait, or
+/// A result that any thread sets once, and one task awaits. The task continues on the <see cref="EventLoop"/> where it began to wait, or
 /// else on the thread pool; never in the call that sets the result.
 /// </summary>
 public class Completion<T> : IValueTaskSource<T>
@@ -12,7 +12,7 @@ public class Completion<T> : IValueTaskSource<T>
 
     private Action<object?>? _waiter;
     private object? _state;
-    private SocketLoop? _loop;
+    private EventLoop? _loop;
     private T _result = default!;
 
     /// <summary>The result; await it once.</summary>
@@ -24,7 +24,7 @@ public class Completion<T> : IValueTaskSource<T>
         _result = result;
         if (Interlocked.Exchange(ref _waiter, IsSet) is { } waiter)
         {
-            SocketLoop.Continue(_loop, waiter, _state);
+            EventLoop.Continue(_loop, new(waiter, _state));
         }
     }
 
@@ -38,10 +38,10 @@ public class Completion<T> : IValueTaskSource<T>
     /// <inheritdoc/>
     public void OnCompleted(Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags)
     {
-        (_state, _loop) = (state, SocketLoop.Current);
+        (_state, _loop) = (state, EventLoop.Current);
         if (Interlocked.CompareExchange(ref _waiter, continuation, null) is not null)
         {
-            SocketLoop.Continue(_loop, continuation, state);
+            EventLoop.Continue(_loop, new(continuation, state));
         }
     }
 }

@@ -13,7 +13,9 @@ internal sealed partial class Epoll : IDisposable
     /// <summary>The name under which <see cref="Wake"/> is reported.</summary>
     public const long Woken = 0;
 
-    private const int MostEvents = 256;
+    // A stream to another node is found in the same pass among this many clients.
+    private const int MostEvents = 4096;
+
     private const int CloseOnExec = 0x80000;
     private const int Add = 1;
     private const int Delete = 2;
@@ -39,8 +41,18 @@ internal sealed partial class Epoll : IDisposable
     /// <summary>Reports no more events of a socket. Those that <see cref="Wait"/> has returned may still name it.</summary>
     public void Forget(SafeHandle socket) => Change(Delete, socket, default, default);
 
-    /// <summary>Ends the present or the next wait.</summary>
-    public void Wake() => _ = Write(_bell, 1, sizeof(long));
+    /// <summary>Ends the present or the next wait, if there is one.</summary>
+    public void Wake()
+    {
+        try
+        {
+            _ = Write(_bell, 1, sizeof(long));
+        }
+        catch (ObjectDisposedException)
+        {
+            // Something else has ended the last wait meanwhile.
+        }
+    }
 
     /// <summary>Waits for events, and returns how many there are.</summary>
     /// <param name="timeoutMs">The longest wait; -1 for no limit.</param>

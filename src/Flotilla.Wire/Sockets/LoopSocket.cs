@@ -6,25 +6,29 @@ using Flotilla.Wire.Connections;
 namespace Flotilla.Wire.Sockets;
 
 /// <summary>
-/// A connection of a <see cref="SocketLoop"/>. Each read waits for a pass of the loop, so a client that sends without a pause delays no
+/// A connection of an <see cref="EventLoop"/>. Each read waits for a pass of the loop, so a client that sends without a pause delays no
 /// other. A read into an empty buffer only waits. A write sends on the calling thread. One read and one write may be under way at a time;
 /// they take no cancellation, but end with <see cref="Abort"/>.
 /// </summary>
 public sealed class LoopSocket : ConnectionStream
 {
-    private readonly SocketLoop _loop;
+    /// <summary>A stream to another node reads this much in one pass, so that long entries need no sync for each of their parts.</summary>
+    private const int UrgentBytes = 1 << 20;
+
+    private readonly EventLoop _loop;
     private readonly Socket _socket;
     private readonly long _name;
+    private readonly bool _isUrgent;
     private readonly Signal _readable;
     private readonly Signal _writable;
-    private bool _hasTurn; // The reader has waited, and not read since.
+    private int _mayRead; // Bytes until the reader waits for the next pass. A client reads once in each.
     private volatile bool _hasEnded; // No event will follow, so reads must not wait for one.
     private volatile bool _isAborted;
 
-    internal LoopSocket(SocketLoop loop, Socket socket, long name)
+    internal LoopSocket(EventLoop loop, Socket socket, long name, bool isUrgent)
     {
         socket.Blocking = false;
-        (_loop, _socket, _name) = (loop, socket, name);
+        (_loop, _socket, _name, _isUrgent) = (loop, socket, name, isUrgent);
         (_readable, _writable) = (new Signal(this), new Signal(this));
     }
 
@@ -48,23 +52,31 @@ public sealed class LoopSocket : ConnectionStream
     {
         while (!buffer.IsEmpty)
         {
-            var sent = _socket.Send(buffer.Span, SocketFlags.None, out var error);
-            if (WouldBlock(error))
+            var sent = Send(buffer.Span);
+            buffer = buffer[sent..];
+            if (sent == 0)
             {
-                await _writable.WaitAsync();
-            }
-            else
-            {
-                buffer = buffer[sent..];
+                await WaitForRoomAsync();
             }
         }
     }
+
+    /// <summary>Sends as many bytes as the system takes at once, and returns their number. That may be 0.</summary>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public int Send(ReadOnlySpan<byte> bytes)
+    {
+        var sent = _socket.Send(bytes, SocketFlags.None, out var error);
+        return WouldBlock(error) ? 0 : sent;
+    }
+
+    /// <summary>After <see cref="Send"/> has returned 0: waits until it is worth another try.</summary>
+    public ValueTask WaitForRoomAsync() => _writable.WaitAsync();
 
     /// <summary>From now on reads return what has arrived, and then the end. Any thread.</summary>
     public void EndReading()
     {
         _hasEnded = true;
-        _readable.Set(here: false);
+        _readable.Set();
     }
 
     /// <summary>Tells the other side that no more bytes follow. Reads go on.</summary>
@@ -76,7 +88,7 @@ public sealed class LoopSocket : ConnectionStream
         _isAborted = true;
         Shut(SocketShutdown.Both);
         EndReading();
-        _writable.Set(here: false);
+        _writable.Set();
     }
 
     /// <summary>Calls <see cref="Abort"/> after this many milliseconds, unless the result is disposed before.</summary>
@@ -87,7 +99,7 @@ public sealed class LoopSocket : ConnectionStream
         return timer;
     }
 
-    /// <summary>Continues the tasks that wait for these events. Only for the loop.</summary>
+    /// <summary>Gives a turn to the tasks that wait for these events. Only for the loop.</summary>
     internal void Notice(SocketEvents events)
     {
         if ((events & SocketEvents.Ended) != SocketEvents.None)
@@ -97,12 +109,12 @@ public sealed class LoopSocket : ConnectionStream
 
         if ((events & (SocketEvents.Writable | SocketEvents.Ended)) != SocketEvents.None)
         {
-            _writable.Set(here: true);
+            _writable.Set();
         }
 
         if ((events & (SocketEvents.Readable | SocketEvents.Ended)) != SocketEvents.None)
         {
-            _readable.Set(here: true);
+            _readable.Set();
         }
     }
 
@@ -120,13 +132,13 @@ public sealed class LoopSocket : ConnectionStream
     {
         while (true)
         {
-            if (!_hasTurn)
+            if (_mayRead <= 0)
             {
                 await _readable.WaitAsync();
+                _mayRead = _isUrgent ? UrgentBytes : 1;
             }
 
-            _hasTurn = buffer.IsEmpty;
-            if (_hasTurn)
+            if (buffer.IsEmpty)
             {
                 return 0;
             }
@@ -134,9 +146,11 @@ public sealed class LoopSocket : ConnectionStream
             // A short read has taken all bytes, so the next ones bring an event. This saves a call that would find nothing.
             var hasEnded = _hasEnded;
             var count = _socket.Receive(buffer.Span, flags, out var error);
-            if (count == buffer.Length || hasEnded)
+            var mayHaveMore = count == buffer.Length || hasEnded;
+            _mayRead = mayHaveMore ? _mayRead - count : 0;
+            if (mayHaveMore && _mayRead <= 0)
             {
-                _readable.Set(here: false);
+                _readable.Set();
             }
 
             if (!WouldBlock(error))
@@ -180,8 +194,7 @@ public sealed class LoopSocket : ConnectionStream
 
         public ValueTask WaitAsync() => new(this, 0);
 
-        /// <summary>With <paramref name="here"/> the caller is the loop, and has time to run the task.</summary>
-        public void Set(bool here)
+        public void Set()
         {
             while (Volatile.Read(ref _waiter) is var waiter && !ReferenceEquals(waiter, IsSet))
             {
@@ -189,7 +202,7 @@ public sealed class LoopSocket : ConnectionStream
                 {
                     if (waiter is not null)
                     {
-                        Continue(waiter, here);
+                        Continue(waiter);
                     }
 
                     return;
@@ -205,22 +218,13 @@ public sealed class LoopSocket : ConnectionStream
             if (Interlocked.CompareExchange(ref _waiter, continuation, null) is not null)
             {
                 Volatile.Write(ref _waiter, null);
-                Continue(continuation, here: false);
+                Continue(continuation);
             }
         }
 
         public void GetResult(short token) => _state = null;
 
-        private void Continue(Action<object?> waiter, bool here)
-        {
-            if (here && !socket.IsAside)
-            {
-                waiter(_state);
-            }
-            else
-            {
-                SocketLoop.Continue(socket.IsAside ? null : socket._loop, waiter, _state);
-            }
-        }
+        private void Continue(Action<object?> waiter) =>
+            EventLoop.Continue(socket.IsAside ? null : socket._loop, new(waiter, _state, socket._isUrgent));
     }
 }

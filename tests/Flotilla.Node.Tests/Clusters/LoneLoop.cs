@@ -8,6 +8,7 @@ using Flotilla.Storage.Checkpoints;
 using Flotilla.Storage.Disk;
 using Flotilla.Storage.Snapshots;
 using Flotilla.Topology;
+using Flotilla.Wire.Sockets;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Node.Tests.Clusters;
@@ -19,6 +20,7 @@ internal sealed class LoneLoop : IDisposable
     private readonly Wal _wal;
     private readonly WalWriter _writer;
     private readonly SnapshotWorker _snapshots;
+    private readonly EventLoops _loops = new(1);
     private readonly NoNode _node = new();
     private readonly NodeId[] _voters;
 
@@ -34,7 +36,7 @@ internal sealed class LoneLoop : IDisposable
             _writer.EndCheckpoint, static _ => true,
             _node.Fail, NullLogger.Instance);
         Loop = new ShardLoop(
-            0, LoopLimits.Default,
+            _loops.Next(), LoopLimits.Default,
             new LoopServices(_writer, _snapshots, new HeardPulses(), new LatenessWatch(voters[0]), _node),
             new QuietShards(voters[0], new RaftOptions(), 0, new HeardPulses(), static (_, _) => { }));
         _voters = voters;
@@ -101,6 +103,7 @@ internal sealed class LoneLoop : IDisposable
         Loop.Stop();
         _snapshots.Dispose();
         _writer.Stop();
+        _loops.Dispose();
         _wal.Dispose();
         Directory.Delete(_root, recursive: true);
     }

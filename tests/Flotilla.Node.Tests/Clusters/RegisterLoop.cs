@@ -10,6 +10,7 @@ using Flotilla.Storage.Snapshots;
 using Flotilla.Testing;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
+using Flotilla.Wire.Sockets;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Node.Tests.Clusters;
@@ -23,6 +24,7 @@ internal sealed class RegisterLoop : IDisposable
     private static readonly NodeId Self = new("a");
     private readonly SnapshotWorker _snapshots;
     private readonly WalWriter _writer;
+    private readonly EventLoops _loops = new(1);
     private readonly NoNode _node = new();
     private int _checkpointsBegun;
 
@@ -43,7 +45,7 @@ internal sealed class RegisterLoop : IDisposable
             _writer.EndCheckpoint, _ => mayWrite?.Invoke() ?? true,
             _node.Fail, NullLogger.Instance);
         Loop = new ShardLoop(
-            0, LoopLimits.Default,
+            _loops.Next(), LoopLimits.Default,
             new LoopServices(_writer, _snapshots, new HeardPulses(), new LatenessWatch(Self), _node),
             new QuietShards(Self, new RaftOptions(), 0, new HeardPulses(), static (_, _) => { }));
         var shard = new ShardGenesis(new ShardId(1), Group, [Self], [.. Enumerable.Range(0, Slot.Count).Select(s => new Slot((ushort)s))]);
@@ -115,6 +117,7 @@ internal sealed class RegisterLoop : IDisposable
         Loop.Stop();
         _snapshots.Dispose();
         _writer.Stop();
+        _loops.Dispose();
         Wal.Dispose();
     }
 
@@ -124,6 +127,7 @@ internal sealed class RegisterLoop : IDisposable
         _writer.Abort();
         Loop.Stop();
         _snapshots.Dispose();
+        _loops.Dispose();
     }
 
     private void WriteCheckpoint(HostedReplica hosted, Registers.RegisterCheckpoint checkpoint, ulong through)

@@ -259,7 +259,6 @@ public sealed class ConnectionTests : IAsyncDisposable
             new RedisServerOptions(new RequestLimits { UnderWay = _memory })
             {
                 Listen = new HostPort("127.0.0.1", 0),
-                Loops = 2,
                 Credentials = isTls ? _certificates.NodeCredentials() : null,
             },
             NullLoggerFactory.Instance,

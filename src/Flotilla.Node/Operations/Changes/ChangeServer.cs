@@ -53,9 +53,8 @@ internal sealed class ChangeServer(
         (ChangeReply Reply, string? Detail) answer;
         if (change.Kind == ChangeKind.CreateShard)
         {
-            // The first disk write of the new shard takes milliseconds, and the stream has other requests.
             answer = change.Node == cluster.Self
-                ? await Task.Run(() => Create(shard))
+                ? Create(shard)
                 : (new ChangeReply(ChangeCode.WrongNode), $"node {cluster.Self} answers here, not {change.Node}");
         }
         else if (cluster.Table.OfAny(shard) is { } route)

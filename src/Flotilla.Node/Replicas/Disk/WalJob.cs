@@ -3,10 +3,11 @@ using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
 using Flotilla.Registers;
 using Flotilla.Storage.Segments;
+using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Node.Replicas.Disk;
 
-/// <summary>One batch of a loop for the log's thread: the writes, and the messages to send once they are durable. Pooled.</summary>
+/// <summary>One batch of a loop for the log: the writes, and the messages to send once they are durable. Pooled.</summary>
 internal sealed class WalJob
 {
     private static readonly ObjectPool<WalJob> Pool = new(static () => new WalJob(), 64);
@@ -37,6 +38,9 @@ internal sealed class WalJob
 
     /// <summary>Messages to send after this batch and all earlier ones are durable.</summary>
     public List<OutboundMessage> Sends { get; } = [];
+
+    /// <summary>The loop that made it, and may write it; null for other threads.</summary>
+    public EventLoop? Loop { get; set; }
 
     /// <summary>The batch needs a sync now. Otherwise the next sync is enough.</summary>
     public bool MustSync { get; private set; }
@@ -82,7 +86,7 @@ internal sealed class WalJob
         Releases.Clear();
         Forgets.Clear();
         Sends.Clear();
-        MustSync = false;
+        (MustSync, Loop) = (false, null);
         Pool.Return(this);
     }
 }

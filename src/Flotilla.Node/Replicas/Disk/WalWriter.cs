@@ -10,10 +10,11 @@ using Flotilla.Storage.Disk;
 namespace Flotilla.Node.Replicas.Disk;
 
 /// <summary>
-/// The only thread that writes the node's log. It takes the waiting batches of all loops, appends them, and makes them durable with
-/// one sync (group commit over all shards). It then sends the messages that waited for the sync, and reports to the loops. It never
-/// retries after a failure, because the contents of the disk are unknown after a failed sync (hazard 9). The node stops, and no
-/// message or report leaves for data that is not durable.
+/// Writes the node's log. A write takes the waiting batches of all loops, appends them, and makes them durable with one sync (group commit
+/// over all shards). It then sends the messages that waited for the sync, and reports to the loops. One thread writes at a time: the loop
+/// of the first batch while syncs are quick, and otherwise the log's own thread. The writer never retries after a failure, because the
+/// contents of the disk are unknown after a failed sync (hazard 9). The node stops, and no message or
+/// report leaves for data that is not durable.
 /// </summary>
 internal sealed partial class WalWriter
 {
@@ -25,6 +26,8 @@ internal sealed partial class WalWriter
     private readonly Func<bool> _mayPrepare;
     private readonly LogUpkeep _upkeep;
     private readonly Thread _thread;
+    private readonly Action _write;
+    private readonly SyncPace _pace = new();
     private readonly List<HostedReplica> _due = [];
     private readonly List<LoopInput> _reports = [];
     private readonly RegisterRecordWriter _records = new();
@@ -33,14 +36,14 @@ internal sealed partial class WalWriter
     private Action<List<OutboundMessage>>? _send;
     private List<WalJob> _waiting = [];
     private List<WalJob> _taken = [];
-    private bool _sleeping;
+    private Writer _writer;
     private bool _stopping;
     private volatile bool _failed;
     private int _preparing;
     private long _countedBytes;
 
     /// <summary>Creates a writer for an open log.</summary>
-    /// <param name="wal">The log. Only the writer's thread may use it until <see cref="Stop"/> has returned.</param>
+    /// <param name="wal">The log. Only the writer may use it until <see cref="Stop"/> has returned.</param>
     /// <param name="fatal">Called once, when the disk fails.</param>
     /// <param name="mayPrepare">Whether the disk has room for a segment in advance. If not, the segment is created when it is
     /// needed.</param>
@@ -51,8 +54,16 @@ internal sealed partial class WalWriter
         _wal = wal;
         _mayPrepare = mayPrepare;
         _fatal = fatal;
+        _write = WriteWaiting;
         _thread = new Thread(Run) { IsBackground = true, Name = "wal-writer" };
         wal.AwaitRoom = AwaitRoom;
+    }
+
+    private enum Writer
+    {
+        Nobody,
+        Loop,
+        OwnThread,
     }
 
     /// <summary>Called after each attempt to prepare the next segment, with null or the reason why there was no room. Any thread.</summary>
@@ -75,9 +86,9 @@ internal sealed partial class WalWriter
         lock (_gate)
         {
             _waiting.Add(job);
-            if (_sleeping)
+            if (_writer == Writer.Nobody)
             {
-                Monitor.Pulse(_gate);
+                ChooseWriter();
             }
         }
     }
@@ -95,7 +106,7 @@ internal sealed partial class WalWriter
         lock (_gate)
         {
             _stopping = true;
-            Monitor.Pulse(_gate);
+            Monitor.PulseAll(_gate);
         }
 
         if (!_thread.ThreadState.HasFlag(System.Threading.ThreadState.Unstarted) && Thread.CurrentThread != _thread)
@@ -111,18 +122,69 @@ internal sealed partial class WalWriter
         Stop();
     }
 
+    /// <summary>Finds a thread for the waiting batches. Call it under the lock, while nobody writes.</summary>
+    private void ChooseWriter()
+    {
+        _writer = _waiting.Count == 0 || _failed ? Writer.Nobody
+            : _pace.IsQuick && _waiting[0].Loop?.TryAfterPass(_write) == true ? Writer.Loop
+            : Writer.OwnThread;
+        if (_writer == Writer.OwnThread || _stopping)
+        {
+            Monitor.PulseAll(_gate);
+        }
+    }
+
     private void Run()
+    {
+        while (AwaitTurn())
+        {
+            WriteWaiting();
+        }
+
+        if (_due.Count > 0)
+        {
+            Guarded(static writer => writer._wal.Sync());
+        }
+    }
+
+    /// <summary>Returns false once the writer should stop and nobody writes. Nobody does afterwards.</summary>
+    private bool AwaitTurn()
+    {
+        lock (_gate)
+        {
+            while (_writer == Writer.Loop || (_writer == Writer.Nobody && !_stopping))
+            {
+                Monitor.Wait(_gate);
+            }
+
+            var hasTurn = _writer == Writer.OwnThread;
+            _writer = Writer.OwnThread;
+            return hasTurn;
+        }
+    }
+
+    private void WriteWaiting()
+    {
+        lock (_gate)
+        {
+            (_waiting, _taken) = (_taken, _waiting);
+        }
+
+        Guarded(static writer => writer.Write());
+        _taken.Clear();
+        lock (_gate)
+        {
+            ChooseWriter();
+        }
+    }
+
+    private void Guarded(Action<WalWriter> write)
     {
         try
         {
-            while (Take())
+            if (!_failed)
             {
-                Write();
-            }
-
-            if (!_failed && _due.Count > 0)
-            {
-                _wal.Sync();
+                write(this);
             }
         }
         catch (Exception e)
@@ -136,32 +198,9 @@ internal sealed partial class WalWriter
         }
     }
 
-    /// <summary>Waits for jobs and takes them all. Returns false if there are none and the writer should stop.</summary>
-    private bool Take()
-    {
-        _taken.Clear();
-        lock (_gate)
-        {
-            while (_waiting.Count == 0 && !_stopping)
-            {
-                _sleeping = true;
-                Monitor.Wait(_gate);
-                _sleeping = false;
-            }
-
-            if (_failed)
-            {
-                return false;
-            }
-
-            (_waiting, _taken) = (_taken, _waiting);
-            return _taken.Count > 0;
-        }
-    }
-
     private void Write()
     {
-        var mustSync = false;
+        var (began, mustSync) = (Stopwatch.GetTimestamp(), false);
         foreach (var job in _taken)
         {
             foreach (var (hosted, persist) in job.Persists)
@@ -195,6 +234,7 @@ internal sealed partial class WalWriter
             NodeMetrics.WalBytes.Add(_wal.WrittenBytes - _countedBytes);
             _countedBytes = _wal.WrittenBytes;
             PrepareSpare();
+            _pace.Note(Stopwatch.GetElapsedTime(began));
         }
 
         if (_failed)
@@ -249,15 +289,7 @@ internal sealed partial class WalWriter
                 }
             }
 
-            loop.Inbox.PostAll(System.Runtime.InteropServices.CollectionsMarshal.AsSpan(_reports));
-            if (_due.Count == 0)
-            {
-                loop.Go();
-            }
-            else
-            {
-                loop.Inbox.Wake(); // It runs on its own thread, because this one has to report to other loops.
-            }
+            loop.Inbox.Post(System.Runtime.InteropServices.CollectionsMarshal.AsSpan(_reports));
         }
     }
 

@@ -1,11 +1,8 @@
-using Flotilla.Raft;
-
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
 /// The inputs that wait for one shard loop: many writers, one reader. Writers fill a list under a short lock, and the reader swaps
-/// it for an empty one. So a batch costs the reader one lock, whatever its size. The reader is woken only when it sleeps. A writer
-/// may then also process the inputs itself, which saves the wake-up.
+/// it for an empty one. So a batch costs the reader one lock, whatever its size.
 /// </summary>
 /// <remarks>
 /// Requests, Raft messages and register messages have separate limits. Otherwise an overload of clients could displace Raft
@@ -14,12 +11,10 @@ namespace Flotilla.Node.Replicas.Loops;
 /// <param name="calls">The limit for client requests.</param>
 /// <param name="messages">The limit for Raft messages.</param>
 /// <param name="registers">The limit for register messages.</param>
-internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound registers)
+/// <param name="wake">Wakes the reader.</param>
+internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound registers, Action wake)
 {
-    // Waits are rounded up to whole milliseconds.
-    private const int RoundingMs = 2;
-
-    private readonly object _gate = new();
+    private readonly Lock _gate = new();
     private LoopInput[] _filling = new LoopInput[256];
     private LoopInput[] _drained = new LoopInput[256];
     private int _drainedCount;
@@ -27,136 +22,61 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
     private Waiting _messages;
     private Waiting _registers;
     private int _count;
-    private Instant _wakesAt;
-    private bool _sleeping; // The reader sleeps, was not woken, and no other thread stands in for it.
-    private bool _standsIn;
-    private bool _isDue; // The reader's sleep is over, and it waits for the thread that stands in for it.
-    private bool _woken;
     private bool _closed;
 
-    /// <summary>
-    /// Adds a client request, unless too many wait or the loop has ended. With <paramref name="more"/> it does not wake the reader;
-    /// the caller then uses <see cref="TryStandIn"/>.
-    /// </summary>
-    public Posted TryPostCall(in LoopInput input, int bytes, bool more = false) => TryPost(input, ref _calls, calls, bytes, more);
+    /// <summary>No input waits. An input that another thread adds meanwhile is followed by a wake.</summary>
+    public bool IsEmpty => Volatile.Read(ref _count) == 0;
+
+    /// <summary>Adds a client request, unless too many wait or the loop has ended. The caller wakes the reader.</summary>
+    public Posted TryPostCall(in LoopInput input, int bytes) => TryPost(input, ref _calls, calls, bytes);
 
     /// <summary>Adds a Raft message; see <see cref="TryPostCall"/>.</summary>
-    public Posted TryPostMessage(in LoopInput input, int bytes, bool more = false) => TryPost(input, ref _messages, messages, bytes, more);
+    public Posted TryPostMessage(in LoopInput input, int bytes) => TryPost(input, ref _messages, messages, bytes);
 
     /// <summary>Adds a register message; see <see cref="TryPostCall"/>.</summary>
-    public Posted TryPostRegister(in LoopInput input, int bytes, bool more = false) =>
-        TryPost(input, ref _registers, registers, bytes, more);
+    public Posted TryPostRegister(in LoopInput input, int bytes) => TryPost(input, ref _registers, registers, bytes);
 
     /// <summary>
-    /// Adds a report that must not be lost. Reports need no limit, because their causes have one. False if the loop has ended.
+    /// Adds reports that must not be lost, and wakes the reader. Reports need no limit, because their causes have one. False if the loop
+    /// has ended.
     /// </summary>
-    public bool Post(in LoopInput input)
+    public bool Post(params ReadOnlySpan<LoopInput> inputs)
     {
         lock (_gate)
         {
             if (_closed)
             {
                 return false;
-            }
-
-            Add(input);
-            return true;
-        }
-    }
-
-    /// <summary>
-    /// Adds reports under one lock. It does not wake the reader; the caller then uses <see cref="TryStandIn"/>.
-    /// </summary>
-    public void PostAll(ReadOnlySpan<LoopInput> inputs)
-    {
-        lock (_gate)
-        {
-            if (_closed)
-            {
-                return;
             }
 
             foreach (ref readonly var input in inputs)
             {
-                Add(input, more: true);
+                Add(input);
             }
         }
+
+        wake();
+        return true;
     }
 
-    /// <summary>Ends a waiting <see cref="Take"/>.</summary>
-    public void Wake()
+    /// <summary>Returns all inputs in order. Only for the reader; the span is valid until <see cref="Release"/>.</summary>
+    public ReadOnlySpan<LoopInput> Take()
     {
+        Release();
         lock (_gate)
         {
-            _woken = true;
-            WakeReader();
+            (_filling, _drained) = (_drained, _filling);
+            _drainedCount = _count;
+            NothingWaits();
+            return _drained.AsSpan(0, _drainedCount);
         }
     }
 
-    /// <summary>
-    /// Returns all inputs in order. If there are none, it first sleeps until one comes, <paramref name="timeoutMs"/> have passed,
-    /// or <see cref="Wake"/> is called. Only for the loop's thread; the span is valid until its next call.
-    /// </summary>
-    public ReadOnlySpan<LoopInput> Take(int timeoutMs)
-    {
-        Array.Clear(_drained, 0, _drainedCount);
-        lock (_gate)
-        {
-            if (_count == 0 && timeoutMs > 0 && !_woken)
-            {
-                _wakesAt = NodeClock.Now.PlusMs(timeoutMs);
-                _sleeping = true;
-                Monitor.Wait(_gate, timeoutMs);
-                while (_standsIn)
-                {
-                    _isDue = true;
-                    Monitor.Wait(_gate);
-                }
-
-                _sleeping = _isDue = false;
-            }
-
-            _woken = false;
-            return Drain();
-        }
-    }
-
-    /// <summary>
-    /// Lets the caller stand in for a sleeping reader. If the reader sleeps and inputs wait, the caller gets them all, and must
-    /// call <see cref="StandDown"/> when it has processed them.
-    /// </summary>
-    public bool TryStandIn(out ReadOnlySpan<LoopInput> inputs)
-    {
-        lock (_gate)
-        {
-            if (!_sleeping || _count == 0)
-            {
-                inputs = default;
-                return false;
-            }
-
-            _sleeping = false;
-            _standsIn = true;
-            inputs = Drain();
-            return true;
-        }
-    }
-
-    /// <summary>Lets the reader continue to sleep, unless new inputs wait or it must wake earlier than planned.</summary>
-    /// <param name="timeoutMs">Milliseconds until the reader's next deadline.</param>
-    public void StandDown(int timeoutMs)
+    /// <summary>Forgets the inputs that were taken, so that their memory can be freed.</summary>
+    public void Release()
     {
         Array.Clear(_drained, 0, _drainedCount);
         _drainedCount = 0;
-        lock (_gate)
-        {
-            _standsIn = false;
-            _sleeping = true;
-            if (_count > 0 || _woken || _isDue || NodeClock.Now.PlusMs(timeoutMs + RoundingMs) < _wakesAt)
-            {
-                WakeReader();
-            }
-        }
     }
 
     /// <summary>Refuses all later inputs, and returns those that still wait.</summary>
@@ -171,15 +91,7 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
         }
     }
 
-    private ReadOnlySpan<LoopInput> Drain()
-    {
-        (_filling, _drained) = (_drained, _filling);
-        _drainedCount = _count;
-        NothingWaits();
-        return _drained.AsSpan(0, _drainedCount);
-    }
-
-    private Posted TryPost(in LoopInput input, ref Waiting waiting, InboxBound bound, int bytes, bool more)
+    private Posted TryPost(in LoopInput input, ref Waiting waiting, InboxBound bound, int bytes)
     {
         lock (_gate)
         {
@@ -195,7 +107,7 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
             }
 
             waiting = new Waiting(waiting.Items + 1, waiting.Bytes + bytes);
-            Add(input, more);
+            Add(input);
             return Posted.Taken;
         }
     }
@@ -208,7 +120,7 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
         _registers = default;
     }
 
-    private void Add(in LoopInput input, bool more = false)
+    private void Add(in LoopInput input)
     {
         if (_count == _filling.Length)
         {
@@ -216,19 +128,6 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
         }
 
         _filling[_count++] = input;
-        if (!more)
-        {
-            WakeReader();
-        }
-    }
-
-    private void WakeReader()
-    {
-        if (_sleeping)
-        {
-            _sleeping = false;
-            Monitor.Pulse(_gate);
-        }
     }
 
     private readonly record struct Waiting(int Items, long Bytes);

@@ -6,16 +6,16 @@ using Flotilla.Shards;
 using Flotilla.Shards.Moves;
 using Flotilla.Shards.Memory;
 using Flotilla.Wire.Peers;
+using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
-/// Steps several replicas on one thread. The thread is the loop's own, so elections and heartbeats never wait for the thread pool.
-/// A pass takes all waiting inputs, steps the replicas, and flushes those that were touched or are due. It then emits one batch:
-/// writes for the log with the messages that wait for them, other messages for the peers, and answers for the clients. While the
-/// loop's thread sleeps, a thread with an input runs the pass itself (<see cref="Go"/>), one at a time.
+/// Steps several replicas in the passes of an <see cref="EventLoop"/>, so elections and heartbeats never wait for the thread pool. A step
+/// takes all waiting inputs, and flushes the replicas that were touched or are due. It then emits one batch: writes for the log with the
+/// messages that wait for them, other messages for the peers, and answers for the clients.
 /// </summary>
-internal sealed partial class ShardLoop
+internal sealed partial class ShardLoop : ILoopWork
 {
     /// <summary>
     /// Timers may be late by this much. So the heartbeats of all shards on this node coincide and share frames. It is small
@@ -23,31 +23,33 @@ internal sealed partial class ShardLoop
     /// </summary>
     private const double TimerSlackMs = 3;
 
+    /// <summary>The replicas learn of the limits of disk and memory at least this often.</summary>
+    private const double LongestRestMs = 1000;
+
     private readonly Inbox _inbox;
     private readonly LoopServices _services;
     private readonly QuietShards _quiet;
-    private readonly Thread _thread;
+    private readonly EventLoop _loop;
     private readonly List<HostedReplica> _replicas = [];
     private readonly List<HostedReplica> _touched = [];
     private readonly Deadlines _deadlines = new();
     private readonly Action<HostedReplica> _touch;
-    private readonly Action _go;
     private readonly List<OutboundMessage> _sendNow = [];
     private WalJob _job = WalJob.Rent();
     private (bool IsReluctant, bool IsFull, MemoryLevels Memory, Lateness Lateness, int Replicas) _told;
     private Instant _wakesAt = Instant.Never;
-    private volatile bool _stopping;
+    private Instant _dueAt;
+    private volatile bool _isStarted;
+    private bool _hasEnded;
     private long _callsBegun;
-    private double _workedMs;
 
-    public ShardLoop(int number, LoopLimits limits, LoopServices services, QuietShards quiet)
+    public ShardLoop(EventLoop loop, LoopLimits limits, LoopServices services, QuietShards quiet)
     {
         _quiet = quiet;
         _touch = Touch;
-        _go = Go;
-        _inbox = new Inbox(limits.Calls, limits.Messages, limits.Registers);
+        _loop = loop;
+        _inbox = new Inbox(limits.Calls, limits.Messages, limits.Registers, loop.Wake);
         _services = services;
-        _thread = new Thread(Run) { IsBackground = true, Name = $"shard-loop-{number}" };
     }
 
     /// <summary>The waiting inputs.</summary>
@@ -57,18 +59,18 @@ internal sealed partial class ShardLoop
     public long CallsBegun => Volatile.Read(ref _callsBegun);
 
     /// <summary>The time of all passes so far, in milliseconds. Any thread.</summary>
-    public double WorkedMs => Volatile.Read(ref _workedMs);
+    public double WorkedMs => _loop.Worked.TotalMilliseconds;
 
     /// <summary>Adds a replica that was made for this loop, before <see cref="Start"/> or while the loop runs.</summary>
     public void Add(HostedReplica replica)
     {
-        if (_thread.ThreadState.HasFlag(ThreadState.Unstarted))
+        if (_isStarted)
         {
-            TryTake(replica);
+            _inbox.Post(LoopInput.ForHost(replica));
         }
         else
         {
-            _inbox.Post(LoopInput.ForHost(replica));
+            TryTake(replica);
         }
     }
 
@@ -78,8 +80,20 @@ internal sealed partial class ShardLoop
     /// </summary>
     public void TakeAway(HostedReplica replica) => _inbox.Post(LoopInput.ForTakeAway(replica));
 
-    /// <summary>Starts the thread.</summary>
-    public void Start() => _thread.Start();
+    /// <summary>Begins to step the replicas.</summary>
+    public void Start()
+    {
+        _isStarted = true;
+        _loop.Post(() =>
+        {
+            // A replica may have work before any input: apply entries from its disk, or ask which members are empty.
+            _replicas.ForEach(_touch);
+            _loop.Work = this;
+        });
+    }
+
+    /// <summary>Wakes the loop for the requests and messages in its inbox.</summary>
+    public void Go() => _loop.Wake();
 
     /// <summary>Adds a request. If the loop does not accept it, nothing was written, and the call still belongs to the caller.</summary>
     /// <param name="target">The replica.</param>
@@ -87,7 +101,7 @@ internal sealed partial class ShardLoop
     /// <param name="more">Do not wake the loop; <see cref="Go"/> follows.</param>
     public Posted TrySubmit(HostedReplica target, Attempt call, bool more = false)
     {
-        var posted = _inbox.TryPostCall(LoopInput.ForCall(target, call), call.Cost, more: true);
+        var posted = _inbox.TryPostCall(LoopInput.ForCall(target, call), call.Cost);
         if (!more)
         {
             Go();
@@ -109,42 +123,33 @@ internal sealed partial class ShardLoop
     /// </summary>
     public void Stop()
     {
-        _stopping = true;
-        _inbox.Wake();
-        if (_thread.ThreadState.HasFlag(ThreadState.Unstarted))
+        if (EventLoop.Current == _loop)
         {
             AbandonAll();
+            return;
         }
-        else if (Thread.CurrentThread != _thread)
+
+        var stopped = new TaskCompletionSource();
+        _loop.Post(() =>
         {
-            _thread.Join();
-        }
+            AbandonAll();
+            stopped.SetResult();
+        });
+        stopped.Task.Wait();
     }
 
-    private void Run()
+    /// <inheritdoc/>
+    void ILoopWork.Step()
     {
+        if (_inbox.IsEmpty && NodeClock.Now < _dueAt)
+        {
+            return;
+        }
+
         try
         {
-            SetReluctance();
-
-            // A replica may have work before any input: apply entries from its disk, or ask which members are empty.
-            foreach (var replica in _replicas)
-            {
-                Touch(replica);
-            }
-
-            FlushTouched(NodeClock.Read());
-            while (!_stopping)
-            {
-                var inputs = _inbox.Take(WaitMs());
-                if (_failure is { } failure)
-                {
-                    NeverStarted(inputs);
-                    failure.Throw();
-                }
-
-                Pass(inputs);
-            }
+            Step(_inbox.Take(), NodeClock.Read());
+            _inbox.Release();
         }
         catch (Exception e)
         {
@@ -153,36 +158,32 @@ internal sealed partial class ShardLoop
                     + "The node stops, since what it has in memory may be wrong. Its data on the disk is safe. "
                     + "Start it again, and report this with the log.",
                 e));
-        }
-        finally
-        {
             AbandonAll();
         }
     }
 
-    private void Pass(ReadOnlySpan<LoopInput> inputs)
+    /// <inheritdoc/>
+    int ILoopWork.WaitMs()
     {
-        var clock = NodeClock.Read();
+        var now = NodeClock.Now;
+        var ms = _inbox.IsEmpty ? _dueAt.MsSince(now) : 0;
+        var waitMs = ms <= 0 ? 0 : (int)Math.Ceiling(ms + TimerSlackMs);
+        _wakesAt = now.PlusMs(waitMs);
+        return waitMs;
+    }
+
+    private void Step(ReadOnlySpan<LoopInput> inputs, ClockReading clock)
+    {
         NodeMetrics.LoopBatch.Record(inputs.Length);
         SetReluctance();
         DispatchAll(inputs, clock);
         TouchDue(clock);
         FlushTouched(clock);
 
-        // Whatever should have happened since the loop meant to wake, or since the pass began, happens only now.
+        // Whatever should have happened since the loop meant to wake, or since the step began, happens only now.
         var end = NodeClock.Now;
-        Volatile.Write(ref _workedMs, _workedMs + end.MsSince(clock.Now));
         _services.Lateness.Note(end.MsSince(Instant.Min(_wakesAt, clock.Now)), end);
-    }
-
-    private int WaitMs()
-    {
-        var now = NodeClock.Now;
-        var earliest = Instant.Min(_quiet.NextDeadline, _deadlines.Next);
-        var ms = earliest == Instant.Never ? 1000 : earliest.MsSince(now);
-        var waitMs = ms <= 0 ? 0 : (int)Math.Ceiling(Math.Min(ms + TimerSlackMs, 1000));
-        _wakesAt = now.PlusMs(waitMs);
-        return waitMs;
+        _dueAt = Instant.Min(Instant.Min(_quiet.NextDeadline, _deadlines.Next), end.PlusMs(LongestRestMs));
     }
 
     private void SetReluctance()
@@ -461,6 +462,7 @@ internal sealed partial class ShardLoop
 
         if (!_job.IsEmpty)
         {
+            _job.Loop = _loop;
             _services.Wal.Submit(_job);
             _job = WalJob.Rent();
         }
@@ -484,6 +486,12 @@ internal sealed partial class ShardLoop
 
     private void AbandonAll()
     {
+        if (_hasEnded)
+        {
+            return;
+        }
+
+        (_hasEnded, _loop.Work) = (true, null);
         _quiet.End();
         NeverStarted(_inbox.Close());
         foreach (var hosted in _replicas)

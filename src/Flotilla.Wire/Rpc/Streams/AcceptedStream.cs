@@ -2,6 +2,7 @@ using System.Net.Sockets;
 using System.Security.Authentication;
 using Flotilla.Contracts.Security;
 using Flotilla.Wire.Connections;
+using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Wire.Rpc.Streams;
 
@@ -18,8 +19,8 @@ internal sealed class AcceptedStream : StreamConnection
     private readonly GuardedTimer _patience;
     private byte[]? _trailers;
 
-    private AcceptedStream(string target, int maxMessageBytes, Func<string, RpcDuplex, Task<RpcStatus>> serve)
-        : base(target, maxMessageBytes)
+    private AcceptedStream(string target, EventLoop loop, Func<string, RpcDuplex, Task<RpcStatus>> serve)
+        : base(target, RpcFraming.DefaultMaxFrameBytes, loop)
     {
         _serve = serve;
         _patience = new GuardedTimer(Abort);
@@ -40,18 +41,18 @@ internal sealed class AcceptedStream : StreamConnection
     /// <summary>Takes over a connection that begins like a <see cref="DialledStream"/>. Null if it is already closed.</summary>
     /// <param name="socket">The connection.</param>
     /// <param name="credentials">What this side shows and trusts; null for a connection without TLS.</param>
-    /// <param name="maxMessageBytes">The longest message in either direction, in bytes.</param>
+    /// <param name="loop">Serves the connection.</param>
     /// <param name="serve">Called with the path and the open stream; returns the status that ends the stream.</param>
     public static AcceptedStream? TryBegin(
-        Socket socket, Credentials? credentials, int maxMessageBytes, Func<string, RpcDuplex, Task<RpcStatus>> serve)
+        Socket socket, Credentials? credentials, EventLoop loop, Func<string, RpcDuplex, Task<RpcStatus>> serve)
     {
-        var stream = new AcceptedStream(socket.RemoteEndPoint?.ToString() ?? "?", maxMessageBytes, serve);
+        var stream = new AcceptedStream(socket.RemoteEndPoint?.ToString() ?? "?", loop, serve);
         if (!stream.Take(socket))
         {
             return null;
         }
 
-        new Thread(() => stream.Run(credentials)) { IsBackground = true, Name = "stream" }.Start();
+        _ = stream.RunAsync(credentials);
         return stream;
     }
 
@@ -68,27 +69,27 @@ internal sealed class AcceptedStream : StreamConnection
         _ = ServeAsync(headers.Find(static header => header.Key == ":path").Value ?? "");
     }
 
-    private void Run(Credentials? credentials)
+    private async Task RunAsync(Credentials? credentials)
     {
-        // Whoever connects and then says nothing must not keep this thread.
+        // Whoever connects and then says nothing must not keep its place.
         _patience.Change(HandshakeMs, Timeout.Infinite);
         try
         {
             if (credentials is not null)
             {
-                Encrypt(tls =>
+                await EncryptAsync(async tls =>
                 {
                     var set = credentials.Set;
                     var handshake = new ServerHandshake(set, Protocol);
-                    tls.AuthenticateAsServer(handshake.Options);
+                    await tls.AuthenticateAsServerAsync(handshake.Options, CancellationToken.None).ConfigureAwait(false);
                     _ = TrustWatch.FollowAsync(credentials, set, handshake.Trusted, Abort, Closed);
                     return ConnectionSecurity.Of(handshake, credentials, Security.From);
-                });
+                }).ConfigureAwait(false);
             }
 
-            if (Skip(Preface.Length))
+            if (await SkipAsync(Preface.Length).ConfigureAwait(false))
             {
-                Read();
+                await ReadAsync().ConfigureAwait(false);
             }
         }
         catch (Exception e)
@@ -104,6 +105,7 @@ internal sealed class AcceptedStream : StreamConnection
 
     private async Task ServeAsync(string path)
     {
+        await Task.Yield(); // A handler may wait for a lock or a file before it reads.
         var status = await _serve(path, Duplex).ConfigureAwait(false);
         _trailers = HeaderBlock.Write(status.ToHeaders());
         await CompleteWritingAsync().ConfigureAwait(false);

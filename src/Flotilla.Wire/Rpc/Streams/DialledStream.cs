@@ -5,6 +5,7 @@ using System.Security.Cryptography.X509Certificates;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
 using Flotilla.Wire.Connections;
+using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Wire.Rpc.Streams;
 
@@ -24,7 +25,7 @@ internal sealed class DialledStream : StreamConnection
     private RpcStatus _status = new(RpcCode.Unknown, "the call ended without a status");
 
     private DialledStream(HostPort address, string path, RpcChannelOptions options)
-        : base(address.ToString(), options.MaxFrameBytes)
+        : base(address.ToString(), options.MaxFrameBytes, (options.Loops ?? EventLoops.Shared).Next())
     {
         _address = address;
         _options = options;
@@ -54,7 +55,7 @@ internal sealed class DialledStream : StreamConnection
         HostPort address, string path, RpcChannelOptions options, TimeSpan timeout, CancellationToken cancellation)
     {
         var stream = new DialledStream(address, path, options);
-        new Thread(stream.Run) { IsBackground = true, Name = "stream" }.Start();
+        _ = stream.RunAsync();
         try
         {
             await stream._opened.Task.WaitAsync(timeout, cancellation).ConfigureAwait(false);
@@ -104,11 +105,11 @@ internal sealed class DialledStream : StreamConnection
         base.End(cause);
     }
 
-    private void Run()
+    private async Task RunAsync()
     {
         try
         {
-            if (!Connect())
+            if (!await ConnectAsync().ConfigureAwait(false))
             {
                 return;
             }
@@ -120,16 +121,17 @@ internal sealed class DialledStream : StreamConnection
             var isRefused = e is SocketException { SocketErrorCode: SocketError.ConnectionRefused };
             var failure = isRefused ? RpcFailure.Refused : RpcFailure.Unreachable;
             End(new RpcException(failure, new RpcStatus(RpcCode.Unavailable, $"cannot connect to {Target}: {e.Message}"), e));
+            Close();
             return;
         }
 
-        Read();
+        await ReadAsync().ConfigureAwait(false);
     }
 
     /// <summary>Connects, with TLS if there are credentials. False: the stream was aborted before.</summary>
-    private bool Connect()
+    private async Task<bool> ConnectAsync()
     {
-        if (!Take(Dial.Connect(_address, _options.ConnectTimeout)))
+        if (!Take(await DialAsync().ConfigureAwait(false)))
         {
             return false;
         }
@@ -143,22 +145,27 @@ internal sealed class DialledStream : StreamConnection
         var handshake = new ClientHandshake(_address, credentials, Protocol, SslApplicationProtocol.Http2);
         try
         {
-            Encrypt(tls =>
+            await EncryptAsync(async tls =>
             {
-                tls.AuthenticateAsClient(handshake.Options);
+                await tls.AuthenticateAsClientAsync(handshake.Options, CancellationToken.None).ConfigureAwait(false);
                 var shown = tls.RemoteCertificate as X509Certificate2;
                 _ = TrustWatch.FollowAsync(credentials, set, shown?.RawData, Abort, Closed);
                 return shown is null ? new ConnectionSecurity { IsTls = true }
                     : new ConnectionSecurity(credentials, DateOfMaking.Of(shown)) { IsTls = true, Identity = Identity.Of(shown) };
-            });
+            }).ConfigureAwait(false);
             return true;
         }
         catch (Exception e) when (e is IOException or SocketException or AuthenticationException)
         {
             Forget();
             return credentials.AlsoPlain && handshake.MayBePlain
-                ? Take(Dial.Connect(_address, _options.ConnectTimeout))
+                ? Take(await DialAsync().ConfigureAwait(false))
                 : throw handshake.Explain(e);
         }
     }
+
+    // A thread waits for the connection. After an awaited connect, .NET's own thread for sockets would wake for each message too.
+    private Task<Socket> DialAsync() => Task.Factory.StartNew(
+        () => Dial.Connect(_address, _options.ConnectTimeout), CancellationToken.None, TaskCreationOptions.LongRunning,
+        TaskScheduler.Default);
 }

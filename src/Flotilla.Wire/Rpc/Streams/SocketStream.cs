@@ -1,33 +1,22 @@
-using System.Net.Sockets;
 using Flotilla.Wire.Connections;
+using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Wire.Rpc.Streams;
 
-/// <summary>A non-blocking socket as a stream for one thread that waits for bytes. Writing never waits.</summary>
+/// <summary>A loop's socket as a stream for TLS. Writing never waits.</summary>
 /// <param name="socket">The socket.</param>
 /// <param name="writer">Sends what is written.</param>
-internal sealed class SocketStream(Socket socket, SocketWriter writer) : ConnectionStream
+internal sealed class SocketStream(LoopSocket socket, SocketWriter writer) : ConnectionStream
 {
     /// <inheritdoc/>
-    public override int Read(byte[] buffer, int offset, int count) => Read(buffer.AsSpan(offset, count));
+    public override ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default) =>
+        socket.ReadAsync(buffer, cancellationToken);
 
     /// <inheritdoc/>
-    public override int Read(Span<byte> buffer)
+    public override ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default)
     {
-        while (true)
-        {
-            socket.Poll(-1, SelectMode.SelectRead);
-            var count = socket.Receive(buffer, SocketFlags.None, out var error);
-            if (error == SocketError.Success)
-            {
-                return count;
-            }
-
-            if (error != SocketError.WouldBlock)
-            {
-                throw new SocketException((int)error);
-            }
-        }
+        writer.Send(buffer.Span);
+        return default;
     }
 
     /// <inheritdoc/>

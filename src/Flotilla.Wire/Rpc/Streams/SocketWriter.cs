@@ -1,15 +1,15 @@
 using System.Buffers;
 using System.Net.Security;
-using System.Net.Sockets;
+using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Wire.Rpc.Streams;
 
 /// <summary>
-/// Sends frames from any thread, and never blocks it. If the kernel does not accept all bytes at once, another thread sends the
+/// Sends frames from any thread, and never blocks it. If the kernel does not accept all bytes at once, the loop sends the
 /// rest. Thread-safe.
 /// </summary>
-/// <param name="socket">A connected, non-blocking socket.</param>
-internal sealed class SocketWriter(Socket socket)
+/// <param name="socket">The connection.</param>
+internal sealed class SocketWriter(LoopSocket socket)
 {
     /// <summary>The writer sends at the latest when this many bytes wait.</summary>
     private const int FullBytes = 64 << 10;
@@ -31,8 +31,7 @@ internal sealed class SocketWriter(Socket socket)
 
     /// <summary>Adds a frame, and sends everything that waits unless <paramref name="more"/> frames follow.</summary>
     /// <returns>Null if nothing waits for the kernel; else a task to await before adding more than a few bytes.</returns>
-    /// <exception cref="SocketException">The connection is closed.</exception>
-    /// <exception cref="IOException">The same, with TLS.</exception>
+    /// <exception cref="IOException">The connection is closed.</exception>
     public Task? Write(FrameHead head, in ReadOnlySequence<byte> payload, bool more = false)
     {
         lock (_gate)
@@ -68,8 +67,7 @@ internal sealed class SocketWriter(Socket socket)
     }
 
     /// <summary>Adds a short frame, and sends everything that waits unless <paramref name="more"/> frames follow.</summary>
-    /// <exception cref="SocketException">The connection is closed.</exception>
-    /// <exception cref="IOException">The same, with TLS.</exception>
+    /// <exception cref="IOException">The connection is closed.</exception>
     public void Write(FrameType type, byte flags, int stream, byte[] payload, bool more = false) =>
         _ = Write(new FrameHead(payload.Length, type, flags, stream), new ReadOnlySequence<byte>(payload), more);
 
@@ -90,15 +88,10 @@ internal sealed class SocketWriter(Socket socket)
     {
         while (_toSend.Length > 0)
         {
-            var sent = socket.Send(_toSend.All, SocketFlags.None, out var error);
-            if (error == SocketError.WouldBlock)
+            var sent = socket.Send(_toSend.All);
+            if (sent == 0)
             {
                 return false;
-            }
-
-            if (error != SocketError.Success)
-            {
-                throw new SocketException((int)error);
             }
 
             _toSend.Remove(sent);
@@ -107,15 +100,11 @@ internal sealed class SocketWriter(Socket socket)
         return true;
     }
 
-    // Uses a thread of its own, because it sleeps until the other side reads, and clients need the threads of the pool.
-    private Task DrainAsync() =>
-        Task.Factory.StartNew(Drain, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
-
-    private void Drain()
+    private async Task DrainAsync()
     {
         while (true)
         {
-            socket.Poll(-1, SelectMode.SelectWrite);
+            await socket.WaitForRoomAsync().ConfigureAwait(false);
             lock (_gate)
             {
                 if (TrySend())

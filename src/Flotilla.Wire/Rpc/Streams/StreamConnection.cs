@@ -5,18 +5,19 @@ using System.Net;
 using System.Net.Security;
 using System.Net.Sockets;
 using Flotilla.Wire.Connections;
+using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Wire.Rpc.Streams;
 
 /// <summary>
-/// An HTTP/2 connection with only one gRPC stream, for the traffic between two processes. One thread of its own reads the socket,
-/// and also runs the code that waits for data. A flush sends on the calling thread. So a message wakes one thread. With a general
-/// server and client it wakes three or four, which is most of the cost of a small message.
+/// An HTTP/2 connection with only one gRPC stream, for the traffic between two processes. An <see cref="EventLoop"/> reads the
+/// socket, and also runs the code that waits for data. A flush sends on the calling thread. So a message wakes only the loop. With a
+/// general server and client it wakes three or four threads, which is most of the cost of a small message.
 /// </summary>
 /// <remarks>
 /// <para>Flow control (RFC 9113, section 5.2): the other side may send one message of the greatest length and
 /// <see cref="SpareBytes"/> more before this side reads. So the window always has room for a complete message.</para>
-/// <para>Threads: only the reading thread uses the received frames, and one task sends the flushed bytes. <see cref="_gate"/>
+/// <para>Threads: one task uses the received frames, and one sends the flushed bytes. <see cref="_gate"/>
 /// guards the windows. <see cref="SocketWriter"/> has a lock of its own.</para>
 /// </remarks>
 internal abstract class StreamConnection : RpcDuplexEnd
@@ -52,9 +53,10 @@ internal abstract class StreamConnection : RpcDuplexEnd
     private readonly CancellationTokenSource _closed = new();
     private readonly SemaphoreSlim _windowOpened = new(0);
     private readonly int _maxMessageBytes;
+    private readonly EventLoop _loop;
     private SocketWriter _out = null!;
     private Stream _in = null!;
-    private Socket? _socket;
+    private LoopSocket? _socket;
     private ConnectionSecurity _security = new();
     private long _streamWindow = FirstWindow;
     private long _connectionWindow = FirstWindow;
@@ -65,8 +67,9 @@ internal abstract class StreamConnection : RpcDuplexEnd
     private bool _hasFresh;
     private bool _hasEnded;
 
-    protected StreamConnection(string target, int maxMessageBytes)
+    protected StreamConnection(string target, int maxMessageBytes, EventLoop loop)
     {
+        _loop = loop;
         Target = target;
         _maxMessageBytes = maxMessageBytes;
         Closed = _closed.Token;
@@ -105,12 +108,21 @@ internal abstract class StreamConnection : RpcDuplexEnd
     private int WindowBytes => _maxMessageBytes + RpcFraming.PrefixBytes + SpareBytes;
 
     /// <summary>Takes over a connected socket. False: the stream was aborted before, and the socket is closed.</summary>
-    protected bool Take(Socket socket)
+    protected bool Take(Socket connected)
     {
-        socket.Blocking = false;
-        _security = new ConnectionSecurity { From = (socket.RemoteEndPoint as IPEndPoint)?.Address };
-        _out = new SocketWriter(socket);
-        _in = new SocketStream(socket, _out);
+        LoopSocket socket;
+        try
+        {
+            _security = new ConnectionSecurity { From = (connected.RemoteEndPoint as IPEndPoint)?.Address };
+            socket = _loop.Add(connected, isUrgent: true);
+        }
+        catch
+        {
+            connected.Dispose();
+            throw;
+        }
+
+        (_in, _out) = (socket, new SocketWriter(socket));
         lock (_gate)
         {
             _socket = socket;
@@ -125,20 +137,23 @@ internal abstract class StreamConnection : RpcDuplexEnd
     }
 
     /// <summary>Closes the socket, so that another one can be taken.</summary>
-    protected void Forget() => _socket!.Dispose();
+    protected void Forget() => _socket?.Dispose();
 
-    /// <summary>Begins TLS on this thread. Everything that follows is encrypted.</summary>
+    /// <summary>Begins TLS. The handshake runs on the thread pool. Everything that follows is encrypted.</summary>
     /// <param name="handshake">One side's part of the handshake; returns what it found out about the other side.</param>
-    protected void Encrypt(Func<SslStream, ConnectionSecurity> handshake)
+    protected async Task EncryptAsync(Func<SslStream, Task<ConnectionSecurity>> handshake)
     {
-        var tls = new SslStream(_in);
-        _security = handshake(tls);
+        var tls = new SslStream(new SocketStream(_socket!, _out));
+        _socket!.IsAside = true;
+        _security = await handshake(tls).ConfigureAwait(false);
+        _socket.IsAside = false;
         _in = tls;
         _out.Encrypt(tls);
     }
 
     /// <summary>Reads exactly these many bytes before the first frame. False if the connection has ended.</summary>
-    protected bool Skip(int bytes) => _in.ReadAtLeast(new byte[bytes], bytes, throwOnEndOfStream: false) == bytes;
+    protected async Task<bool> SkipAsync(int bytes) =>
+        await _in.ReadAtLeastAsync(new byte[bytes], bytes, throwOnEndOfStream: false).ConfigureAwait(false) == bytes;
 
     /// <summary>Sends the settings and the headers that open this direction. Data may follow.</summary>
     protected void Open(ReadOnlySpan<byte> preface, byte[] settings, byte[] headers)
@@ -151,12 +166,12 @@ internal abstract class StreamConnection : RpcDuplexEnd
     }
 
     /// <summary>Reads until the connection ends. Never throws.</summary>
-    protected void Read()
+    protected async Task ReadAsync()
     {
         Exception? cause = null;
         try
         {
-            ReadFrames();
+            await ReadFramesAsync().ConfigureAwait(false);
         }
         catch (Exception e)
         {
@@ -167,11 +182,11 @@ internal abstract class StreamConnection : RpcDuplexEnd
         Close();
     }
 
-    /// <summary>Closes the connection. Only for the thread that reads it.</summary>
+    /// <summary>Closes the connection. Only for the task that reads it.</summary>
     protected void Close()
     {
         Abort();
-        _socket!.Dispose();
+        Forget();
     }
 
     /// <summary>Headers have arrived. They open or end the other direction.</summary>
@@ -204,7 +219,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
                 _out.Write(FrameType.WindowUpdate, 0, 0, opened);
                 _out.Write(FrameType.WindowUpdate, 0, StreamNumber, opened);
             }
-            catch (Exception e) when (e is SocketException or IOException or ObjectDisposedException)
+            catch (Exception e) when (e is IOException or ObjectDisposedException)
             {
                 Abort(); // The reader notices that soon.
             }
@@ -222,14 +237,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
             }
 
             _isAborted = true;
-            try
-            {
-                _socket?.Shutdown(SocketShutdown.Both); // Wakes the reading thread, which closes the socket.
-            }
-            catch (Exception e) when (e is SocketException or ObjectDisposedException)
-            {
-                // The other side has closed the connection.
-            }
+            _socket?.Abort(); // Wakes the reading task, which closes the socket.
         }
 
         _toSend.Reader.CancelPendingRead();
@@ -251,7 +259,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
         return bytes;
     }
 
-    private void ReadFrames()
+    private async Task ReadFramesAsync()
     {
         var buffer = new byte[4 * FrameHead.MaxLength];
         var (start, end) = (0, 0);
@@ -278,8 +286,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
             {
                 // Runs the waiting reader on this thread. The pipe has no limit, so this never waits.
                 _hasFresh = false;
-                var flushed = _received.Writer.FlushAsync();
-                if (!flushed.IsCompletedSuccessfully || flushed.Result.IsCompleted)
+                if ((await _received.Writer.FlushAsync(CancellationToken.None).ConfigureAwait(false)).IsCompleted)
                 {
                     return;
                 }
@@ -287,7 +294,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
 
             buffer.AsSpan(start, end - start).CopyTo(buffer);
             (start, end) = (0, end - start);
-            var count = _in.Read(buffer, end, buffer.Length - end);
+            var count = await _in.ReadAsync(buffer.AsMemory(end), CancellationToken.None).ConfigureAwait(false);
             if (count == 0)
             {
                 return;
@@ -452,7 +459,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
                 }
             }
         }
-        catch (Exception e) when (e is SocketException or IOException or ObjectDisposedException)
+        catch (Exception e) when (e is IOException or ObjectDisposedException)
         {
             Abort();
         }

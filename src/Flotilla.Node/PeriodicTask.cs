@@ -13,7 +13,7 @@ internal abstract class PeriodicTask(string what) : IAsyncDisposable
     private static readonly TimeSpan PauseAfterFailure = TimeSpan.FromSeconds(1);
 
     private readonly CancellationTokenSource _stop = new();
-    private readonly SemaphoreSlim _wake = new(0);
+    private readonly AsyncSignal _wake = new();
     private Task _looking = Task.CompletedTask;
 
     /// <summary>Whether a defect in this task ends the node. If not, it is tried again after a defect, too.</summary>
@@ -40,23 +40,18 @@ internal abstract class PeriodicTask(string what) : IAsyncDisposable
             await _stop.CancelAsync();
         }
 
+        Wake();
         await _looking;
         _stop.Dispose();
     }
 
     /// <summary>One run of the task.</summary>
     /// <param name="stop">Cancelled when the node stops.</param>
-    /// <returns>The pause before the next run; null if there is nothing left to do.</returns>
+    /// <returns>The pause before the next run, which <see cref="Wheel"/> rounds; null if there is nothing left to do.</returns>
     protected abstract ValueTask<TimeSpan?> LookAsync(CancellationToken stop);
 
     /// <summary>Ends the present pause, or skips the next one. Any thread; never waits.</summary>
-    public void Wake()
-    {
-        if (_wake.CurrentCount == 0)
-        {
-            _wake.Release();
-        }
-    }
+    public void Wake() => _wake.Set();
 
     private async Task RunAsync(Obstacles obstacles, Action<Exception>? fatal)
     {
@@ -91,7 +86,10 @@ internal abstract class PeriodicTask(string what) : IAsyncDisposable
                 return;
             }
 
-            await ((Task)_wake.WaitAsync(time, _stop.Token)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (time > TimeSpan.Zero)
+            {
+                await Wheel.PauseAsync(time, _wake);
+            }
         }
     }
 }

@@ -137,6 +137,7 @@ public sealed partial class NodeHost
             {
                 Listen = _options.Http,
                 ListenFlag = _options.HttpFlag,
+                Loops = _loops,
                 Credentials = _options.Credentials,
                 AllowedHosts = _options.AllowedHosts,
                 Single = _options.Single?.Shard,

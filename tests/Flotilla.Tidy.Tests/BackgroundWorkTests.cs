@@ -15,6 +15,7 @@ public sealed partial class BackgroundWorkTests
         "src/Flotilla.Node/Replicas/Disk/WalWriter.Upkeep.cs",
         "src/Flotilla.Node/Replicas/Disk/WalWriter.cs",
         "src/Flotilla.Node/Replicas/Disk/WorkLane.cs",
+        "src/Flotilla.Node/Wheel.cs", // It only continues tasks.
         "src/Flotilla.Server/LineQueue.cs",
         "src/Flotilla.Wire/Sockets/EventLoop.Disk.cs",
         "src/Flotilla.Wire/Sockets/EventLoop.cs", // It continues tasks, which keep their exceptions, and work that catches its own.

@@ -20,15 +20,13 @@ namespace Flotilla.Node.Cluster;
 /// not all. The progress of moves is published once a second, without broadcast. Node records are never deleted;
 /// <see cref="ClusterState"/> hides nodes that were removed or stopped.
 /// </remarks>
-internal sealed class Gossip : IAsyncDisposable
+internal sealed partial class Gossip : IAsyncDisposable
 {
     private const int PeriodMs = 1000;
 
     // Milliseconds between updates of the routing table that only change the progress of moves. With 1,000 shards an update takes 1
     // ms, or some 50 ms if the ring is new.
     private const int CatchUpMs = 100;
-
-    private const int MaxArrivedBytes = 16 << 20;
 
     private readonly Lock _gate = new();
     private readonly ClusterState _cluster;
@@ -40,12 +38,10 @@ internal sealed class Gossip : IAsyncDisposable
     private readonly UnconfirmedShards _unconfirmed;
     private readonly ConcurrentQueue<AppliedShard> _news = new();
     private readonly ConcurrentQueue<(ShardKey Shard, bool IsMember)> _memberships = new();
-    private readonly ConcurrentQueue<(Hello From, ReadOnlyMemory<byte> Bytes)> _arrived = new();
     private readonly Dictionary<ShardKey, ShardDescriptor> _published = [];
     private readonly PeriodicCheck _work;
     private Addresses? _addresses;
     private long _currentAtUs = NodeClock.Now.Microseconds;
-    private long _arrivedBytes;
     private Instant _tickAt;
     private bool _isStale;
     private bool _isBehind;
@@ -185,83 +181,19 @@ internal sealed class Gossip : IAsyncDisposable
         }
     }
 
-    /// <summary>A message has arrived. If too many wait, it is dropped; later exchanges replace it. Never waits.</summary>
-    public void Receive(Hello from, ReadOnlyMemory<byte> bytes)
-    {
-        if (Volatile.Read(ref _arrivedBytes) < MaxArrivedBytes)
-        {
-            Interlocked.Add(ref _arrivedBytes, CostOf(bytes));
-            _arrived.Enqueue((from, bytes));
-            _work.Wake();
-        }
-    }
-
     /// <inheritdoc/>
     public ValueTask DisposeAsync() => _work.DisposeAsync();
 
     private static ulong Draw() => (ulong)Random.Shared.NextInt64(long.MinValue, long.MaxValue);
 
-    private static int CostOf(ReadOnlyMemory<byte> message) => message.Length + 64;
-
-    private void Handle(Hello from, ReadOnlyMemory<byte> bytes)
-    {
-        if (!GossipCodec.TryDecode(bytes, out var message, out var problem))
-        {
-            NodeMetrics.GossipRefused.Add(1);
-            Complain(from.Node, problem);
-            return;
-        }
-
-        if (problem is not null)
-        {
-            Complain(from.Node, problem);
-        }
-
-        lock (_gate)
-        {
-            message = from.IsRouter ? UnconfirmedShards.OfRouter(message!) : message!;
-            if (_unconfirmed.AreOpen && message is GossipMessage.Digest)
-            {
-                Carry(new GossipOutput(
-                    [new GossipSend([from.Node.Value], _unconfirmed.Answer(from, _gossiper.ClusterId, _gossiper.Table))], [], []));
-                return;
-            }
-
-            var output = _gossiper.Receive(from.Node.Value, message);
-            Carry(output);
-            if (message is GossipMessage.Difference)
-            {
-                Volatile.Write(ref _currentAtUs, NodeClock.Now.Microseconds);
-                if (output.Changed.Count == 0 && !_isStale)
-                {
-                    Volatile.Write(ref _isCompared, true);
-                }
-            }
-        }
-    }
-
     private double Work()
     {
-        for (var left = _arrived.Count; left > 0 && _arrived.TryDequeue(out var next); left--)
-        {
-            Interlocked.Add(ref _arrivedBytes, -CostOf(next.Bytes));
-            try
-            {
-                Handle(next.From, next.Bytes);
-            }
-            catch (Exception e) when (e is not OutOfMemoryException)
-            {
-                // No message of another process may end this one.
-                NodeMetrics.GossipRefused.Add(1);
-                Complain(next.From.Node, e.Message);
-            }
-        }
-
+        HandleArrived();
         lock (_gate)
         {
             TakeMemberships();
             Publish();
-            if (NodeClock.Now >= _tickAt)
+            if (NodeClock.Now.PlusMs(Wheel.EarlyMs) >= _tickAt)
             {
                 _tickAt = NodeClock.Now.PlusMs(PeriodMs);
                 Tick();

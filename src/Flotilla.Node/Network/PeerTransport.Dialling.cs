@@ -99,7 +99,9 @@ internal sealed partial class PeerTransport
     /// <summary>Returns false if the transport is stopping.</summary>
     private async Task<bool> PauseAsync(int ms)
     {
-        await Task.Delay(ms, _stop.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        var stopped = new AsyncSignal();
+        await using var stopping = _stop.Token.UnsafeRegister(_ => stopped.Set(), null);
+        await Wheel.PauseAsync(TimeSpan.FromMilliseconds(ms), stopped);
         return !_stop.IsCancellationRequested;
     }
 

@@ -53,7 +53,8 @@ internal sealed class ReplicaHost
     private Instant _keepsNotBefore;
 
     public ReplicaHost(
-        NodeOptions options, MemoryBudget budget, NodeState state, ClusterState cluster, EventLoops loops, LoopServices services, ILogger log)
+        NodeOptions options, MemoryBudget budget, NodeState state, ClusterState cluster, EventLoops loops, LoopServices services,
+        ILogger log)
     {
         _options = options;
         _budget = budget;

@@ -199,7 +199,8 @@ public sealed class HttpServer : IAsyncDisposable
 
         _application.Browsers = new BrowserRules(isLoopback, _options.Listen.Host, _options.AllowedHosts, KnownAddresses);
 
-        var transport = new LeavingTransport(new LimitedTransport(_connections, _loggers), _stopping.Token);
+        var sockets = new LimitedTransport(_connections, _options.Loops ?? Wire.Sockets.EventLoops.Shared) { HasTls = tls is not null };
+        var transport = new LeavingTransport(sockets, _stopping.Token);
         _server = new KestrelServer(Options.Create(kestrel), transport, _loggers);
         await _server.StartAsync(_application, cancellationToken);
         _addresses = _server.Features.Get<IServerAddressesFeature>()!.Addresses

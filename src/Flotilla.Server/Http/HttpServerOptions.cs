@@ -33,6 +33,9 @@ public sealed record HttpServerOptions : RequestLimits
     /// <summary>What the listener shows and trusts; null, the default, for no TLS.</summary>
     public Credentials? Credentials { get; init; }
 
+    /// <summary>The loops that serve the sockets. Null, the default, for the shared ones.</summary>
+    public Wire.Sockets.EventLoops? Loops { get; init; }
+
     /// <summary>
     /// Further host names of this process for web browsers, for example behind a proxy. A port is that of the pages that may send
     /// requests; 0 stands for the default port. Default none: then any name is accepted, unless <see cref="Listen"/> is a

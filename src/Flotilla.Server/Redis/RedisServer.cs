@@ -191,7 +191,7 @@ public sealed partial class RedisServer : IAsyncDisposable
             var place = Connections.Add(socket.Abort, closed.Token);
             var (stream, security) = _tls is null
                 ? (socket, new ConnectionSecurity { From = ends.From.Address })
-                : await _tls.AcceptAsync(socket, ends.From, closed.Token);
+                : await _tls.AcceptAsync(socket, ends.From, socket.Abort, closed.Token);
             using var client = new RedisClient(this, ends, new ClientStream(socket, stream, Options.UnderWay), security);
             Clients[ends.Id] = client;
             await client.ServeAsync(place);

@@ -1,25 +1,29 @@
 using System.Net;
 using System.Net.Sockets;
+using Flotilla.Wire.Sockets;
 using Microsoft.AspNetCore.Connections;
-using Microsoft.AspNetCore.Server.Kestrel.Transport.Sockets;
-using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Wire.Connections;
 
 /// <summary>Gives Kestrel the connections of an <see cref="Acceptor"/>.</summary>
 /// <param name="limit">Counts the connections of all addresses of one server.</param>
-/// <param name="loggers">Where the connections log.</param>
+/// <param name="loops">Serve the sockets.</param>
 /// <param name="take">As for the acceptor.</param>
-public sealed class LimitedTransport(ConnectionLimit limit, ILoggerFactory loggers, Func<Socket, bool>? take = null)
+public sealed class LimitedTransport(ConnectionLimit limit, EventLoops loops, Func<Socket, bool>? take = null)
     : IConnectionListenerFactory
 {
+    /// <summary>The connections begin only once <see cref="TlsConnections"/> has seen them.</summary>
+    public bool HasTls { get; init; }
+
+    /// <summary>Many requests share a connection, as in HTTP/2.</summary>
+    public bool IsShared { get; init; }
+
     /// <inheritdoc/>
     public ValueTask<IConnectionListener> BindAsync(EndPoint endpoint, CancellationToken cancellationToken = default)
     {
         try
         {
-            var log = loggers.CreateLogger("Microsoft.AspNetCore.Server.Kestrel.Transport.Sockets");
-            return ValueTask.FromResult<IConnectionListener>(new Listener(new Acceptor(endpoint, limit, take), limit, log));
+            return ValueTask.FromResult<IConnectionListener>(new Listener(new Acceptor(endpoint, limit, take), Begin));
         }
         catch (SocketException e) when (e.SocketErrorCode == SocketError.AddressAlreadyInUse)
         {
@@ -27,14 +31,26 @@ public sealed class LimitedTransport(ConnectionLimit limit, ILoggerFactory logge
         }
     }
 
-    private sealed class Listener(Acceptor acceptor, ConnectionLimit limit, ILogger log) : IConnectionListener
+    private LoopConnection Begin(Socket accepted)
     {
-        private readonly SocketConnectionContextFactory _connections = new(new SocketConnectionFactoryOptions(), log);
+        var connection = new LoopConnection(accepted, loops.Next(), IsShared);
+        connection.Features.Set(limit.Add(
+            () => connection.Abort(new ConnectionAbortedException("The connection was idle, and another one needed its place.")),
+            connection.ConnectionClosed));
+        if (!HasTls)
+        {
+            connection.Begin(connection.Socket);
+        }
 
+        return connection;
+    }
+
+    private sealed class Listener(Acceptor acceptor, Func<Socket, ConnectionContext> begin) : IConnectionListener
+    {
         public EndPoint EndPoint => acceptor.Address;
 
         public ValueTask<ConnectionContext?> AcceptAsync(CancellationToken cancellationToken = default) =>
-            acceptor.AcceptAsync(Begin, cancellationToken);
+            acceptor.AcceptAsync(begin, cancellationToken);
 
         public ValueTask UnbindAsync(CancellationToken cancellationToken = default)
         {
@@ -45,17 +61,7 @@ public sealed class LimitedTransport(ConnectionLimit limit, ILoggerFactory logge
         public ValueTask DisposeAsync()
         {
             acceptor.Dispose();
-            _connections.Dispose();
             return default;
-        }
-
-        private ConnectionContext Begin(Socket accepted)
-        {
-            var connection = _connections.Create(accepted);
-            connection.Features.Set(limit.Add(
-                () => connection.Abort(new ConnectionAbortedException("The connection was idle, and another one needed its place.")),
-                connection.ConnectionClosed));
-            return connection;
         }
     }
 }

@@ -1,4 +1,3 @@
-using System.IO.Pipelines;
 using System.Net;
 using System.Net.Security;
 using System.Security.Authentication;
@@ -6,7 +5,6 @@ using Flotilla.Contracts.Security;
 using Flotilla.Wire.Sockets;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
-using Microsoft.AspNetCore.Http.Features;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
 using Microsoft.AspNetCore.Server.Kestrel.Core.Features;
 using Microsoft.Extensions.Logging;
@@ -29,7 +27,7 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
     private static readonly TimeSpan HandshakePatience = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan Farewell = TimeSpan.FromSeconds(1);
 
-    /// <summary>Adds this to an address.</summary>
+    /// <summary>Adds this to an address of a <see cref="LimitedTransport"/>.</summary>
     public void Use(ListenOptions listen)
     {
         ArgumentNullException.ThrowIfNull(listen);
@@ -39,11 +37,12 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
     /// <summary>Begins TLS on a loop's socket, if its client does. Returns the stream to use until the connection is closed.</summary>
     /// <param name="socket">The connection.</param>
     /// <param name="from">The client's address.</param>
+    /// <param name="endAsUntrusted">Ends the connection when its certificate is no longer trusted.</param>
     /// <param name="closed">Cancelled when the connection has ended.</param>
     /// <exception cref="IOException">The connection is broken.</exception>
     /// <exception cref="AuthenticationException">The handshake has failed, which is logged.</exception>
     public async Task<(Stream Stream, ConnectionSecurity Security)> AcceptAsync(
-        LoopSocket socket, IPEndPoint? from, CancellationToken closed)
+        LoopSocket socket, IPEndPoint? from, Action endAsUntrusted, CancellationToken closed)
     {
         ArgumentNullException.ThrowIfNull(socket);
         socket.IsAside = true;
@@ -57,7 +56,7 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
             using var patience = socket.AbortAfter((int)HandshakePatience.TotalMilliseconds);
             var tls = new SslStream(socket);
             _ = closed.UnsafeRegister(_ => tls.Dispose(), null);
-            return (tls, await ShakeHandsAsync(tls, from, socket.Abort, closed, CancellationToken.None).ConfigureAwait(false));
+            return (tls, await ShakeHandsAsync(tls, from, endAsUntrusted, closed).ConfigureAwait(false));
         }
         finally
         {
@@ -67,66 +66,43 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
 
     private async Task ServeAsync(ConnectionContext context, ConnectionDelegate next)
     {
-        var from = context.RemoteEndPoint as IPEndPoint;
-
-        // A client may open a connection before it needs it.
-        var isStopping = context.Features.Get<IConnectionLifetimeNotificationFeature>()?.ConnectionClosedRequested ?? default;
-        using var life = CancellationTokenSource.CreateLinkedTokenSource(context.ConnectionClosed, isStopping);
+        var connection = (LoopConnection)context;
+        var lifetime = context.Features.Get<IConnectionLifetimeNotificationFeature>();
         try
         {
-            var input = context.Transport.Input;
-            var first = await input.ReadAsync(life.Token).ConfigureAwait(false);
-            var isTls = !first.Buffer.IsEmpty && first.Buffer.FirstSpan[0] == FirstByte;
-            input.AdvanceTo(first.Buffer.Start);
-            if (!isTls)
-            {
-                context.Features.Set(new ConnectionSecurity { From = from?.Address });
-                await next(context).ConfigureAwait(false);
-                return;
-            }
-
-            var plain = context.Transport;
-            await using var tls = new SslStream(new TransportStream(plain));
-            life.CancelAfter(HandshakePatience);
-            var security = await ShakeHandsAsync(tls, from, EndAsUntrusted, context.ConnectionClosed, life.Token).ConfigureAwait(false);
+            // A client may open a connection before it needs it.
+            await using var stopping = lifetime?.ConnectionClosedRequested.UnsafeRegister(_ => connection.Socket.Abort(), null) ?? default;
+            var (stream, security) = await AcceptAsync(
+                connection.Socket, context.RemoteEndPoint as IPEndPoint, EndAsUntrusted, context.ConnectionClosed).ConfigureAwait(false);
             context.Features.Set(security);
-            context.Features.Set<ITlsApplicationProtocolFeature>(new Negotiated(tls));
-            context.Transport = new TlsPipe(tls);
-            try
-            {
-                await next(context).ConfigureAwait(false);
-                await context.Transport.Output.CompleteAsync().ConfigureAwait(false);
-                await context.Transport.Input.CompleteAsync().ConfigureAwait(false);
-            }
-            finally
-            {
-                context.Transport = plain;
-            }
-
-            void EndAsUntrusted()
-            {
-                context.Features.Get<IConnectionLifetimeNotificationFeature>()?.RequestClose();
-
-                // The request under way may be that of a client whose files are new, too. A watch would never end.
-                _ = Task.Delay(Farewell, context.ConnectionClosed).ContinueWith(
-                    _ => context.Abort(new ConnectionAbortedException("The client's certificate is no longer trusted.")),
-                    TaskScheduler.Default);
-            }
+            context.Features.Set<ITlsApplicationProtocolFeature>(stream is SslStream tls ? new Negotiated(tls) : null);
+            connection.Begin(stream);
         }
-        catch (Exception e) when (e is AuthenticationException or IOException or OperationCanceledException or ConnectionResetException)
+        catch (Exception e) when (e is AuthenticationException or IOException)
         {
-            // The client is gone or was refused, or the listener stops.
+            return; // The client is gone or was refused, or the listener stops.
+        }
+
+        await next(context).ConfigureAwait(false);
+
+        void EndAsUntrusted()
+        {
+            lifetime?.RequestClose();
+
+            // The request under way may be that of a client whose files are new, too. A watch would never end.
+            _ = Task.Delay(Farewell, context.ConnectionClosed).ContinueWith(
+                _ => context.Abort(new ConnectionAbortedException("The client's certificate is no longer trusted.")),
+                TaskScheduler.Default);
         }
     }
 
-    private async Task<ConnectionSecurity> ShakeHandsAsync(
-        SslStream tls, IPEndPoint? from, Action end, CancellationToken closed, CancellationToken cancellation)
+    private async Task<ConnectionSecurity> ShakeHandsAsync(SslStream tls, IPEndPoint? from, Action end, CancellationToken closed)
     {
         var set = credentials.Set;
         var handshake = new ServerHandshake(set, protocol is { } name ? [name] : []);
         try
         {
-            await tls.AuthenticateAsServerAsync(handshake.Options, cancellation).ConfigureAwait(false);
+            await tls.AuthenticateAsServerAsync(handshake.Options, CancellationToken.None).ConfigureAwait(false);
         }
         catch (AuthenticationException e)
         {
@@ -156,26 +132,5 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
     private sealed class Negotiated(SslStream tls) : ITlsApplicationProtocolFeature
     {
         public ReadOnlyMemory<byte> ApplicationProtocol => tls.NegotiatedApplicationProtocol.Protocol;
-    }
-
-    private sealed class TlsPipe(SslStream tls) : IDuplexPipe
-    {
-        public PipeReader Input { get; } = PipeReader.Create(tls, new StreamPipeReaderOptions(leaveOpen: true));
-
-        public PipeWriter Output { get; } = PipeWriter.Create(tls, new StreamPipeWriterOptions(leaveOpen: true));
-    }
-
-    /// <summary>A transport as a stream, for <see cref="SslStream"/>.</summary>
-    private sealed class TransportStream(IDuplexPipe transport) : ConnectionStream
-    {
-        private readonly Stream _input = transport.Input.AsStream(leaveOpen: true);
-
-        public override ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default) =>
-            _input.ReadAsync(buffer, cancellationToken);
-
-        public override async ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default)
-        {
-            await transport.Output.WriteAsync(buffer, cancellationToken).ConfigureAwait(false);
-        }
     }
 }

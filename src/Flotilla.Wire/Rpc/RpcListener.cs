@@ -46,7 +46,7 @@ public sealed class RpcListener : IAsyncDisposable
     /// <param name="loggers">Where Kestrel logs; null for nowhere.</param>
     /// <param name="credentials">What the server shows and trusts; null for no TLS.</param>
     /// <param name="maxConnections">How many connections it may have, if this process may open enough files.</param>
-    /// <param name="loops">The loops for the streams of other processes; null for the shared ones.</param>
+    /// <param name="loops">The loops for the sockets; null for the shared ones.</param>
     /// <param name="cancellation">Cancels the start.</param>
     /// <exception cref="IOException">The port is in use.</exception>
     /// <exception cref="System.Net.Sockets.SocketException">The name is unknown, or the address does not belong to this
@@ -62,6 +62,7 @@ public sealed class RpcListener : IAsyncDisposable
     {
         ArgumentNullException.ThrowIfNull(services);
         loggers ??= NullLoggerFactory.Instance;
+        loops ??= EventLoops.Shared;
 
         // Clients of this program name the scheme http within TLS too.
         var options = new KestrelServerOptions { AddServerHeader = false, AllowAlternateSchemes = true };
@@ -76,7 +77,11 @@ public sealed class RpcListener : IAsyncDisposable
         var strays = new StrayRequests(services.Http1Answer);
         var server = new KestrelServer(
             Options.Create(options),
-            new LimitedTransport(limit, loggers, accepted => streams.TryTake(accepted) || strays.TryTake(accepted)),
+            new LimitedTransport(limit, loops, accepted => streams.TryTake(accepted) || strays.TryTake(accepted))
+            {
+                HasTls = tls is not null,
+                IsShared = true,
+            },
             loggers);
         try
         {

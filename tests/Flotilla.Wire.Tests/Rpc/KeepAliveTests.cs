@@ -19,7 +19,7 @@ public sealed class KeepAliveTests
         var token = TestContext.Current.CancellationToken;
         var limit = new ConnectionLimit("http", 2, 10, NullLogger.Instance);
         await using var listener =
-            await new LimitedTransport(limit, NullLoggerFactory.Instance).BindAsync(new IPEndPoint(IPAddress.Loopback, 0), token);
+            await new LimitedTransport(limit, Wire.Sockets.EventLoops.Shared).BindAsync(new IPEndPoint(IPAddress.Loopback, 0), token);
         using var client = await Dial.ConnectAsync(
             new HostPort("127.0.0.1", ((IPEndPoint)listener.EndPoint).Port), TimeSpan.FromSeconds(30), token);
         await using var accepted = await listener.AcceptAsync(token);

@@ -7,6 +7,7 @@ namespace Flotilla.Wire.Tests.Sockets;
 public sealed class EventLoopTests : IAsyncDisposable
 {
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
+    private static readonly TimeSpan SlowClient = TimeSpan.FromMilliseconds(6);
 
     private readonly EventLoops _loops = new(1);
     private readonly List<IDisposable> _open = [];
@@ -190,7 +191,7 @@ public sealed class EventLoopTests : IAsyncDisposable
         async Task ServeAsync(Completion<int> client)
         {
             _ = await client.Result;
-            Thread.Sleep(6);
+            Thread.Sleep(SlowClient);
             served++;
         }
 

@@ -122,8 +122,8 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
             }
         }
 
-        // Sample just after the end of each second, so that the samples of all nodes cover the same seconds.
-        return new(TimeSpan.FromMilliseconds(1000 - (NodeClock.Read().WallMs % 1000) + 5));
+        // Sample at the first tick of each second, so that the samples of all nodes cover about the same seconds.
+        return new(TimeSpan.FromMilliseconds(1000 - (NodeClock.Read().WallMs % 1000) + 5 + Wheel.EarlyMs));
     }
 
     private void TakeIncidents()

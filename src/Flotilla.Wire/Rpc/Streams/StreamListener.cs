@@ -9,12 +9,12 @@ namespace Flotilla.Wire.Rpc.Streams;
 /// <summary>The streams of one listener that have a connection of their own. Thread-safe.</summary>
 /// <param name="serve">Handles a stream of a path, and returns the status that ends it.</param>
 /// <param name="credentials">What the listener shows and trusts; null for no TLS.</param>
-/// <param name="loops">Serve the streams; null for the shared ones.</param>
+/// <param name="loops">Serve the streams.</param>
 /// <param name="log">Gets the reasons of failed handshakes.</param>
 internal sealed class StreamListener(
-    Func<string, RpcDuplex, Task<RpcStatus>> serve, Credentials? credentials, EventLoops? loops, ILogger log)
+    Func<string, RpcDuplex, Task<RpcStatus>> serve, Credentials? credentials, EventLoops loops, ILogger log)
 {
-    /// <summary>How many streams there may be, since they go before all clients. More are served, and counted, like any other client.</summary>
+    /// <summary>How many streams may go before all clients. More are served, and counted, like any other client.</summary>
     private const int Most = 256;
 
     private const int MostPeeked = 4 << 10;
@@ -42,7 +42,7 @@ internal sealed class StreamListener(
                 return false;
             }
 
-            if (AcceptedStream.TryBegin(accepted, isTls ? credentials : null, (loops ?? EventLoops.Shared).Next(), serve) is { } stream)
+            if (AcceptedStream.TryBegin(accepted, isTls ? credentials : null, loops.Next(), serve) is { } stream)
             {
                 _open.Add(stream);
                 _ = ForgetAsync(stream);

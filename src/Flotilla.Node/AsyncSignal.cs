@@ -1,6 +1,6 @@
 using System.Threading.Tasks.Sources;
 
-namespace Flotilla.Node.Network;
+namespace Flotilla.Node;
 
 /// <summary>
 /// Wakes one waiting task. Any thread may call <see cref="Set"/>, and one task awaits <see cref="WaitAsync"/>. A set without a

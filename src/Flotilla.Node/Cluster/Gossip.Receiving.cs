@@ -1,0 +1,82 @@
+using System.Collections.Concurrent;
+using Flotilla.Topology.Gossip;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Node.Cluster;
+
+/// <content>Handles messages of other processes. The worker does that, because a loop must not wait for the lock.</content>
+internal sealed partial class Gossip
+{
+    private const int MaxArrivedBytes = 16 << 20;
+
+    private readonly ConcurrentQueue<(Hello From, ReadOnlyMemory<byte> Bytes)> _arrived = new();
+    private long _arrivedBytes;
+
+    /// <summary>A message has arrived. If too many wait, it is dropped; later exchanges replace it. Never waits.</summary>
+    public void Receive(Hello from, ReadOnlyMemory<byte> bytes)
+    {
+        if (Volatile.Read(ref _arrivedBytes) < MaxArrivedBytes)
+        {
+            Interlocked.Add(ref _arrivedBytes, CostOf(bytes));
+            _arrived.Enqueue((from, bytes));
+            _work.Wake();
+        }
+    }
+
+    private static int CostOf(ReadOnlyMemory<byte> message) => message.Length + 64;
+
+    private void HandleArrived()
+    {
+        for (var left = _arrived.Count; left > 0 && _arrived.TryDequeue(out var next); left--)
+        {
+            Interlocked.Add(ref _arrivedBytes, -CostOf(next.Bytes));
+            try
+            {
+                Handle(next.From, next.Bytes);
+            }
+            catch (Exception e) when (e is not OutOfMemoryException)
+            {
+                // No message of another process may end this one.
+                NodeMetrics.GossipRefused.Add(1);
+                Complain(next.From.Node, e.Message);
+            }
+        }
+    }
+
+    private void Handle(Hello from, ReadOnlyMemory<byte> bytes)
+    {
+        if (!GossipCodec.TryDecode(bytes, out var message, out var problem))
+        {
+            NodeMetrics.GossipRefused.Add(1);
+            Complain(from.Node, problem);
+            return;
+        }
+
+        if (problem is not null)
+        {
+            Complain(from.Node, problem);
+        }
+
+        lock (_gate)
+        {
+            message = from.IsRouter ? UnconfirmedShards.OfRouter(message!) : message!;
+            if (_unconfirmed.AreOpen && message is GossipMessage.Digest)
+            {
+                Carry(new GossipOutput(
+                    [new GossipSend([from.Node.Value], _unconfirmed.Answer(from, _gossiper.ClusterId, _gossiper.Table))], [], []));
+                return;
+            }
+
+            var output = _gossiper.Receive(from.Node.Value, message);
+            Carry(output);
+            if (message is GossipMessage.Difference)
+            {
+                Volatile.Write(ref _currentAtUs, NodeClock.Now.Microseconds);
+                if (output.Changed.Count == 0 && !_isStale)
+                {
+                    Volatile.Write(ref _isCompared, true);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,191 @@
+using Flotilla.Raft;
+using Flotilla.Registers;
+using Flotilla.Shards;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Node.Replicas.Loops;
+
+/// <content>Gives each input to its replica.</content>
+internal sealed partial class ShardLoop
+{
+    private void DispatchAll(ReadOnlySpan<LoopInput> inputs, ClockReading clock)
+    {
+        var next = 0;
+        try
+        {
+            while (next < inputs.Length)
+            {
+                Dispatch(inputs[next++], clock);
+            }
+        }
+        catch
+        {
+            // These inputs are no longer in the inbox, so they must be answered here (hazard 7). The request that failed is in its
+            // replica's table, and is answered when the loop ends.
+            NeverStarted(inputs[next..]);
+            throw;
+        }
+    }
+
+    private void Dispatch(in LoopInput input, ClockReading clock)
+    {
+        if (input.Target is { } target)
+        {
+            if (target.IsGone)
+            {
+                (input.Payload as Attempt)?.Fail(ResultCode.NotLeader);
+                return;
+            }
+
+            if (TryTake(target))
+            {
+                // The first input may be a message, which needs the limits of disk and memory.
+                SetReluctance();
+            }
+
+            // A new replica may have work at once, as at the loop's start.
+            Touch(target);
+            var replica = target.Replica;
+            switch (input.Kind)
+            {
+                case LoopInputKind.Call:
+                    Begin(target, (Attempt)input.Payload!, clock);
+                    break;
+                case LoopInputKind.Message:
+                    _quiet.BeforeMessage(target);
+                    if (input.Payload is InstallSnapshot)
+                    {
+                        replica.MemoryRoom = _services.Host.MemoryFor(target);
+                    }
+
+                    replica.Receive(input.Peer, new Incarnation(input.Number), (Message)input.Payload!, clock);
+                    target.NoteArriving();
+                    break;
+                case LoopInputKind.RegisterMessage:
+                    replica.Receive(input.Peer, new Incarnation(input.Number), (RegisterMessage)input.Payload!, clock);
+                    break;
+                case LoopInputKind.Persisted:
+                    replica.Persisted(new PersistSequence(input.Number), clock);
+                    break;
+                case LoopInputKind.RegistersPersisted:
+                    replica.RegistersPersisted(new PersistNumber(input.Number), clock);
+                    break;
+                case LoopInputKind.Fetched:
+                    replica.EntriesFetched(input.Peer, (IReadOnlyList<Entry>)input.Payload!, clock);
+                    break;
+                case LoopInputKind.Act:
+                    ((Action<Replica, ClockReading>)input.Payload!)(replica, clock);
+                    break;
+                case LoopInputKind.Host:
+                    break;
+                case LoopInputKind.TakeAway:
+                    End(target);
+                    break;
+                default:
+                    throw new InvalidOperationException($"An input of kind {input.Kind} names a replica.");
+            }
+
+            return;
+        }
+
+        switch (input.Kind)
+        {
+            case LoopInputKind.PeerGone:
+                foreach (var hosted in _replicas)
+                {
+                    Touch(hosted);
+                    hosted.Replica.PeerGone(input.Peer, clock);
+                }
+
+                break;
+            case LoopInputKind.PeerProcess:
+                Meet((Hello)input.Payload!, clock);
+                break;
+            case LoopInputKind.Run:
+                ((Action)input.Payload!)();
+                break;
+            default:
+                throw new InvalidOperationException($"An input of kind {input.Kind} names no replica.");
+        }
+    }
+
+    private bool TryTake(HostedReplica replica)
+    {
+        var isNew = replica.TryTake();
+        if (isNew)
+        {
+            _replicas.Add(replica);
+        }
+
+        return isNew;
+    }
+
+    private void End(HostedReplica target)
+    {
+        target.End();
+        _replicas.Remove(target);
+        _quiet.Forget(target);
+        foreach (var call in target.Calls.RemoveAll())
+        {
+            call.Abandon();
+        }
+
+        // The log deletes the group after all of its writes.
+        _job.Forgets.Add(target.Genesis.Group);
+        _services.Snapshots.Remove(target);
+    }
+
+    private void Begin(HostedReplica target, Attempt call, ClockReading clock)
+    {
+        if (target.Replica.ServesByRegisters ? FailsInRegisters(target, call) : FailsInLog(target, call, clock))
+        {
+            return;
+        }
+
+        Volatile.Write(ref _callsBegun, _callsBegun + 1);
+        var id = target.Calls.Add(call);
+        ref readonly var ask = ref call.Ask;
+        switch (call.Kind)
+        {
+            case CallKind.Command:
+                target.Replica.Execute(id, ask.Command, ask.Deadline, clock);
+                break;
+            case CallKind.Get:
+                target.Replica.Get(id, ask.Command.Key, ask.Stale, ask.Deadline, clock);
+                break;
+            default:
+                target.Replica.Scan(id, ask.Page!.Value, ask.Stale, ask.Deadline, clock);
+                break;
+        }
+    }
+
+    /// <summary>Refuses requests that the shard's log can't accept, or that this replica can't serve with new data.</summary>
+    private bool FailsInLog(HostedReplica target, Attempt call, ClockReading clock)
+    {
+        if (call.Kind == CallKind.Command && _services.Host.NoWritesBecause is { } objection)
+        {
+            // Nothing was written. If other nodes have room, this node no longer leads, and the gateway finds the new leader.
+            call.Fail(target.Replica.Raft.Role == Role.Leader ? ResultCode.Overloaded : ResultCode.NotLeader, objection);
+            return true;
+        }
+
+        if (call.Kind == CallKind.Command && !target.Replica.Raft.HasRoomToCommit)
+        {
+            // Refuse at once, as when this node's own disk is full, because waiting does not help.
+            call.Fail(
+                ResultCode.Overloaded,
+                $"the disks of {string.Join(" and ", target.Replica.Raft.WithoutRoom)} are full, so that no majority of shard "
+                    + $"{target.Genesis.Shard} can keep a write. Nothing was written. Free space there; they go on by themselves");
+            return true;
+        }
+
+        if (call is { Kind: not CallKind.Command, Ask.Stale: false } && target.Replica is { HasNoRoom: true, Raft.Role: not Role.Leader })
+        {
+            // This replica may lack new entries, and would wait for them until its disk has room. The leader need not wait.
+            call.Fail(ResultCode.NotLeader);
+            return true;
+        }
+
+        return false;
+    }
+}

@@ -1,0 +1,154 @@
+using System.Buffers;
+using System.IO.Pipelines;
+using System.Net.Sockets;
+using Flotilla.Wire.Sockets;
+using Microsoft.AspNetCore.Connections;
+using Microsoft.AspNetCore.Connections.Features;
+using Microsoft.AspNetCore.Http.Features;
+
+namespace Flotilla.Wire.Connections;
+
+/// <summary>
+/// A connection of Kestrel whose socket belongs to an <see cref="EventLoop"/>. The loop receives and decrypts, and Kestrel handles the
+/// requests on the thread pool. Nothing is received or sent before <see cref="Begin"/>.
+/// </summary>
+internal sealed class LoopConnection : ConnectionContext
+{
+    private const int ShortBytes = 4 << 10;
+    private const int LongBytes = 64 << 10;
+
+    private static readonly PipeOptions Received = Options(PipeScheduler.ThreadPool, 1 << 20);
+    private static readonly PipeOptions SentAtOnce = Options(PipeScheduler.Inline, 64 << 10);
+    private static readonly PipeOptions SentTogether = Options(PipeScheduler.ThreadPool, 64 << 10);
+    private static long _lastId;
+
+    private readonly CancellationTokenSource _closed = new();
+    private readonly Pipe _received = new(Received);
+    private readonly Pipe _toSend;
+    private Task _pumps = Task.CompletedTask;
+    private volatile ConnectionAbortedException? _aborted;
+
+    /// <param name="accepted">The socket.</param>
+    /// <param name="loop">Its loop.</param>
+    /// <param name="isShared">Many requests share it, as in HTTP/2. A flush then waits for others, to share a send.</param>
+    public LoopConnection(Socket accepted, EventLoop loop, bool isShared)
+    {
+        (LocalEndPoint, RemoteEndPoint, ConnectionClosed) = (accepted.LocalEndPoint, accepted.RemoteEndPoint, _closed.Token);
+        _toSend = new Pipe(isShared ? SentTogether : SentAtOnce);
+        Transport = new Pipes(_received.Reader, _toSend.Writer);
+        Features.Set<IConnectionSocketFeature>(new SocketFeature(accepted));
+        Socket = loop.Add(accepted);
+    }
+
+    /// <summary>The socket, for a handshake before <see cref="Begin"/>.</summary>
+    public LoopSocket Socket { get; }
+
+    /// <inheritdoc/>
+    public override string ConnectionId { get; set; } = $"{Interlocked.Increment(ref _lastId)}";
+
+    /// <inheritdoc/>
+    public override IFeatureCollection Features { get; } = new FeatureCollection();
+
+    /// <inheritdoc/>
+    public override IDictionary<object, object?> Items { get; set; } = new ConnectionItems();
+
+    /// <inheritdoc/>
+    public override IDuplexPipe Transport { get; set; }
+
+    /// <summary>Begins to receive and send.</summary>
+    /// <param name="stream">The socket, or TLS over it.</param>
+    public void Begin(Stream stream) => _pumps = Task.WhenAll(ReceiveAsync(stream), SendAsync(stream));
+
+    /// <inheritdoc/>
+    public override void Abort(ConnectionAbortedException abortReason)
+    {
+        _aborted ??= abortReason;
+        Socket.Abort();
+        _toSend.Reader.CancelPendingRead();
+        _received.Writer.CancelPendingFlush();
+    }
+
+    /// <summary>Sends what waits, and closes the socket.</summary>
+    public override async ValueTask DisposeAsync()
+    {
+        await _received.Reader.CompleteAsync().ConfigureAwait(false);
+        await _toSend.Writer.CompleteAsync().ConfigureAwait(false);
+        await _pumps.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        await Socket.DisposeAsync().ConfigureAwait(false);
+        await _closed.CancelAsync().ConfigureAwait(false);
+        await base.DisposeAsync().ConfigureAwait(false);
+    }
+
+    private static PipeOptions Options(PipeScheduler reader, int mostBytes) => new(
+        readerScheduler: reader, pauseWriterThreshold: mostBytes, resumeWriterThreshold: mostBytes / 2, useSynchronizationContext: false);
+
+    private async Task ReceiveAsync(Stream stream)
+    {
+        var (to, cause) = (_received.Writer, default(Exception));
+        try
+        {
+            for (var wanted = ShortBytes; ;)
+            {
+                // A connection that waits holds no buffer.
+                _ = await stream.ReadAsync(Memory<byte>.Empty, CancellationToken.None).ConfigureAwait(false);
+                var count = await stream.ReadAsync(to.GetMemory(wanted), CancellationToken.None).ConfigureAwait(false);
+                to.Advance(count);
+                wanted = count >= ShortBytes ? LongBytes : ShortBytes;
+                var flushed = await to.FlushAsync(CancellationToken.None).ConfigureAwait(false);
+                if (count == 0 || flushed.IsCompleted || flushed.IsCanceled)
+                {
+                    break;
+                }
+            }
+        }
+        catch (Exception e)
+        {
+            cause = new ConnectionResetException(e.Message, e);
+        }
+
+        await to.CompleteAsync(_aborted ?? cause).ConfigureAwait(false);
+        await _closed.CancelAsync().ConfigureAwait(false);
+    }
+
+    private async Task SendAsync(Stream stream)
+    {
+        var from = _toSend.Reader;
+        try
+        {
+            for (var isLast = false; !isLast;)
+            {
+                var read = await from.ReadAsync(CancellationToken.None).ConfigureAwait(false);
+                for (var rest = read.Buffer; !rest.IsEmpty;)
+                {
+                    // Short parts are joined, since each write is a system call.
+                    var isWhole = rest.IsSingleSegment || rest.First.Length >= LongBytes;
+                    using var joined = isWhole ? null : MemoryPool<byte>.Shared.Rent(LongBytes);
+                    var part = joined is null ? rest.First : Join(rest, joined.Memory);
+                    await stream.WriteAsync(part, CancellationToken.None).ConfigureAwait(false);
+                    rest = rest.Slice(part.Length);
+                }
+
+                from.AdvanceTo(read.Buffer.End);
+                isLast = read.IsCompleted || read.IsCanceled;
+            }
+        }
+        catch (Exception)
+        {
+            // The client is gone. The other task tells Kestrel.
+        }
+
+        Abort(new ConnectionAbortedException("The connection was closed."));
+        await from.CompleteAsync().ConfigureAwait(false);
+    }
+
+    private static Memory<byte> Join(ReadOnlySequence<byte> parts, Memory<byte> room)
+    {
+        var length = (int)Math.Min(parts.Length, room.Length);
+        parts.Slice(0, length).CopyTo(room.Span);
+        return room[..length];
+    }
+
+    private sealed record Pipes(PipeReader Input, PipeWriter Output) : IDuplexPipe;
+
+    private sealed record SocketFeature(Socket Socket) : IConnectionSocketFeature;
+}

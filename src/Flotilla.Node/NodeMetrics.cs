@@ -173,7 +173,7 @@ internal static class NodeMetrics
     private static readonly KeyValuePair<string, object?>[] OutcomeTags =
         [.. Enum.GetValues<ResultCode>().Select(code => new KeyValuePair<string, object?>("outcome", code.ToString()))];
 
-    /// <summary>Records how long a sync took. Only the log's thread calls it.</summary>
+    /// <summary>Records how long a sync took. Only the thread that writes the log calls it.</summary>
     public static void Synced(TimeSpan took)
     {
         SyncSeconds.Record(took.TotalSeconds);

@@ -18,14 +18,40 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     public bool HasEnded => _ended.IsCancellationRequested;
 
     /// <summary>Executes one call, until it has its <see cref="ClientCall.Outcome"/>.</summary>
-    public async Task RunAsync(ClientCall call)
+    public Task RunAsync(ClientCall call) => FinishAsync(call, Go(call, null, out var housekept), housekept);
+
+    /// <summary>Steps a call.</summary>
+    /// <param name="call">The call.</param>
+    /// <param name="outcome">The outcome of its attempt; null if none was under way.</param>
+    /// <param name="housekept">Completes when a session is next opened or closed.</param>
+    public Step Go(ClientCall call, in Outcome? outcome, out Task housekept)
     {
-        var step = Go(call, null, out var housekept);
+        if (call is ReadCall)
+        {
+            housekept = Task.CompletedTask; // Reads need no session.
+            return Take(call, in outcome, Now);
+        }
+
+        lock (_gate)
+        {
+            var step = Take(call, in outcome, Now);
+            _ = Housekeep();
+            housekept = _housekept.Task;
+            return step;
+        }
+    }
+
+    /// <summary>Makes the attempt for which <see cref="Go"/> has returned <see cref="Step.Ask"/>.</summary>
+    public ValueTask<Outcome> AskAsync(ClientCall call) => replicas.AskAsync(in call.Target, in call.Attempt);
+
+    /// <summary>Executes the rest of a call, after <see cref="Go"/> has returned this step and task.</summary>
+    public async Task FinishAsync(ClientCall call, Step step, Task housekept)
+    {
         while (step != Step.Done)
         {
             if (step == Step.Ask)
             {
-                step = Go(call, await replicas.AskAsync(in call.Target, in call.Attempt), out housekept);
+                step = Go(call, await AskAsync(call), out housekept);
             }
             else
             {
@@ -94,27 +120,6 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
 
     // When the process stops, every deadline counts as passed.
     private Instant Now => HasEnded ? new Instant(long.MaxValue / 2) : NodeClock.Now;
-
-    /// <summary>Steps a call.</summary>
-    /// <param name="call">The call.</param>
-    /// <param name="outcome">The outcome of its attempt; null if none was under way.</param>
-    /// <param name="housekept">Completes when a session is next opened or closed.</param>
-    private Step Go(ClientCall call, in Outcome? outcome, out Task housekept)
-    {
-        if (call is ReadCall)
-        {
-            housekept = Task.CompletedTask; // Reads need no session.
-            return Take(call, in outcome, Now);
-        }
-
-        lock (_gate)
-        {
-            var step = Take(call, in outcome, Now);
-            _ = Housekeep();
-            housekept = _housekept.Task;
-            return step;
-        }
-    }
 
     private static Step Take(ClientCall call, in Outcome? outcome, Instant now)
     {

@@ -69,8 +69,15 @@ internal sealed class Gateway : IGateway, IDisposable
                 return ToAnswer(in command, began, in refusal, options);
             }
 
+            // Most calls end with their first attempt, and need no task of their own.
             var call = CallOf(in command, options, began);
-            await _runner.RunAsync(call);
+            var step = _runner.Go(call, null, out var housekept);
+            step = step == Step.Ask ? _runner.Go(call, await _runner.AskAsync(call), out housekept) : step;
+            if (step != Step.Done)
+            {
+                await _runner.FinishAsync(call, step, housekept);
+            }
+
             return ToAnswer(in command, began, ToldOf(in command, in call.Outcome, options), options);
         }
         catch (Exception e)

@@ -11,7 +11,7 @@ namespace Flotilla.Storage.Blocks;
 internal sealed class BlockWriter : IDisposable
 {
     // The file is synced in pieces, so that a sync of the log never waits for the whole file.
-    internal const int SyncBytes = 2 << 20;
+    internal const int SyncBytes = 1 << 20;
 
     private const int BufferBytes = 512 << 10;
 

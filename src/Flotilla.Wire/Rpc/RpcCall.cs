@@ -8,30 +8,25 @@ namespace Flotilla.Wire.Rpc;
 public sealed class RpcCall : IDisposable
 {
     private readonly long _deadline;
-    private readonly CancellationTokenSource? _source;
     private readonly HttpContext _context;
+    private CancellationTokenSource? _source;
+    private CancellationToken? _cancellation;
 
     internal RpcCall(HttpContext context, TimeSpan? timeout)
     {
         _context = context;
-        if (timeout is { } time)
-        {
-            // A timer takes at most about 49 days.
-            time = TimeSpan.FromMilliseconds(Math.Min(time.TotalMilliseconds, int.MaxValue));
-            _deadline = Stopwatch.GetTimestamp() + (long)(time.TotalSeconds * Stopwatch.Frequency);
-            _source = CancellationTokenSource.CreateLinkedTokenSource(context.RequestAborted);
-            _source.CancelAfter(time);
-            Cancellation = _source.Token;
-        }
-        else
-        {
-            _deadline = long.MaxValue;
-            Cancellation = context.RequestAborted;
-        }
+
+        // A timer takes at most about 49 days.
+        _deadline = timeout is { } time
+            ? Stopwatch.GetTimestamp() + (long)(Math.Min(time.TotalSeconds, int.MaxValue / 1000) * Stopwatch.Frequency)
+            : long.MaxValue;
     }
 
-    /// <summary>Cancelled when the caller gives up, the connection is cut or the deadline passes.</summary>
-    public CancellationToken Cancellation { get; }
+    /// <summary>
+    /// Cancelled when the caller gives up, the connection is cut or the deadline passes. Its timer starts at the first use, which most
+    /// calls never make. That use is not thread-safe.
+    /// </summary>
+    public CancellationToken Cancellation => _cancellation ??= Watch();
 
     /// <summary>The time until the caller's deadline, 0 or more; null if the caller set none.</summary>
     public TimeSpan? Remaining =>
@@ -70,5 +65,17 @@ public sealed class RpcCall : IDisposable
     {
         _source?.Dispose();
         AtEnd?.Invoke();
+    }
+
+    private CancellationToken Watch()
+    {
+        if (Remaining is not { } time)
+        {
+            return _context.RequestAborted;
+        }
+
+        _source = CancellationTokenSource.CreateLinkedTokenSource(_context.RequestAborted);
+        _source.CancelAfter(time);
+        return _source.Token;
     }
 }

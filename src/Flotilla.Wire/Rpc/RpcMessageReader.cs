@@ -14,6 +14,21 @@ internal sealed class RpcMessageReader(PipeReader input, int maxMessageBytes, st
     private bool _held;
     private bool _completed;
 
+    /// <summary>Before the first wait: whether the whole stream has arrived, so that no read will wait.</summary>
+    public bool HasAll()
+    {
+        try
+        {
+            _held = input.TryRead(out var result);
+            (_buffer, _completed) = (result.Buffer, result.IsCompleted);
+            return _completed;
+        }
+        catch (Exception e) when (RpcException.IsTransport(e))
+        {
+            throw RpcException.FromTransport(e, target);
+        }
+    }
+
     /// <summary>Waits for a complete message. False: the other side has ended the stream cleanly.</summary>
     public ValueTask<bool> WaitAsync(CancellationToken cancellation) => FillAsync(isWhole: true, cancellation);
 

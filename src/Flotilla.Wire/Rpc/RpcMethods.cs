@@ -21,11 +21,12 @@ internal abstract class RpcMethod
         where T : class, IMessage<T>
     {
         var reader = new RpcMessageReader(context.Request.BodyReader, maxBytes, "the caller");
+        var cancellation = reader.HasAll() ? CancellationToken.None : call.Cancellation;
         return call.Admission is { } admission
-            && await reader.WaitForLengthAsync(call.Cancellation).ConfigureAwait(false) is { } length
+            && await reader.WaitForLengthAsync(cancellation).ConfigureAwait(false) is { } length
             && admission(call, length) is { } refusal
             ? (null, refusal)
-            : (await reader.ReadSingleAsync(parser, call.Cancellation).ConfigureAwait(false), default);
+            : (await reader.ReadSingleAsync(parser, cancellation).ConfigureAwait(false), default);
     }
 }
 

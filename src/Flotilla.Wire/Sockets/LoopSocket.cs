@@ -45,21 +45,13 @@ public sealed class LoopSocket : ConnectionStream
 
     /// <inheritdoc/>
     public override ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default) =>
-        ReceiveAsync(buffer, SocketFlags.None);
+        buffer.IsEmpty ? (_mayRead > 0 ? default : new ValueTask<int>(_readable, 0))
+        : TryReceive(buffer.Span, SocketFlags.None) is { } count ? new ValueTask<int>(count)
+        : ReceiveAsync(buffer, SocketFlags.None);
 
     /// <inheritdoc/>
-    public override async ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default)
-    {
-        while (!buffer.IsEmpty)
-        {
-            var sent = Send(buffer.Span);
-            buffer = buffer[sent..];
-            if (sent == 0)
-            {
-                await WaitForRoomAsync();
-            }
-        }
-    }
+    public override ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default) =>
+        Send(buffer.Span) is var sent && sent == buffer.Length ? default : WriteRestAsync(buffer[sent..]);
 
     /// <summary>Sends as many bytes as the system takes at once, and returns their number. That may be 0.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
@@ -69,8 +61,8 @@ public sealed class LoopSocket : ConnectionStream
         return WouldBlock(error) ? 0 : sent;
     }
 
-    /// <summary>After <see cref="Send"/> has returned 0: waits until it is worth another try.</summary>
-    public ValueTask WaitForRoomAsync() => _writable.WaitAsync();
+    /// <summary>After <see cref="Send"/> has returned 0: waits until it is worth another try. The result is 0.</summary>
+    public ValueTask<int> WaitForRoomAsync() => new(_writable, 0);
 
     /// <summary>From now on reads return what has arrived, and then the end. Any thread.</summary>
     public void EndReading()
@@ -127,42 +119,51 @@ public sealed class LoopSocket : ConnectionStream
         base.Dispose(disposing);
     }
 
+    private async ValueTask WriteRestAsync(ReadOnlyMemory<byte> rest)
+    {
+        while (!rest.IsEmpty)
+        {
+            var sent = Send(rest.Span);
+            rest = rest[sent..];
+            if (sent == 0)
+            {
+                _ = await WaitForRoomAsync();
+            }
+        }
+    }
+
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
     private async ValueTask<int> ReceiveAsync(Memory<byte> buffer, SocketFlags flags)
     {
         while (true)
         {
-            if (_mayRead <= 0)
-            {
-                await _readable.WaitAsync();
-                _mayRead = _isUrgent ? UrgentBytes : 1;
-            }
-
-            if (buffer.IsEmpty)
-            {
-                return 0;
-            }
-
-            // A short read has taken all bytes, so the next ones bring an event. This saves a call that would find nothing.
-            var hasEnded = _hasEnded;
-            var count = _socket.Receive(buffer.Span, flags, out var error);
-            var mayHaveMore = count == buffer.Length || hasEnded;
-            _mayRead = mayHaveMore ? _mayRead - count : 0;
-            if (mayHaveMore && _mayRead <= 0)
-            {
-                _readable.Set();
-            }
-
-            if (!WouldBlock(error))
+            _ = await ReadAsync(Memory<byte>.Empty, CancellationToken.None);
+            if (TryReceive(buffer.Span, flags) is { } count)
             {
                 return count;
             }
-
-            if (hasEnded)
-            {
-                return 0;
-            }
         }
+    }
+
+    /// <summary>Null if the reader must wait for its next turn.</summary>
+    private int? TryReceive(Span<byte> buffer, SocketFlags flags)
+    {
+        if (_mayRead <= 0)
+        {
+            return null;
+        }
+
+        // A short read has taken all bytes, so the next ones bring an event. This saves a call that would find nothing.
+        var hasEnded = _hasEnded;
+        var count = _socket.Receive(buffer, flags, out var error);
+        var mayHaveMore = count == buffer.Length || hasEnded;
+        _mayRead = mayHaveMore ? _mayRead - count : 0;
+        if (mayHaveMore && _mayRead <= 0)
+        {
+            _readable.Set();
+        }
+
+        return !WouldBlock(error) ? count : hasEnded ? 0 : null;
     }
 
     private void Shut(SocketShutdown how)
@@ -185,14 +186,12 @@ public sealed class LoopSocket : ConnectionStream
     };
 
     /// <summary>Wakes one task, again and again. A set without a waiter is kept for the next wait; several count as one.</summary>
-    private sealed class Signal(LoopSocket socket) : IValueTaskSource
+    private sealed class Signal(LoopSocket socket) : IValueTaskSource<int>
     {
         private static readonly Action<object?> IsSet = static _ => { };
 
         private Action<object?>? _waiter;
         private object? _state;
-
-        public ValueTask WaitAsync() => new(this, 0);
 
         public void Set()
         {
@@ -222,7 +221,16 @@ public sealed class LoopSocket : ConnectionStream
             }
         }
 
-        public void GetResult(short token) => _state = null;
+        public int GetResult(short token)
+        {
+            _state = null;
+            if (this == socket._readable)
+            {
+                socket._mayRead = socket._isUrgent ? UrgentBytes : 1;
+            }
+
+            return 0;
+        }
 
         private void Continue(Action<object?> waiter) =>
             EventLoop.Continue(socket.IsAside ? null : socket._loop, new(waiter, _state, socket._isUrgent));

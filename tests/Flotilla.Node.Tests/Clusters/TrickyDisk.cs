@@ -7,6 +7,8 @@ internal sealed class TrickyDisk(IDisk inner) : IDisk
 {
     private readonly object _gate = new();
     private bool _held;
+    private bool _onlyLoops;
+    private volatile bool _isHolding;
     private volatile bool _failNext;
     private int _syncs;
 
@@ -33,7 +35,18 @@ internal sealed class TrickyDisk(IDisk inner) : IDisk
     /// <summary>Makes the next sync fail with an I/O error. Later ones succeed.</summary>
     public void FailNextSync() => _failNext = true;
 
-    public void HoldSyncs() => Hold(true);
+    /// <summary>Syncs take no time, whatever the real disk does.</summary>
+    public bool IsInstant { get; init; }
+
+    /// <summary>A sync hangs now.</summary>
+    public bool IsHolding => _isHolding;
+
+    /// <param name="ofLoops">Only the syncs hang that a loop makes itself.</param>
+    public void HoldSyncs(bool ofLoops = false)
+    {
+        _onlyLoops = ofLoops;
+        Hold(true);
+    }
 
     public void ReleaseSyncs() => Hold(false);
 
@@ -67,9 +80,11 @@ internal sealed class TrickyDisk(IDisk inner) : IDisk
     {
         lock (_gate)
         {
-            while (_held)
+            while (_held && (!_onlyLoops || Thread.CurrentThread.Name?.StartsWith("loop-", StringComparison.Ordinal) == true))
             {
+                _isHolding = true;
                 Monitor.Wait(_gate);
+                _isHolding = false;
             }
         }
 
@@ -85,7 +100,11 @@ internal sealed class TrickyDisk(IDisk inner) : IDisk
             throw new IOException("Input/output error");
         }
 
-        file.Sync();
+        if (!IsInstant)
+        {
+            file.Sync();
+        }
+
         Interlocked.Increment(ref _syncs);
     }
 

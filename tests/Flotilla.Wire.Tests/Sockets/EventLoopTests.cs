@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
 using Flotilla.Wire.Sockets;
@@ -191,7 +192,11 @@ public sealed class EventLoopTests : IAsyncDisposable
         async Task ServeAsync(Completion<int> client)
         {
             _ = await client.Result;
-            Thread.Sleep(SlowClient);
+            for (var began = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(began) < SlowClient;)
+            {
+                Thread.SpinWait(100);
+            }
+
             served++;
         }
 

@@ -39,7 +39,7 @@ internal sealed class WalJob
     /// <summary>Messages to send after this batch and all earlier ones are durable.</summary>
     public List<OutboundMessage> Sends { get; } = [];
 
-    /// <summary>The loop that made it, and may write it; null for other threads.</summary>
+    /// <summary>The loop that has time to write it; null if the log's own thread should.</summary>
     public EventLoop? Loop { get; set; }
 
     /// <summary>The batch needs a sync now. Otherwise the next sync is enough.</summary>

@@ -12,13 +12,14 @@ namespace Flotilla.Node.Replicas.Disk;
 /// <summary>
 /// Writes the node's log. A write takes the waiting batches of all loops, appends them, and makes them durable with one sync (group commit
 /// over all shards). It then sends the messages that waited for the sync, and reports to the loops. One thread writes at a time: the loop
-/// of the first batch while syncs are quick, and otherwise the log's own thread. The writer never retries after a failure, because the
-/// contents of the disk are unknown after a failed sync (hazard 9). The node stops, and no message or
-/// report leaves for data that is not durable.
+/// of the first batch while the loops have time and syncs are quick, and otherwise the log's own thread. The writer never retries after a
+/// failure, because the contents of the disk are unknown after a failed sync (hazard 9). The node stops, and no message or report leaves
+/// for data that is not durable.
 /// </summary>
 internal sealed partial class WalWriter
 {
     private const int PauseWithoutRoomMs = 100;
+    private const int HangsAfterMs = 250;
 
     private readonly object _gate = new();
     private readonly Wal _wal;
@@ -41,6 +42,7 @@ internal sealed partial class WalWriter
     private volatile bool _failed;
     private int _preparing;
     private long _countedBytes;
+    private long _writesSinceUs;
 
     /// <summary>Creates a writer for an open log.</summary>
     /// <param name="wal">The log. Only the writer may use it until <see cref="Stop"/> has returned.</param>
@@ -93,6 +95,9 @@ internal sealed partial class WalWriter
         }
     }
 
+    /// <summary>Whether the present write has waited long for the disk. Any thread.</summary>
+    public bool Hangs(Instant now) => Volatile.Read(ref _writesSinceUs) is > 0 and var since && now.MsSince(new(since)) > HangsAfterMs;
+
     /// <summary>Reads old entries on the thread pool. The replica's loop gets them as an input.</summary>
     public void Fetch(HostedReplica hosted, Effect.Fetch fetch) =>
         ThreadPool.UnsafeQueueUserWorkItem(
@@ -126,7 +131,8 @@ internal sealed partial class WalWriter
     private void ChooseWriter()
     {
         _writer = _waiting.Count == 0 || _failed ? Writer.Nobody
-            : _pace.IsQuick && _waiting[0].Loop?.TryAfterPass(_write) == true ? Writer.Loop
+            : _pace.IsQuick && _waiting.TrueForAll(static job => job.Loop is not null) && _waiting[0].Loop!.TryAfterPass(_write)
+                ? Writer.Loop
             : Writer.OwnThread;
         if (_writer == Writer.OwnThread || _stopping)
         {
@@ -170,7 +176,9 @@ internal sealed partial class WalWriter
             (_waiting, _taken) = (_taken, _waiting);
         }
 
+        Volatile.Write(ref _writesSinceUs, NodeClock.Now.Microseconds);
         Guarded(static writer => writer.Write());
+        Volatile.Write(ref _writesSinceUs, 0);
         _taken.Clear();
         lock (_gate)
         {

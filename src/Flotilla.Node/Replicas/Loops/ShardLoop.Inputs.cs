@@ -179,9 +179,11 @@ internal sealed partial class ShardLoop
             return true;
         }
 
-        if (call is { Kind: not CallKind.Command, Ask.Stale: false } && target.Replica is { HasNoRoom: true, Raft.Role: not Role.Leader })
+        if (call is { Kind: not CallKind.Command, Ask.Stale: false }
+            && target.Replica.Raft.Role != Role.Leader
+            && (target.Replica.HasNoRoom || _services.Wal.Hangs(clock.Now)))
         {
-            // This replica may lack new entries, and would wait for them until its disk has room. The leader need not wait.
+            // This replica may have to store new entries or a new term first, and would wait for its disk. The leader need not wait.
             call.Fail(ResultCode.NotLeader);
             return true;
         }

@@ -24,6 +24,12 @@ internal sealed partial class ShardLoop : ILoopWork
     /// <summary>The replicas learn of the limits of disk and memory at least this often.</summary>
     private const double LongestRestMs = 1000;
 
+    /// <summary>
+    /// After a step with more requests the log's own thread writes. Further requests and acknowledgements then arrive during the sync,
+    /// and handling them meanwhile is worth a wake-up.
+    /// </summary>
+    private const int FewCalls = 4;
+
     private readonly Inbox _inbox;
     private readonly LoopServices _services;
     private readonly QuietShards _quiet;
@@ -40,6 +46,7 @@ internal sealed partial class ShardLoop : ILoopWork
     private volatile bool _isStarted;
     private bool _hasEnded;
     private long _callsBegun;
+    private long _callsBefore;
 
     public ShardLoop(EventLoop loop, LoopLimits limits, LoopServices services, QuietShards quiet)
     {
@@ -173,6 +180,7 @@ internal sealed partial class ShardLoop : ILoopWork
     private void Step(ReadOnlySpan<LoopInput> inputs, ClockReading clock)
     {
         NodeMetrics.LoopBatch.Record(inputs.Length);
+        _callsBefore = _callsBegun;
         SetReluctance();
         DispatchAll(inputs, clock);
         TouchDue(clock);
@@ -279,7 +287,7 @@ internal sealed partial class ShardLoop : ILoopWork
 
         if (!_job.IsEmpty)
         {
-            _job.Loop = _loop;
+            _job.Loop = _callsBegun - _callsBefore <= FewCalls ? _loop : null;
             _services.Wal.Submit(_job);
             _job = WalJob.Rent();
         }

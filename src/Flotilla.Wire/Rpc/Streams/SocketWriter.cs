@@ -104,7 +104,7 @@ internal sealed class SocketWriter(LoopSocket socket)
     {
         while (true)
         {
-            await socket.WaitForRoomAsync().ConfigureAwait(false);
+            _ = await socket.WaitForRoomAsync().ConfigureAwait(false);
             lock (_gate)
             {
                 if (TrySend())

@@ -159,6 +159,7 @@ measure_flotilla() {
             --resp "127.0.0.1:${resp[i]}" --data-dir "$work/n$i" --initial-cluster "${cluster#,}"
     done
     until_ready "for p in ${http[*]}; do curl -fsS http://127.0.0.1:\$p/readyz || exit 1; done"
+    "${load[@]}" flotilla "$(addresses "${http[@]}")" "${pids[0]}" 5 64 >/dev/null # The nodes compile their code.
     for way in flotilla{,-leader,-http,-auto,-resp,-resp-all}; do measure "$way" "${http[*]}" "${clients[@]}"; done
     for way in flotilla{,-http,-resp}; do measure "$way" "${http[*]}" load; done
 }

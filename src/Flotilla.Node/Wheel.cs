@@ -67,9 +67,11 @@ internal static class Wheel
         var (nextMs, hasShared) = (long.MaxValue, false);
         foreach (var (signal, (atMs, isShared)) in Alarms)
         {
-            hasShared |= isShared && atMs <= nowMs;
+            // A task that still waits from the last tick is behind one that blocks.
+            var runsAlone = !isShared || atMs + TickMs <= nowMs;
+            hasShared |= !runsAlone && atMs <= nowMs;
             nextMs = Math.Min(nextMs, atMs > nowMs ? atMs : TickAfter(nowMs));
-            if (!isShared && atMs <= nowMs)
+            if (runsAlone && atMs <= nowMs)
             {
                 Alarms.Remove(signal); // This does not disturb the enumeration of this type.
                 signal.Set();

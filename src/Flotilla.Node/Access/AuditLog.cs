@@ -4,6 +4,7 @@ using System.Text;
 using System.Text.Encodings.Web;
 using System.Text.Json;
 using Flotilla.Storage.Disk;
+using Flotilla.Wire.Sockets;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Access;
@@ -27,8 +28,14 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
     public const int MostRefusals = 20;
 
     private const int MaxText = 300;
+    private const int MostWaiting = 1000;
+
+    private static readonly TimeSpan LastLinesPatience = TimeSpan.FromSeconds(1);
 
     private readonly Lock _gate = new();
+    private readonly Lock _counting = new(); // Never held while the file is used.
+    private Task _later = Task.CompletedTask;
+    private int _waiting;
     private FileStream? _file;
     private string? _problem;
     private long _second;
@@ -57,7 +64,7 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
     {
         var second = Environment.TickCount64 / 1000;
         long leftOut;
-        lock (_gate)
+        lock (_counting)
         {
             leftOut = second == _second ? 0 : Math.Max(0, _refusals - MostRefusals);
             _refusals = second == _second ? _refusals + 1 : 1;
@@ -107,7 +114,30 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
             json.WriteEndObject();
         }
 
-        var words = line.ToArray();
+        if (EventLoop.Current is null)
+        {
+            Store(line.ToArray());
+        }
+        else
+        {
+            StoreLater(line.ToArray());
+        }
+    }
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        _ = Volatile.Read(ref _later).Wait(LastLinesPatience);
+        lock (_gate)
+        {
+            Close();
+        }
+    }
+
+    private static string Short(string text) => text.Length <= MaxText ? text : text[..MaxText] + "…";
+
+    private void Store(byte[] words)
+    {
         lock (_gate)
         {
             if (path is not null && TryAppend([.. words, (byte)'\n']))
@@ -116,22 +146,38 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
             }
         }
 
+        Tell(words);
+    }
+
+    /// <summary>A loop must not wait for the disk, so the thread pool stores its lines, in their order.</summary>
+    private void StoreLater(byte[] words)
+    {
+        if (Volatile.Read(ref _waiting) >= MostWaiting)
+        {
+            Tell(words);
+            return;
+        }
+
+        lock (_counting)
+        {
+            Interlocked.Increment(ref _waiting);
+            _later = _later.ContinueWith(
+                _ =>
+                {
+                    Interlocked.Decrement(ref _waiting);
+                    Store(words);
+                },
+                TaskScheduler.Default);
+        }
+    }
+
+    private void Tell(byte[] words)
+    {
         if (log.IsEnabled(LogLevel.Information))
         {
             Line(log, Encoding.UTF8.GetString(words));
         }
     }
-
-    /// <inheritdoc/>
-    public void Dispose()
-    {
-        lock (_gate)
-        {
-            Close();
-        }
-    }
-
-    private static string Short(string text) => text.Length <= MaxText ? text : text[..MaxText] + "…";
 
     private bool TryAppend(byte[] line)
     {

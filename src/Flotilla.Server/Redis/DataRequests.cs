@@ -29,6 +29,11 @@ internal static class DataRequests
         }
         else
         {
+            if (ConnectionCommands.Is(command[0], "hscan"))
+            {
+                await Task.Yield(); // Matching a pattern may take too long for a loop.
+            }
+
             await ReadAsync(client, data, arguments);
         }
     }

@@ -40,6 +40,7 @@ internal sealed class Listing
             at++;
         }
 
+        await Task.Yield(); // Merging a page and matching its keys take too long for a loop.
         using var turn = await _client.Server.Options.UnderWay.BeginPageAsync();
         if (turn is null)
         {

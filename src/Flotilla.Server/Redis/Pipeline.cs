@@ -84,6 +84,7 @@ internal sealed class Pipeline(RedisClient client)
     private bool TryAddRead(RedisCommand entry, RespCommand command)
     {
         if (entry is not { Data.IsWrite: false, FirstKey: 1, LastKey: 1, Name: not ("ttl" or "pttl" or "expiretime" or "pexpiretime") }
+            || entry.Name == "hscan" // Its pattern is not matched on the loop.
             || !HasUsualSizes(entry, command) || entry.Data.Fault(DataRequests.ArgumentsOf(command)) is not null)
         {
             return false;

@@ -14,9 +14,13 @@ namespace Flotilla.Server.Redis;
 /// <param name="log">Gets the reason when connections are closed.</param>
 internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : ISubscribers
 {
-    private readonly Lock _gate = new();
+    /// <summary>A loop may give a message to this many clients itself.</summary>
+    private const int FewClients = 1000;
+
+    private readonly Lock _gate = new(); // Loops wait for it, so no pattern is matched under it.
     private readonly Dictionary<string, Audience> _channels = new(StringComparer.Ordinal);
     private readonly Dictionary<string, Audience> _patterns = new(StringComparer.Ordinal);
+    private Audience[]? _allPatterns; // A copy; null after a change.
 
     /// <summary>The bytes of messages that wait for clients.</summary>
     public UnderWay Waiting { get; } = new(maxWaitingBytes);
@@ -48,11 +52,17 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// <summary>The channels with subscribers that a pattern matches.</summary>
     public List<ReadOnlyMemory<byte>> ChannelsLike(ReadOnlyMemory<byte> pattern)
     {
+        Audience[] all;
         lock (_gate)
         {
-            return [.. _channels.Values.Select(static audience => audience.Name).Where(name => Glob.Matches(pattern.Span, name.Span))];
+            all = [.. _channels.Values];
         }
+
+        return [.. all.Select(static audience => audience.Name).Where(name => Glob.Matches(pattern.Span, name.Span))];
     }
+
+    /// <summary>Whether <see cref="Take"/> is little work for a message to this channel.</summary>
+    public bool IsQuick(ReadOnlyMemory<byte> channel) => PatternCount == 0 && CountOf(channel) <= FewClients;
 
     /// <summary>How many clients have subscribed to a channel, patterns aside.</summary>
     public int CountOf(ReadOnlyMemory<byte> channel)
@@ -73,6 +83,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
             if (!all.TryGetValue(key, out var audience))
             {
                 all.Add(key, audience = new Audience(name.ToArray()));
+                _allPatterns = isPattern ? null : _allPatterns;
             }
 
             audience.Clients.Add(client);
@@ -88,6 +99,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
             if (all.TryGetValue(name, out var audience) && audience.Clients.Remove(client) && audience.Clients.Count == 0)
             {
                 all.Remove(name);
+                _allPatterns = isPattern ? null : _allPatterns;
             }
         }
     }
@@ -97,6 +109,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     {
         var count = 0;
         List<Subscriptions>? slow = null;
+        var matching = Array.FindAll(AllPatterns(), audience => Glob.Matches(audience.Name.Span, channel.Span));
         lock (_gate)
         {
             if (_channels.TryGetValue(NameOf(channel), out var direct))
@@ -104,12 +117,9 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
                 Give(direct, new Delivery(null, channel, message));
             }
 
-            foreach (var audience in _patterns.Values)
+            foreach (var audience in matching)
             {
-                if (Glob.Matches(audience.Name.Span, channel.Span))
-                {
-                    Give(audience, new Delivery(audience.Name, channel, message));
-                }
+                Give(audience, new Delivery(audience.Name, channel, message));
             }
         }
 
@@ -148,6 +158,14 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         foreach (var client in all)
         {
             client.Close();
+        }
+    }
+
+    private Audience[] AllPatterns()
+    {
+        lock (_gate)
+        {
+            return _allPatterns ??= [.. _patterns.Values];
         }
     }
 

@@ -1,5 +1,6 @@
 using Flotilla.Shards.Redis;
 using Flotilla.Wire.Resp;
+using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Server.Redis;
 
@@ -29,8 +30,8 @@ internal sealed class Subscriptions(RedisClient client)
         new("psubscribe", -2, Usual, SubscribeAsync) { IsControl = true },
         new("unsubscribe", -1, Usual, UnsubscribeAsync) { IsControl = true },
         new("punsubscribe", -1, Usual, UnsubscribeAsync) { IsControl = true },
-        new("publish", 3, ["pubsub", "loading", "stale", "fast"], Publish),
-        new("pubsub", -2, ["pubsub", "loading", "stale"], Inspect),
+        new("publish", 3, ["pubsub", "loading", "stale", "fast"], PublishAsync),
+        new("pubsub", -2, ["pubsub", "loading", "stale"], InspectAsync),
     ];
 
     /// <summary>How many channels and patterns it has subscribed to.</summary>
@@ -217,7 +218,7 @@ internal sealed class Subscriptions(RedisClient client)
         client.Push.WriteInteger(Count);
     }
 
-    private static ValueTask Publish(RedisClient client, RespCommand command)
+    private static async ValueTask PublishAsync(RedisClient client, RespCommand command)
     {
         var options = client.Server.Options;
         if (command[1].Length > options.MaxKeyBytes || command[2].Length > options.MaxValueBytes)
@@ -227,17 +228,21 @@ internal sealed class Subscriptions(RedisClient client)
         }
         else if (!Refuses(client, "publish"))
         {
+            if (EventLoop.Current is not null && !client.Server.Subscribers.IsQuick(command[1]))
+            {
+                await Task.Yield();
+            }
+
             client.Reply.WriteInteger(client.Served.Broadcast is { } all
                 ? all.Publish(command[1], command[2])
                 : client.Server.Subscribers.Take(command[1], command[2]));
         }
-
-        return default;
     }
 
     /// <summary><c>PUBSUB</c>, which speaks of this node's clients only, as in a cluster of Redis.</summary>
-    private static ValueTask Inspect(RedisClient client, RespCommand command)
+    private static async ValueTask InspectAsync(RedisClient client, RespCommand command)
     {
+        await Task.Yield(); // Matching a pattern may take too long for a loop.
         var part = System.Text.Encoding.UTF8.GetString(command[1].Span).ToLowerInvariant();
         var (reply, subscribers) = (client.Reply, client.Server.Subscribers);
         switch (part, command.Count)
@@ -271,8 +276,6 @@ internal sealed class Subscriptions(RedisClient client)
                 reply.WriteError(RedisErrors.UnknownPart("pubsub", command[1]));
                 break;
         }
-
-        return default;
     }
 
     private static bool Refuses(RedisClient client, string what) => ConnectionCommands.Refuses(client, what, right: null);

@@ -26,7 +26,7 @@ internal sealed class LoopConnection : ConnectionContext
     private readonly Pipe _received = new(Received);
     private readonly Pipe _toSend;
     private Task _pumps = Task.CompletedTask;
-    private volatile ConnectionAbortedException? _aborted;
+    private ConnectionAbortedException? _aborted;
 
     /// <param name="accepted">The socket.</param>
     /// <param name="loop">Its loop.</param>
@@ -60,13 +60,7 @@ internal sealed class LoopConnection : ConnectionContext
     public void Begin(Stream stream) => _pumps = Task.WhenAll(ReceiveAsync(stream), SendAsync(stream));
 
     /// <inheritdoc/>
-    public override void Abort(ConnectionAbortedException abortReason)
-    {
-        _aborted ??= abortReason;
-        Socket.Abort();
-        _toSend.Reader.CancelPendingRead();
-        _received.Writer.CancelPendingFlush();
-    }
+    public override void Abort(ConnectionAbortedException abortReason) => End(abortReason, Socket.Reset);
 
     /// <summary>Sends what waits, and closes the socket.</summary>
     public override async ValueTask DisposeAsync()
@@ -82,6 +76,16 @@ internal sealed class LoopConnection : ConnectionContext
     private static PipeOptions Options(PipeScheduler reader, int mostBytes) => new(
         readerScheduler: reader, pauseWriterThreshold: mostBytes, resumeWriterThreshold: mostBytes / 2, useSynchronizationContext: false);
 
+    private void End(ConnectionAbortedException reason, Action close)
+    {
+        if (Interlocked.CompareExchange(ref _aborted, reason, null) is null)
+        {
+            close();
+            _toSend.Reader.CancelPendingRead();
+            _received.Writer.CancelPendingFlush();
+        }
+    }
+
     private async Task ReceiveAsync(Stream stream)
     {
         var (to, cause) = (_received.Writer, default(Exception));
@@ -89,9 +93,9 @@ internal sealed class LoopConnection : ConnectionContext
         {
             for (var wanted = ShortBytes; ;)
             {
-                // A connection that waits holds no buffer.
+                // A connection that waits holds no buffer. A new buffer has the next power of two, and is used until it is half full.
                 _ = await stream.ReadAsync(Memory<byte>.Empty, CancellationToken.None).ConfigureAwait(false);
-                var count = await stream.ReadAsync(to.GetMemory(wanted), CancellationToken.None).ConfigureAwait(false);
+                var count = await stream.ReadAsync(to.GetMemory((wanted / 2) + 1), CancellationToken.None).ConfigureAwait(false);
                 to.Advance(count);
                 wanted = count >= ShortBytes ? LongBytes : ShortBytes;
                 var flushed = await to.FlushAsync(CancellationToken.None).ConfigureAwait(false);
@@ -106,7 +110,7 @@ internal sealed class LoopConnection : ConnectionContext
             cause = new ConnectionResetException(e.Message, e);
         }
 
-        await to.CompleteAsync(_aborted ?? cause).ConfigureAwait(false);
+        await to.CompleteAsync(Volatile.Read(ref _aborted) ?? cause).ConfigureAwait(false);
         await _closed.CancelAsync().ConfigureAwait(false);
     }
 
@@ -137,7 +141,7 @@ internal sealed class LoopConnection : ConnectionContext
             // The client is gone. The other task tells Kestrel.
         }
 
-        Abort(new ConnectionAbortedException("The connection was closed."));
+        End(new ConnectionAbortedException("The connection was closed."), Socket.Abort);
         await from.CompleteAsync().ConfigureAwait(false);
     }
 

@@ -78,7 +78,7 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
             context.Features.Set<ITlsApplicationProtocolFeature>(stream is SslStream tls ? new Negotiated(tls) : null);
             connection.Begin(stream);
         }
-        catch (Exception e) when (e is AuthenticationException or IOException)
+        catch (Exception e) when (e is AuthenticationException or IOException or ObjectDisposedException)
         {
             return; // The client is gone or was refused, or the listener stops.
         }

@@ -203,8 +203,9 @@ public sealed partial class EventLoop : IDisposable
     /// <summary>Waits until there is something to do, and returns the number of events.</summary>
     private int Sleep()
     {
-        var waitMs = _urgent.Count + _clients.Count > 0 || Volatile.Read(ref _isClosed) ? 0 : Work?.WaitMs() ?? Timeout.Infinite;
-        var maySleep = waitMs != 0 && Interlocked.CompareExchange(ref _state, Sleeping, Working) == Working;
+        var waitMs = Work?.WaitMs() ?? Timeout.Infinite;
+        var isIdle = waitMs != 0 && _urgent.Count + _clients.Count == 0 && !Volatile.Read(ref _isClosed);
+        var maySleep = isIdle && Interlocked.CompareExchange(ref _state, Sleeping, Working) == Working;
         var events = _epoll.Wait(maySleep ? waitMs : 0);
 
         // Whatever was added before a wake up to here is taken in this pass. A later wake begins another one.
@@ -282,6 +283,6 @@ public interface ILoopWork
     /// <summary>Handles the inputs that wait, and what is due. Called in each pass, after the sockets were read.</summary>
     void Step();
 
-    /// <summary>The milliseconds until the next step at the latest; 0 if inputs wait.</summary>
+    /// <summary>The milliseconds until the next step at the latest; 0 if inputs wait. Called before each pass.</summary>
     int WaitMs();
 }

@@ -83,6 +83,18 @@ public sealed class LoopSocket : ConnectionStream
         _writable.Set();
     }
 
+    /// <summary>
+    /// As <see cref="Abort"/>, but drops unsent bytes and closes the socket. The other side gets an error, so it can't take a part of an
+    /// answer for the whole. Any thread.
+    /// </summary>
+    public void Reset()
+    {
+        _isAborted = true;
+        _loop.Remove(_socket, _name);
+        _socket.Close(timeout: 0);
+        Abort();
+    }
+
     /// <summary>Calls <see cref="Abort"/> after this many milliseconds, unless the result is disposed before.</summary>
     public IDisposable AbortAfter(int ms)
     {

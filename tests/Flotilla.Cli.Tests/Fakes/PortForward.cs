@@ -31,8 +31,7 @@ internal sealed class PortForward : IAsyncDisposable
     {
         var builder = WebApplication.CreateSlimBuilder();
         builder.Logging.ClearProviders();
-        builder.WebHost.ConfigureKestrel(kestrel =>
-            kestrel.Listen(IPAddress.Loopback, 0, listen => FakeServer.UseTls(listen, tls?.NodeCredentials())));
+        Loopback.Listen(builder, 0, tls?.NodeCredentials());
         var forward = new PortForward(builder.Build(), cluster);
         forward._app.Run(context =>
         {

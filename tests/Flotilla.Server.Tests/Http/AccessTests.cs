@@ -262,6 +262,21 @@ public sealed class AccessTests : IDisposable
     }
 
     [Fact]
+    public async Task Lines_of_a_loop_reach_the_audit_log_in_their_order()
+    {
+        var written = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        using var log = new AuditLog(AuditFile, Microsoft.Extensions.Logging.Abstractions.NullLogger.Instance);
+        Wire.Sockets.EventLoops.Shared.Next().Post(() =>
+        {
+            Enumerable.Range(0, 20).ToList().ForEach(i => log.Write(null, null, $"line {i}", null, "done"));
+            written.SetResult();
+        });
+        await written.Task;
+        Assert.True(SpinWait.SpinUntil(() => File.Exists(AuditFile) && File.ReadAllLines(AuditFile).Length == 20, 60_000));
+        Assert.All(File.ReadLines(AuditFile), static (line, i) => Assert.Contains($"\"line {i}\"", line, StringComparison.Ordinal));
+    }
+
+    [Fact]
     public void A_moved_audit_log_begins_anew_and_an_unwritable_one_costs_no_line()
     {
         var lines = new StringWriter();

@@ -1,7 +1,6 @@
 using System.Collections.Concurrent;
 using System.Globalization;
 using System.Net;
-using System.Net.Security;
 using System.Text;
 using System.Text.Json;
 using Flotilla.Contracts;
@@ -9,12 +8,9 @@ using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
 using Flotilla.Wire.Connections;
 using Microsoft.AspNetCore.Builder;
-using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
-using Microsoft.AspNetCore.Server.Kestrel.Core;
 using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Testing.Servers;
 
@@ -136,22 +132,12 @@ public sealed class FakeServer : IAsyncDisposable
     {
         var builder = WebApplication.CreateSlimBuilder();
         builder.Logging.ClearProviders();
-        builder.WebHost.ConfigureKestrel(k => k.Listen(IPAddress.Loopback, port, listen => UseTls(listen, tls)));
+        Loopback.Listen(builder, port, tls);
         var server = new FakeServer(builder.Build());
         server._app.Run(server.HandleAsync);
         await server._app.StartAsync();
         server.Address = new HostPort("127.0.0.1", new Uri(server._app.Urls.First()).Port);
         return server;
-    }
-
-    /// <summary>As the nodes do it.</summary>
-    internal static void UseTls(ListenOptions listen, Credentials? tls)
-    {
-        if (tls is not null)
-        {
-            listen.Protocols = HttpProtocols.Http1;
-            new TlsConnections(tls, SslApplicationProtocol.Http11, NullLogger.Instance).Use(listen);
-        }
     }
 
     /// <summary>A loopback port on which nothing listens.</summary>

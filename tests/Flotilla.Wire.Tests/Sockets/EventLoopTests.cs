@@ -165,6 +165,7 @@ public sealed class EventLoopTests : IAsyncDisposable
             await returned.Task.WaitAsync(Patience, Cancel);
         }
 
+        await Task.Yield(); // A read may have ended on the loop, which this test must not block.
         var before = Volatile.Read(ref steps);
         Assert.True(SpinWait.SpinUntil(() => Volatile.Read(ref steps) > before + 1000, Patience));
         Assert.Equal(1, most);

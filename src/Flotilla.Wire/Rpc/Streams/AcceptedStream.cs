@@ -52,7 +52,7 @@ internal sealed class AcceptedStream : StreamConnection
             return null;
         }
 
-        _ = stream.RunAsync(credentials);
+        _ = Task.Run(() => stream.RunAsync(credentials)); // It may read the files of certificates.
         return stream;
     }
 

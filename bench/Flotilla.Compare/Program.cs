@@ -91,7 +91,7 @@ Task MeasureAsync(Operation operation, int count) => WithAsync(count, async loop
         result.At(0.5),
         result.At(0.99),
         (after.CpuMicroseconds - before.CpuMicroseconds) / done,
-        (after.ContextSwitches - before.ContextSwitches) / done,
+        after.SwitchesSince(before) / done,
         result.Errors));
 });
 

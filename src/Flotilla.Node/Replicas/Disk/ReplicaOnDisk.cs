@@ -3,7 +3,7 @@ using Flotilla.Registers;
 
 namespace Flotilla.Node.Replicas.Disk;
 
-/// <summary>What of a replica is on the disk. Only the log's thread uses it.</summary>
+/// <summary>What of a replica is on the disk. Only the log's writer uses it.</summary>
 internal sealed class ReplicaOnDisk
 {
     /// <summary>The newest persist appended.</summary>
@@ -19,7 +19,7 @@ internal sealed class ReplicaOnDisk
     public RegistersOnDisk Registers { get; } = new();
 }
 
-/// <summary>The state of one replica's registers on disk. Only the log's thread uses it, except for <see cref="OverlayBytes"/>.</summary>
+/// <summary>The state of one replica's registers on disk. Only the log's writer uses it, except for <see cref="OverlayBytes"/>.</summary>
 internal sealed class RegistersOnDisk
 {
     private long _overlayBytes;
@@ -36,7 +36,7 @@ internal sealed class RegistersOnDisk
     /// <summary>The loop was asked for a checkpoint that has not ended yet.</summary>
     public bool CheckpointAsked { get; set; }
 
-    /// <summary>The approximate size of the overlay, in bytes. The loop writes it, and the log's thread reads it.</summary>
+    /// <summary>The approximate size of the overlay, in bytes. The loop writes it, and the log's writer reads it.</summary>
     public long OverlayBytes
     {
         get => Volatile.Read(ref _overlayBytes);

@@ -4,7 +4,7 @@ using Flotilla.Registers;
 
 namespace Flotilla.Node.Replicas.Disk;
 
-/// <summary>Frees segments of the log that a group still needs. The log's thread calls all delegates, so they must not block.</summary>
+/// <summary>Frees segments of the log that a group still needs. The log's writer calls all delegates, so they must not block.</summary>
 /// <param name="LetGo">Asks a group's replica to free all entries up to the first index, and up to the second one as far as a
 /// snapshot contains them. The replica may answer with <see cref="WalWriter.Refuse"/>.</param>
 /// <param name="AskForCheckpoint">Asks a group's replica for a checkpoint of its registers.</param>

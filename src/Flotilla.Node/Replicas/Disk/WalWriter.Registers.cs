@@ -5,7 +5,7 @@ namespace Flotilla.Node.Replicas.Disk;
 
 /// <content>
 /// Records of registers, and the checkpoints that replace them. A checkpoint contains a replica's registers after a flush, and is
-/// queued behind the writes of that flush. This thread then knows the number of the last record that the checkpoint includes, and
+/// queued behind the writes of that flush. The writer then knows the number of the last record that the checkpoint includes, and
 /// makes that record durable before it passes the checkpoint on. So after any crash a checkpoint contains nothing that the log has
 /// not stored.
 /// </content>

@@ -5,7 +5,7 @@ using Flotilla.Storage.Segments;
 namespace Flotilla.Node.Replicas.Disk;
 
 /// <content>
-/// Asks groups to free the oldest segment, one at a time as <see cref="LogUpkeep"/> decides. This thread only asks. Other threads
+/// Asks groups to free the oldest segment, one at a time as <see cref="LogUpkeep"/> decides. The writer only asks. Other threads
 /// take and write snapshots. The thread pool reads the entries that are appended again, for one group at a time.
 /// </content>
 internal sealed partial class WalWriter

@@ -94,7 +94,7 @@ internal sealed partial class HostedReplica : ILocalReplica
     /// <summary>Updates <see cref="ArrivingBytes"/> after a message or a flush.</summary>
     public void NoteArriving() => Volatile.Write(ref _arriving, Replica.ArrivingBytes);
 
-    /// <summary>What of it is on the disk. Only for the log's thread.</summary>
+    /// <summary>What of it is on the disk. Only for the log's writer.</summary>
     public ReplicaOnDisk OnDisk { get; } = new();
 
     /// <summary>What the other nodes are told of its shard.</summary>

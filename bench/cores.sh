@@ -10,7 +10,10 @@ dotnet build -c Release -v q -nologo src/Flotilla.Cli >&2
 . bench/nodes.sh
 
 # Nanoseconds so far of the leader's threads whose names begin so.
-used() { grep -l "^$1" /proc/"${pids[0]}"/task/*/comm | sed 's/comm$/schedstat/' | xargs cat | awk '{ sum += $1 } END { printf "%.0f", sum }'; }
+used() {
+    grep -l "^$1" /proc/"${pids[0]}"/task/*/comm | sed 's/comm$/schedstat/' | xargs cat |
+        awk '{ sum += $1 } END { printf "%.0f", sum }'
+}
 sets() { curl -fsS "http://127.0.0.1:${http[0]}/metrics" | awk '/^flotilla_calls_total/ { sum += $NF } END { print sum }'; }
 
 # measure CORES PROCESSORS: a node takes one loop for each four processors that it believes to have.
@@ -26,7 +29,8 @@ measure() {
     sleep "$seconds"
     after="$(sets) $(used loop-) $(used wal-)"
     awk -v s="$seconds" -v what="cores $1, $((($2 + 3) / 4)) loops" '{ n = $4 - $1
-        printf "%s: %d a second; at the leader %.0f µs in loops, %.0f in the log\n", what, n / s, ($5 - $2) / n / 1e3, ($6 - $3) / n / 1e3 }' <<<"$before $after"
+        printf "%s: %d a second; at the leader %.0f µs in loops, %.0f in the log\n",
+            what, n / s, ($5 - $2) / n / 1e3, ($6 - $3) / n / 1e3 }' <<<"$before $after"
     stop_nodes
     rm -rf "${work:?}"/*
 }

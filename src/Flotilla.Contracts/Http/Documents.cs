@@ -25,6 +25,9 @@ public sealed record RecordDocument(string? Key, string? KeyBase64, string? Valu
 
     /// <summary>In listings: when the record expires, in milliseconds since the Unix epoch; absent for never.</summary>
     public long? ExpiresAtMs { get; init; }
+
+    /// <summary>In a watch without values: the <see cref="ValueDigest"/> of the value that was put.</summary>
+    public string? Digest { get; init; }
 }
 
 /// <summary>Answer to a delete.</summary>

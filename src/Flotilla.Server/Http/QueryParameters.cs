@@ -51,6 +51,12 @@ internal enum Parameters
 
     /// <summary><c>node</c>: the name of the node that must answer.</summary>
     Node = 16384,
+
+    /// <summary><c>values</c>: <c>false</c> for a watch without values.</summary>
+    Values = 32768,
+
+    /// <summary><c>heartbeatSeconds</c>: the time between the heartbeats of a watch.</summary>
+    HeartbeatSeconds = 65536,
 }
 
 /// <summary>The parameters of one request, split but not decoded.</summary>
@@ -102,6 +108,12 @@ internal ref struct QueryParameters
 
     /// <summary>Raw <c>node</c>.</summary>
     public ReadOnlySpan<char> Node { get; private set; }
+
+    /// <summary>Raw <c>values</c>.</summary>
+    public ReadOnlySpan<char> Values { get; private set; }
+
+    /// <summary>Raw <c>heartbeatSeconds</c>.</summary>
+    public ReadOnlySpan<char> HeartbeatSeconds { get; private set; }
 
     /// <summary>True if the parameter was given, even with an empty value.</summary>
     public readonly bool Has(Parameters parameter) => (_present & parameter) != Parameters.None;
@@ -169,6 +181,8 @@ internal ref struct QueryParameters
         "keys" => Parameters.Keys,
         "prepare" => Parameters.Prepare,
         "node" => Parameters.Node,
+        "values" => Parameters.Values,
+        "heartbeatSeconds" => Parameters.HeartbeatSeconds,
         _ => Parameters.None,
     };
 
@@ -178,8 +192,7 @@ internal ref struct QueryParameters
         ReadOnlySpan<string> all =
         [
             "key", "val", "keyBase64", "prefix", "limit", "cursor", "consistency", "forward", "ttlSeconds", "verbose", "shard", "from",
-            "keys",
-            "prepare", "node",
+            "keys", "prepare", "node", "values", "heartbeatSeconds",
         ];
         foreach (var name in all)
         {
@@ -241,6 +254,12 @@ internal ref struct QueryParameters
                 break;
             case Parameters.Node:
                 Node = value;
+                break;
+            case Parameters.Values:
+                Values = value;
+                break;
+            case Parameters.HeartbeatSeconds:
+                HeartbeatSeconds = value;
                 break;
             default:
                 break;

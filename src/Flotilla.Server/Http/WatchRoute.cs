@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Diagnostics;
+using System.Globalization;
 using System.IO.Pipelines;
 using System.Text;
 using System.Text.Json;
@@ -49,16 +50,18 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
 
     /// <summary>Answers a request.</summary>
     public Task Stream(HttpExchange exchange, RequestTarget target) =>
-        TryRequest(exchange, target, out var request) is { } problem
+        TryRequest(exchange, target, out var request, out var form) is { } problem
             ? exchange.Fail(Problems.BadRequest, problem)
-            : Stream(exchange, request);
+            : Stream(exchange, request, form);
 
-    private string? TryRequest(HttpExchange exchange, RequestTarget target, out WatchRequest request)
+    private string? TryRequest(HttpExchange exchange, RequestTarget target, out WatchRequest request, out Form form)
     {
-        const Parameters known = Parameters.Key | Parameters.KeyBase64 | Parameters.Prefix | Parameters.From | Parameters.Forward;
-        request = new WatchRequest(default, null);
+        const Parameters known = Parameters.Key | Parameters.KeyBase64 | Parameters.Prefix | Parameters.From | Parameters.Forward
+            | Parameters.Values | Parameters.HeartbeatSeconds;
+        (request, form) = (new WatchRequest(default, null), default);
         if (!QueryParameters.TryParse(target.Query, known, strict: true, out var query, out var problem)
-            || (problem = CallParameters.TryParse(exchange, query, options, out var call)) is not null)
+            || (problem = CallParameters.TryParse(exchange, query, options, out var call)) is not null
+            || (problem = TryForm(query, out form)) is not null)
         {
             return problem;
         }
@@ -97,7 +100,29 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
         return null;
     }
 
-    private async Task Stream(HttpExchange exchange, WatchRequest request)
+    private string? TryForm(in QueryParameters query, out Form form)
+    {
+        form = new Form(HasValues: query.Values is not "false", options.WatchHeartbeat);
+        if (query.Has(Parameters.Values) && query.Values is not ("true" or "false"))
+        {
+            return "\"values\" is true or false.";
+        }
+
+        if (query.Has(Parameters.HeartbeatSeconds))
+        {
+            if (!double.TryParse(query.HeartbeatSeconds, NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture, out var seconds)
+                || seconds is not (>= 0.1 and <= 5))
+            {
+                return "\"heartbeatSeconds\" is a number from 0.1 to 5.";
+            }
+
+            form = form with { Heartbeat = TimeSpan.FromSeconds(seconds) };
+        }
+
+        return null;
+    }
+
+    private async Task Stream(HttpExchange exchange, WatchRequest request, Form form)
     {
         using var ended = CancellationTokenSource.CreateLinkedTokenSource(stopping, exchange.Gone);
         try
@@ -114,7 +139,7 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
             exchange.ResponseHeaders["X-Accel-Buffering"] = "no";
             var output = await exchange.Begin(200, "text/event-stream");
             output.Write("retry: 500\n"u8);
-            if (await Send(exchange, stream, output, ended.Token) && !exchange.ClientIsGone)
+            if (await Send(exchange, stream, form, output, ended.Token) && !exchange.ClientIsGone)
             {
                 Last(output, stream);
                 await output.FlushAsync(exchange.Gone);
@@ -140,7 +165,7 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
     /// False if an event found no memory. The stream's cursor is then past this event, and must not be sent: the client
     /// continues with the last one that it got.
     /// </returns>
-    private async Task<bool> Send(HttpExchange exchange, IWatchStream stream, PipeWriter output, CancellationToken ended)
+    private static async Task<bool> Send(HttpExchange exchange, IWatchStream stream, Form form, PipeWriter output, CancellationToken ended)
     {
         var beatAt = Stopwatch.GetTimestamp();
         Heartbeat(output, stream);
@@ -152,13 +177,13 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
                 for (var next = first; next is not null; next = written < FlushBytes ? stream.TryTake() : null)
                 {
                     var value = ShownValue.Of(next.Value);
-                    var isLong = value.Bytes.Length > UnderWay.Small;
+                    var isLong = form.HasValues && value.Bytes.Length > UnderWay.Small;
                     if (isLong && value.Type is not null && !exchange.Place.TryHold(value.Bytes.Length))
                     {
                         return false;
                     }
 
-                    written += isLong ? await WriteLong(exchange, output, next, value) : Write(output, next, value);
+                    written += isLong ? await WriteLong(exchange, output, next, value) : Write(output, next, value, form);
                 }
             }
             else if (stream.End != WatchEnd.None)
@@ -166,7 +191,7 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
                 break;
             }
 
-            if (Stopwatch.GetElapsedTime(beatAt) >= options.WatchHeartbeat)
+            if (Stopwatch.GetElapsedTime(beatAt) >= form.Heartbeat)
             {
                 beatAt = Stopwatch.GetTimestamp();
                 Heartbeat(output, stream);
@@ -178,7 +203,7 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
                 break;
             }
 
-            var patience = options.WatchHeartbeat - Stopwatch.GetElapsedTime(beatAt);
+            var patience = form.Heartbeat - Stopwatch.GetElapsedTime(beatAt);
             if (patience > TimeSpan.Zero)
             {
                 await WaitAsync(stream, patience, ended);
@@ -229,10 +254,10 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
         return value.Bytes.Length;
     }
 
-    private static int Write(PipeWriter output, WatchEvent read, in ShownValue value)
+    private static int Write(PipeWriter output, WatchEvent read, in ShownValue value, Form form)
     {
         var json = JsonScratch.Begin(out var writer);
-        if (read.Kind == ShardEventKind.Put)
+        if (read.Kind == ShardEventKind.Put && form.HasValues)
         {
             RecordAnswers.WriteRecord(writer, read.Key.Span, value, read.Version.ToString());
         }
@@ -240,6 +265,11 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
         {
             writer.WriteStartObject();
             RecordAnswers.WriteKey(writer, read.Key.Span);
+            if (read.Kind == ShardEventKind.Put)
+            {
+                writer.WriteString("digest"u8, ValueDigest.Of(value.Bytes.Span));
+            }
+
             writer.WriteString("version"u8, read.Version.ToString());
             writer.WriteEndObject();
         }
@@ -348,4 +378,7 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
     [LoggerMessage(1015, LogLevel.Information, "A watch was ended ({Reason}). The client was told whether "
         + "to continue with its cursor or to start again.")]
     private static partial void LogCut(ILogger logger, string reason);
+
+    /// <summary>What the client wants in its stream.</summary>
+    private readonly record struct Form(bool HasValues, TimeSpan Heartbeat);
 }

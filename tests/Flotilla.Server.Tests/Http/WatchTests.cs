@@ -38,6 +38,28 @@ public sealed class WatchTests
     }
 
     [Fact]
+    public async Task Without_values_a_put_has_the_digest_of_its_value_however_long_that_is()
+    {
+        await using var watches = await FakeWatches.StartAsync();
+        using var reader = await watches.ReadAsync("/watch?values=false&heartbeatSeconds=5");
+        await EventAsync(reader);
+        watches.Tell(ShardEventKind.Put, "a", "abc");
+        watches.Tell(ShardEventKind.Put, "a", new string('a', 1_000_000));
+        watches.Tell(ShardEventKind.Delete, "a", "");
+
+        // Both digests begin test vectors of FIPS 180-2.
+        Assert.Equal("""data: {"key":"a","digest":"ba7816bf8f01cfea414140de5dae2223","version":"1.0.1.0"}""", await DataAsync());
+        Assert.Equal("""data: {"key":"a","digest":"cdc76e5c9914fb9281a1c7e284d73e67","version":"1.0.2.0"}""", await DataAsync());
+        Assert.Equal("""data: {"key":"a","version":"1.0.3.0"}""", await DataAsync());
+
+        async Task<string> DataAsync()
+        {
+            var told = await EventAsync(reader);
+            return told[1] == "event: heartbeat" ? await DataAsync() : told[2];
+        }
+    }
+
+    [Fact]
     public async Task A_hash_is_told_as_JSON_and_without_memory_for_it_the_stream_ends_before_its_cursor()
     {
         var memory = new UnderWay(100_000);
@@ -97,6 +119,9 @@ public sealed class WatchTests
     [InlineData("/watch?form=x")]
     [InlineData("/watch?from=a&from=b")]
     [InlineData("/watch?forward=maybe")]
+    [InlineData("/watch?values=no")]
+    [InlineData("/watch?heartbeatSeconds=0.09")]
+    [InlineData("/watch?heartbeatSeconds=NaN")]
     public async Task What_makes_no_sense_is_refused(string target)
     {
         await using var watches = await FakeWatches.StartAsync();

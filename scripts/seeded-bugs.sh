@@ -48,7 +48,8 @@ sync_copy() {
     done
 }
 
-found=0 missed=0
+sync_copy
+found=0 missed=0 patched=()
 for patch in "$root"/tests/Flotilla.Simulation/bugs/*.patch; do
     name=$(basename "$patch" .patch)
     if [ $# -gt 0 ]; then
@@ -58,7 +59,10 @@ for patch in "$root"/tests/Flotilla.Simulation/bugs/*.patch; do
         done
         [ "$wanted" = yes ] || continue
     fi
-    sync_copy
+    for file in "${patched[@]}"; do
+        cp "$scratch/expected/$file" "$scratch/tree/$file"
+    done
+    mapfile -t patched < <(sed -nE 's|^\+\+\+ b/(\S+).*|\1|p' "$patch")
     if ! (cd "$scratch/tree" && patch -p1 -s --no-backup-if-mismatch <"$patch"); then
         echo "$name: the patch no longer applies"
         missed=$((missed + 1))
@@ -67,7 +71,7 @@ for patch in "$root"/tests/Flotilla.Simulation/bugs/*.patch; do
     fi
     suite=$(sed -nE 's/^Found by (Flotilla\.[A-Za-z]+\.Tests)$/\1/p' "$patch")
     program=${suite:-Flotilla.Simulation}
-    if ! (cd "$scratch/tree" && dotnet build -c Release "tests/$program" -nologo -v quiet -p:TreatWarningsAsErrors=false </dev/null) >"$scratch/$name.log" 2>&1; then
+    if ! (cd "$scratch/tree" && dotnet build -c Release "tests/$program" -nologo -v quiet -p:TreatWarningsAsErrors=false -p:RunAnalyzers=false </dev/null) >"$scratch/$name.log" 2>&1; then
         echo "$name: does not build ($scratch/$name.log)"
         missed=$((missed + 1))
         continue

@@ -24,6 +24,7 @@ internal sealed class ConnectionPool(
     private readonly EndpointHealth _health = new();
     private GuardedTimer? _closer;
     private bool _disposed;
+    private bool _isRetired;
     private bool _wasReached;
 
     /// <summary>The endpoint.</summary>
@@ -121,7 +122,7 @@ internal sealed class ConnectionPool(
         {
             lock (_gate)
             {
-                if (!_disposed && _idle.TryAdd(connection, connection.AnsweredAt))
+                if (!_disposed && !_isRetired && _idle.TryAdd(connection, connection.AnsweredAt))
                 {
                     _closer ??= new GuardedTimer(() => Close(Environment.TickCount64 - IdleConnections<Http1Connection>.LongestMs));
                     if (_idle.Count == 1)
@@ -137,17 +138,24 @@ internal sealed class ConnectionPool(
         connection.Dispose();
     }
 
-    /// <inheritdoc/>
-    public void Dispose()
+    /// <summary>Closes the idle connections, and keeps none from now on. Calls that have chosen this pool can still use it.</summary>
+    public void Retire()
     {
         lock (_gate)
         {
-            _disposed = true;
+            _isRetired = true;
             _closer?.Dispose();
             _closer = null;
         }
 
         Close(long.MaxValue);
+    }
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        Volatile.Write(ref _disposed, true);
+        Retire();
     }
 
     private static long In(TimeSpan time) => Environment.TickCount64 + (long)time.TotalMilliseconds;

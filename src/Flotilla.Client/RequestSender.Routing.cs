@@ -52,6 +52,18 @@ internal sealed partial class RequestSender
         while (Interlocked.CompareExchange(ref _routing, after, before) != before);
     }
 
+    /// <summary>Drops the pools of learned addresses that no node has any more. Containers get new ones at each start.</summary>
+    private void ForgetOldAddresses()
+    {
+        foreach (var address in _pools.Keys.Except(Routing.Nodes).Except(_options.Endpoints))
+        {
+            if (_pools.TryRemove(address, out var pool))
+            {
+                pool.Retire();
+            }
+        }
+    }
+
     /// <summary>The id of the endpoints' cluster; null if no endpoint tells it.</summary>
     private async ValueTask<string?> ClusterAsync(CancellationToken cancel)
     {
@@ -122,6 +134,7 @@ internal sealed partial class RequestSender
                         before = Routing;
                     }
                     while (Interlocked.CompareExchange(ref _routing, before.With(config), before) != before);
+                    ForgetOldAddresses();
                     break;
                 }
             }

@@ -1,12 +1,37 @@
 #!/usr/bin/env bash
-# Makes the packages of a release in artifacts/packages: the flotilla command as a .NET tool, and the .NET client.
+# Makes the packages in artifacts/packages: the flotilla command as a .NET tool, and the libraries with their symbols. Each run makes a
+# higher version, since NuGet never looks again at a version that it has in its cache. The client and the contracts are compared with
+# the last release: a change that breaks a program is an error.
 #
 #   scripts/pack.sh [--no-build]
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1
+
+released=5dd1c70c
+baseline=$PWD/artifacts/released/$released
+projects=(Cli Contracts Client Extensions Orleans Local Aspire)
+
+# The fourth number counts the seconds since 2026.
+version=$(sed -nE 's|.*<Version>(.*)</Version>.*|\1|p' Directory.Build.props).$(($(date +%s) - 1767225600))
+
+if [ ! -e "$baseline/done" ] && git cat-file -e "$released" 2> /dev/null; then
+    echo "packing the release $released, to compare with"
+    source=$(mktemp -d)
+    trap 'rm -rf "$source"' EXIT
+    git archive "$released" -- src/Flotilla src/Flotilla.{Client,Contracts} '*.props' global.json | tar -x -C "$source"
+    for project in Contracts Client; do
+        dotnet pack "$source/src/Flotilla.$project" -v quiet -o "$baseline" -p:RunAnalyzers=false -p:PackageVersion=0.0.0 -nodeReuse:false
+    done
+    touch "$baseline/done"
+fi
+[ -e "$baseline/done" ] || echo "pack.sh: this checkout lacks the commit $released, so nothing is compared with that release" >&2
 
 rm -rf artifacts/packages
-for project in Cli Client Contracts; do
-    dotnet pack "src/Flotilla.$project" -c Release -v quiet -nologo -o artifacts/packages "$@"
+for i in "${!projects[@]}"; do
+    echo "[$((i + 1))/${#projects[@]}] ${projects[i]}"
+    dotnet pack "src/Flotilla.${projects[i]}" -c Release -v quiet -o artifacts/packages -p:PackageVersion="$version" \
+        -p:ReleasedPackages="$baseline" "$@"
 done
+echo "version $version in artifacts/packages:"
 ls artifacts/packages

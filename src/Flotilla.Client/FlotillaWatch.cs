@@ -75,6 +75,32 @@ public sealed class FlotillaWatch : IDisposable
     /// <exception cref="OperationCanceledException">The token was cancelled.</exception>
     public async IAsyncEnumerable<WatchedChange> ReadAsync([EnumeratorCancellation] CancellationToken cancel = default)
     {
+        await foreach (var (change, _) in ReadWithHeartbeatsAsync(cancel))
+        {
+            if (change is not null)
+            {
+                yield return change;
+            }
+        }
+    }
+
+    /// <summary>Closes the connection.</summary>
+    public void Dispose() => _http.Dispose();
+
+    /// <summary>Watches all keys with a prefix.</summary>
+    internal static FlotillaWatch Prefix(FlotillaClientOptions options, ReadOnlySpan<byte> prefix, FlotillaWatchOptions how)
+    {
+        var query = $"prefix={Escaped(prefix)}{(how.WithoutValues ? "&values=false" : "")}";
+        return how.Heartbeat is not { } beat ? new(options, query, how.From) : new(
+            options with { WatchSilence = 3 * beat },
+            FormattableString.Invariant($"{query}&heartbeatSeconds={beat.TotalSeconds:0.###}"),
+            how.From);
+    }
+
+    /// <summary>As <see cref="ReadAsync"/>. A heartbeat has no change, and says whether all shards have a leader.</summary>
+    internal async IAsyncEnumerable<(WatchedChange? Change, bool IsLed)> ReadWithHeartbeatsAsync(
+        [EnumeratorCancellation] CancellationToken cancel)
+    {
         var began = Stopwatch.GetTimestamp();
         var course = new WatchCourse(_options);
         while (true)
@@ -93,11 +119,16 @@ public sealed class FlotillaWatch : IDisposable
 
                     if (told.Event is "put" or "delete" or "expire" && Record(told.Data) is { } record)
                     {
-                        yield return new WatchedChange(told.Event, record, Cursor!);
+                        yield return (new WatchedChange(told.Event, record, Cursor!), false);
                     }
 
                     bool? isLed = told.Event == "heartbeat" ? told.Data.Contains("\"leaderless\":[]", StringComparison.Ordinal) : null;
                     course.Heard(Stopwatch.GetElapsedTime(began), isLed);
+                    if (isLed is not null)
+                    {
+                        yield return (null, isLed.Value);
+                    }
+
                     if (search is { IsCompleted: true } && await search)
                     {
                         _endpoint = other - 1;
@@ -121,9 +152,6 @@ public sealed class FlotillaWatch : IDisposable
             await Task.Delay(Pause, cancel);
         }
     }
-
-    /// <summary>Closes the connection.</summary>
-    public void Dispose() => _http.Dispose();
 
     private static WatchEndedException? EndIn((string? Id, string Event, string Data) told) => told.Event switch
     {

@@ -16,6 +16,10 @@ public sealed partial class LayeringTests
     /// <summary>Projects that may reference only some of those below them.</summary>
     private static readonly Dictionary<string, string[]> Only = new(StringComparer.Ordinal)
     {
+        ["Aspire"] = ["Local"],
+        ["Local"] = ["Cli", "Client"],
+        ["Orleans"] = ["Extensions"],
+        ["Extensions"] = ["Client"],
         ["Client"] = ["Contracts"],
         ["Contracts"] = [],
         ["Calls"] = ["Contracts", "Shards", "Raft", "Registers", "Topology", "Data"],

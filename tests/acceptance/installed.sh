@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
 # Installs Flotilla as the README says, from packages, and uses it in an empty folder outside the checkout: the command as a .NET
-# tool, and a C# program with the client library.
+# tool, and every C# sample of the manual.
 #
 #   tests/acceptance/installed.sh          exit code 0 and "accepted", or what was different and exit code 1
 set -euo pipefail
 
 patience_s=120
-logs="data/dev/logs/*.log dev.log"
+logs="data/dev/logs/*.log dev.log samples/*/log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
 
 install() {
-    local root packages
+    local root packages version
     root=$(readlink -f -- "$(dirname -- "${BASH_SOURCE[0]}")/../..")
     "$root/flotilla" --version > /dev/null
     "$root/scripts/pack.sh" --no-build
@@ -22,27 +22,37 @@ install() {
     echo '<configuration><packageSources><clear /></packageSources></configuration>' > nuget.config
     dotnet tool install --tool-path tools flotilla --add-source "$packages"
 
-    mkdir program
-    cat > program/program.csproj << 'XML'
-<Project Sdk="Microsoft.NET.Sdk">
-  <PropertyGroup>
-    <OutputType>Exe</OutputType>
-    <TargetFramework>net10.0</TargetFramework>
-    <ImplicitUsings>enable</ImplicitUsings>
-  </PropertyGroup>
-  <ItemGroup>
-    <PackageReference Include="Flotilla.Client" Version="*" />
-  </ItemGroup>
-</Project>
-XML
-    # The program is the example of the page about the client.
-    sed -n '/^```csharp$/,/^```$/p' "$root/docs/client.md" | sed '/^```/d' > program/Program.cs
-    # The other packages that the client needs are where the checkout's own build has put them; a folder of its own keeps this
-    # release's client from being taken for a later one of the same version.
+    version=$(basename "$packages"/Flotilla.Client.*.nupkg .nupkg)
+    python3 "$root/tests/acceptance/shared/samples.py" "$root" samples "${version#Flotilla.Client.}"
+
+    # The samples need other packages too. Those of this run go into a folder of their own, and not into the user's cache.
+    rm nuget.config
     local known=${NUGET_PACKAGES:-$HOME/.nuget/packages}
-    NUGET_PACKAGES=$folder/packages dotnet build program -c Release -v quiet -nologo -nodeReuse:false \
-        -p:RestoreSources="$packages" -p:RestoreFallbackFolders="$known"
+    export NUGET_PACKAGES=$folder/packages
+    dotnet build samples -v quiet -nologo -nodeReuse:false -p:RestoreAdditionalProjectSources="$packages" -p:RestoreFallbackFolders="$known"
     apart "$root/tests/acceptance/installed.sh"
+}
+
+prints() { [ "$(eval "$1")" = "$2" ]; }
+
+# serve SAMPLE: starts it, and runs the commands that follow it in the manual.
+serve() {
+    local pid command
+    ASPNETCORE_URLS=http://127.0.0.1:5000 ConnectionStrings__flotilla=127.0.0.1:8001 ASPIRE_ALLOW_UNSECURED_TRANSPORT=true \
+        ASPIRE_DASHBOARD_OTLP_ENDPOINT_URL=http://127.0.0.1:5001 ASPIRE_DASHBOARD_TELEMETRY_OPTOUT=true ASPIRE_VERSION_CHECK_DISABLED=true \
+        dotnet "samples/$1/bin/Debug/net10.0/$1.dll" > "samples/$1/log" 2>&1 < /dev/null &
+    pid=$!
+    pids+=("$pid")
+    until_true "the sample $1 listens" curl -s http://127.0.0.1:5000/nothing
+    while read -r -u 7 command; do
+        if [[ $command == *'# => '* ]]; then
+            until_true "$command" prints "$command" "${command#*# => }"
+        else
+            step "$command"
+        fi
+    done 7< "samples/$1/commands"
+    kill "$pid"
+    wait "$pid" || fail "the sample $1 did not end well"
 }
 
 use() {
@@ -55,8 +65,16 @@ use() {
     says 'OK [0-9.]+'
     step 'tools/flotilla get hello'
     says 'world'
-    step 'dotnet program/bin/Release/net10.0/program.dll'
-    says 'Ok' '1' 'user/1: Ann Smith'
+    local sample
+    for sample in $(basename -a samples/*/); do
+        echo "== $sample"
+        if [ -e "samples/$sample/commands" ]; then
+            serve "$sample"
+        else
+            step "dotnet samples/$sample/bin/Debug/net10.0/$sample.dll"
+            [ "$code" -eq 0 ] && [ "$said" = "$(< "samples/$sample/prints")" ] || fail "the sample $sample prints something else"
+        fi
+    done
     stop TERM
     echo accepted
 }

@@ -1,6 +1,6 @@
 using System.Runtime.CompilerServices;
 
-namespace Flotilla.Node.Tests.Clusters;
+namespace Flotilla.Testing.Waiting;
 
 /// <summary>Waits for conditions. The deadline is generous, as a machine may be busy: it only ends waits that never succeed.</summary>
 internal static class Eventually

@@ -3,20 +3,19 @@ using System.Net;
 using System.Net.Sockets;
 using Flotilla.Contracts;
 
-namespace Flotilla.Client.Tests;
+namespace Flotilla.Testing;
 
 /// <summary>Forwards connections to a server, as a load balancer does. It may forget them, and is then silent on them.</summary>
-internal sealed class Balancer : IDisposable
+public sealed class Balancer : IDisposable
 {
     private readonly Socket _listener = New();
     private readonly ConcurrentBag<Socket> _sockets = [];
-    private readonly HostPort _server;
     private int _age;
     private bool _isStopped;
 
     public Balancer(HostPort server)
     {
-        _server = server;
+        Server = server;
         _listener.Bind(new IPEndPoint(IPAddress.Loopback, 0));
         _listener.Listen(200);
         Address = new HostPort("127.0.0.1", ((IPEndPoint)_listener.LocalEndPoint!).Port);
@@ -24,6 +23,9 @@ internal sealed class Balancer : IDisposable
     }
 
     public HostPort Address { get; }
+
+    /// <summary>Where new connections go.</summary>
+    public HostPort Server { get; set; }
 
     /// <summary>All present connections lead nowhere from now on. New ones work.</summary>
     public void Forget() => Interlocked.Increment(ref _age);
@@ -50,17 +52,26 @@ internal sealed class Balancer : IDisposable
         {
             while (true)
             {
-                var (client, server) = (await _listener.AcceptAsync(), New());
-                _sockets.Add(client);
-                _sockets.Add(server);
-                await server.ConnectAsync(_server.Host, _server.Port);
-                _ = PumpAsync(client, server, Volatile.Read(ref _age));
-                _ = PumpAsync(server, client, Volatile.Read(ref _age));
+                _ = ForwardAsync(await _listener.AcceptAsync());
             }
         }
         catch (Exception e) when (e is SocketException or ObjectDisposedException)
         {
             return; // The test is over.
+        }
+    }
+
+    private async Task ForwardAsync(Socket client)
+    {
+        var (server, born) = (New(), Volatile.Read(ref _age));
+        _sockets.Add(client);
+        _sockets.Add(server);
+        await server.ConnectAsync(Server.Host, Server.Port).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await (server.Connected ? Task.WhenAll(PumpAsync(client, server, born), PumpAsync(server, client, born)) : Task.CompletedTask);
+        if (IsOpen(born))
+        {
+            client.Dispose();
+            server.Dispose();
         }
     }
 

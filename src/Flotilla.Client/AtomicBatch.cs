@@ -1,0 +1,83 @@
+namespace Flotilla.Client;
+
+/// <summary>
+/// Writes and conditions that take effect together or not at all (<see cref="IFlotillaDatabase.CommitAsync"/>). All keys need the same
+/// hash tag, as <c>{ann}balance</c> and <c>{ann}order</c> have. Each step sees those before it. Not thread-safe.
+/// </summary>
+public sealed class AtomicBatch
+{
+    private readonly List<AtomicStep> _steps = [];
+
+    /// <summary>The steps so far: at most 1,000, with 1 MiB of keys and values.</summary>
+    public IReadOnlyList<AtomicStep> Steps => _steps;
+
+    /// <summary>Requires that the record has this version. <see cref="RecordVersion.None"/> requires that there is no record.</summary>
+    public AtomicBatch Check(FlotillaBytes key, RecordVersion version) => Add(new AtomicStep.Check(key, version));
+
+    /// <summary>Requires that there is no record.</summary>
+    public AtomicBatch CheckAbsent(FlotillaBytes key) => Check(key, RecordVersion.None);
+
+    /// <summary>Writes a value. Without a time to live it stays.</summary>
+    public AtomicBatch Put(FlotillaBytes key, FlotillaBytes value, TimeSpan? timeToLive = null) =>
+        Add(new AtomicStep.Put(key, value, timeToLive));
+
+    /// <summary>Deletes a record, if there is one.</summary>
+    public AtomicBatch Delete(FlotillaBytes key) => Add(new AtomicStep.Delete(key));
+
+    /// <summary>Adds to a decimal 64-bit integer. A missing record counts as 0.</summary>
+    public AtomicBatch Increment(FlotillaBytes key, long delta = 1) => Add(new AtomicStep.Increment(key, delta));
+
+    private AtomicBatch Add(AtomicStep step)
+    {
+        _steps.Add(step);
+        return this;
+    }
+}
+
+/// <summary>A step of an <see cref="AtomicBatch"/>.</summary>
+public abstract record AtomicStep
+{
+    private AtomicStep()
+    {
+    }
+
+    internal abstract BatchCommand Command { get; }
+
+    /// <summary>See <see cref="AtomicBatch.Check"/>.</summary>
+    public sealed record Check(FlotillaBytes Key, RecordVersion Version) : AtomicStep
+    {
+        internal override BatchCommand Command => BatchCommand.Check(Key.Memory, Version == RecordVersion.None ? null : Version.ToString());
+    }
+
+    /// <summary>See <see cref="AtomicBatch.Put"/>.</summary>
+    public sealed record Put(FlotillaBytes Key, FlotillaBytes Value, TimeSpan? TimeToLive) : AtomicStep
+    {
+        internal override BatchCommand Command => BatchCommand.Put(Key.Memory, Value.Memory, new PutOptions { TimeToLive = TimeToLive });
+    }
+
+    /// <summary>See <see cref="AtomicBatch.Delete"/>.</summary>
+    public sealed record Delete(FlotillaBytes Key) : AtomicStep
+    {
+        internal override BatchCommand Command => BatchCommand.Delete(Key.Memory);
+    }
+
+    /// <summary>See <see cref="AtomicBatch.Increment"/>.</summary>
+    public sealed record Increment(FlotillaBytes Key, long Delta) : AtomicStep
+    {
+        internal override BatchCommand Command => BatchCommand.Increment(Key.Memory, Delta);
+    }
+}
+
+/// <summary>The result of an <see cref="AtomicBatch"/>.</summary>
+/// <param name="Committed">False if a check did not hold. Nothing was written then.</param>
+public sealed record CommitResult(bool Committed)
+{
+    /// <summary>The version of all records that the batch wrote; <see cref="RecordVersion.None"/> if it wrote none.</summary>
+    public RecordVersion Version { get; init; }
+
+    /// <summary>The result of each increment, in their order.</summary>
+    public IReadOnlyList<long> Sums { get; init; } = [];
+
+    /// <summary>The check that did not hold; null if the batch was committed.</summary>
+    public AtomicStep.Check? FailedCheck { get; init; }
+}

@@ -1,0 +1,244 @@
+using System.Globalization;
+using System.Runtime.CompilerServices;
+using Flotilla.Contracts.Http;
+using Flotilla.Contracts.Security;
+
+namespace Flotilla.Client;
+
+/// <summary>A connection to a Flotilla cluster. Thread-safe; create one for each cluster, and keep it.</summary>
+/// <param name="options">Addresses and behaviour. <see cref="Connect"/> makes them from a connection string.</param>
+public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaDatabase, IDisposable
+{
+    /// <summary>The name of the <c>ActivitySource</c> and of the <c>Meter</c>.</summary>
+    public const string TelemetryName = "Flotilla.Client";
+
+    private const int PageSize = 1000;
+
+    private readonly CancellationTokenSource _closed = new();
+
+    /// <summary>The client below, which returns outcomes instead of throwing. It also has large batches and administration.</summary>
+    public FlotillaClient Client { get; } = new(options);
+
+    /// <summary>
+    /// Creates a connection that sends each call to the leader of its key, and simultaneous calls as one batch. The first call opens it.
+    /// </summary>
+    /// <param name="connectionString">Addresses and options, such as <c>127.0.0.1:8001,127.0.0.1:8002,timeout=5s</c>.</param>
+    /// <exception cref="FormatException">The connection string is not valid.</exception>
+    /// <exception cref="CredentialsException">A file that it names can't be used.</exception>
+    public static FlotillaDatabase Connect(string connectionString)
+    {
+        ArgumentNullException.ThrowIfNull(connectionString);
+        return new FlotillaDatabase(ConnectionString.Parse(connectionString));
+    }
+
+    /// <inheritdoc/>
+    public async ValueTask<FlotillaRecord?> GetAsync(FlotillaBytes key, CancellationToken cancel = default)
+    {
+        await LeaveContext();
+        using var call = Begin("GET");
+        var got = await Client.GetAsync(key.Memory, stale: false, cancel);
+        return IsOk(call, got.Outcome, got.Error, cancel)
+            ? new FlotillaRecord(key, got.Value, VersionOf(got.Version)) { Type = got.Type }
+            : null;
+    }
+
+    /// <inheritdoc/>
+    public async ValueTask<RecordVersion> PutAsync(
+        FlotillaBytes key, FlotillaBytes value, TimeSpan? timeToLive = null, CancellationToken cancel = default)
+    {
+        await LeaveContext();
+        using var call = Begin("PUT");
+        var life = timeToLive is null ? null : new PutOptions { TimeToLive = timeToLive };
+        var put = await Client.PutAsync(key.Memory, value.Memory, life, cancel);
+        return IsOk(call, put.Outcome, put.Error, cancel) ? VersionOf(put.Version) : throw Unexpected(put.Error);
+    }
+
+    /// <inheritdoc/>
+    public async ValueTask<RecordVersion?> TryPutAsync(
+        FlotillaBytes key, FlotillaBytes value, RecordVersion ifVersion, TimeSpan? timeToLive = null, CancellationToken cancel = default)
+    {
+        await LeaveContext();
+        using var call = Begin("PUT");
+        var isNew = ifVersion == RecordVersion.None;
+        var condition = new PutOptions { IfAbsent = isNew, IfVersion = isNew ? null : ifVersion.ToString(), TimeToLive = timeToLive };
+        var put = await Client.PutAsync(key.Memory, value.Memory, condition, cancel);
+        return IsOk(call, put.Outcome, put.Error, cancel) ? VersionOf(put.Version) : null;
+    }
+
+    /// <inheritdoc/>
+    public ValueTask<bool> DeleteAsync(FlotillaBytes key, CancellationToken cancel = default) => DeleteAsync(key, null, cancel);
+
+    /// <inheritdoc/>
+    public ValueTask<bool> TryDeleteAsync(FlotillaBytes key, RecordVersion ifVersion, CancellationToken cancel = default) =>
+        ifVersion == RecordVersion.None ? ValueTask.FromResult(false) : DeleteAsync(key, ifVersion.ToString(), cancel);
+
+    /// <inheritdoc/>
+    public async ValueTask<long> IncrementAsync(FlotillaBytes key, long delta = 1, CancellationToken cancel = default)
+    {
+        await LeaveContext();
+        using var call = Begin("INCREMENT");
+        var sum = await Client.IncrementAsync(key.Memory, delta, cancel);
+        return IsOk(call, sum.Outcome, sum.Error, cancel) ? sum.Value : throw Unexpected(sum.Error);
+    }
+
+    /// <inheritdoc/>
+    public async ValueTask<CommitResult> CommitAsync(AtomicBatch batch, CancellationToken cancel = default)
+    {
+        ArgumentNullException.ThrowIfNull(batch);
+        AtomicStep[] steps = [.. batch.Steps];
+        if (steps.Length == 0)
+        {
+            return new CommitResult(Committed: true);
+        }
+
+        await LeaveContext();
+        using var call = Begin("COMMIT");
+        var end = await Client.AtomicAsync(Array.ConvertAll(steps, static step => step.Command), cancel);
+        if (!IsOk(call, end.Outcome, end.Error, cancel))
+        {
+            var failed = steps.ElementAtOrDefault(end.Error?.Command ?? -1);
+            return new CommitResult(Committed: false) { FailedCheck = failed as AtomicStep.Check };
+        }
+
+        var written = Array.FindIndex(steps, static step => step is AtomicStep.Put or AtomicStep.Increment);
+        return new CommitResult(Committed: true)
+        {
+            Version = written < 0 ? RecordVersion.None : VersionOf(end.Results[written].Version),
+            Sums = [.. end.Results.Where((_, place) => steps[place] is AtomicStep.Increment)
+                .Select(static sum => long.Parse(sum.Value.Span, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture))],
+        };
+    }
+
+    /// <inheritdoc/>
+    public async IAsyncEnumerable<FlotillaRecord> ScanAsync(
+        FlotillaBytes prefix, [EnumeratorCancellation] CancellationToken cancel = default)
+    {
+        string? cursor = null;
+        do
+        {
+            var page = await ListAsync(prefix, cursor, cancel).ConfigureAwait(false);
+            foreach (var item in page.Items)
+            {
+                yield return new FlotillaRecord(RecordBytes.KeyOf(item), RecordBytes.ValueOf(item), VersionOf(item.Version))
+                {
+                    Type = item.Type,
+                };
+            }
+
+            cursor = page.Cursor;
+        }
+        while (cursor is not null);
+    }
+
+    /// <inheritdoc/>
+    public async IAsyncEnumerable<FlotillaChange> WatchAsync(
+        FlotillaBytes prefix, FlotillaWatchOptions? options = null, [EnumeratorCancellation] CancellationToken cancel = default)
+    {
+        options ??= new FlotillaWatchOptions();
+        using var ended = CancellationTokenSource.CreateLinkedTokenSource(cancel, _closed.Token);
+        using var watch = FlotillaWatch.Prefix(Client.Options, prefix.Memory.Span, options);
+        var events = watch.ReadWithHeartbeatsAsync(ended.Token).GetAsyncEnumerator(ended.Token);
+        await using var end = events.ConfigureAwait(false);
+        while (await NextAsync(events, cancel).ConfigureAwait(false))
+        {
+            var (change, isLed) = events.Current;
+            if (change is not null)
+            {
+                yield return ChangeOf(change);
+            }
+            else if (options.Heartbeat is not null)
+            {
+                var kind = isLed ? FlotillaChangeKind.Heartbeat : FlotillaChangeKind.Stalled;
+                yield return new FlotillaChange(kind, default, default, RecordVersion.None, watch.Cursor!);
+            }
+        }
+    }
+
+    /// <summary>Closes the connections. Watches end with <see cref="ObjectDisposedException"/>.</summary>
+    public void Dispose()
+    {
+        _closed.Cancel();
+        Client.Dispose();
+    }
+
+    /// <summary>
+    /// Continues on the thread pool if the caller runs on a user interface's thread or in a grain. The client's work would else wait for
+    /// that caller, and with it the calls of others in the same batch.
+    /// </summary>
+    private static ConfiguredTaskAwaitable LeaveContext() => Task.CompletedTask.ConfigureAwait(
+        SynchronizationContext.Current is null && TaskScheduler.Current == TaskScheduler.Default
+            ? ConfigureAwaitOptions.None
+            : ConfigureAwaitOptions.ForceYielding);
+
+    /// <summary>False for a missing record and a condition that does not hold. Throws for all other failures.</summary>
+    private static bool IsOk(MeasuredCall? call, CallOutcome outcome, CallError? error, CancellationToken cancel)
+    {
+        if (outcome is CallOutcome.Ok or CallOutcome.NotFound or CallOutcome.VersionMismatch)
+        {
+            call?.End(failure: null);
+            return outcome == CallOutcome.Ok;
+        }
+
+        call?.End(error);
+        var failure = FlotillaException.Of(outcome, error!);
+        throw error!.Code is "interrupted" ? new OperationCanceledException(failure.Message, failure, cancel) : failure;
+    }
+
+    private static FlotillaException Unexpected(CallError? error) => FlotillaException.Of(CallOutcome.Failed, error!);
+
+    private static RecordVersion VersionOf(string? text) => RecordVersion.TryParse(text, out var version)
+        ? version
+        : throw new FlotillaException(CallOutcome.Unknown, "bad_answer", "bad_answer: the answer has no version. Is this a Flotilla node?");
+
+    private static FlotillaChange ChangeOf(WatchedChange change) => new(
+        change.Kind switch { "put" => FlotillaChangeKind.Put, "delete" => FlotillaChangeKind.Delete, _ => FlotillaChangeKind.Expire },
+        RecordBytes.KeyOf(change.Record),
+        RecordBytes.ValueOf(change.Record),
+        VersionOf(change.Record.Version),
+        change.Cursor)
+    {
+        Digest = change.Record.Digest,
+        Type = change.Record.Type,
+    };
+
+    private MeasuredCall? Begin(string operation)
+    {
+        ObjectDisposedException.ThrowIf(_closed.IsCancellationRequested, this);
+        return MeasuredCall.Begin(operation, Client.Options.Endpoints[0]);
+    }
+
+    private async ValueTask<bool> DeleteAsync(FlotillaBytes key, string? ifVersion, CancellationToken cancel)
+    {
+        await LeaveContext();
+        using var call = Begin("DELETE");
+        var deleted = await Client.DeleteAsync(key.Memory, ifVersion, cancel);
+        return IsOk(call, deleted.Outcome, deleted.Error, cancel);
+    }
+
+    private async ValueTask<ListResponse> ListAsync(FlotillaBytes prefix, string? cursor, CancellationToken cancel)
+    {
+        await LeaveContext();
+        using var call = Begin("SCAN");
+        var page = await Client.ListAsync(prefix.Memory, PageSize, cursor, cancel);
+        return IsOk(call, page.Outcome, page.Error, cancel) ? page.Document! : throw Unexpected(page.Error);
+    }
+
+    private async ValueTask<bool> NextAsync<T>(IAsyncEnumerator<T> events, CancellationToken cancel)
+    {
+        await LeaveContext();
+        try
+        {
+            return await events.MoveNextAsync();
+        }
+        catch (WatchEndedException end)
+        {
+            throw FlotillaException.Of(end.Outcome, end.Error);
+        }
+        catch (OperationCanceledException)
+        {
+            cancel.ThrowIfCancellationRequested();
+            ObjectDisposedException.ThrowIf(_closed.IsCancellationRequested, this);
+            throw;
+        }
+    }
+}

@@ -1,0 +1,55 @@
+using System.Text.Json.Serialization.Metadata;
+
+namespace Flotilla.Client;
+
+/// <summary>Text and JSON values for any <see cref="IFlotillaDatabase"/>.</summary>
+public static class FlotillaDatabaseExtensions
+{
+    /// <summary>Reads a value as UTF-8; null if there is no record.</summary>
+    public static async ValueTask<string?> GetStringAsync(
+        this IFlotillaDatabase database, FlotillaBytes key, CancellationToken cancel = default) =>
+        (await database.GetAsync(key, cancel).ConfigureAwait(false))?.Value.ToString();
+
+    /// <summary>Reads a value as JSON; the type's default if there is no record.</summary>
+    public static async ValueTask<T?> GetAsync<T>(
+        this IFlotillaDatabase database, FlotillaBytes key, JsonTypeInfo<T> type, CancellationToken cancel = default) =>
+        await database.GetAsync(key, cancel).ConfigureAwait(false) is { } record ? record.Value.As(type) : default;
+
+    /// <summary>Writes a value as JSON, and returns its version.</summary>
+    public static ValueTask<RecordVersion> PutAsync<T>(
+        this IFlotillaDatabase database, FlotillaBytes key, T value, JsonTypeInfo<T> type, TimeSpan? timeToLive = null,
+        CancellationToken cancel = default) => database.PutAsync(key, FlotillaBytes.Json(value, type), timeToLive, cancel);
+
+    /// <summary>Writes a value if there is no record. Returns false if there is one.</summary>
+    public static async ValueTask<bool> TryAddAsync(
+        this IFlotillaDatabase database, FlotillaBytes key, FlotillaBytes value, TimeSpan? timeToLive = null,
+        CancellationToken cancel = default) =>
+        await database.TryPutAsync(key, value, RecordVersion.None, timeToLive, cancel).ConfigureAwait(false) is not null;
+
+    /// <summary>Changes a JSON value without losing the change of another writer, and returns what was written.</summary>
+    /// <param name="database">The database.</param>
+    /// <param name="key">The key.</param>
+    /// <param name="type">How to read and write the value.</param>
+    /// <param name="change">Makes the new value from the present one, which is the type's default if there is no record. It is called
+    /// again if another writer was faster.</param>
+    /// <param name="timeToLive">The record's life from now on; null to keep it for ever.</param>
+    /// <param name="cancel">Cancels the call.</param>
+    public static async ValueTask<T> UpdateAsync<T>(
+        this IFlotillaDatabase database, FlotillaBytes key, JsonTypeInfo<T> type, Func<T?, T> change, TimeSpan? timeToLive = null,
+        CancellationToken cancel = default)
+    {
+        for (var conflicts = 0; ; conflicts++)
+        {
+            var record = await database.GetAsync(key, cancel).ConfigureAwait(false);
+            var changed = change(record is null ? default : record.Value.As(type));
+            var write = database.TryPutAsync(key, FlotillaBytes.Json(changed, type), record?.Version ?? default, timeToLive, cancel);
+            if (await write.ConfigureAwait(false) is not null)
+            {
+                return changed;
+            }
+
+            // Without a pause, all writers of a busy record would collide again, and each attempt is a synced write.
+            await Task.Delay(Random.Shared.Next(1 << Math.Min(conflicts, 7)), cancel).ConfigureAwait(false);
+        }
+    }
+}

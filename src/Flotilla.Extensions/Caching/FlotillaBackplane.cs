@@ -1,0 +1,185 @@
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
+using Microsoft.Extensions.Logging;
+using ZiggyCreatures.Caching.Fusion;
+using ZiggyCreatures.Caching.Fusion.Backplane;
+
+namespace Flotilla.Extensions.Caching;
+
+/// <summary>
+/// Tells FusionCache of changed entries, by one watch of its records. The write of a record is its own announcement, so none can get
+/// lost between the two. An entry that skips the shared cache is announced by a short-lived record under <c>news/</c>.
+/// </summary>
+internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDisposable
+{
+    private const string Sender = "flotilla";
+
+    private static readonly TimeSpan NewsLife = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan SweepPause = TimeSpan.FromMilliseconds(50);
+
+    private readonly IFlotillaDatabase _database;
+    private readonly ILogger _logger;
+    private readonly EndlessWatch _watch;
+    private readonly CancellationTokenSource _closed = new();
+    private readonly FlotillaBytes _id = Guid.NewGuid().ToString("N");
+    private readonly string _news;
+    private Action<BackplaneMessage> _tell = static _ => { };
+    private volatile bool _isInUse;
+    private volatile bool _areClearsUnknown;
+
+    public FlotillaBackplane(IFlotillaDatabase database, string prefix, ILogger logger)
+    {
+        (_database, _logger) = (database, logger);
+        (Entries, _news) = ($"{prefix}{FusionCacheOptions.DistributedCacheWireFormatVersion}/", $"{prefix}news/");
+        _watch = new EndlessWatch(database, prefix, Take, DoubtAll, () => logger);
+    }
+
+    /// <summary>The prefix of the entries. It names FusionCache's format, so that releases with different ones do not meet.</summary>
+    public string Entries { get; }
+
+    /// <summary>This process's copies.</summary>
+    public LocalCopies Copies { get; } = new(static () => Environment.TickCount64);
+
+    /// <summary>Set once the cache exists.</summary>
+    public ClearTimes? Clears { get; set; }
+
+    /// <summary>Sets the options that this backplane needs: a record has the key of its copy, and the cache waits for the watch.</summary>
+    public static FusionCacheOptions Prepare(FusionCacheOptions options)
+    {
+        options.DistributedCacheKeyModifierMode = CacheKeyModifierMode.None;
+        options.WaitForInitialBackplaneSubscribe = true;
+        return options;
+    }
+
+    /// <inheritdoc/>
+    public async ValueTask SubscribeAsync(BackplaneSubscriptionOptions options)
+    {
+        _tell = options.IncomingMessageHandler!;
+        _watch.Start();
+        Detached.Start(SweepAsync);
+        Detached.Start(FollowClearsAsync);
+
+        // Copies that are made before the watch has begun must be dropped when it begins. So the cache waits a little.
+        await _watch.Begun.WaitAsync(EndlessWatch.LongestSilence, _closed.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        _isInUse = true;
+    }
+
+    /// <inheritdoc/>
+    public async ValueTask PublishAsync(BackplaneMessage message, FusionCacheEntryOptions options, CancellationToken token = default)
+    {
+        if (options.SkipDistributedCacheWrite)
+        {
+            await _database.PutAsync(_news + message.CacheKey, _id, NewsLife, token);
+        }
+    }
+
+    /// <inheritdoc/>
+    public ValueTask UnsubscribeAsync()
+    {
+        Unsubscribe();
+        return ValueTask.CompletedTask;
+    }
+
+    /// <inheritdoc/>
+    public void Subscribe(BackplaneSubscriptionOptions options) => Detached.Wait(() => SubscribeAsync(options).AsTask());
+
+    /// <inheritdoc/>
+    public void Publish(BackplaneMessage message, FusionCacheEntryOptions options, CancellationToken token = default) =>
+        Detached.Wait(() => PublishAsync(message, options, token).AsTask());
+
+    /// <inheritdoc/>
+    public void Unsubscribe()
+    {
+        _closed.Cancel();
+        _watch.Dispose();
+    }
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        Unsubscribe();
+        Copies.Dispose();
+    }
+
+    private void Take(FlotillaChange change)
+    {
+        var record = change.Key.ToString();
+        if (record.StartsWith(Entries, StringComparison.Ordinal) && Copies.Heard(record[Entries.Length..], change.Digest))
+        {
+            Drop(record[Entries.Length..]);
+        }
+        else if (record.StartsWith(_news, StringComparison.Ordinal) && change.Digest is { } by && by != ValueDigest.Of(_id.Memory.Span))
+        {
+            Drop(record[_news.Length..]);
+        }
+    }
+
+    // As a removal, whatever has happened: FusionCache ignores other messages if the copy is newer by the machines' clocks.
+    private void Drop(string key)
+    {
+        if (key.Length > 0)
+        {
+            _tell(BackplaneMessage.CreateForEntryRemove(Sender, key, DateTimeOffset.UtcNow.UtcTicks));
+        }
+
+        if (Clears?.Has(key) == true)
+        {
+            _areClearsUnknown = true;
+        }
+    }
+
+    private void DoubtAll()
+    {
+        if (_isInUse && !_closed.IsCancellationRequested)
+        {
+            Copies.DoubtAll();
+            _areClearsUnknown = true;
+        }
+    }
+
+    private Task SweepAsync() => RepeatAsync(() =>
+    {
+        Copies.Sweep();
+        return Task.CompletedTask;
+    });
+
+    private Task FollowClearsAsync() => RepeatAsync(async () =>
+    {
+        if (_areClearsUnknown && Clears is { } clears)
+        {
+            _areClearsUnknown = false;
+            try
+            {
+                await clears.TellAsync(Sender, _tell, _closed.Token);
+            }
+            catch (Exception)
+            {
+                // FusionCache has logged it.
+                _areClearsUnknown = true;
+                await Task.Delay(EndlessWatch.LongestSilence, _closed.Token);
+            }
+        }
+    });
+
+    private async Task RepeatAsync(Func<Task> work)
+    {
+        using var timer = new PeriodicTimer(SweepPause);
+        while (await timer.WaitForNextTickAsync(CancellationToken.None) && !_closed.IsCancellationRequested)
+        {
+            try
+            {
+                await work();
+            }
+            catch (Exception failure)
+            {
+                if (!_closed.IsCancellationRequested)
+                {
+                    LogDefect(_logger, failure);
+                }
+            }
+        }
+    }
+
+    [LoggerMessage(21, LogLevel.Error, "Internal error in the hybrid cache: local copies may be stale. Please report it with this line.")]
+    private static partial void LogDefect(ILogger logger, Exception failure);
+}

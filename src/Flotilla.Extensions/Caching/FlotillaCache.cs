@@ -1,0 +1,141 @@
+using System.Buffers;
+using System.Collections.Concurrent;
+using Flotilla.Client;
+using Microsoft.Extensions.Caching.Distributed;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Extensions.Caching;
+
+/// <summary>A cache with one record for each entry. The record's time to live ends the entry. Thread-safe.</summary>
+internal sealed partial class FlotillaCache(IFlotillaDatabase database, string prefix, TimeProvider time, ILogger logger)
+    : IBufferDistributedCache
+{
+    /// <summary>Nodes refuse a time to live of more than a century.</summary>
+    private const long LongestLifeMs = 3_153_600_000_000;
+
+    private readonly ConcurrentDictionary<string, bool> _sliding = new(StringComparer.Ordinal);
+
+    private long NowMs => time.GetUtcNow().ToUnixTimeMilliseconds();
+
+    /// <summary>The time to live of a record; null if it is too long to matter.</summary>
+    public static TimeSpan? Life(double milliseconds) => milliseconds > LongestLifeMs ? null : TimeSpan.FromMilliseconds(milliseconds);
+
+    /// <inheritdoc/>
+    public async Task<byte[]?> GetAsync(string key, CancellationToken token = default) => (await ReadAsync(key, token))?.ToArray();
+
+    /// <inheritdoc/>
+    public async ValueTask<bool> TryGetAsync(string key, IBufferWriter<byte> destination, CancellationToken token = default)
+    {
+        var value = await ReadAsync(key, token);
+        destination.Write(value.GetValueOrDefault().Memory.Span);
+        return value is not null;
+    }
+
+    /// <inheritdoc/>
+    public Task SetAsync(string key, byte[] value, DistributedCacheEntryOptions options, CancellationToken token = default) =>
+        WriteAsync(key, value, options, token);
+
+    /// <inheritdoc/>
+    public ValueTask SetAsync(
+        string key, ReadOnlySequence<byte> value, DistributedCacheEntryOptions options, CancellationToken token = default) =>
+        new(WriteAsync(key, value.IsSingleSegment ? value.First : value.ToArray(), options, token));
+
+    /// <inheritdoc/>
+    public async Task RefreshAsync(string key, CancellationToken token = default)
+    {
+        if (await database.GetAsync(KeyOf(key), token) is { } record && SlidingHeader.Of(record.Value.Memory.Span) is { } header
+            && header.IsDue(NowMs))
+        {
+            await SlideAsync(record, header, token);
+        }
+    }
+
+    /// <inheritdoc/>
+    public Task RemoveAsync(string key, CancellationToken token = default) => database.DeleteAsync(KeyOf(key), token).AsTask();
+
+    /// <inheritdoc/>
+    public byte[]? Get(string key) => Detached.Wait(() => GetAsync(key));
+
+    /// <inheritdoc/>
+    public bool TryGet(string key, IBufferWriter<byte> destination) => Detached.Wait(() => TryGetAsync(key, destination).AsTask());
+
+    /// <inheritdoc/>
+    public void Set(string key, byte[] value, DistributedCacheEntryOptions options) => Detached.Wait(() => SetAsync(key, value, options));
+
+    /// <inheritdoc/>
+    public void Set(string key, ReadOnlySequence<byte> value, DistributedCacheEntryOptions options) =>
+        Detached.Wait(() => SetAsync(key, value, options).AsTask());
+
+    /// <inheritdoc/>
+    public void Refresh(string key) => Detached.Wait(() => RefreshAsync(key));
+
+    /// <inheritdoc/>
+    public void Remove(string key) => Detached.Wait(() => RemoveAsync(key));
+
+    private string KeyOf(string key) => prefix + (key ?? throw new ArgumentNullException(nameof(key)));
+
+    private async ValueTask<FlotillaBytes?> ReadAsync(string key, CancellationToken cancel)
+    {
+        if (await database.GetAsync(KeyOf(key), cancel) is not { } record)
+        {
+            return null;
+        }
+
+        if (SlidingHeader.Of(record.Value.Memory.Span) is not { } header)
+        {
+            return record.Value;
+        }
+
+        // The reader does not wait: a node whose memory is full refuses writes, and still serves reads.
+        if (header.IsDue(NowMs) && _sliding.TryAdd(key, true))
+        {
+            Detached.Start(() => SlideInBackgroundAsync(key, record, header));
+        }
+
+        return new FlotillaBytes(record.Value.Memory[SlidingHeader.Size..]);
+    }
+
+    private async Task WriteAsync(string key, FlotillaBytes value, DistributedCacheEntryOptions options, CancellationToken cancel)
+    {
+        ArgumentNullException.ThrowIfNull(options);
+        var nowMs = NowMs;
+        var endsAtMs = options.AbsoluteExpirationRelativeToNow is { } life ? nowMs + (long)Math.Ceiling(life.TotalMilliseconds)
+            : options.AbsoluteExpiration?.ToUnixTimeMilliseconds() ?? long.MaxValue;
+        var header = new SlidingHeader((long)Math.Ceiling(options.SlidingExpiration?.TotalMilliseconds ?? 0), endsAtMs, nowMs);
+        if (header.LifeMs <= 0)
+        {
+            await RemoveAsync(key, cancel);
+            return;
+        }
+
+        var stored = header.WindowMs > 0 || value.Memory.Span.StartsWith(SlidingHeader.Mark) ? header.Before(value.Memory.Span) : value;
+        await database.PutAsync(KeyOf(key), stored, Life(header.LifeMs), cancel);
+    }
+
+    /// <summary>Gives the record a new life, unless somebody has changed or removed it meanwhile.</summary>
+    private async Task SlideAsync(FlotillaRecord record, SlidingHeader header, CancellationToken cancel)
+    {
+        header = header with { WrittenAtMs = NowMs };
+        var stored = header.Before(record.Value.Memory.Span[SlidingHeader.Size..]);
+        await database.TryPutAsync(record.Key, stored, record.Version, Life(Math.Max(1, header.LifeMs)), cancel);
+    }
+
+    private async Task SlideInBackgroundAsync(string key, FlotillaRecord record, SlidingHeader header)
+    {
+        try
+        {
+            await SlideAsync(record, header, CancellationToken.None);
+        }
+        catch (Exception failure)
+        {
+            LogNotExtended(logger, failure.Message);
+        }
+        finally
+        {
+            _sliding.TryRemove(key, out _);
+        }
+    }
+
+    [LoggerMessage(20, LogLevel.Warning, "The life of a cache entry was not extended. The next read tries again: {Reason}")]
+    private static partial void LogNotExtended(ILogger logger, string reason);
+}

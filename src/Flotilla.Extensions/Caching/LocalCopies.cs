@@ -1,0 +1,97 @@
+using Microsoft.Extensions.Caching.Memory;
+
+namespace Flotilla.Extensions.Caching;
+
+/// <summary>Decides which local copies of a hybrid cache are out of date, and drops them. Thread-safe.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>Each value that this process reads, writes or hears of is noted by its digest. A change to the value that was noted last is no
+/// news: it is this process's own write, or only the expiry has changed.</item>
+/// <item>FusionCache stores a copy a moment after it has read it, so a copy may be stored after the change that should drop it. If two
+/// values of a key meet within <see cref="DoubtMs"/>, the key is in doubt: its copy is dropped at each sweep for that time.</item>
+/// <item>Notes share a table of fixed size. Another key's note looks like another value, which costs a read and never keeps a copy.</item>
+/// </list>
+/// </remarks>
+/// <param name="nowMs">A clock that never goes back.</param>
+internal sealed class LocalCopies(Func<long> nowMs) : IDisposable
+{
+    /// <summary>The longest time that a thread is assumed to take between a read and storing the copy.</summary>
+    public const int DoubtMs = 1000;
+
+    private readonly Lock _gate = new();
+    private readonly (long Value, long DoubtsUntilMs)[] _notes = new (long, long)[1 << 17];
+    private readonly Dictionary<string, long> _doubtedUntilMs = new(StringComparer.Ordinal);
+    private long _allDoubtedUntilMs;
+
+    /// <summary>The copies. FusionCache reads and stores them.</summary>
+    public MemoryCache Memory { get; } = new(new MemoryCacheOptions());
+
+    /// <summary>The time, for <see cref="Saw"/>.</summary>
+    public long NowMs => nowMs();
+
+    /// <summary>Notes a value that this process has read or is about to write.</summary>
+    /// <param name="key">The entry's key.</param>
+    /// <param name="digest">The digest of the value.</param>
+    /// <param name="beganMs">When the read or the write began.</param>
+    public void Saw(string key, string digest, long beganMs) => _ = Note(key, digest, beganMs);
+
+    /// <summary>Notes a change; <paramref name="digest"/> is null if the record is gone. Returns whether to drop the copy.</summary>
+    public bool Heard(string key, string? digest) => Note(key, digest, NowMs) || digest is null;
+
+    /// <summary>Drops all copies, because changes may have been missed.</summary>
+    public void DoubtAll()
+    {
+        lock (_gate)
+        {
+            _allDoubtedUntilMs = NowMs + DoubtMs;
+        }
+
+        Memory.Clear();
+    }
+
+    /// <summary>Drops the copies that are in doubt.</summary>
+    public void Sweep()
+    {
+        var now = NowMs;
+        bool isAll;
+        string[] keys;
+        lock (_gate)
+        {
+            (isAll, keys) = (now <= _allDoubtedUntilMs, [.. _doubtedUntilMs.Keys]);
+            foreach (var key in keys.Where(key => _doubtedUntilMs[key] < now))
+            {
+                _doubtedUntilMs.Remove(key);
+            }
+        }
+
+        if (isAll)
+        {
+            Memory.Clear();
+        }
+
+        Array.ForEach(keys, Memory.Remove);
+    }
+
+    /// <inheritdoc/>
+    public void Dispose() => Memory.Dispose();
+
+    /// <summary>Returns whether the value differs from the one that was noted last.</summary>
+    private bool Note(string key, string? digest, long beganMs)
+    {
+        var hash = StringComparer.Ordinal.GetHashCode(key);
+        var value = ((long)hash << 32) ^ (digest is null ? 1 : Convert.ToInt64(digest[..16], 16));
+        lock (_gate)
+        {
+            var until = NowMs + DoubtMs;
+            ref var note = ref _notes[hash & (_notes.Length - 1)];
+            var isNew = note.Value != value;
+            if ((isNew && beganMs < note.DoubtsUntilMs) || beganMs < _allDoubtedUntilMs - DoubtMs)
+            {
+                _doubtedUntilMs[key] = until;
+            }
+
+            note = (value, until);
+            return isNew;
+        }
+    }
+}

@@ -1,0 +1,47 @@
+using System.Buffers.Binary;
+
+namespace Flotilla.Extensions.Caching;
+
+/// <summary>
+/// What a cached value with a sliding expiry begins with: <see cref="Mark"/>, then these three numbers of 8 bytes, little-endian. Other
+/// values are stored as they are, unless they begin with the mark themselves.
+/// </summary>
+/// <param name="WindowMs">How long the entry lives after a read; 0 if it does not slide.</param>
+/// <param name="EndsAtMs">The absolute expiry in milliseconds since 1970; <see cref="long.MaxValue"/> for none.</param>
+/// <param name="WrittenAtMs">When the record got its present life.</param>
+internal readonly record struct SlidingHeader(long WindowMs, long EndsAtMs, long WrittenAtMs)
+{
+    public const int Size = 28;
+
+    /// <summary>No text begins with 0xFF. The last byte is the version of this format.</summary>
+    public static ReadOnlySpan<byte> Mark => [0xFF, (byte)'F', (byte)'S', 1];
+
+    /// <summary>The record's life: a quarter more than the window, so that reads in the first quarter need not write.</summary>
+    public long LifeMs => Math.Min(WindowMs == 0 ? long.MaxValue : WindowMs + (WindowMs / 4), EndsAtMs - WrittenAtMs);
+
+    /// <summary>Reads the header of a record; null if it has none.</summary>
+    public static SlidingHeader? Of(ReadOnlySpan<byte> stored) => stored.Length >= Size && stored.StartsWith(Mark)
+        ? new SlidingHeader(
+            BinaryPrimitives.ReadInt64LittleEndian(stored[4..]),
+            BinaryPrimitives.ReadInt64LittleEndian(stored[12..]),
+            BinaryPrimitives.ReadInt64LittleEndian(stored[20..]))
+        : null;
+
+    /// <summary>
+    /// Whether a read must give the record a new life. A time before the last write counts too, since that writer's clock is then ahead.
+    /// </summary>
+    public bool IsDue(long nowMs) =>
+        WindowMs > 0 && Math.Abs(nowMs - WrittenAtMs) > WindowMs / 4 && WrittenAtMs + LifeMs < EndsAtMs && nowMs < EndsAtMs;
+
+    /// <summary>This header, and the value behind it.</summary>
+    public byte[] Before(ReadOnlySpan<byte> value)
+    {
+        var stored = new byte[Size + value.Length];
+        Mark.CopyTo(stored);
+        BinaryPrimitives.WriteInt64LittleEndian(stored.AsSpan(4), WindowMs);
+        BinaryPrimitives.WriteInt64LittleEndian(stored.AsSpan(12), EndsAtMs);
+        BinaryPrimitives.WriteInt64LittleEndian(stored.AsSpan(20), WrittenAtMs);
+        value.CopyTo(stored.AsSpan(Size));
+        return stored;
+    }
+}

@@ -1,0 +1,126 @@
+using System.Diagnostics;
+using Flotilla.Client;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Extensions;
+
+/// <summary>
+/// Watches a prefix without values until it is disposed of, and begins again after any failure. Its owner hears of each change, or
+/// within <see cref="LongestSilence"/> that changes may have been missed.
+/// </summary>
+/// <param name="database">The database.</param>
+/// <param name="prefix">The prefix.</param>
+/// <param name="changed">Takes each change, one at a time.</param>
+/// <param name="missed">Called when a watch has begun, and twice a second while changes may not arrive. May run beside
+/// <paramref name="changed"/>.</param>
+/// <param name="logger">Returns the logger.</param>
+internal sealed partial class EndlessWatch(
+    IFlotillaDatabase database, string prefix, Action<FlotillaChange> changed, Action missed, Func<ILogger> logger) : IDisposable
+{
+    /// <summary>Three heartbeats.</summary>
+    public static readonly TimeSpan LongestSilence = TimeSpan.FromSeconds(3);
+
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(500);
+    private static readonly FlotillaWatchOptions Options = new() { WithoutValues = true, Heartbeat = TimeSpan.FromSeconds(1) };
+
+    private readonly CancellationTokenSource _closed = new();
+    private readonly TaskCompletionSource _begun = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private long _heardAt;
+
+    /// <summary>Ends when the first watch has begun.</summary>
+    public Task Begun => _begun.Task;
+
+    /// <summary>Starts the watch, unless it has been started. Thread-safe.</summary>
+    public void Start()
+    {
+        if (Interlocked.CompareExchange(ref _heardAt, Stopwatch.GetTimestamp(), 0) == 0)
+        {
+            Detached.Start(WatchAsync);
+            Detached.Start(NoticeSilenceAsync);
+        }
+    }
+
+    /// <inheritdoc/>
+    public void Dispose() => _closed.Cancel();
+
+    private async Task WatchAsync()
+    {
+        string? told = null;
+        while (!_closed.IsCancellationRequested)
+        {
+            var hasBegun = false;
+            try
+            {
+                await foreach (var change in database.WatchAsync(prefix, Options, _closed.Token))
+                {
+                    if (!hasBegun)
+                    {
+                        (hasBegun, told) = (true, null);
+                        missed();
+                        _begun.TrySetResult();
+                    }
+
+                    Take(change);
+                }
+            }
+            catch (Exception failure)
+            {
+                var reason = (failure as FlotillaException)?.Code ?? failure.GetType().Name;
+                if (!_closed.IsCancellationRequested && reason != told)
+                {
+                    told = reason;
+                    LogEnded(logger(), prefix, failure.Message);
+                }
+            }
+
+            await Task.Delay(Pause, _closed.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    private void Take(FlotillaChange change)
+    {
+        if (change.Kind == FlotillaChangeKind.Heartbeat)
+        {
+            Volatile.Write(ref _heardAt, Stopwatch.GetTimestamp());
+        }
+        else if (change.Kind != FlotillaChangeKind.Stalled)
+        {
+            changed(change);
+        }
+    }
+
+    private async Task NoticeSilenceAsync()
+    {
+        var wasSilent = false;
+        while (!_closed.IsCancellationRequested)
+        {
+            var isSilent = Stopwatch.GetElapsedTime(Volatile.Read(ref _heardAt)) > LongestSilence;
+            if (isSilent)
+            {
+                missed();
+            }
+
+            if (isSilent && !wasSilent)
+            {
+                LogSilent(logger(), prefix);
+            }
+            else if (wasSilent && !isSilent)
+            {
+                LogBack(logger(), prefix);
+            }
+
+            wasSilent = isSilent;
+            await Task.Delay(Pause, _closed.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    [LoggerMessage(1, LogLevel.Warning, "The watch of {Prefix} has ended, and begins again: {Reason}")]
+    private static partial void LogEnded(ILogger logger, string prefix, string reason);
+
+    [LoggerMessage(2, LogLevel.Warning,
+        "Changes of {Prefix} do not arrive. Until they do, this process reads its records again twice a second. See flotilla status.")]
+    private static partial void LogSilent(ILogger logger, string prefix);
+
+    [LoggerMessage(3, LogLevel.Information, "Changes of {Prefix} arrive again.")]
+    private static partial void LogBack(ILogger logger, string prefix);
+}

@@ -1,0 +1,73 @@
+using Flotilla.Client;
+using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.DependencyInjection.Extensions;
+using Microsoft.Extensions.Diagnostics.HealthChecks;
+using Microsoft.Extensions.Hosting;
+using OpenTelemetry.Metrics;
+using OpenTelemetry.Trace;
+
+namespace Flotilla.Extensions;
+
+/// <summary>
+/// Adds Flotilla to an application. <c>connection</c> is a name under <c>ConnectionStrings</c> in the configuration, or, if it contains a
+/// colon, the connection string itself.
+/// </summary>
+public static class FlotillaServices
+{
+    /// <summary>The name of the health check, and the default name of the connection string.</summary>
+    public const string Name = "flotilla";
+
+    /// <inheritdoc cref="AddFlotilla(IServiceCollection, string)"/>
+    public static FlotillaBuilder AddFlotilla(this IHostApplicationBuilder builder, string connection = Name) =>
+        builder.Services.AddFlotilla(connection);
+
+    /// <summary>
+    /// Adds <see cref="IFlotillaDatabase"/>, a health check, and traces and metrics for OpenTelemetry. An application has one
+    /// database: more calls must name the same connection.
+    /// </summary>
+    public static FlotillaBuilder AddFlotilla(this IServiceCollection services, string connection = Name)
+    {
+        ArgumentException.ThrowIfNullOrWhiteSpace(connection);
+        if (services.FirstOrDefault(static added => added.ServiceType == typeof(FlotillaBuilder.Uses))?.ImplementationInstance
+            is FlotillaBuilder.Uses earlier)
+        {
+            return earlier.Connection == connection ? new FlotillaBuilder(services, earlier) : throw new InvalidOperationException(
+                "AddFlotilla was called with two different connections. For a second cluster use FlotillaDatabase.Connect.");
+        }
+
+        var uses = new FlotillaBuilder.Uses(connection);
+        services.AddSingleton(uses).AddLogging().AddHostedService<FlotillaStart>();
+        services.TryAddSingleton(TimeProvider.System);
+        services.TryAddSingleton(provider => Connect(provider.GetService<IConfiguration>(), connection));
+        services.TryAddSingleton<IFlotillaDatabase>(static provider => provider.GetRequiredService<FlotillaDatabase>());
+        services.AddHealthChecks().AddCheck<FlotillaHealthCheck>(Name, HealthStatus.Unhealthy, tags: [], TimeSpan.FromSeconds(5));
+        services.ConfigureOpenTelemetryTracerProvider(static traces => traces.AddSource(FlotillaDatabase.TelemetryName));
+        services.ConfigureOpenTelemetryMeterProvider(static metrics => metrics.AddMeter(FlotillaDatabase.TelemetryName));
+        return new FlotillaBuilder(services, uses);
+    }
+
+    /// <summary>
+    /// Adds the records with a prefix as settings, and reloads them when they change. <c>config/Shop/Title</c> becomes
+    /// <c>Shop:Title</c>.
+    /// </summary>
+    /// <param name="configuration">The configuration, such as <c>builder.Configuration</c>.</param>
+    /// <param name="connection">The connection string or its name.</param>
+    /// <param name="prefix">The prefix of the records.</param>
+    /// <param name="optional">Starts without the settings if they can't be read, and adds them later. Default false: throws.</param>
+    public static IConfigurationBuilder AddFlotilla(
+        this IConfigurationBuilder configuration, string connection = Name, string prefix = "config/", bool optional = false)
+    {
+        ArgumentException.ThrowIfNullOrWhiteSpace(connection);
+        var text = ConnectionString(configuration as IConfiguration, connection);
+        return configuration.Add(new FlotillaConfigurationProvider.Source(text, prefix, optional));
+    }
+
+    private static FlotillaDatabase Connect(IConfiguration? configuration, string connection) =>
+        FlotillaDatabase.Connect(ConnectionString(configuration, connection));
+
+    private static string ConnectionString(IConfiguration? configuration, string connection) =>
+        connection.Contains(':', StringComparison.Ordinal) ? connection
+        : configuration?.GetConnectionString(connection) ?? throw new InvalidOperationException(
+            $"The configuration has no ConnectionStrings:{connection}. Set it to the addresses of Flotilla, such as 127.0.0.1:8001.");
+}

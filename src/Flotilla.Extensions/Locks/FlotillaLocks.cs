@@ -1,0 +1,185 @@
+using System.Diagnostics;
+using Flotilla.Client;
+using Medallion.Threading;
+using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Logging.Abstractions;
+
+namespace Flotilla.Extensions.Locks;
+
+/// <summary>
+/// Locks, semaphores, reader-writer locks and elections between processes. Each handle is a <see cref="FlotillaLockHandle"/>. They are
+/// not reentrant, and not fair between processes. Thread-safe; create one for each process.
+/// </summary>
+public sealed partial class FlotillaLocks
+    : IDistributedLockProvider, IDistributedSemaphoreProvider, IDistributedReaderWriterLockProvider, IDisposable
+{
+    private static readonly TimeSpan RetryPause = TimeSpan.FromSeconds(1);
+
+    private readonly LockStore _store;
+    private readonly Waiters _waiters;
+
+    /// <summary>Creates the locks of a database.</summary>
+    public FlotillaLocks(IFlotillaDatabase database, FlotillaLockOptions? options = null, ILogger<FlotillaLocks>? logger = null)
+    {
+        ArgumentNullException.ThrowIfNull(database);
+        options ??= new FlotillaLockOptions();
+        _store = new LockStore(database, options.Prefix, options.Lease, logger ?? NullLogger<FlotillaLocks>.Instance);
+        _waiters = new Waiters(_store);
+    }
+
+    /// <summary>Waits for a lock, without a limit by default.</summary>
+    /// <exception cref="TimeoutException">The lock was not free in time.</exception>
+    /// <exception cref="FlotillaException">The cluster can't serve.</exception>
+    public Task<FlotillaLockHandle> AcquireAsync(string name, TimeSpan? timeout = null, CancellationToken cancel = default) =>
+        Lock(name).TakeAsync(timeout, cancel);
+
+    /// <summary>Acquires a lock, without waiting by default. Returns null if it was not free in time.</summary>
+    /// <exception cref="FlotillaException">The cluster can't serve.</exception>
+    public Task<FlotillaLockHandle?> TryAcquireAsync(string name, TimeSpan timeout = default, CancellationToken cancel = default) =>
+        Lock(name).TryTakeAsync(timeout, cancel);
+
+    /// <summary>The machine and process that hold a lock or lead an election, for people to read; null if there is none.</summary>
+    public ValueTask<string?> HolderOfAsync(string name, CancellationToken cancel = default) =>
+        _store.Database.GetStringAsync(_store.FolderOf(name) + "lock", cancel);
+
+    /// <summary>
+    /// Runs work in one process at a time: the one that holds the lock. A leader that loses the lock has its work cancelled, and
+    /// waits for the lock again. So does a process that can't reach the cluster.
+    /// </summary>
+    /// <param name="name">The name of the lock.</param>
+    /// <param name="work">The leader's work. If it ends or throws while the process leads, this method does too.</param>
+    /// <param name="cancel">Cancels the wait or the work.</param>
+    public async Task LeadAsync(string name, Func<FlotillaLockHandle, CancellationToken, Task> work, CancellationToken cancel = default)
+    {
+        ArgumentNullException.ThrowIfNull(work);
+        while (true)
+        {
+            await using var handle = await AcquirePatientlyAsync(name, cancel);
+            var lost = handle.HandleLostToken;
+            using var leading = CancellationTokenSource.CreateLinkedTokenSource(lost, cancel);
+            try
+            {
+                await work(handle, leading.Token);
+                if (!lost.IsCancellationRequested)
+                {
+                    return;
+                }
+            }
+            catch (Exception failure) when (lost.IsCancellationRequested && failure is OperationCanceledException or FlotillaException)
+            {
+                cancel.ThrowIfCancellationRequested();
+            }
+        }
+    }
+
+    /// <inheritdoc/>
+    public IDistributedLock CreateLock(string name) => Lock(name);
+
+    /// <inheritdoc/>
+    public IDistributedSemaphore CreateSemaphore(string name, int maxCount)
+    {
+        ArgumentOutOfRangeException.ThrowIfNegativeOrZero(maxCount);
+        return Named(name, maxCount, inTurn: true, folder => _store.TrySitAsync(folder, maxCount));
+    }
+
+    /// <inheritdoc/>
+    public IDistributedReaderWriterLock CreateReaderWriterLock(string name) => new NamedReaderWriterLock(
+        Named(name, int.MaxValue, inTurn: false, _store.TryReadAsync),
+        new NamedLock(name, 1, (timeout, cancel) => WriteAsync(_store.FolderOf(name), timeout, cancel)));
+
+    /// <summary>Ends all waits. Locks that are held stay so until their handles are disposed of.</summary>
+    public void Dispose() => _waiters.Dispose();
+
+    private static async Task ReleaseAsync(Task<FlotillaLockHandle?> abandoned)
+    {
+        await ((Task)abandoned).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (abandoned.IsCompletedSuccessfully && await abandoned is { } handle)
+        {
+            await handle.DisposeAsync();
+        }
+    }
+
+    private NamedLock Lock(string name) => Named(name, 1, inTurn: true, folder => _store.TryTakeAsync(folder, "lock"));
+
+    private NamedLock Named(string name, int maxCount, bool inTurn, Func<string, Task<FlotillaLockHandle?>> take)
+    {
+        var folder = _store.FolderOf(name);
+        return new NamedLock(name, maxCount, (timeout, cancel) => WaitAsync(folder, inTurn, () => take(folder), timeout, cancel));
+    }
+
+    private async Task<FlotillaLockHandle> AcquirePatientlyAsync(string name, CancellationToken cancel)
+    {
+        while (true)
+        {
+            try
+            {
+                return await AcquireAsync(name, timeout: null, cancel);
+            }
+            catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
+            {
+                LogNoElection(_store.Logger, name, failure.Message);
+                await Task.Delay(RetryPause, cancel);
+            }
+        }
+    }
+
+    private async Task<FlotillaLockHandle?> WaitAsync(
+        string folder, bool inTurn, Func<Task<FlotillaLockHandle?>> take, TimeSpan timeout, CancellationToken cancel)
+    {
+        FlotillaLockHandle? handle = null;
+        await _waiters.UntilAsync(folder, inTurn, AttemptAsync, timeout, cancel);
+        return handle;
+
+        async Task<bool> AttemptAsync()
+        {
+            var taking = take();
+            try
+            {
+                return (handle = await taking.WaitAsync(cancel)) is not null;
+            }
+            catch (OperationCanceledException)
+            {
+                Detached.Start(() => ReleaseAsync(taking));
+                throw;
+            }
+        }
+    }
+
+    /// <summary>Takes the writer's lease, which keeps new readers out, and then waits until the present readers have left.</summary>
+    private async Task<FlotillaLockHandle?> WriteAsync(string folder, TimeSpan timeout, CancellationToken cancel)
+    {
+        var began = Stopwatch.GetTimestamp();
+        TimeSpan Left() =>
+            timeout < TimeSpan.Zero ? timeout : TimeSpan.FromTicks(Math.Max(0, (timeout - Stopwatch.GetElapsedTime(began)).Ticks));
+
+        while (await WaitAsync(folder, inTurn: true, () => _store.TryTakeAsync(folder, "writer"), Left(), cancel) is { } handle)
+        {
+            var isAcquired = false;
+            try
+            {
+                if (!await _waiters.UntilAsync(folder, inTurn: false, () => _store.HasNoReadersAsync(folder, cancel), Left(), cancel))
+                {
+                    return null;
+                }
+
+                isAcquired = !handle.HandleLostToken.IsCancellationRequested;
+                if (isAcquired)
+                {
+                    return handle;
+                }
+            }
+            finally
+            {
+                if (!isAcquired)
+                {
+                    await handle.DisposeAsync();
+                }
+            }
+        }
+
+        return null;
+    }
+
+    [LoggerMessage(32, LogLevel.Warning, "This process can't take part in the election {Name}, and tries again: {Reason}")]
+    private static partial void LogNoElection(ILogger logger, string name, string reason);
+}

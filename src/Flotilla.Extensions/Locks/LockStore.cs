@@ -1,0 +1,86 @@
+using System.Diagnostics;
+using Flotilla.Client;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Extensions.Locks;
+
+/// <summary>The records of one holder. <see cref="FlotillaLockHandle"/> says what they are for.</summary>
+/// <param name="Lease">The key of the lease.</param>
+/// <param name="Fence">The key of the fence; null for a reader.</param>
+internal sealed record Seat(string Lease, string? Fence);
+
+/// <summary>
+/// The records of locks, and single attempts to take them. Those of one name are in a folder, <c>PREFIX{TAG}NAME/</c>: <c>lock</c>,
+/// <c>seat-N</c>, <c>writer</c> or <c>reader-ID</c>, and the fences, such as <c>fence-of-lock</c>.
+/// </summary>
+internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, TimeSpan Lease, ILogger Logger)
+{
+    /// <summary>The folder of a record.</summary>
+    public static string FolderOfKey(string key) => key[..(key.LastIndexOf('/') + 1)];
+
+    /// <summary>The folder of a name. Its hash tag is that of the name, or the whole name if it has none.</summary>
+    public string FolderOf(string name)
+    {
+        ArgumentException.ThrowIfNullOrEmpty(name);
+        var open = name.IndexOf('{', StringComparison.Ordinal);
+        var close = name.IndexOf('}', open + 1);
+        var tag = open >= 0 && close > open + 1 ? name[(open + 1)..close] : name;
+        return tag[0] != '}'
+            ? $"{Prefix}{{{tag}}}{Uri.EscapeDataString(name)}/"
+            : throw new ArgumentException("The name of a lock can't begin with '}'.", nameof(name));
+    }
+
+    /// <summary>Takes the lease <paramref name="part"/> of a folder; null if it is taken.</summary>
+    public Task<FlotillaLockHandle?> TryTakeAsync(string folder, string part) =>
+        TryTakeAsync(new Seat(folder + part, $"{folder}fence-of-{part}"), folder + part);
+
+    /// <summary>Becomes a reader; null if there is a writer.</summary>
+    public Task<FlotillaLockHandle?> TryReadAsync(string folder) =>
+        TryTakeAsync(new Seat($"{folder}reader-{Guid.NewGuid():N}", Fence: null), folder + "writer");
+
+    /// <summary>Whether all readers have left.</summary>
+    public async Task<bool> HasNoReadersAsync(string folder, CancellationToken cancel) =>
+        !await Database.ScanAsync(folder + "reader-", cancel).AnyAsync(cancel);
+
+    /// <summary>Takes one of a semaphore's seats; null if all are taken.</summary>
+    public async Task<FlotillaLockHandle?> TrySitAsync(string folder, int seats)
+    {
+        var taken = await Database.ScanAsync(folder + "seat-").Select(static seat => seat.Key.ToString()).ToHashSetAsync();
+
+        // From a random place, so that processes that come together try different seats.
+        var first = Random.Shared.NextInt64(seats);
+        for (var i = 0; i < seats; i++)
+        {
+            var part = $"seat-{(first + i) % seats}";
+            if (!taken.Contains(folder + part) && await TryTakeAsync(folder, part) is { } handle)
+            {
+                return handle;
+            }
+        }
+
+        return null;
+    }
+
+    /// <summary>Takes a seat unless a record exists. Can't be cancelled, since that could leave a lease without a holder.</summary>
+    private async Task<FlotillaLockHandle?> TryTakeAsync(Seat seat, string unless)
+    {
+        FlotillaBytes holder = $"{Environment.MachineName} process {Environment.ProcessId} {Guid.NewGuid():N}";
+        var batch = new AtomicBatch().CheckAbsent(unless).Put(seat.Lease, holder, Lease);
+        var sentAt = Stopwatch.GetTimestamp();
+        var result = await Database.CommitAsync(seat.Fence is null ? batch : batch.Put(seat.Fence, holder));
+        if (!result.Committed)
+        {
+            return null;
+        }
+
+        var handle = new FlotillaLockHandle(this, seat, holder, result.Version, sentAt);
+        if (!handle.HandleLostToken.IsCancellationRequested)
+        {
+            return handle;
+        }
+
+        // The answer took longer than the lease. The release or the expiry wakes the waiters, this one too.
+        await handle.DisposeAsync();
+        return null;
+    }
+}

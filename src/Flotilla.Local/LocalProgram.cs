@@ -1,0 +1,19 @@
+using System.Runtime.InteropServices;
+
+namespace Flotilla.Local;
+
+/// <summary>The <c>flotilla</c> program that comes with this package.</summary>
+internal static class LocalProgram
+{
+    /// <summary>The <c>dotnet</c> command of the runtime that runs this process, or the one in the path.</summary>
+    public static string Host =>
+        Path.GetFullPath("../../../dotnet", RuntimeEnvironment.GetRuntimeDirectory()) is var own && File.Exists(own) ? own : "dotnet";
+
+    /// <summary>The program's assembly. The build has written its path into the application's <c>runtimeconfig.json</c>.</summary>
+    public static string Assembly => !OperatingSystem.IsLinux()
+        ? throw new PlatformNotSupportedException("Flotilla's nodes run on Linux only. Use WSL or a dev container.")
+        : AppContext.GetData("Flotilla.Program") is string path && File.Exists(path)
+            ? Path.GetFullPath(path)
+            : throw new FileNotFoundException(
+                "The server of the package Flotilla.Local is missing. Restore and build this project on the machine that runs it.");
+}

@@ -1,0 +1,73 @@
+using Flotilla.Client;
+using Flotilla.Extensions;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Options;
+using Orleans.Configuration;
+using Orleans.Messaging;
+using Orleans.Providers;
+using Orleans.Runtime.Hosting;
+using Orleans.Serialization.Serializers;
+using Orleans.Storage;
+
+namespace Flotilla.Orleans;
+
+/// <summary>
+/// Puts Orleans on Flotilla. <c>connection</c> is as in <see cref="FlotillaServices"/>. The records are under <c>orleans/</c>, by the
+/// service id and the cluster id.
+/// </summary>
+public static class FlotillaOrleans
+{
+    /// <summary>Uses Flotilla for membership, the default grain storage, and reminders.</summary>
+    public static ISiloBuilder UseFlotilla(this ISiloBuilder silo, string connection = FlotillaServices.Name) =>
+        silo.UseFlotillaClustering(connection).AddFlotillaGrainStorage(connection: connection).UseFlotillaReminders(connection);
+
+    /// <summary>Keeps the membership table in Flotilla.</summary>
+    public static ISiloBuilder UseFlotillaClustering(this ISiloBuilder silo, string connection = FlotillaServices.Name)
+    {
+        AddMembership(silo.Services, connection);
+        return silo;
+    }
+
+    /// <summary>Finds the silos in the membership table.</summary>
+    public static IClientBuilder UseFlotillaClustering(this IClientBuilder client, string connection = FlotillaServices.Name)
+    {
+        AddMembership(client.Services, connection).AddSingleton<IGatewayListProvider, Gateways>();
+        return client;
+    }
+
+    /// <summary>Keeps the state of grains in Flotilla.</summary>
+    /// <param name="silo">The silo.</param>
+    /// <param name="name">The name by which grains choose this storage.</param>
+    /// <param name="serializer">How to store a state. Default: the silo's, which writes JSON.</param>
+    /// <param name="connection">The connection string or its name.</param>
+    public static ISiloBuilder AddFlotillaGrainStorage(
+        this ISiloBuilder silo,
+        string name = ProviderConstants.DEFAULT_STORAGE_PROVIDER_NAME,
+        IGrainStorageSerializer? serializer = null,
+        string connection = FlotillaServices.Name)
+    {
+        silo.Services.AddFlotilla(connection).NeedsOrder("grain storage").Services.AddGrainStorage(name, (provider, _) => new GrainStorage(
+            provider.GetRequiredService<IFlotillaDatabase>(),
+            $"{Service(provider)}grains/{Keys.Part(name)}/",
+            serializer ?? provider.GetRequiredService<IGrainStorageSerializer>(),
+            provider.GetRequiredService<IActivatorProvider>()));
+        return silo;
+    }
+
+    /// <summary>Keeps reminders in Flotilla.</summary>
+    public static ISiloBuilder UseFlotillaReminders(this ISiloBuilder silo, string connection = FlotillaServices.Name)
+    {
+        silo.AddReminders().Services.AddFlotilla(connection).NeedsOrder("reminders").Services.AddSingleton<IReminderTable>(
+            static provider => new ReminderTable(provider.GetRequiredService<IFlotillaDatabase>(), $"{Service(provider)}reminders/"));
+        return silo;
+    }
+
+    private static IServiceCollection AddMembership(IServiceCollection services, string connection) =>
+        services.AddFlotilla(connection).NeedsOrder("Orleans' membership").Services.AddSingleton<IMembershipTable>(
+            static provider => new MembershipTable(
+                provider.GetRequiredService<IFlotillaDatabase>(), $"{Service(provider)}clusters/", Ids(provider).ClusterId));
+
+    private static ClusterOptions Ids(IServiceProvider provider) => provider.GetRequiredService<IOptions<ClusterOptions>>().Value;
+
+    private static string Service(IServiceProvider provider) => $"orleans/{Keys.Part(Ids(provider).ServiceId)}/";
+}

@@ -1,0 +1,71 @@
+using Flotilla.Client;
+
+namespace Flotilla.Orleans;
+
+/// <summary>
+/// Keeps each reminder in a record, whose version is the ETag. Keys begin with the grain's hash in hex, so that a silo reads little more
+/// than its own part of the ring.
+/// </summary>
+internal sealed class ReminderTable(IFlotillaDatabase database, string prefix) : IReminderTable
+{
+    /// <inheritdoc/>
+    public async Task<ReminderEntry?> ReadRow(GrainId grainId, string reminderName) =>
+        await database.GetAsync(KeyOf(grainId, reminderName)) is { } record ? EntryOf(record) : null;
+
+    /// <inheritdoc/>
+    public async Task<ReminderTableData> ReadRows(GrainId grainId) => new(await ReadAsync(FolderOf(grainId)).ToListAsync());
+
+    /// <summary>
+    /// Reads the reminders whose grains have a hash above <paramref name="begin"/> and up to <paramref name="end"/>, on a ring. If both
+    /// are equal, that is all of them.
+    /// </summary>
+    public async Task<ReminderTableData> ReadRows(uint begin, uint end)
+    {
+        var digits = Enumerable.Range(0, 16)
+            .Where(digit => begin < end ? digit >= begin >> 28 && digit <= end >> 28 : digit >= begin >> 28 || digit <= end >> 28);
+        return new ReminderTableData(await digits.ToAsyncEnumerable().SelectMany(digit => ReadAsync($"{prefix}{digit:x}"))
+            .Where(entry => entry.GrainId.GetUniformHashCode() is var hash
+                && (begin < end ? hash > begin && hash <= end : hash > begin || hash <= end))
+            .ToListAsync());
+    }
+
+    /// <inheritdoc/>
+    public async Task<string?> UpsertRow(ReminderEntry entry)
+    {
+        var (type, key) = (entry.GrainId.Type.Value.AsSpan().ToArray(), entry.GrainId.Key.AsSpan().ToArray());
+        var stored = new ReminderDocument(type, key, entry.ReminderName, entry.StartAt, entry.Period);
+        return (await database.PutAsync(KeyOf(entry.GrainId, entry.ReminderName), stored, Documents.Default.ReminderDocument)).ToString();
+    }
+
+    /// <inheritdoc/>
+    public async Task<bool> RemoveRow(GrainId grainId, string reminderName, string eTag) =>
+        RecordVersion.TryParse(eTag, out var version) && await database.TryDeleteAsync(KeyOf(grainId, reminderName), version);
+
+    /// <inheritdoc/>
+    public async Task TestOnlyClearTable()
+    {
+        await foreach (var record in database.ScanAsync(prefix))
+        {
+            await database.DeleteAsync(record.Key);
+        }
+    }
+
+    private static ReminderEntry EntryOf(FlotillaRecord record)
+    {
+        var stored = record.Value.As(Documents.Default.ReminderDocument)!;
+        return new ReminderEntry
+        {
+            GrainId = GrainId.Create(new GrainType(stored.GrainType), new IdSpan(stored.GrainKey)),
+            ReminderName = stored.Name,
+            StartAt = stored.StartAt,
+            Period = stored.Period,
+            ETag = record.Version.ToString(),
+        };
+    }
+
+    private IAsyncEnumerable<ReminderEntry> ReadAsync(string start) => database.ScanAsync(start).Select(EntryOf);
+
+    private string FolderOf(GrainId grain) => $"{prefix}{grain.GetUniformHashCode():x8}/{Keys.Of(grain)}/";
+
+    private string KeyOf(GrainId grain, string name) => FolderOf(grain) + Keys.Part(name);
+}

@@ -1,0 +1,64 @@
+using System.Collections.Concurrent;
+using System.Diagnostics;
+
+namespace Flotilla.Apps;
+
+/// <summary>A process of this program, as a test sees it.</summary>
+public sealed class App : IDisposable
+{
+    private readonly Process _process;
+    private readonly ConcurrentQueue<string> _errors = new();
+    private readonly ConcurrentQueue<string> _lines = new();
+
+    public App(params string[] arguments)
+    {
+        _process = Process.Start(new ProcessStartInfo("dotnet", [typeof(App).Assembly.Location, .. arguments])
+        {
+            RedirectStandardInput = true,
+            RedirectStandardOutput = true,
+            RedirectStandardError = true,
+            UseShellExecute = false,
+        })!;
+        _process.OutputDataReceived += (_, line) => Hear(_lines, line.Data);
+        _process.ErrorDataReceived += (_, line) => Hear(_errors, line.Data);
+        _process.BeginOutputReadLine();
+        _process.BeginErrorReadLine();
+    }
+
+    public int Id => _process.Id;
+
+    /// <summary>What it has printed. Throws if it has ended with an error.</summary>
+    public IReadOnlyList<string> Lines => _process.HasExited && !_errors.IsEmpty
+        ? throw new InvalidOperationException(string.Join('\n', _errors))
+        : [.. _lines];
+
+    public void Tell(string line) => _process.StandardInput.WriteLine(line);
+
+    /// <summary>Sends a signal, such as STOP or CONT.</summary>
+    public async Task SignalAsync(string signal)
+    {
+        using var kill = Process.Start("sh", ["-c", $"kill -{signal} {Id}"]);
+        await kill.WaitForExitAsync();
+    }
+
+    /// <summary>Kills it, and reads all that it has printed.</summary>
+    public Task KillAsync()
+    {
+        _process.Kill();
+        return _process.WaitForExitAsync();
+    }
+
+    public void Dispose()
+    {
+        _process.Kill();
+        _process.Dispose();
+    }
+
+    private static void Hear(ConcurrentQueue<string> into, string? line)
+    {
+        if (line is not null)
+        {
+            into.Enqueue(line);
+        }
+    }
+}

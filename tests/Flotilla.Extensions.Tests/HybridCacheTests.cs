@@ -1,0 +1,181 @@
+using System.Text.Json.Nodes;
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
+using Flotilla.Extensions.Caching;
+using Flotilla.Local;
+using Flotilla.Testing;
+using Microsoft.Extensions.Caching.Hybrid;
+using Microsoft.Extensions.Caching.Memory;
+using Microsoft.Extensions.DependencyInjection;
+using ZiggyCreatures.Caching.Fusion;
+
+namespace Flotilla.Extensions.Tests;
+
+/// <summary>Local copies in several applications. Entries last an hour, so only the backplane ends a copy.</summary>
+public sealed class HybridCacheTests(SharedCluster shared)
+{
+    private static readonly FusionCacheEntryOptions Local = new(TimeSpan.FromHours(1))
+    {
+        SkipDistributedCacheRead = true,
+        SkipDistributedCacheWrite = true,
+    };
+
+    private readonly string _own = SharedCluster.NewPrefix();
+
+    [Theory]
+    [InlineData(null)]
+    [InlineData("shop:")]
+    public async Task Others_see_a_write_a_removal_a_removed_tag_and_a_clear(string? keyPrefix)
+    {
+        await using ServiceProvider first = App(keyPrefix: keyPrefix), second = App(keyPrefix: keyPrefix);
+        HybridCache writer = first.GetRequiredService<HybridCache>(), reader = second.GetRequiredService<HybridCache>();
+        var made = 0;
+        async Task<string> ReadAsync() => await reader.GetOrCreateAsync("a", _ => ValueTask.FromResult($"made {++made}"), tags: ["tag"]);
+        Task SeesAsync(string value) => Eventually.IsTrueAsync(async () => await ReadAsync() == value, value);
+
+        await SeesAsync("made 1");
+        await writer.SetAsync("a", "written");
+        await SeesAsync("written");
+        await writer.RemoveAsync("a");
+        await SeesAsync("made 2");
+        await writer.RemoveByTagAsync("tag");
+        await SeesAsync("made 3");
+        await Fusion(first).ClearAsync(allowFailSafe: false);
+        await SeesAsync("made 4");
+        await Fusion(first).ClearAsync(allowFailSafe: true);
+        await SeesAsync("made 5");
+    }
+
+    [Fact]
+    public async Task A_change_by_hand_counts_and_an_own_write_or_a_new_expiry_does_not()
+    {
+        await using var app = App();
+        var cache = Fusion(app);
+        await cache.SetAsync("a", "first");
+        var record = await shared.Database.ScanAsync(_own).SingleAsync();
+        Assert.Equal($"{_own}v2/a", record.Key.ToString());
+        await shared.Database.PutAsync(record.Key, record.Value, TimeSpan.FromHours(2));
+
+        // The changes of one shard arrive in order. The hash tag gives this entry the slot of the other one.
+        var beside = $"{{{record.Key}}}";
+        await cache.SetAsync(beside, "x", Local);
+        await shared.Database.PutAsync($"{_own}v2/{beside}", "y");
+        await Eventually.IsTrueAsync(() => !cache.TryGet<string>(beside, Local).HasValue, "the changes have arrived");
+        Assert.Equal("first", await cache.GetOrDefaultAsync<string>("a", options: Local));
+
+        await shared.Database.PutAsync(record.Key, record.Value.ToString().Replace("first", "by hand", StringComparison.Ordinal));
+        await SeesAsync(cache, "by hand");
+        await shared.Database.DeleteAsync(record.Key);
+        await SeesAsync(cache, null);
+    }
+
+    [Fact]
+    public async Task An_entry_that_skips_the_shared_cache_is_announced_by_a_record_that_expires()
+    {
+        await using ServiceProvider first = App(), second = App();
+        var (writer, reader) = (Fusion(first), Fusion(second));
+        await reader.SetAsync("a", "old", Local.Duplicate().SetSkipBackplaneNotifications(true));
+        await writer.SetAsync("a", "new", Local);
+        await SeesAsync(reader, null);
+        await Eventually.IsTrueAsync(async () => !await shared.Database.ScanAsync(_own).AnyAsync(), "the announcement has expired");
+        Assert.Equal("new", await writer.GetOrDefaultAsync<string>("a"));
+    }
+
+    [Fact]
+    public async Task Readers_that_race_with_writers_end_with_the_last_value()
+    {
+        await using ServiceProvider first = App(), second = App();
+        IFusionCache[] caches = [Fusion(first), Fusion(second)];
+        await Task.WhenAll(Enumerable.Range(0, 40).Select(static number => $"{number}").Select(async key =>
+        {
+            await Task.WhenAll(Enumerable.Range(0, 8).Select(i => Task.Run(async () =>
+            {
+                for (var round = 0; round < 10; round++)
+                {
+                    await (i < 4 ? caches[i % 2].SetAsync(key, $"{i}.{round}").AsTask() : caches[i % 2].TryGetAsync<string>(key).AsTask());
+                }
+            })));
+            var stored = JsonNode.Parse((await shared.Database.GetStringAsync($"{_own}v2/{key}"))!)!["Value"]!.GetValue<string>();
+            await Task.WhenAll(caches.Select(cache => SeesAsync(cache, stored, key)));
+        }));
+    }
+
+    [Fact]
+    public async Task A_process_that_hears_nothing_drops_its_copies()
+    {
+        using var balancer = new Balancer(shared.Cluster.Nodes[0].Address);
+        await using var app = App($"{balancer.Address},directRouting=false");
+        var cache = Fusion(app);
+        await cache.SetAsync("a", "old");
+        await SeesAsync(cache, "old");
+        balancer.Stop();
+        await Eventually.IsTrueAsync(() => !cache.TryGet<string>("a", Local).HasValue, "the copy is gone");
+    }
+
+    [Fact]
+    public async Task After_a_watch_has_lost_its_cursor_all_copies_go_and_changes_count_again()
+    {
+        await using var cluster = await FlotillaCluster.StartAsync(nodes: 1);
+        await using ServiceProvider first = App(cluster.ConnectionString), second = App(cluster.ConnectionString);
+        var (writer, reader) = (Fusion(first), Fusion(second));
+        await reader.SetAsync("a", "old", Local.Duplicate().SetSkipBackplaneNotifications(true));
+        Assert.Equal(CallOutcome.Ok, (await cluster.Database.Client.RenewVersionsAsync(0, TimeSpan.FromSeconds(1))).Outcome);
+        await SeesAsync(reader, null);
+        await writer.SetAsync("a", "1");
+        await SeesAsync(reader, "1");
+        await writer.SetAsync("a", "2");
+        await SeesAsync(reader, "2");
+    }
+
+    [Theory]
+    [InlineData("read old, hear new, store", true)]
+    [InlineData("begin, hear new, wait, read old, store", true)]
+    [InlineData("begin, miss, wait, read old, store", true)]
+    [InlineData("read old, miss, store", true)]
+    [InlineData("read old, write new, hear new, store", true)]
+    [InlineData("write new, store, hear new", false)]
+    [InlineData("hear new, wait, begin, read new, store", false)]
+    [InlineData("read old, wait, write new, store, hear new", false)]
+    public void A_copy_that_is_stored_after_its_change_is_dropped_by_the_next_sweep(string story, bool isDropped)
+    {
+        var (now, began) = (10_000L, 10_000L);
+        using var copies = new LocalCopies(() => now);
+        foreach (var step in story.Split(", ").Select(static step => step.Split(' ')))
+        {
+            now += step[0] == "wait" ? 2 * LocalCopies.DoubtMs : 1;
+            var digest = ValueDigest.Of(((FlotillaBytes)step[^1]).Memory.Span);
+            switch (step[0])
+            {
+                case "begin": began = now; break;
+                case "read": copies.Saw("a", digest, began); break;
+                case "write": copies.Saw("a", digest, now); break;
+                case "store": copies.Memory.Set("a", 1); break;
+                case "miss": copies.DoubtAll(); break;
+                case "hear" when copies.Heard("a", digest): copies.Memory.Remove("a"); break;
+                default: break;
+            }
+        }
+
+        copies.Sweep();
+        Assert.Equal(isDropped, !copies.Memory.TryGetValue("a", out _));
+
+        // The doubt ends.
+        now += 2 * LocalCopies.DoubtMs;
+        copies.Sweep();
+        copies.Memory.Set("a", 1);
+        copies.Sweep();
+        Assert.Equal(1, copies.Memory.Count);
+    }
+
+    private static IFusionCache Fusion(ServiceProvider app) => app.GetRequiredService<IFusionCache>();
+
+    private static Task SeesAsync(IFusionCache cache, string? value, string key = "a") =>
+        Eventually.IsTrueAsync(async () => await cache.GetOrDefaultAsync<string>(key) == value, $"the cache has '{value}'");
+
+    private ServiceProvider App(string? connection = null, string? keyPrefix = null) => SharedCluster.App(
+        connection ?? shared.Cluster.ConnectionString,
+        flotilla => flotilla.WithHybridCache(
+            fusion => (keyPrefix is null ? fusion : fusion.WithCacheKeyPrefix(keyPrefix))
+                .WithDefaultEntryOptions(static entry => entry.Duration = TimeSpan.FromHours(1)),
+            _own));
+}

@@ -1,0 +1,163 @@
+using Flotilla.Client;
+using Flotilla.Extensions.Locks;
+using Flotilla.Testing;
+using Medallion.Threading;
+
+namespace Flotilla.Extensions.Tests;
+
+/// <summary>Locks, semaphores and elections. Each <see cref="FlotillaLocks"/> stands for a process.</summary>
+public sealed class LockTests(SharedCluster shared)
+{
+    private static readonly TimeSpan Moment = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan Short = TimeSpan.FromSeconds(3);
+
+    private readonly string _own = SharedCluster.NewPrefix();
+
+    [Theory]
+    [InlineData("plain", "{plain}x")]
+    [InlineData("{ann}orders/2026", "{ann}x")]
+    [InlineData("a/b é}{", "{a/b é}x")]
+    public async Task A_lock_has_one_holder_and_a_fence_that_ends_with_it(string name, string key)
+    {
+        using FlotillaLocks first = Locks(), second = Locks();
+        var handle = await first.AcquireAsync(name);
+        Assert.Null(await second.TryAcquireAsync(name));
+        Assert.Null(await first.TryAcquireAsync(name, Moment));
+        await Assert.ThrowsAsync<TimeoutException>(() => second.AcquireAsync(name, Moment));
+        Assert.Contains($"process {Environment.ProcessId}", await second.HolderOfAsync(name), StringComparison.Ordinal);
+        Assert.True(await WritesAsync(handle, key));
+
+        var waiting = second.AcquireAsync(name);
+        await handle.DisposeAsync();
+        await using (var next = await waiting)
+        {
+            Assert.True(next.FencingToken > handle.FencingToken);
+            Assert.False(await WritesAsync(handle, key));
+            Assert.False(handle.HandleLostToken.IsCancellationRequested);
+        }
+
+        Assert.Empty(await shared.Database.ScanAsync(_own).ToListAsync());
+    }
+
+    [Fact]
+    public async Task Renewal_keeps_the_token_and_notices_a_deleted_lease()
+    {
+        using FlotillaLocks first = Locks(lease: Short), second = Locks();
+        await using var handle = await first.AcquireAsync("a");
+        var lease = $"{_own}{{a}}a/lock";
+        await Eventually.IsTrueAsync(async () => (await shared.Database.GetAsync(lease))?.Version != handle.FencingToken, "a renewal");
+        Assert.True(await WritesAsync(handle, "{a}x"));
+
+        await shared.Database.DeleteAsync(lease);
+        await using var next = await second.AcquireAsync("a");
+        Assert.False(await WritesAsync(handle, "{a}x"));
+        await Eventually.IsTrueAsync(() => handle.HandleLostToken.IsCancellationRequested, "the first holder knows");
+        await handle.DisposeAsync();
+        Assert.Null(await first.TryAcquireAsync("a"));
+        Assert.True(await WritesAsync(next, "{a}x"));
+    }
+
+    [Fact]
+    public async Task A_holder_that_is_cut_off_knows_it_before_the_next_one_begins()
+    {
+        using var balancer = new Balancer(shared.Cluster.Nodes[0].Address);
+        using var cutOff = FlotillaDatabase.Connect($"{balancer.Address},directRouting=false");
+        using FlotillaLocks first = Locks(cutOff, Short), second = Locks();
+        var handle = await first.AcquireAsync("a");
+        balancer.Stop();
+        await using var next = await second.AcquireAsync("a");
+        Assert.True(handle.HandleLostToken.IsCancellationRequested);
+    }
+
+    [Fact]
+    public async Task More_waiters_than_a_node_has_watches_share_one_and_all_get_their_turn()
+    {
+        using FlotillaLocks first = Locks(), second = Locks();
+        var held = await Task.WhenAll(Enumerable.Range(0, 300).Select(i => first.AcquireAsync($"{i}")));
+        var waiting = Enumerable.Range(0, 600).Select(async i => await (await second.AcquireAsync($"{i % 300}")).DisposeAsync()).ToList();
+        await Task.WhenAll(held.Select(static handle => handle.DisposeAsync().AsTask()));
+        await Task.WhenAll(waiting);
+        Assert.Empty(await shared.Database.ScanAsync(_own).ToListAsync());
+    }
+
+    [Fact]
+    public async Task A_cancelled_caller_leaves_no_lock_behind()
+    {
+        using var locks = Locks(lease: TimeSpan.FromHours(1));
+        for (var i = 0; i < 30; i++)
+        {
+            using var cancel = new CancellationTokenSource();
+            var taking = locks.AcquireAsync($"{i}", cancel: cancel.Token);
+            await cancel.CancelAsync();
+            await ((Task)taking).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
+            await (taking.IsCanceled ? default : (await taking).DisposeAsync());
+            await (await locks.AcquireAsync($"{i}", TimeSpan.FromMinutes(1))).DisposeAsync();
+        }
+
+        await using var held = await locks.AcquireAsync("held");
+        var waiting = locks.AcquireAsync("held");
+        locks.Dispose();
+        await Assert.ThrowsAsync<ObjectDisposedException>(() => waiting);
+    }
+
+    [Fact]
+    public async Task A_semaphore_admits_its_count()
+    {
+        using FlotillaLocks first = Locks(), second = Locks();
+        var tries = Enumerable.Range(0, 10).Select(i => (i < 5 ? first : second).TryAcquireSemaphoreAsync("a", 3).AsTask());
+        var held = (await Task.WhenAll(tries)).OfType<IDistributedSynchronizationHandle>().ToList();
+        Assert.Equal(3, held.Count);
+        var waiting = second.AcquireSemaphoreAsync("a", 3).AsTask();
+        await held[0].DisposeAsync();
+        held[0] = await waiting;
+        Assert.Null(await first.TryAcquireSemaphoreAsync("a", 3, Moment));
+        held.ForEach(static handle => handle.Dispose());
+    }
+
+    [Fact]
+    public async Task A_writer_waits_for_readers_and_keeps_new_ones_out()
+    {
+        using FlotillaLocks first = Locks(), second = Locks();
+        var readers = new[] { await first.AcquireReadLockAsync("a"), await second.AcquireReadLockAsync("a") };
+        Assert.Throws<InvalidOperationException>(((FlotillaLockHandle)readers[0]).Fenced);
+        Assert.Null(await second.TryAcquireWriteLockAsync("a"));
+        await (await first.TryAcquireReadLockAsync("a"))!.DisposeAsync();
+
+        var writing = second.AcquireWriteLockAsync("a").AsTask();
+        await Eventually.IsTrueAsync(async () => await shared.Database.GetAsync($"{_own}{{a}}a/writer") is not null, "the writer waits");
+        Assert.Null(await first.TryAcquireReadLockAsync("a"));
+        await readers[0].DisposeAsync();
+        Assert.False(writing.IsCompleted);
+        await readers[1].DisposeAsync();
+        var writer = await writing;
+        var reading = Task.WhenAll(first.AcquireReadLockAsync("a").AsTask(), first.AcquireReadLockAsync("a").AsTask());
+        Assert.True(await WritesAsync((FlotillaLockHandle)writer, "{a}x"));
+        Assert.False(reading.IsCompleted);
+        await writer.DisposeAsync();
+        Array.ForEach(await reading, static handle => handle.Dispose());
+    }
+
+    [Fact]
+    public async Task A_leader_that_loses_its_lock_is_cancelled_and_stands_again()
+    {
+        using var locks = Locks(lease: Short);
+        var terms = new List<RecordVersion>();
+        await locks.LeadAsync("a", async (handle, cancel) =>
+        {
+            terms.Add(handle.FencingToken);
+            if (terms.Count == 1)
+            {
+                await shared.Database.DeleteAsync($"{_own}{{a}}a/lock", CancellationToken.None);
+                await Task.Delay(Timeout.InfiniteTimeSpan, cancel);
+            }
+        });
+        Assert.True(terms[1] > terms[0]);
+        Assert.Null(await locks.HolderOfAsync("a"));
+    }
+
+    private FlotillaLocks Locks(IFlotillaDatabase? database = null, TimeSpan? lease = null) =>
+        new(database ?? shared.Database, new FlotillaLockOptions { Prefix = _own, Lease = lease ?? TimeSpan.FromHours(1) });
+
+    private async Task<bool> WritesAsync(FlotillaLockHandle handle, string key) =>
+        (await shared.Database.CommitAsync(handle.Fenced().Put(key, "x"))).Committed;
+}

@@ -38,3 +38,16 @@ internal sealed class FlotillaHttpConnection(FlotillaClient client) : IConnectio
 
     public void Dispose() => client.Dispose();
 }
+
+/// <summary>Flotilla as an application uses it: all callers share one connection with its defaults. Failures end the program.</summary>
+internal sealed class FlotillaDatabaseConnection(FlotillaDatabase database) : IConnection
+{
+    public async Task<bool> PutAsync(byte[] key, byte[] value) => await database.PutAsync(key, value) != RecordVersion.None;
+
+    public async Task<bool> GetAsync(byte[] key) => await database.GetAsync(key) is not null;
+
+    public async Task<bool> LoadAsync(IReadOnlyList<byte[]> keys, byte[] value) =>
+        (await Task.WhenAll(keys.Select(key => PutAsync(key, value)))).All(static isDone => isDone);
+
+    public void Dispose() => database.Dispose();
+}

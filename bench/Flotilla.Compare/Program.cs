@@ -123,6 +123,15 @@ async Task<IConnection[]> ConnectAsync(int count)
                 MaxIdleConnections = count + 8,
             });
             return [.. each.Select(_ => new FlotillaHttpConnection(client))];
+        case "flotilla-client":
+            var plain = new FlotillaClient(new FlotillaClientOptions { Endpoints = endpoints });
+            return [.. each.Select(_ => new FlotillaHttpConnection(plain))];
+        case "flotilla-database":
+            var database = FlotillaDatabase.Connect(args[1]);
+            return [.. each.Select(_ => new FlotillaDatabaseConnection(database))];
+        case "stackexchange":
+            var redis = await StackExchange.Redis.ConnectionMultiplexer.ConnectAsync($"{endpoints[0]}");
+            return [.. each.Select(_ => new StackExchangeConnection(redis))];
         default:
             var channels = RpcConnection.Channels(endpoints, count);
             return system is "flotilla" or "flotilla-leader"

@@ -26,6 +26,7 @@ if [ ! -e "$baseline/done" ] && git cat-file -e "$released" 2> /dev/null; then
     touch "$baseline/done"
 fi
 [ -e "$baseline/done" ] || echo "pack.sh: this checkout lacks the commit $released, so nothing is compared with that release" >&2
+git remote get-url origin > /dev/null 2>&1 || echo "pack.sh: git has no origin, so the packages name no repository" >&2
 
 rm -rf artifacts/packages
 for i in "${!projects[@]}"; do

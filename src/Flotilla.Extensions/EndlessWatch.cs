@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using Flotilla.Client;
 using Microsoft.Extensions.Logging;
 
@@ -26,14 +25,25 @@ internal sealed partial class EndlessWatch(
     private readonly CancellationTokenSource _closed = new();
     private readonly TaskCompletionSource _begun = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private long _heardAt;
+    private int _isStarted;
+    private volatile string? _failure;
+
+    /// <summary>Measures the silence.</summary>
+    public TimeProvider Time { get; init; } = TimeProvider.System;
+
+    /// <summary>Why changes do not arrive; null if they do, or the watch has not been started.</summary>
+    public string? Problem => IsSilent ? $"changes of {prefix} do not arrive{(_failure is { } code ? $" ({code})" : "")}" : null;
 
     /// <summary>Ends when the first watch has begun.</summary>
     public Task Begun => _begun.Task;
 
+    private bool IsSilent => Volatile.Read(ref _isStarted) == 1 && Time.GetElapsedTime(Volatile.Read(ref _heardAt)) > LongestSilence;
+
     /// <summary>Starts the watch, unless it has been started. Thread-safe.</summary>
     public void Start()
     {
-        if (Interlocked.CompareExchange(ref _heardAt, Stopwatch.GetTimestamp(), 0) == 0)
+        Interlocked.CompareExchange(ref _heardAt, Time.GetTimestamp(), 0);
+        if (Interlocked.Exchange(ref _isStarted, 1) == 0)
         {
             Detached.Start(WatchAsync);
             Detached.Start(NoticeSilenceAsync);
@@ -45,7 +55,6 @@ internal sealed partial class EndlessWatch(
 
     private async Task WatchAsync()
     {
-        string? told = null;
         while (!_closed.IsCancellationRequested)
         {
             var hasBegun = false;
@@ -55,7 +64,7 @@ internal sealed partial class EndlessWatch(
                 {
                     if (!hasBegun)
                     {
-                        (hasBegun, told) = (true, null);
+                        (hasBegun, _failure) = (true, null);
                         missed();
                         _begun.TrySetResult();
                     }
@@ -66,9 +75,9 @@ internal sealed partial class EndlessWatch(
             catch (Exception failure)
             {
                 var reason = (failure as FlotillaException)?.Code ?? failure.GetType().Name;
-                if (!_closed.IsCancellationRequested && reason != told)
+                if (!_closed.IsCancellationRequested && reason != _failure)
                 {
-                    told = reason;
+                    _failure = reason;
                     LogEnded(logger(), prefix, failure.Message);
                 }
             }
@@ -81,7 +90,7 @@ internal sealed partial class EndlessWatch(
     {
         if (change.Kind == FlotillaChangeKind.Heartbeat)
         {
-            Volatile.Write(ref _heardAt, Stopwatch.GetTimestamp());
+            Volatile.Write(ref _heardAt, Time.GetTimestamp());
         }
         else if (change.Kind != FlotillaChangeKind.Stalled)
         {
@@ -94,7 +103,7 @@ internal sealed partial class EndlessWatch(
         var wasSilent = false;
         while (!_closed.IsCancellationRequested)
         {
-            var isSilent = Stopwatch.GetElapsedTime(Volatile.Read(ref _heardAt)) > LongestSilence;
+            var isSilent = IsSilent;
             if (isSilent)
             {
                 missed();

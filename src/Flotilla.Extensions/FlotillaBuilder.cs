@@ -1,4 +1,3 @@
-using System.Collections.Immutable;
 using Flotilla.Client;
 using Flotilla.Extensions.Caching;
 using Flotilla.Extensions.Locks;
@@ -31,7 +30,7 @@ public sealed class FlotillaBuilder
     {
         Services.AddSingleton<IBufferDistributedCache>(provider => NewCache(provider, prefix));
         Services.AddSingleton<IDistributedCache>(static provider => provider.GetRequiredService<IBufferDistributedCache>());
-        return NeedsOrder("sliding expiry");
+        return Keeps(prefix).NeedsOrder("sliding expiry");
     }
 
     /// <summary>
@@ -55,26 +54,35 @@ public sealed class FlotillaBuilder
         ArgumentNullException.ThrowIfNull(fusion);
         var key = new object();
         FusionCacheOptions? options = null;
-        Services.AddKeyedSingleton(key, (provider, _) => new FlotillaBackplane(
-            Database(provider), prefix, provider.GetRequiredService<ILogger<FlotillaBackplane>>()));
+        Services.AddKeyedSingleton(key, (provider, _) =>
+        {
+            var backplane = new FlotillaBackplane(Database(provider), prefix, Time(provider), Logger<FlotillaBackplane>(provider));
+            _uses.Watches.Enqueue(backplane.Watch);
+            return backplane;
+        });
         FlotillaBackplane Of(IServiceProvider provider) => provider.GetRequiredKeyedService<FlotillaBackplane>(key);
         fusion
             .WithOptions(final => options = FlotillaBackplane.Prepare(final))
             .WithMemoryCache(provider => Of(provider).Copies.Memory)
-            .WithDistributedCache(provider => new SharedEntries(NewCache(provider, Of(provider).Entries), Of(provider).Copies))
+            .WithDistributedCache(provider => new SharedEntries(NewCache(provider, Of(provider).Entries), Of(provider)))
             .WithBackplane(Of)
-            .WithPostSetup((provider, cache) => Of(provider).Clears = new ClearTimes(cache, options!));
-        return NeedsOrder("the hybrid cache");
+            .WithPostSetup((provider, cache) => Of(provider).Tags = new FusionTags(cache, options!));
+        return Keeps(prefix).NeedsOrder("the hybrid cache");
     }
 
     /// <summary>Adds <see cref="FlotillaLocks"/>, also as the providers of DistributedLock.</summary>
     public FlotillaBuilder WithLocks(FlotillaLockOptions? options = null)
     {
-        Services.AddSingleton(provider => new FlotillaLocks(Database(provider), options, provider.GetService<ILogger<FlotillaLocks>>()));
+        Services.AddSingleton(provider =>
+        {
+            var locks = new FlotillaLocks(Database(provider), options, Logger<FlotillaLocks>(provider));
+            _uses.Watches.Enqueue(locks.Watch);
+            return locks;
+        });
         Services.AddSingleton<IDistributedLockProvider>(Locks);
         Services.AddSingleton<IDistributedSemaphoreProvider>(Locks);
         Services.AddSingleton<IDistributedReaderWriterLockProvider>(Locks);
-        return NeedsOrder("locks");
+        return Keeps((options ?? new FlotillaLockOptions()).Prefix).NeedsOrder("locks");
 
         static FlotillaLocks Locks(IServiceProvider provider) => provider.GetRequiredService<FlotillaLocks>();
     }
@@ -88,7 +96,7 @@ public sealed class FlotillaBuilder
         Services.AddDataProtection();
         Services.AddOptions<KeyManagementOptions>()
             .Configure<IFlotillaDatabase>((options, database) => options.XmlRepository = new FlotillaKeyRepository(database, prefix));
-        return this;
+        return Keeps(prefix);
     }
 
     /// <summary>Makes ASP.NET's output cache a shared one. The application still calls <c>UseOutputCache</c>.</summary>
@@ -96,7 +104,7 @@ public sealed class FlotillaBuilder
     {
         Services.AddOutputCache();
         Services.Replace(ServiceDescriptor.Singleton<IOutputCacheStore>(provider => new FlotillaOutputCache(Database(provider), prefix)));
-        return NeedsOrder("the output cache");
+        return Keeps(prefix).NeedsOrder("the output cache");
     }
 
     /// <summary>
@@ -106,26 +114,22 @@ public sealed class FlotillaBuilder
     /// <param name="use">What needs them, as the health check names it.</param>
     public FlotillaBuilder NeedsOrder(string use)
     {
-        _uses.NeedOrder(use);
+        _uses.Ordered.Enqueue(use);
         return this;
     }
 
     private static IFlotillaDatabase Database(IServiceProvider provider) => provider.GetRequiredService<IFlotillaDatabase>();
 
-    private static FlotillaCache NewCache(IServiceProvider provider, string prefix) => new(
-        Database(provider), prefix, provider.GetRequiredService<TimeProvider>(), provider.GetRequiredService<ILogger<FlotillaCache>>());
+    private static TimeProvider Time(IServiceProvider provider) => provider.GetRequiredService<TimeProvider>();
 
-    /// <summary>What an application uses its connection for.</summary>
-    internal sealed class Uses(string connection)
+    private static ILogger<T> Logger<T>(IServiceProvider provider) => provider.GetRequiredService<ILogger<T>>();
+
+    private static FlotillaCache NewCache(IServiceProvider provider, string prefix) =>
+        new(Database(provider), prefix, Time(provider), Logger<FlotillaCache>(provider));
+
+    private FlotillaBuilder Keeps(string prefix)
     {
-        private ImmutableSortedSet<string> _ordered = ImmutableSortedSet.Create<string>(StringComparer.Ordinal);
-
-        /// <summary>The connection string or its name.</summary>
-        public string Connection => connection;
-
-        /// <summary>The uses that need one order of all writes.</summary>
-        public IReadOnlyCollection<string> Ordered => _ordered;
-
-        public void NeedOrder(string use) => _ordered = _ordered.Add(use);
+        _uses.Prefixes.Enqueue(prefix);
+        return this;
     }
 }

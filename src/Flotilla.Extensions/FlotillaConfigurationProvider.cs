@@ -16,7 +16,6 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
 
     private readonly Source _source;
     private readonly FlotillaDatabase _database;
-    private readonly EndlessWatch _watch;
     private readonly CancellationTokenSource _closed = new();
     private readonly SemaphoreSlim _reading = new(1);
     private readonly Channel<bool> _due = Channel.CreateBounded<bool>(1);
@@ -25,9 +24,12 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     {
         _source = source;
         _database = FlotillaDatabase.Connect(source.ConnectionString);
-        _watch = new EndlessWatch(_database, source.Prefix, _ => ReadSoon(), ReadSoon, () => Logger);
+        Watch = new EndlessWatch(_database, source.Prefix, _ => ReadSoon(), ReadSoon, () => Logger);
         Detached.Start(FollowAsync);
     }
+
+    /// <summary>The watch of the settings.</summary>
+    public EndlessWatch Watch { get; }
 
     /// <summary>Set once the application has loggers.</summary>
     public ILogger Logger { get; set; } = NullLogger.Instance;
@@ -44,7 +46,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
             ReadSoon();
         }
 
-        _watch.Start();
+        Watch.Start();
     }
 
     /// <inheritdoc/>
@@ -52,7 +54,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     {
         _closed.Cancel();
         _due.Writer.TryComplete();
-        _watch.Dispose();
+        Watch.Dispose();
         _database.Dispose();
     }
 

@@ -11,7 +11,7 @@ namespace Flotilla.Extensions;
 
 /// <summary>
 /// Adds Flotilla to an application. <c>connection</c> is a name under <c>ConnectionStrings</c> in the configuration, or, if it contains a
-/// colon, the connection string itself.
+/// colon, the connection string itself. Null is the connection that was added before, or else the name <c>flotilla</c>.
 /// </summary>
 public static class FlotillaServices
 {
@@ -19,27 +19,27 @@ public static class FlotillaServices
     public const string Name = "flotilla";
 
     /// <inheritdoc cref="AddFlotilla(IServiceCollection, string)"/>
-    public static FlotillaBuilder AddFlotilla(this IHostApplicationBuilder builder, string connection = Name) =>
+    public static FlotillaBuilder AddFlotilla(this IHostApplicationBuilder builder, string? connection = null) =>
         builder.Services.AddFlotilla(connection);
 
     /// <summary>
     /// Adds <see cref="IFlotillaDatabase"/>, a health check, and traces and metrics for OpenTelemetry. An application has one
     /// database: more calls must name the same connection.
     /// </summary>
-    public static FlotillaBuilder AddFlotilla(this IServiceCollection services, string connection = Name)
+    public static FlotillaBuilder AddFlotilla(this IServiceCollection services, string? connection = null)
     {
-        ArgumentException.ThrowIfNullOrWhiteSpace(connection);
-        if (services.FirstOrDefault(static added => added.ServiceType == typeof(FlotillaBuilder.Uses))?.ImplementationInstance
-            is FlotillaBuilder.Uses earlier)
+        if (services.FirstOrDefault(static added => added.ServiceType == typeof(Uses))?.ImplementationInstance is Uses earlier)
         {
-            return earlier.Connection == connection ? new FlotillaBuilder(services, earlier) : throw new InvalidOperationException(
-                "AddFlotilla was called with two different connections. For a second cluster use FlotillaDatabase.Connect.");
+            return (connection ?? earlier.Connection) == earlier.Connection
+                ? new FlotillaBuilder(services, earlier)
+                : throw new InvalidOperationException(
+                    "AddFlotilla was called with two different connections. For a second cluster use FlotillaDatabase.Connect.");
         }
 
-        var uses = new FlotillaBuilder.Uses(connection);
+        var uses = new Uses(connection ?? Name);
         services.AddSingleton(uses).AddLogging().AddHostedService<FlotillaStart>();
         services.TryAddSingleton(TimeProvider.System);
-        services.TryAddSingleton(provider => Connect(provider.GetService<IConfiguration>(), connection));
+        services.TryAddSingleton(provider => Connect(provider.GetService<IConfiguration>(), uses.Connection));
         services.TryAddSingleton<IFlotillaDatabase>(static provider => provider.GetRequiredService<FlotillaDatabase>());
         services.AddHealthChecks().AddCheck<FlotillaHealthCheck>(Name, HealthStatus.Unhealthy, tags: [], TimeSpan.FromSeconds(5));
         services.ConfigureOpenTelemetryTracerProvider(static traces => traces.AddSource(FlotillaDatabase.TelemetryName));
@@ -52,14 +52,17 @@ public static class FlotillaServices
     /// <c>Shop:Title</c>.
     /// </summary>
     /// <param name="configuration">The configuration, such as <c>builder.Configuration</c>.</param>
-    /// <param name="connection">The connection string or its name.</param>
+    /// <param name="connection">The connection string, or its name in the settings that were added before.</param>
     /// <param name="prefix">The prefix of the records.</param>
     /// <param name="optional">Starts without the settings if they can't be read, and adds them later. Default false: throws.</param>
     public static IConfigurationBuilder AddFlotilla(
         this IConfigurationBuilder configuration, string connection = Name, string prefix = "config/", bool optional = false)
     {
         ArgumentException.ThrowIfNullOrWhiteSpace(connection);
-        var text = ConnectionString(configuration as IConfiguration, connection);
+
+        // A plain builder has no values until it is built.
+        using var built = configuration is IConfiguration ? null : configuration.Build() as ConfigurationRoot;
+        var text = ConnectionString(configuration as IConfiguration ?? built, connection);
         return configuration.Add(new FlotillaConfigurationProvider.Source(text, prefix, optional));
     }
 

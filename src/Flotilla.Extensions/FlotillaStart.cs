@@ -7,7 +7,7 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Extensions;
 
 /// <summary>Runs when the application starts.</summary>
-internal sealed class FlotillaStart(IServiceProvider services, FlotillaBuilder.Uses uses) : IHostedService
+internal sealed class FlotillaStart(IServiceProvider services, Uses uses) : IHostedService
 {
     /// <inheritdoc/>
     public Task StartAsync(CancellationToken cancellationToken)
@@ -20,7 +20,8 @@ internal sealed class FlotillaStart(IServiceProvider services, FlotillaBuilder.U
         foreach (var provider in root?.Providers.OfType<FlotillaConfigurationProvider>() ?? [])
         {
             provider.Logger = services.GetRequiredService<ILogger<FlotillaConfigurationProvider>>();
-            uses.NeedOrder("live configuration");
+            uses.Ordered.Enqueue("live configuration");
+            uses.Watches.Enqueue(provider.Watch);
         }
 
         return Task.CompletedTask;

@@ -18,18 +18,18 @@ namespace Flotilla.Orleans;
 public static class FlotillaOrleans
 {
     /// <summary>Uses Flotilla for membership, the default grain storage, and reminders.</summary>
-    public static ISiloBuilder UseFlotilla(this ISiloBuilder silo, string connection = FlotillaServices.Name) =>
+    public static ISiloBuilder UseFlotilla(this ISiloBuilder silo, string? connection = null) =>
         silo.UseFlotillaClustering(connection).AddFlotillaGrainStorage(connection: connection).UseFlotillaReminders(connection);
 
     /// <summary>Keeps the membership table in Flotilla.</summary>
-    public static ISiloBuilder UseFlotillaClustering(this ISiloBuilder silo, string connection = FlotillaServices.Name)
+    public static ISiloBuilder UseFlotillaClustering(this ISiloBuilder silo, string? connection = null)
     {
         AddMembership(silo.Services, connection);
         return silo;
     }
 
     /// <summary>Finds the silos in the membership table.</summary>
-    public static IClientBuilder UseFlotillaClustering(this IClientBuilder client, string connection = FlotillaServices.Name)
+    public static IClientBuilder UseFlotillaClustering(this IClientBuilder client, string? connection = null)
     {
         AddMembership(client.Services, connection).AddSingleton<IGatewayListProvider, Gateways>();
         return client;
@@ -44,7 +44,7 @@ public static class FlotillaOrleans
         this ISiloBuilder silo,
         string name = ProviderConstants.DEFAULT_STORAGE_PROVIDER_NAME,
         IGrainStorageSerializer? serializer = null,
-        string connection = FlotillaServices.Name)
+        string? connection = null)
     {
         silo.Services.AddFlotilla(connection).NeedsOrder("grain storage").Services.AddGrainStorage(name, (provider, _) => new GrainStorage(
             provider.GetRequiredService<IFlotillaDatabase>(),
@@ -55,14 +55,14 @@ public static class FlotillaOrleans
     }
 
     /// <summary>Keeps reminders in Flotilla.</summary>
-    public static ISiloBuilder UseFlotillaReminders(this ISiloBuilder silo, string connection = FlotillaServices.Name)
+    public static ISiloBuilder UseFlotillaReminders(this ISiloBuilder silo, string? connection = null)
     {
         silo.AddReminders().Services.AddFlotilla(connection).NeedsOrder("reminders").Services.AddSingleton<IReminderTable>(
             static provider => new ReminderTable(provider.GetRequiredService<IFlotillaDatabase>(), $"{Service(provider)}reminders/"));
         return silo;
     }
 
-    private static IServiceCollection AddMembership(IServiceCollection services, string connection) =>
+    private static IServiceCollection AddMembership(IServiceCollection services, string? connection) =>
         services.AddFlotilla(connection).NeedsOrder("Orleans' membership").Services.AddSingleton<IMembershipTable>(
             static provider => new MembershipTable(
                 provider.GetRequiredService<IFlotillaDatabase>(), $"{Service(provider)}clusters/", Ids(provider).ClusterId));

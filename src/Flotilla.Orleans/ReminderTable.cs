@@ -21,9 +21,13 @@ internal sealed class ReminderTable(IFlotillaDatabase database, string prefix) :
     /// </summary>
     public async Task<ReminderTableData> ReadRows(uint begin, uint end)
     {
-        var digits = Enumerable.Range(0, 16)
-            .Where(digit => begin < end ? digit >= begin >> 28 && digit <= end >> 28 : digit >= begin >> 28 || digit <= end >> 28);
-        return new ReminderTableData(await digits.ToAsyncEnumerable().SelectMany(digit => ReadAsync($"{prefix}{digit:x}"))
+        // The longest beginnings of hashes, up to four digits, of which the range has at most 17.
+        var width = begin == end ? 1L << 32 : unchecked(end - begin);
+        var digits = width >> 16 < 16 ? 4 : width >> 20 < 16 ? 3 : width >> 24 < 16 ? 2 : 1;
+        var shift = 32 - (4 * digits);
+        var starts = Enumerable.Range(0, (int)(((begin + width) >> shift) - (begin >> shift) + 1))
+            .Select(i => $"{unchecked(begin + ((uint)i << shift)):x8}"[..digits]).Distinct(StringComparer.Ordinal);
+        return new ReminderTableData(await starts.ToAsyncEnumerable().SelectMany(start => ReadAsync(prefix + start))
             .Where(entry => entry.GrainId.GetUniformHashCode() is var hash
                 && (begin < end ? hash > begin && hash <= end : hash > begin || hash <= end))
             .ToListAsync());

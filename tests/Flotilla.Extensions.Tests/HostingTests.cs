@@ -5,6 +5,7 @@ using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
 using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging.Abstractions;
 using Microsoft.Extensions.Primitives;
 
 namespace Flotilla.Extensions.Tests;
@@ -25,6 +26,7 @@ public sealed class HostingTests(SharedCluster shared)
         using var host = builder.Build();
         Assert.Contains(problem, (await Assert.ThrowsAnyAsync<Exception>(() => host.StartAsync())).Message, StringComparison.Ordinal);
         Assert.Throws<InvalidOperationException>(() => new ServiceCollection().AddFlotilla("a").Services.AddFlotilla("b"));
+        new ServiceCollection().AddFlotilla("a").Services.AddFlotilla();
     }
 
     [Fact]
@@ -85,6 +87,20 @@ public sealed class HostingTests(SharedCluster shared)
         await SaysAsync(plain, HealthStatus.Unhealthy, "has no leader");
         await cluster.KillAsync(cluster.Nodes[0]);
         await SaysAsync(plain, HealthStatus.Unhealthy, "unreachable");
+    }
+
+    [Fact]
+    public async Task The_health_check_reads_under_each_prefix_and_tells_of_a_watch_that_is_refused()
+    {
+        await using var unreadable = shared.App(static flotilla => flotilla.WithDistributedCache(new string('k', 5000)));
+        await SaysAsync(unreadable, HealthStatus.Unhealthy, "too_large");
+
+        await using var app = shared.App(static _ => { });
+        var prefix = new string('k', 17_000);
+        using var refused = new EndlessWatch(shared.Database, prefix, static _ => { }, () => { }, () => NullLogger.Instance);
+        app.GetRequiredService<Uses>().Watches.Enqueue(refused);
+        refused.Start();
+        await SaysAsync(app, HealthStatus.Degraded, "do not arrive (bad_request)");
     }
 
     [Fact]

@@ -82,6 +82,20 @@ public sealed class HybridCacheTests(SharedCluster shared)
     }
 
     [Fact]
+    public async Task Copies_go_after_a_removal_that_finds_no_record_and_after_a_write_that_is_refused()
+    {
+        await using ServiceProvider first = App(), second = App();
+        var (writer, reader) = (Fusion(first), Fusion(second));
+        await reader.SetAsync("a", "local", Local.Duplicate().SetSkipBackplaneNotifications(true));
+        await writer.RemoveAsync("a");
+        await SeesAsync(reader, null);
+        await writer.SetAsync("a", "old");
+        await SeesAsync(reader, "old");
+        await writer.SetAsync("a", new string('x', 1_100_000));
+        await SeesAsync(reader, null);
+    }
+
+    [Fact]
     public async Task Readers_that_race_with_writers_end_with_the_last_value()
     {
         await using ServiceProvider first = App(), second = App();
@@ -104,7 +118,7 @@ public sealed class HybridCacheTests(SharedCluster shared)
     public async Task A_process_that_hears_nothing_drops_its_copies()
     {
         using var balancer = new Balancer(shared.Cluster.Nodes[0].Address);
-        await using var app = App($"{balancer.Address},directRouting=false");
+        await using var app = App($"{balancer.Address},directRouting=false", time: TimeProvider.System);
         var cache = Fusion(app);
         await cache.SetAsync("a", "old");
         await SeesAsync(cache, "old");
@@ -129,6 +143,7 @@ public sealed class HybridCacheTests(SharedCluster shared)
 
     [Theory]
     [InlineData("read old, hear new, store", true)]
+    [InlineData("read nothing, hear new, store", true)]
     [InlineData("begin, hear new, wait, read old, store", true)]
     [InlineData("begin, miss, wait, read old, store", true)]
     [InlineData("read old, miss, store", true)]
@@ -143,7 +158,7 @@ public sealed class HybridCacheTests(SharedCluster shared)
         foreach (var step in story.Split(", ").Select(static step => step.Split(' ')))
         {
             now += step[0] == "wait" ? 2 * LocalCopies.DoubtMs : 1;
-            var digest = ValueDigest.Of(((FlotillaBytes)step[^1]).Memory.Span);
+            var digest = step[^1] == "nothing" ? null : ValueDigest.Of(((FlotillaBytes)step[^1]).Memory.Span);
             switch (step[0])
             {
                 case "begin": began = now; break;
@@ -172,10 +187,21 @@ public sealed class HybridCacheTests(SharedCluster shared)
     private static Task SeesAsync(IFusionCache cache, string? value, string key = "a") =>
         Eventually.IsTrueAsync(async () => await cache.GetOrDefaultAsync<string>(key) == value, $"the cache has '{value}'");
 
-    private ServiceProvider App(string? connection = null, string? keyPrefix = null) => SharedCluster.App(
+    private ServiceProvider App(string? connection = null, string? keyPrefix = null, TimeProvider? time = null) => SharedCluster.App(
         connection ?? shared.Cluster.ConnectionString,
-        flotilla => flotilla.WithHybridCache(
-            fusion => (keyPrefix is null ? fusion : fusion.WithCacheKeyPrefix(keyPrefix))
-                .WithDefaultEntryOptions(static entry => entry.Duration = TimeSpan.FromHours(1)),
-            _own));
+        flotilla => flotilla
+            .WithHybridCache(
+                fusion => (keyPrefix is null ? fusion : fusion.WithCacheKeyPrefix(keyPrefix))
+                    .WithDefaultEntryOptions(static entry => entry.Duration = TimeSpan.FromHours(1)),
+                _own)
+            .Services.AddSingleton(time ?? new Patient()));
+
+    /// <summary>No watch is ever silent for long by this clock, however busy the machine is.</summary>
+    private sealed class Patient : TimeProvider
+    {
+        public override long GetTimestamp() => 1;
+
+        public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period) =>
+            base.CreateTimer(callback, state, TimeSpan.FromMinutes(2), period);
+    }
 }

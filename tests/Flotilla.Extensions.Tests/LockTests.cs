@@ -1,3 +1,4 @@
+using System.Reflection;
 using Flotilla.Client;
 using Flotilla.Extensions.Locks;
 using Flotilla.Testing;
@@ -10,6 +11,9 @@ public sealed class LockTests(SharedCluster shared)
 {
     private static readonly TimeSpan Moment = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan Short = TimeSpan.FromSeconds(3);
+
+    /// <summary>Long enough to be renewed on a busy machine.</summary>
+    private static readonly TimeSpan Lease = TimeSpan.FromSeconds(10);
 
     private readonly string _own = SharedCluster.NewPrefix();
 
@@ -42,10 +46,11 @@ public sealed class LockTests(SharedCluster shared)
     [Fact]
     public async Task Renewal_keeps_the_token_and_notices_a_deleted_lease()
     {
-        using FlotillaLocks first = Locks(lease: Short), second = Locks();
+        using FlotillaLocks first = Locks(lease: Lease), second = Locks();
         await using var handle = await first.AcquireAsync("a");
         var lease = $"{_own}{{a}}a/lock";
-        await Eventually.IsTrueAsync(async () => (await shared.Database.GetAsync(lease))?.Version != handle.FencingToken, "a renewal");
+        Assert.Null(await second.TryAcquireAsync("a", 1.5 * Lease));
+        Assert.True((await shared.Database.GetAsync(lease))!.Version > handle.FencingToken);
         Assert.True(await WritesAsync(handle, "{a}x"));
 
         await shared.Database.DeleteAsync(lease);
@@ -127,31 +132,66 @@ public sealed class LockTests(SharedCluster shared)
         await Eventually.IsTrueAsync(async () => await shared.Database.GetAsync($"{_own}{{a}}a/writer") is not null, "the writer waits");
         Assert.Null(await first.TryAcquireReadLockAsync("a"));
         await readers[0].DisposeAsync();
-        Assert.False(writing.IsCompleted);
+        await Assert.ThrowsAsync<TimeoutException>(() => writing.WaitAsync(10 * Moment));
         await readers[1].DisposeAsync();
         var writer = await writing;
         var reading = Task.WhenAll(first.AcquireReadLockAsync("a").AsTask(), first.AcquireReadLockAsync("a").AsTask());
         Assert.True(await WritesAsync((FlotillaLockHandle)writer, "{a}x"));
-        Assert.False(reading.IsCompleted);
+        await Assert.ThrowsAsync<TimeoutException>(() => reading.WaitAsync(10 * Moment));
         await writer.DisposeAsync();
         Array.ForEach(await reading, static handle => handle.Dispose());
     }
 
     [Fact]
-    public async Task A_leader_that_loses_its_lock_is_cancelled_and_stands_again()
+    public async Task A_writer_whose_lease_has_ended_can_not_write_beside_a_reader()
     {
-        using var locks = Locks(lease: Short);
+        using var locks = Locks();
+        await using var writer = (FlotillaLockHandle)await locks.AcquireWriteLockAsync("a");
+        await shared.Database.DeleteAsync($"{_own}{{a}}a/writer");
+        await using var reader = await locks.AcquireReadLockAsync("a");
+        Assert.False(await WritesAsync(writer, "{a}x"));
+    }
+
+    [Fact]
+    public async Task A_waiter_for_a_lock_does_not_hold_up_a_semaphore_of_the_same_name()
+    {
+        using var locks = Locks();
+        var held = await locks.AcquireAsync("a");
+        var waiting = locks.AcquireAsync("a");
+        await (await locks.AcquireSemaphoreAsync("a", 1, TimeSpan.FromMinutes(1))).DisposeAsync();
+        await (await locks.AcquireWriteLockAsync("a", TimeSpan.FromMinutes(1))).DisposeAsync();
+        await held.DisposeAsync();
+        await (await waiting).DisposeAsync();
+    }
+
+    [Fact]
+    public async Task A_lock_that_was_taken_without_an_answer_is_given_back()
+    {
+        using FlotillaLocks first = Locks(LostCommits.Of(shared.Database)), second = Locks();
+        await Assert.ThrowsAsync<FlotillaException>(() => first.AcquireAsync("a"));
+        await (await second.AcquireAsync("a", TimeSpan.FromMinutes(1))).DisposeAsync();
+    }
+
+    [Fact]
+    public async Task A_leader_that_loses_its_lock_or_the_cluster_stands_again()
+    {
+        using var locks = Locks(lease: Lease);
         var terms = new List<RecordVersion>();
         await locks.LeadAsync("a", async (handle, cancel) =>
         {
             terms.Add(handle.FencingToken);
+            if (terms.Count == 2)
+            {
+                throw new FlotillaException(CallOutcome.Unavailable, "no_quorum", "the cluster is down");
+            }
+
             if (terms.Count == 1)
             {
                 await shared.Database.DeleteAsync($"{_own}{{a}}a/lock", CancellationToken.None);
                 await Task.Delay(Timeout.InfiniteTimeSpan, cancel);
             }
         });
-        Assert.True(terms[1] > terms[0]);
+        Assert.True(terms[2] > terms[1] && terms[1] > terms[0]);
         Assert.Null(await locks.HolderOfAsync("a"));
     }
 
@@ -160,4 +200,27 @@ public sealed class LockTests(SharedCluster shared)
 
     private async Task<bool> WritesAsync(FlotillaLockHandle handle, string key) =>
         (await shared.Database.CommitAsync(handle.Fenced().Put(key, "x"))).Committed;
+
+#pragma warning disable CA1852, CA2012, MA0053 // The runtime derives the proxy from this class, and passes its tasks as objects.
+    /// <summary>A database whose batches take effect, and then lose their answers.</summary>
+    private class LostCommits : DispatchProxy
+    {
+        private IFlotillaDatabase _real = null!;
+
+        public static IFlotillaDatabase Of(IFlotillaDatabase real)
+        {
+            var proxy = Create<IFlotillaDatabase, LostCommits>();
+            ((LostCommits)proxy)._real = real;
+            return proxy;
+        }
+
+        protected override object? Invoke(MethodInfo? targetMethod, object?[]? args) =>
+            args?[0] is AtomicBatch batch ? LoseAsync(batch) : targetMethod!.Invoke(_real, args);
+
+        private async ValueTask<CommitResult> LoseAsync(AtomicBatch batch)
+        {
+            await _real.CommitAsync(batch);
+            throw new FlotillaException(CallOutcome.Unknown, "timeout", "the answer was lost");
+        }
+    }
 }

@@ -17,8 +17,7 @@ public sealed class SharedSilo : IAsyncLifetime
     public IHost NewSilo()
     {
         var builder = Host.CreateEmptyApplicationBuilder(settings: null);
-        var connection = _cluster.ConnectionString;
-        builder.UseOrleans(silo => silo.UseFlotilla(connection).AddFlotillaGrainStorage("other", connection: connection));
+        builder.UseOrleans(silo => silo.UseFlotilla(_cluster.ConnectionString).AddFlotillaGrainStorage("other"));
         builder.Services.Configure<ClusterOptions>(static ids => (ids.ServiceId, ids.ClusterId) = ($"{Guid.NewGuid()}", "own"));
         return builder.Build();
     }

@@ -101,6 +101,12 @@ public sealed class StorageTests(SharedSilo shared) : IDisposable
             Assert.Equal(hashes, await ReadAsync(hashes[low], hashes[low]));
         }
 
+        for (var width = 1u; width > 0; width <<= 1)
+        {
+            Assert.Contains(hashes[0], await ReadAsync(hashes[0] - width, hashes[0]));
+            Assert.Contains(hashes[99], await ReadAsync(hashes[99] - 1, hashes[99] - 1 + width));
+        }
+
         await Reminders.TestOnlyClearTable();
         Assert.Empty(await ReadAsync(0, 0));
     }

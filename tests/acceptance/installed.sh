@@ -28,10 +28,13 @@ install() {
     # The samples need other packages too. Those of this run go into a folder of their own, and not into the user's cache.
     rm nuget.config
     local known=${NUGET_PACKAGES:-$HOME/.nuget/packages}
-    export NUGET_PACKAGES=$folder/packages
-    dotnet build samples -v quiet -nologo -nodeReuse:false -p:RestoreAdditionalProjectSources="$packages" -p:RestoreFallbackFolders="$known"
+    export NUGET_PACKAGES=$folder/packages RestoreAdditionalProjectSources=$packages RestoreFallbackFolders=$known
+    dotnet build samples -v quiet -nologo -nodeReuse:false
     apart "$root/tests/acceptance/installed.sh"
 }
+
+# Aspire accepts connections before the application runs.
+curl() { command curl --max-time 10 "$@"; }
 
 prints() { [ "$(eval "$1")" = "$2" ]; }
 

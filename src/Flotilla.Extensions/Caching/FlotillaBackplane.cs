@@ -19,7 +19,7 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
 
     private readonly IFlotillaDatabase _database;
     private readonly ILogger _logger;
-    private readonly EndlessWatch _watch;
+    private readonly TimeProvider _time;
     private readonly CancellationTokenSource _closed = new();
     private readonly FlotillaBytes _id = Guid.NewGuid().ToString("N");
     private readonly string _news;
@@ -27,11 +27,11 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     private volatile bool _isInUse;
     private volatile bool _areClearsUnknown;
 
-    public FlotillaBackplane(IFlotillaDatabase database, string prefix, ILogger logger)
+    public FlotillaBackplane(IFlotillaDatabase database, string prefix, TimeProvider time, ILogger logger)
     {
-        (_database, _logger) = (database, logger);
+        (_database, _time, _logger) = (database, time, logger);
         (Entries, _news) = ($"{prefix}{FusionCacheOptions.DistributedCacheWireFormatVersion}/", $"{prefix}news/");
-        _watch = new EndlessWatch(database, prefix, Take, DoubtAll, () => logger);
+        Watch = new EndlessWatch(database, prefix, Take, DoubtAll, () => logger) { Time = time };
     }
 
     /// <summary>The prefix of the entries. It names FusionCache's format, so that releases with different ones do not meet.</summary>
@@ -41,7 +41,10 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     public LocalCopies Copies { get; } = new(static () => Environment.TickCount64);
 
     /// <summary>Set once the cache exists.</summary>
-    public ClearTimes? Clears { get; set; }
+    public FusionTags? Tags { get; set; }
+
+    /// <summary>The watch of the records.</summary>
+    public EndlessWatch Watch { get; }
 
     /// <summary>Sets the options that this backplane needs: a record has the key of its copy, and the cache waits for the watch.</summary>
     public static FusionCacheOptions Prepare(FusionCacheOptions options)
@@ -55,23 +58,23 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     public async ValueTask SubscribeAsync(BackplaneSubscriptionOptions options)
     {
         _tell = options.IncomingMessageHandler!;
-        _watch.Start();
+        Watch.Start();
         Detached.Start(SweepAsync);
         Detached.Start(FollowClearsAsync);
 
         // Copies that are made before the watch has begun must be dropped when it begins. So the cache waits a little.
-        await _watch.Begun.WaitAsync(EndlessWatch.LongestSilence, _closed.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await Watch.Begun.WaitAsync(EndlessWatch.LongestSilence, _time, _closed.Token)
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         _isInUse = true;
     }
 
     /// <inheritdoc/>
-    public async ValueTask PublishAsync(BackplaneMessage message, FusionCacheEntryOptions options, CancellationToken token = default)
-    {
-        if (options.SkipDistributedCacheWrite)
-        {
-            await _database.PutAsync(_news + message.CacheKey, _id, NewsLife, token);
-        }
-    }
+    public ValueTask PublishAsync(BackplaneMessage message, FusionCacheEntryOptions options, CancellationToken token = default) =>
+        options.SkipDistributedCacheWrite ? AnnounceAsync(message.CacheKey!, token) : ValueTask.CompletedTask;
+
+    /// <summary>Makes the other processes drop their copies of an entry whose record has not changed.</summary>
+    public async ValueTask AnnounceAsync(string key, CancellationToken cancel) =>
+        await _database.PutAsync(_news + key, _id, NewsLife, cancel);
 
     /// <inheritdoc/>
     public ValueTask UnsubscribeAsync()
@@ -91,7 +94,7 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     public void Unsubscribe()
     {
         _closed.Cancel();
-        _watch.Dispose();
+        Watch.Dispose();
     }
 
     /// <inheritdoc/>
@@ -122,7 +125,7 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
             _tell(BackplaneMessage.CreateForEntryRemove(Sender, key, DateTimeOffset.UtcNow.UtcTicks));
         }
 
-        if (Clears?.Has(key) == true)
+        if (Tags?.IsClear(key) == true)
         {
             _areClearsUnknown = true;
         }
@@ -145,12 +148,12 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
 
     private Task FollowClearsAsync() => RepeatAsync(async () =>
     {
-        if (_areClearsUnknown && Clears is { } clears)
+        if (_areClearsUnknown && Tags is { } tags)
         {
             _areClearsUnknown = false;
             try
             {
-                await clears.TellAsync(Sender, _tell, _closed.Token);
+                await tags.TellClearsAsync(Sender, _tell, _closed.Token);
             }
             catch (Exception)
             {

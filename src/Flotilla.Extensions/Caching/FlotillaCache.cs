@@ -44,14 +44,17 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
     public async Task RefreshAsync(string key, CancellationToken token = default)
     {
         if (await database.GetAsync(KeyOf(key), token) is { } record && SlidingHeader.Of(record.Value.Memory.Span) is { } header
-            && header.IsDue(NowMs))
+            && header.IsDue(NowMs) && _sliding.TryAdd(key, true))
         {
-            await SlideAsync(record, header, token);
+            await SlideAsync(key, record, header).WaitAsync(token);
         }
     }
 
     /// <inheritdoc/>
-    public Task RemoveAsync(string key, CancellationToken token = default) => database.DeleteAsync(KeyOf(key), token).AsTask();
+    public Task RemoveAsync(string key, CancellationToken token = default) => DeleteAsync(key, token).AsTask();
+
+    /// <summary>Removes an entry. Returns false if there was none.</summary>
+    public ValueTask<bool> DeleteAsync(string key, CancellationToken cancel) => database.DeleteAsync(KeyOf(key), cancel);
 
     /// <inheritdoc/>
     public byte[]? Get(string key) => Detached.Wait(() => GetAsync(key));
@@ -89,7 +92,7 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
         // The reader does not wait: a node whose memory is full refuses writes, and still serves reads.
         if (header.IsDue(NowMs) && _sliding.TryAdd(key, true))
         {
-            Detached.Start(() => SlideInBackgroundAsync(key, record, header));
+            Detached.Start(() => SlideAsync(key, record, header));
         }
 
         return new FlotillaBytes(record.Value.Memory[SlidingHeader.Size..]);
@@ -113,18 +116,13 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
     }
 
     /// <summary>Gives the record a new life, unless somebody has changed or removed it meanwhile.</summary>
-    private async Task SlideAsync(FlotillaRecord record, SlidingHeader header, CancellationToken cancel)
-    {
-        header = header with { WrittenAtMs = NowMs };
-        var stored = header.Before(record.Value.Memory.Span[SlidingHeader.Size..]);
-        await database.TryPutAsync(record.Key, stored, record.Version, Life(Math.Max(1, header.LifeMs)), cancel);
-    }
-
-    private async Task SlideInBackgroundAsync(string key, FlotillaRecord record, SlidingHeader header)
+    private async Task SlideAsync(string key, FlotillaRecord record, SlidingHeader header)
     {
         try
         {
-            await SlideAsync(record, header, CancellationToken.None);
+            header = header with { WrittenAtMs = NowMs };
+            var stored = header.Before(record.Value.Memory.Span[SlidingHeader.Size..]);
+            await database.TryPutAsync(record.Key, stored, record.Version, Life(Math.Max(1, header.LifeMs)));
         }
         catch (Exception failure)
         {

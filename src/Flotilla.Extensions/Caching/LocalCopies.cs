@@ -31,9 +31,9 @@ internal sealed class LocalCopies(Func<long> nowMs) : IDisposable
 
     /// <summary>Notes a value that this process has read or is about to write.</summary>
     /// <param name="key">The entry's key.</param>
-    /// <param name="digest">The digest of the value.</param>
+    /// <param name="digest">The digest of the value; null if there is no record.</param>
     /// <param name="beganMs">When the read or the write began.</param>
-    public void Saw(string key, string digest, long beganMs) => _ = Note(key, digest, beganMs);
+    public void Saw(string key, string? digest, long beganMs) => _ = Note(key, digest, beganMs);
 
     /// <summary>Notes a change; <paramref name="digest"/> is null if the record is gone. Returns whether to drop the copy.</summary>
     public bool Heard(string key, string? digest) => Note(key, digest, NowMs) || digest is null;

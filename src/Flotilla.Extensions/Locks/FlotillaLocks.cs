@@ -27,6 +27,8 @@ public sealed partial class FlotillaLocks
         _waiters = new Waiters(_store);
     }
 
+    internal EndlessWatch Watch => _waiters.Watch;
+
     /// <summary>Waits for a lock, without a limit by default.</summary>
     /// <exception cref="TimeoutException">The lock was not free in time.</exception>
     /// <exception cref="FlotillaException">The cluster can't serve.</exception>
@@ -44,30 +46,27 @@ public sealed partial class FlotillaLocks
 
     /// <summary>
     /// Runs work in one process at a time: the one that holds the lock. A leader that loses the lock has its work cancelled, and
-    /// waits for the lock again. So does a process that can't reach the cluster.
+    /// waits for the lock again. So does a leader whose work throws because the cluster can't serve.
     /// </summary>
     /// <param name="name">The name of the lock.</param>
-    /// <param name="work">The leader's work. If it ends or throws while the process leads, this method does too.</param>
+    /// <param name="work">The leader's work. If it ends, or throws anything else, this method does too.</param>
     /// <param name="cancel">Cancels the wait or the work.</param>
     public async Task LeadAsync(string name, Func<FlotillaLockHandle, CancellationToken, Task> work, CancellationToken cancel = default)
     {
         ArgumentNullException.ThrowIfNull(work);
         while (true)
         {
-            await using var handle = await AcquirePatientlyAsync(name, cancel);
-            var lost = handle.HandleLostToken;
-            using var leading = CancellationTokenSource.CreateLinkedTokenSource(lost, cancel);
             try
             {
-                await work(handle, leading.Token);
-                if (!lost.IsCancellationRequested)
+                if (await LeadOnceAsync(name, work, cancel))
                 {
                     return;
                 }
             }
-            catch (Exception failure) when (lost.IsCancellationRequested && failure is OperationCanceledException or FlotillaException)
+            catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
             {
-                cancel.ThrowIfCancellationRequested();
+                LogNoElection(_store.Logger, name, failure.Message);
+                await Task.Delay(RetryPause, cancel);
             }
         }
     }
@@ -79,12 +78,12 @@ public sealed partial class FlotillaLocks
     public IDistributedSemaphore CreateSemaphore(string name, int maxCount)
     {
         ArgumentOutOfRangeException.ThrowIfNegativeOrZero(maxCount);
-        return Named(name, maxCount, inTurn: true, folder => _store.TrySitAsync(folder, maxCount));
+        return Named(name, maxCount, "seat", folder => _store.TrySitAsync(folder, maxCount));
     }
 
     /// <inheritdoc/>
     public IDistributedReaderWriterLock CreateReaderWriterLock(string name) => new NamedReaderWriterLock(
-        Named(name, int.MaxValue, inTurn: false, _store.TryReadAsync),
+        Named(name, int.MaxValue, queue: null, _store.TryReadAsync),
         new NamedLock(name, 1, (timeout, cancel) => WriteAsync(_store.FolderOf(name), timeout, cancel)));
 
     /// <summary>Ends all waits. Locks that are held stay so until their handles are disposed of.</summary>
@@ -99,35 +98,36 @@ public sealed partial class FlotillaLocks
         }
     }
 
-    private NamedLock Lock(string name) => Named(name, 1, inTurn: true, folder => _store.TryTakeAsync(folder, "lock"));
+    private NamedLock Lock(string name) => Named(name, 1, "lock", folder => _store.TryTakeAsync(folder, "lock"));
 
-    private NamedLock Named(string name, int maxCount, bool inTurn, Func<string, Task<FlotillaLockHandle?>> take)
+    private NamedLock Named(string name, int maxCount, string? queue, Func<string, Task<FlotillaLockHandle?>> take)
     {
         var folder = _store.FolderOf(name);
-        return new NamedLock(name, maxCount, (timeout, cancel) => WaitAsync(folder, inTurn, () => take(folder), timeout, cancel));
+        return new NamedLock(name, maxCount, (timeout, cancel) => WaitAsync(folder, queue, () => take(folder), timeout, cancel));
     }
 
-    private async Task<FlotillaLockHandle> AcquirePatientlyAsync(string name, CancellationToken cancel)
+    /// <summary>Returns false if the lock was lost before the work had ended.</summary>
+    private async Task<bool> LeadOnceAsync(string name, Func<FlotillaLockHandle, CancellationToken, Task> work, CancellationToken cancel)
     {
-        while (true)
+        await using var handle = await AcquireAsync(name, timeout: null, cancel);
+        var lost = handle.HandleLostToken;
+        using var leading = CancellationTokenSource.CreateLinkedTokenSource(lost, cancel);
+        try
         {
-            try
-            {
-                return await AcquireAsync(name, timeout: null, cancel);
-            }
-            catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
-            {
-                LogNoElection(_store.Logger, name, failure.Message);
-                await Task.Delay(RetryPause, cancel);
-            }
+            await work(handle, leading.Token);
+            return !lost.IsCancellationRequested;
+        }
+        catch (OperationCanceledException) when (lost.IsCancellationRequested)
+        {
+            return false;
         }
     }
 
     private async Task<FlotillaLockHandle?> WaitAsync(
-        string folder, bool inTurn, Func<Task<FlotillaLockHandle?>> take, TimeSpan timeout, CancellationToken cancel)
+        string folder, string? queue, Func<Task<FlotillaLockHandle?>> take, TimeSpan timeout, CancellationToken cancel)
     {
         FlotillaLockHandle? handle = null;
-        await _waiters.UntilAsync(folder, inTurn, AttemptAsync, timeout, cancel);
+        await _waiters.UntilAsync(folder, queue, AttemptAsync, timeout, cancel);
         return handle;
 
         async Task<bool> AttemptAsync()
@@ -152,12 +152,12 @@ public sealed partial class FlotillaLocks
         TimeSpan Left() =>
             timeout < TimeSpan.Zero ? timeout : TimeSpan.FromTicks(Math.Max(0, (timeout - Stopwatch.GetElapsedTime(began)).Ticks));
 
-        while (await WaitAsync(folder, inTurn: true, () => _store.TryTakeAsync(folder, "writer"), Left(), cancel) is { } handle)
+        while (await WaitAsync(folder, "writer", () => _store.TryTakeAsync(folder, "writer"), Left(), cancel) is { } handle)
         {
             var isAcquired = false;
             try
             {
-                if (!await _waiters.UntilAsync(folder, inTurn: false, () => _store.HasNoReadersAsync(folder, cancel), Left(), cancel))
+                if (!await _waiters.UntilAsync(folder, queue: null, () => _store.HasNoReadersAsync(folder, cancel), Left(), cancel))
                 {
                     return null;
                 }

@@ -32,11 +32,12 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
 
     /// <summary>Takes the lease <paramref name="part"/> of a folder; null if it is taken.</summary>
     public Task<FlotillaLockHandle?> TryTakeAsync(string folder, string part) =>
-        TryTakeAsync(new Seat(folder + part, $"{folder}fence-of-{part}"), folder + part);
+        TryTakeAsync(new Seat(folder + part, $"{folder}fence-of-{part}"), new AtomicBatch().CheckAbsent(folder + part));
 
-    /// <summary>Becomes a reader; null if there is a writer.</summary>
-    public Task<FlotillaLockHandle?> TryReadAsync(string folder) =>
-        TryTakeAsync(new Seat($"{folder}reader-{Guid.NewGuid():N}", Fence: null), folder + "writer");
+    /// <summary>Becomes a reader; null if there is a writer. A writer whose lease has expired loses its fence.</summary>
+    public Task<FlotillaLockHandle?> TryReadAsync(string folder) => TryTakeAsync(
+        new Seat($"{folder}reader-{Guid.NewGuid():N}", Fence: null),
+        new AtomicBatch().CheckAbsent(folder + "writer").Delete(folder + "fence-of-writer"));
 
     /// <summary>Whether all readers have left.</summary>
     public async Task<bool> HasNoReadersAsync(string folder, CancellationToken cancel) =>
@@ -61,13 +62,23 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
         return null;
     }
 
-    /// <summary>Takes a seat unless a record exists. Can't be cancelled, since that could leave a lease without a holder.</summary>
-    private async Task<FlotillaLockHandle?> TryTakeAsync(Seat seat, string unless)
+    /// <summary>Takes a seat if the batch commits. Can't be cancelled, since that could leave a lease without a holder.</summary>
+    private async Task<FlotillaLockHandle?> TryTakeAsync(Seat seat, AtomicBatch batch)
     {
         FlotillaBytes holder = $"{Environment.MachineName} process {Environment.ProcessId} {Guid.NewGuid():N}";
-        var batch = new AtomicBatch().CheckAbsent(unless).Put(seat.Lease, holder, Lease);
+        batch.Put(seat.Lease, holder, Lease);
         var sentAt = Stopwatch.GetTimestamp();
-        var result = await Database.CommitAsync(seat.Fence is null ? batch : batch.Put(seat.Fence, holder));
+        CommitResult result;
+        try
+        {
+            result = await Database.CommitAsync(seat.Fence is null ? batch : batch.Put(seat.Fence, holder));
+        }
+        catch (FlotillaException failure) when (failure.Outcome == CallOutcome.Unknown)
+        {
+            Detached.Start(() => AbandonAsync(seat.Lease, holder));
+            throw;
+        }
+
         if (!result.Committed)
         {
             return null;
@@ -82,5 +93,26 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
         // The answer took longer than the lease. The release or the expiry wakes the waiters, this one too.
         await handle.DisposeAsync();
         return null;
+    }
+
+    /// <summary>Deletes a lease that may have been taken without an answer, as soon as the cluster serves again.</summary>
+    private async Task AbandonAsync(string key, FlotillaBytes holder)
+    {
+        for (var began = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(began) < Lease; await Task.Delay(TimeSpan.FromSeconds(1)))
+        {
+            try
+            {
+                _ = await Database.GetAsync(key) is { } lease && lease.Value == holder && await Database.TryDeleteAsync(key, lease.Version);
+                return;
+            }
+            catch (FlotillaException)
+            {
+                continue;
+            }
+            catch (ObjectDisposedException)
+            {
+                return;
+            }
+        }
     }
 }

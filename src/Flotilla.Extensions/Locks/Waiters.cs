@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using Flotilla.Client;
 
 namespace Flotilla.Extensions.Locks;
@@ -10,17 +11,20 @@ internal sealed class Waiters : IDisposable
     private readonly Lock _gate = new();
     private readonly Dictionary<string, Line> _lines = new(StringComparer.Ordinal);
     private readonly CancellationTokenSource _closed = new();
-    private readonly EndlessWatch _watch;
 
-    public Waiters(LockStore store) => _watch = new EndlessWatch(store.Database, store.Prefix, Take, WakeAll, () => store.Logger);
+    public Waiters(LockStore store) => Watch = new EndlessWatch(store.Database, store.Prefix, Take, WakeAll, () => store.Logger);
+
+    /// <summary>The watch of all locks.</summary>
+    public EndlessWatch Watch { get; }
 
     /// <summary>Makes an attempt, and another whenever a record of the folder has gone. Returns false if the time is over first.</summary>
     /// <param name="folder">The folder of the lock.</param>
-    /// <param name="inTurn">Only the first of such callers makes attempts, since one release lets only one of them in.</param>
+    /// <param name="queue">Of the callers that name the same one, only the first makes attempts, since a release lets one in. Null
+    /// for callers that may all succeed.</param>
     /// <param name="attempt">Returns whether it has succeeded.</param>
     /// <param name="timeout">How long to wait; zero for one attempt.</param>
     /// <param name="cancel">Ends the wait with an exception.</param>
-    public async Task<bool> UntilAsync(string folder, bool inTurn, Func<Task<bool>> attempt, TimeSpan timeout, CancellationToken cancel)
+    public async Task<bool> UntilAsync(string folder, string? queue, Func<Task<bool>> attempt, TimeSpan timeout, CancellationToken cancel)
     {
         cancel.ThrowIfCancellationRequested();
         if (timeout == TimeSpan.Zero)
@@ -31,10 +35,11 @@ internal sealed class Waiters : IDisposable
         using var patience = CancellationTokenSource.CreateLinkedTokenSource(cancel, _closed.Token);
         patience.CancelAfter(timeout);
         var line = Enter(folder);
+        var turn = queue is null ? null : line.Turns.GetOrAdd(queue, static _ => new SemaphoreSlim(1));
         var hasTurn = false;
         try
         {
-            hasTurn = inTurn && (line.Turn.Wait(0, CancellationToken.None) || await line.Turn.WaitAsync(Timeout.Infinite, patience.Token));
+            hasTurn = turn is not null && (turn.Wait(0, CancellationToken.None) || await turn.WaitAsync(Timeout.Infinite, patience.Token));
             while (true)
             {
                 var freed = line.Freed;
@@ -43,7 +48,7 @@ internal sealed class Waiters : IDisposable
                     return true;
                 }
 
-                _watch.Start();
+                Watch.Start();
                 patience.Token.ThrowIfCancellationRequested();
                 await freed.WaitAsync(patience.Token);
             }
@@ -56,7 +61,7 @@ internal sealed class Waiters : IDisposable
         }
         finally
         {
-            Leave(folder, line, hasTurn);
+            Leave(folder, line, hasTurn ? turn : null);
         }
     }
 
@@ -64,7 +69,7 @@ internal sealed class Waiters : IDisposable
     public void Dispose()
     {
         _closed.Cancel();
-        _watch.Dispose();
+        Watch.Dispose();
     }
 
     private Line Enter(string folder)
@@ -77,13 +82,9 @@ internal sealed class Waiters : IDisposable
         }
     }
 
-    private void Leave(string folder, Line line, bool hasTurn)
+    private void Leave(string folder, Line line, SemaphoreSlim? turn)
     {
-        if (hasTurn)
-        {
-            line.Turn.Release();
-        }
-
+        turn?.Release();
         lock (_gate)
         {
             if (--line.Count == 0)
@@ -120,7 +121,7 @@ internal sealed class Waiters : IDisposable
     {
         private TaskCompletionSource _freed = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-        public SemaphoreSlim Turn { get; } = new(1);
+        public ConcurrentDictionary<string, SemaphoreSlim> Turns { get; } = new(StringComparer.Ordinal);
 
         public int Count { get; set; }
 

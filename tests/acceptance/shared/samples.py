@@ -32,6 +32,7 @@ for page in [root / "README.md", *sorted((root / "docs").glob("*.md"))]:
     <ImplicitUsings>enable</ImplicitUsings>
     <Nullable>enable</Nullable>
     <TreatWarningsAsErrors>true</TreatWarningsAsErrors>
+    <NoWarn>ASPIRE010</NoWarn>
     <NuGetAudit>false</NuGetAudit>
     <IsAotCompatible>{list(packages) == ["Flotilla.Client"]}</IsAotCompatible>
   </PropertyGroup>

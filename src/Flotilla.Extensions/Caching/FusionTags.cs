@@ -1,0 +1,43 @@
+using ZiggyCreatures.Caching.Fusion;
+using ZiggyCreatures.Caching.Fusion.Backplane;
+
+namespace Flotilla.Extensions.Caching;
+
+/// <summary>
+/// The entries in which FusionCache keeps when a tag was removed. Two of them have the time of the last <c>Clear</c>. A process reads
+/// these two once, and then expects the backplane to tell it each new time. Dropping their copies is not enough.
+/// </summary>
+internal sealed class FusionTags(IFusionCache cache, FusionCacheOptions options)
+{
+    private readonly string[] _keys =
+    [
+        options.InternalStrings.TagCacheKeyPrefix + options.InternalStrings.ClearRemoveTag,
+        options.InternalStrings.TagCacheKeyPrefix + options.InternalStrings.ClearExpireTag,
+    ];
+
+    private readonly FusionCacheEntryOptions _fromRecords = new()
+    {
+        SkipMemoryCacheRead = true,
+        SkipMemoryCacheWrite = true,
+        ReThrowDistributedCacheExceptions = true,
+    };
+
+    /// <summary>Whether this is the key of a tag.</summary>
+    public bool IsTag(string key) =>
+        key.StartsWith(options.CacheKeyPrefix + options.InternalStrings.TagCacheKeyPrefix, StringComparison.Ordinal);
+
+    /// <summary>Whether this is the key of a time of <c>Clear</c>.</summary>
+    public bool IsClear(string key) => _keys.Any(own => key == options.CacheKeyPrefix + own);
+
+    /// <summary>Reads the times of <c>Clear</c>, as the messages that FusionCache expects.</summary>
+    public async Task TellClearsAsync(string sender, Action<BackplaneMessage> tell, CancellationToken cancel)
+    {
+        foreach (var key in _keys)
+        {
+            if (await cache.GetOrDefaultAsync(key, 0L, _fromRecords, cancel) is > 0 and var time)
+            {
+                tell(BackplaneMessage.CreateForEntrySet(sender, options.CacheKeyPrefix + key, time));
+            }
+        }
+    }
+}

@@ -25,12 +25,14 @@ else
 }
 
 var app = builder.Build();
-app.UseSession();
+
+// Sessions ask the store in each request that passes them.
+app.UseWhen(http => http.Request.Path.StartsWithSegments("/session"), branch => branch.UseSession());
 var cache = app.Services.GetRequiredService<HybridCache>();
 var cachedOnly = new HybridCacheEntryOptions { Flags = HybridCacheEntryFlags.DisableUnderlyingData };
 
 app.MapPut("/session/{value}", (string value, HttpContext http) => http.Session.SetString("value", value));
-app.MapGet("/session", (HttpContext http) => http.Session.GetString("value"));
+app.MapGet("/session", (HttpContext http) => http.Session.GetString("value") ?? "");
 app.MapPut("/cache/{key}/{value}", (string key, int value) => BeginAsync(() => cache.SetAsync(key, value).AsTask()));
 app.MapGet("/cache/{key}", ReadAsync);
 app.MapGet("/cache/{key}/{value}", (string key, int value) => UntilAsync(async () => await ReadAsync(key) == value));
@@ -57,10 +59,11 @@ static async Task<long> BeginAsync(Func<Task> write)
     return began;
 }
 
-// The runtime's timers are coarser than this sleep.
+// Gives up after 2 s. The runtime's timers are coarser than this sleep.
 static async Task<long> UntilAsync(Func<Task<bool>> isSeen)
 {
-    while (!await isSeen())
+    var began = Stopwatch.GetTimestamp();
+    while (!await isSeen() && Stopwatch.GetElapsedTime(began).TotalSeconds < 2)
     {
         Thread.Sleep(1);
     }

@@ -42,6 +42,8 @@ def until(port, path):
     deadline = time.monotonic() + 120
     while ask(port, "GET", path)[0] is None:
         assert time.monotonic() < deadline, f"no answer to {path} at port {port}"
+        for name, process in running.items():
+            assert process.poll() is None, f"{name} has ended: {open(f'{name}.log').read()[-2000:]}"
         time.sleep(0.1)
 
 
@@ -205,7 +207,8 @@ try:
         for kind in store.kinds:
             latency(kind, 200)  # The processes compile their code.
             times = latency(kind, 1000)
-            print(f"  {kind}: seen after {times[500]:.1f} ms (median), {times[990]:.1f} ms (p99), {times[-1]:.1f} ms (worst of 1,000)")
+            print(f"  {kind}: seen after {times[500]:.1f} ms (median), {times[990]:.1f} ms (p99), {times[-1]:.1f} ms (worst of 1,000); "
+                  f"{sum(ms > 1900 for ms in times)} not seen within 2 s")
         stale_reads("kill", store.kill, store.revive)
         cable = Cable(store.ports)
         start_app(store, 2, PROXY)

@@ -1,3 +1,4 @@
+using System.Text.Json;
 using Flotilla.Client;
 using Flotilla.Extensions.Caching;
 using Flotilla.Extensions.Locks;
@@ -41,7 +42,9 @@ public sealed class FlotillaBuilder
     /// <param name="prefix">The prefix of the records.</param>
     public FlotillaBuilder WithHybridCache(Action<IFusionCacheBuilder>? configure = null, string prefix = "hybrid/")
     {
-        var fusion = Services.AddFusionCache().WithSystemTextJsonSerializer().AsHybridCache();
+        // Without fields, a tuple would come back empty.
+        var fusion = Services.AddFusionCache().WithSystemTextJsonSerializer(new JsonSerializerOptions { IncludeFields = true });
+        fusion.AsHybridCache();
         configure?.Invoke(fusion);
         return WithFusionCache(fusion, prefix);
     }

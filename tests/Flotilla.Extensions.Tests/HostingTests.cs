@@ -92,7 +92,7 @@ public sealed class HostingTests(SharedCluster shared)
     [Fact]
     public async Task The_health_check_reads_under_each_prefix_and_tells_of_a_watch_that_is_refused()
     {
-        await using var unreadable = shared.App(static flotilla => flotilla.WithDistributedCache(new string('k', 5000)));
+        await using var unreadable = shared.App(static flotilla => flotilla.WithDistributedCache(new string('k', 17_000)));
         await SaysAsync(unreadable, HealthStatus.Unhealthy, "too_large");
 
         await using var app = shared.App(static _ => { });

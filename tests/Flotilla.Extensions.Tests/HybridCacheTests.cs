@@ -47,6 +47,14 @@ public sealed class HybridCacheTests(SharedCluster shared)
     }
 
     [Fact]
+    public async Task A_tuple_reaches_another_process_whole()
+    {
+        await using ServiceProvider first = App(), second = App();
+        await Fusion(first).SetAsync("a", (7, "seven"));
+        Assert.Equal((7, "seven"), await Fusion(second).GetOrDefaultAsync<(int, string)>("a"));
+    }
+
+    [Fact]
     public async Task A_change_by_hand_counts_and_an_own_write_or_a_new_expiry_does_not()
     {
         await using var app = App();

@@ -27,7 +27,8 @@ def stop(name):
 
 def ask(port, method, path, headers=None):
     """Returns the answer and its text; None for both if there is no answer with status 200."""
-    connection = own.__dict__.setdefault(str(port), http.client.HTTPConnection("127.0.0.1", port, timeout=30))
+    process = running.get(f"app{port - APPS[0]}")  # A new process needs new connections.
+    connection = own.__dict__.setdefault(f"{port} {process and process.pid}", http.client.HTTPConnection("127.0.0.1", port, timeout=30))
     try:
         connection.request(method, path, headers=headers or {})
         answer = connection.getresponse()

@@ -77,7 +77,9 @@ public sealed class One_endpoint
         await RunsAsync("monitor --count 1", "\tn3\t");
         await RunsAsync($"backup {backup}", "301 records of 3 shards");
         await RunsAsync($"restore {backup} --force", "301 records");
-        await RunsAsync("bench --duration 200ms --warm-up 0s --clients 4", "put");
+
+        // The handshakes take their time on a busy machine, and a benchmark without any answer fails.
+        await RunsAsync("bench --duration 2s --warm-up 1s --clients 4 --rate 100 --op-timeout 5s", "put");
 
         var status = await RunsAsync("status", "n3");
         Assert.DoesNotContain("no answer", status, StringComparison.Ordinal);

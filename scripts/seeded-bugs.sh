@@ -71,7 +71,8 @@ for patch in "$root"/tests/Flotilla.Simulation/bugs/*.patch; do
     fi
     suite=$(sed -nE 's/^Found by (Flotilla\.[A-Za-z]+\.Tests)$/\1/p' "$patch")
     program=${suite:-Flotilla.Simulation}
-    if ! (cd "$scratch/tree" && dotnet build -c Release "tests/$program" -nologo -v quiet -p:TreatWarningsAsErrors=false -p:RunAnalyzers=false </dev/null) >"$scratch/$name.log" 2>&1; then
+    build=(dotnet build -c Release "tests/$program" -nologo -v quiet -p:TreatWarningsAsErrors=false -p:RunAnalyzers=false)
+    if ! (cd "$scratch/tree" && "${build[@]}" </dev/null) >"$scratch/$name.log" 2>&1; then
         echo "$name: does not build ($scratch/$name.log)"
         missed=$((missed + 1))
         continue

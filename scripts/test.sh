@@ -163,7 +163,8 @@ echo "built in $((SECONDS - started)) s"
 
 results=artifacts/tests/results
 : >"$results"
-others=$(basename -a -s .Tests.csproj tests/*.Tests/*.csproj | sed 's/^Flotilla\.//' | grep -vxE 'Acceptance|Cli|Cluster|Extensions|Node|Orleans|Wire')
+others=$(basename -a -s .Tests.csproj tests/*.Tests/*.csproj | sed 's/^Flotilla\.//' |
+    grep -vxE 'Acceptance|Cli|Cluster|Extensions|Node|Orleans|Wire')
 side_by_side "Acceptance Cli Node" "$others Console Wire"
 side_by_side Extensions Orleans
 run_suites Cluster

@@ -76,10 +76,12 @@ public sealed class FullDiskTests
         await cluster.VotersAsync();
         disks[full].FreeBytesLeft = DiskWatch.ReserveFor(cluster.OptionsOf(full).Wal) * 3 / 4;
         await Eventually.IsTrueAsync(() => cluster[full].Gateway.View.Problems is [_], "the low disk is seen");
-        var elections = Elections(cluster);
+        var before = cluster.Log.Lines.Count();
         await cluster.KillAsync(leader);
-        await Eventually.IsTrueAsync(() => cluster.LeaderOf(Shard) == other, "the one with room leads");
-        Assert.Equal(elections + 1, Elections(cluster));
+
+        // The log is asked, since a node shows its new role before it logs it.
+        await Eventually.IsTrueAsync(() => Elections(cluster, before).Any(), "a node is elected");
+        Assert.Contains($"leader {TestCluster.Id(other)}.", Assert.Single(Elections(cluster, before)), StringComparison.Ordinal);
         await cluster[full].Gateway.PutSurelyAsync("k", "v");
     }
 
@@ -215,8 +217,10 @@ public sealed class FullDiskTests
 
     private static ulong AppliedOf(TestCluster cluster, int node) => cluster[node].Gateway.View.Local.Single().LastApplied.Value;
 
-    private static int Elections(TestCluster cluster) =>
-        cluster.Log.Lines.Count(l => l.Id.Id == 2200 && l.Text.Contains("this node is Leader", StringComparison.Ordinal));
+    private static IEnumerable<string> Elections(TestCluster cluster, int fromLine) => cluster.Log.Lines
+        .Skip(fromLine)
+        .Where(static line => line.Id.Id == 2200 && line.Text.Contains("this node is Leader", StringComparison.Ordinal))
+        .Select(static line => line.Text);
 
     private static async Task<TrickyDisk[]> StartAsync(TestCluster cluster)
     {

@@ -81,7 +81,9 @@ public sealed record AppendEntries(
 /// <param name="Term">The follower's term.</param>
 /// <param name="Success">Whether the follower's log contains the previous entry.</param>
 /// <param name="MatchIndex">On success: up to this index the log equals the leader's <b>and is durable</b> at the follower.</param>
-/// <param name="ConflictIndex">On failure: where the leader should try next (dissertation, section 5.3: fast backtracking).</param>
+/// <param name="ConflictIndex">
+/// On failure: where the leader should try next (dissertation, section 5.3: fast backtracking); 0 if the request's term is over.
+/// </param>
 /// <param name="ConflictTerm">On failure: the term of the follower's entry at the previous index, or 0 if its log is shorter.</param>
 /// <param name="RejectedIndex">On failure: the rejected previous index. It tells a late rejection from a new one.</param>
 /// <param name="Round">The round of the request.</param>

@@ -298,7 +298,9 @@ public sealed partial class Raft
             return;
         }
 
-        follower.Heard(reply.Round, _now);
+        // A refusal that names no conflict answers a request of an earlier term. Its round may be of this replica's previous process,
+        // which had counted further, so it confirms nothing (hazard 31).
+        follower.Heard(reply.Success || reply.ConflictIndex > LogIndex.Zero ? reply.Round : 0, _now);
         var match = follower.Match;
         var isNews = false;
         if (reply.Success)

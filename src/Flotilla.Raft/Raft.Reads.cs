@@ -7,7 +7,7 @@ namespace Flotilla.Raft;
 /// <list type="number">
 /// <item>A read gets the leader's commit index from after the read arrived.</item>
 /// <item>Before that, a majority must answer a round of heartbeats that began after the read arrived. This confirms that the
-/// leader still leads.</item>
+/// leader still leads. Only answers to requests of this term count, since a restart begins the rounds anew.</item>
 /// <item>The leader must have committed an entry of its own term (hazard 30).</item>
 /// <item>One round runs at a time. Reads that arrive meanwhile share the next one.</item>
 /// <item>A follower asks the leader for one read index for all its waiting reads. It repeats the request until the reply comes, a

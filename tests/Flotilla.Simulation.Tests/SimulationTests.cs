@@ -172,6 +172,12 @@ public sealed class SimulationTests
         Assert.Null(Simulation.Run(3_000_043).Failure);
 
     [Theory]
+    [InlineData(21)]
+    [InlineData(24)]
+    [Trait("Hazard", "31")]
+    public void The_refusal_of_a_heartbeat_from_before_a_restart_confirms_no_read(ulong seed) => Assert.Null(Simulation.Run(seed).Failure);
+
+    [Theory]
     [InlineData(SeedWithRegisters)]
     [InlineData(2)]
     [InlineData(9)]

@@ -56,6 +56,7 @@ public sealed class World
         Elections = new ElectionSafety();
         Committed = new CommittedLog();
         States = new SameState();
+        Reads = new ReadsAreConfirmed(Scheduler);
         Invariants =
         [
             Elections,
@@ -63,6 +64,7 @@ public sealed class World
             new LogMatching(),
             Committed,
             States,
+            Reads,
             new OneVoteATerm(),
             new NothingUnsyncedIsTold(),
             new DiskKeepsItsWord(),
@@ -168,6 +170,9 @@ public sealed class World
 
     /// <summary>Two processes with copies of one data directory; null if there are none.</summary>
     public Twins? Twins { get; set; }
+
+    /// <summary>Checks that reads wait for the other replicas.</summary>
+    public ReadsAreConfirmed Reads { get; }
 
     /// <summary>The invariants.</summary>
     public IReadOnlyList<Invariant> Invariants { get; }
@@ -276,10 +281,12 @@ public sealed class World
             Say(from, $"-> {to} {Transcript.Describe(message)}");
         }
 
+        var sentUs = Scheduler.NowUs;
         Network.Send(sender.Number, receiver.Number, () =>
         {
             if (receiver.Up && Twins?.LetsIn(receiver, sender) != false && ReplicaOn(receiver, shard) is { } hosted)
             {
+                Reads.Heard(hosted, sender.Id, sentUs);
                 if (Transcript.On)
                 {
                     Say(hosted, $"<- {sender.Id} {Transcript.Describe(message)}");

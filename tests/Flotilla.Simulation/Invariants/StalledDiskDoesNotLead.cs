@@ -7,7 +7,7 @@ namespace Flotilla.Simulation.Invariants;
 /// <summary>
 /// A leader whose disk acknowledges nothing hands over leadership or steps down (hazard 5). This takes about
 /// <see cref="RaftOptions.DiskStallMs"/>, and an election timeout for each successor that it tries. A leader without other voters
-/// is exempt.
+/// is exempt. A voter with such a disk grants no pre-vote, since the candidate would raise its term for a vote that never comes.
 /// </summary>
 public sealed class StalledDiskDoesNotLead(Scheduler scheduler, RaftOptions options, int nodes) : Invariant
 {
@@ -15,6 +15,18 @@ public sealed class StalledDiskDoesNotLead(Scheduler scheduler, RaftOptions opti
     private readonly long _patienceUs = (options.DiskStallMs + (2L * (nodes - 1) * options.ElectionTimeoutMs)) * 1150;
 
     private readonly Dictionary<HostedReplica, long> _leadsOthersSinceUs = [];
+
+    /// <inheritdoc/>
+    public override void Sending(HostedReplica hosted, NodeId to, Message message)
+    {
+        if (message is RequestVoteReply { PreVote: true, Granted: true }
+            && scheduler.NowUs - hosted.OwedSinceUs > options.DiskStallMs * 1150L)
+        {
+            throw Broken(
+                $"{hosted.Name} grants {to} a pre-vote though its disk has acknowledged nothing "
+                + $"for {(scheduler.NowUs - hosted.OwedSinceUs) / 1000} ms (hazard 3)");
+        }
+    }
 
     /// <inheritdoc/>
     public override void Stepped(HostedReplica hosted)

@@ -108,8 +108,14 @@ internal sealed class Asking(World world, Workload workload, Chance chance)
         }
 
         var (hosted, id, _) = question;
+        var served = ask.IsWrite || ask.Stale ? null : world.Reads.Arrived(hosted);
         hosted.Requests.Add(id, result =>
         {
+            if (result.Code is ResultCode.Ok or ResultCode.NotFound)
+            {
+                served?.Invoke();
+            }
+
             if (ask.IsWrite)
             {
                 world.Held?.Acknowledged(hosted, ask.Command, in result);

@@ -171,6 +171,11 @@ public sealed class GatewayProcess : ITargets
         var isHere = target.Place == Place.Here;
         var what =
             $"{ask.Command.Kind} {Keys.Text(ask.Command.Key)} {Keys.Short(Keys.Text(ask.Command.Value))} {ask.Command.WriteIdentity}";
+        if (!isHere && ask.Command is { WriteIdentity: WriteIdentity.ByRegister { Name: null }, FitsRegisters: true })
+        {
+            throw new SimulationException($"g{_number} sends {what} without a name, so it cannot send the same write again (hazard 50)");
+        }
+
         errand.Story?.Tried(in ask, errand.Call is WriteCall { IsInDoubt: true });
         _asking.Ask($"g{_number}", what, target.Route!.Shard, isHere ? _known.Home! : _world.NodeOf(target.Node), ask, isHere, outcome =>
         {

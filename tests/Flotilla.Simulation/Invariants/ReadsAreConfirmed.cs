@@ -7,8 +7,8 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Simulation.Invariants;
 
 /// <summary>
-/// In mode raft a replica answers a linearizable read only after messages that other replicas sent after the read arrived: a leader
-/// needs them from the rest of a majority, and a follower from one replica (hazard 31).
+/// In the modes raft, sync and chain a replica answers a linearizable read only after messages that other replicas sent after the read
+/// arrived. A leader needs them from the rest of a majority, and a follower from one replica (hazard 31).
 /// </summary>
 /// <remarks>
 /// Without them a read is stale only if another leader has written meanwhile, which few runs bring about. This check needs no such luck.
@@ -44,6 +44,8 @@ public sealed class ReadsAreConfirmed(Scheduler scheduler) : Invariant
     {
         var raft = hosted.Replica.Raft;
         var others = Majority.Of(raft.Configuration.Voters.Count) - 1;
-        return hosted.Replica.Ownership.Mode != ShardMode.Raft ? 0 : raft.Role == Role.Leader ? others : Math.Min(others, 1);
+        return hosted.Replica.Ownership.Mode is ShardMode.Quorum or ShardMode.Async ? 0
+            : raft.Role == Role.Leader ? others
+            : Math.Min(others, 1);
     }
 }

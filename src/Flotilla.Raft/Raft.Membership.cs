@@ -190,7 +190,7 @@ public sealed partial class Raft
 
     /// <summary>
     /// Whether a majority of the voters has answered <paramref name="round"/> of <see cref="BeginRound"/>; in a joint configuration,
-    /// a majority of both halves. Then no later leader committed anything before that round.
+    /// a majority of both halves. If the term is still the same, no later leader committed anything before that round.
     /// </summary>
     public bool IsConfirmed(ulong round) => Role == Role.Leader && ConfirmedBy(Configuration.Voters, round)
         && (!Configuration.IsJoint || ConfirmedBy(Configuration.OldVoters, round));

@@ -82,8 +82,7 @@ internal static class AccessChange
     {
         var key = new ShardKey(local.Genesis.Shard, local.Genesis.Group.Value);
         var deadline = NodeClock.Now.PlusMs(patience.TotalMilliseconds);
-        var round = 0UL;
-        var index = LogIndex.Zero;
+        var (term, round, index) = (Term.Zero, 0UL, LogIndex.Zero);
         var (reply, detail) = await ActAsync((replica, clock) =>
         {
             if (Objection(replica, key, known, gossip) is { } objection)
@@ -91,14 +90,14 @@ internal static class AccessChange
                 return objection;
             }
 
-            (round, index) = (replica.Raft.BeginRound(clock.Now), replica.Raft.CommitIndex);
+            (term, round, index) = (replica.Raft.Term, replica.Raft.BeginRound(clock.Now), replica.Raft.CommitIndex);
             return (Reply(ChangeCode.UnderWay, 0), null);
         });
         while (reply.Code == ChangeCode.UnderWay && NodeClock.Now < deadline)
         {
             await Task.Delay(PollMs);
             (reply, detail) = await ActAsync((replica, _) =>
-                replica.Raft.Role != Role.Leader ? (Reply(ChangeCode.NotLeader, 0), null)
+                replica.Raft.Role != Role.Leader || replica.Raft.Term != term ? (Reply(ChangeCode.NotLeader, 0), null)
                 : replica.LastApplied >= index && replica.Raft.IsConfirmed(round)
                     ? (Reply(ChangeCode.Done, replica.Ownership.AccessVersion), null)
                 : (Reply(ChangeCode.UnderWay, 0), "a majority of its voters has not answered"));

@@ -286,7 +286,7 @@ public sealed class World
         {
             if (receiver.Up && Twins?.LetsIn(receiver, sender) != false && ReplicaOn(receiver, shard) is { } hosted)
             {
-                Reads.Heard(hosted, sender.Id, sentUs);
+                Reads.Heard(hosted, sender.Id, message, sentUs);
                 if (Transcript.On)
                 {
                     Say(hosted, $"<- {sender.Id} {Transcript.Describe(message)}");

@@ -7,7 +7,7 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Simulation.Invariants;
 
 /// <summary>
-/// In the modes raft, sync and chain a replica answers a linearizable read only after messages that other replicas sent after the read
+/// In the modes raft, sync and chain a replica answers a linearizable read only after answers that other replicas sent after the read
 /// arrived. A leader needs them from the rest of a majority, and a follower from one replica (hazard 31).
 /// </summary>
 /// <remarks>
@@ -18,10 +18,14 @@ public sealed class ReadsAreConfirmed(Scheduler scheduler) : Invariant
     private readonly Dictionary<HostedReplica, Dictionary<NodeId, long>> _lastSentUs = [];
 
     /// <summary>A message arrives that was sent at this time.</summary>
-    public void Heard(HostedReplica hosted, NodeId from, long sentUs)
+    public void Heard(HostedReplica hosted, NodeId from, Message message, long sentUs)
     {
-        _lastSentUs.TryAdd(hosted, []);
-        _lastSentUs[hosted][from] = Math.Max(sentUs, _lastSentUs[hosted].GetValueOrDefault(from));
+        // A refusal without a conflict answers a request of an earlier term.
+        if (message is ReadIndexReply { Ok: true } or (AppendEntriesReply and ({ Success: true } or { ConflictIndex.Value: > 0 })))
+        {
+            _lastSentUs.TryAdd(hosted, []);
+            _lastSentUs[hosted][from] = Math.Max(sentUs, _lastSentUs[hosted].GetValueOrDefault(from));
+        }
     }
 
     /// <summary>A linearizable read arrives. Call the result if the read is served.</summary>

@@ -54,8 +54,14 @@ internal sealed class Asking(World world, Workload workload, Chance chance)
             }
 
             var (hosted, id, _) = question;
+            var served = world.Reads.Arrived(hosted);
             hosted.Scans.Add(id, page =>
             {
+                if (page.Code == ResultCode.Ok)
+                {
+                    served();
+                }
+
                 Leave(
                     question,
                     shard,

@@ -58,7 +58,7 @@ public sealed class AdoptionTests
             channel.UnaryAsync(JoinCodec.Path, ask, JoinReply.Parser, Patience, stop.Token));
         Assert.Equal("not_joined", refused.Status.FlotillaCode);
         Assert.False(starting.IsCompleted);
-        Assert.True(cluster.Log.Has(3002, "flotilla add-node n1"));
+        await Eventually.IsTrueAsync(() => cluster.Log.Has(3002, "flotilla add-node n1"), "it says how to add it");
         await stop.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => starting);
     }

@@ -47,7 +47,7 @@ public sealed class PublishTests
         links.Mend(TestCluster.Id(0), TestCluster.Id(1));
         Assert.Null(await cutOff.ReadAsync());
         Assert.Equal("*[$message $news $1]", await near.ReadAsync());
-        Assert.True(cluster.Log.Has(1031, "node n2"));
+        await Eventually.IsTrueAsync(() => cluster.Log.Has(1031, "node n2"), "the loss is logged");
     }
 
     [Fact]

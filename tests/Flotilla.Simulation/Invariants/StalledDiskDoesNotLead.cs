@@ -11,8 +11,10 @@ namespace Flotilla.Simulation.Invariants;
 /// </summary>
 public sealed class StalledDiskDoesNotLead(Scheduler scheduler, RaftOptions options, int nodes) : Invariant
 {
-    // The leader tries each successor twice if an operator has just requested a transfer. A clock may be ten per cent slow.
-    private readonly long _patienceUs = (options.DiskStallMs + (2L * (nodes - 1) * options.ElectionTimeoutMs)) * 1150;
+    private const long UsPerSlowMs = 1150; // A clock may be ten per cent slow.
+
+    // The leader tries each successor twice if an operator has just requested a transfer.
+    private readonly long _patienceUs = (options.DiskStallMs + (2L * (nodes - 1) * options.ElectionTimeoutMs)) * UsPerSlowMs;
 
     private readonly Dictionary<HostedReplica, long> _leadsOthersSinceUs = [];
 
@@ -20,7 +22,7 @@ public sealed class StalledDiskDoesNotLead(Scheduler scheduler, RaftOptions opti
     public override void Sending(HostedReplica hosted, NodeId to, Message message)
     {
         if (message is RequestVoteReply { PreVote: true, Granted: true }
-            && scheduler.NowUs - hosted.OwedSinceUs > options.DiskStallMs * 1150L)
+            && scheduler.NowUs - hosted.OwedSinceUs > options.DiskStallMs * UsPerSlowMs)
         {
             throw Broken(
                 $"{hosted.Name} grants {to} a pre-vote though its disk has acknowledged nothing "

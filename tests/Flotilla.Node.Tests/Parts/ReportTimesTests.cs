@@ -6,7 +6,7 @@ using Flotilla.Wire.Peers.Reports;
 
 namespace Flotilla.Node.Tests.Parts;
 
-/// <summary>The charts of nodes whose clocks are wrong, or are set.</summary>
+/// <summary>The charts of nodes whose clocks are wrong or are set, and whose answers are late.</summary>
 public sealed class ReportTimesTests
 {
     private static readonly Hello Peer = new(PeerFrame.ProtocolVersion, new("n2"), new(2), 1, 1, null, null, IsRouter: false);
@@ -23,15 +23,32 @@ public sealed class ReportTimesTests
     [Fact]
     public void The_past_goes_on_when_a_clock_is_set_back()
     {
-        var own = new NodeMeters(new MeterSources(
-            static () => null!, static () => [], new CallMeter(), static () => 0, static () => 0, static () => default));
-        var reports = new Reports(new("n1"), isRouter: false, own, static () => []);
+        var reports = AskedReports();
         reports.Take(Peer, Report(5000));
         reports.Take(Peer, Report(5010));
         Assert.Equal([4990, 5000], Assert.Single(reports.All).Report.Past.Select(static sample => sample.Time));
         reports.Take(Peer, Report(1400));
         reports.Take(Peer, Report(1410));
         Assert.Equal([1390, 1400], Assert.Single(reports.All).Report.Past.Select(static sample => sample.Time));
+    }
+
+    [Fact]
+    public void An_answer_that_arrives_after_the_last_page_was_closed_is_not_shown_on_the_next()
+    {
+        var reports = AskedReports();
+        reports.Forget();
+        reports.Take(Peer, Report(5000));
+        reports.Ask();
+        Assert.Empty(reports.All);
+    }
+
+    private static Reports AskedReports()
+    {
+        var own = new NodeMeters(new MeterSources(
+            static () => null!, static () => [], new CallMeter(), static () => 0, static () => 0, static () => default));
+        var reports = new Reports(new("n1"), isRouter: false, own, static () => []);
+        reports.Ask();
+        return reports;
     }
 
     private static NodeReport Report(long time) => new(new NodeSample(time, 1), [new NodeSample(time - 10, 10)], [], []);

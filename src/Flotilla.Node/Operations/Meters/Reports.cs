@@ -20,7 +20,9 @@ public interface IReports
     /// </summary>
     IReadOnlyList<ProcessReport> All { get; }
 
-    /// <summary>Deletes the reports of other processes, when no console page is open.</summary>
+    /// <summary>
+    /// Deletes the reports of other processes, when no console page is open. Answers that are still on their way are dropped too.
+    /// </summary>
     void Forget();
 
     /// <summary>Stores an incident for this process's report.</summary>
@@ -48,8 +50,8 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
     private const int MaxPast = NodeReport.MemorySeconds / NodeSample.PastSeconds;
     private const int MaxIncidents = 1000;
 
-    private readonly ConcurrentDictionary<NodeId, Told> _told = [];
     private readonly ConcurrentDictionary<NodeId, bool> _down = [];
+    private volatile ConcurrentDictionary<NodeId, Told>? _told; // Null while nobody asks.
 
     /// <inheritdoc/>
     public IReadOnlyList<ProcessReport> All
@@ -57,7 +59,7 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
         get
         {
             var now = NodeClock.Now;
-            var all = _told.Select(pair => new ProcessReport(
+            var all = (_told ?? []).Select(pair => new ProcessReport(
                 pair.Key, pair.Value.IsRouter, Earlier(pair.Value.Report, pair.Value.AheadSeconds), now.MsSince(pair.Value.At)));
             return own.Since(0) is { } report ? [new ProcessReport(self, isRouter, report, 0), .. all] : [.. all];
         }
@@ -66,15 +68,16 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
     /// <inheritdoc/>
     public void Ask()
     {
+        var told = _told ??= [];
         foreach (var link in links())
         {
-            var past = _told.GetValueOrDefault(link.Peer)?.Report.Past;
+            var past = told.GetValueOrDefault(link.Peer)?.Report.Past;
             link.Session?.AskReport(past is [.., var last] ? last.Time + last.Seconds : 1);
         }
     }
 
     /// <inheritdoc/>
-    public void Forget() => _told.Clear();
+    public void Forget() => _told = null;
 
     /// <inheritdoc/>
     public void Tell(Incident incident) => own.Tell(incident);
@@ -118,7 +121,7 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
     public void Take(Hello from, NodeReport report)
     {
         var ahead = links().FirstOrDefault(link => link.Peer == from.Node)?.Session?.ClockAheadMs ?? 0;
-        _told.AddOrUpdate(
+        _told?.AddOrUpdate(
             from.Node,
             static (_, news) => news,
             static (_, before, news) => news with { Report = Join(before.Report, news.Report) },

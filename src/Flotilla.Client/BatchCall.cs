@@ -27,7 +27,7 @@ internal sealed class BatchCall(
 {
     private const int SinglesAtOnce = 64;
 
-    // The least time for another attempt. A shorter one might end without an answer, and leave in doubt a write that was clearly refused.
+    // An attempt with less time would hardly get an answer.
     private static readonly TimeSpan ShortestAttempt = TimeSpan.FromMilliseconds(100);
 
     private readonly BatchResult[] _results = new BatchResult[commands.Count];
@@ -101,7 +101,7 @@ internal sealed class BatchCall(
             for (var again = 0; isAnswered && request.IdempotencyKey is not null
                 && Unended(places, CallOutcome.Unknown) is { Length: > 0 } inDoubt; again++)
             {
-                if (!await PauseAsync(again))
+                if (!await PauseAsync(again, ShortestAttempt))
                 {
                     End(inDoubt, isAnswered);
                     return;
@@ -122,7 +122,8 @@ internal sealed class BatchCall(
             }
 
             places = Unended(places, CallOutcome.Unavailable);
-            if (OnEnded is not null || (places.Length > 0 && !await PauseAsync(round)))
+            var least = request.IsRepeatable ? ShortestAttempt : RequestCourse.LeastForAnswer(options);
+            if (OnEnded is not null || (places.Length > 0 && !await PauseAsync(round, least)))
             {
                 return;
             }
@@ -277,10 +278,10 @@ internal sealed class BatchCall(
     // Latin-1 maps each byte to one character.
     private string KeyOf(int place) => Encoding.Latin1.GetString(commands[place].Key.Span);
 
-    private async Task<bool> PauseAsync(int round)
+    private async Task<bool> PauseAsync(int round, TimeSpan leastForAttempt)
     {
         var pause = TimeSpan.FromMilliseconds(Math.Min(200, 10 << Math.Min(round, 5)) * (0.5 + (Random.Shared.NextDouble() / 2)));
-        if (pause + ShortestAttempt >= Left || cancel.IsCancellationRequested)
+        if (pause + leastForAttempt >= Left || cancel.IsCancellationRequested)
         {
             return false;
         }

@@ -24,7 +24,6 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
     // ones after a pause.
     private const int HintsFollowedAtOnce = 3;
     private const int KeysLearnedAtOnce = 3;
-    private static readonly TimeSpan LeastForAnswer = TimeSpan.FromSeconds(2);
 
     private KvRequest _request = keys.WithNew(request);
     private CallError _last = new("timeout", "the time was over before anything could be sent", 0);
@@ -55,14 +54,18 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
     /// <summary>The result, once the request has ended; else null.</summary>
     public (CallOutcome Outcome, CallError Error, string? Version)? End { get; private set; }
 
+    /// <summary>
+    /// The least time for another attempt at a write that was refused. A shorter one could end without an answer, and put in doubt a
+    /// write that was certainly not executed.
+    /// </summary>
+    public static TimeSpan LeastForAnswer(FlotillaClientOptions options) =>
+        TimeSpan.FromTicks(Math.Min(2 * TimeSpan.TicksPerSecond, options.Timeout.Ticks / 4));
+
     /// <summary>Asks whether another attempt may begin, this long after the call began. False if the time is over.</summary>
     public bool Begins(TimeSpan elapsed)
     {
-        // If the time is short, another attempt could end without an answer. It would put in doubt a write that was certainly not
-        // executed.
         var isCertain = Attempts > 0 && Doubt is null && _request.IsWrite;
-        var least = isCertain ? TimeSpan.FromTicks(Math.Min(LeastForAnswer.Ticks, options.Timeout.Ticks / 4)) : TimeSpan.Zero;
-        return options.Timeout - elapsed > least || GiveUp();
+        return options.Timeout - elapsed > (isCertain ? LeastForAnswer(options) : TimeSpan.Zero) || GiveUp();
     }
 
     /// <summary>

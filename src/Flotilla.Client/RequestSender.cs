@@ -91,7 +91,7 @@ internal sealed partial class RequestSender : IDisposable
 
         var turn = _options.Spread ? Interlocked.Increment(ref _turn) : 0;
         var course = new RequestCourse(request, _keys, _options, Random.Shared);
-        while (course.Begins(Stopwatch.GetElapsedTime(started)))
+        while (Stopwatch.GetElapsedTime(started) is var elapsed && course.Begins(elapsed))
         {
             if (cancel.IsCancellationRequested)
             {
@@ -108,7 +108,7 @@ internal sealed partial class RequestSender : IDisposable
                 forward = direct ? false : course.Hint is null ? null : true;
             }
 
-            var left = _options.Timeout - Stopwatch.GetElapsedTime(started);
+            var left = _options.Timeout - elapsed;
             if (course.Prepares)
             {
                 var (refusal, issued) = await AttemptAsync(course.Next, pool, forward, left, KeyIn, cancel);

@@ -148,18 +148,16 @@ show_raft() {
 
 # In sync and chain; what is under way as it dies waits for it, what comes later is refused at once.
 show_strict() {
-    local victim=${others[0]} refused="" began
+    local victim=${others[0]} began
     dies "$victim" "it holds foo, of which $leader leads"
     began=$(milliseconds)
     is_refused_or_done() {
         ask "localhost:8080/put?key=foo&value=after" 1
-        [ "$status" = 200 ] || { [ "$status" = 503 ] && [[ $said == *replica_unavailable* ]]; }
+        [ "$status" = 200 ] || { [ "$status" = 503 ] && [[ $said == *replica_unavailable* && $said == *"$victim"* ]]; }
     }
-    until_true "a write is refused" is_refused_or_done
+    until_true "a write is refused in the name of $victim" is_refused_or_done
     [ "$status" = 503 ] || fail "the write was not refused, but waited until the replica was taken out of the in-sync set: $said"
-    refused=$said
-    echo "$refused"
-    [[ $refused == *$victim* ]] || fail "it does not name $victim"
+    echo "$said"
     ask "localhost:8080/put?key={foo}new&value=x" 1
     if [ "$status" = 503 ]; then
         ask "localhost:8080/get?key={foo}new"

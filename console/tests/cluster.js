@@ -4,13 +4,13 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 
 const root = new URL("../../", import.meta.url).pathname;
-const httpBase = 28000;
+const httpBase = 32000;
 
 export const address = node => `http://127.0.0.1:${httpBase + Number(node.slice(1))}`;
 
 export async function startCluster() {
     const folder = mkdtempSync(`${tmpdir()}/flotilla-console-`);
-    const flags = ["--data-dir", folder, "--http-base", httpBase, "--rpc-base", 28050, "--router-port", 28040];
+    const flags = ["--data-dir", folder, "--http-base", httpBase, "--rpc-base", 32050, "--router-port", 32040];
     flags.push("--leaders", "spread"); // So any node that is killed leads a shard.
     const dev = spawn(`${root}flotilla`, ["dev", ...flags.map(String)], { stdio: ["ignore", "pipe", "pipe"] });
     let said = "";

@@ -178,7 +178,6 @@ test("A shard added on the page takes its place on the ring", async () => {
 
 test("In the chaos lab no increment is lost or counted twice while a node is killed", async () => {
     await show("chaos");
-    const figure = name => page.locator(".counters div", { hasText: name }).locator(".figure").textContent();
     await page.getByRole("button", { name: "4 clients" }).click();
     await page.getByText("They agree").waitFor();
     await page.getByRole("button", { name: "Kill n2" }).click();
@@ -188,8 +187,10 @@ test("In the chaos lab no increment is lost or counted twice while a node is kil
     await page.getByRole("button", { name: "Stop the clients" }).click();
     await page.locator(".lab .good").nth(2).waitFor({ timeout: 30_000 });
     await page.getByText("They agree").waitFor();
-    assert.ok(Number((await figure("Acknowledged")).replaceAll(",", "")) > 0);
-    assert.equal(await figure("Counted"), await figure("Acknowledged"));
+    // Both in one look: the last counts of the clients may still arrive.
+    const [acknowledged, counted] = await page.locator(".counters .figure").allTextContents();
+    assert.ok(Number(acknowledged.replaceAll(",", "")) > 0);
+    assert.equal(counted, acknowledged);
     await show("overview");
     await page.getByText("Healthy").first().waitFor({ timeout: 30_000 });
 });
@@ -237,7 +238,7 @@ test("A killed node turns up within 3 s in overview, matrix and timeline", async
 test("When the node that served the page dies, the page goes on with another", async () => {
     await show("overview");
     cluster.kill("n1");
-    await page.getByText("n1 stopped answering").waitFor({ timeout: 5000 });
+    await page.getByText("n1 stopped answering").waitFor();
     await page.getByText(/n1 stopped answering.*live from/).waitFor({ timeout: 10_000 });
     await row("n1").getByText("does not answer").waitFor();
 });

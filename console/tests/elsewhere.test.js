@@ -5,7 +5,7 @@ import { after, before, test } from "node:test";
 import { chromium } from "playwright-core";
 import { address, call, startCluster } from "./cluster.js";
 
-const port = 28070;
+const port = 32070;
 let cluster, browser, elsewhere;
 
 before(async () => {

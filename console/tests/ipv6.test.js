@@ -7,8 +7,8 @@ import { chromium } from "playwright-core";
 
 const root = new URL("../../", import.meta.url).pathname;
 const ids = [1, 2, 3];
-const http = id => `[::1]:${28080 + id}`;
-const rpc = id => `[::1]:${28090 + id}`;
+const http = id => `[::1]:${32080 + id}`;
+const rpc = id => `[::1]:${32090 + id}`;
 const folder = mkdtempSync(`${tmpdir()}/flotilla-console-`);
 let nodes, browser;
 

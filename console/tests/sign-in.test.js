@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { after, before, test } from "node:test";
 import { chromium } from "playwright-core";
 
-const port = 28100;
+const port = 32100;
 const home = `https://127.0.0.1:${port}`;
 const revoked = "The token is not valid. It may have been revoked.";
 const folder = mkdtempSync(`${tmpdir()}/flotilla-sign-in-`);

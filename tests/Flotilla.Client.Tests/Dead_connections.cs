@@ -104,6 +104,8 @@ public sealed class Dead_connections
         using var client = new FlotillaClient(new FlotillaClientOptions
         {
             Endpoints = [stopped.Address, server.Address],
+            ConnectTimeout = TimeSpan.FromSeconds(3),
+            Timeout = TimeSpan.FromSeconds(30),
             ExactlyOnce = false, // A write that was sent to the stopped process would be in doubt.
         });
         stopped.Stop();

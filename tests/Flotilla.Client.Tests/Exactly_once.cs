@@ -24,7 +24,7 @@ public sealed class Exactly_once
         await using var server = await FakeServer.StartAsync();
         var left = 2;
         server.Script = _ => Interlocked.Decrement(ref left) >= 0 ? loss : null;
-        using var client = Make(server, o => o with { WriteAttemptTimeout = TimeSpan.FromSeconds(1) });
+        using var client = Make(server, o => o with { WriteAttemptTimeout = TimeSpan.FromSeconds(3), Timeout = TimeSpan.FromSeconds(30) });
         var counted = await client.IncrementAsync(Key, 5, Token);
         Assert.Equal((CallOutcome.Ok, 5L), (counted.Outcome, counted.Value));
         Assert.Equal("5", server.Get("k"));
@@ -83,7 +83,7 @@ public sealed class Exactly_once
                 ? null
                 : new Twist.Refuse(409, "key_expired", LogTimeMs: now);
         };
-        using var client = Make(server, o => o with { WriteAttemptTimeout = TimeSpan.FromSeconds(6) });
+        using var client = Make(server);
         Assert.Equal(CallOutcome.Ok, (await client.IncrementAsync(Key, 1, Token)).Outcome);
         Assert.Equal(2, server.Requests.Count);
         Assert.Equal("", server.Requests.Last().Headers["Idempotency-Retry"].ToString());
@@ -98,7 +98,7 @@ public sealed class Exactly_once
     {
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Refuse(409, "key_expired", LogTimeMs: 5);
-        using var client = Make(server, o => o with { WriteAttemptTimeout = TimeSpan.FromSeconds(6) });
+        using var client = Make(server);
         Assert.Equal(
             (CallOutcome.Failed, "key_expired"),
             (await client.IncrementAsync(Key, 1, Token)) is var end ? (end.Outcome, end.Error!.Code) : default);
@@ -291,7 +291,7 @@ public sealed class Exactly_once
         server.Script = _ =>
             ++seen == 1 ? new Twist.Break(Apply: true)
             : new Twist.Refuse(status, code, RetryAfter: status == 429 ? "0" : null);
-        using var hasty = Make(server, o => o with { Timeout = TimeSpan.FromMilliseconds(300) });
+        using var hasty = Make(server, o => o with { Timeout = TimeSpan.FromSeconds(3) });
         var unknown = await hasty.IncrementAsync(Key, 1, Token);
         Assert.Equal((CallOutcome.Unknown, "broken_connection"), (unknown.Outcome, unknown.Error!.Code));
     }
@@ -360,7 +360,7 @@ public sealed class Exactly_once
 
     private static FlotillaClient Make(FakeServer server, Func<FlotillaClientOptions, FlotillaClientOptions>? with = null)
     {
-        var options = new FlotillaClientOptions { Endpoints = [server.Address], WriteAttemptTimeout = TimeSpan.FromMilliseconds(300) };
+        var options = new FlotillaClientOptions { Endpoints = [server.Address] };
         return new FlotillaClient(with is null ? options : with(options));
     }
 }

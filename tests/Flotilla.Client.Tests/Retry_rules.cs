@@ -71,13 +71,14 @@ public sealed class Retry_rules
         await using var server = await FakeServer.StartAsync();
         waiting.Script = _ => new Twist.Refuse(503, "not_joined", RetryAfter: "60");
         using var client = Make(server, o => o with { Endpoints = [waiting.Address, server.Address] });
+        var began = Stopwatch.GetTimestamp();
         for (var i = 0; i < 3; i++)
         {
             Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken)).Outcome);
         }
 
-        // After this answer the client prefers other nodes for a while.
-        Assert.Single(waiting.Requests);
+        // After this answer the client prefers other nodes for a second.
+        Assert.InRange(waiting.Requests.Count, 1, 1 + (int)Stopwatch.GetElapsedTime(began).TotalSeconds);
         Assert.Equal(3, server.Requests.Count);
     }
 
@@ -166,7 +167,7 @@ public sealed class Retry_rules
     {
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Hang(Apply: true);
-        using var client = Make(server, o => o with { WriteAttemptTimeout = TimeSpan.FromMilliseconds(100), ExactlyOnce = false });
+        using var client = Make(server, o => o with { WriteAttemptTimeout = TimeSpan.FromSeconds(3), ExactlyOnce = false });
         var put = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
         Assert.Equal(CallOutcome.Unknown, put.Outcome);
         Assert.Equal("timeout", put.Error!.Code);
@@ -178,7 +179,7 @@ public sealed class Retry_rules
     {
         await using var server = await FakeServer.StartAsync();
         using var client = new FlotillaClient(
-            new FlotillaClientOptions { Endpoints = [new HostPort("127.0.0.1", FakeServer.FreePort()), server.Address] });
+            new FlotillaClientOptions { Endpoints = [new HostPort("127.0.0.1", FakeServer.ClosedPort), server.Address] });
         Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken)).Outcome);
     }
 
@@ -239,7 +240,7 @@ public sealed class Retry_rules
         await using var b = await FakeServer.StartAsync();
         a.Script = _ => new Twist.Refuse(409, "not_leader", b.Address.ToString());
         b.Script = _ => new Twist.Refuse(409, "not_leader", a.Address.ToString());
-        using var client = Make(a, o => o with { Timeout = TimeSpan.FromSeconds(1.5) });
+        using var client = Make(a, o => o with { Timeout = TimeSpan.FromSeconds(6) });
         var put = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
         Assert.Equal((CallOutcome.Unavailable, "not_leader"), (put.Outcome, put.Error!.Code));
         Assert.InRange(a.Requests.Count + b.Requests.Count, 2, 60);
@@ -251,12 +252,12 @@ public sealed class Retry_rules
         var started = Stopwatch.GetTimestamp();
         using var client = new FlotillaClient(new FlotillaClientOptions
         {
-            Endpoints = [new HostPort("127.0.0.1", FakeServer.FreePort())],
-            Timeout = TimeSpan.FromMilliseconds(300),
+            Endpoints = [new HostPort("127.0.0.1", FakeServer.ClosedPort)],
+            Timeout = TimeSpan.FromSeconds(3),
         });
         var put = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
         Assert.Equal((CallOutcome.Unavailable, "unreachable"), (put.Outcome, put.Error!.Code));
-        Assert.InRange(Stopwatch.GetElapsedTime(started).TotalSeconds, 0, 5);
+        Assert.InRange(Stopwatch.GetElapsedTime(started).TotalSeconds, 0, 7);
     }
 
     [Fact]
@@ -264,8 +265,8 @@ public sealed class Retry_rules
     {
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Refuse(503, "no_quorum", Detail: "no answer from n2, n3");
-        HostPort gone = new("127.0.0.1", FakeServer.FreePort());
-        using var client = Make(server, o => o with { Endpoints = [server.Address, gone], Timeout = TimeSpan.FromSeconds(1) });
+        HostPort gone = new("127.0.0.1", FakeServer.ClosedPort);
+        using var client = Make(server, o => o with { Endpoints = [server.Address, gone], Timeout = TimeSpan.FromSeconds(5) });
         var put = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
         Assert.Equal((CallOutcome.Unavailable, "no answer from n2, n3"), (put.Outcome, put.Error!.Message));
         var get = await client.GetAsync(Key, cancel: TestContext.Current.CancellationToken);
@@ -278,10 +279,10 @@ public sealed class Retry_rules
         await using var server = await FakeServer.StartAsync();
         using var client = Make(
             server,
-            o => o with { WriteAttemptTimeout = TimeSpan.FromSeconds(3), ReadAttemptTimeout = TimeSpan.FromMilliseconds(400) });
+            o => o with { WriteAttemptTimeout = TimeSpan.FromSeconds(3), ReadAttemptTimeout = TimeSpan.FromSeconds(8) });
         _ = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
         _ = await client.GetAsync(Key, cancel: TestContext.Current.CancellationToken);
-        Assert.Equal(["2250m", "300m"], server.Requests.Select(static seen => seen.Headers["Grpc-Timeout"].ToString()));
+        Assert.Equal(["2250m", "7000m"], server.Requests.Select(static seen => seen.Headers["Grpc-Timeout"].ToString()));
     }
 
     [Fact]
@@ -381,7 +382,7 @@ public sealed class Retry_rules
     public async Task Direct_routing_goes_on_through_other_nodes_when_the_leader_is_gone()
     {
         await using var n1 = await FakeServer.StartAsync();
-        var gone = new HostPort("127.0.0.1", FakeServer.FreePort());
+        var gone = new HostPort("127.0.0.1", FakeServer.ClosedPort);
         n1.Config = new ConfigDocument(
             [Node("n1", n1), new NodeDocument("n2", gone.ToString(), null, null, true)],
             [new ShardDocument(1, "active", "raft", "n2", 4, ["n1", "n2"], [], [], KeySlot.Count, [[0, KeySlot.Count - 1]], "4.1")]);

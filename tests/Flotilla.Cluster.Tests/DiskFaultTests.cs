@@ -22,6 +22,7 @@ public sealed class DiskFaultTests
                 return leader.Process!.HasExited;
             },
             "the node whose fdatasync failed stops");
+        await leader.EndedAsync(); // Its last lines are read by then.
         Assert.Equal(1, leader.Process!.ExitCode);
         Assert.Contains("fdatasync", leader.Said, StringComparison.Ordinal);
         await Shell.EventuallyAsync(
@@ -48,7 +49,7 @@ public sealed class DiskFaultTests
                 await client.PutAsync(Encoding.UTF8.GetBytes($"k{Random.Shared.Next(100)}"), "v"u8.ToArray());
                 var others = cluster.Nodes.Where(n => n != leader);
                 var leaders = await Task.WhenAll(others.Select(TestCluster.StatusAsync));
-                return leaders.SelectMany(s => s!.Shards).Count(s => s.Role == "leader") == 3;
+                return leaders.SelectMany(s => s?.Shards ?? []).Count(s => s.Role == "leader") == 3;
             },
             "the other two lead all shards");
         strace.Kill();

@@ -25,7 +25,7 @@ public sealed class FullDiskTests
         cluster.FillDisk(full, leaveMiB: 10);
         await WarnedAsync(full, "keeps nothing that others write");
         await Shell.EventuallyAsync(
-            async () => (await TestCluster.StatusAsync(full))!.Shards.All(s => s.Role == "follower"),
+            async () => (await TestCluster.StatusAsync(full))?.Shards.All(s => s.Role == "follower") == true,
             "it leads nothing");
 
         // This is 30 MiB, more than was left. If the node still appended, it would run out of disk.

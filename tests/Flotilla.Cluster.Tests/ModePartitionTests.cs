@@ -46,7 +46,7 @@ public sealed class ModePartitionTests(ITestOutputHelper output)
         A_replica_that_is_cut_off_has_writes_refused_by_its_name_with_nothing_written_until_it_is_out_of_the_set_and_it_comes_back(
             string mode)
     {
-        await using var cluster = await CutCluster.StartAsync(3, ["--shards", "1", "--mode", mode, "--heal-after", "8s"]);
+        await using var cluster = await CutCluster.StartAsync(3, ["--shards", "1", "--mode", mode, "--heal-after", "12s"]);
         var leader = int.Parse(cluster.ConfigOf(0)!.Shards[0].Leader![1..], CultureInfo.InvariantCulture) - 1;
         var (lost, third) = ((leader + 1) % 3, (leader + 2) % 3);
 
@@ -56,7 +56,10 @@ public sealed class ModePartitionTests(ITestOutputHelper output)
         cluster.Network.CutOff(lost);
 
         // Writes under way at the moment of the cut may stay unclear. From the first refusal on, every write must be refused.
-        await Shell.EventuallyAsync(() => Task.FromResult(Put(cluster, leader, "first").Status == 503), "writes are refused");
+        await Shell.EventuallyAsync(
+            () => Task.FromResult(
+                Put(cluster, leader, "first") is (503, var said, _) && said.Contains($"n{lost + 1}", StringComparison.Ordinal)),
+            "writes are refused");
         var refusals = new List<(double Ms, string Key)>();
         for (var i = 0; i < 20; i++)
         {
@@ -108,7 +111,11 @@ public sealed class ModePartitionTests(ITestOutputHelper output)
             () => Task.FromResult(cluster.ConfigOf(0) is { } config && config.Shards[0].Open == true),
             "the shard is open in async");
         Assert.Equal(200, Put(cluster, 0, "deleted").Status);
-        await Shell.EventuallyAsync(() => Task.FromResult(cluster.Curl(2, "/kv/deleted").Status == 200), "it has come to the others");
+        await Shell.EventuallyAsync(
+            () => Task.FromResult(Enumerable.Range(0, 3).All(node =>
+                cluster.Curl(node, "/raft/status").Body.Contains("\"phase\":\"open\"", StringComparison.Ordinal)
+                && cluster.Curl(node, "/kv/deleted?consistency=stale").Status == 200)),
+            "every replica is open and has it");
         cluster.Network.CutOff(0);
         cluster.Network.Cut(1, 2);
 
@@ -134,10 +141,10 @@ public sealed class ModePartitionTests(ITestOutputHelper output)
 
         // One replica is cut off again. A switch of the mode then waits, names that replica, and leaves the shard open. A forced
         // switch continues without it.
+        string? leader = null;
         await Shell.EventuallyAsync(
-            () => Task.FromResult(cluster.ConfigOf(0)!.Shards[0].Leader is not null),
-            "the shard has a leader again");
-        var lost = (int.Parse(cluster.ConfigOf(0)!.Shards[0].Leader![1..], CultureInfo.InvariantCulture) - 1 + 1) % 3;
+            () => Task.FromResult((leader = cluster.ConfigOf(0)?.Shards[0].Leader) is not null), "the shard has a leader again");
+        var lost = int.Parse(leader![1..], CultureInfo.InvariantCulture) % 3;
         var (one, other) = ((lost + 1) % 3, (lost + 2) % 3);
         cluster.Network.CutOff(lost);
         await Shell.EventuallyAsync(

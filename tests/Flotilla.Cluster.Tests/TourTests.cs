@@ -10,7 +10,7 @@ public sealed class TourTests
     public async Task Dev_serves_survives_a_killed_node_stops_on_a_signal_and_finds_its_data_again()
     {
         var folder = Directory.CreateTempSubdirectory("flotilla-dev-").FullName;
-        var (http, rpc, router) = (Ports.Next(), Ports.Next(), Ports.Next());
+        var (http, rpc, router) = (Ports.Next(count: 4), Ports.Next(count: 4), Ports.Next());
         string[] dev = ["dev", "--data-dir", folder, "--http-base", $"{http}", "--rpc-base", $"{rpc}", "--router-port", $"{router}"];
         var endpoint = $"http://127.0.0.1:{router}";
         try

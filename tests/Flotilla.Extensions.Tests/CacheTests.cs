@@ -82,8 +82,13 @@ public sealed class CacheTests(SharedCluster shared)
         await Eventually.IsTrueAsync(async () => await VersionAsync() != first.Version, "the read has extended the entry");
         var second = await VersionAsync();
         clock.Now += Hour;
-        await cache.RefreshAsync("a");
-        Assert.NotEqual(second, await VersionAsync());
+        await Eventually.IsTrueAsync(
+            async () =>
+            {
+                await cache.RefreshAsync("a"); // It does nothing until the write of the read has its answer.
+                return await VersionAsync() != second;
+            },
+            "a refresh has extended the entry");
         Assert.Equal([1], await cache.GetAsync("a"));
 
         async Task<string> VersionAsync() => (await shared.Database.GetAsync(_own + "a"))!.Version.ToString();

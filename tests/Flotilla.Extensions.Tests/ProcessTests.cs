@@ -84,8 +84,12 @@ public sealed class ProcessTests(ITestOutputHelper output)
                 : throw new InvalidDataException("a task has failed unobserved");
 
         var (empty, counts) = (await CountAsync(), new List<Held>());
-        for (var round = 0; round < (Soak.IsOn ? 5 : 2); round++)
+
+        // The pools of buffers may grow in any round, but not for long. A leak of a hundred bytes for each call shows in every round.
+        bool HasGrown() => counts[^1].Bytes - counts[^2].Bytes >= 1_000_000;
+        for (var round = 0; round < (Soak.IsOn ? 5 : 2) || HasGrown(); round++)
         {
+            Assert.True(round < 6, $"the memory grows and grows: {string.Join(", ", counts)}");
             await AskAsync("use");
             Assert.Equal("10000", await AskAsync("cancel"));
             await Task.Delay(Idle);
@@ -99,9 +103,6 @@ public sealed class ProcessTests(ITestOutputHelper output)
 
         // 64 callers need 64 connections at most, to the leader and to the name. Each has buffers.
         Assert.InRange(counts[^1].Sockets - empty.Sockets, 1, 2 * 64);
-
-        // Pooled buffers come and go, but a hundred bytes for each call of one round would show.
-        Assert.True(counts[^1].Bytes - counts[0].Bytes < 1_000_000, $"{counts[0]}, and then {counts[^1]}");
         await AskAsync("close");
         await Eventually.IsTrueAsync(async () => await CountAsync() with { Bytes = 0 } == empty with { Bytes = 0 }, "all is closed");
         output.WriteLine($"before: {empty}; closed: {await CountAsync()}");

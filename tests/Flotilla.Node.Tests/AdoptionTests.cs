@@ -25,6 +25,7 @@ public sealed class AdoptionTests
         var starting = Server.NodeHost.StartAsync(options, cluster.Log, stop.Token);
         using var http = new HttpClient { BaseAddress = new Uri($"http://{options.Http}") };
         await ListensAsync(http);
+        await Eventually.IsTrueAsync(() => cluster.Log.Has(3002, "flotilla add-node n1"), "it says how to add it");
         Assert.Equal(HttpStatusCode.OK, (await http.GetAsync("/livez", stop.Token)).StatusCode);
         Assert.Equal(HttpStatusCode.OK, (await http.GetAsync("/metrics", stop.Token)).StatusCode);
         using var ready = await http.GetAsync("/readyz", stop.Token);
@@ -58,7 +59,6 @@ public sealed class AdoptionTests
             channel.UnaryAsync(JoinCodec.Path, ask, JoinReply.Parser, Patience, stop.Token));
         Assert.Equal("not_joined", refused.Status.FlotillaCode);
         Assert.False(starting.IsCompleted);
-        await Eventually.IsTrueAsync(() => cluster.Log.Has(3002, "flotilla add-node n1"), "it says how to add it");
         await stop.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => starting);
     }

@@ -144,6 +144,6 @@ public sealed class CleanStopTests
             () => Failed() || through.Where(n => n != stopped).All(n => done[n] > before[n] + 20), "the load goes on without it");
         await enough.CancelAsync();
         await Task.WhenAll(load);
-        Assert.NotEqual(-1, cluster.LeaderOf(new ShardId(1)));
+        await cluster.LeaderAsync(new ShardId(1));
     }
 }

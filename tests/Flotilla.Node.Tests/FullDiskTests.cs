@@ -139,7 +139,7 @@ public sealed class FullDiskTests
             "writes are refused",
             seconds: 60);
         Assert.Equal(last, await cluster[full[0]].Gateway.ReadAsync("k"));
-        Assert.Equal(leader, cluster.LeaderOf(Shard));
+        Assert.Equal(leader, await cluster.LeaderAsync(Shard));
         disks[full[1]].FreeBytesLeft = null;
         await Eventually.IsTrueAsync(
             async () => (await cluster[full[0]].Gateway.PutAsync("k", "again")).Result.Code == ResultCode.Ok, "writes are taken again");

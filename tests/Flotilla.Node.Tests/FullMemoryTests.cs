@@ -21,7 +21,7 @@ public sealed class FullMemoryTests
         var percent = new int[3];
         await using var cluster = await TestCluster.StartAsync(
             3, shards: 1,
-            change: options => options with
+            change: options => TestCluster.Calm(options) with
             {
                 Mode = mode,
                 MemoryPercent = () => Math.Max(1, Volatile.Read(ref percent[options.NodeId.Value[^1] - '1'])),

@@ -84,6 +84,8 @@ public sealed class LeaderTests
         await using var cluster = await TestCluster.StartAsync(3, change: static o => o with { SteadyMs = steadyMs });
         await cluster.StopAsync(0);
         await cluster.LeadersAsync();
+        int Handovers() => cluster.Log.Lines.Count(static l => l.Id.Id == 2202 && l.Text.Contains("n1", StringComparison.Ordinal));
+        var earlier = Handovers();
         TrickyDisk? disk = null;
         await cluster.StartNodeAsync(0, inner => disk = new TrickyDisk(inner) { FreeBytesLeft = 1000 });
         await cluster.LeadersAsync();
@@ -93,8 +95,8 @@ public sealed class LeaderTests
         var meant = cluster[1].Gateway.View.Shards.Where(s => s.Voters[0] == TestCluster.Id(0)).Select(s => s.Shard).ToArray();
         Assert.NotEmpty(meant);
         var deadline = DateTime.UtcNow.AddMilliseconds(steadyMs + 3000);
-        await Eventually.IsTrueAsync(() => DateTime.UtcNow > deadline || cluster.Log.Has(2202, "n1"), "longer than a fit one would wait");
-        Assert.False(cluster.Log.Has(2202, "n1"));
+        await Eventually.IsTrueAsync(() => DateTime.UtcNow > deadline || Handovers() > earlier, "longer than a fit one would wait");
+        Assert.Equal(earlier, Handovers());
         disk!.FreeBytesLeft = null;
         await Eventually.IsTrueAsync(() => meant.All(s => cluster.LeaderOf(s) == 0), "it leads again");
         await Eventually.IsTrueAsync(

@@ -137,7 +137,7 @@ public sealed class MembershipTests
         await cluster.StopAsync(3);
         await cluster.StartNodeAsync(3);
         await Eventually.IsTrueAsync(() => cluster[3].Gateway.View.Shards.All(s => !s.Leader.IsNone), "it knows who leads");
-        Assert.All(cluster[3].Gateway.View.Local, r => Assert.Equal(Standing.Removed, r.Standing));
+        await Eventually.IsTrueAsync(() => cluster[3].Gateway.View.Local.All(r => r.Standing == Standing.Removed), "it knows it again");
         var quiet = DateTime.UtcNow.AddSeconds(3);
         await Eventually.IsTrueAsync(
             () =>
@@ -175,7 +175,7 @@ public sealed class MembershipTests
             Assert.Equal((ChangeCode.Done, (string?)null), (added.Code, added.Detail));
         }
 
-        Assert.Equal(3, cluster[0].Gateway.View.Shards[0].Voters.Count);
+        await Eventually.IsTrueAsync(() => cluster[0].Gateway.View.Shards[0].Voters.Count == 3, "n1 knows the third voter");
         Assert.Equal(2, cluster[0].Gateway.View.Shards[1].Voters.Count);
 
         var changes = cluster[0].Changes;
@@ -223,7 +223,7 @@ public sealed class MembershipTests
     [Fact]
     public async Task A_second_change_is_refused_in_words_while_the_first_is_not_committed()
     {
-        await using var cluster = TestCluster.Make(3, shards: 1);
+        await using var cluster = TestCluster.Make(3, shards: 1, change: TestCluster.Calm);
         var disks = new TrickyDisk[3];
         for (var i = 0; i < 3; i++)
         {
@@ -241,8 +241,12 @@ public sealed class MembershipTests
         var followers = Enumerable.Range(0, 3).Where(i => i != leader).ToArray();
         Array.ForEach(followers, i => disks[i].HoldSyncs());
         var changes = cluster[leader].Changes;
-        var first = await changes.RemoveNodeAsync(TestCluster.Id(followers[0]), ShardChoice.All, TimeSpan.Zero);
-        Assert.Equal(ChangeCode.UnderWay, first.Code);
+        var first = ChangeCode.WouldStop; // The answer until the other follower has shown in time that it lives.
+        await Eventually.IsTrueAsync(
+            async () => (first = (await changes.RemoveNodeAsync(TestCluster.Id(followers[0]), ShardChoice.All, TimeSpan.Zero)).Code)
+                != ChangeCode.WouldStop,
+            "the other follower has answered");
+        Assert.Equal(ChangeCode.UnderWay, first);
         var second = await changes.AddNodeAsync(TestCluster.Id(joined), cluster[joined].Rpc, ShardChoice.All, Patience);
         Assert.Equal(ChangeCode.Busy, second.Code);
         Assert.Contains("another change of its members is under way", second.Detail, StringComparison.Ordinal);

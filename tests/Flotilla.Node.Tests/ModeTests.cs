@@ -20,22 +20,22 @@ public sealed class ModeTests
     public async Task A_switch_to_sync_is_done_once_writes_are_taken_and_until_then_names_the_node_that_is_missing()
     {
         await using var cluster = await TestCluster.StartAsync(
-            3, shards: 1, change: options => options with { HealAfter = TimeSpan.FromSeconds(5) });
+            3, shards: 1, change: options => options with { HealAfter = TimeSpan.FromSeconds(10) });
         var leader = await cluster.LeaderAsync(new ShardId(1));
         var (asked, dead) = ((leader + 1) % 3, (leader + 2) % 3);
         await cluster.KillAsync(dead);
         var sinceDeath = Stopwatch.StartNew();
 
-        // On a busy machine the living follower may be late as well, and is then named first.
-        ChangeAnswer begun;
-        do
-        {
-            begun = await cluster[asked].Changes.SetModeAsync(ShardMode.Sync, shards: null, force: false, TimeSpan.FromSeconds(1));
-            Assert.Equal(ChangeCode.UnderWay, begun.Code);
-        }
-        while (Assert.Single(begun.Shards).Detail!.Contains($"{TestCluster.Id(asked)} does not answer", StringComparison.Ordinal));
-
-        Assert.Contains($"writes are refused: {TestCluster.Id(dead)} does not answer", begun.Shards[0].Detail, StringComparison.Ordinal);
+        // On a busy machine the switch may be at an earlier step after a second, or name the living follower, which is late.
+        await Eventually.IsTrueAsync(
+            async () =>
+            {
+                var begun = await cluster[asked].Changes.SetModeAsync(ShardMode.Sync, shards: null, force: false, TimeSpan.FromSeconds(1));
+                Assert.NotEqual(ChangeCode.Done, begun.Code);
+                return begun is { Code: ChangeCode.UnderWay, Shards: [{ Detail: { } detail }] }
+                    && detail.Contains($"writes are refused: {TestCluster.Id(dead)} does not answer", StringComparison.Ordinal);
+            },
+            "the missing node is named");
         var done = await cluster[asked].Changes.SetModeAsync(ShardMode.Sync, shards: null, force: false, Patience);
         Assert.Equal(ChangeCode.Done, done.Code);
         Assert.Equal(ResultCode.Ok, (await cluster[asked].Gateway.PutAsync("a", "1")).Result.Code);

@@ -42,6 +42,8 @@ public sealed class MoveDetourTests
             () => cluster[0].Gateway.View.Shards.All(s => s.Leader == s.Voters[0])
                 && (source = cluster.LeaderOf(Second)) >= 0 && (target = cluster.LeaderOf(First)) >= 0 && source != target,
             "two nodes lead one shard each", seconds: 120);
+        int Elections() => cluster.Log.Lines.Count(static l => l.Id.Id == 2200 && l.Text.Contains("is Leader", StringComparison.Ordinal));
+        var elected = Elections();
         links.Cut(TestCluster.Id(source), TestCluster.Id(target));
         await Eventually.IsTrueAsync(
             () => !Hears(cluster, source, target) && !Hears(cluster, target, source),
@@ -59,7 +61,7 @@ public sealed class MoveDetourTests
         Assert.False(Hears(cluster, source, target));
 
         // On a busy machine other leaders may have been elected meanwhile, which reached each other directly.
-        Assert.True(Interlocked.Read(ref passedOn) > 0 || cluster.LeaderOf(First) != target, "nothing was passed on");
+        Assert.True(Interlocked.Read(ref passedOn) > 0 || Elections() > elected, "nothing was passed on");
         for (var i = 0; i < 200; i++)
         {
             Assert.Equal($"v{i}", await cluster[third].Gateway.ReadSurelyAsync($"k{i}"));

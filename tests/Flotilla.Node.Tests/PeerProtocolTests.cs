@@ -15,7 +15,7 @@ public sealed class PeerProtocolTests
     [Fact, Trait("Hazard", "54"), Trait("Hazard", "36")]
     public async Task A_call_that_has_hopped_enough_is_refused_with_a_hint_and_otherwise_passed_on()
     {
-        await using var cluster = await TestCluster.StartAsync(3, shards: 1);
+        await using var cluster = await TestCluster.StartAsync(3, shards: 1, change: TestCluster.Calm);
         var leader = await cluster.LeaderAsync(new ShardId(1));
         var follower = cluster.Running.First(i => i != leader);
         await using var stream = await DialAsync(cluster, follower, cluster[follower].Gateway.View.ClusterId);
@@ -77,7 +77,10 @@ public sealed class PeerProtocolTests
     public async Task Nobody_takes_the_place_of_a_node_whose_process_lives()
     {
         await using var cluster = await TestCluster.StartAsync(3);
-        await Eventually.IsTrueAsync(() => cluster.Log.Lines.Count(l => l.Id.Id == 2100) == 6, "every pair is connected");
+        await Eventually.IsTrueAsync(
+            () => cluster.Log.Count(2100) >= 6 && cluster.Running.All(i => cluster[i].Gateway.View.Nodes.All(static n => n.Alive)),
+            "every pair is connected");
+        var before = (Opened: cluster.Log.Count(2100), Ended: cluster.Log.Count(2101));
         Assert.Contains("calls itself n1", await RefusalAsync(cluster, 1, TestCluster.Id(0), isRouter: true), StringComparison.Ordinal);
         Assert.True(cluster.Log.Has(2103, "calls itself n1"), "the operator of the node that was asked is told");
         Assert.Contains(
@@ -87,8 +90,7 @@ public sealed class PeerProtocolTests
         Assert.True(cluster.Log.Has(2103, "another process speaks as n1 already"));
 
         // The streams between the healthy nodes were never interrupted.
-        Assert.Equal(6, cluster.Log.Lines.Count(l => l.Id.Id == 2100));
-        Assert.DoesNotContain(cluster.Log.Lines, l => l.Id.Id == 2101);
+        Assert.Equal(before, (cluster.Log.Count(2100), cluster.Log.Count(2101)));
     }
 
     [Fact, Trait("Hazard", "17")]

@@ -1,4 +1,5 @@
 using Flotilla.Node.Tests.Clusters;
+using Flotilla.Raft;
 using Flotilla.Topology;
 using static Flotilla.Node.Tests.Clusters.GatewayText;
 
@@ -56,8 +57,11 @@ public sealed class QuietTests
         await using var cluster = await StartAsync();
         await AllAreQuietAsync(cluster);
         var stopped = await cluster.LeaderAsync(new ShardId(1));
+        var gateway = cluster[stopped].Gateway;
         await cluster.StopAsync(stopped);
-        Assert.DoesNotContain(cluster.Running, i => cluster[i].Gateway.View.Local.Any(r => r.Leader == TestCluster.Id(stopped)));
+        Assert.DoesNotContain(gateway.View.Local, static r => r.Role == Role.Leader); // Its last view, before it ended.
+        await Eventually.IsTrueAsync(
+            () => cluster.Running.All(i => cluster[i].Gateway.View.Local.All(r => r.Leader != TestCluster.Id(stopped))), "all know it");
         await WriteAsync(cluster, cluster.Running.First(), "after");
     }
 

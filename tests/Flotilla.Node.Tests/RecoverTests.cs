@@ -22,7 +22,7 @@ public sealed class RecoverTests
         var refused = await cluster[0].Changes.RecoverAsync(Shard, confirmed: false, Patience);
         Assert.Equal(ChangeCode.Refused, refused.Code);
         await Eventually.IsTrueAsync(
-            () => cluster[2].Gateway.View.Local is [{ } r] && r.LastApplied == cluster[0].Gateway.View.Local[0].LastApplied,
+            async () => await cluster[2].Gateway.ReadAsync("k", CallOptions.Default with { Stale = true }) == "v",
             "the survivor has all");
         await cluster.KillAsync(0);
         await cluster.KillAsync(1);
@@ -66,9 +66,9 @@ public sealed class RecoverTests
         var kept = (await cluster[0].Gateway.GetAsync(GatewayText.Bytes("kept"), CallOptions.Default)).Result.Version;
         _ = await PutAsync(cluster[0], "later"); // A disk knows that a write is committed when it stores the next one.
         await Eventually.IsTrueAsync(
-            () => cluster[2].Gateway.View.Local is [{ } r] && r.LastApplied == cluster[0].Gateway.View.Local[0].LastApplied,
+            async () => await cluster[2].Gateway.ReadAsync("lock", CallOptions.Default with { Stale = true }) == "later",
             "the survivor has the first write");
-        await cluster.KillAsync(2);
+        await cluster.StopAsync(2);
         var held = new HashSet<Version>();
         string cursor;
         await using (var watch = await WatchLog.StartAsync(cluster[0].Watches))

@@ -66,10 +66,13 @@ public sealed class RollbackTests
             return cluster.LeaderOf(Shard) == 2;
         }, "n3 leads");
         await cluster[2].Gateway.PutSurelyAsync("k", "new");
+        await Eventually.IsTrueAsync(() => cluster[2].Gateway.View.Local is [{ IsQuiet: true }], "both have acknowledged everything");
         await cluster.StopAsync(2);
         await RollBackAsync(cluster, 0);
         await RollBackAsync(cluster, 1);
-        foreach (var node in new[] { 0, 1, 2 })
+
+        // The others wait only briefly for the one that remembers, so it starts first.
+        foreach (var node in new[] { 2, 0, 1 })
         {
             await cluster.StartNodeAsync(node);
         }

@@ -79,6 +79,7 @@ public sealed class ServingTests
         await using var cluster = await TestCluster.StartAsync(3);
         var local = new CallOptions(Forward: false, Stale: false, TimeoutMs: 0);
         var answers = new List<Answer>();
+        var leader = -1;
 
         // On a busy machine the leader may change between two questions. Then the test asks all nodes again.
         await Eventually.IsTrueAsync(
@@ -90,14 +91,12 @@ public sealed class ServingTests
                     answers.Add(await cluster[node].Gateway.PutAsync("hint", "v", local));
                 }
 
-                var leader = cluster.LeaderOf(answers[0].Shard);
+                leader = cluster.LeaderOf(answers[0].Shard);
                 return answers.FindAll(static a => a.Result.Code == ResultCode.Ok).Count == 1
                     && answers.TrueForAll(a => a.Result.Code == ResultCode.Ok || (leader >= 0 && a.Leader == TestCluster.Id(leader)));
             },
             "one node answers, and the others name one leader");
 
-        var served = Assert.Single(answers, a => a.Result.Code == ResultCode.Ok);
-        var leader = await cluster.LeaderAsync(served.Shard);
         foreach (var refused in answers.Where(a => a.Result.Code != ResultCode.Ok))
         {
             Assert.Equal(ResultCode.NotLeader, refused.Result.Code);
@@ -129,6 +128,7 @@ public sealed class ServingTests
         Assert.Equal("yes", await cluster[0].Gateway.ReadAsync("through the router"));
         Assert.Equal("yes", await router.Gateway.ReadAsync("through the router"));
         await Eventually.IsTrueAsync(() => router.Gateway.View.Nodes.Count(n => n.Alive) == 3, "the router is connected with all nodes");
+        await Eventually.IsTrueAsync(() => cluster[0].Gateway.View.Routers is [_], "the node has noted the router");
         Assert.Equal(["127.0.0.1:0"], cluster[0].Gateway.View.Routers);
         var view = router.Gateway.View;
         Assert.True(view.IsRouter);

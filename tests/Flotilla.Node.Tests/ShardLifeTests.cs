@@ -90,7 +90,7 @@ public sealed class ShardLifeTests
         }
 
         await cluster.LeadersAsync();
-        Assert.True(Slots(cluster, 0, new ShardId(7)) > 1000);
+        await Eventually.IsTrueAsync(() => Slots(cluster, 0, new ShardId(7)) > 1000, "it has applied the move again");
         Assert.Equal("v", await cluster[2].Gateway.ReadAsync("k"));
         var page = await cluster[0].Gateway.ScanAsync(new ScanRequest(default, default, 100, 1 << 20), CallOptions.Default);
         Assert.Single(page.Records);

@@ -37,6 +37,7 @@ public sealed class SingleShardTests
         // A second node joins shard 2.
         shards.Make(2, 2);
         var second = shards.Start(2, 2);
+        await Eventually.IsTrueAsync(() => shards.Nodes.Log.Has(3002, "Node 2-2 belongs"), "it waits");
         var added = await shards[2].Changes.AddNodeAsync(new NodeId("2-2"), shards.OptionsOf(2, 2).Rpc, ShardChoice.Hosted, Patience);
         Assert.Equal((ChangeCode.Done, 1), (added.Code, added.Shards.Count));
         await second;
@@ -107,6 +108,7 @@ public sealed class SingleShardTests
         foreach (var number in new[] { 2, 3 })
         {
             var entering = shards.Start(1, number);
+            await Eventually.IsTrueAsync(() => shards.Nodes.Log.Has(3002, $"Node 1-{number} belongs"), "it waits");
             Assert.Equal(
                 ChangeCode.Done,
                 (await shards[1].Changes.AddNodeAsync(

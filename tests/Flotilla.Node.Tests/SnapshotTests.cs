@@ -86,8 +86,9 @@ public sealed class SnapshotTests
             await gateway.PutSurelyAsync($"{{busy}}{k % 5}", value);
         }
 
-        var files = Directory.GetFiles(Path.Combine(cluster.OptionsOf(0).DataDir, "wal"));
-        Assert.InRange(files.Length, 1, 16);
+        await Eventually.IsTrueAsync(
+            () => Directory.GetFiles(Path.Combine(cluster.OptionsOf(0).DataDir, "wal")).Length is >= 1 and <= 16,
+            "the snapshots are written, and the log is short");
         await cluster.KillAsync(0);
         await cluster.StartNodeAsync(0);
         await cluster.LeadersAsync();

@@ -47,11 +47,13 @@ public sealed class UpgradeTests
             "so is a member that is down");
         Assert.Equal(ChangeCode.Refused, (await cluster[0].Changes.FinishUpgradeAsync(AtOnce)).Code);
         await cluster.StartNodeAsync(2);
-        await Eventually.IsTrueAsync(() => cluster[0].Gateway.View.Upgrade is { InTheWay: [] }, "nobody is in the way");
+        await Eventually.IsTrueAsync(
+            () => cluster.Running.All(i => cluster[i].Gateway.View.Upgrade is { InTheWay: [] }), "nobody is in the way");
 
         Assert.Equal(ChangeCode.Done, (await cluster[1].Changes.FinishUpgradeAsync(Patience)).Code);
         Assert.Equal(ChangeCode.Done, (await cluster[2].Changes.FinishUpgradeAsync(Patience)).Code);
-        Assert.All(cluster[1].Gateway.View.Shards, static shard => Assert.Equal(FormatLevel.Newest, shard.Level));
+        await Eventually.IsTrueAsync(
+            () => cluster[1].Gateway.View.Shards.All(static shard => shard.Level == FormatLevel.Newest), "n2 knows the level");
 
         // A new shard begins at the first level, and then follows the others.
         Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.AddShardAsync(new ShardId(4), null)).Code);

@@ -22,6 +22,7 @@ start_three() {
 
 time='[0-9]{4}/[0-9]{2}/[0-9]{2} [0-9]{2}:[0-9]{2}:[0-9]{2}'
 voters='"voters":\["node1","node2","node3"\],"learners":\[\]'
+all_vote() { curl -s localhost:9003/raft/status | grep -q "$voters"; }
 
 web() {
     start_three
@@ -40,6 +41,7 @@ web() {
     says '\{"key":"key1","value":"value1","version":"[^"]+"\}'
 
     # What the README promises by being about Raft: all three vote, any of them answers, and one of them may die.
+    until_true "node3 knows that all vote" all_vote
     step "curl -s localhost:9003/raft/status"
     says ".*$voters.*"
     step "curl -s localhost:9002/Get/key1"
@@ -86,6 +88,7 @@ rpc() {
     says 'Connecting to RPC Server set' 'Storing in DB via rpc key:"key1" val:"value1" ' "$time Response from RPC Server for Store Data : 1 Success"
     step "./kvclient --command=get --key=key1             "
     says 'Connecting to RPC Server get' 'Retrieving data from DB via rpc key:"key1" ' 'Retrieved from DB via rpc key1 value1'
+    until_true "node3 knows that all vote" all_vote
     step "curl -s localhost:9003/raft/status"
     says ".*$voters.*"
 

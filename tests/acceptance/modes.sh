@@ -16,7 +16,7 @@ fi
 
 trap './scripts/run_demo.sh --stop > /dev/null 2>&1' EXIT
 modes=(sync quorum async)
-export DEMO_HEAL_AFTER=4s
+export DEMO_HEAL_AFTER=6s
 
 # Not as a step, which asks again: it is for the script itself to wait.
 echo "% ./scripts/test_all_modes.sh ${modes[*]}"

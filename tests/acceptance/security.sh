@@ -63,7 +63,7 @@ step "./flotilla put b/1 two"
 echo "== a stranger"
 refused 'HTTPS only' curl -s http://127.0.0.1:8001/kv/a/1
 for probe in livez readyz; do
-    curl -sf "http://127.0.0.1:8001/$probe" > /dev/null || fail "/$probe needs TLS"
+    until_true "/$probe answers without TLS" curl -sf "http://127.0.0.1:8001/$probe"
 done
 refused 'unauthenticated' curl -s --cacert certs/ca.crt https://127.0.0.1:8001/kv/a/1
 refused 'TLS' env -u FLOTILLA_CA -u FLOTILLA_CERT ./flotilla kvclient --command get --key a/1 --server 127.0.0.1:50051
@@ -153,7 +153,8 @@ until_true "the thief's watch ends" ended "$watching"
 until_true "the thief's idle connection ends" ended "$idle"
 refused 'unauthenticated' curl -sk --cert stolen/node.crt --key stolen/node.key https://127.0.0.1:8002/kv/a/1
 step "./flotilla user revoke mole"
-refused 'revoked' as mole get a/1
+is_revoked() { ! said=$(as mole get a/1 2>&1) && [[ $said == *revoked* ]]; }
+until_true "the thief's token ends" is_revoked
 wait "$load" || fail "the load met errors: $(tail -n 5 bench.log)"
 ! grep -qE 'errors ([1-9]|\()' bench.log || fail "the load met errors: $(tail -n 5 bench.log)"
 

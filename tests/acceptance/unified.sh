@@ -32,10 +32,15 @@ has() {
 three="1:5319 2:5058 3:6007"
 four="1:3957 2:3842 3:4505 4:4080"
 
+# knows_leader PORT SHARD: that node knows a leader of the shard, whose number is then in BASH_REMATCH.
+knows_leader() {
+    config=$(curl -s "localhost:$1/config")
+    [[ $(shard_of "$2") =~ '"leader":"'$2-([123])'"' ]]
+}
+
 # another_leads SHARD NODE: the router knows a leader of the shard, and it is not that node.
 another_leads() {
-    config=$(curl -s localhost:3000/config)
-    [[ $(shard_of "$1") =~ '"leader":"'$1-([123])'"' ]] && [ "${BASH_REMATCH[1]}" != "$2" ]
+    knows_leader 3000 "$1" && [ "${BASH_REMATCH[1]}" != "$2" ]
 }
 
 keep_twenty() {
@@ -101,7 +106,7 @@ by_script() {
 
     # Whoever leads shard 2 dies; another leads, tells everybody, and the router follows.
     step 'curl -s "localhost:8011/config"'
-    [[ $(config=$said shard_of 2) =~ '"leader":"2-'([123])'"' ]] || fail "nobody leads shard 2"
+    until_true "somebody leads shard 2" knows_leader 8011 2
     dead=${BASH_REMATCH[1]}
     read -r _ pid _ <<< "$(grep "^2_$dead " logs/unified.pids)"
     kill -KILL "$pid"
@@ -169,8 +174,7 @@ by_hand() {
     keep_twenty d
 
     # The leader of shard 1 dies, by hand too, and comes back by its line.
-    config=$(curl -s localhost:8021/config)
-    [[ $(shard_of 1) =~ '"leader":"1-'([123])'"' ]] || fail "nobody leads shard 1"
+    until_true "somebody leads shard 1" knows_leader 8021 1
     dead=${BASH_REMATCH[1]}
     kill -KILL "${pids[dead - 1]}"
     keep_twenty e

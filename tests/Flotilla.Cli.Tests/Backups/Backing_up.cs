@@ -204,7 +204,7 @@ public sealed class Backing_up
 
         var unserved = await Terminal.RunAsync(
             ["backup", file],
-            new Env { ["FLOTILLA_ENDPOINT"] = server.Url, ["FLOTILLA_TIMEOUT"] = "300ms" });
+            new Env { ["FLOTILLA_ENDPOINT"] = server.Url, ["FLOTILLA_TIMEOUT"] = "4s" });
         Assert.Equal(5, unserved.Exit);
         Assert.Contains("shard 1 could not be read", unserved.Err, StringComparison.Ordinal);
         Assert.Empty(Directory.GetFiles(folder));

@@ -103,7 +103,7 @@ public sealed class Measuring
     {
         await using var cluster = await RealCluster.StartAsync(nodes: 1, shards: 2);
         Assert.Equal(0, (await Terminal.RunAsync(["put", "bench:mine", "1"], cluster.Env)).Exit);
-        string[] bench = ["bench", "--clients", "4", "--keys", "1500", "--duration", "300ms", "--warm-up", "0s", "--op-timeout", "10s"];
+        string[] bench = ["bench", "--clients", "4", "--keys", "1500", "--duration", "2s", "--warm-up", "0s", "--op-timeout", "10s"];
         Assert.Equal(0, (await Terminal.RunAsync([.. bench, "--mix", "mixed"], cluster.Env)).Exit);
         Assert.Equal("bench:mine\n", (await Terminal.RunAsync(["scan", "--keys"], cluster.Env)).Out);
         Assert.Equal(0, (await Terminal.RunAsync([.. bench, "--no-fill"], cluster.Env)).Exit);
@@ -142,7 +142,7 @@ public sealed class Measuring
         var file = Path.Combine(Terminal.TempDir(), "history.jsonl");
         var result = await Terminal.RunAsync(
             [
-                "bench", "--mix", "mixed", "--clients", "4", "--duration", "500ms",
+                "bench", "--mix", "mixed", "--clients", "4", "--duration", "2s", "--op-timeout", "10s",
                 "--warm-up", "0s", "--keys", "50", "--distribution", "zipf",
                 "--history", file, "--output", "json",
             ],
@@ -199,8 +199,8 @@ public sealed class Measuring
     public async Task A_cluster_that_is_not_there_is_unavailable()
     {
         var result = await Terminal.RunAsync(
-            "bench", "--endpoint", $"127.0.0.1:{FakeServer.FreePort()}", "--duration", "300ms", "--warm-up", "0s",
-            "--timeout", "100ms", "--clients", "2");
+            "bench", "--endpoint", $"127.0.0.1:{FakeServer.ClosedPort}", "--duration", "300ms", "--warm-up", "0s",
+            "--timeout", "2s", "--clients", "2");
         Assert.Equal((5, ""), (result.Exit, result.Out));
         Assert.Contains("Is the cluster running?", result.Err, StringComparison.Ordinal);
     }

@@ -21,7 +21,7 @@ public sealed class Over_both_transports
             {
                 var result = await Terminal.RunAsync(
                     [
-                        "bench", "--transport", transport, "--clients", "4", "--keys", "500", "--warm-up", "100ms", "--duration", "2s",
+                        "bench", "--transport", transport, "--clients", "4", "--keys", "500", "--warm-up", "100ms", "--duration", "3s",
                         "--op-timeout", "10s", "--output", "json", .. options.Split(' '),
                     ],
                     cluster.Env);

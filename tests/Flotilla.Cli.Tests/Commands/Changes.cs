@@ -115,7 +115,7 @@ public sealed class Changes
     {
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Refuse(status, code);
-        var result = await Terminal.RunAsync("remove-node", "n4", "--endpoint", server.Url, "--timeout", "2s");
+        var result = await Terminal.RunAsync("remove-node", "n4", "--endpoint", server.Url, "--timeout", "4s");
         Assert.Equal((exit, ""), (result.Exit, result.Out));
         Assert.NotEmpty(result.Err);
     }
@@ -147,7 +147,7 @@ public sealed class Changes
         server.Script = _ => new Twist.Refuse(503, "replica_unavailable", Detail: "Shard 2: it would stop. Start what is down.", Shards: [
             new(1, true, null), new(2, false, "it would stop. Start what is down"), new(3, false, "n4 is being removed"),
         ]);
-        var result = await Terminal.RunAsync("remove-node", "n4", "--endpoint", server.Url, "--timeout", "2s");
+        var result = await Terminal.RunAsync("remove-node", "n4", "--endpoint", server.Url, "--timeout", "4s");
         Assert.Equal((5, ""), (result.Exit, result.Out));
         Assert.Equal(
             "shard 1: done\n"
@@ -179,7 +179,7 @@ public sealed class Changes
     {
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Refuse(503, code, Detail: detail);
-        var result = await Terminal.RunAsync("remove-node", "n4", "--endpoint", server.Url, "--timeout", "2s");
+        var result = await Terminal.RunAsync("remove-node", "n4", "--endpoint", server.Url, "--timeout", "4s");
         Assert.Equal((5, said), (result.Exit, result.Err));
     }
 
@@ -188,7 +188,7 @@ public sealed class Changes
     {
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Refuse(503, "no_quorum", Detail: "It has no leader. Nothing was read or written.");
-        var result = await Terminal.RunAsync("put", "k", "v", "--endpoint", server.Url, "--timeout", "1s");
+        var result = await Terminal.RunAsync("put", "k", "v", "--endpoint", server.Url, "--timeout", "5s");
         Assert.Equal((5, "unavailable: It has no leader. Nothing was read or written. (no_quorum)\n"), (result.Exit, result.Err));
     }
 

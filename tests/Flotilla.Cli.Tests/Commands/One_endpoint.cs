@@ -21,7 +21,7 @@ public sealed class One_endpoint
         using var client = new FlotillaClient(new FlotillaClientOptions
         {
             Endpoints = [server.Address],
-            ConnectTimeout = TimeSpan.FromMilliseconds(100),
+            ConnectTimeout = TimeSpan.FromSeconds(2),
         });
         for (var i = 0; i < 2; i++)
         {
@@ -74,16 +74,18 @@ public sealed class One_endpoint
         await RunsAsync("ring", "#shard");
         await RunsAsync("snapshot 1", "snapshot");
         await RunsAsync("transfer-leader 1 n2", "leads shard 1");
-        await RunsAsync("monitor --count 1", "\tn3\t");
+        await Eventually.IsTrueAsync(
+            async () => (await RunsAsync("monitor --count 1", "")).Contains("\tn3\t", StringComparison.Ordinal), "n3 answers in time");
         await RunsAsync($"backup {backup}", "301 records of 3 shards");
         await RunsAsync($"restore {backup} --force", "301 records");
 
         // The handshakes take their time on a busy machine, and a benchmark without any answer fails.
         await RunsAsync("bench --duration 2s --warm-up 1s --clients 4 --rate 100 --op-timeout 5s", "put");
 
-        var status = await RunsAsync("status", "n3");
-        Assert.DoesNotContain("no answer", status, StringComparison.Ordinal);
-        Assert.DoesNotContain(":?", status, StringComparison.Ordinal);
+        await Eventually.IsTrueAsync(
+            async () => await RunsAsync("status", "n3") is var status
+                && !status.Contains("no answer", StringComparison.Ordinal) && !status.Contains(":?", StringComparison.Ordinal),
+            "every node answers within the second that it gets");
         Directory.Delete(folder, recursive: true);
 
         async Task<string> RunsAsync(string line, string says, string? input = null)

@@ -57,9 +57,11 @@ public sealed class Real_processes
             }
 
             enough.TrySetResult();
-            return new Twist.Wait(gate.Task);
+
+            // The load must not finish before it has handled the signal.
+            return gate.Task.IsCompleted ? new Twist.Refuse(429, "overloaded") : new Twist.Wait(gate.Task);
         };
-        using (var process = Start(server, "load", file, "--clients", "4"))
+        using (var process = Start(server, "load", file, "--clients", "4", "--timeout", "3s"))
         {
             await enough.Task.WaitAsync(TimeSpan.FromSeconds(30), TestContext.Current.CancellationToken);
             using var kill = Process.Start("kill", ["-INT", $"{process.Id}"]);
@@ -73,6 +75,7 @@ public sealed class Real_processes
                 StringComparison.Ordinal);
         }
 
+        server.Script = static _ => null;
         Assert.Equal(0, (await RunAsync(server, "load", file)).Exit);
         Assert.Equal(3000, server.Count);
     }

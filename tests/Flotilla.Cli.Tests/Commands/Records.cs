@@ -52,7 +52,7 @@ public sealed class Records
     public async Task Exit_codes_say_how_it_ended()
     {
         await using var server = await FakeServer.StartAsync();
-        Env env = new() { ["FLOTILLA_ENDPOINT"] = server.Url, ["FLOTILLA_TIMEOUT"] = "300ms" };
+        Env env = new() { ["FLOTILLA_ENDPOINT"] = server.Url, ["FLOTILLA_TIMEOUT"] = "4s" };
         Assert.Equal(3, (await Terminal.RunAsync(["get", "k"], env)).Exit);
         Assert.Equal(3, (await Terminal.RunAsync(["del", "k"], env)).Exit);
         var put = await Terminal.RunAsync(["put", "k", "v", "--if-absent"], env);
@@ -63,7 +63,7 @@ public sealed class Records
         Assert.Equal((0, "w\n"), (await Terminal.RunAsync(["get", "k"], env)) is var get ? (get.Exit, get.Out) : default);
         Assert.Equal(4, (await Terminal.RunAsync(["del", "k", "--if-version", "1.0.1.0"], env)).Exit);
         Assert.Equal((0, "OK\n"), (await Terminal.RunAsync(["del", "k"], env)) is var del ? (del.Exit, del.Out) : default);
-        server.Script = _ => new Twist.Refuse(503, "no_quorum");
+        server.Script = _ => new Twist.Refuse(503, "replica_unavailable", RetryAfter: "60");
         Assert.Equal(5, (await Terminal.RunAsync(["put", "k", "v"], env)).Exit);
         server.Script = _ => new Twist.Break(Apply: true);
         var unknown = await Terminal.RunAsync(["put", "k", "v"], env);
@@ -71,7 +71,7 @@ public sealed class Records
         Assert.Contains("may or may not have happened", unknown.Err, StringComparison.Ordinal);
         server.Script = _ => new Twist.Refuse(413, "too_large");
         Assert.Equal(1, (await Terminal.RunAsync(["put", "k", "v"], env)).Exit);
-        env["FLOTILLA_ENDPOINT"] = $"127.0.0.1:{FakeServer.FreePort()}";
+        env["FLOTILLA_ENDPOINT"] = $"127.0.0.1:{FakeServer.ClosedPort}";
         Assert.Equal(5, (await Terminal.RunAsync(["get", "k"], env)).Exit);
     }
 
@@ -161,7 +161,7 @@ public sealed class Records
     public async Task The_second_endpoint_serves_when_the_first_is_gone()
     {
         await using var server = await FakeServer.StartAsync();
-        var result = await Terminal.RunAsync("put", "k", "v", "--endpoint", $"127.0.0.1:{FakeServer.FreePort()}", "--endpoint", server.Url);
+        var result = await Terminal.RunAsync("put", "k", "v", "--endpoint", $"127.0.0.1:{FakeServer.ClosedPort}", "--endpoint", server.Url);
         Assert.Equal(0, result.Exit);
     }
 

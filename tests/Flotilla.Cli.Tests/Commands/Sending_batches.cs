@@ -72,7 +72,7 @@ public sealed class Sending_batches
         await using var server = await FakeServer.StartAsync();
         server.Script = seen => seen.Key == "b" ? new Twist.Refuse(status, code) : null;
         var env = Env(server);
-        env["FLOTILLA_TIMEOUT"] = "1s";
+        env["FLOTILLA_TIMEOUT"] = "4s";
         const string commands = """
             {"op":"delete","key":"a"}
             {"op":"put","key":"b","value":""}
@@ -93,7 +93,7 @@ public sealed class Sending_batches
         server.Set("a", "1"u8.ToArray());
         server.Script = seen => seen.Key == "b" ? new Twist.Refuse(status, "no_quorum", Detail: "no leader. Nothing was written.") : null;
         var env = Env(server);
-        env["FLOTILLA_TIMEOUT"] = "1s";
+        env["FLOTILLA_TIMEOUT"] = "4s";
         var other = op == "put" ? """{"op":"put","key":"a","value":"2"}""" : """{"op":"get","key":"a"}""";
         var result = await Terminal.RunAsync(["batch", "-"], env, $$"""{{other}} {"op":"put","key":"b","value":"2"} {{other}}""");
         Assert.Equal((exit, told), (result.Exit, result.Err));

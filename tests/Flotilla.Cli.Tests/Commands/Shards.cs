@@ -37,7 +37,7 @@ public sealed class Shards
         server.Script = _ => new Twist.Refuse(status, code, Detail: "Shard 4 exists already.");
         foreach (var command in new[] { "add-shard", "remove-shard" })
         {
-            var result = await Terminal.RunAsync(command, "4", "--endpoint", server.Url, "--timeout", "1s");
+            var result = await Terminal.RunAsync(command, "4", "--endpoint", server.Url, "--timeout", "3s");
             Assert.Equal((exit, ""), (result.Exit, result.Out));
             Assert.StartsWith(said, result.Err, StringComparison.Ordinal);
         }
@@ -68,7 +68,7 @@ public sealed class Shards
     public async Task Nobody_who_listens_is_exit_code_5()
     {
         var result = await Terminal.RunAsync(
-            "add-shard", "4", "--endpoint", $"http://127.0.0.1:{FakeServer.FreePort()}", "--timeout", "200ms");
+            "add-shard", "4", "--endpoint", $"http://127.0.0.1:{FakeServer.ClosedPort}", "--timeout", "2s");
         Assert.Equal(5, result.Exit);
         Assert.Contains("Is the cluster running?", result.Err, StringComparison.Ordinal);
     }

@@ -77,7 +77,7 @@ public sealed class Watching
     {
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Hang(Apply: false);
-        var result = await Terminal.RunAsync("watch", "--endpoint", server.Url, "--timeout", "300ms");
+        var result = await Terminal.RunAsync("watch", "--endpoint", server.Url, "--timeout", "2s");
         Assert.Equal(5, result.Exit);
         Assert.Contains($"{server.Address} did not answer in time. (timeout)", result.Err, StringComparison.Ordinal);
     }
@@ -85,7 +85,7 @@ public sealed class Watching
     [Fact]
     public async Task Nobody_there_is_unavailable()
     {
-        var result = await Terminal.RunAsync("watch", "--endpoint", "127.0.0.1:1", "--timeout", "300ms");
+        var result = await Terminal.RunAsync("watch", "--endpoint", $"127.0.0.1:{FakeServer.ClosedPort}", "--timeout", "300ms");
         Assert.Equal(5, result.Exit);
     }
 

@@ -139,7 +139,8 @@ public sealed class Running
         await next.WaitForAsync("Data and logs:", Patience);
         Assert.Contains("--shards was 2 at the first start and counts; 5 has no effect", next.Text, StringComparison.Ordinal);
         Assert.Contains("  n4 ", next.Text, StringComparison.Ordinal);
-        Assert.Equal(2, (await Terminal.RunAsync(["mode"], env)).Out.Split(": chain").Length - 1);
+        await Eventually.IsTrueAsync(
+            async () => (await Terminal.RunAsync(["mode"], env)).Out.Split(": chain").Length == 3, "the router shows both shards in chain");
         Assert.Equal("world\n", (await Terminal.RunAsync(["get", "hello"], env)).Out);
         Assert.Equal(0, await next.StopAsync("TERM"));
     }
@@ -251,11 +252,11 @@ public sealed class Running
 
     private static (int Http, int Rpc, int Router) FreeBases()
     {
-        // Looks for three free ports in a row, far from those that the system assigns by itself.
+        // Looks for three free ports in a row, far from those of the system and of the suites that run meanwhile.
         var random = new Random();
         while (true)
         {
-            var start = random.Next(11_000, 30_000);
+            var start = random.Next(17_000, 19_800);
             if (Enumerable.Range(start, 21).All(IsFree))
             {
                 return (start, start + 9, start + 20);

@@ -49,9 +49,9 @@ public sealed class Interruptions : CopyTest
     public async Task A_Redis_that_stays_silent_ends_the_copy()
     {
         await using var relay = new Relay(Redis) { OnScan = static _ => Task.FromResult(Fate.Swallowed) };
-        var copy = await CopyAsync(5, relay.Url, "--redis-timeout", "100ms", "--give-up-after", "1ms");
+        var copy = await CopyAsync(5, relay.Url, "--redis-timeout", "2s", "--give-up-after", "1ms");
         Says("nothing could be read for 1ms", copy);
-        Says("no answer for 100ms", copy);
+        Says("no answer for 2s", copy);
     }
 
     [Fact]

@@ -219,7 +219,7 @@ public sealed class Loading
         await using var server = await FakeServer.StartAsync();
         server.Script = seen => seen.Method == "PUT" ? new Twist.Refuse(503, "no_quorum") : null;
         var env = Env(server);
-        env["FLOTILLA_TIMEOUT"] = "100ms";
+        env["FLOTILLA_TIMEOUT"] = "3s";
         var result = await Terminal.RunAsync(["load", Write("u.tsv", Lines(10)), "--give-up-after", "200ms"], env);
         Assert.Equal(5, result.Exit);
         Assert.Contains("nothing could be stored", result.Err, StringComparison.Ordinal);

@@ -9,14 +9,15 @@ internal static class Ports
     private static readonly HashSet<int> Given = [];
     private static readonly Random Random = new(Environment.ProcessId);
 
-    public static int Next()
+    /// <summary>The first of so many ports in a row.</summary>
+    public static int Next(int count = 1)
     {
         lock (Given)
         {
             while (true)
             {
                 var port = Random.Next(10_000, 32_000);
-                if (Given.Add(port) && IsFree(port))
+                if (Enumerable.Range(port, count).All(static one => Given.Add(one) && IsFree(one)))
                 {
                     return port;
                 }

@@ -38,6 +38,10 @@ internal sealed class TestCluster : IAsyncDisposable
 
     public IEnumerable<int> Running => Enumerable.Range(0, Count).Where(i => _hosts[i] is not null);
 
+    /// <summary>For tests in which no election may happen: a busy machine stalls a node for less than this election timeout.</summary>
+    public static NodeOptions Calm(NodeOptions options) =>
+        options with { Replica = options.Replica with { Raft = options.Replica.Raft with { ElectionTimeoutMs = 3000 } } };
+
     public static TestCluster Make(int nodes, int shards = 3, int replicas = 3, Func<NodeOptions, NodeOptions>? change = null)
     {
         var ports = FreePorts(nodes * 2);
@@ -145,7 +149,7 @@ internal sealed class TestCluster : IAsyncDisposable
     public static void CopyDirectory(string from, string to)
     {
         foreach (var file in Directory.EnumerateFiles(from, "*", SearchOption.AllDirectories)
-            .Where(static file => Path.GetFileName(file) is not "lock"))
+            .Where(static file => Path.GetFileName(file) is not "lock" && Path.GetExtension(file) is not ".tmp"))
         {
             var target = Path.Combine(to, Path.GetRelativePath(from, file));
             Directory.CreateDirectory(Path.GetDirectoryName(target)!);

@@ -45,7 +45,7 @@ public sealed class PeriodicTaskTests : IDisposable
         Assert.StartsWith($"{What} fails, and is tried again: ", Assert.Single(_obstacles.Warnings), StringComparison.Ordinal);
         Volatile.Write(ref fails, false);
         task.Wake();
-        await Eventually.IsTrueAsync(() => _obstacles.Warnings.Count == 0, "the warning ends");
+        await Eventually.IsTrueAsync(() => _obstacles.Warnings.Count == 0 && _log.Count(2026) > 0, "the warning ends");
         Assert.Empty(_failures);
         Assert.Equal([2025, 2026], _log.Lines.Select(static line => line.Id.Id));
         Assert.Equal([LogLevel.Warning, LogLevel.Information], _log.Lines.Select(static line => line.Level));

@@ -21,13 +21,13 @@ public sealed partial class ContractTests
             static match => match.Groups["name"].Value, match => BracedAt(text, match.Index + match.Length - 1), StringComparer.Ordinal);
     }
 
-    [GeneratedRegex(@"/\*.*?\*/|//[^\n]*", RegexOptions.Singleline, 1000)]
+    [GeneratedRegex(@"/\*.*?\*/|//[^\n]*", RegexOptions.Singleline, 60_000)]
     private static partial Regex Comment();
 
-    [GeneratedRegex(@"export interface (?<name>\w+) \{", RegexOptions.ExplicitCapture, 1000)]
+    [GeneratedRegex(@"export interface (?<name>\w+) \{", RegexOptions.ExplicitCapture, 60_000)]
     private static partial Regex Interface();
 
-    [GeneratedRegex(@"\G\s*(?<name>\w+)(?<optional>\??):\s*", RegexOptions.ExplicitCapture, 1000)]
+    [GeneratedRegex(@"\G\s*(?<name>\w+)(?<optional>\??):\s*", RegexOptions.ExplicitCapture, 60_000)]
     private static partial Regex Field();
 
     [Fact]

@@ -175,7 +175,7 @@ public sealed class OperationTests
     {
         await using var door = await HttpFixture.StartAsync();
         var text = (await door.GetAsync("/metrics")).Text;
-        var counters = Regex.Matches(text, "^# TYPE (?<name>[^ ]+) counter$", RegexOptions.Multiline, TimeSpan.FromSeconds(1));
+        var counters = Regex.Matches(text, "^# TYPE (?<name>[^ ]+) counter$", RegexOptions.Multiline, TimeSpan.FromMinutes(1));
         Assert.InRange(counters.Count, 20, 100);
         Assert.All(counters, counter => Assert.Contains($"\n{counter.Groups["name"].Value}", text, StringComparison.Ordinal));
         foreach (var line in new[]

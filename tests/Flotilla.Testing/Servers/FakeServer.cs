@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Globalization;
 using System.Net;
+using System.Net.Sockets;
 using System.Text;
 using System.Text.Json;
 using Flotilla.Contracts;
@@ -140,12 +141,24 @@ public sealed class FakeServer : IAsyncDisposable
         return server;
     }
 
-    /// <summary>A loopback port on which nothing listens.</summary>
+    /// <summary>A loopback port that refuses connections. It stays bound, so no server of another test gets it.</summary>
+    public static int ClosedPort => ((IPEndPoint)Closed.LocalEndPoint!).Port;
+
+    private static Socket Closed { get; } = BindClosed();
+
+    /// <summary>A loopback port on which a server may listen.</summary>
     public static int FreePort()
     {
-        using var listener = new System.Net.Sockets.TcpListener(IPAddress.Loopback, 0);
+        using var listener = new TcpListener(IPAddress.Loopback, 0);
         listener.Start();
         return ((IPEndPoint)listener.LocalEndpoint).Port;
+    }
+
+    private static Socket BindClosed()
+    {
+        var socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
+        socket.Bind(new IPEndPoint(IPAddress.Loopback, 0));
+        return socket;
     }
 
     public string? Get(string key)

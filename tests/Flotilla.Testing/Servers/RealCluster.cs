@@ -61,13 +61,13 @@ internal sealed class RealCluster : IAsyncDisposable
         Directory.Delete(_root, recursive: true);
     }
 
-    // The ports are below the range that the system uses for outgoing connections.
+    // The ports are below those of other suites, and those that the system uses for outgoing connections.
     private static int[] FreePorts(int count)
     {
         var ports = new HashSet<int>();
         while (ports.Count < count)
         {
-            var port = Random.Shared.Next(10_000, 32_000);
+            var port = Random.Shared.Next(10_000, 17_000);
             using var socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
             try
             {

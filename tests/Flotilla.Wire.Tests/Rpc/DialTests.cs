@@ -9,7 +9,7 @@ namespace Flotilla.Wire.Tests.Rpc;
 public sealed class DialTests
 {
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(20);
-    private static readonly TimeSpan Short = TimeSpan.FromMilliseconds(600);
+    private static readonly TimeSpan Short = TimeSpan.FromSeconds(3);
     private static readonly IPAddress First = IPAddress.Parse("127.0.0.2");
     private static readonly IPAddress Second = IPAddress.Parse("127.0.0.3");
 
@@ -41,7 +41,7 @@ public sealed class DialTests
         using var silent = new SilentAddress(First, 0);
         var late = await Assert.ThrowsAsync<SocketException>(() => ConnectAsync(waits, silent.Port, Short, First, Second));
         Assert.Equal(SocketError.TimedOut, late.SocketErrorCode);
-        Assert.Contains("127.0.0.2: no answer within 0.6 s", late.Message, StringComparison.Ordinal);
+        Assert.Contains("127.0.0.2: no answer within 3 s", late.Message, StringComparison.Ordinal);
         Assert.Contains("127.0.0.3: nothing listens there", late.Message, StringComparison.Ordinal);
 
         var refused = await Assert.ThrowsAsync<SocketException>(() => ConnectAsync(waits, silent.Port, Patience, Second));

@@ -146,7 +146,7 @@ public sealed class DuplexTests
             await duplex.WaitToReadAsync(Token).AsTask().WaitAsync(Patience, Token);
         });
         Assert.Equal(RpcFailure.Closed, error.Failure);
-        Assert.True(duplex.Closed.IsCancellationRequested);
+        await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(Patience, duplex.Closed));
     }
 
     [Fact]

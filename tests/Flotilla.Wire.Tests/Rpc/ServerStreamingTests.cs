@@ -45,7 +45,7 @@ public sealed class ServerStreamingTests
         var ended = new TaskCompletionSource();
         await using var fixture = await StartAsync(async (_, writer, call) =>
         {
-            using var registration = call.Cancellation.Register(ended.SetResult);
+            call.Cancellation.Register(ended.SetResult); // Not disposed: the handler may end before its turn.
             await writer.WriteAsync(new MonitorEvent());
             await Task.Delay(Timeout.Infinite, call.Cancellation);
             return RpcStatus.Ok;

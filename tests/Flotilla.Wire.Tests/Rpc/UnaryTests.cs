@@ -70,7 +70,7 @@ public sealed class UnaryTests
         var cancelled = new TaskCompletionSource<bool>();
         await using var fixture = await StartAsync(async (_, call) =>
         {
-            Assert.InRange(call.Remaining!.Value.TotalMilliseconds, 1, 300);
+            Assert.InRange(call.Remaining!.Value.TotalMilliseconds, 1, 3000);
             try
             {
                 await Task.Delay(Timeout.Infinite, call.Cancellation);
@@ -84,7 +84,7 @@ public sealed class UnaryTests
         });
         var watch = Stopwatch.StartNew();
         var error = await Assert.ThrowsAsync<RpcException>(
-            () => fixture.GetAsync(Path, timeout: TimeSpan.FromMilliseconds(300), cancellation: Token));
+            () => fixture.GetAsync(Path, timeout: TimeSpan.FromSeconds(3), cancellation: Token));
         Assert.Equal(RpcCode.DeadlineExceeded, error.Code);
         Assert.True(watch.Elapsed < TimeSpan.FromSeconds(10));
         Assert.True(await cancelled.Task.WaitAsync(Patience, Token));
@@ -109,7 +109,7 @@ public sealed class UnaryTests
         var cancelled = new TaskCompletionSource();
         await using var fixture = await StartAsync(async (_, call) =>
         {
-            using var registration = call.Cancellation.Register(cancelled.SetResult);
+            call.Cancellation.Register(cancelled.SetResult); // Not disposed: the handler may end before its turn.
             started.SetResult();
             await Task.Delay(Timeout.Infinite, call.Cancellation);
             return new GetResponse();

@@ -33,6 +33,7 @@ public sealed class EventLoopTests : IAsyncDisposable
             var ((server, client), random) = (one.Ends, new Random(one.Seed));
             var sent = new byte[one.Seed == 0 ? 16 << 20 : 200_000];
             random.NextBytes(sent);
+            await using var replies = new NetworkStream(client); // After the shutdown below, the socket counts as not connected.
             var sending = Task.Run(async () =>
             {
                 for (var at = 0; at < sent.Length;)
@@ -45,7 +46,7 @@ public sealed class EventLoopTests : IAsyncDisposable
             });
             var echoing = EchoAsync(server, new byte[one.Seed == 0 ? 1 << 20 : 1 << one.Seed]);
             using var echoed = new MemoryStream();
-            await new NetworkStream(client).CopyToAsync(echoed, Cancel);
+            await replies.CopyToAsync(echoed, Cancel);
             await Task.WhenAll(sending, echoing);
             return sent.AsSpan().SequenceEqual(echoed.ToArray());
         }));

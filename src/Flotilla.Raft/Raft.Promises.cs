@@ -21,11 +21,13 @@ namespace Flotilla.Raft;
 /// first entries to a member carry what it remembers. So the gap still exists when the replica compares.</para>
 /// <para>5. <b>No replica votes before the check.</b> After a start a replica asks all voters, and neither votes nor requests
 /// votes until each has answered. It waits at most <see cref="RaftOptions.ListenMs"/> for one that does not answer, because a
-/// dead node must not prevent the others from electing a leader.</para>
+/// dead node must not prevent the others from electing a leader. Its registers wait as long: they must not count towards a
+/// majority, and new records would hide the missing ones.</para>
 /// <para>6. <b>A rolled-back replica does not take part.</b> It behaves like one that was never admitted, also after a restart
 /// (<see cref="RaftRecovery.IsRolledBack"/>). A new data directory must become the member instead.</para>
 /// <para>Not detected: state that no answering replica remembers, because all that knew it are gone or were rolled back
-/// too.</para>
+/// too. Detected only after a possible vote: state whose witness answers later than the wait of invariant 5. An answer that was
+/// made for an earlier process of this replica also ends that wait, so it must not be under way for as long as a restore takes.</para>
 /// </content>
 public sealed partial class Raft
 {
@@ -70,7 +72,7 @@ public sealed partial class Raft
     }
 
     /// <summary>A voter has not answered since the start, and there is still time to wait for it.</summary>
-    private bool IsListening => _toHear.Count > 0 && _now < _listensUntil;
+    public bool IsListening => _toHear.Count > 0 && _now < _listensUntil;
 
     /// <summary>The rollback of this data directory was detected elsewhere, for example by another shard.</summary>
     public void WasRolledBack(Instant now)

@@ -37,7 +37,9 @@ public sealed partial class Replica
         /// <summary>To the registers: an epoch is open here.</summary>
         Registers = 1,
 
-        /// <summary>It waits. An epoch starts or ends, or this process has just started and still applies the log on its disk.</summary>
+        /// <summary>
+        /// It waits. An epoch starts or ends. Or this process has just started, and still applies its log or checks for a rollback.
+        /// </summary>
         Held = 2,
 
         /// <summary>To another replica: an epoch runs, and this replica has no part in it.</summary>
@@ -47,7 +49,7 @@ public sealed partial class Replica
     private CallWay Way =>
         _registers.IsCatchingUp(LastApplied) ? CallWay.Held
         : !_machine.Epochs.State.IsRunning ? CallWay.Log
-        : _registers.IsOpen ? CallWay.Registers
+        : _registers.IsOpen ? (Raft.IsListening && !Raft.IsRolledBack ? CallWay.Held : CallWay.Registers)
         : _registers.HasPartIn(_machine.Epochs.State) ? CallWay.Held
         : CallWay.Elsewhere;
 

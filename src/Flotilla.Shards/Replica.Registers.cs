@@ -52,9 +52,9 @@ public sealed partial class Replica
     public void Receive(NodeId from, Incarnation incarnation, RegisterMessage message, ClockReading clock)
     {
         ArgumentNullException.ThrowIfNull(message);
-        if (Raft.IsRolledBack)
+        if (Raft.IsRolledBack || Raft.IsListening)
         {
-            return; // This replica has lost items that others rely on.
+            return; // This replica has lost items that others rely on, or does not know yet whether it has.
         }
 
         _registers.Receive(from, incarnation, message, Raft, clock);

@@ -13,7 +13,7 @@ internal sealed class FleetNode(NodeId id, Incarnation incarnation)
     public Incarnation Incarnation { get; private set; } = incarnation;
 
     /// <summary>The register records on its disk.</summary>
-    public RegisterDiskOf Registers { get; private set; } = new();
+    public RegisterDiskOf Registers { get; set; } = new();
 
     /// <summary>Replaces the disk: another data directory under the same name. The process must be dead.</summary>
     public void Wipe()

@@ -37,6 +37,14 @@ internal sealed class RegisterDiskOf
         _records.RemoveAll(r => r.Number.Value <= checkpoint.Through.Value);
     }
 
+    /// <summary>What is durable now, as a disk of its own.</summary>
+    public RegisterDiskOf Copy()
+    {
+        var copy = new RegisterDiskOf { Kept = Kept, _checkpoint = _checkpoint };
+        copy._records.AddRange(_records);
+        return copy;
+    }
+
     /// <summary>What a new process reads from the disk.</summary>
     public RegisterRecovery Recovery()
     {

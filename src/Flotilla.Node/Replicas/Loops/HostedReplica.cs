@@ -25,7 +25,7 @@ internal sealed partial class HostedReplica : ILocalReplica
     private volatile StrongBox<(Configuration, bool)> _configuration;
     private volatile Configuration _members;
     private long _arriving;
-    private (NodeId By, Instant Since)? _refuses;
+    private Refusing? _refusing;
     private RefusedWrites? _refused;
 
     /// <summary>Other threads may use it as soon as it exists, so it has its loop from the beginning.</summary>
@@ -145,12 +145,12 @@ internal sealed partial class HostedReplica : ILocalReplica
         var silent = Replica.HeldUpBy(now);
         if (!silent.IsNone)
         {
-            _refuses ??= (silent, now);
+            (_refusing ??= new Refusing(now)).Note(silent, now);
         }
-        else if (_refuses is var (by, since) && !Replica.IsInDoubt(now))
+        else if (_refusing is { } refusing && !Replica.IsInDoubt(now))
         {
-            _refuses = null;
-            Volatile.Write(ref _refused, new RefusedWrites(by, now.MsSince(since)));
+            _refusing = null;
+            Volatile.Write(ref _refused, refusing.End(now));
         }
     }
 
@@ -226,11 +226,6 @@ internal sealed partial class HostedReplica : ILocalReplica
         // The replica has no configuration yet. It was created because a leader has added it.
         null => raft.ConfigurationIndex == LogIndex.Zero ? Standing.Learner : Standing.Removed,
     };
-
-    /// <summary>A shard refused writes.</summary>
-    /// <param name="By">The replica that must have them and did not answer.</param>
-    /// <param name="Ms">For how long, in milliseconds.</param>
-    public sealed record RefusedWrites(NodeId By, double Ms);
 
     /// <summary>The voter that should lead the shard instead of this replica.</summary>
     private sealed class LeaderElsewhere(NodeId node)

@@ -209,6 +209,12 @@ internal sealed class TestCluster : IAsyncDisposable
 
     public async ValueTask DisposeAsync()
     {
+        // Only a test that has failed shows its output.
+        foreach (var (_, id, text) in Log.Lines.TakeLast(100))
+        {
+            TestContext.Current.TestOutputHelper?.WriteLine($"{id.Id} {text}");
+        }
+
         foreach (var host in _hosts)
         {
             if (host is not null)

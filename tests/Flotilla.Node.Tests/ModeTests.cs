@@ -45,12 +45,11 @@ public sealed class ModeTests
             {
                 cluster[asked].Reports.Ask();
                 pause = cluster[asked].Reports.All.SelectMany(static process => process.Report.Incidents)
-                    .FirstOrDefault(static incident => incident.Kind == IncidentKind.Pause);
+                    .FirstOrDefault(incident => incident.Kind == IncidentKind.Pause && incident.Node == TestCluster.Id(dead));
                 return pause is not null;
             },
-            "the time without writes is told");
-        Assert.Equal(TestCluster.Id(dead), pause!.Node);
-        Assert.InRange(pause.PauseMs!.Value, 1, sinceDeath.ElapsedMilliseconds); // The later the switch began, the shorter.
+            "the time without writes is told, with the dead node's name");
+        Assert.InRange(pause!.PauseMs!.Value, 1, sinceDeath.ElapsedMilliseconds); // The later the switch began, the shorter.
     }
 
     [Fact, Trait("Hazard", "47"), Trait("Hazard", "46")]

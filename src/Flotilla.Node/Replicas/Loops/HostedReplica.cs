@@ -150,7 +150,13 @@ internal sealed partial class HostedReplica : ILocalReplica
         else if (_refusing is { } refusing && !Replica.IsInDoubt(now))
         {
             _refusing = null;
-            Volatile.Write(ref _refused, refusing.End(now));
+            var ended = refusing.End(now);
+
+            // One is told a second. A moment of lateness must not replace the long pause before it.
+            if (ended.Ms >= (Volatile.Read(ref _refused)?.Ms ?? 0))
+            {
+                Volatile.Write(ref _refused, ended);
+            }
         }
     }
 

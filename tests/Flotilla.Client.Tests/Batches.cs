@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Text;
 using Flotilla.Contracts.Http;
 
@@ -32,6 +33,17 @@ public sealed class Batches
             string.Join(' ', results.Select(static r => $"{r.Outcome}:{Encoding.Latin1.GetString(r.Value.Span)}:{r.Version}")));
         Assert.All(results, static r => Assert.Equal(r.Outcome == CallOutcome.Ok, r.Error is null));
         Assert.Empty(await client.BatchAsync([], cancel: Token));
+    }
+
+    [Fact]
+    public async Task A_refused_write_is_not_sent_again_when_the_answer_could_come_too_late()
+    {
+        await using var server = await FakeServer.StartAsync();
+        using var client = Make(server, static o => o with { Timeout = TimeSpan.FromSeconds(8) });
+        var watch = Stopwatch.StartNew();
+        server.Script = _ => watch.Elapsed.TotalSeconds < 7.5 ? new Twist.Refuse(503, "no_quorum") : new Twist.Hang(Apply: false);
+        var results = await client.BatchAsync([Put("a", "1"), Put("b", "2")], cancel: Token);
+        Assert.All(results, static result => Assert.Equal(CallOutcome.Unavailable, result.Outcome));
     }
 
     [Fact, Trait("Hazard", "34")]

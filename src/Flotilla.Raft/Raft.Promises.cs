@@ -25,16 +25,17 @@ namespace Flotilla.Raft;
 /// majority, and new records would hide the missing ones.</para>
 /// <para>6. <b>A rolled-back replica does not take part.</b> It behaves like one that was never admitted, also after a restart
 /// (<see cref="RaftRecovery.IsRolledBack"/>). A new data directory must become the member instead.</para>
-/// <para>Not detected: state that no answering replica remembers, because all that knew it are gone or were rolled back
-/// too. Detected only after a possible vote: state whose witness answers later than the wait of invariant 5. An answer that was
-/// made for an earlier process of this replica also ends that wait, so it must not be under way for as long as a restore takes.</para>
+/// <para>Not detected: state that no answering replica remembers, because all that knew it are gone or were rolled back too. Nor a
+/// gap of one or two register records, if the milestones of a changing epoch fill it during the check.</para>
+/// <para>Detected too late: state whose witness answers after the wait of invariant 5, which an answer to an earlier process ends
+/// too. And during that wait a replica already answers a leader, which may be deposed by a vote that the replica has forgotten.</para>
 /// </content>
 public sealed partial class Raft
 {
     private readonly SortedDictionary<NodeId, Promise> _promises = [];
     private readonly HashSet<NodeId> _toHear = [];
     private readonly bool _acceptsRollback;
-    private readonly Instant _listensUntil;
+    private Instant _listensUntil;
 
     /// <summary>This data directory was rolled back, so the replica does not take part.</summary>
     public bool IsRolledBack { get; private set; }
@@ -73,6 +74,11 @@ public sealed partial class Raft
 
     /// <summary>A voter has not answered since the start, and there is still time to wait for it.</summary>
     public bool IsListening => _toHear.Count > 0 && _now < _listensUntil;
+
+    /// <summary>
+    /// The host can send messages only from now on, so the wait of invariant 5 begins again. Call it before any other input, if at all.
+    /// </summary>
+    public void BeginListening(Instant now) => _listensUntil = now.PlusMs(_options.ListenMs);
 
     /// <summary>The rollback of this data directory was detected elsewhere, for example by another shard.</summary>
     public void WasRolledBack(Instant now)

@@ -42,14 +42,15 @@ public sealed partial class Replica
         /// </summary>
         Held = 2,
 
-        /// <summary>To another replica: an epoch runs, and this replica has no part in it.</summary>
+        /// <summary>To another replica: an epoch runs, and this replica has no part in it, or its disk was rolled back.</summary>
         Elsewhere = 3,
     }
 
     private CallWay Way =>
         _registers.IsCatchingUp(LastApplied) ? CallWay.Held
         : !_machine.Epochs.State.IsRunning ? CallWay.Log
-        : _registers.IsOpen ? (Raft.IsListening && !Raft.IsRolledBack ? CallWay.Held : CallWay.Registers)
+        : Raft.IsRolledBack ? CallWay.Elsewhere
+        : _registers.IsOpen ? (Raft.IsListening ? CallWay.Held : CallWay.Registers)
         : _registers.HasPartIn(_machine.Epochs.State) ? CallWay.Held
         : CallWay.Elsewhere;
 

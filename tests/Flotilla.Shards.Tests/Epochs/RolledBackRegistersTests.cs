@@ -28,7 +28,7 @@ public sealed class RolledBackRegistersTests
 
         Fleet.Rejoin(witness);
         Assert.Equal("v", Text(fleet.Result(ofOther).Value));
-        Assert.NotEqual(ResultCode.NotFound, fleet.Result(ofVictim).Code);
+        Assert.Equal(ResultCode.NotLeader, fleet.Result(ofVictim).Code);
         Assert.True(victim.Replica!.Raft.IsRolledBack);
     }
 
@@ -39,14 +39,16 @@ public sealed class RolledBackRegistersTests
         WriteAndRollBack(fleet, witness, victim, victim.Registers.Copy());
         Fleet.Isolate(witness);
         fleet.Start(victim);
+        var writes = new List<RequestId>();
         for (var i = 0; i < 5; i++)
         {
-            _ = fleet.Execute(isWrittenHere ? victim : other, Command.Put(B($"new{i}"), B("v")));
+            writes.Add(fleet.Execute(isWrittenHere ? victim : other, Command.Put(B($"new{i}"), B("v"))));
             fleet.Run(LateMs / 5);
         }
 
         Fleet.Rejoin(witness);
         fleet.Until(() => victim.Replica!.Raft.IsRolledBack, maxMs: 1000);
+        Assert.All(writes, write => Assert.Equal(isWrittenHere ? ResultCode.NotLeader : ResultCode.Ok, fleet.Result(write).Code));
     }
 
     [Theory, InlineData(ShardMode.Quorum), InlineData(ShardMode.Async)]
@@ -59,6 +61,20 @@ public sealed class RolledBackRegistersTests
         var began = fleet.Now;
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(restarted, Command.Put(B("k"), B("v")))).Code);
         Assert.InRange(fleet.Now.MsSince(began), 600, 650);
+    }
+
+    [Fact]
+    public void The_wait_counts_from_when_the_node_can_send()
+    {
+        var (fleet, witness, victim, _) = Open(ShardMode.Async);
+        WriteAndRollBack(fleet, witness, victim, victim.Registers.Copy());
+        Fleet.Isolate(victim);
+        fleet.Start(victim);
+        victim.Replica!.Raft.BeginListening(fleet.Now.PlusMs(1000));
+        var write = fleet.Execute(victim, Command.Put(B("new"), B("v")));
+        fleet.Run(1000);
+        Fleet.Rejoin(victim);
+        Assert.Equal(ResultCode.NotLeader, fleet.Result(write).Code);
     }
 
     private static void WriteAndRollBack(Fleet fleet, FleetNode witness, FleetNode victim, RegisterDiskOf image)

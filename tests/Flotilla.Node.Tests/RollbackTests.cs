@@ -130,13 +130,17 @@ public sealed class RollbackTests
     }
 
     /// <summary>
-    /// Waits until another node remembers how far this node's registers had come; heartbeats carry that. The test's twenty writes make
-    /// twenty records, and there were few before.
+    /// Writes until another node remembers twenty records of this node's registers; heartbeats carry that. The image has few. A replica
+    /// that lags stores several writes as one record.
     /// </summary>
     private static Task OthersKnowOfRegistersAsync(TestCluster cluster, int node) => Eventually.IsTrueAsync(
-        () => cluster.Running.Where(other => other != node).Any(
-            other => new RollbackFiles(new FileDisk(cluster.OptionsOf(other).DataDir), default).ReadPromises().Values
-            .Any(promises => promises.Any(known => known.Member == TestCluster.Id(node) && known.Promise.Registers >= 20))),
+        async () =>
+        {
+            await cluster[node].Gateway.PutSurelyAsync("more", "3");
+            return cluster.Running.Where(other => other != node)
+                .SelectMany(other => new RollbackFiles(new FileDisk(cluster.OptionsOf(other).DataDir), default).ReadPromises().Values)
+                .Any(promises => promises.Any(known => known.Member == TestCluster.Id(node) && known.Promise.Registers >= 20));
+        },
         "another node knows how far its registers are");
 
     private static async Task RollBackAsync(TestCluster cluster, int node)

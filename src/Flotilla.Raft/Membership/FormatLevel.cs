@@ -47,8 +47,11 @@ public static class FormatLevel
     /// <summary>From this level on, a log may hold Redis commands, and records may be hashes.</summary>
     public const int RedisCommands = 7;
 
+    /// <summary>From this level on, replicas keep a checksum of what they applied, snapshots included, and compare it.</summary>
+    public const int Checksums = 8;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
-    public const int Newest = Recovery;
+    public const int Newest = Checksums;
 
     /// <summary>The limit of the encoding.</summary>
     public const int Max = byte.MaxValue;

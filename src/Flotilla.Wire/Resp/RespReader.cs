@@ -28,6 +28,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     private int _at;
     private int _searched; // Bytes from _at on that have no line end.
     private int _length = -1; // Of the argument at _at; negative until it is known.
+    private bool _isDropping; // The command's bytes are removed as they are read.
 
     /// <summary>The limits for commands. A change holds for every number of arguments and every length that is read after it.</summary>
     public RespLimits Limits { get; set; } = limits;
@@ -57,7 +58,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     {
         while (_received.Length > 0 && TryReadPlaces(_received.Bytes))
         {
-            var places = _places.AsSpan(0, _read);
+            var places = _places.AsSpan(0, _isDropping ? 0 : _read);
             command = places.IsEmpty ? default : RespCommand.Copy(_received.Bytes, places);
             _received.Remove(_at);
             Restart();
@@ -69,6 +70,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
 
         if (Error is null)
         {
+            RemoveDropped();
             _received.Trim();
             if (_read == 0 && _places.Length > RetainedPlaces)
             {
@@ -84,6 +86,20 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         return false;
     }
 
+    /// <summary>
+    /// After <see cref="TryRead"/> has returned false: drops the unfinished command, also the bytes of it that will arrive. False if its
+    /// name is not known yet, or if it is typed.
+    /// </summary>
+    /// <param name="name">The command without its other arguments.</param>
+    public bool TryDrop(out RespCommand name)
+    {
+        name = _read == 0 || _isDropping ? default : RespCommand.Copy(_received.Bytes, _places.AsSpan(0, 1));
+        _isDropping |= name.Count > 0;
+        RemoveDropped();
+        _received.Trim();
+        return name.Count > 0;
+    }
+
     /// <summary>Returns the buffer, with all bytes that were not read.</summary>
     public void Dispose()
     {
@@ -92,8 +108,19 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         Restart();
     }
 
+    private void RemoveDropped()
+    {
+        if (_isDropping)
+        {
+            var ofArgument = Math.Clamp(_length, 0, _received.Length - _at);
+            _received.Remove(_at + ofArgument);
+            (_at, _length, _places) = (0, _length - ofArgument, []);
+        }
+    }
+
     private void Restart()
     {
+        _isDropping = false;
         _at = 0;
         _searched = 0;
         _length = -1;
@@ -288,6 +315,12 @@ public sealed class RespReader(RespLimits limits) : IDisposable
 
     private void AddPlace(ArgumentPlace place)
     {
+        if (_isDropping)
+        {
+            _read++;
+            return;
+        }
+
         if (_read == _places.Length)
         {
             Array.Resize(ref _places, Math.Max(8, _read * 2));

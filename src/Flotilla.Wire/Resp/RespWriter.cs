@@ -23,6 +23,9 @@ public sealed class RespWriter : IDisposable
         set => field = value is 2 or 3 ? value : throw new ArgumentOutOfRangeException(nameof(value), value, "the version is 2 or 3");
     } = 2;
 
+    /// <summary>Sees each reply that is an error, and returns the text to write. An encoded error stays as it is.</summary>
+    public Func<string, string>? OnError { get; init; }
+
     /// <summary>The bytes that were written and not sent yet, valid until the next call.</summary>
     public ReadOnlyMemory<byte> Unsent => _unsent.Memory;
 
@@ -44,6 +47,7 @@ public sealed class RespWriter : IDisposable
     /// <summary>Writes an error, which begins with its code, like "ERR no such key". Each CR and LF in it becomes a blank.</summary>
     public void WriteError(string text)
     {
+        text = OnError?.Invoke(text) ?? text;
         _unsent.Reserve(Encoding.UTF8.GetMaxByteCount(text.Length) + 3);
         EndLine('-', Encoding.UTF8.GetBytes(text, _unsent.Room[1..]));
     }
@@ -128,6 +132,11 @@ public sealed class RespWriter : IDisposable
     /// <summary>Writes a complete reply that is encoded in version 3.</summary>
     public void WriteEncoded(ReadOnlySpan<byte> reply)
     {
+        if (reply is [(byte)'-', .. var error, _, _])
+        {
+            _ = OnError?.Invoke(Encoding.UTF8.GetString(error));
+        }
+
         if (Version == 3)
         {
             WriteRaw(reply);

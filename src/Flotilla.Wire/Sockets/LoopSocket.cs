@@ -35,6 +35,9 @@ public sealed class LoopSocket : ConnectionStream
     /// <summary>Tasks continue on the thread pool instead of the loop, as a slow handshake should.</summary>
     public bool IsAside { get; set; }
 
+    /// <summary>No more bytes will arrive. Some may still wait to be read. Any thread.</summary>
+    public bool HasEnded => _hasEnded;
+
     /// <summary>Waits for the next byte, and leaves it to be read. Null if the connection has ended.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
     public async ValueTask<byte?> PeekAsync()

@@ -7,6 +7,30 @@ public sealed class RespReaderTests
 {
     private const string Ping = "*1\r\n$4\r\nPING\r\n";
 
+    [Fact]
+    public void A_command_can_be_dropped_at_any_byte_behind_its_name_and_the_next_one_is_read()
+    {
+        const string name = "*4\r\n$3\r\nSET\r\n";
+        var bytes = Encoding.ASCII.GetBytes($"{name}$0\r\n\r\n${Ping.Length}\r\n{Ping}\r\n$2\r\nNX\r\n{Ping}");
+        for (var cut = name.Length; cut < bytes.Length - Ping.Length; cut++)
+        {
+            using var reader = new RespReader(new RespLimits());
+            for (var i = 0; i < bytes.Length; i++)
+            {
+                reader.Room(1).Span[0] = bytes[i];
+                reader.Took(1);
+                Assert.Equal(i + 1 == bytes.Length, reader.TryRead(out var command));
+                if (i + 1 == cut)
+                {
+                    Assert.True(reader.TryDrop(out command));
+                    Assert.Equal("SET", Encoding.ASCII.GetString(command[0].Span));
+                }
+
+                Assert.True(i + 1 < cut || i >= bytes.Length - Ping.Length || reader.Waiting <= 4);
+            }
+        }
+    }
+
     [Theory]
     [InlineData(Ping, "[PING]")]
     [InlineData("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5\r\na\r\nb\0\r\n" + Ping, "[SET|k|a\r\nb\0][PING]")]

@@ -147,7 +147,7 @@ internal static class Problems
     public static ProblemKind Overloaded { get; } = new(
         429, RpcCode.ResourceExhausted, "overloaded", "Too many requests",
         "This node has too many requests or too little memory for them. Nothing was written. Try again later.",
-        Redis: "TRYAGAIN", RetryAfter: true);
+        Redis: "OOM", RetryAfter: true);
 
     public static ProblemKind Internal { get; } = new(
         500, RpcCode.Internal, "internal", "Internal error", "The node failed while it handled the request; its log has the details. "

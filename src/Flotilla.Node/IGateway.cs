@@ -77,6 +77,9 @@ public readonly record struct CallOptions(bool Forward, bool Stale, int TimeoutM
     /// <summary>Scans only: the slots whose records are listed; null for all.</summary>
     public SlotSet? Slots { get; init; }
 
+    /// <summary>Answer NoQuorum at once if the shard is known to be down, because other requests wait behind this one.</summary>
+    public bool FailsFast { get; init; }
+
     /// <summary>Forward, linearizable, default time.</summary>
     public static CallOptions Default => new(true, false, 0);
 }

@@ -111,6 +111,15 @@ public sealed partial class NodeShell : IAsyncDisposable
         Watches = new Watches(_cluster, new WatchSources(_cluster, _transport, watches), options.MaxWatches, options.RequestTimeout, _log);
 
         _operations = new NodeOperations(options, state, _transport, _cluster, _gossip, _replicas, views, _gateway, _log);
+        if ((options.Resp ?? options.RespCluster) is not null)
+        {
+            _operations.Add(new PeriodicCheck("the search for shards that are down", () =>
+            {
+                _gateway.Probes.Outages.Look();
+                return Outages.LookMs;
+            }));
+        }
+
         if (options.Single is { } single)
         {
             _operations.Add(new OwnShard(
@@ -120,6 +129,9 @@ public sealed partial class NodeShell : IAsyncDisposable
 
     /// <summary>Carries out the requests of clients.</summary>
     public IGateway Gateway => _gateway;
+
+    /// <summary>Finds out about the shards without a client's request.</summary>
+    public IShardProbes Probes => _gateway.Probes;
 
     /// <summary>Backs up shards.</summary>
     public IBackups Backups { get; }

@@ -192,6 +192,7 @@ public sealed partial class NodeHost
         return new Served(shell.Gateway, gate, shell.Watches, _loggers)
         {
             Broadcast = shell.Broadcast,
+            Probes = shell.Probes,
             Changes = shell.Changes,
             Backups = shell.Backups,
             Users = new UserChanges(shell.Access),

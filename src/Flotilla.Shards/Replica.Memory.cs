@@ -56,6 +56,9 @@ public sealed partial class Replica
     /// <summary>By how many bytes the snapshot that is being received will increase the memory of the records.</summary>
     public long ArrivingBytes => _isAffordable && _offered is { } snapshot && snapshot.Index > LastApplied ? Math.Max(0, Growth) : 0;
 
+    /// <summary>How many of the <see cref="Records"/> have an expiry.</summary>
+    public long ExpiringKeys => _machine.ExpiringKeys;
+
     /// <summary>The state was dropped, and the snapshot that replaces it is being loaded.</summary>
     public bool IsMakingWay => _machine.IsCleared;
 

@@ -107,6 +107,9 @@ public sealed partial class StateMachine
     /// </remarks>
     public long NextExpiryMs => Epochs.State.IsRunning ? long.MaxValue : _expiry.NextMs;
 
+    /// <summary>How many records have an expiry.</summary>
+    public long ExpiringKeys => _expiry.Count;
+
     /// <summary>
     /// The log time at which the leader must enter the time, unless another entry comes before: for the next record that expires, or
     /// for idempotency keys (<see cref="Lives"/>). <see cref="long.MaxValue"/> for never.

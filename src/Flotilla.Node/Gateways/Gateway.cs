@@ -46,7 +46,11 @@ internal sealed class Gateway : IGateway, IDisposable
         _targets = new Targets(new KnownCluster(cluster, transport));
         _book = new SessionBook(_targets, defaultTimeout.TotalMilliseconds, (ulong)Random.Shared.NextInt64());
         _runner = new CallRunner(_book, new ReachableReplicas(transport));
+        Probes = new ShardProbes(cluster, transport, _targets, _runner, defaultTimeout);
     }
+
+    /// <summary>Finds out about the shards without a client's request.</summary>
+    public ShardProbes Probes { get; }
 
     /// <summary>Requests of this process's own clients that have no answer yet.</summary>
     public int UnderWay => Volatile.Read(ref _underWay);
@@ -64,7 +68,7 @@ internal sealed class Gateway : IGateway, IDisposable
         try
         {
             var began = NodeClock.Now;
-            if (RefusalOf(ref command, options) is { } refusal)
+            if ((RefusalOf(ref command, options) ?? OutageOf(in command, options)) is { } refusal)
             {
                 return ToAnswer(in command, began, in refusal, options);
             }
@@ -102,7 +106,7 @@ internal sealed class Gateway : IGateway, IDisposable
         Interlocked.Add(ref _underWay, answers.Length);
         try
         {
-            if (gets == answers.Length)
+            if (gets == answers.Length && !Probes.Outages.Any)
             {
                 var how = new Ask(default, default, options.Stale, options.Forward, DeadlineOf(start, options));
                 await LocalGets.RunAsync(commands, _cluster.Table, _targets, how, (place, route, outcome) =>
@@ -131,7 +135,8 @@ internal sealed class Gateway : IGateway, IDisposable
             Limit = Math.Clamp(request.Limit, 1, MaxPageRecords),
             MaxBytes = Math.Clamp(request.MaxBytes, 1, MaxPageBytes),
         };
-        var answer = await new MergedScan(_cluster, ReadAsync, _runner).RunAsync(request, options, DeadlineOf(began, options));
+        var answer = await new MergedScan(_cluster, ask => ReadAsync(ask, options), _runner)
+            .RunAsync(request, options, DeadlineOf(began, options));
         answer = options.MustBeLinearizable && answer is { Code: ResultCode.Ok, IsStale: true }
             ? answer with { Code = ResultCode.UnsupportedInMode, Records = [], Next = null, Detail = OnlyStale, IsStale = false }
             : answer;
@@ -152,7 +157,8 @@ internal sealed class Gateway : IGateway, IDisposable
                 default,
                 null,
                 $"1 to {ScanRequest.MaxKeys} keys can be read together, none of them empty")
-            : await new TogetherRead(_cluster, ReadAsync, _runner).RunAsync(keys, MaxPageBytes, options, DeadlineOf(began, options));
+            : await new TogetherRead(_cluster, ask => ReadAsync(ask, options), _runner)
+                .RunAsync(keys, MaxPageBytes, options, DeadlineOf(began, options));
         Count(CallKind.Scan, answer.Code, began);
         return WithMissing(answer);
     }
@@ -182,7 +188,7 @@ internal sealed class Gateway : IGateway, IDisposable
                 continue;
             }
 
-            if (RefusalOf(ref command, options) is { } refusal)
+            if ((RefusalOf(ref command, options) ?? OutageOf(in command, options)) is { } refusal)
             {
                 answers[i] = ToAnswer(command, start, refusal, options);
                 continue;
@@ -261,6 +267,13 @@ internal sealed class Gateway : IGateway, IDisposable
         }
     }
 
+    // A retry may have been executed before, so it can't be told that nothing was written.
+    private Outcome? OutageOf(in Command command, CallOptions options) =>
+        options is { FailsFast: true, IsRetry: false } && Probes.Outages.Any ? OutageOf(_cluster.Table.Of(command.Key.Span)) : null;
+
+    private Outcome? OutageOf(ShardRoute? route) =>
+        Probes.Outages.IsDown(route) ? Outcome.Of(ResultCode.NoQuorum, $"shard {route!.Shard} is down; nothing was written") : null;
+
     private ClientCall CallOf(in Command command, CallOptions options, Instant began, Func<int, bool>? tryHold = null)
     {
         var isRead = command.Kind == CommandKind.Get;
@@ -318,8 +331,13 @@ internal sealed class Gateway : IGateway, IDisposable
         };
     }
 
-    private async ValueTask<Outcome> ReadAsync(Ask ask)
+    private async ValueTask<Outcome> ReadAsync(Ask ask, CallOptions options)
     {
+        if (options.FailsFast && OutageOf(_cluster.Table.Of(ask.Shard)) is { } refusal)
+        {
+            return refusal;
+        }
+
         var call = new ReadCall(_targets, in ask);
         Interlocked.Increment(ref _underWay);
         try

@@ -28,6 +28,9 @@ public sealed class Served(IGateway gateway, Gate? gate = null, IWatches? watche
     /// <summary>Brings published messages to other nodes; null if only this process's clients get them.</summary>
     public IBroadcast? Broadcast { get; init; }
 
+    /// <summary>Tells which shards answer, and what they hold; null if the process does not ask them.</summary>
+    public IShardProbes? Probes { get; init; }
+
     /// <summary>Carries out changes of the cluster; null if the process can't.</summary>
     public IClusterChanges? Changes { get; init; }
 

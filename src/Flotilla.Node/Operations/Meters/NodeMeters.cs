@@ -139,7 +139,7 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
         var before = _answered;
         _answered = sources.Replicas().ToDictionary(static hosted => hosted, static hosted => hosted.Calls.Answered);
         return [.. _answered.OrderBy(static pair => pair.Key.Genesis.Shard).Select(pair => Sample(
-            pair.Key.View, pair.Value, before.GetValueOrDefault(pair.Key)))];
+            pair.Key.View, pair.Value, before.GetValueOrDefault(pair.Key)) with { ExpiringKeys = pair.Key.Counts.Expiring })];
     }
 
     private NodeSample Sample(ClusterView view, long time, ReplicaSample[] replicas)

@@ -19,6 +19,8 @@ internal sealed partial class HostedReplica : ILocalReplica
 {
     private readonly NodeId _self;
     private Instant _published;
+    private long _keys;
+    private long _expiring;
     private ShardMode _mode = ShardMode.Raft;
     private volatile ReplicaView _view;
     private volatile LeaderElsewhere? _preferred;
@@ -116,6 +118,9 @@ internal sealed partial class HostedReplica : ILocalReplica
     /// <summary>A recent view of this replica. Any thread.</summary>
     public ReplicaView View => _view;
 
+    /// <summary>Its records after the last pass, and those of them with an expiry. Any thread.</summary>
+    public (long Keys, long Expiring) Counts => (Volatile.Read(ref _keys) + (_view.Epoch?.Keys ?? 0), Volatile.Read(ref _expiring));
+
     /// <summary>
     /// How many entries another voter lacked recently, if this replica leads. The first call for a voter returns the highest
     /// number. Any thread, but one at a time.
@@ -163,6 +168,8 @@ internal sealed partial class HostedReplica : ILocalReplica
     /// <summary>Publishes a new <see cref="View"/>, at most every 50 ms unless something important changed.</summary>
     public void Publish(Instant now, bool important)
     {
+        Volatile.Write(ref _keys, Replica.Records.Count);
+        Volatile.Write(ref _expiring, Replica.ExpiringKeys);
         if (important || now.MsSince(_published) >= 50)
         {
             _published = now;

@@ -120,6 +120,9 @@ public sealed record ReplicaSample(ShardId Shard, Role Role, bool IsRemoved)
     /// <summary>Its records.</summary>
     public long Keys { get; init; }
 
+    /// <summary>Those of its records that have an expiry; 0 from releases before 1.8.0.</summary>
+    public long ExpiringKeys { get; init; }
+
     /// <summary>The size of its records, in bytes.</summary>
     public long Bytes { get; init; }
 

@@ -1,0 +1,61 @@
+using Flotilla.Node.Cluster;
+
+namespace Flotilla.Node.Gateways;
+
+/// <summary>
+/// Finds the shards that do not answer this node, and for how long. A missing leader or majority is only a reason to ask: another node may
+/// pass requests on, and in mode async one replica is enough. One task calls <see cref="Look"/>; any thread may call the rest.
+/// </summary>
+/// <remarks>Time is counted in looks, so a pause of this process is no outage of a shard.</remarks>
+/// <param name="cluster">The shards and nodes.</param>
+/// <param name="probe">Reads from a shard as a client would. Its result says whether the shard has answered.</param>
+/// <param name="requestTimeoutMs">How long a request waits for a shard.</param>
+internal sealed class Outages(ClusterState cluster, Func<ShardRoute, Task<bool>> probe, double requestTimeoutMs)
+{
+    /// <summary>The time between two looks.</summary>
+    public const int LookMs = 500;
+
+    /// <summary>A failover takes less, even with a split vote.</summary>
+    private const int FailoverMs = 3000;
+
+    private volatile Dictionary<ShardRoute, Outage> _outages = []; // Never changed once it is here.
+
+    /// <summary>Some shard did not answer at the last look.</summary>
+    public bool Any => _outages.Count > 0;
+
+    /// <inheritdoc cref="IShardProbes.CanServe"/>
+    public bool CanServe => cluster.Table.Shards.Any(route => !route.Slots.IsEmpty && !HasLasted(route, FailoverMs));
+
+    /// <summary>The shard does not answer at present.</summary>
+    public bool IsSilent(ShardRoute? route) => HasLasted(route, 0);
+
+    /// <summary>The shard has been silent for a second longer than a request waits. So the next one would wait in vain, too.</summary>
+    public bool IsDown(ShardRoute? route) => HasLasted(route, Math.Max(FailoverMs, requestTimeoutMs + 1000));
+
+    /// <summary>Asks the shards that lack a leader or a majority.</summary>
+    public void Look()
+    {
+        var outages = new Dictionary<ShardRoute, Outage>();
+        foreach (var route in cluster.Table.Shards.Where(IsInTrouble))
+        {
+            var known = _outages.GetValueOrDefault(route);
+            var isAsking = known is { Probe.IsCompleted: false };
+            outages[route] = known is null || known.HasEnded ? new Outage(0, probe(route))
+                : new Outage(known.Ms + LookMs, isAsking ? known.Probe : probe(route));
+        }
+
+        _outages = outages;
+    }
+
+    private bool HasLasted(ShardRoute? route, double ms) =>
+        route is not null && _outages.TryGetValue(route, out var outage) && outage.Ms >= ms && !outage.HasEnded && IsInTrouble(route);
+
+    private bool IsInTrouble(ShardRoute route) =>
+        route.Leader.Leader is var leader && !route.Slots.IsEmpty
+        && (leader.IsNone || !cluster.IsAlive(leader) || route.Voters.Count(cluster.IsAlive) <= route.Voters.Count / 2);
+
+    private sealed record Outage(long Ms, Task<bool> Probe)
+    {
+        public bool HasEnded => Probe is { IsCompletedSuccessfully: true, Result: true };
+    }
+}

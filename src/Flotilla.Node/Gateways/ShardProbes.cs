@@ -1,0 +1,87 @@
+using Flotilla.Calls;
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Network;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Raft;
+using Flotilla.Shards;
+using Flotilla.Topology;
+using Flotilla.Topology.Descriptors;
+
+namespace Flotilla.Node.Gateways;
+
+/// <summary>Asks shards and replicas with linearizable reads that find nothing. They are not counted as requests of clients.</summary>
+internal sealed class ShardProbes : IShardProbes
+{
+    private const int ProbeMs = 2000;
+
+    private static readonly ScanRequest Nothing = new(default, "\0probe\0"u8.ToArray(), Limit: 1, MaxBytes: 1);
+
+    private readonly ClusterState _cluster;
+    private readonly PeerTransport _transport;
+
+    /// <summary>Creates it. It finds outages once something calls <see cref="Outages.Look"/>.</summary>
+    public ShardProbes(ClusterState cluster, PeerTransport transport, ITargets targets, CallRunner runner, TimeSpan requestTimeout)
+    {
+        (_cluster, _transport) = (cluster, transport);
+        Outages = new Outages(cluster, AnswersAsync, requestTimeout.TotalMilliseconds);
+
+        async Task<bool> AnswersAsync(ShardRoute route)
+        {
+            var call = new ReadCall(targets, AskOf(route, ProbeMs));
+            await runner.RunAsync(call);
+            return call.Outcome.Code == ResultCode.Ok;
+        }
+    }
+
+    /// <summary>The shards that do not answer.</summary>
+    public Outages Outages { get; }
+
+    /// <inheritdoc/>
+    public bool CanServe => Outages.CanServe;
+
+    /// <inheritdoc/>
+    public bool MayWait(ReadOnlySpan<byte> key) => Outages.Any && Outages.IsSilent(_cluster.Table.Of(key));
+
+    /// <inheritdoc/>
+    public (long Keys, long Expiring)? CountKeys(ShardId shard) => _cluster.Table.Of(shard)?.Serving?.Counts;
+
+    /// <inheritdoc/>
+    public async Task<int> CountCopiesAsync(long wanted, int timeoutMs)
+    {
+        var shards = _cluster.Table.Shards.Where(static route => !route.Slots.IsEmpty);
+        return (await Task.WhenAll(shards.Select(route => CountCopiesAsync(route, wanted, timeoutMs)))).DefaultIfEmpty(1).Min();
+    }
+
+    private static Ask AskOf(ShardRoute route, int timeoutMs) =>
+        new(default, route.Shard, Stale: false, Forward: true, NodeClock.Now.PlusMs(timeoutMs)) { Page = Nothing };
+
+    private async Task<int> CountCopiesAsync(ShardRoute route, long wanted, int timeoutMs)
+    {
+        var promised = route.Facts.Mode == ShardMode.Async ? 1 : (route.Voters.Count / 2) + 1;
+        if (promised >= wanted || timeoutMs == 0 || route.Facts.IsOpen)
+        {
+            return promised;
+        }
+
+        var (ask, copies) = (AskOf(route, timeoutMs), 0);
+        await foreach (var answer in Task.WhenEach(route.Voters.Select(voter => HasAllAsync(route, voter, ask))))
+        {
+            if (await answer && ++copies >= wanted)
+            {
+                break;
+            }
+        }
+
+        return Math.Max(promised, copies);
+    }
+
+    // A replica answers a linearizable read only after it has applied all that was committed before. It may not pass this one on.
+    private async Task<bool> HasAllAsync(ShardRoute route, NodeId voter, Ask ask)
+    {
+        var outcome = voter == _cluster.Self && route.Serving is { } local ? await Attempts.LocalAsync(local, in ask, route.Leader.Leader)
+            : _transport.LinkOf(voter)?.Session is { } stream
+                ? await Attempts.RemoteAsync(stream, route, ask, Attempts.HopLimit - 1, anyReplica: true)
+            : Attempts.NotSentTo(voter, default);
+        return outcome is { Code: ResultCode.Ok, Mode: not (ShardMode.Quorum or ShardMode.Async) };
+    }
+}

@@ -1,0 +1,24 @@
+using Flotilla.Topology;
+
+namespace Flotilla.Node;
+
+/// <summary>What a node finds out about the shards without a client's request. Thread-safe.</summary>
+public interface IShardProbes
+{
+    /// <summary>False once no shard has answered this node for 3 s, which is longer than a failover takes.</summary>
+    bool CanServe { get; }
+
+    /// <summary>The key's shard lacks a leader or a majority, and does not answer. So a request may wait for long.</summary>
+    bool MayWait(ReadOnlySpan<byte> key);
+
+    /// <summary>The records of a shard, and those of them with an expiry; null if this node has no replica that votes.</summary>
+    (long Keys, long Expiring)? CountKeys(ShardId shard);
+
+    /// <summary>
+    /// How many replicas have every write that was acknowledged before this call, in the shard where they are fewest. Asks the voters if
+    /// the shard's mode promises fewer than wanted.
+    /// </summary>
+    /// <param name="wanted">The number that is enough.</param>
+    /// <param name="timeoutMs">How long a voter may take; 0 to ask none.</param>
+    Task<int> CountCopiesAsync(long wanted, int timeoutMs);
+}

@@ -47,7 +47,7 @@ public sealed class HttpServer : IAsyncDisposable
             _metrics!.ShowCounters(OperationRoutes.OpenApi);
         });
         _connections = new ConnectionLimit("http", options.FileQuarters, options.MaxConnections, loggers.CreateLogger<HttpServer>());
-        _metrics = new HttpMetrics(this, _intake, Listeners());
+        _metrics = new HttpMetrics(this, _intake, Listeners);
         _application = new HttpApplication(_intake, _metrics, loggers.CreateLogger<HttpServer>(), _stopping.Token);
     }
 

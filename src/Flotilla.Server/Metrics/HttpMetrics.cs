@@ -19,7 +19,7 @@ internal sealed class HttpMetrics : IDisposable
     private readonly Histogram<double>[] _seconds;
     private readonly Lock _gate = new();
 
-    public HttpMetrics(object scope, Intake intake, IEnumerable<ConnectionLimit> listeners)
+    public HttpMetrics(object scope, Intake intake, Func<IEnumerable<ConnectionLimit>> listeners)
     {
         _meter = new Meter(new MeterOptions("Flotilla.Http") { Scope = scope });
         _seconds = [.. Routes.All.Select(route => _meter.CreateHistogram<double>(
@@ -36,13 +36,13 @@ internal sealed class HttpMetrics : IDisposable
             "flotilla_connections", () => Each(static l => l.Open), "{connection}", "Open connections, by listener.");
         _meter.CreateObservableCounter(
             "flotilla_connections_refused_total", () => Each(static l => l.Refused), "{connection}",
-            "Connections closed as they came, since the listener was full and all others were busy.");
+            "Connections closed as they came, since the listener was full.");
         _meter.CreateObservableCounter(
             "flotilla_connections_replaced_total", () => Each(static l => l.Replaced), "{connection}",
             "Idle connections closed to make room for new ones, since the listener was full.");
 
         IEnumerable<Measurement<long>> Each(Func<ConnectionLimit, long> count) =>
-            listeners.Select(l => new Measurement<long>(count(l), new KeyValuePair<string, object?>("listener", l.Listener)));
+            listeners().Select(l => new Measurement<long>(count(l), new KeyValuePair<string, object?>("listener", l.Listener)));
     }
 
     /// <summary>Shows the counter of every answer in the OpenAPI document, as 0 until there is such an answer.</summary>

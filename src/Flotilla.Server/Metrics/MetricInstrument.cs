@@ -28,7 +28,7 @@ internal sealed class MetricInstrument
     public MetricInstrument(Instrument instrument)
     {
         _instrument = instrument;
-        var kind = instrument.GetType().GetGenericTypeDefinition();
+        var kind = instrument is BatchHistogram ? typeof(Histogram<>) : instrument.GetType().GetGenericTypeDefinition();
         Type = kind == typeof(Histogram<>) ? "histogram"
             : kind == typeof(Counter<>) || kind == typeof(ObservableCounter<>) ? "counter"
             : "gauge";
@@ -37,6 +37,11 @@ internal sealed class MetricInstrument
         Name = Shown(instrument.Name);
         Help = instrument.Description ?? instrument.Name;
         _plain = new MetricSeries(Labels([]), _bounds, _adds);
+        if (instrument is BatchHistogram batches)
+        {
+            batches.Series = _plain;
+            batches.Record(0, times: 0); // It is shown before its first value.
+        }
     }
 
     /// <summary>The name.</summary>

@@ -42,14 +42,7 @@ internal sealed class MetricSeries(string labels, double[]? bounds, bool adds)
     {
         if (bounds is not null)
         {
-            var at = 0;
-            while (at < bounds.Length && value > bounds[at])
-            {
-                at++;
-            }
-
-            Interlocked.Increment(ref _buckets[at]);
-            Add(value);
+            RecordMany(value, 1);
         }
         else if (adds)
         {
@@ -61,6 +54,20 @@ internal sealed class MetricSeries(string labels, double[]? bounds, bool adds)
         }
 
         Touch(generation);
+    }
+
+    /// <summary>Records a value of a histogram so many times.</summary>
+    public void RecordMany(double value, int times)
+    {
+        var at = 0;
+        while (at < bounds!.Length && value > bounds[at])
+        {
+            at++;
+        }
+
+        Interlocked.Add(ref _buckets[at], times);
+        Add(value * times);
+        Touch(Generation);
     }
 
     /// <summary>Writes the lines.</summary>

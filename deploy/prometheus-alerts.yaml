@@ -104,6 +104,33 @@ groups:
           summary: "{{ $labels.instance }} answers {{ $value | humanizePercentage }} of its requests with 429 or 5xx"
           description: "The answers' code and detail say why (docs/http.md, Errors). After 500 the node's log names the defect."
 
+      - alert: FlotillaRedisErrors
+        expr: >-
+          sum by (job, instance) (rate(flotilla_redis_errors_total{error=~"CLUSTERDOWN|MISCONF|NOREPLICAS|OOM|TRYAGAIN|UNAVAILABLE|UNCERTAIN"}[5m]))
+          / sum by (job, instance) (rate(flotilla_redis_commands_total[5m])) > 0.01
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} can't carry out {{ $value | humanizePercentage }} of its Redis commands"
+          description: "INFO errorstats names the errors, docs/redis.md explains them, and flotilla status names the cause."
+
+      - alert: FlotillaRedisSlow
+        expr: >-
+          histogram_quantile(0.99, sum by (job, instance, le) (rate(flotilla_redis_command_duration_seconds_bucket{kind!="other"}[5m]))) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "One Redis command in a hundred takes over 500 ms on {{ $labels.instance }}"
+          description: "INFO commandstats names the slow commands. Look for a slow disk or a busy node, and add nodes and shards."
+
+      - alert: FlotillaRedisConnectionsHigh
+        expr: sum by (job, instance) (flotilla_redis_connections) / sum by (job, instance) (flotilla_redis_connections_limit) > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of the Redis clients that it can take"
+          description: "CLIENT LIST shows who they are. Close idle ones, raise ulimit -n, or spread them over more nodes."
+
       - alert: FlotillaUpgradeUnfinished
         expr: max by (job) (flotilla_upgrade_unfinished) == 1
         for: 7d

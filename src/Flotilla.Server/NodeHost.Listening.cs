@@ -157,7 +157,7 @@ public sealed partial class NodeHost
 
     private bool ServesRedis => (_options.Resp ?? _options.RespCluster) is not null;
 
-    /// <summary>Opens the listeners for Redis clients, if there are to be any. They answer <c>LOADING</c> until the node serves.</summary>
+    /// <summary>Opens the listeners for Redis clients, if there are to be any.</summary>
     private async Task ListenRedisAsync(CancellationToken cancellation)
     {
         if (!ServesRedis)
@@ -171,6 +171,9 @@ public sealed partial class NodeHost
                 Listen = _options.Resp,
                 ListenAsCluster = _options.RespCluster,
                 IfFree = _options.RespIfFree,
+                Audit = _audit,
+                KnowsUsers = () => _audit is null || _shell is { Access.State.IsKnown: true },
+                MetricsScope = _http,
                 Loops = _loops,
                 Credentials = _options.Credentials,
             },

@@ -224,6 +224,7 @@ public sealed partial class MetricsPageTests(MetricCatalog catalog) : IClassFixt
         "Flotilla.Http" => "HTTP and connections",
         "Flotilla.Node" => "Inside a node",
         "Flotilla.Process" => "The process and its replicas",
+        "Flotilla.Redis" => "Redis clients",
         _ => meter,
     };
 

@@ -16,7 +16,8 @@ namespace Flotilla.Server.Redis;
 /// <param name="socket">The connection.</param>
 /// <param name="stream">The socket, or TLS over it.</param>
 /// <param name="memory">The memory for long requests and replies.</param>
-internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay memory) : IDisposable
+/// <param name="metrics">Counts the bytes.</param>
+internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay memory, RedisMetrics metrics) : IDisposable
 {
     private const int ReadBytes = 16 << 10;
 
@@ -41,6 +42,9 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay me
 
     /// <summary>The bytes of commands that wait for the rest of their transaction. They count as a part of a command.</summary>
     public int KeptBytes { get; set; }
+
+    /// <summary>The client sends no more, or the listener stops.</summary>
+    public bool HasEnded => socket.HasEnded;
 
     private long WaitingBytes => Commands.Waiting + KeptBytes;
 
@@ -128,6 +132,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay me
 
     private ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, long cost)
     {
+        metrics.CountSent(bytes.Length);
         var sent = stream.WriteAsync(bytes);
         return sent.IsCompleted ? sent : WaitForClientAsync(sent.AsTask(), cost);
     }
@@ -210,6 +215,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay me
     private void Took(int count)
     {
         Commands.Took(count);
+        metrics.CountReceived(count);
         _hasUnread |= count > 0;
         _hasEnded = count == 0;
     }

@@ -11,6 +11,7 @@ internal static class ClusterCommands
     private const string Disabled = "ERR This instance has cluster support disabled";
 
     private static readonly string[] Usual = ["stale"];
+    private static readonly string[] OfConnection = ["loading", "stale", "fast"];
 
     public static RedisCommand[] All { get; } =
     [
@@ -25,8 +26,8 @@ internal static class ClusterCommands
             Part("countkeysinslot", 3, CountKeysAsync) with { IsListing = true },
             Part("getkeysinslot", 4, GetKeysAsync) with { IsListing = true }),
         new("asking", 1, ["fast"], static (client, _) => Allow(client, client.Redirects with { IsAsking = true })),
-        new("readonly", 1, ["fast"], static (client, _) => Allow(client, client.Redirects with { ReadsHere = true })),
-        new("readwrite", 1, ["fast"], static (client, _) => Allow(client, client.Redirects with { ReadsHere = false })),
+        new("readonly", 1, OfConnection, static (client, _) => Allow(client, client.Redirects with { ReadsHere = true })),
+        new("readwrite", 1, OfConnection, static (client, _) => Allow(client, client.Redirects with { ReadsHere = false })),
     ];
 
     /// <summary>Why a command on the cluster port is not carried out here; null if it is.</summary>

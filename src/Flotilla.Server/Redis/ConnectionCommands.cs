@@ -1,4 +1,3 @@
-using System.Globalization;
 using System.Text;
 using Flotilla.Node;
 using Flotilla.Node.Access;
@@ -9,32 +8,18 @@ namespace Flotilla.Server.Redis;
 /// <summary>Commands about the connection itself.</summary>
 internal static class ConnectionCommands
 {
-    /// <summary>Names stay as long as their connection, and their memory is not counted.</summary>
-    private const int MaxNameBytes = 1024;
-
-    private static readonly string[] Usual = ["noscript", "loading", "stale", "fast"];
+    private static readonly string[] Usual = ["loading", "stale", "fast"];
+    private static readonly string[] Open = ["noscript", "loading", "stale", "fast", "no_auth"];
 
     public static RedisCommand[] All { get; } =
     [
         new("ping", -1, ["fast"], Ping),
         new("echo", 2, Usual, static (client, command) => client.Say(command[1])),
-        new("hello", -1, Usual, Hello) { IsOpen = true },
-        new("auth", -2, Usual, Auth) { IsOpen = true },
+        new("hello", -1, Open, Hello) { IsOpen = true },
+        new("auth", -2, Open, Auth) { IsOpen = true },
         new("select", 2, Usual, Select),
-        new("quit", -1, Usual, Quit) { IsOpen = true, IsControl = true },
-        new("reset", 1, Usual, Reset) { IsOpen = true, IsControl = true },
-        RedisCommand.Of(
-            "client", ["noscript", "loading", "stale"],
-            new("client|id", 2, Usual, static (client, _) => client.Say(client.Ends.Id)),
-            new("client|getname", 2, Usual, GetName),
-            new("client|setname", 3, Usual, SetName),
-            new("client|setinfo", 4, Usual, SetInfo),
-            new("client|info", 2, Usual, static (client, _) => client.SayText(LineOf(client) + "\n")),
-            new("client|list", -2, Usual, List),
-            new("client|kill", -3, Usual, Kill),
-            new("client|no-evict", 3, Usual, Switch),
-            new("client|no-touch", 3, Usual, Switch),
-            new("client|reply", 3, Usual, SetReply)),
+        new("quit", -1, Open, Quit) { IsOpen = true, IsControl = true },
+        new("reset", 1, Open, Reset) { IsOpen = true, IsControl = true },
     ];
 
     private static ValueTask Ping(RedisClient client, RespCommand command)
@@ -49,6 +34,11 @@ internal static class ConnectionCommands
             client.Reply.WriteArrayHeader(2);
             client.Reply.WriteBulkString("pong"u8);
             return client.Say(command.Count == 2 ? command[1] : default);
+        }
+
+        if (client.Subscriptions.Count == 0 && client.Served.Probes is { CanServe: false })
+        {
+            return client.Fail("CLUSTERDOWN no shard answers this node; use another one");
         }
 
         if (command.Count == 2)
@@ -100,7 +90,7 @@ internal static class ConnectionCommands
         }
 
         var token = Encoding.UTF8.GetString(password.Span);
-        return (name is "" or "default" || token.StartsWith(name + ".", StringComparison.Ordinal)) && client.TrySignIn(gate, token) ? null
+        return client.TrySignIn(gate, name is "" or "default" ? null : name, token) ? null
             : $"{wrong} The password is a token of flotilla user.";
     }
 
@@ -136,10 +126,10 @@ internal static class ConnectionCommands
             }
             else if (Is(command[i], "setname") && i + 1 < command.Count)
             {
-                name = NameIn(command[++i]);
+                name = ClientCommands.NameIn(command[++i]);
                 if (name is null)
                 {
-                    return client.Fail(BadName);
+                    return client.Fail(ClientCommands.BadName);
                 }
             }
             else
@@ -150,6 +140,7 @@ internal static class ConnectionCommands
 
         if (client.Served.Gate is { Mode: AuthMode.On } && client.Caller?.Identity is null)
         {
+            client.NoteRefusal("hello", "It came without a token, and before any.");
             return client.Fail(
                 "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option "
                 + "can be used to authenticate the client and select the RESP protocol version at the same time");
@@ -176,133 +167,6 @@ internal static class ConnectionCommands
         return default;
     }
 
-    private static ValueTask GetName(RedisClient client, RespCommand command)
-    {
-        if (client.Name.Length > 0)
-        {
-            client.Reply.WriteBulkString(client.Name);
-        }
-        else
-        {
-            client.Reply.WriteNull();
-        }
-
-        return default;
-    }
-
-    private static ValueTask SetName(RedisClient client, RespCommand command)
-    {
-        if (NameIn(command[2]) is not { } name)
-        {
-            return client.Fail(BadName);
-        }
-
-        client.Name = name;
-        return client.SayOk();
-    }
-
-    private static ValueTask Switch(RedisClient client, RespCommand command) =>
-        Is(command[2], "on") || Is(command[2], "off") ? client.SayOk() : client.Fail(RedisErrors.Syntax);
-
-    private static ValueTask SetInfo(RedisClient client, RespCommand command)
-    {
-        var isName = Is(command[2], "lib-name");
-        if (!isName && !Is(command[2], "lib-ver"))
-        {
-            return client.Fail($"ERR Unrecognized option '{Encoding.UTF8.GetString(command[2].Span)}'");
-        }
-
-        if (NameIn(command[3]) is not { } text)
-        {
-            return client.Fail($"ERR {(isName ? "lib-name" : "lib-ver")} cannot contain spaces, newlines or special characters.");
-        }
-
-        client.Library = isName ? client.Library with { Name = text } : client.Library with { Version = text };
-        return client.SayOk();
-    }
-
-    private static ValueTask SetReply(RedisClient client, RespCommand command)
-    {
-        var how = command[2];
-        if (Is(how, "on"))
-        {
-            client.Silence = ReplySilence.None;
-            return client.SayOk();
-        }
-
-        if (!Is(how, "off") && !Is(how, "skip"))
-        {
-            return client.Fail(RedisErrors.Syntax);
-        }
-
-        client.Silence = Is(how, "off") ? ReplySilence.All : client.Silence == ReplySilence.None ? ReplySilence.Next : client.Silence;
-        return default;
-    }
-
-    private static ValueTask List(RedisClient client, RespCommand command)
-    {
-        if (Refuses(client, "client list"))
-        {
-            return default;
-        }
-
-        var text = new StringBuilder();
-        foreach (var other in client.Server.Clients.Values.OrderBy(static other => other.Ends.Id))
-        {
-            text.Append(LineOf(other)).Append('\n');
-        }
-
-        return client.SayText(text.ToString());
-    }
-
-    /// <summary>Either the old form, an address, or filters, of which ID and ADDR are known here.</summary>
-    private static ValueTask Kill(RedisClient client, RespCommand command)
-    {
-        if (Refuses(client, "client kill"))
-        {
-            return default;
-        }
-
-        if (command.Count == 3)
-        {
-            var address = Encoding.UTF8.GetString(command[2].Span);
-            return End(client, other => $"{other.Ends.From}" == address) > 0 ? client.SayOk() : client.Fail("ERR No such client");
-        }
-
-        var value = command[3];
-        if (command.Count != 4 || (!Is(command[2], "id") && !Is(command[2], "addr")))
-        {
-            return client.Fail(RedisErrors.Syntax);
-        }
-
-        var id = 0L;
-        if (Is(command[2], "id") && !RespInteger.TryParse(value.Span, out id))
-        {
-            return client.Fail("ERR client-id should be greater than 0");
-        }
-
-        var from = Encoding.UTF8.GetString(value.Span);
-        return client.Say(End(client, other => Is(command[2], "id") ? other.Ends.Id == id : $"{other.Ends.From}" == from));
-    }
-
-    private static int End(RedisClient client, Func<RedisClient, bool> isMeant)
-    {
-        var meant = client.Server.Clients.Values.Where(isMeant).ToArray();
-        foreach (var other in meant)
-        {
-            if (other == client)
-            {
-                client.IsLeaving = true;
-            }
-            else
-            {
-                other.Abort();
-            }
-        }
-
-        return meant.Length;
-    }
-
     /// <summary>Answers with an error if the client may not do something that concerns the whole cluster.</summary>
     internal static bool Refuses(RedisClient client, string what, RightKind? right = RightKind.Operate)
     {
@@ -311,24 +175,9 @@ internal static class ConnectionCommands
             return false;
         }
 
-        client.Reply.WriteError($"NOPERM {refusal.Detail}");
+        client.Reply.WriteError($"{Problems.Of(refusal.Code).Redis} {refusal.Detail}");
         return true;
     }
-
-    private static string LineOf(RedisClient client)
-    {
-        var age = (long)(TimeProvider.System.GetUtcNow() - client.Since).TotalSeconds;
-        return string.Create(
-            CultureInfo.InvariantCulture,
-            $"id={client.Ends.Id} addr={client.Ends.From} laddr={client.Ends.To} name={client.Name} age={age} db=0 "
-            + $"cmd={client.LastCommand} resp={client.Protocol} lib-name={client.Library.Name} lib-ver={client.Library.Version}");
-    }
-
-    private const string BadName = "ERR Client names cannot contain spaces, newlines or special characters.";
-
-    /// <summary>A text of visible ASCII characters without spaces, as Redis wants names; null for any other. Cuts a long one.</summary>
-    private static string? NameIn(ReadOnlyMemory<byte> text) => text.Span.ContainsAnyExceptInRange((byte)'!', (byte)'~') ? null
-        : Encoding.ASCII.GetString(text.Span[..Math.Min(text.Length, MaxNameBytes)]);
 
     internal static bool Is(ReadOnlyMemory<byte> text, string word) => Ascii.EqualsIgnoreCase(text.Span, word);
 }

@@ -12,7 +12,7 @@ namespace Flotilla.Server.Redis;
 internal static class DataRequests
 {
     /// <summary>The answer when a page of records has waited too long for its turn.</summary>
-    public static ScanAnswer TooManyPages { get; } = new(ResultCode.Overloaded, [], null, default, default, null, null);
+    public static ScanAnswer TooManyPages { get; } = new(ResultCode.Overloaded, [], null, default, default, null, RedisErrors.NoMemory);
 
     /// <summary>Carries out one command, and writes its reply.</summary>
     public static async ValueTask RunAsync(RedisClient client, RespCommand command)
@@ -85,6 +85,7 @@ internal static class DataRequests
         var answer = page is null ? TooManyPages : await client.Served.Gateway.GetManyAsync(keys, client.Options);
         if (answer.Code == ResultCode.Ok)
         {
+            client.Meter.CountLookups(keys.Length, answer.Records.Count);
             var nowMs = TimeProvider.System.GetUtcNow().ToUnixTimeMilliseconds();
             client.Reply.WriteEncoded(RedisScript.Read(arguments, answer.Records, nowMs).Span);
         }

@@ -24,7 +24,7 @@ internal static class LongReplies
     public static string? Objection(RedisClient client, RedisCommand entry, RespCommand command) =>
         entry is { Plain: not PlainCommand.None, LastKey: < 0 } && !client.Transaction.IsOpen
         && (command.Count / entry.KeyStep * KeyBytes) is > UnderWay.Small and var bytes && !client.TryHold(bytes)
-            ? "TRYAGAIN there is no memory for so many keys now; nothing was written. Send fewer keys in one command" : null;
+            ? $"OOM {RedisErrors.NoMemory}" : null;
 
     /// <summary>Whether these answers to gets have no error, and too many bytes to be copied.</summary>
     public static bool AreLong(ArraySegment<Answer> answers)
@@ -96,7 +96,7 @@ internal static class LongReplies
     private static async ValueTask RunInTurnAsync(RedisClient client, RedisCommand entry, RespCommand command)
     {
         using var turn = await client.Server.Options.UnderWay.BeginPageAsync();
-        await (turn is null ? client.Fail(client.Transaction.Refuse(command, RedisErrors.Of(ResultCode.Overloaded, detail: null)))
+        await (turn is null ? client.Fail(client.Transaction.Refuse(command, $"OOM {RedisErrors.NoMemory}"))
             : entry.Run(client, command));
     }
 

@@ -28,6 +28,7 @@ internal sealed class Pipeline(RedisClient client)
     private readonly List<Command> _commands = [];
     private readonly List<Waiting> _waiting = [];
     private readonly PipelineRoom _room = new(client);
+    private bool _mayWait; // A command is for a shard that does not answer.
 
     private enum Form
     {
@@ -46,6 +47,25 @@ internal sealed class Pipeline(RedisClient client)
     /// <summary>False if no more commands should be carried out together.</summary>
     public bool TryMakeRoom() => _commands.Count < MaxTogether && _room.TryFit(_commands.Count + 1);
 
+    /// <summary>
+    /// Whether the commands so far should be finished first, because this one is the first for a shard that does not answer. Later ones
+    /// wait together with it.
+    /// </summary>
+    public bool WouldBeHeldUpBy(RedisCommand entry, RespCommand command)
+    {
+        if (_mayWait || entry.Data is null || client.Served.Probes is not { } probes)
+        {
+            return false;
+        }
+
+        for (var i = entry.FirstKey; !_mayWait && entry.IsKey(i, command.Count); i += entry.KeyStep)
+        {
+            _mayWait = probes.MayWait(command[i].Span);
+        }
+
+        return _mayWait;
+    }
+
     /// <summary>Adds a command, or returns false if it is none of the usual ones.</summary>
     public bool TryAdd(RedisCommand entry, RespCommand command)
     {
@@ -61,7 +81,7 @@ internal sealed class Pipeline(RedisClient client)
             return TryAddScript(entry, command);
         }
 
-        _waiting.Add(new Waiting(command, form, _commands.Count - before));
+        _waiting.Add(new Waiting(entry, command, form, _commands.Count - before));
         return true;
     }
 
@@ -76,7 +96,7 @@ internal sealed class Pipeline(RedisClient client)
         }
 
         _commands.Add(RedisScript.Of([DataRequests.ArgumentsOf(command)], []));
-        _waiting.Add(new Waiting(command, Form.Encoded, 1));
+        _waiting.Add(new Waiting(entry, command, Form.Encoded, 1));
         return true;
     }
 
@@ -91,13 +111,15 @@ internal sealed class Pipeline(RedisClient client)
         }
 
         _commands.Add(Command.Get(command[1]));
-        _waiting.Add(new Waiting(command, Form.PartOfValue, 1));
+        _waiting.Add(new Waiting(entry, command, Form.PartOfValue, 1));
         return true;
     }
 
     /// <summary>Carries out the commands, and writes the replies.</summary>
-    public async ValueTask FinishAsync()
+    /// <param name="nextMayWait">The next command is for a shard that does not answer.</param>
+    public async ValueTask FinishAsync(bool nextMayWait = false)
     {
+        _mayWait = nextMayWait;
         if (_waiting.Count == 0)
         {
             return;
@@ -105,6 +127,7 @@ internal sealed class Pipeline(RedisClient client)
 
         try
         {
+            await client.FlushAsync(); // Finished replies must not wait for a shard.
             Answer[] answers;
             if (_commands.Count == 1)
             {
@@ -126,6 +149,7 @@ internal sealed class Pipeline(RedisClient client)
 
             _room.Keep(_commands, answers);
             await ReplyAsync(answers);
+            client.Meter.End();
         }
         finally
         {
@@ -142,6 +166,12 @@ internal sealed class Pipeline(RedisClient client)
         {
             var its = new ArraySegment<Answer>(answers, at, waiting.Count);
             at += waiting.Count;
+            client.BeginReply(waiting.Entry);
+            if (waiting.Entry.Class == CommandClass.Read)
+            {
+                CountLookups(its);
+            }
+
             if (waiting.Form == Form.Number && its[0].Result.Code == ResultCode.BadRequest)
             {
                 client.Reply.WriteError(await WhyNotAsync(_commands[at - 1]));
@@ -159,7 +189,17 @@ internal sealed class Pipeline(RedisClient client)
                 Write(client.Reply, waiting.Form, its);
             }
 
+            client.EndReply();
             await client.FlushAsync(FlushBytes);
+        }
+    }
+
+    private void CountLookups(ReadOnlySpan<Answer> answers)
+    {
+        foreach (ref readonly var answer in answers)
+        {
+            var code = answer.Result.Code;
+            client.Meter.CountLookups(code is ResultCode.Ok or ResultCode.NotFound ? 1 : 0, code == ResultCode.Ok ? 1 : 0);
         }
     }
 
@@ -402,8 +442,9 @@ internal sealed class Pipeline(RedisClient client)
     }
 
     /// <summary>A command that waits for its reply.</summary>
+    /// <param name="Entry">Which command it is.</param>
     /// <param name="Command">What the client sent.</param>
     /// <param name="Form">What the reply looks like.</param>
     /// <param name="Count">How many requests it became.</param>
-    private readonly record struct Waiting(RespCommand Command, Form Form, int Count);
+    private readonly record struct Waiting(RedisCommand Entry, RespCommand Command, Form Form, int Count);
 }

@@ -42,11 +42,11 @@ internal sealed class PipelineRoom(RedisClient client)
             var length = answer.Result.Value.Length;
             _valueBytes = Math.Max(_valueBytes, answer.Result.Code == ResultCode.Overloaded ? client.Server.Options.MaxValueBytes : length);
 
-            // Only a get may be refused now: TRYAGAIN would make the client repeat a write that is done.
+            // Only a get may be refused now: the error says that nothing was written.
             var isCopy = commands[i].Kind == CommandKind.Get && (answer.HoldsValue || length < Data.Record.LongBytes);
             if (isCopy && (left -= length) < 0 && !client.TryHold(length))
             {
-                answer = answer with { Result = CommandResult.Of(ResultCode.Overloaded), Detail = null };
+                answer = answer with { Result = CommandResult.Of(ResultCode.Overloaded), Detail = RedisErrors.NoMemory };
             }
         }
     }

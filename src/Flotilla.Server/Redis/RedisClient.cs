@@ -10,7 +10,7 @@ namespace Flotilla.Server.Redis;
 /// One connected client. Reads its commands, carries them out in their order, and sends the replies. Commands about records that arrive
 /// together are carried out together (<see cref="Pipeline"/>). Only one thread at a time uses it, except where a member says otherwise.
 /// </summary>
-internal sealed class RedisClient : IDisposable
+internal sealed partial class RedisClient : IDisposable
 {
     /// <summary>Replies are sent once there are so many bytes of them. Fewer may wait for later commands, and are not counted.</summary>
     private const int FlushBytes = 8 << 10;
@@ -18,8 +18,8 @@ internal sealed class RedisClient : IDisposable
     private readonly RedisServer _server;
     private readonly ClientStream _stream;
     private readonly ConnectionSecurity _security;
-    private readonly RespWriter _replies = new();
-    private readonly RespWriter _nowhere = new();
+    private readonly RespWriter _replies;
+    private readonly RespWriter _nowhere;
     private readonly Pipeline _pipeline;
     private Caller? _caller;
     private string? _failure; // Ends the connection, behind the replies to what came before.
@@ -28,6 +28,8 @@ internal sealed class RedisClient : IDisposable
     public RedisClient(RedisServer server, ClientEnds ends, ClientStream stream, ConnectionSecurity security)
     {
         (_server, Ends, _stream, _security) = (server, ends, stream, security);
+        (_replies, _nowhere) = (new RespWriter { OnError = OnError }, new RespWriter { OnError = OnError });
+        Meter = new CommandMeter(server.Metrics, ends);
         _pipeline = new Pipeline(this);
         Subscriptions = new Subscriptions(this);
     }
@@ -59,8 +61,23 @@ internal sealed class RedisClient : IDisposable
     /// <summary>The listener.</summary>
     public RedisServer Server => _server;
 
-    /// <summary>What the process serves. Commands run only once it serves.</summary>
-    public Served Served => _server.Served!;
+    /// <summary>What the process serves.</summary>
+    public Served Served => _server.Served;
+
+    /// <summary>Counts its commands.</summary>
+    public CommandMeter Meter { get; }
+
+    /// <summary>What <c>CLIENT NO-EVICT</c> and <c>NO-TOUCH</c> have set. Both always hold, because nothing is evicted.</summary>
+    public (bool NoEvict, bool NoTouch) Switches { get; set; }
+
+    /// <summary>The name of its user when it last sent a command. Any thread may read it.</summary>
+    public string User => _caller?.Identity?.Name ?? "default";
+
+    /// <summary>It waits in <c>WAIT</c>. Any thread may read it.</summary>
+    public bool IsBlocked { get; set; }
+
+    /// <summary>It sends no more, or the listener stops.</summary>
+    public bool HasEnded => _stream.HasEnded;
 
     /// <summary>Where the reply to the present command goes.</summary>
     public RespWriter Reply => Silence == ReplySilence.None ? _replies : _nowhere;
@@ -81,7 +98,7 @@ internal sealed class RedisClient : IDisposable
     public Subscriptions Subscriptions { get; }
 
     /// <summary>How to carry out its requests.</summary>
-    public CallOptions Options => CallOptions.Default with { Caller = Caller };
+    public CallOptions Options => CallOptions.Default with { Caller = Caller, FailsFast = true };
 
     /// <summary>Who it is, by the newest rights; null if rights are not checked.</summary>
     public Caller? Caller => _caller = Served.Gate is not { } gate ? null
@@ -89,19 +106,27 @@ internal sealed class RedisClient : IDisposable
         : gate.Renew(_caller);
 
     /// <summary>Serves it until it leaves.</summary>
-    /// <param name="connection">Its place among the connections, which an idle one may lose.</param>
+    /// <param name="connection">Its place among the connections.</param>
     /// <exception cref="IOException">The connection is broken.</exception>
     public async Task ServeAsync(OpenConnection connection)
     {
-        // A subscriber is quiet, and no new connection should replace it.
-        for (var isSubscriber = false; !IsLeaving;)
+        if (connection.IsExtra)
         {
-            if (isSubscriber)
+            _server.Connections.NoteRefusal();
+            _replies.WriteError(RedisErrors.TooManyClients);
+            await FlushAsync();
+            IsLeaving = true;
+        }
+
+        // As in Redis, a client keeps its connection however long it is idle. Only a stranger's may be replaced by a new one.
+        for (var isKept = !IsStranger && connection.TryBegin(); !IsLeaving;)
+        {
+            if (Subscriptions.Count > 0)
             {
                 await SendMessagesUntilCommandAsync();
             }
 
-            if (!await _stream.ReceiveAsync() || (!isSubscriber && !connection.TryBegin()))
+            if (!await _stream.ReceiveAsync() || (!isKept && !connection.TryBegin()))
             {
                 return;
             }
@@ -109,7 +134,7 @@ internal sealed class RedisClient : IDisposable
             _place = _server.Intake.Enter();
             try
             {
-                await RunAllAsync(Objection(connection));
+                await RunAllAsync();
             }
             finally
             {
@@ -117,8 +142,8 @@ internal sealed class RedisClient : IDisposable
             }
 
             IsLeaving |= _server.IsStopping;
-            isSubscriber = Subscriptions.Count > 0;
-            if (!isSubscriber)
+            isKept = isKept || !IsStranger;
+            if (!isKept)
             {
                 connection.End();
             }
@@ -126,20 +151,7 @@ internal sealed class RedisClient : IDisposable
 
         Transaction.End();
         Subscriptions.End();
-        await _stream.EndAsync(dropsRest: _failure is not null && !connection.IsExtra);
-    }
-
-    /// <summary>Signs in with a token. False if it is not valid.</summary>
-    public bool TrySignIn(Gate gate, string token)
-    {
-        var caller = gate.Identify(null, _security, token.AsMemory(), _security.From);
-        if (caller.Identity is null)
-        {
-            return false;
-        }
-
-        _caller = caller;
-        return true;
+        await _stream.EndAsync(dropsRest: _failure is not null);
     }
 
     /// <summary>Forgets who it is and all that it has set.</summary>
@@ -147,7 +159,7 @@ internal sealed class RedisClient : IDisposable
     {
         _caller = null;
         Protocol = 2;
-        (Name, Silence, Redirects) = ("", ReplySilence.None, default);
+        (Name, Silence, Redirects, Switches) = ("", ReplySilence.None, default, default);
         Transaction.End();
         Subscriptions.End();
     }
@@ -160,9 +172,9 @@ internal sealed class RedisClient : IDisposable
     }
 
     /// <summary>Carries out the commands that wait for each other, and sends the replies if there are many.</summary>
-    private async ValueTask FinishPipelineAsync()
+    private async ValueTask FinishPipelineAsync(bool nextMayWait = false)
     {
-        await _pipeline.FinishAsync();
+        await _pipeline.FinishAsync(nextMayWait);
         await FlushAsync(FlushBytes);
         _place.Release();
     }
@@ -239,69 +251,64 @@ internal sealed class RedisClient : IDisposable
         MaxCommandBytes = (16 << 20) + (2 * _server.Options.MaxValueBytes),
     };
 
-    private async ValueTask RunAllAsync(string? objection)
+    private async ValueTask RunAllAsync()
     {
-        _failure = objection;
-        while (!IsLeaving && _failure is null && TryRead(out var command))
+        BeginArrival();
+        while (!IsLeaving && _failure is null)
         {
-            await RunAsync(command);
+            if (TryRead(out var command))
+            {
+                await RunAsync(command);
+                continue;
+            }
+
+            // What is left is a part of a command.
+            _stream.KeptBytes = Transaction.Bytes;
+            if (!_stream.TryHold())
+            {
+                await FreeMemoryAsync();
+            }
+
+            break;
         }
 
         await _pipeline.FinishAsync();
-        _failure ??= _stream.Commands.Error is { } error ? $"ERR {error}" : null;
-        if (_failure is not null)
-        {
-            _replies.WriteError(_failure);
-            IsLeaving = true;
-        }
-
+        EndArrival();
         await FlushAsync();
         _stream.Release();
     }
 
     private bool TryRead(out RespCommand command)
     {
-        var commands = _stream.Commands;
-        var isSignedIn = _server.Served is not { Gate.Mode: AuthMode.On } || Caller?.Identity is not null;
+        var (commands, isSignedIn) = (_stream.Commands, IsSignedIn);
         if (commands.Limits.IsSignedIn != isSignedIn)
         {
             commands.Limits = LimitsOf(isSignedIn);
         }
 
-        if (commands.TryRead(out command))
-        {
-            return true;
-        }
-
-        // What is left is a part of a command.
-        _stream.KeptBytes = Transaction.Bytes;
-        _failure = _stream.TryHold() ? null : "OOM too many long commands are under way here; this one was not carried out";
-        return false;
+        return commands.TryRead(out command);
     }
 
     /// <summary>Reserves more memory for replies, until they are sent. False if there is none.</summary>
     public bool TryHold(long bytes) => _place.TryHold(_place.Bytes + bytes);
 
-    /// <summary>Why this connection is not served at all; null if it is.</summary>
-    private string? Objection(OpenConnection connection) =>
-        connection.IsExtra ? "ERR max number of clients reached"
-        : !_security.IsTls && _server.Options.Credentials is { AlsoPlain: false }
-            ? "ERR This port speaks TLS only. Use rediss:// and the CA of the cluster (ca.crt)."
-        : null;
-
     private async ValueTask RunAsync(RespCommand command)
     {
-        if (_server.Served is null && !command[0].Span.SequenceEqual("QUIT"u8))
+        var isSkipped = Silence == ReplySilence.Next;
+        var entry = RedisCommand.Find(command, out var refusal);
+        NoteCommand(entry);
+        if (entry is not null && NeedsNode(entry, command) && !await AwaitNodeAsync())
         {
-            _replies.WriteError("LOADING this node has not joined its cluster yet, or reads its data");
             return;
         }
 
-        var isSkipped = Silence == ReplySilence.Next;
-        var entry = RedisCommand.Find(command, out var refusal);
         refusal ??= Refusal(entry!, command);
-        LastCommand = entry?.Name ?? "unknown";
         var isAlone = Transaction.IsOpen || refusal is not null;
+        if (!isAlone && _pipeline.WouldBeHeldUpBy(entry!, command))
+        {
+            await FinishPipelineAsync(nextMayWait: true);
+        }
+
         if (!isAlone && OneSlot.Has(entry!, command) && await TryRunAtomicallyAsync(entry!, command))
         {
             await FlushAsync(FlushBytes);
@@ -326,43 +333,53 @@ internal sealed class RedisClient : IDisposable
     private async ValueTask<bool> TryRunAtomicallyAsync(RedisCommand entry, RespCommand command)
     {
         await FinishPipelineAsync();
-        return await OneSlot.TryRunAsync(this, entry, command);
+        await FlushAsync(); // Finished replies must not wait for a shard.
+        BeginReply(entry);
+        if (!await OneSlot.TryRunAsync(this, entry, command))
+        {
+            return false;
+        }
+
+        EndReply();
+        Meter.End();
+        return true;
     }
 
     private async ValueTask RunAloneAsync(RedisCommand? entry, RespCommand command, string? refusal)
     {
+        var isQueued = refusal is null && Transaction.IsOpen && !entry!.IsControl;
+        BeginReply(entry, runs: refusal is null && !isQueued);
         if (refusal is not null)
         {
             Reply.WriteError(Transaction.Refuse(command, refusal));
-
-            // A web page can make a browser send these.
-            IsLeaving = Is(command, "post") || Is(command, "host:");
+            if (Is(command, "post") || Is(command, "host:"))
+            {
+                NoteRefusal("HTTP", "A web page can make a browser send this. The connection was closed.");
+                IsLeaving = true;
+            }
         }
-        else if (Transaction.IsOpen && !entry!.IsControl)
+        else if (!isQueued)
         {
-            if (Transaction.Add(entry, command) is { } error)
+            if (entry!.AsksShards)
             {
-                Reply.WriteError(error);
+                await FlushAsync(); // Finished replies must not wait for a shard.
             }
-            else
-            {
-                Reply.WriteSimpleString("QUEUED"u8);
-            }
+
+            await LongReplies.RunAsync(this, entry, command);
+        }
+        else if (Transaction.Add(entry!, command) is { } error)
+        {
+            Reply.WriteError(error);
         }
         else
         {
-            await LongReplies.RunAsync(this, entry!, command);
-            await FlushAsync(FlushBytes);
+            Reply.WriteSimpleString("QUEUED"u8);
         }
-    }
 
-    /// <summary>Why a valid command is not carried out now; null if it is.</summary>
-    private string? Refusal(RedisCommand entry, RespCommand command) =>
-        !_place.IsFree ? $"TRYAGAIN {_server.Options.MaxInFlight} requests are under way here; nothing was written"
-        : !entry.IsOpen && Served.Gate is { Mode: AuthMode.On } && Caller?.Identity is null
-            ? "NOAUTH Authentication required." + (_caller?.Problem is { } problem ? $" {problem}" : "")
-        : Subscriptions.Objection(entry) ?? (Ends.IsCluster ? ClusterCommands.Objection(this, entry, command) : null)
-            ?? Patterns.Objection(this, entry, command) ?? LongReplies.Objection(this, entry, command);
+        EndReply();
+        Meter.End();
+        await FlushAsync(FlushBytes);
+    }
 
     private static bool Is(RespCommand command, string name) =>
         System.Text.Ascii.EqualsIgnoreCase(command[0].Span, name);

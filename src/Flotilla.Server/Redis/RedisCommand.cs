@@ -24,6 +24,14 @@ internal enum PlainCommand
     Subtract,
 }
 
+/// <summary>What a command does with records.</summary>
+internal enum CommandClass
+{
+    Read,
+    Write,
+    Other,
+}
+
 /// <summary>
 /// A command that Redis clients can send, and who carries it out. Those about the content of records are from <see cref="DataCommand"/>,
 /// which runs on the replicas.
@@ -40,10 +48,9 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     {
         RedisCommand[] all =
         [
-            .. ConnectionCommands.All, .. ServerCommands.All, .. ClusterCommands.All, .. ListingCommands.All,
-            .. Transaction.All, .. Subscriptions.All,
-            .. DataCommand.All.Select(static data => new RedisCommand(
-                data.Name, data.Arity, [data.IsWrite ? "write" : "readonly"], DataRequests.RunAsync)
+            .. ConnectionCommands.All, ClientCommands.Client, .. ServerCommands.All, Introspection.Command, InfoCommand.Info,
+            .. ClusterCommands.All, .. ListingCommands.All, .. Transaction.All, .. Subscriptions.All,
+            .. DataCommand.All.Select(static data => new RedisCommand(data.Name, data.Arity, FlagsOf(data), DataRequests.RunAsync)
             {
                 FirstKey = data.FirstKey,
                 LastKey = data.LastKey,
@@ -54,10 +61,31 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
         ];
         All = [.. all.OrderBy(static command => command.Name, StringComparer.Ordinal)];
         ByName = all.ToFrozenDictionary(static command => command.Name, StringComparer.Ordinal).GetAlternateLookup<ReadOnlySpan<char>>();
+        WithParts = [.. All.SelectMany(static command => command.Parts.Prepend(command))];
+        foreach (var (number, command) in WithParts.Index())
+        {
+            command.Number = number;
+        }
     }
 
     /// <summary>All commands, by name.</summary>
     public static IReadOnlyList<RedisCommand> All { get; }
+
+    /// <summary>All commands, each followed by its parts.</summary>
+    public static IReadOnlyList<RedisCommand> WithParts { get; }
+
+    /// <summary>Its place in <see cref="WithParts"/>.</summary>
+    public int Number { get; private set; }
+
+    /// <summary>What it does with records.</summary>
+    public CommandClass Class { get; } = Flags.Contains("readonly") ? CommandClass.Read
+        : Flags.Contains("write") || Name == "exec" ? CommandClass.Write : CommandClass.Other;
+
+    /// <summary>It asks shards, so it may have to wait for one.</summary>
+    public bool AsksShards => Class != CommandClass.Other || IsListing || Name is "watch" or "wait";
+
+    /// <summary>It is served while the node loads its data.</summary>
+    public bool IsServedWhileLoading => Flags.Contains("loading");
 
     /// <summary>The place of the first key among the arguments; 0 for none.</summary>
     public int FirstKey { get; init; }
@@ -88,7 +116,10 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
 
     /// <summary>A command whose second word says what to do.</summary>
     public static RedisCommand Of(string name, string[] flags, params IReadOnlyList<RedisCommand> parts) =>
-        new(name, -2, flags, static (_, _) => throw new InvalidOperationException("Only its parts run.")) { Parts = parts };
+        new(name, -2, flags, static (_, _) => throw new InvalidOperationException("Only its parts run."))
+        {
+            Parts = [.. parts, new($"{name}|help", 2, ["loading", "stale"], (client, _) => Help(client, name, parts))],
+        };
 
     /// <summary>Finds what a client has sent. Null if there is no such command, or if it has too few or too many arguments.</summary>
     /// <param name="command">The command.</param>
@@ -123,6 +154,25 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     /// <summary>Whether the argument at this place is a key.</summary>
     public bool IsKey(int place, int count) =>
         FirstKey > 0 && place >= FirstKey && place <= (LastKey < 0 ? count + LastKey : LastKey) && (place - FirstKey) % KeyStep == 0;
+
+    private static ValueTask Help(RedisClient client, string name, IReadOnlyList<RedisCommand> parts)
+    {
+        client.Reply.WriteArrayHeader(parts.Count + 1);
+        client.Reply.WriteSimpleString(Encoding.ASCII.GetBytes($"{name.ToUpperInvariant()} <subcommand> [<arg> ...]. Subcommands are:"));
+        foreach (var part in parts)
+        {
+            client.Reply.WriteSimpleString(Encoding.ASCII.GetBytes(part.Name[(name.Length + 1)..].ToUpperInvariant()));
+        }
+
+        return default;
+    }
+
+    private static string[] FlagsOf(DataCommand data) =>
+    [
+        data.IsWrite ? "write" : "readonly",
+        .. data.Flags.HasFlag(DataFlags.Grows) ? ["denyoom"] : Array.Empty<string>(),
+        .. data.Flags.HasFlag(DataFlags.Fast) ? ["fast"] : Array.Empty<string>(),
+    ];
 
     private static PlainCommand PlainOf(string name) => name switch
     {

@@ -8,7 +8,7 @@ namespace Flotilla.Server.Redis;
 
 /// <summary>
 /// The errors that Redis clients get. Those that Redis has too are in its words. Some codes make clients send a command again, so they
-/// stand only for commands that were certainly not carried out.
+/// stand only for commands that were certainly not carried out, and only where that is safe (<see cref="RepeatsPipeline"/>).
 /// </summary>
 internal static class RedisErrors
 {
@@ -16,6 +16,11 @@ internal static class RedisErrors
     public const string NotInteger = "ERR value is not an integer or out of range";
     public const string WrongType = "WRONGTYPE Operation against a key holding the wrong kind of value";
     public const string CrossSlot = "CROSSSLOT Keys in request don't hash to the same slot";
+    public const string Loading = "LOADING this node has not joined its cluster yet, or reads its data";
+    public const string TooManyClients = "ERR max number of clients reached";
+
+    /// <summary>Why the listener itself refuses a command, behind the word OOM.</summary>
+    public const string NoMemory = "this node has no memory for so many or so long requests now; nothing was written";
 
     private const int LongestName = 128;
 
@@ -50,9 +55,24 @@ internal static class RedisErrors
     /// <summary>For a result.</summary>
     public static string Of(ResultCode code, string? detail)
     {
+        // Shards have one code for all that is full. Only the remedy tells a disk from memory, also if another release names it.
         var kind = Problems.Of(code);
-        return $"{kind.Redis} {detail ?? kind.Detail}";
+        var isDisk = code == ResultCode.Overloaded && detail?.Contains("Free space", StringComparison.Ordinal) == true;
+        return $"{(isDisk ? "MISCONF" : kind.Redis)} {detail ?? kind.Detail}";
     }
+
+    /// <summary>The code with which an error begins.</summary>
+    public static string WordOf(string error) => error.IndexOf(' ', StringComparison.Ordinal) is > 0 and var end ? error[..end] : error;
+
+    /// <summary>
+    /// Whether go-redis sends a whole pipeline again if its first reply has this code, although the other commands were carried out.
+    /// <c>LOADING</c> has that effect too, but then no command of the pipeline touches a record.
+    /// </summary>
+    public static bool RepeatsPipeline(string word) => word is "TRYAGAIN" or "CLUSTERDOWN" or "NOREPLICAS";
+
+    /// <summary>Whether an error with this code comes from the state of the cluster, so that the same command may succeed later.</summary>
+    public static bool MayPass(string word) =>
+        RepeatsPipeline(word) || word is "UNAVAILABLE" or "UNCERTAIN" or "OOM" or "MISCONF" or "LOADING" or "MOVED";
 
     /// <summary>Whether a write with this result has taken effect, or may have.</summary>
     public static bool MayHaveHappened(ResultCode code) => code is ResultCode.Ok or ResultCode.Indeterminate or ResultCode.SessionExpired;

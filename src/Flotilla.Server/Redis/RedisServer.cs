@@ -22,6 +22,8 @@ public sealed partial class RedisServer : IAsyncDisposable
     private readonly EventLoops _loops;
     private readonly List<(Acceptor Acceptor, Task Accepting)> _listeners = [];
     private readonly ConcurrentDictionary<LoopSocket, Task> _open = new();
+    private volatile Served _served;
+    private volatile bool _isLoading = true;
     private volatile bool _isStopping;
     private long _lastId;
 
@@ -30,7 +32,9 @@ public sealed partial class RedisServer : IAsyncDisposable
         Options = options;
         Intake = new Intake(options);
         _log = loggers.CreateLogger<RedisServer>();
-        Connections = new ConnectionLimit("redis", 1, options.MaxConnections, _log);
+        Connections = new ConnectionLimit("redis", 1, options.MaxConnections, _log, keepsIdle: true);
+        Metrics = new RedisMetrics(options.MetricsScope ?? this, () => Clients.Values, Connections.Most);
+        _served = new Served(new NoCluster(), loggers: loggers);
         Subscribers = new Subscribers(options.UnderWay.MaxBytes, _log);
         _tls = options.Credentials is { } credentials ? new TlsConnections(credentials, protocol: null, _log) : null;
         _loops = options.Loops ?? EventLoops.Shared;
@@ -45,8 +49,17 @@ public sealed partial class RedisServer : IAsyncDisposable
     /// <summary>The same for the address that speaks Redis Cluster.</summary>
     public HostPort? ClusterAddress { get; private set; }
 
-    /// <summary>What the process serves; null while it starts.</summary>
-    internal Served? Served { get; private set; }
+    /// <summary>What the process serves: nothing while it loads.</summary>
+    internal Served Served => _served;
+
+    /// <summary>The node has not joined its cluster yet, or reads its data.</summary>
+    internal bool IsLoading => _isLoading;
+
+    /// <summary>The counters of both ports.</summary>
+    internal RedisMetrics Metrics { get; }
+
+    /// <summary>How many connections it has accepted.</summary>
+    internal long Accepted => Volatile.Read(ref _lastId);
 
     internal RedisServerOptions Options { get; }
 
@@ -71,7 +84,7 @@ public sealed partial class RedisServer : IAsyncDisposable
     /// <summary>Clients get the answers to what they have sent, and no more.</summary>
     internal bool IsStopping => _isStopping;
 
-    /// <summary>Opens the listeners. They answer <c>LOADING</c> until <see cref="Serve"/>.</summary>
+    /// <summary>Opens the listeners. Until <see cref="Serve"/> they answer as a Redis that loads its data.</summary>
     /// <exception cref="NodeFailedException">An address can't be listened on; the message says why and what to do.</exception>
     public static async Task<RedisServer> StartAsync(
         RedisServerOptions options, ILoggerFactory loggers, CancellationToken cancellation = default)
@@ -97,7 +110,8 @@ public sealed partial class RedisServer : IAsyncDisposable
     {
         ArgumentNullException.ThrowIfNull(served);
         served.Broadcast?.Serve(Subscribers, Cursors.Hear);
-        Served = served;
+        _served = served;
+        _isLoading = false;
     }
 
     /// <summary>Stops listening. Commands under way may end until the token is cancelled; then their connections are closed.</summary>
@@ -123,7 +137,11 @@ public sealed partial class RedisServer : IAsyncDisposable
     }
 
     /// <summary>Stops at once and closes all connections.</summary>
-    public async ValueTask DisposeAsync() => await StopAsync(new CancellationToken(canceled: true));
+    public async ValueTask DisposeAsync()
+    {
+        await StopAsync(new CancellationToken(canceled: true));
+        Metrics.Dispose();
+    }
 
     private async Task<HostPort?> ListenAsync(HostPort? wanted, bool isCluster, CancellationToken cancellation)
     {
@@ -192,7 +210,7 @@ public sealed partial class RedisServer : IAsyncDisposable
             var (stream, security) = _tls is null
                 ? (socket, new ConnectionSecurity { From = ends.From.Address })
                 : await _tls.AcceptAsync(socket, ends.From, socket.Abort, closed.Token);
-            using var client = new RedisClient(this, ends, new ClientStream(socket, stream, Options.UnderWay), security);
+            using var client = new RedisClient(this, ends, new ClientStream(socket, stream, Options.UnderWay, Metrics), security);
             Clients[ends.Id] = client;
             await client.ServeAsync(place);
         }

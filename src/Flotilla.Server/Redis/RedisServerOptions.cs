@@ -1,5 +1,6 @@
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
+using Flotilla.Node.Access;
 using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Server.Redis;
@@ -24,6 +25,15 @@ public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(li
 
     /// <summary>What the listeners show and trust; null, the default, for no TLS.</summary>
     public Credentials? Credentials { get; init; }
+
+    /// <summary>Gets the refusals; null, the default, if rights are not checked.</summary>
+    public AuditLog? Audit { get; init; }
+
+    /// <summary>False while rights are checked and the node has not learned its users yet.</summary>
+    public Func<bool> KnowsUsers { get; init; } = static () => true;
+
+    /// <summary>The scope of the exporter that shows the metrics; null, the default, for none.</summary>
+    public object? MetricsScope { get; init; }
 
     /// <summary>The most open connections of both, if this process may open enough files. Default 10,000, as in Redis.</summary>
     public int MaxConnections { get; init; } = 10_000;

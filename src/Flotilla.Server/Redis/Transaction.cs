@@ -11,11 +11,15 @@ namespace Flotilla.Server.Redis;
 /// The commands of a client between <c>MULTI</c> and <c>EXEC</c>, and the versions of the records that it watches. Those about records are
 /// one entry in the log of their shard: they run in their order with nothing between them, and none if a watched record has changed.
 /// </summary>
+/// <remarks>
+/// One Redis never fails to watch or read a key, so libraries do not look at these replies. Therefore such an error makes <c>EXEC</c> fail.
+/// </remarks>
 internal sealed class Transaction
 {
     private readonly List<(RedisCommand Entry, RespCommand Command)> _commands = [];
     private readonly List<(ReadOnlyMemory<byte> Key, Version Version)> _watched = [];
-    private bool _isSpoilt;
+    private bool _isSpoilt; // A command was refused, so EXEC answers an error.
+    private bool _isUnguarded; // It is not known whether a watched record has changed, so EXEC answers as if one had.
     private int _bytes;
     private int _watchedBytes;
 
@@ -35,6 +39,12 @@ internal sealed class Transaction
     /// <summary>Commands are kept until <c>EXEC</c>.</summary>
     public bool IsOpen { get; private set; }
 
+    /// <summary><c>EXEC</c> is carrying out its commands, so none may wait for long.</summary>
+    public bool IsRunning { get; private set; }
+
+    /// <summary>How many commands are kept.</summary>
+    public int Count => _commands.Count;
+
     /// <summary>The bytes of the commands and the watched keys that are kept.</summary>
     public int Bytes => (_commands.Count == 0 ? 0 : _bytes) + _watchedBytes;
 
@@ -52,7 +62,11 @@ internal sealed class Transaction
                 : $"ERR a transaction has at most {RedisScript.MaxCommands} commands and {RedisScript.MaxBytes} bytes");
         }
 
-        _commands.Add((entry, command));
+        if (!_isSpoilt)
+        {
+            _commands.Add((entry, command));
+        }
+
         return null;
     }
 
@@ -69,10 +83,30 @@ internal sealed class Transaction
         return "EXECABORT Transaction discarded because of: " + refusal[(refusal.IndexOf(' ', StringComparison.Ordinal) + 1)..];
     }
 
+    /// <summary>A command has got an error with this code.</summary>
+    public void NoteError(RedisCommand? entry, string word)
+    {
+        var mayPass = RedisErrors.MayPass(word);
+        if (!IsOpen && (entry?.Name is "watch" || (_watched.Count > 0 && (mayPass || word is "NOPERM" or "NOAUTH"))))
+        {
+            // Programs try again if a watched record has changed, which would never end if the error stays.
+            _isUnguarded |= mayPass;
+            _isSpoilt |= !mayPass;
+        }
+    }
+
+    /// <summary>Frees the memory of the commands and watched keys. <c>EXEC</c> will fail.</summary>
+    public void Drop()
+    {
+        var wasOpen = IsOpen;
+        End();
+        (IsOpen, _isSpoilt) = (wasOpen, true);
+    }
+
     /// <summary>Forgets everything.</summary>
     public void End()
     {
-        (IsOpen, _isSpoilt, _bytes, _watchedBytes) = (false, false, 0, 0);
+        (IsOpen, _isSpoilt, _isUnguarded, _bytes, _watchedBytes) = (false, false, false, 0, 0);
         _commands.Clear();
         _watched.Clear();
     }
@@ -109,8 +143,7 @@ internal sealed class Transaction
 
     private static ValueTask Unwatch(RedisClient client, RespCommand command)
     {
-        client.Transaction._watched.Clear();
-        client.Transaction._watchedBytes = 0;
+        client.Transaction.End(); // Behind MULTI it only runs as a part of EXEC.
         client.Reply.WriteSimpleString("OK"u8);
         return default;
     }
@@ -129,7 +162,8 @@ internal sealed class Transaction
             return;
         }
 
-        for (var i = 1; i < command.Count; i++)
+        client.Transaction._isUnguarded |= client.IsLoading; // The records that are being loaded count as changed.
+        for (var i = 1; i < command.Count && !client.IsLoading; i++)
         {
             var answer = await client.Served.Gateway.GetAsync(command[i], client.Options);
             if (answer.Result.Code is not (ResultCode.Ok or ResultCode.NotFound))
@@ -155,11 +189,18 @@ internal sealed class Transaction
             return;
         }
 
-        var (commands, watched, isSpoilt) = (transaction._commands.ToArray(), transaction._watched.ToArray(), transaction._isSpoilt);
+        var (commands, watched) = (transaction._commands.ToArray(), transaction._watched.ToArray());
+        var (isSpoilt, isUnguarded) = (transaction._isSpoilt, transaction._isUnguarded);
         transaction.End();
         if (isSpoilt)
         {
             client.Reply.WriteError("EXECABORT Transaction discarded because of previous errors.");
+            return;
+        }
+
+        if (isUnguarded)
+        {
+            client.Reply.WriteNullArray();
             return;
         }
 
@@ -200,6 +241,7 @@ internal sealed class Transaction
 
         client.Reply.WriteArrayHeader(commands.Length);
         var next = 0;
+        transaction.IsRunning = true;
         foreach (var (entry, kept) in commands)
         {
             if (entry.Data is not null)
@@ -210,7 +252,11 @@ internal sealed class Transaction
             {
                 await entry.Run(client, kept);
             }
+
+            client.Meter.Count(entry);
         }
+
+        transaction.IsRunning = false;
     }
 
     private static bool AreTogether(

@@ -26,6 +26,7 @@ public sealed partial class ConnectionLimit
     private readonly ILogger _log;
     private readonly int _most;
     private readonly int _extra;
+    private readonly string _effect;
     private readonly string _remedy;
     private Failure? _failure;
     private long _refused;
@@ -37,14 +38,18 @@ public sealed partial class ConnectionLimit
     /// <param name="quarters">Its share of the files that this process may open (<see cref="OpenFiles.ForClients"/>).</param>
     /// <param name="atMost">The highest number of connections, even if more files may be opened.</param>
     /// <param name="log">Gets a warning, at most once a minute, when the listener is full.</param>
-    public ConnectionLimit(string listener, int quarters, int atMost, ILogger log)
+    /// <param name="keepsIdle">
+    /// The listener marks its clients as busy for as long as they are connected, and promises them <paramref name="atMost"/> connections.
+    /// </param>
+    public ConnectionLimit(string listener, int quarters, int atMost, ILogger log, bool keepsIdle = false)
     {
         Listener = listener;
         _log = log;
         var files = OpenFiles.ForClients(quarters, OpenFiles.Limit);
         var all = (int)Math.Min(files, atMost);
         _extra = Math.Clamp(all / 8, 1, MaxExtra);
-        _most = all - _extra;
+        _most = keepsIdle ? (int)Math.Min(files - _extra, atMost) : all - _extra;
+        _effect = keepsIdle ? "New ones are refused" : "Idle ones are closed for new ones; if all are busy, new ones are refused";
         _remedy = files < atMost
             ? $"This is its part of the {OpenFiles.Limit} files that the process may open: raise that limit "
                 + "(ulimit -n, LimitNOFILE= in a systemd unit, --ulimit nofile= for a container)."
@@ -53,6 +58,9 @@ public sealed partial class ConnectionLimit
 
     /// <summary>The listener's name.</summary>
     public string Listener { get; }
+
+    /// <summary>The most connections that are served.</summary>
+    public int Most => _most;
 
     /// <summary>Connections that are open.</summary>
     public int Open
@@ -87,7 +95,7 @@ public sealed partial class ConnectionLimit
 
             if (IsTimeToSay())
             {
-                IsAtLimit(Listener, _most, _remedy);
+                IsAtLimit(Listener, _most, _effect, _remedy);
             }
 
             if (CloseIdle(MaxLooks, 1) > 0 || _connections.Count < _most + _extra)
@@ -99,6 +107,9 @@ public sealed partial class ConnectionLimit
         Interlocked.Increment(ref _refused);
         return false;
     }
+
+    /// <summary>Counts an extra connection that is closed at once, behind an error.</summary>
+    public void NoteRefusal() => Interlocked.Increment(ref _refused);
 
     /// <summary>Counts a connection until it is closed.</summary>
     /// <param name="close">Closes it, when it is idle and another one needs its place. It must not block.</param>
@@ -181,9 +192,8 @@ public sealed partial class ConnectionLimit
     }
 
     [LoggerMessage(EventId = 5010, Level = LogLevel.Warning, Message =
-        "The {Listener} listener has {Most} connections, which is its limit. Idle ones are closed for new ones; "
-        + "if all are busy, new ones are refused. {Remedy}")]
-    private partial void IsAtLimit(string listener, int most, string remedy);
+        "The {Listener} listener has {Most} connections, which is its limit. {Effect}. {Remedy}")]
+    private partial void IsAtLimit(string listener, int most, string effect, string remedy);
 
     [LoggerMessage(EventId = 5011, Level = LogLevel.Warning, Message =
         "The {Listener} listener can't take a connection now: {Reason}. It tries again. {Remedy}.")]

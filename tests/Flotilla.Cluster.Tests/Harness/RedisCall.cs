@@ -45,7 +45,7 @@ internal sealed record RedisCall(string[] Words, OperationKind Kind, string? Val
     public static Outcome OutcomeOf(string? reply) => reply?.Split(' ')[0] switch
     {
         null or "-UNCERTAIN" => Outcome.Unknown,
-        "-TRYAGAIN" or "-CLUSTERDOWN" or "-MOVED" or "-LOADING" or "-EXECABORT" => Outcome.Fail,
+        "-TRYAGAIN" or "-CLUSTERDOWN" or "-UNAVAILABLE" or "-OOM" or "-MOVED" or "-LOADING" or "-EXECABORT" => Outcome.Fail,
         ['-', ..] => throw new InvalidOperationException($"An unexpected error: {reply}"),
         _ => Outcome.Ok,
     };

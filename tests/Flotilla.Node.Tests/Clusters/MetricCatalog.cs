@@ -33,7 +33,8 @@ public sealed class MetricCatalog : IAsyncLifetime
         listener.SetMeasurementEventCallback<long>((instrument, _, tags, _) => Learn(instrument, tags));
         listener.SetMeasurementEventCallback<double>((instrument, _, tags, _) => Learn(instrument, tags));
         listener.Start();
-        await using var cluster = await TestCluster.StartAsync(1, shards: 1, replicas: 1);
+        await using var cluster = await TestCluster.StartAsync(
+            1, shards: 1, replicas: 1, static options => options with { Resp = new Contracts.HostPort("127.0.0.1", 0) });
         await cluster[0].Gateway.PutSurelyAsync("k", "v");
         using var http = new HttpClient();
         await http.GetStringAsync(new Uri($"http://{cluster[0].Http}/kv/k"), TestContext.Current.CancellationToken);
@@ -55,7 +56,7 @@ public sealed class MetricCatalog : IAsyncLifetime
 
         var type = instrument.GetType().Name.Split('`')[0] switch
         {
-            "Histogram" => "histogram",
+            "Histogram" or "BatchHistogram" => "histogram",
             "Counter" or "ObservableCounter" => "counter",
             _ => "gauge",
         };

@@ -1,0 +1,58 @@
+using System.Diagnostics;
+
+namespace Flotilla.Server.Redis;
+
+/// <summary>
+/// Counts the commands of one client. Equal commands that are answered together reach the shared counters as one, so a pipeline costs
+/// about as much as a single command. One task uses it.
+/// </summary>
+internal sealed class CommandMeter(RedisMetrics metrics, ClientEnds ends)
+{
+    private RedisCommand? _entry;
+    private int _calls;
+    private int _hits;
+    private int _misses;
+    private long _answered;
+
+    /// <summary>The timestamp at which the last commands arrived. Any thread may read it.</summary>
+    public long Arrived { get; private set; } = Stopwatch.GetTimestamp();
+
+    /// <summary>Commands have arrived.</summary>
+    public void Begin() => Arrived = Stopwatch.GetTimestamp();
+
+    /// <summary>A command is answered.</summary>
+    public void Count(RedisCommand entry)
+    {
+        if (_calls == 0)
+        {
+            _answered = Stopwatch.GetTimestamp();
+        }
+        else if (!ReferenceEquals(entry, _entry))
+        {
+            PassCalls();
+        }
+
+        (_entry, _calls) = (entry, _calls + 1);
+    }
+
+    /// <summary>Keys were read, of which so many were found.</summary>
+    public void CountLookups(int keys, int found) => (_hits, _misses) = (_hits + found, _misses + keys - found);
+
+    /// <summary>The commands that were answered together have ended.</summary>
+    public void End()
+    {
+        if (_calls > 0)
+        {
+            PassCalls();
+        }
+
+        metrics.CountLookups(_hits, _misses);
+        (_hits, _misses) = (0, 0);
+    }
+
+    private void PassCalls()
+    {
+        metrics.CountCalls(ends, _entry!, _calls, Arrived, _answered);
+        _calls = 0;
+    }
+}

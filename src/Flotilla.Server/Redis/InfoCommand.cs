@@ -1,0 +1,153 @@
+using System.Diagnostics;
+using System.Globalization;
+using System.Security.Cryptography;
+using System.Text;
+using Flotilla.Node;
+using Flotilla.Node.Operations.Meters;
+using Flotilla.Topology;
+using Flotilla.Wire.Resp;
+using Field = (string Name, object? Value);
+
+namespace Flotilla.Server.Redis;
+
+/// <summary><c>INFO</c>. It has only fields with a true value: one that is not known is left out.</summary>
+internal static class InfoCommand
+{
+    /// <summary>The age up to which the report of another node tells the keys of a shard, and how long a new one is awaited.</summary>
+    private const int ReportMs = 1000;
+    private const int ReportLookMs = 10;
+    private const int ReportLooks = 25;
+
+    private static readonly string[] Sections =
+        ["Server", "Clients", "Memory", "Persistence", "Stats", "Replication", "CPU", "Commandstats", "Errorstats", "Cluster", "Keyspace"];
+
+    public static RedisCommand Info { get; } = new("info", -1, ["loading", "stale"], RunAsync);
+
+    private static async ValueTask RunAsync(RedisClient client, RespCommand command)
+    {
+        var (text, wanted) = (new StringBuilder(), DataRequests.ArgumentsOf(command)[1..]);
+        foreach (var section in Sections.Where(IsWanted))
+        {
+            text.Append(text.Length > 0 ? "\r\n" : "").Append("# ").Append(section).Append("\r\n");
+            var fields = section == "Keyspace" ? await KeyspaceAsync(client) : FieldsOf(section, client);
+            foreach (var (name, value) in fields.Where(static field => field.Value is not null))
+            {
+                text.Append(CultureInfo.InvariantCulture, $"{name}:{value}\r\n");
+            }
+        }
+
+        await client.SayText(text.ToString());
+
+        bool IsWanted(string section) =>
+            Has(section) || Has("all") || Has("everything") || (section != "Commandstats" && (wanted.Length == 0 || Has("default")));
+
+        bool Has(string name) => Array.Exists(wanted, one => ConnectionCommands.Is(one, name));
+    }
+
+    private static IEnumerable<Field> FieldsOf(string section, RedisClient client) => section switch
+    {
+        "Server" => ServerOf(client),
+        "Clients" =>
+        [
+            ("connected_clients", client.Server.Clients.Count), ("maxclients", client.Server.Connections.Most),
+            ("blocked_clients", client.Server.Clients.Values.Count(static other => other.IsBlocked)),
+            ("pubsub_clients", client.Server.Clients.Values.Count(static other => other.Subscriptions.Count > 0)),
+        ],
+        "Memory" => MemoryOf(client.Served.Gateway.View.Memory),
+        "Persistence" => [("loading", client.Server.IsLoading ? 1 : 0), ("aof_enabled", 1)],
+        "Stats" => StatsOf(client.Server),
+        "Replication" => [("role", "master"), ("connected_slaves", 0)],
+        "CPU" =>
+        [
+            ("used_cpu_sys", Fixed(Environment.CpuUsage.PrivilegedTime.TotalSeconds, 6)),
+            ("used_cpu_user", Fixed(Environment.CpuUsage.UserTime.TotalSeconds, 6)),
+        ],
+        "Commandstats" => RedisCommand.WithParts.Select(entry => CallsOf(entry, client.Server.Metrics.CountsOf(entry))),
+        "Errorstats" => client.Server.Metrics.Errors.Select(static one => new Field($"errorstat_{one.Key}", $"count={one.Value}")),
+        _ => [("cluster_enabled", client.Ends.IsCluster ? 1 : 0)],
+    };
+
+    private static Field[] ServerOf(RedisClient client)
+    {
+        var (now, started) = (TimeProvider.System.GetUtcNow(), client.Server.Started);
+
+        // Clients recognize a restart by it.
+        var runId = SHA256.HashData(Encoding.UTF8.GetBytes($"{Environment.MachineName} {Environment.ProcessId} {started:O}"));
+        return
+        [
+            ("redis_version", ServerCommands.RedisVersion), ("redis_mode", client.Mode), ("server_name", "flotilla"),
+            ("arch_bits", 8 * IntPtr.Size), ("process_id", Environment.ProcessId), ("run_id", Convert.ToHexStringLower(runId)[..40]),
+            ("tcp_port", client.Ends.To.Port), ("server_time_usec", (now - DateTimeOffset.UnixEpoch).Ticks / TimeSpan.TicksPerMicrosecond),
+            ("uptime_in_seconds", (long)(now - started).TotalSeconds), ("uptime_in_days", (now - started).Days),
+        ];
+    }
+
+    // While the node loads, nothing else takes much of the heap.
+    private static Field[] MemoryOf(MemoryView? memory) =>
+    [
+        .. Bytes("used_memory", memory?.Used ?? GC.GetTotalMemory(forceFullCollection: false)),
+        .. Bytes("used_memory_rss", Environment.WorkingSet), .. memory is null ? [] : Bytes("maxmemory", memory.Budget),
+        ("maxmemory_policy", "noeviction"),
+    ];
+
+    private static Field[] StatsOf(RedisServer server) =>
+    [
+        ("total_connections_received", server.Accepted), ("total_commands_processed", server.Metrics.Calls),
+        ("instantaneous_ops_per_sec", server.Metrics.CallsPerSecond), ("total_net_input_bytes", server.Metrics.ReceivedBytes),
+        ("total_net_output_bytes", server.Metrics.SentBytes), ("rejected_connections", server.Connections.Refused), ("evicted_keys", 0),
+        ("keyspace_hits", server.Metrics.Hits), ("keyspace_misses", server.Metrics.Misses),
+        ("pubsub_channels", server.Subscribers.ChannelsLike("*"u8.ToArray()).Count), ("pubsub_patterns", server.Subscribers.PatternCount),
+        ("total_error_replies", server.Metrics.Errors.Sum(static one => one.Value)),
+    ];
+
+    private static Field CallsOf(RedisCommand entry, CommandCounts counts)
+    {
+        var micros = Stopwatch.GetElapsedTime(0, counts.Ticks).TotalMicroseconds;
+        return ($"cmdstat_{entry.Name}", counts.Calls + counts.Rejected == 0 ? null
+            : $"calls={counts.Calls},usec={(long)micros},usec_per_call={Fixed(micros / Math.Max(1, counts.Calls), 2)},"
+                + $"rejected_calls={counts.Rejected},failed_calls={counts.Failed}");
+    }
+
+    /// <summary>The keys that <c>DBSIZE</c> would count, from the counters of one replica of each shard.</summary>
+    private static async ValueTask<Field[]> KeyspaceAsync(RedisClient client)
+    {
+        var (served, view) = (client.Served, client.Served.Gateway.View);
+        var shards = view.Shards.Where(shard => shard.Ranges is [var (first, _), ..]
+            && (!client.Ends.IsCluster || client.Masters.Of(new Slot((ushort)first)).IsSelf)).ToArray();
+        var counts = Array.ConvertAll(shards, shard => served.Probes?.CountKeys(shard.Shard));
+        var isLost = Array.Exists(shards, shard => !shard.Voters.Except(view.Silent).Any());
+        for (var looks = 0; Array.IndexOf(counts, null) >= 0; looks++)
+        {
+            if (served.Reports is not { } reports || looks > ReportLooks || isLost)
+            {
+                return [];
+            }
+
+            if (looks == 1)
+            {
+                reports.Ask();
+                await client.FlushAsync();
+            }
+
+            await Task.Delay(looks == 0 ? 0 : ReportLookMs);
+            var told = reports.All;
+            counts = [.. counts.Zip(shards, (known, shard) => known ?? CountOf(shard.Shard, told))];
+        }
+
+        var (keys, expiring) = (counts.Sum(static one => one!.Value.Keys), counts.Sum(static one => one!.Value.Expiring));
+        return [("db0", keys == 0 ? null : $"keys={keys},expires={expiring},avg_ttl=0")];
+    }
+
+    private static (long Keys, long Expiring)? CountOf(ShardId shard, IReadOnlyList<ProcessReport> reports) =>
+        reports.Where(static process => process.AgeMs < ReportMs).SelectMany(static process => process.Report.Replicas)
+            .Where(replica => replica.Shard == shard && !replica.IsRemoved).MaxBy(static replica => replica.Applied) is { } newest
+            ? (newest.Keys, newest.ExpiringKeys) : null;
+
+    private static Field[] Bytes(string name, long bytes)
+    {
+        var power = bytes < 1024 ? 0 : (int)Math.Min(Math.Log2(bytes) / 10, 4);
+        return [(name, bytes), ($"{name}_human", $"{Fixed(bytes / Math.Pow(1024, power), power == 0 ? 0 : 2)}{"BKMGT"[power]}")];
+    }
+
+    private static string Fixed(double number, int decimals) => number.ToString($"F{decimals}", CultureInfo.InvariantCulture);
+}

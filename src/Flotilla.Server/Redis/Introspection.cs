@@ -1,0 +1,171 @@
+using System.Text;
+using Flotilla.Shards.Redis;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis;
+
+/// <summary><c>COMMAND</c>: what clients are told about the commands.</summary>
+internal static class Introspection
+{
+    private static readonly string[] Usual = ["loading", "stale"];
+
+    public static RedisCommand Command { get; } = RedisCommand.Of(
+        "command", Usual,
+        new("command|count", 2, Usual, Count),
+        new("command|docs", -2, Usual, NoDocs),
+        new("command|list", -2, Usual, List),
+        new("command|info", -2, Usual, Describe),
+        new("command|getkeys", -4, Usual, KeysOf))
+        with { Arity = -1, Run = DescribeAll };
+
+    private static bool Is(ReadOnlyMemory<byte> text, string word) => ConnectionCommands.Is(text, word);
+
+    /// <summary>Also finds a part by its whole name, such as <c>client|list</c>.</summary>
+    private static RedisCommand? Find(ReadOnlyMemory<byte> name) =>
+        name.Span.IndexOf((byte)'|') is > 0 and var end
+            ? RedisCommand.Find(name.Span[..end])?.Parts.FirstOrDefault(part => Is(name, part.Name))
+            : RedisCommand.Find(name.Span);
+
+    private static ValueTask Count(RedisClient client, RespCommand command)
+    {
+        client.Reply.WriteInteger(RedisCommand.All.Count);
+        return default;
+    }
+
+    /// <summary>Clients use them for hints while one types.</summary>
+    private static ValueTask NoDocs(RedisClient client, RespCommand command)
+    {
+        client.Reply.WriteMapHeader(0);
+        return default;
+    }
+
+    private static ValueTask List(RedisClient client, RespCommand command)
+    {
+        Func<RedisCommand, bool>? isMeant = command.Count == 2 ? static _ => true
+            : command.Count != 5 || !Is(command[2], "filterby") ? null
+            : Is(command[3], "module") ? static _ => false
+            : Is(command[3], "aclcat") ? entry => CategoriesOf(entry).Any(category => Is(command[4], category))
+            : Is(command[3], "pattern") ? entry => ServerCommands.Matches(command[4], entry.Name)
+            : null;
+        if (isMeant is null || command[^1].Length > ServerCommands.MaxPatternBytes)
+        {
+            return client.Fail(isMeant is null ? RedisErrors.Syntax : ServerCommands.LongPattern);
+        }
+
+        var found = RedisCommand.WithParts.Where(isMeant).ToList();
+        client.Reply.WriteArrayHeader(found.Count);
+        found.ForEach(entry => client.Reply.WriteBulkString(entry.Name));
+        return default;
+    }
+
+    private static ValueTask DescribeAll(RedisClient client, RespCommand command)
+    {
+        client.Reply.WriteArrayHeader(RedisCommand.All.Count);
+        foreach (var entry in RedisCommand.All)
+        {
+            WriteInfo(client.Reply, entry);
+        }
+
+        return default;
+    }
+
+    private static ValueTask Describe(RedisClient client, RespCommand command)
+    {
+        if (command.Count == 2)
+        {
+            return DescribeAll(client, command);
+        }
+
+        client.Reply.WriteArrayHeader(command.Count - 2);
+        for (var i = 2; i < command.Count; i++)
+        {
+            WriteInfo(client.Reply, Find(command[i]));
+        }
+
+        return default;
+    }
+
+    private static ValueTask KeysOf(RedisClient client, RespCommand command)
+    {
+        var count = command.Count - 2;
+        if (RedisCommand.Find(command[2].Span) is not { } entry)
+        {
+            return client.Fail("ERR Invalid command specified");
+        }
+
+        if (entry.FirstKey == 0)
+        {
+            return client.Fail("ERR The command has no key arguments");
+        }
+
+        if (!entry.Takes(count))
+        {
+            return client.Fail("ERR Invalid number of arguments specified for command");
+        }
+
+        var places = Enumerable.Range(1, count - 1).Where(i => entry.IsKey(i, count)).ToArray();
+        client.Reply.WriteArrayHeader(places.Length);
+        foreach (var place in places)
+        {
+            client.Reply.WriteBulkString(command[place + 2].Span);
+        }
+
+        return default;
+    }
+
+    /// <summary>The categories that Redis gives the command for access control.</summary>
+    private static IEnumerable<string> CategoriesOf(RedisCommand entry)
+    {
+        var group = entry.Name.Split('|')[0] switch
+        {
+            "client" when entry.Parts.Count > 0 => null,
+            "client" or "command" or "ping" or "echo" or "hello" or "auth" or "select" or "quit" or "reset" or "wait" or "asking"
+                or "readonly" or "readwrite" => "connection",
+            "multi" or "exec" or "discard" or "watch" or "unwatch" => "transaction",
+            "del" or "unlink" or "exists" or "touch" or "type" or "rename" or "renamenx" or "copy" or "persist" => "keyspace",
+            var name when name.Contains("expire", StringComparison.Ordinal) || name.EndsWith("ttl", StringComparison.Ordinal)
+                || (entry.IsListing && name != "cluster") => "keyspace",
+            var name => entry.Data is null ? null : name[0] == 'h' ? "hash" : "string",
+        };
+        var (isAdmin, isFast) = (entry.Flags.Contains("admin"), entry.Flags.Contains("fast"));
+        (string Name, bool Applies)[] all =
+        [
+            ("keyspace", group == "keyspace"), ("read", entry.Flags.Contains("readonly")), ("write", entry.Flags.Contains("write")),
+            ("hash", group == "hash"), ("string", group == "string"), ("pubsub", entry.Flags.Contains("pubsub")), ("admin", isAdmin),
+            ("fast", isFast), ("slow", !isFast), ("dangerous", isAdmin || entry.Name is "keys" or "flushdb" or "flushall" or "info"),
+            ("connection", group == "connection"), ("transaction", group == "transaction"),
+        ];
+        return all.Where(static one => one.Applies).Select(static one => one.Name);
+    }
+
+    private static void WriteInfo(RespWriter reply, RedisCommand? entry)
+    {
+        if (entry is null)
+        {
+            reply.WriteNull();
+            return;
+        }
+
+        reply.WriteArrayHeader(10);
+        reply.WriteBulkString(entry.Name);
+        reply.WriteInteger(entry.Arity);
+        WriteWords(entry.Flags);
+        reply.WriteInteger(entry.FirstKey);
+        reply.WriteInteger(entry.LastKey);
+        reply.WriteInteger(entry.KeyStep);
+        WriteWords([.. CategoriesOf(entry).Select(static category => $"@{category}")]);
+        WriteWords([]); // Hints.
+        WriteWords([]); // The places of keys once more.
+        reply.WriteArrayHeader(entry.Parts.Count);
+        foreach (var part in entry.Parts)
+        {
+            WriteInfo(reply, part);
+        }
+
+        void WriteWords(string[] words)
+        {
+            reply.WriteSetHeader(words.Length);
+            Array.ForEach(words, word => reply.WriteSimpleString(Encoding.ASCII.GetBytes(word)));
+        }
+    }
+}

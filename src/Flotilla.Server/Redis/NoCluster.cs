@@ -1,0 +1,28 @@
+using Flotilla.Node;
+using Flotilla.Shards;
+
+namespace Flotilla.Server.Redis;
+
+/// <summary>The gateway of a node that still loads its data. It knows no shards, and the commands that are served then ask none.</summary>
+internal sealed class NoCluster : IGateway
+{
+    /// <inheritdoc/>
+    public ClusterView View { get; } = new(default, IsRouter: false, ClusterId: 0, [], [], [], AgeMs: 0);
+
+    /// <inheritdoc/>
+    public ValueTask<Answer> ExecuteAsync(Command command, CallOptions options) => throw Defect();
+
+    /// <inheritdoc/>
+    public Task<Answer[]> ExecuteManyAsync(IReadOnlyList<Command> commands, CallOptions options) => throw Defect();
+
+    /// <inheritdoc/>
+    public ValueTask<Answer> GetAsync(ReadOnlyMemory<byte> key, CallOptions options) => throw Defect();
+
+    /// <inheritdoc/>
+    public ValueTask<ScanAnswer> ScanAsync(ScanRequest request, CallOptions options) => throw Defect();
+
+    /// <inheritdoc/>
+    public ValueTask<ScanAnswer> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CallOptions options) => throw Defect();
+
+    private static InvalidOperationException Defect() => new("A command has asked for records while the node loads them.");
+}

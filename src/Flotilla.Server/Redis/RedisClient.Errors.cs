@@ -1,0 +1,213 @@
+using Flotilla.Node;
+using Flotilla.Node.Access;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis;
+
+/// <content>
+/// What a client is refused, and what follows from each error. No error may make a library repeat a write that was carried out:
+/// <list type="number">
+/// <item>A library may send a pipeline again if its first reply has certain codes (<see cref="RedisErrors.RepeatsPipeline"/>). Such a
+/// library sends a pipeline only after it has all earlier replies, so that reply is the first for an arrival of bytes. If a write may be
+/// behind its command, the code becomes <c>UNAVAILABLE</c>, which no library knows.</item>
+/// <item>The node stops loading only between two pipelines, as far as it can tell them apart.</item>
+/// <item>Libraries also repeat a pipeline if its connection ends. So a lack of memory refuses a command, and keeps the connection.</item>
+/// </list>
+/// </content>
+internal sealed partial class RedisClient
+{
+    /// <summary>So many bytes that were sent at once arrive at once. Of a longer pipeline, a part may still be on its way.</summary>
+    private const int PacketBytes = 1024;
+
+    private const int NodePatienceMs = 20_000;
+    private const int NodeLookMs = 100;
+
+    private (int Commands, int Replies, bool MayHaveWrite) _arrival; // A write behind its first command.
+    private (RedisCommand? Entry, bool Runs) _replying;
+    private bool _hasPart; // The last arrival ended within a command.
+
+    /// <summary>The node had not loaded its data when the present commands arrived.</summary>
+    public bool IsLoading { get; private set; }
+
+    private bool IsSignedIn => Served.Gate is not { Mode: AuthMode.On } || Caller?.Identity is not null;
+
+    private bool LacksTls => !_security.IsTls && _server.Options.Credentials is { AlsoPlain: false };
+
+    private bool AwaitsRights => _server.IsLoading && _server.Options.Audit is not null;
+
+    private bool IsStranger => LacksTls || AwaitsRights || !IsSignedIn;
+
+    /// <summary>Signs in with a token, if it is valid and the user's.</summary>
+    /// <param name="gate">Knows the tokens.</param>
+    /// <param name="user">The user's name; null for any.</param>
+    /// <param name="token">The token.</param>
+    public bool TrySignIn(Gate gate, string? user, string token)
+    {
+        var caller = gate.Identify(null, _security, token.AsMemory(), _security.From);
+        if (caller.Identity is null || (user is not null && user != caller.Identity.Value.Name))
+        {
+            NoteRefusal("auth", caller.Problem ?? $"The token is of {caller}, and came with another name.");
+            return false;
+        }
+
+        _caller = caller;
+        return true;
+    }
+
+    /// <summary>Writes a refusal into the audit log. The gate writes its own.</summary>
+    public void NoteRefusal(string what, string reason) =>
+        _server.Options.Audit?.Refuse(Caller?.ToString(), _security.From, what, null, "refused", reason);
+
+    /// <summary>What is written from now on is the reply to this command.</summary>
+    /// <param name="entry">The command; null if it is unknown.</param>
+    /// <param name="runs">It is neither refused nor queued.</param>
+    public void BeginReply(RedisCommand? entry, bool runs = true) => _replying = (entry, runs);
+
+    /// <summary>The reply is complete.</summary>
+    public void EndReply()
+    {
+        _arrival.Replies++;
+        if (_replying.Runs)
+        {
+            Meter.Count(_replying.Entry!);
+        }
+    }
+
+    private void BeginArrival()
+    {
+        Meter.Begin();
+        _arrival = (0, 0, _stream.Commands.Waiting > PacketBytes);
+        IsLoading = _server.IsLoading || (IsLoading && _hasPart);
+        if (LacksTls)
+        {
+            NoteRefusal("Redis connection", "no TLS");
+            _failure = "ERR This port speaks TLS only. Use rediss:// and the CA of the cluster (ca.crt).";
+        }
+    }
+
+    private void NoteCommand(RedisCommand? entry)
+    {
+        LastCommand = entry?.Name ?? "unknown";
+        _arrival.MayHaveWrite |= _arrival.Commands++ > 0 && entry?.Class != CommandClass.Read;
+    }
+
+    private void EndArrival()
+    {
+        _hasPart = _stream.Commands.Waiting > 0;
+        if (_failure is null && _stream.Commands.Error is { } error)
+        {
+            _failure = $"ERR {error}";
+            if (!IsSignedIn)
+            {
+                NoteRefusal("Redis connection", error);
+            }
+        }
+
+        if (_failure is not null)
+        {
+            BeginReply(null, runs: false);
+            _replies.WriteError(_failure);
+            IsLeaving = true;
+        }
+    }
+
+    /// <summary>Sees every error before the client does, and returns the text that it gets.</summary>
+    private string OnError(string error)
+    {
+        var word = RedisErrors.WordOf(error);
+        if (RedisErrors.RepeatsPipeline(word) && _arrival.Replies == 0 && (_arrival.MayHaveWrite || _stream.Commands.Waiting > 0))
+        {
+            (word, error) = ("UNAVAILABLE", $"UNAVAILABLE{error[word.Length..]}");
+        }
+
+        if (error is RedisErrors.TooManyClients || error.EndsWith(RedisErrors.NoMemory, StringComparison.Ordinal))
+        {
+            Served.Reports?.Refuse(); // The gateway counts the others for the console.
+        }
+
+        _server.Metrics.CountError(Ends, word, _replying.Entry, _replying.Runs);
+        Transaction.NoteError(_replying.Entry, word);
+        return error;
+    }
+
+    /// <summary>There is no memory for the unfinished command or the open transaction, so they are refused.</summary>
+    private async ValueTask FreeMemoryAsync()
+    {
+        await FinishPipelineAsync();
+        if (_stream.Commands.Waiting > UnderWay.Small / 16 && _stream.Commands.TryDrop(out var name))
+        {
+            await RunAloneAsync(RedisCommand.Find(name[0].Span), name, $"OOM {RedisErrors.NoMemory}");
+            Silence = Silence == ReplySilence.Next ? ReplySilence.None : Silence;
+        }
+
+        if (Transaction.Bytes > 0 && !_stream.TryHold())
+        {
+            Transaction.Drop();
+            _stream.KeptBytes = 0;
+        }
+
+        _failure = _stream.TryHold() ? null : $"OOM {RedisErrors.NoMemory}";
+    }
+
+    /// <summary>
+    /// Whether a command that Redis serves while it loads must wait here: a message would not reach the other nodes, and the node does not
+    /// know its users yet. An error would be worse, because libraries give up after it.
+    /// </summary>
+    private bool NeedsNode(RedisCommand entry, RespCommand command) => _server.IsLoading
+        ? entry.Name == "publish" || (AwaitsRights && entry.IsServedWhileLoading && entry.Name != "quit")
+        : entry.IsOpen && (entry.Name == "auth" || (entry.Name == "hello" && command.Count > 2)) && !_server.Options.KnowsUsers();
+
+    /// <summary>Waits until the node serves and knows its users. False if it does not in time: then the connection ends.</summary>
+    private async ValueTask<bool> AwaitNodeAsync()
+    {
+        await FinishPipelineAsync();
+        await FlushAsync();
+        for (var waitedMs = 0; _server.IsLoading || !_server.Options.KnowsUsers(); waitedMs += NodeLookMs)
+        {
+            if (waitedMs >= NodePatienceMs || HasEnded)
+            {
+                _failure = _server.IsLoading ? RedisErrors.Loading : "LOADING this node has not learned yet who may do what";
+                return false;
+            }
+
+            await Task.Delay(NodeLookMs);
+        }
+
+        return true;
+    }
+
+    /// <summary>Why a valid command is not carried out now; null if it is.</summary>
+    private string? Refusal(RedisCommand entry, RespCommand command) =>
+        SignInObjection(entry) ?? (IsLoading && !entry.IsServedWhileLoading ? RedisErrors.Loading : null) ?? LoadObjection(entry)
+        ?? Subscriptions.Objection(entry) ?? (Ends.IsCluster && !IsLoading ? ClusterCommands.Objection(this, entry, command) : null)
+        ?? Patterns.Objection(this, entry, command) ?? LongReplies.Objection(this, entry, command);
+
+    private string? SignInObjection(RedisCommand entry)
+    {
+        if (Served.Gate is not { } gate || entry.IsOpen || Caller!.Identity is not null)
+        {
+            return null;
+        }
+
+        // The gate writes the audit log. In mode log the command goes on, and one that needs a right is written down later.
+        if (gate.Mode == AuthMode.On || !(entry.AsksShards || entry.Flags.Contains("pubsub") || entry.Flags.Contains("admin")))
+        {
+            _ = gate.Check(_caller!, right: null, entry.Name);
+        }
+
+        return gate.Mode != AuthMode.On ? null : "NOAUTH Authentication required." + (_caller!.Problem is { } problem ? $" {problem}" : "");
+    }
+
+    // MULTI is never refused for this: the commands behind it would be carried out one by one.
+    private string? LoadObjection(RedisCommand entry)
+    {
+        if (_place.IsFree || !entry.AsksShards)
+        {
+            return null;
+        }
+
+        Served.Reports?.Refuse();
+        return $"TRYAGAIN {_server.Options.MaxInFlight} requests are under way here; nothing was written";
+    }
+}

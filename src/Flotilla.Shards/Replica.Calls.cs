@@ -3,7 +3,6 @@ using Flotilla.Raft;
 using Flotilla.Registers;
 using Flotilla.Shards.Epochs;
 using Flotilla.Shards.ExactlyOnce;
-using Flotilla.Shards.Modes;
 using Flotilla.Shards.Redis;
 using Flotilla.Topology;
 
@@ -19,9 +18,10 @@ namespace Flotilla.Shards;
 /// (<see cref="ResultCode.InOtherMode"/>).</item>
 /// <item>A linearizable read of the log's state waits for a read index. If an epoch runs by then, the read goes to the
 /// registers instead. So the frozen state below an overlay answers no such read.</item>
-/// <item>Each request is in one place until it is answered: in <c>WaitingWrites</c>, <c>WaitingReads</c>, <c>RegisterHost</c>,
-/// <c>HeldCalls</c> (the way or the in-sync set is not known yet) or <c>UnsupportedCalls</c> (the mode may not support it). It changes
-/// its place only if it certainly had no effect. A proposed write stays until its outcome is known or its deadline passes.</item>
+/// <item>Each request is in one place until it is answered: in <c>HeavyWrites</c>, <c>WaitingWrites</c>, <c>WaitingReads</c>,
+/// <c>RegisterHost</c>, <c>HeldCalls</c> (the way or the in-sync set is not known yet) or <c>UnsupportedCalls</c> (the mode may not
+/// support it). It changes its place only if it certainly had no effect. A proposed write stays until its outcome is known or its
+/// deadline passes.</item>
 /// </list>
 /// </content>
 public sealed partial class Replica
@@ -69,7 +69,7 @@ public sealed partial class Replica
     /// <paramref name="deadline"/> at the latest.
     /// </summary>
     /// <param name="id">Identifies the request in the answer.</param>
-    /// <param name="command">The command. Its memory must not change until the next <see cref="Flush"/> returns.</param>
+    /// <param name="command">The command. Its memory must not change until the answer.</param>
     /// <param name="deadline">When to stop waiting; nothing waits longer than <see cref="ReplicaOptions.MaxWaitMs"/>.</param>
     /// <param name="clock">The time.</param>
     public void Execute(RequestId id, in Command command, Instant deadline, ClockReading clock)
@@ -142,7 +142,7 @@ public sealed partial class Replica
         {
             Make(RegisterCall.Get(id, key, stale, deadline), way, clock);
         }
-        else if (_machine.IsCleared)
+        else if (LeavesToOthers(stale, clock.Now))
         {
             _output.Replies.Add((id, CommandResult.Of(ResultCode.NotLeader)));
         }
@@ -171,30 +171,13 @@ public sealed partial class Replica
         {
             Make(RegisterCall.Page(id, in request, stale, deadline), way, clock);
         }
-        else if (_machine.IsCleared)
+        else if (LeavesToOthers(stale, clock.Now))
         {
             _output.Pages.Add((id, new ScanPage(ResultCode.NotLeader, [], false)));
         }
         else
         {
             _reads.Gather(new WaitingReads.Read(id, deadline, default, request), stale);
-        }
-    }
-
-    // Answers the writes of the entry that was just applied, or decides what they wait for.
-    private void AnswerWrites()
-    {
-        if (AwaitsRecovery)
-        {
-            _writes.Doubt(_output);
-        }
-        else if (InSyncGate.Holds(_machine.Ownership))
-        {
-            _writes.Hold(_results, _output);
-        }
-        else
-        {
-            _writes.Resolve(_results, _output);
         }
     }
 
@@ -300,7 +283,7 @@ public sealed partial class Replica
         {
             _output.Replies.Add((id, new CommandResult(ResultCode.ReplicaUnavailable, default, Encoding.ASCII.GetBytes(silent.Value))));
         }
-        else
+        else if (!_heavy.TryHold(id, in command, deadline, Raft, _machine))
         {
             _writes.Gather(id, in command, deadline);
         }
@@ -319,7 +302,7 @@ public sealed partial class Replica
         }
 
         if (!Modes.InSyncGate.Holds(Ownership)
-            || (Raft.Role == Role.Leader && _inSync.HeldByAll(Raft, Ownership, LastApplied) >= LastApplied))
+            || (Raft.Role == Role.Leader && !IsPaused && _inSync.HeldByAll(Raft, Ownership, LastApplied) >= LastApplied))
         {
             return known;
         }

@@ -126,8 +126,9 @@ public sealed partial class Replica
         var proposed = false;
         TakeHeldMessages();
         _moves.HasMemory = !VotersAmong(Memory.Full).Any();
+        var mayStep = Raft.AcceptsProposals && !IsPaused; // A move copies the records of whole entries.
         foreach (var wanted in _moves.Step(
-            _machine, Raft.Role == Role.Leader ? Raft.Term : null, Raft.AcceptsProposals, HeldByAll, clock.Now, _output.Moves))
+            _machine, Raft.Role == Role.Leader ? Raft.Term : null, mayStep, HeldByAll, clock.Now, _output.Moves))
         {
             var step = wanted;
             if (_machine.Epochs.State.IsRunning && step is not ShardLogEntry.SetAccess)

@@ -108,7 +108,8 @@ public sealed partial class Replica
 
     /// <summary>
     /// The applied state for a backup, in O(1). Any thread may read it afterwards. Null while a register epoch runs, because the state
-    /// lacks its writes; the leader then ends the epoch, so repeat the call there. Also null while a snapshot replaces the state.
+    /// lacks its writes; the leader then ends the epoch, so repeat the call there. Also null while a snapshot replaces the state, and
+    /// while this replica <see cref="IsPaused"/>.
     /// </summary>
     public StateImage? TakeBackup()
     {
@@ -187,7 +188,7 @@ public sealed partial class Replica
         var proposed = _epochs.Step(_machine, Raft, _registers, clock);
 
         // Heartbeats show which members are in sync. Requests to the registers need no log.
-        Raft.StaysAwake = _writes.Count + _reads.Count + _held.Count + _uncarried.Count > 0
+        Raft.StaysAwake = _writes.Count + _heavy.Count + _reads.Count + _held.Count + _uncarried.Count > 0
             || Ownership.HasMoves || Modes.InSyncGate.Holds(Ownership) || _epochs.IsBusy;
         return proposed;
     }

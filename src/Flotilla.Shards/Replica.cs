@@ -25,20 +25,18 @@ public readonly record struct RequestId(ulong Value);
 /// <remarks>
 /// <para><see cref="Raft"/> decides which entries are committed, and <see cref="StateMachine"/> applies them.
 /// <c>WaitingWrites</c> and <c>WaitingReads</c> answer the requests, and explain why the answers are right.</para>
-/// <para>The wall clock has one use: a leader stamps its entries with it (<c>LogClock</c>). All that depends on time
-/// follows from the stamps, on every replica alike (hazard 8).</para>
+/// <para>A leader stamps its entries with the wall clock (<c>LogClock</c>). All state that depends on time follows from the
+/// stamps, on every replica alike (hazard 8). Reads look at the clock to find out whether the stamps are too old.</para>
 /// </remarks>
 public sealed partial class Replica
 {
-    private const double ExpiryHorizonMs = 3_600_000;
-
     private readonly ReplicaOptions _options;
     private readonly NodeId _self;
     private readonly WaitingWrites _writes;
+    private readonly HeavyWrites _heavy;
     private readonly WaitingReads _reads;
     private readonly CommittedEntries _committed;
     private readonly LogClock _logClock;
-    private readonly List<CommandResult> _results = [];
     private readonly MoveHost _moves;
     private readonly SnapshotSchedule _snapshots;
     private readonly InSyncGate _inSync;
@@ -54,10 +52,6 @@ public sealed partial class Replica
 
     private Instant _now;
     private bool _isReluctant;
-    private bool _moreToApply;
-    private (LogIndex Index, Term Term, long StampMs) _lastProposed;
-    private Instant _expiryDeadline = Instant.Never;
-    private Instant _nextTimeEntry;
 
     /// <summary>Starts a replica from its disk. It applies entries up to the commit hint through <see cref="Effect.Fetch"/>.</summary>
     /// <param name="genesis">The shard.</param>
@@ -94,6 +88,7 @@ public sealed partial class Replica
         _machine.KeepEvents(options.EventBytes);
         _snapshots = new SnapshotSchedule(options);
         _writes = new WaitingWrites(options);
+        _heavy = new HeavyWrites(options, _writes);
         _reads = new WaitingReads(options);
         _moves = new MoveHost(options.Moves, genesis.Shard, genesis.Group);
         _committed = new CommittedEntries(self);
@@ -129,20 +124,20 @@ public sealed partial class Replica
     public IRecordView Records => _machine.Records;
 
     /// <summary>Commands and reads without an answer; at most <see cref="ReplicaOptions.MaxWaiting"/>.</summary>
-    public int Waiting => _writes.Count + _reads.Count + _held.Count + _uncarried.Count + _registers.Calls;
+    public int Waiting => _writes.Count + _heavy.Count + _reads.Count + _held.Count + _uncarried.Count + _registers.Calls;
 
     /// <summary>When <see cref="Tick"/> and <see cref="Flush"/> have work, if nothing else happens before.</summary>
     public Instant NextDeadline
     {
         get
         {
-            if (_moreToApply || (_reads.More && MayRead) || _registersGoOn || _uncarried.IsDue(LastApplied))
+            if (IsBehind || MayProposeMore || (_reads.More && MayRead) || _registersGoOn || _uncarried.IsDue(LastApplied))
             {
                 return _now;
             }
 
             var waiting = Instant.Min(
-                Instant.Min(_writes.EarliestDeadline, _reads.EarliestDeadline),
+                Instant.Min(Instant.Min(_writes.EarliestDeadline, _heavy.EarliestDeadline), _reads.EarliestDeadline),
                 Instant.Min(_held.EarliestDeadline, _uncarried.EarliestDeadline));
             var doubt = _held.Count > 0 && _inSync.DoubtEndsAt > _now ? _inSync.DoubtEndsAt : Instant.Never;
             var own = Instant.Min(
@@ -154,7 +149,8 @@ public sealed partial class Replica
     }
 
     /// <summary>
-    /// A hash of the applied state: equal on replicas with equal <see cref="LastApplied"/>. Takes time linear in the data.
+    /// A hash of the applied state: equal on replicas with equal <see cref="LastApplied"/>, unless one <see cref="IsPaused"/>. Takes
+    /// time linear in the data.
     /// </summary>
     public ulong StateDigest() => _machine.StateDigest();
 
@@ -302,15 +298,6 @@ public sealed partial class Replica
     public ChangeOutcome RaiseLevel(int level, Func<NodeId, bool> readers, ClockReading clock) =>
         WishIfHeld(Raft.RaiseLevel(level, readers, clock.Now));
 
-    /// <summary>Proposes an entry with nothing but a stamp, if this replica leads. It advances the applied index.</summary>
-    public void ProposeTime(ClockReading clock)
-    {
-        if (Raft.AcceptsProposals)
-        {
-            Propose(_logClock.Stamp(clock), static stampMs => CommandCodec.Encode(stampMs, []), clock);
-        }
-    }
-
     /// <summary>
     /// Proposes gathered writes, applies committed entries, answers reads, and returns all effects. Call it once after
     /// each batch of inputs. The returned lists are valid until the next call.
@@ -343,7 +330,7 @@ public sealed partial class Replica
         // Deadlines come last, so that every request is answered if it can be.
         if (MayRead)
         {
-            _reads.Serve(_machine, _output);
+            _reads.Serve(_machine, Raft, _logClock.Stamp(clock), _output);
         }
 
         _writes.Expire(_now, _output);
@@ -354,29 +341,6 @@ public sealed partial class Replica
         (_output, _lastOutput) = (_lastOutput, _output);
         _output.Clear();
         return _lastOutput;
-    }
-
-    private static Instant Later(Instant a, Instant b) => a >= b ? a : b;
-
-    private void ProposeWrites(ClockReading clock)
-    {
-        if (Memory.Full.Count > 0 && Raft.Role == Role.Leader)
-        {
-            _writes.Refuse((command, _) => RefusalForMemory(in command), _output);
-        }
-
-        if (Raft.Level < FormatLevel.RedisCommands && Raft.Role == Role.Leader)
-        {
-            _writes.Refuse((command, _) => command.Level > Raft.Level ? CommandResult.Of(ResultCode.NeedsUpgrade) : null, _output);
-        }
-
-        var stampMs = _logClock.Stamp(clock);
-        var last = _writes.Propose(Raft, stampMs, clock.Now, _output);
-        if (last != LogIndex.Zero)
-        {
-            _lastProposed = (last, Raft.Term, stampMs);
-            _logClock.Saw(stampMs, clock.Now);
-        }
     }
 
     private void CarryOut(IReadOnlyList<Effect> effects)
@@ -400,93 +364,5 @@ public sealed partial class Replica
                     break;
             }
         }
-    }
-
-    private void Apply(ClockReading clock)
-    {
-        var budget = (long)_options.ApplyBytesPerFlush;
-        var before = _machine.LastApplied;
-        var fetching = false;
-        while (budget > 0 && !fetching && !_machine.IsCleared && _machine.LastApplied < Raft.CommitIndex)
-        {
-            fetching = !_committed.TryTake(Raft, _machine.LastApplied.Next, (int)budget, _now, _output.Effects, out var entry);
-            if (!fetching)
-            {
-                budget -= entry.Cost;
-                _snapshots.Applied(entry.Cost);
-                var epochs = _machine.Epochs.State;
-                if (_writes.Applying(entry.Index, entry.Term, _output))
-                {
-                    _machine.Apply(in entry, _results);
-                    AnswerWrites();
-                }
-                else
-                {
-                    _machine.Apply(in entry, null);
-                }
-
-                NoteEpoch(epochs, clock);
-            }
-        }
-
-        _committed.Forget();
-        _moreToApply = !fetching && !_machine.IsCleared && _machine.LastApplied < Raft.CommitIndex;
-        if (_machine.LastApplied > before)
-        {
-            Raft.Applied(_machine.LastApplied);
-            _logClock.Saw(_machine.LogTimeMs, _now);
-        }
-    }
-
-    // A leader whose records or idempotency keys expire by its clock advances the log time, unless an entry under way will.
-    // Followers expire nothing by themselves: only the leader's stamps count.
-    private bool AddTimeEntry(ClockReading clock)
-    {
-        _expiryDeadline = Instant.Never;
-        var dueMs = _machine.NextTimeMs;
-        if (dueMs == long.MaxValue || !Raft.AcceptsProposals)
-        {
-            return false;
-        }
-
-        if (_lastProposed.Term == Raft.Term && _lastProposed.Index > _machine.LastApplied && _lastProposed.StampMs >= dueMs)
-        {
-            return false;
-        }
-
-        var stampMs = _logClock.Stamp(clock);
-        if (stampMs < dueMs)
-        {
-            // The wall clock may be set meanwhile. So the deadline is computed again, after the horizon at the latest.
-            _expiryDeadline = Later(Instant.Min(_logClock.When(dueMs, clock), clock.Now.PlusMs(ExpiryHorizonMs)), _nextTimeEntry);
-            return false;
-        }
-
-        if (clock.Now < _nextTimeEntry)
-        {
-            _expiryDeadline = _nextTimeEntry;
-            return false;
-        }
-
-        _nextTimeEntry = clock.Now.PlusMs(_options.TimeEntrySpacingMs);
-        if (!Propose(stampMs, static stampMs => CommandCodec.Encode(stampMs, []), clock))
-        {
-            _expiryDeadline = _nextTimeEntry;
-            return false;
-        }
-
-        return true;
-    }
-
-    private bool Propose(long stampMs, Func<long, byte[]> payload, ClockReading clock)
-    {
-        if (Raft.Propose(EntryKind.Command, payload(stampMs), clock.Now, out var index) != ProposeOutcome.Accepted)
-        {
-            return false;
-        }
-
-        _lastProposed = (index, Raft.Term, stampMs);
-        _logClock.Saw(stampMs, clock.Now);
-        return true;
     }
 }

@@ -72,8 +72,8 @@ public sealed record ReplicaOptions
     public int MaxWaitMs { get; init; } = 60_000;
 
     /// <summary>
-    /// The most bytes of entries that one <see cref="Replica.Flush"/> applies, so that a long backlog after a restart
-    /// does not delay heartbeats and votes. Default 256 KiB, about three milliseconds of small writes.
+    /// The work after which one <see cref="Replica.Flush"/> stops applying, so that a backlog does not delay heartbeats and votes.
+    /// Work is counted in bytes of a log of small writes (<c>Work</c>). Default 256 KiB, about three milliseconds.
     /// </summary>
     public int ApplyBytesPerFlush { get; init; } = 256 << 10;
 
@@ -107,8 +107,8 @@ public sealed record ReplicaOptions
     public int HealAfterMs { get; init; } = 10_000;
 
     /// <summary>
-    /// The least time between entries that a leader adds only to expire records. It limits the number of syncs, and
-    /// also how long an expired record stays visible in an idle shard. Milliseconds, default 25.
+    /// The least time between entries that a leader adds only to expire records, unless a read waits for one. It
+    /// limits the number of syncs. Milliseconds, default 25.
     /// </summary>
     public int TimeEntrySpacingMs { get; init; } = 25;
 }

@@ -30,7 +30,7 @@ internal sealed class SnapshotSchedule(ReplicaOptions options)
     public Instant RetryAt { get; private set; } = Instant.Never;
 
     /// <summary>An entry was applied.</summary>
-    public void Applied(int cost) => _bytes += cost;
+    public void Applied(long cost) => _bytes += cost;
 
     /// <summary>A snapshot from another node has replaced the state.</summary>
     public void Installed() => _bytes = 0;

@@ -13,7 +13,8 @@ namespace Flotilla.Shards;
 public sealed partial class StateMachine
 {
     // The order matters. A command for a slot that is not owned has no effect, and leaves its session unchanged. Then a
-    // command that was executed before gets its stored result, and is not executed again.
+    // command that was executed before gets its stored result, and is not executed again. A script that pauses has no
+    // result yet. Its command comes here again, and is admitted again, since nothing has changed.
     private CommandResult Execute(in Command command, LogIndex index, uint place, bool wanted)
     {
         switch (command.WriteIdentity)
@@ -42,7 +43,10 @@ public sealed partial class StateMachine
                 if (_sessions.Admits(key, once, slot, LogTimeMs, out var answer))
                 {
                     answer = Execute(in command, version, wanted: true);
-                    _sessions.Record(key, once, slot, in answer);
+                    if (_script is null)
+                    {
+                        _sessions.Record(key, once, slot, in answer);
+                    }
                 }
 
                 return answer;
@@ -55,7 +59,10 @@ public sealed partial class StateMachine
                     }
 
                     answer = Execute(in command, version, wanted: true);
-                    _keys.Record(once, identity, slot, in answer, LogTimeMs);
+                    if (_script is null)
+                    {
+                        _keys.Record(once, identity, slot, in answer, LogTimeMs);
+                    }
                 }
 
                 return answer;

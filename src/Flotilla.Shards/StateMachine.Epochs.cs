@@ -49,8 +49,10 @@ public sealed partial class StateMachine : IMergeTarget
     /// <summary>Whether that configuration is a joint one.</summary>
     public bool IsConfigurationJoint { get; private set; }
 
-    /// <summary>False during a merge and until its end is forgotten, because an image would lack the tombstones (hazard 51).</summary>
-    public bool MayTakeImage => !Epochs.IsMerging && !IsCleared;
+    /// <summary>
+    /// False in a pause. Also during a merge and until its end is forgotten, because an image would lack the tombstones (hazard 51).
+    /// </summary>
+    public bool MayTakeImage => !Epochs.IsMerging && !IsCleared && !IsPaused;
 
     /// <summary>Whether an Open of this kind would have an effect if it were the next entry.</summary>
     public bool MayOpen(RegisterKind kind) => !Epochs.State.IsRunning && MayOpen(kind, ConfigurationIndex);

@@ -1,44 +1,130 @@
+using System.Text;
 using Flotilla.Data;
+using Flotilla.Raft.Membership;
 using Flotilla.Shards.Redis;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards;
 
-/// <content>Redis commands. Their writes go into <see cref="_undecided"/> as those of an atomic batch do, so a script writes each
-/// record once, under one version.</content>
+/// <content>Redis commands. Their writes go into <see cref="_undecided"/> as those of an atomic batch do. So a script writes each
+/// record once, under one version, and it can pause or fail without a trace.</content>
 public sealed partial class StateMachine
 {
-    private CommandResult Run(in Command script, Version version, bool wanted)
+    private RunningScript? _script; // Set from a script's first command to its last, so also in a pause between them.
+
+    // Begins or continues a script. The result means nothing if the script pauses.
+    private CommandResult Run(in Command command, Version version, bool wanted)
     {
-        var (watched, commands) = ScriptCodec.Decode(script.Value);
-        foreach (var (key, expected) in watched)
+        if (_script is null)
         {
-            var there = TryFind(key, out var record) ? record.Version : Version.None;
-            if (there != expected)
+            var (watched, commands) = ScriptCodec.Decode(command.Value);
+            foreach (var (key, expected) in watched)
             {
-                return new CommandResult(ResultCode.VersionMismatch, there, default);
+                var there = TryFind(key, out var record) ? record.Version : Version.None;
+                if (there != expected)
+                {
+                    return new CommandResult(ResultCode.VersionMismatch, there, default);
+                }
             }
+
+            _undecided = new SortedDictionary<ReadOnlyMemory<byte>, Record?>(ByKey);
+            _script = new RunningScript(this, commands, version, (int)command.Delta, wanted);
         }
 
-        _undecided = new SortedDictionary<ReadOnlyMemory<byte>, Record?>(ByKey);
-        var replies = RedisScript.Run(commands, new ScriptRecords(this, version, (int)script.Delta), wanted);
+        var script = _script;
+        do
+        {
+            if (script.RunNext() is { } excess)
+            {
+                (_script, _undecided) = (null, null);
+                return new CommandResult(ResultCode.BadRequest, default, Encoding.ASCII.GetBytes(excess));
+            }
+        }
+        while (!script.IsDone && EntryWork < _pauseAt);
+
+        if (!script.IsDone)
+        {
+            return default;
+        }
+
+        _script = null;
         Decide(version);
-        return new CommandResult(ResultCode.Ok, version, replies);
+        return new CommandResult(ResultCode.Ok, version, script.Replies);
     }
 
-    private sealed class ScriptRecords(StateMachine machine, Version version, int maxValueBytes) : IDataRecords
+    private sealed class RunningScript(
+        StateMachine machine, IReadOnlyList<(DataCommand Command, IReadOnlyList<ReadOnlyMemory<byte>> Arguments)> commands,
+        Version version, int maxValueBytes, bool wanted) : IDataRecords
     {
+        // Results are stored, so these texts are part of the format.
+        private const string WritesTooMuch = "it would write more than 16 MiB";
+        private const string RepliesTooMuch = "its replies would have more than 8 MiB";
+
+        private readonly EncodedWriter _replies = new(wanted ? 64 : 1);
+        private int _next;
+        private int _replyBytes;
+        private long _writtenBytes;
+        private long _touchedBytes; // by the present command
+
+        public bool IsDone => _next == commands.Count;
+
+        /// <summary>Empty if nobody waits for them.</summary>
+        public byte[] Replies => _replies.ToArray();
+
         public long NowMs => machine.LogTimeMs;
 
         public int MaxValueBytes => maxValueBytes;
 
-        public long WrittenBytes { get; private set; }
+        /// <summary>Runs one command. Returns the limit that the script has exceeded, if it must fail as a whole.</summary>
+        public string? RunNext()
+        {
+            var isWhole = machine.Level >= FormatLevel.WholeTransactions;
+            if (isWhole && _writtenBytes > RedisScript.MaxWrittenBytes)
+            {
+                // Only the last value of each record takes memory.
+                _writtenBytes = machine._undecided!.Values.Sum(static record => (long)(record?.Value.Length ?? 0));
+                machine.EntryWork += machine._undecided.Count;
+                if (_writtenBytes > RedisScript.MaxWrittenBytes)
+                {
+                    return WritesTooMuch;
+                }
+            }
 
-        public bool TryFind(ReadOnlyMemory<byte> key, out Record record) => machine.TryFind(key, out record);
+            var (command, arguments) = commands[_next++];
+            var reply = new ReplyWriter(RedisScript.MaxReplyBytes - _replyBytes, onlyCounts: !wanted);
+            var call = new DataRun(command, arguments, this, reply);
+            _touchedBytes = 0;
+            if (_writtenBytes <= RedisScript.MaxWrittenBytes)
+            {
+                command.Run(call);
+            }
+            else
+            {
+                // As earlier releases do. Leaders of this one propose no such script (ScriptCost.MayBeCut).
+                call.Fail("ERR the transaction has written too much, so this command was not executed");
+            }
+
+            machine.EntryWork += Work.OfCommand + Work.OfRecords(_touchedBytes, arguments.Count);
+            _replyBytes += reply.IsTooLong ? 0 : reply.Length;
+            if (wanted)
+            {
+                _replies.Bytes(reply.IsTooLong ? [] : reply.Written.Span);
+            }
+
+            return isWhole && reply.IsTooLong ? RepliesTooMuch : null;
+        }
+
+        public bool TryFind(ReadOnlyMemory<byte> key, out Record record)
+        {
+            var isThere = machine.TryFind(key, out record);
+            _touchedBytes += isThere ? record.Value.Length : 0;
+            return isThere;
+        }
 
         public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs)
         {
-            WrittenBytes += value.Length;
+            _writtenBytes += value.Length;
+            _touchedBytes += value.Length;
             machine.Write(key, value, version, 0, expiresAtMs);
         }
 

@@ -34,7 +34,6 @@ public sealed partial class StateMachine
     private readonly Removals _removals;
     private readonly Lives _lives;
     private LastEnd? _lastEnd; // the last epoch that ended here
-    private readonly List<Command> _batch = [];
 
     /// <summary>The state before the first entry.</summary>
     /// <param name="store">An empty store, which this machine takes over.</param>
@@ -127,7 +126,7 @@ public sealed partial class StateMachine
     }
 
     /// <summary>
-    /// The records, including expired ones that are not removed yet. <see cref="Get"/> and <see cref="Scan"/> hide these.
+    /// The records, including expired ones that are not removed yet. Gets and scans hide these.
     /// </summary>
     public IRecordView Records => _store;
 
@@ -141,6 +140,7 @@ public sealed partial class StateMachine
     {
         _store.Clear();
         IsCleared = true;
+        DropEntry();
     }
 
     /// <summary>The current records, in a view that later entries do not change.</summary>
@@ -161,125 +161,6 @@ public sealed partial class StateMachine
     /// <summary>Receives the changes of records, for watchers; null for none. Not part of the state.</summary>
     public EventLog? Events { get; set; }
 
-    /// <summary>Applies the entry after <see cref="LastApplied"/>.</summary>
-    /// <param name="entry">A committed entry.</param>
-    /// <param name="results">Cleared, then filled with the result of each command, in order; null if nobody waits for them.</param>
-    /// <exception cref="MalformedPayloadException">The payload is malformed; nothing was applied.</exception>
-    public void Apply(in Entry entry, List<CommandResult>? results)
-    {
-        if (entry.Index != LastApplied.Next)
-        {
-            throw new InvalidOperationException($"Entry {entry} cannot be applied after {LastApplied}.");
-        }
-
-        if (LastEpochChange == EpochChange.Ended)
-        {
-            Epochs.Forget();
-        }
-
-        results?.Clear();
-        Events?.Begin(entry.Index);
-        LastEpochChange = EpochChange.None;
-        if (entry.Kind == EntryKind.Configuration)
-        {
-            Adopt(in entry);
-        }
-        else if (entry.Kind == EntryKind.Command && EpochStepCodec.IsStep(entry.Payload.Span))
-        {
-            Apply(EpochStepCodec.Decode(entry.Payload), entry.Index);
-        }
-        else if (entry.Kind == EntryKind.Command && ShardLogCodec.IsStep(entry.Payload.Span))
-        {
-            Apply(ShardLogCodec.Decode(entry.Payload), entry.Index);
-        }
-        else if (entry.Kind == EntryKind.Command)
-        {
-            Apply(CommandCodec.Decode(entry.Payload, _batch), entry.Index, results);
-            _batch.Clear(); // Releases the payload.
-        }
-
-        LastApplied = entry.Index;
-        LastTerm = entry.Term;
-    }
-
-    private void Apply(long stampMs, LogIndex index, List<CommandResult>? results)
-    {
-        if (Epochs.State.IsRunning)
-        {
-            for (var i = 0; i < _batch.Count; i++)
-            {
-                results?.Add(WhileEpochRuns(_batch[i]));
-            }
-
-            return;
-        }
-
-        // A leader stamps entries with max(last stamp, its clock). The maximum here also covers a new leader that did
-        // not know the last stamp.
-        Advance(stampMs, _batch.Count);
-        for (var i = 0; i < _batch.Count; i++)
-        {
-            var result = Execute(_batch[i], index, (uint)i, results is not null);
-            results?.Add(result.Version.Counter == index.Value ? result : Renamed(in result, _batch[i]));
-        }
-    }
-
-    private void Apply((long StampMs, ShardLogEntry Step) entry, LogIndex index)
-    {
-        LastStepTook = false;
-        if (entry.Step is ShardLogEntry.SetAccess access)
-        {
-            // Also while an epoch runs (StateMachine.Epochs.cs).
-            LastStepTook = Ownership.SetAccess(access.Version, access.Document);
-            return;
-        }
-
-        if (Epochs.State.IsRunning)
-        {
-            return;
-        }
-
-        Advance(entry.StampMs, commands: 0);
-        var (logTimeMs, mode) = (LogTimeMs, Ownership.Mode);
-        LastStepTook = entry.Step is ShardLogEntry.Renew renew
-            ? Renew(renew.Above, renew.Id, index)
-            : _moves.Apply(entry.Step, index, ref logTimeMs);
-        LogTimeMs = logTimeMs;
-        if (LastStepTook && entry.Step is ShardLogEntry.Accept accept)
-        {
-            Adopt(accept.Renewal);
-        }
-
-        if (Ownership.Mode != mode && KindOf(mode) is null)
-        {
-            Epochs.ForgetLost(); // A switch from a register mode still needs the names, since it ended the epoch.
-        }
-
-        if (LastStepTook && Events is { } events)
-        {
-            NoteMove(events, entry.Step);
-        }
-    }
-
-    // Records that arrive with a move are no events: watchers saw their writes at the source shard.
-    private void NoteMove(EventLog events, ShardLogEntry step)
-    {
-        switch (step)
-        {
-            case ShardLogEntry.Freeze freeze:
-                events.AddFrozen(freeze.Move);
-                break;
-            case ShardLogEntry.Accept accept:
-                events.AddCame(Ownership.IncomingById[accept.Id].SourceShard, accept.Id.Begin);
-                break;
-            case ShardLogEntry.SetState { State: ShardState.Retired }:
-                events.AddEnded(Ownership.HasGiven);
-                break;
-            default:
-                break;
-        }
-    }
-
     /// <summary>
     /// The whole state, in a view that later entries do not change. Takes one reference per session, whatever the number of records.
     /// </summary>
@@ -291,7 +172,7 @@ public sealed partial class StateMachine
     {
         if (!MayTakeImage)
         {
-            throw new InvalidOperationException("While a register epoch is merged no image may be taken: it would lack the tombstones.");
+            throw new InvalidOperationException("No image may be taken in the middle of an entry, or of the merge of a register epoch.");
         }
 
         var epochs = EpochStateCodec.Encode(Epochs.State, ConfigurationIndex, IsConfigurationJoint);
@@ -307,26 +188,36 @@ public sealed partial class StateMachine
     /// Reads a record from the applied state. The value stays valid. A frozen slot only answers
     /// <paramref name="stale"/> reads, since the target may already own it.
     /// </summary>
-    public CommandResult Get(ReadOnlyMemory<byte> key, bool stale = false)
+    public CommandResult Get(ReadOnlyMemory<byte> key, bool stale = false) => Get(key, stale, out _);
+
+    /// <summary>The same, with the expiry time of the record that was found; otherwise 0.</summary>
+    internal CommandResult Get(ReadOnlyMemory<byte> key, bool stale, out long expiresAtMs)
     {
+        expiresAtMs = 0;
         if (TurnsAway(Slot.Of(key.Span), stale) is { } refusal)
         {
             return refusal;
         }
 
-        return TryFind(key, out var record)
-            ? new CommandResult(ResultCode.Ok, record.Version, record.KeepValue())
-            : CommandResult.Of(ResultCode.NotFound);
+        // Not TryFind, which would show the changes of a paused script.
+        if (!_store.TryGet(key.Span, out var record) || IsExpired(record.ExpiresAtMs, LogTimeMs))
+        {
+            return CommandResult.Of(ResultCode.NotFound);
+        }
+
+        expiresAtMs = record.ExpiresAtMs;
+        return new CommandResult(ResultCode.Ok, record.Version, record.KeepValue());
     }
 
     /// <summary>
     /// Reads a page of a scan from the applied state. The records are copies. Slots that are not owned are left out, and so are frozen
     /// ones unless <paramref name="stale"/>, since the target may already own them. <see cref="ScanPage.Slots"/> names the slots read.
+    /// Records expire by the log time, or by <paramref name="nowMs"/> if that is later.
     /// </summary>
-    public ScanPage Scan(in ScanRequest request, bool stale = false)
+    public ScanPage Scan(in ScanRequest request, bool stale = false, long nowMs = 0)
     {
         var slots = stale ? Ownership.Slots.Slots : Ownership.Served;
-        return ScanPages.Read(_store, slots, LogTimeMs, in request) with { Slots = slots };
+        return ScanPages.Read(_store, slots, Math.Max(LogTimeMs, nowMs), in request) with { Slots = slots };
     }
 
     /// <summary>

@@ -8,6 +8,19 @@ namespace Flotilla.Shards;
 /// a flush share one (dissertation, section 6.4). Stale reads only wait for their turn. Every read is answered exactly
 /// once, at its deadline at the latest. All refusals are definite, since a refused read has read nothing.
 /// </summary>
+/// <remarks>
+/// <para>No read shows a record that has expired by this replica's clock, however far the log time lags after an outage, an election,
+/// a pause or a register epoch.</para>
+/// <list type="number">
+/// <item>A linearizable read calls a record missing only by the log time. So no later read shows it again, whatever the clocks say
+/// (hazard 8). If it meets a record that has expired only by the clock, the read is <em>late</em>. Other reads never wait for this.</item>
+/// <item>At the leader a late read waits until the log time has reached that expiry. The leader enters the time at once. If its log has
+/// no room, it refuses the read.</item>
+/// <item>A follower sends a late read to the leader. So a follower's fast clock neither hides a record nor stops its reads.</item>
+/// <item>A read keeps the time of its first try. So it ends, even if records expire all the time.</item>
+/// <item>A stale read leaves such records out, as a Redis replica does.</item>
+/// </list>
+/// </remarks>
 internal sealed class WaitingReads(ReplicaOptions options)
 {
     // The most concurrent requests for a read index. Later reads share the next one, so under load the batches grow and
@@ -20,6 +33,8 @@ internal sealed class WaitingReads(ReplicaOptions options)
     private readonly Stack<Batch> _pool = new();
     private Batch _gathered = new();
     private Batch _stale = new();
+    private Batch _late = new();
+    private long _lateUntilMs;
     private ulong _lastId;
     private bool _putOff;
 
@@ -34,6 +49,9 @@ internal sealed class WaitingReads(ReplicaOptions options)
     /// </summary>
     public bool More => _putOff || (_gathered.Reads.Count > 0 && _requested.Count < MaxRequested);
 
+    /// <summary>The earliest log time that a late read waits for; <see cref="long.MaxValue"/> if none does.</summary>
+    public long AwaitedTimeMs => _late.Reads.Count > 0 ? _lateUntilMs : long.MaxValue;
+
     /// <summary>Adds a read.</summary>
     public void Gather(in Read read, bool stale)
     {
@@ -43,7 +61,7 @@ internal sealed class WaitingReads(ReplicaOptions options)
     }
 
     /// <summary>Whether linearizable reads wait.</summary>
-    public bool HasLinearizable => _gathered.Reads.Count > 0 || _requested.Count > 0;
+    public bool HasLinearizable => _gathered.Reads.Count > 0 || _requested.Count > 0 || _late.Reads.Count > 0;
 
     /// <summary>
     /// Returns and removes all linearizable reads, because the log's state is incomplete while an epoch runs. Raft's
@@ -53,6 +71,8 @@ internal sealed class WaitingReads(ReplicaOptions options)
     {
         Divert(_gathered, into);
         _gathered.Clear();
+        Divert(_late, into);
+        _late.Clear();
         foreach (var batch in _requested)
         {
             Divert(batch, into);
@@ -110,10 +130,21 @@ internal sealed class WaitingReads(ReplicaOptions options)
     }
 
     /// <summary>Answers reads from the applied state, up to the limit of one flush.</summary>
-    public void Serve(StateMachine machine, ReplicaOutput output)
+    /// <param name="machine">The applied state.</param>
+    /// <param name="raft">The group.</param>
+    /// <param name="nowMs">The stamp that this replica would give an entry now.</param>
+    /// <param name="output">Receives the answers.</param>
+    public void Serve(StateMachine machine, Raft.Raft raft, long nowMs, ReplicaOutput output)
     {
-        var budget = options.ReadBytesPerFlush;
-        if (_stale.Reads.Count > 0 && Serve(_stale, machine, output, stale: true, ref budget))
+        if (_late.Reads.Count > 0 && (machine.LogTimeMs >= _lateUntilMs || nowMs < _lateUntilMs || RefusalOfLate(raft) is not null))
+        {
+            _late.ReadIndex = LogIndex.Zero; // Theirs is applied.
+            _requested.Insert(0, _late);
+            _late = _pool.TryPop(out var pooled) ? pooled : new Batch();
+        }
+
+        var (budget, late) = (options.ReadBytesPerFlush, _late.Reads.Count);
+        if (_stale.Reads.Count > 0 && Serve(_stale, machine, raft, nowMs, output, ref budget))
         {
             _stale.Clear();
         }
@@ -122,7 +153,7 @@ internal sealed class WaitingReads(ReplicaOptions options)
         for (var i = 0; i < _requested.Count; i++)
         {
             var batch = _requested[i];
-            if (batch.ReadIndex is { } index && index <= machine.LastApplied && Serve(batch, machine, output, stale: false, ref budget))
+            if (batch.ReadIndex is { } index && index <= machine.LastApplied && Serve(batch, machine, raft, nowMs, output, ref budget))
             {
                 Recycle(batch);
             }
@@ -133,7 +164,7 @@ internal sealed class WaitingReads(ReplicaOptions options)
         }
 
         _requested.RemoveRange(kept, _requested.Count - kept);
-        _putOff = budget <= 0 && Count > 0;
+        _putOff = (budget <= 0 && Count > 0) || _late.Reads.Count > late;
     }
 
     /// <summary>Answers reads whose deadline has passed.</summary>
@@ -147,6 +178,7 @@ internal sealed class WaitingReads(ReplicaOptions options)
         EarliestDeadline = Instant.Never;
         Expire(_stale, now, output);
         Expire(_gathered, now, output);
+        Expire(_late, now, output);
         for (var i = _requested.Count - 1; i >= 0; i--)
         {
             var batch = _requested[i];
@@ -159,34 +191,73 @@ internal sealed class WaitingReads(ReplicaOptions options)
         }
     }
 
-    // True if the whole batch is answered.
-    private bool Serve(Batch batch, StateMachine machine, ReplicaOutput output, bool stale, ref int budget)
+    private static ResultCode? RefusalOfLate(Raft.Raft raft) =>
+        raft.Role != Role.Leader ? ResultCode.NotLeader : raft.HasRoomToCommit ? null : ResultCode.Overloaded;
+
+    // True if no read is left in the batch.
+    private bool Serve(Batch batch, StateMachine machine, Raft.Raft raft, long nowMs, ReplicaOutput output, ref int budget)
     {
+        var stale = batch == _stale;
         while (batch.Next < batch.Reads.Count && budget > 0)
         {
             ref readonly var read = ref batch.Open[0];
-            if (read.Scan is { } request)
+            var atMs = Math.Min(read.FirstTryMs, nowMs);
+            var dueMs = read.Scan is { } request
+                ? TryScan(read.Id, in request, stale, atMs, machine, output, ref budget)
+                : TryGet(in read, stale, atMs, machine, output, ref budget);
+            if (dueMs == 0)
             {
-                var page = machine.Scan(in request, stale);
-                output.Pages.Add((read.Id, page));
-                foreach (var record in page.Records)
-                {
-                    budget -= record.Key.Length + record.Value.Length + ReplyOverheadBytes;
-                }
+                Count--;
+            }
+            else if (RefusalOfLate(raft) is { } code)
+            {
+                Refuse(in read, code, output);
             }
             else
             {
-                var result = machine.Get(read.Key, stale);
-                output.Replies.Add((read.Id, result));
-                budget -= result.Value.Length;
+                _lateUntilMs = Math.Min(AwaitedTimeMs, dueMs);
+                _late.Reads.Add(read with { FirstTryMs = atMs });
             }
 
             budget -= ReplyOverheadBytes;
             batch.Next++;
-            Count--;
         }
 
         return batch.Next == batch.Reads.Count;
+    }
+
+    // Answers the read and returns 0, or returns the log time that it must wait for.
+    private static long TryGet(in Read read, bool stale, long atMs, StateMachine machine, ReplicaOutput output, ref int budget)
+    {
+        var result = machine.Get(read.Key, stale, out var expiresAtMs);
+        var isDue = StateMachine.IsExpired(expiresAtMs, atMs);
+        budget -= result.Value.Length;
+        if (isDue && !stale)
+        {
+            return expiresAtMs;
+        }
+
+        output.Replies.Add((read.Id, isDue ? CommandResult.Of(ResultCode.NotFound) : result));
+        return 0;
+    }
+
+    private static long TryScan(
+        RequestId id, in ScanRequest request, bool stale, long atMs, StateMachine machine, ReplicaOutput output, ref int budget)
+    {
+        var page = machine.Scan(in request, stale, stale ? atMs : 0);
+        var dueMs = 0L;
+        foreach (var record in page.Records)
+        {
+            budget -= record.Key.Length + record.Value.Length + ReplyOverheadBytes;
+            dueMs = StateMachine.IsExpired(record.ExpiresAtMs, atMs) ? Math.Max(dueMs, record.ExpiresAtMs) : dueMs;
+        }
+
+        if (dueMs == 0)
+        {
+            output.Pages.Add((id, page));
+        }
+
+        return dueMs;
     }
 
     private void Expire(Batch batch, Instant now, ReplicaOutput output)
@@ -244,7 +315,11 @@ internal sealed class WaitingReads(ReplicaOptions options)
     }
 
     /// <summary>One read: a scan, or a get of <paramref name="Key"/>.</summary>
-    internal readonly record struct Read(RequestId Id, Instant Deadline, ReadOnlyMemory<byte> Key, ScanRequest? Scan);
+    internal readonly record struct Read(RequestId Id, Instant Deadline, ReadOnlyMemory<byte> Key, ScanRequest? Scan)
+    {
+        /// <summary>The clock when the read was first found to be late.</summary>
+        public long FirstTryMs { get; init; } = long.MaxValue;
+    }
 
     private sealed class Batch
     {

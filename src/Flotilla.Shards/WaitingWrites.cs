@@ -18,8 +18,8 @@ namespace Flotilla.Shards;
 /// <item>Until then the outcome is open, even after this replica lost leadership, since the new leader may hold the
 /// entry and commit it. So only the deadline ends the wait, with "indeterminate".</item>
 /// <item>Every wait ends. A gathered write is proposed or refused in the next flush at which the leader waits for no
-/// disk write, or refused at its deadline. A proposed write ends when its index is applied, or at its deadline. The
-/// replica limits deadlines, and its own next deadline is never after the earliest of them.</item>
+/// disk write and is not behind, or refused at its deadline. A proposed write ends when its index is applied, or at its
+/// deadline. The replica limits deadlines, and its own next deadline is never after the earliest of them.</item>
 /// <item>The number of writes is bounded. The replica admits no more than its limit, and forgets entries that nobody waits for.</item>
 /// </list>
 /// </remarks>
@@ -41,6 +41,18 @@ internal sealed class WaitingWrites(ReplicaOptions options)
 
     /// <summary>A time not after the earliest deadline of the waiting writes.</summary>
     public Instant EarliestDeadline { get; private set; } = Instant.Never;
+
+    /// <summary>Whether writes wait to be proposed.</summary>
+    public bool HasGathered => _gathered.Count > 0;
+
+    /// <summary>
+    /// Committed entries wait to be applied. Then no scripts are proposed, since their work may be far above any estimate, and the
+    /// backlog could grow without end.
+    /// </summary>
+    public bool IsBehind { get; set; }
+
+    /// <summary>Why the log did not take all writes of the last <see cref="Propose"/>; null if it refused none.</summary>
+    public ResultCode? Refusal { get; private set; }
 
     /// <summary>Adds a write. Its key and value are read at the next <see cref="Propose"/>.</summary>
     public void Gather(RequestId id, in Command command, Instant deadline)
@@ -77,6 +89,7 @@ internal sealed class WaitingWrites(ReplicaOptions options)
     /// <returns>The last accepted entry; index 0 if there is none.</returns>
     public LogIndex Propose(Raft.Raft raft, long stampMs, Instant now, ReplicaOutput output)
     {
+        Refusal = null;
         var last = LogIndex.Zero;
         if (_gathered.Count == 0)
         {
@@ -91,6 +104,11 @@ internal sealed class WaitingWrites(ReplicaOptions options)
         if (raft.Role == Raft.Role.Leader && raft.PersistsUnderWay > 0 && _gatheredBytes < options.MaxEntryBytes)
         {
             return last; // The disk could not begin yet. Until it can, all new writes share one entry.
+        }
+
+        if (raft.Role == Role.Leader && IsBehind && _commands.Exists(static command => command.Kind == CommandKind.Run))
+        {
+            return last;
         }
 
         // Don't encode what this replica can't propose.
@@ -117,6 +135,7 @@ internal sealed class WaitingWrites(ReplicaOptions options)
         foreach (ref readonly var waiter in waiters)
         {
             output.Replies.Add((waiter.Id, refusal));
+            Refusal = refusal.Code;
         }
 
         _commands.Clear();
@@ -127,7 +146,7 @@ internal sealed class WaitingWrites(ReplicaOptions options)
 
     /// <summary>
     /// Entry (index, term) will be applied next: answers the writes that are thereby lost. True if the entry's own
-    /// writes wait for <see cref="Resolve"/>.
+    /// writes wait for <see cref="Resolve"/>. Call it again at the end of a pause, in which they may have reached their deadlines.
     /// </summary>
     public bool Applying(LogIndex index, Term term, ReplicaOutput output)
     {

@@ -18,6 +18,9 @@ internal sealed class BackupServer(ClusterState cluster, TimeSpan timeout) : IBa
     // The pause between two checks whether a register epoch has ended.
     private const int EndingPauseMs = 20;
 
+    // A read that meets an expired record needs the leader, and room in the log. This one meets none.
+    private static readonly ScanRequest EmptyRange = new(From: new byte[] { 1 }, Prefix: new byte[] { 0 }, Limit: 1, MaxBytes: 1);
+
     /// <inheritdoc/>
     public async ValueTask<BackupAnswer> TakeAsync(ShardId shard)
     {
@@ -44,7 +47,7 @@ internal sealed class BackupServer(ClusterState cluster, TimeSpan timeout) : IBa
             // Each round needs a new read. The end of a register epoch adds writes that an earlier read does not cover.
             var read = new Ask(default, shard, Stale: false, Forward: false, deadline)
             {
-                Page = new ScanRequest(default, default, Limit: 1, MaxBytes: 1),
+                Page = EmptyRange,
             };
             var outcome = await Attempts.LocalAsync(local, read, route.Leader.Leader);
             if (outcome.Code != ResultCode.Ok)
@@ -53,8 +56,7 @@ internal sealed class BackupServer(ClusterState cluster, TimeSpan timeout) : IBa
             }
 
             var taken = new TaskCompletionSource<(StateImage? Image, bool Leads)>(TaskCreationOptions.RunContinuationsAsynchronously);
-            if (!local.Loop.Inbox.Post(LoopInput.ForAct(local, (replica, _) =>
-                taken.TrySetResult((replica.TakeBackup(), replica.Raft.Role == Role.Leader)))))
+            if (!local.PostBetweenEntries(replica => taken.TrySetResult((replica.TakeBackup(), replica.Raft.Role == Role.Leader))))
             {
                 return Refused(ResultCode.NotLeader, "this node is stopping");
             }

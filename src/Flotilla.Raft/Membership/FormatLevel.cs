@@ -50,6 +50,9 @@ public static class FormatLevel
     /// <summary>From this level on, replicas keep a checksum of what they applied, snapshots included, and compare it.</summary>
     public const int Checksums = 8;
 
+    /// <summary>From this level on, a Redis transaction that exceeds a limit fails as a whole.</summary>
+    public const int WholeTransactions = 8;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = Checksums;
 

@@ -17,6 +17,7 @@ public sealed class HashValue
     private const int FewSearches = 4;
 
     private ReadOnlyMemory<byte> _bytes; // All fields, encoded. Not used once there is a list.
+    private byte[]? _changed; // The whole value that these bytes are the end of, once a field has changed.
     private FieldList? _list;
     private int _count;
     private int _searches;
@@ -94,8 +95,8 @@ public sealed class HashValue
         var at = isThere ? place.Start : _bytes.Length;
         var changed = new byte[checked(Encoded.BytesSize(name.Length) + Encoded.BytesSize(value.Length))];
         Encoded.WriteBytes(changed, Encoded.WriteBytes(changed, 0, name.Span), value.Span);
-        Replace(at, isThere ? place.End : at, changed);
         _count += isThere ? 0 : 1;
+        Replace(at, isThere ? place.End : at, changed);
         return !isThere;
     }
 
@@ -110,8 +111,8 @@ public sealed class HashValue
         var isThere = TryFind(name.Span, out var place);
         if (isThere)
         {
-            Replace(place.Start, place.End, []);
             _count--;
+            Replace(place.Start, place.End, []);
         }
 
         return isThere;
@@ -120,10 +121,12 @@ public sealed class HashValue
     /// <summary>The value for a record.</summary>
     internal byte[] Encode()
     {
-        var value = GC.AllocateUninitializedArray<byte>(checked((int)EncodedBytes));
-        RecordTypes.Mark.CopyTo(value);
-        value[RecordTypes.Mark.Length] = (byte)RecordType.Hash;
-        var at = Encoded.WriteVarint(value, RecordTypes.Mark.Length + 1, (uint)Count);
+        if (_list is null && _changed is not null)
+        {
+            return _changed;
+        }
+
+        var value = Allocate(EncodedBytes, out var at);
         if (_list is null)
         {
             _bytes.CopyTo(value.AsMemory(at));
@@ -200,14 +203,25 @@ public sealed class HashValue
 
     private void Replace(int start, int end, ReadOnlySpan<byte> by)
     {
-        var changed = GC.AllocateUninitializedArray<byte>(checked(_bytes.Length - (end - start) + by.Length));
-        _bytes.Span[..start].CopyTo(changed);
-        by.CopyTo(changed.AsSpan(start));
-        _bytes.Span[end..].CopyTo(changed.AsSpan(start + by.Length));
-        _bytes = changed;
+        _changed = Allocate((long)HeadBytes(Count) + _bytes.Length - (end - start) + by.Length, out var head);
+        var fields = _changed.AsMemory(head);
+        _bytes[..start].CopyTo(fields);
+        by.CopyTo(fields.Span[start..]);
+        _bytes[end..].CopyTo(fields[(start + by.Length)..]);
+        _bytes = fields;
     }
 
-    private FieldList? ListAfterFewSearches() => _list ??= ++_searches > FewSearches ? new FieldList(EncodedFields()) : null;
+    // A value with its head. The fields belong behind it.
+    private byte[] Allocate(long bytes, out int head)
+    {
+        var value = GC.AllocateUninitializedArray<byte>(checked((int)bytes));
+        RecordTypes.Mark.CopyTo(value);
+        value[RecordTypes.Mark.Length] = (byte)RecordType.Hash;
+        head = Encoded.WriteVarint(value, RecordTypes.Mark.Length + 1, (uint)Count);
+        return value;
+    }
+
+    private FieldList? ListAfterFewSearches() => _list ??= ++_searches > FewSearches ? new FieldList(EncodedFields(), _count) : null;
 
     // Where a field is in the bytes. Its value ends where the field does.
     private readonly record struct Place(int Start, int Name, int NameBytes, int Value, int End);

@@ -13,9 +13,6 @@ internal interface IDataRecords
     /// <summary>The longest value that a command may write.</summary>
     int MaxValueBytes { get; }
 
-    /// <summary>How many bytes of values were written so far.</summary>
-    long WrittenBytes { get; }
-
     /// <summary>Finds a record that has not expired. Its memory is valid until the command ends.</summary>
     bool TryFind(ReadOnlyMemory<byte> key, out Record record);
 
@@ -37,8 +34,6 @@ internal sealed class FetchedRecords(IReadOnlyList<Record> records, long nowMs) 
     public long NowMs => nowMs;
 
     public int MaxValueBytes => 0;
-
-    public long WrittenBytes => 0;
 
     public bool TryFind(ReadOnlyMemory<byte> key, out Record record)
     {

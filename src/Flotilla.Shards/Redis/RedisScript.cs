@@ -9,6 +9,9 @@ namespace Flotilla.Shards.Redis;
 /// <remarks>
 /// <para>Each command sees the effects of those before it, and has its own reply. An error in one undoes nothing. All records
 /// that a script writes get one version.</para>
+/// <para>A script that exceeds the limit for its writes or its replies fails as a whole. The result is then
+/// <see cref="ResultCode.BadRequest"/>, and its value names the limit in ASCII. Below
+/// <see cref="Raft.Membership.FormatLevel.WholeTransactions"/> it loses its later commands or its long replies instead.</para>
 /// <code>
 /// script   = watched:varint   watched × (key:bytes  version)   command …  (1 or more, to the end)
 /// command  = arguments:varint   arguments × bytes              the first is the name
@@ -26,12 +29,12 @@ public static class RedisScript
     /// <summary>The most bytes of all arguments and watched keys: one value of the largest size with its key.</summary>
     public const int MaxBytes = ReplicaOptions.LongestValueBytes + (64 << 10);
 
-    /// <summary>The most bytes of all replies together. A reply that exceeds it is not kept.</summary>
+    /// <summary>The most bytes of all replies together. Part of the format: replicas must not differ.</summary>
     internal const int MaxReplyBytes = 2 * ReplicaOptions.LongestValueBytes;
 
     /// <summary>
-    /// Once a script has written so many bytes of values, its other commands are refused. Small commands can write much, and all replicas
-    /// would be busy with them. Part of the format: replicas must not differ.
+    /// The most bytes of values that a script may have written before its last command. Small commands can write much, and all replicas
+    /// need the memory at once. Part of the format too.
     /// </summary>
     internal const long MaxWrittenBytes = 16 << 20;
 
@@ -154,39 +157,6 @@ public static class RedisScript
         }
 
         return isOfOneSlot ? null : ResultCode.CrossShard;
-    }
-
-    /// <summary>Runs all commands.</summary>
-    /// <param name="commands">The commands.</param>
-    /// <param name="records">What they work on.</param>
-    /// <param name="wanted">Whether somebody waits for the replies.</param>
-    /// <returns>The replies; empty if nobody waits for them.</returns>
-    internal static byte[] Run(
-        IReadOnlyList<(DataCommand Command, IReadOnlyList<ReadOnlyMemory<byte>> Arguments)> commands, IDataRecords records, bool wanted)
-    {
-        var replies = new EncodedWriter(wanted ? 64 : 1);
-        var left = wanted ? MaxReplyBytes : 0;
-        foreach (var (command, arguments) in commands)
-        {
-            var reply = new ReplyWriter(left);
-            var call = new DataRun(command, arguments, records, reply);
-            if (records.WrittenBytes <= MaxWrittenBytes)
-            {
-                command.Run(call);
-            }
-            else
-            {
-                call.Fail("ERR the transaction has written too much, so this command was not executed");
-            }
-
-            if (wanted)
-            {
-                replies.Bytes(reply.IsTooLong ? [] : reply.Written.Span);
-                left -= reply.IsTooLong ? 0 : reply.Written.Length;
-            }
-        }
-
-        return replies.ToArray();
     }
 
     /// <summary>

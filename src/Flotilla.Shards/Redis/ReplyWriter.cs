@@ -6,12 +6,16 @@ namespace Flotilla.Shards.Redis;
 
 /// <summary>Writes the reply to a command as RESP3.</summary>
 /// <param name="maxBytes">The longest reply. The rest of a longer one is dropped.</param>
-internal sealed class ReplyWriter(int maxBytes)
+/// <param name="onlyCounts">Nobody waits for the reply, so only its length is kept.</param>
+internal sealed class ReplyWriter(int maxBytes, bool onlyCounts = false)
 {
     private readonly ArrayBufferWriter<byte> _to = new(64);
 
     /// <summary>Whether something was dropped.</summary>
     public bool IsTooLong { get; private set; }
+
+    /// <summary>The bytes so far.</summary>
+    public int Length { get; private set; }
 
     /// <summary>The reply so far; valid until the next change.</summary>
     public ReadOnlyMemory<byte> Written => _to.WrittenMemory;
@@ -73,8 +77,9 @@ internal sealed class ReplyWriter(int maxBytes)
 
     private void Append(ReadOnlySpan<byte> bytes)
     {
-        IsTooLong |= bytes.Length > maxBytes - _to.WrittenCount;
-        if (!IsTooLong)
+        IsTooLong |= bytes.Length > maxBytes - Length;
+        Length += IsTooLong ? 0 : bytes.Length;
+        if (!IsTooLong && !onlyCounts)
         {
             // Room for all of it and a line's end. Growing step by step would take four times a long value.
             bytes.CopyTo(_to.GetSpan(bytes.Length + 2));

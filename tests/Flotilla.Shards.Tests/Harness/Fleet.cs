@@ -220,7 +220,7 @@ internal sealed class Fleet
             Answered.Add(id);
         }
 
-        if (node.Replica.LastApplied != node.Compared)
+        if (node.Replica.LastApplied != node.Compared && !node.Replica.IsPaused)
         {
             node.Compared = node.Replica.LastApplied;
             CompareStates(node.Replica);

@@ -14,8 +14,6 @@ internal sealed class PlainRecords : IDataRecords
 
     public int MaxValueBytes { get; set; } = 1 << 20;
 
-    public long WrittenBytes => 0;
-
     /// <summary>The reply to a command as RESP3.</summary>
     public ReadOnlyMemory<byte> Run(params ReadOnlyMemory<byte>[] arguments)
     {

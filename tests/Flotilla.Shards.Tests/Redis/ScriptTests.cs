@@ -52,7 +52,7 @@ public sealed class ScriptTests
     }
 
     [Fact]
-    public void A_small_script_can_not_write_without_end()
+    public void Entries_of_release_1_7_are_still_cut_where_it_cut_them()
     {
         var writes = Enumerable.Range(0, 1000).Select(static i => $"SETRANGE {{a}}{i} 1048575 x").ToArray();
         var answer = _log.One(0, Script(writes) with { Delta = 1 << 20 });

@@ -19,6 +19,11 @@ public sealed class SameState : Invariant
     /// <inheritdoc/>
     public override void Stepped(HostedReplica hosted)
     {
+        if (hosted.Replica.IsPaused)
+        {
+            return;
+        }
+
         var applied = hosted.Replica.LastApplied;
         if (_seen.GetValueOrDefault(hosted) != applied && applied.Value % OneIn == 0 && !hosted.Replica.IsMakingWay)
         {

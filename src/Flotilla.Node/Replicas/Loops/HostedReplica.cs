@@ -18,6 +18,7 @@ namespace Flotilla.Node.Replicas.Loops;
 internal sealed partial class HostedReplica : ILocalReplica
 {
     private readonly NodeId _self;
+    private readonly Queue<Action<Replica>> _afterEntry = new();
     private Instant _published;
     private long _keys;
     private long _expiring;
@@ -83,12 +84,33 @@ internal sealed partial class HostedReplica : ILocalReplica
     {
         Change(Life.Touched, Life.Idle);
         Output = Replica.Flush(clock);
+        while (!Replica.IsPaused && _afterEntry.TryDequeue(out var action))
+        {
+            action(Replica);
+        }
+
         ShowEvents();
         var mode = Replica.Ownership.Mode;
         (AnswersIn, _mode) = (_mode == ShardMode.Async ? ShardMode.Async : mode, mode);
         NoteArriving();
         return Output;
     }
+
+    /// <summary>
+    /// Runs an action on the loop between two entries: at once, or else at the end of the paused entry. False if the loop has ended.
+    /// Any thread.
+    /// </summary>
+    public bool PostBetweenEntries(Action<Replica> action) => Loop.Inbox.Post(LoopInput.ForAct(this, (replica, _) =>
+    {
+        if (replica.IsPaused)
+        {
+            _afterEntry.Enqueue(action);
+        }
+        else
+        {
+            action(replica);
+        }
+    }));
 
     /// <summary>Bytes that the records here will grow by when the snapshot that is arriving is installed. Any thread.</summary>
     public long ArrivingBytes => Volatile.Read(ref _arriving);

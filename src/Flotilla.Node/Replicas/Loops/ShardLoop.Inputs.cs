@@ -115,6 +115,7 @@ internal sealed partial class ShardLoop
         if (isNew)
         {
             _replicas.Add(replica);
+            replica.Replica.Turns = _turns;
         }
 
         return isNew;

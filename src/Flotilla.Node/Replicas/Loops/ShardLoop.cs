@@ -37,6 +37,7 @@ internal sealed partial class ShardLoop : ILoopWork
     private readonly List<HostedReplica> _replicas = [];
     private readonly List<HostedReplica> _touched = [];
     private readonly Deadlines _deadlines = new();
+    private readonly ApplyTurns _turns = new();
     private readonly Action<HostedReplica> _touch;
     private readonly List<OutboundMessage> _sendNow = [];
     private WalJob _job = WalJob.Rent();
@@ -244,6 +245,7 @@ internal sealed partial class ShardLoop : ILoopWork
     private void FlushTouched(ClockReading clock)
     {
         _touched.RemoveAll(static hosted => hosted.IsGone);
+        _turns.Begin(_touched, static hosted => hosted.Replica);
         foreach (var hosted in _touched)
         {
             hosted.Replica.OthersWriteSnapshots = _services.Snapshots.IsWriting;

@@ -1,0 +1,156 @@
+using Flotilla.Raft;
+using Flotilla.Raft.Membership;
+using Flotilla.Shards.Redis;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards;
+
+/// <summary>
+/// Scripts that take far more <see cref="Work"/> than their bytes, and wait at the leader for their turn. Every request to a shard waits
+/// for all that is in its log. So these enter the log in short rounds, and other writes overtake them.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>No write here is in a log, so every refusal is definite.</item>
+/// <item>Writes to one slot keep their order: while one waits here, the later ones queue behind it, whatever their work.</item>
+/// <item>A round has one write at least. Once it is full, the next one begins when the whole log up to it is applied.</item>
+/// <item>Below <see cref="FormatLevel.WholeTransactions"/>, a script that may be cut begins a round. All earlier writes to its slot are
+/// applied then. So its records show whether it will run to its end, and otherwise it is refused.</item>
+/// </list>
+/// </remarks>
+internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
+{
+    private const int FlushesPerRound = 8;
+    private const int HeavyPerFlush = 64;
+
+    private readonly Queue<Waiter> _queue = new();
+    private readonly Dictionary<Slot, int> _slots = []; // how many wait for each
+    private long _roundWork;
+    private LogIndex? _roundEnd = LogIndex.Zero; // null while a part of the round is not proposed yet
+
+    /// <summary>Writes without an answer.</summary>
+    public int Count => _queue.Count;
+
+    /// <summary>A time not after the earliest deadline of the waiting writes.</summary>
+    public Instant EarliestDeadline { get; private set; } = Instant.Never;
+
+    private long MaxRoundWork => (long)FlushesPerRound * options.ApplyBytesPerFlush;
+
+    private long HeavyWork => Math.Max(1, options.ApplyBytesPerFlush / HeavyPerFlush);
+
+    /// <summary>Whether the next flush can release a write.</summary>
+    public bool IsDue(LogIndex applied) => _queue.Count > 0 && (_roundWork < MaxRoundWork || _roundEnd <= applied);
+
+    /// <summary>Takes a write if it must wait. Its memory must not change until its answer.</summary>
+    public bool TryHold(RequestId id, in Command command, Instant deadline, Raft.Raft raft, StateMachine machine)
+    {
+        var mustWait = _queue.Count > 0 && command.NamesKey && _slots.ContainsKey(Slot.Of(command.Key.Span));
+        var mayBeCut = false;
+        if (command.Kind == CommandKind.Run && raft.Role == Role.Leader)
+        {
+            var script = ScriptCodec.Decode(command.Value);
+            mayBeCut = raft.Level == FormatLevel.RedisCommands && script.Commands.Count > 1
+                && ScriptCost.MayBeCut(in script, machine.Records, options.MaxValueBytes);
+            mustWait = mustWait || mayBeCut || ScriptCost.WorkOf(in script, machine.Records) >= HeavyWork;
+        }
+
+        if (mustWait)
+        {
+            var slot = Slot.Of(command.Key.Span);
+            _queue.Enqueue(new Waiter(id, command, slot, deadline, mayBeCut));
+            _slots[slot] = _slots.GetValueOrDefault(slot) + 1;
+            EarliestDeadline = Instant.Min(EarliestDeadline, deadline);
+        }
+
+        return mustWait;
+    }
+
+    /// <summary>Refuses writes at their deadline, and passes on those whose turn it is. Call it before writes are proposed.</summary>
+    public void Release(Raft.Raft raft, StateMachine machine, Instant now, ReplicaOutput output)
+    {
+        if (now >= EarliestDeadline)
+        {
+            Refuse(now, ResultCode.Overloaded, output);
+        }
+
+        _roundWork = _roundEnd <= machine.LastApplied ? 0 : _roundWork;
+        while (_roundWork < MaxRoundWork && _queue.TryPeek(out var next))
+        {
+            _roundEnd = null;
+            if (next is { MayBeCut: true, BeginsRound: false })
+            {
+                (next.BeginsRound, _roundWork) = (true, MaxRoundWork);
+                return;
+            }
+
+            Forget(_queue.Dequeue());
+            var command = next.Command;
+            DecodedScript? script = command.Kind == CommandKind.Run ? ScriptCodec.Decode(command.Value) : null;
+            _roundWork += Math.Max(HeavyWork, script is null ? 0 : ScriptCost.WorkOf(script.Value, machine.Records));
+            if (next.MayBeCut && raft.Level < FormatLevel.WholeTransactions && RefusalOf(next, script!.Value, machine) is { } refusal)
+            {
+                output.Replies.Add((next.Id, refusal));
+            }
+            else
+            {
+                writes.Gather(next.Id, in command, next.Deadline);
+            }
+        }
+    }
+
+    /// <summary>Call it after writes were proposed. If some were refused, so are those here, which must not overtake them.</summary>
+    public void Proposed(Raft.Raft raft, ReplicaOutput output)
+    {
+        if ((raft.Role == Role.Leader ? writes.Refusal : ResultCode.NotLeader) is { } code)
+        {
+            Refuse(Instant.Never, code, output);
+        }
+
+        if (raft.Role != Role.Leader)
+        {
+            _roundEnd = LogIndex.Zero; // The next leader may replace the round.
+        }
+        else if (_roundEnd is null && !writes.HasGathered)
+        {
+            _roundEnd = raft.Log.LastIndex;
+        }
+    }
+
+    // A script that has run only gets its stored result. The records of a slot that is still arriving may be incomplete.
+    private static CommandResult? RefusalOf(Waiter waiter, in DecodedScript script, StateMachine machine) =>
+        machine.TurnsAway(waiter.Slot, stale: false)
+        ?? (!machine.TryRecall(waiter.Command, outlived: false, out _) && ScriptCost.MayBeCut(in script, machine.Records, 0)
+            ? CommandResult.Of(ResultCode.NeedsUpgrade) : null);
+
+    private void Refuse(Instant until, ResultCode code, ReplicaOutput output)
+    {
+        EarliestDeadline = Instant.Never;
+        for (var n = _queue.Count; n > 0; n--)
+        {
+            var waiter = _queue.Dequeue();
+            if (waiter.Deadline <= until)
+            {
+                Forget(waiter);
+                output.Replies.Add((waiter.Id, CommandResult.Of(code)));
+            }
+            else
+            {
+                _queue.Enqueue(waiter);
+                EarliestDeadline = Instant.Min(EarliestDeadline, waiter.Deadline);
+            }
+        }
+    }
+
+    private void Forget(Waiter waiter)
+    {
+        if (--_slots[waiter.Slot] == 0)
+        {
+            _slots.Remove(waiter.Slot);
+        }
+    }
+
+    private sealed record Waiter(RequestId Id, Command Command, Slot Slot, Instant Deadline, bool MayBeCut)
+    {
+        public bool BeginsRound { get; set; }
+    }
+}

@@ -1,0 +1,89 @@
+using System.Collections.Frozen;
+using Flotilla.Data;
+
+namespace Flotilla.Shards.Redis;
+
+/// <summary>What a script will cost, as far as a leader can tell from its records before it proposes the script.</summary>
+internal static class ScriptCost
+{
+    private const int LengthBytes = 4;
+    private const int HashHeadBytes = 24;
+    private const int IntegerBytes = 20;
+    private const int FractionBytes = 400;
+
+    // Of the commands below FormatLevel.WholeTransactions, those that write nothing of what a record had before.
+    private static readonly FrozenSet<string> Overwriting = FrozenSet.Create(
+        StringComparer.Ordinal,
+        "set", "setex", "psetex", "setnx", "getset", "getdel", "mset", "msetnx", "del", "unlink",
+        "incr", "decr", "incrby", "decrby", "incrbyfloat");
+
+    /// <summary>An estimate of its <see cref="Work"/>, beside its bytes in the log.</summary>
+    public static long WorkOf(in DecodedScript script, IRecordView records)
+    {
+        // A command may work on a value that an earlier one has made.
+        var (work, longest) = (0L, 0L);
+        for (var i = 0; i < script.Commands.Count; i++)
+        {
+            var (command, arguments) = script.Commands[i];
+            longest = Math.Max(longest, OffsetOf(command, arguments));
+            for (var at = 1; at < arguments.Count; at++)
+            {
+                longest = Math.Max(longest, command.IsKey(at, arguments.Count) ? BytesOf(arguments[at], records) : arguments[at].Length);
+            }
+
+            work += Work.OfRecords(2 * longest, arguments.Count);
+        }
+
+        return work;
+    }
+
+    /// <summary>
+    /// Whether a script may lose commands to <see cref="RedisScript.MaxWrittenBytes"/>, if its log is below
+    /// <see cref="Raft.Membership.FormatLevel.WholeTransactions"/>. There every write counts with its whole value. False is certain.
+    /// </summary>
+    /// <param name="script">The script.</param>
+    /// <param name="records">The records.</param>
+    /// <param name="unknownBytes">The longest value that a record may get before the script runs; 0 if none will change.</param>
+    public static bool MayBeCut(in DecodedScript script, IRecordView records, int unknownBytes)
+    {
+        var sizes = new SortedDictionary<ReadOnlyMemory<byte>, long>(StateMachine.ByKey);
+        var written = 0L;
+        foreach (var (command, arguments) in script.Commands.SkipLast(1).Where(static one => one.Command.IsWrite))
+        {
+            var number = command.Name.EndsWith("float", StringComparison.Ordinal) ? FractionBytes
+                : command.Name.Contains("incr", StringComparison.Ordinal) || command.Name.StartsWith("decr", StringComparison.Ordinal)
+                    ? IntegerBytes : 0;
+            var (added, longest) = ((long)number, (long)number);
+            for (var at = 1; at < arguments.Count; at++)
+            {
+                var bytes = command.IsKey(at, arguments.Count) ? 0 : LengthBytes + arguments[at].Length;
+                (added, longest) = (added + bytes, Math.Max(longest, bytes));
+            }
+
+            if (!Overwriting.Contains(command.Name))
+            {
+                var before = Math.Max(command.KeysOf(arguments).Max(SizeOf), Math.Max(HashHeadBytes, OffsetOf(command, arguments)));
+                longest = added += before;
+            }
+
+            written += added;
+            foreach (var key in command.KeysOf(arguments))
+            {
+                sizes[key] = Math.Max(SizeOf(key), longest);
+            }
+        }
+
+        return written > RedisScript.MaxWrittenBytes;
+
+        long SizeOf(ReadOnlyMemory<byte> key) =>
+            sizes.TryGetValue(key, out var size) ? size : Math.Max(unknownBytes, BytesOf(key, records));
+    }
+
+    private static int BytesOf(ReadOnlyMemory<byte> key, IRecordView records) =>
+        records.TryGet(key.Span, out var record) ? record.Value.Length : 0;
+
+    // SETRANGE makes a long value out of nothing.
+    private static long OffsetOf(DataCommand command, IReadOnlyList<ReadOnlyMemory<byte>> arguments) =>
+        command.Name == "setrange" && StateMachine.TryParseInteger(arguments[2].Span, out var offset)
+            ? Math.Clamp(offset, 0, ReplicaOptions.LongestValueBytes) : 0;
+}

@@ -1,0 +1,22 @@
+namespace Flotilla.Shards;
+
+/// <summary>
+/// Measures the time of applying without a clock. The unit is the time for one byte of a log of small writes. Work decides only when a
+/// replica does something, so these numbers are no part of any format.
+/// </summary>
+internal static class Work
+{
+    /// <summary>A command, beside its bytes in the log.</summary>
+    public const int OfCommand = 16;
+
+    /// <summary>A record that expires or is purged.</summary>
+    public const int OfRemoval = 64;
+
+    private const int ManyArguments = 32;
+
+    /// <summary>
+    /// A Redis command that finds and writes so many bytes of values. Copying and searching a byte is quicker than applying one from
+    /// the log. But a hash is searched for each field that the command names.
+    /// </summary>
+    public static long OfRecords(long bytes, int arguments) => bytes * Math.Min(arguments, ManyArguments) / ManyArguments;
+}

@@ -240,6 +240,19 @@ public sealed class SimulationTests
         Assert.Equal(result.Options.Shards, result.Counts["elections"]);
     }
 
+    [Theory]
+    [InlineData(1UL)]
+    [InlineData(2UL)]
+    [InlineData(SeedWithMoves)]
+    [InlineData(SeedWithModes)]
+    [InlineData(SeedWithRegisters)]
+    [InlineData(SimulationOptions.FirstWithTransfers)]
+    public void Replicas_that_pause_after_every_command_stay_safe(ulong seed)
+    {
+        var result = Simulation.Run(seed, change: static all => Short(all) with { Replica = all.Replica with { ApplyBytesPerFlush = 1 } });
+        Assert.Null(result.Failure);
+    }
+
     private static SortedDictionary<string, long> RunFrom(ulong first, ulong count) =>
         RunAll(first, first + ((ulong)Rounds * count) - 1);
 

@@ -21,6 +21,9 @@ internal sealed class Pipeline(RedisClient client)
     /// <summary>The most keys of one command.</summary>
     private const int MaxKeys = 100_000;
 
+    /// <summary>A command such as <c>HGET</c> searches its whole value. After so many bytes it goes on in the thread pool.</summary>
+    private const int MaxSearchedBytes = 64 << 10;
+
     private const int FlushBytes = 32 << 10;
     private const long MsPerSecond = 1000;
     private const string Partly = "UNCERTAIN keys are changed one by one, and only a part of them may have been. The first error: ";
@@ -161,7 +164,7 @@ internal sealed class Pipeline(RedisClient client)
 
     private async ValueTask ReplyAsync(Answer[] answers)
     {
-        var at = 0;
+        var (at, searched) = (0, 0);
         foreach (var waiting in _waiting)
         {
             var its = new ArraySegment<Answer>(answers, at, waiting.Count);
@@ -178,6 +181,12 @@ internal sealed class Pipeline(RedisClient client)
             }
             else if (waiting.Form == Form.PartOfValue)
             {
+                if ((searched += its[0].Result.Value.Length) > MaxSearchedBytes)
+                {
+                    searched = 0;
+                    await Task.Yield();
+                }
+
                 DataRequests.ReplyToRead(client, waiting.Command, its[0]);
             }
             else if (waiting.Form is Form.Value or Form.Values && LongReplies.AreLong(its))

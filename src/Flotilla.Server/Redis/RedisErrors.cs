@@ -46,6 +46,7 @@ internal static class RedisErrors
 
     /// <summary>For the answer to commands that run on the replicas.</summary>
     public static string OfScript(in Answer answer) => answer.Result.Code != ResultCode.BadRequest ? Of(in answer)
+        : !answer.Result.Value.IsEmpty ? $"EXECABORT Transaction discarded because of: {Shown(answer.Result.Value)}"
         : "ERR a key must not be empty, and a transaction has at most "
             + $"{RedisScript.MaxCommands} commands and {RedisScript.MaxArguments} arguments; nothing was written";
 

@@ -1,0 +1,74 @@
+using Flotilla.Contracts;
+using Flotilla.Node.Tests.Clusters;
+using Flotilla.Testing;
+
+namespace Flotilla.Node.Tests.Redis;
+
+/// <summary>Short Redis commands for long values, at a real node.</summary>
+public sealed class LargeValueTests
+{
+    [Fact]
+    public async Task A_transaction_runs_to_its_end_or_is_discarded()
+    {
+        await using var cluster = await StartAsync();
+        using var client = await OpenAsync(cluster);
+        var counted = await ExecuteAsync(client, Enumerable.Repeat("HINCRBY h n 1", 200));
+        Assert.EndsWith(":199 :200]", counted, StringComparison.Ordinal);
+
+        var copied = await ExecuteAsync(client, Enumerable.Range(0, 200).Select(static i => $"COPY h {{h}}{i}"));
+        Assert.Equal("-EXECABORT Transaction discarded because of: it would write more than 16 MiB", copied);
+        Assert.Equal(":0", await client.AskAsync("EXISTS", "{h}0"));
+    }
+
+    [Fact]
+    public async Task A_pipeline_keeps_its_order_and_backups_find_the_end_of_an_entry()
+    {
+        await using var cluster = await StartAsync();
+        using var client = await OpenAsync(cluster);
+        using var http = new HttpClient { BaseAddress = new Uri($"http://{cluster[0].Http}") };
+        var commands = Enumerable.Range(1, 300).Select(static n => n <= 290 ? "HINCRBY h n 1\r\n" : "HGET h n\r\n");
+        await client.WriteAsync(string.Concat(commands));
+        var replies = ReadAllAsync();
+        do
+        {
+            using var backup = await http.GetAsync(new Uri("/backup?shard=1", UriKind.Relative), TestContext.Current.CancellationToken);
+            backup.EnsureSuccessStatusCode();
+        }
+        while (!replies.IsCompleted);
+
+        await replies;
+
+        async Task ReadAllAsync()
+        {
+            for (var n = 1; n <= 300; n++)
+            {
+                Assert.Equal(n <= 290 ? $":{n}" : "$290", await client.ReadAsync());
+            }
+        }
+    }
+
+    private static Task<TestCluster> StartAsync() => TestCluster.StartAsync(1, shards: 1, replicas: 1, static options => options with
+    {
+        Resp = new HostPort("127.0.0.1", 0),
+        RequestTimeout = TimeSpan.FromSeconds(60),
+    });
+
+    private static async Task<RedisConnection> OpenAsync(TestCluster cluster)
+    {
+        await cluster[0].Gateway.PutSurelyAsync("ready", "1");
+        var client = await RedisConnection.OpenAsync(cluster[0].Resp!.Value.Port);
+        Assert.Equal(":1", await client.AskAsync("HSET", "h", "long", new string('x', 500_000)));
+        return client;
+    }
+
+    private static async Task<string?> ExecuteAsync(RedisConnection client, IEnumerable<string> commands)
+    {
+        Assert.Equal("+OK", await client.AskAsync("MULTI"));
+        foreach (var command in commands)
+        {
+            Assert.Equal("+QUEUED", await client.AskAsync(command.Split(' ')));
+        }
+
+        return await client.AskAsync("EXEC");
+    }
+}

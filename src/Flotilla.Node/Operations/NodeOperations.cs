@@ -49,7 +49,7 @@ internal sealed class NodeOperations : IAsyncDisposable
             new OverlayBound(options.NodeId, MemoryBudget.OfProcess.OverlayBytes(options.OverlayBytes), replicas, changes),
             new ClockWatch(options.NodeId, transport, log),
             new LeaderMover(options, cluster, replicas.Host.Loops, log),
-            new ShardController(cluster, gossip, transport, replicas, state.Flags.Replicas, isSingle, log),
+            new ShardController(cluster, gossip, replicas, state.Flags.Replicas, isSingle, log),
             new LevelKeeper(cluster, replicas.Host, Changes),
             new RetiredShards(cluster, replicas.Host, options.RetiredPatience),
         ];

@@ -36,13 +36,15 @@ public static class MissedMoves
     /// <param name="ownership">The applied state.</param>
     /// <param name="view">The leader's view of which shard owns each slot. It must include all shards.</param>
     /// <param name="moves">The moves from here, as the leader sees them.</param>
-    public static IEnumerable<ShardLogEntry> Unfreeze(Ownership ownership, OwnershipView view, IReadOnlyList<MoveStatus> moves)
+    /// <param name="isCurrent">Whether the view has all that a shard's leader knows. Otherwise that shard may have the slots.</param>
+    public static IEnumerable<ShardLogEntry> Unfreeze(
+        Ownership ownership, OwnershipView view, IReadOnlyList<MoveStatus> moves, Func<ShardId, bool> isCurrent)
     {
         ArgumentNullException.ThrowIfNull(ownership);
         ArgumentNullException.ThrowIfNull(view);
         ArgumentNullException.ThrowIfNull(moves);
         return moves.Any(static move => move.FrozenMs >= PatienceMs) && view.Overruled(ownership.Slots).IsEmpty
-            ? moves.Where(static move => move is { FrozenMs: >= PatienceMs, TargetSays: TargetState.Over })
+            ? moves.Where(move => move is { FrozenMs: >= PatienceMs, TargetSays: TargetState.Over } && isCurrent(move.Target))
                 .Select(static move => new ShardLogEntry.Unfreeze(move.Id.Begin))
             : [];
     }

@@ -17,7 +17,7 @@ public static class ShardLife
     /// <param name="ownership">The applied state.</param>
     /// <param name="self">This shard.</param>
     /// <param name="view">The leader's view of which shard owns and should own each slot.</param>
-    /// <param name="hasReplicas">Whether the shard has its replicas, or has waited for them long enough.</param>
+    /// <param name="hasReplicas">Whether the shard has its replicas.</param>
     /// <param name="groupOf">As for <see cref="MovePlan.Next"/>.</param>
     /// <param name="limits">The limits of concurrent moves.</param>
     public static IReadOnlyList<ShardLogEntry> Next(
@@ -65,15 +65,18 @@ public static class ShardLife
     }
 
     /// <summary>
-    /// Whether a shard has as many voters as it should, or as there are nodes to host them, and no membership change is under way.
+    /// Whether a shard has as many voters as it should, or as any shard with slots has, and no change of voters is under way. So records
+    /// never move to fewer copies, however long a node is down.
     /// </summary>
     /// <param name="configuration">The shard's committed configuration.</param>
     /// <param name="replication">The intended number of replicas.</param>
-    /// <param name="living">How many nodes could host a replica.</param>
-    public static bool HasReplicas(Configuration configuration, int replication, int living)
+    /// <param name="view">The leader's view of the other shards.</param>
+    public static bool HasReplicas(Configuration configuration, int replication, OwnershipView view)
     {
         ArgumentNullException.ThrowIfNull(configuration);
-        return !configuration.IsJoint && configuration.Learners.Count == 0 && configuration.Voters.Count >= Math.Min(replication, living);
+        ArgumentNullException.ThrowIfNull(view);
+        var most = view.Shards.Where(static d => d.Slots.Count > 0).Select(static d => d.Voters.Length).DefaultIfEmpty(replication).Max();
+        return !configuration.IsJoint && configuration.Voters.Count >= Math.Min(replication, most);
     }
 
     /// <summary>

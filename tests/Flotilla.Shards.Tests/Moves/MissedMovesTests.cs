@@ -64,7 +64,8 @@ public sealed class MissedMovesTests
         var moves = Drive(unaware);
         Assert.Equal(TargetState.Over, Assert.Single(moves).TargetSays);
         var alone = OwnershipView.Of(GossipTable.Empty.Merge([Claim(_source, _survivor), Claim(unaware, unaware.Machine)], out _));
-        Apply(Assert.Single(MissedMoves.Unfreeze(_survivor.Ownership, alone, moves)));
+        Assert.Empty(MissedMoves.Unfreeze(_survivor.Ownership, alone, moves, isCurrent: static _ => false));
+        Apply(Assert.Single(MissedMoves.Unfreeze(_survivor.Ownership, alone, moves, isCurrent: static _ => true)));
         Drive(unaware);
         Assert.Equal("old", Text(_survivor.Get(B("{a}x")).Value));
         Assert.True(_survivor.Ownership.IsSettled);

@@ -16,13 +16,11 @@ namespace Flotilla.Simulation.Moves;
 public sealed class SimulatedSteward
 {
     private const int Replication = 3;
-    private const long JoiningPatienceUs = 3_000_000;
     private readonly World _world;
     private readonly SimulatedNode _node;
     private readonly Chance _chance;
     private readonly int _boot;
     private readonly Dictionary<HostedReplica, ulong> _home = [];
-    private readonly Dictionary<HostedReplica, long> _joiningSince = [];
     private readonly Dictionary<HostedReplica, long> _retiredSince = [];
     private readonly long _bytesPerPace;
     private readonly long _retiredStayUs;
@@ -162,7 +160,7 @@ public sealed class SimulatedSteward
     private IReadOnlyList<ShardLogEntry> Steps(HostedReplica hosted, ShardKey key, OwnershipView view)
     {
         var ownership = hosted.Replica.Ownership;
-        var hasReplicas = ownership.State == ShardState.Joining && HasReplicas(hosted);
+        var hasReplicas = ShardLife.HasReplicas(hosted.Replica.Raft.Configuration, Replication, view);
         var steps = ShardLife.Next(ownership, key, view, hasReplicas, to => GroupOf(to, view), _world.Options.Limits);
         if (steps.Count == 0 && ShardLife.IsHome(ownership, key, view))
         {
@@ -183,10 +181,6 @@ public sealed class SimulatedSteward
             ? new GroupId(one.Key.Group)
             : null;
     }
-
-    private bool HasReplicas(HostedReplica hosted) =>
-        ShardLife.HasReplicas(hosted.Replica.Raft.Configuration, Replication, _world.Nodes.Count(n => n.Up))
-        || (!_joiningSince.TryAdd(hosted, _world.Scheduler.NowUs) && _world.Scheduler.NowUs - _joiningSince[hosted] > JoiningPatienceUs);
 
     // Tells every replica which slots the ring assigns to its shard, because any of them may lead next.
     private void TellRing(OwnershipView view)

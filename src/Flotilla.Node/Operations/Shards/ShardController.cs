@@ -1,5 +1,4 @@
 using Flotilla.Node.Cluster;
-using Flotilla.Node.Network;
 using Flotilla.Node.Replicas;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
@@ -20,13 +19,12 @@ namespace Flotilla.Node.Operations.Shards;
 /// </summary>
 /// <param name="cluster">The routing table.</param>
 /// <param name="gossip">The present and the intended owners of slots, as far as known here.</param>
-/// <param name="transport">The streams to other nodes.</param>
 /// <param name="replicas">The replicas here.</param>
 /// <param name="replication">The target number of replicas of a shard.</param>
 /// <param name="isSingle">The process is for one shard. Only operators add replicas to it, so it does not wait for them.</param>
 /// <param name="log">The log.</param>
 internal sealed class ShardController(
-    ClusterState cluster, Gossip gossip, PeerTransport transport, LocalReplicas replicas, int replication, bool isSingle, ILogger log)
+    ClusterState cluster, Gossip gossip, LocalReplicas replicas, int replication, bool isSingle, ILogger log)
     : PeriodicTask("the control of new and retiring shards")
 {
     private const int PeriodMs = 100;
@@ -35,13 +33,9 @@ internal sealed class ShardController(
     /// <summary>The pause while every shard here has its slots. An unused node should need almost no processor time.</summary>
     private static readonly TimeSpan Resting = TimeSpan.FromMilliseconds(250);
 
-    /// <summary>After this time a shard with too few replicas becomes active anyway, because their number is only a target.</summary>
-    private const double JoiningPatienceMs = 10_000;
-
     private static readonly MoveLimits Limits = new();
 
     private readonly MovePace _pace = new(Environment.ProcessorCount);
-    private readonly Dictionary<ShardKey, Instant> _joiningSince = [];
     private readonly Dictionary<ShardKey, Instant> _overruledSince = [];
     private readonly SurplusShards _seconds = new();
     private Ring? _ring;
@@ -86,41 +80,27 @@ internal sealed class ShardController(
     /// <summary>Returns true if every shard led here has its slots.</summary>
     private bool Look()
     {
+        var compared = gossip.ComparedWithin(MissedMoves.PatienceMs); // First, so that the view has what these nodes have told.
         var view = gossip.View;
         var hosted = replicas.Host.Replicas;
         TellRing(view, hosted);
-        var living = LivingNodes();
         var isSettled = true;
         foreach (var replica in hosted)
         {
             if (replica.View.Role == Role.Leader)
             {
-                isSettled &= Look(replica, view, living);
+                isSettled &= Look(replica, view, compared);
             }
         }
 
         return isSettled;
     }
 
-    private bool Look(HostedReplica hosted, OwnershipView view, int living)
+    private bool Look(HostedReplica hosted, OwnershipView view, NodeId[] compared)
     {
         var key = new ShardKey(hosted.Genesis.Shard, hosted.Genesis.Group.Value);
         var (configuration, isCommitted) = hosted.Configuration;
-        var hasReplicas = isCommitted
-            && (isSingle ? HasPeer(key.Shard) : ShardLife.HasReplicas(configuration, replication, living));
-        if (hosted.News.State != ShardState.Joining || isSingle)
-        {
-            _joiningSince.Remove(key);
-        }
-        else if (!hasReplicas && _joiningSince.TryAdd(key, NodeClock.Now))
-        {
-            return false;
-        }
-        else if (!hasReplicas)
-        {
-            hasReplicas = NodeClock.Now.MsSince(_joiningSince[key]) >= JoiningPatienceMs;
-        }
-
+        var hasReplicas = isCommitted && (isSingle ? HasPeer(key.Shard) : ShardLife.HasReplicas(configuration, replication, view));
         var isSecond = hosted.News.State != ShardState.Retired && _seconds.ShouldGo(hosted, view, NodeClock.Now);
         var isOverruled = IsOverruled(key);
         if (hosted.News.State == ShardState.Retired
@@ -148,9 +128,9 @@ internal sealed class ShardController(
                 }
             }
 
-            foreach (var step in isOverruled ? MissedMoves.Yield(replica.Ownership, view)
-                : gossip.IsCompared ? MissedMoves.Unfreeze(replica.Ownership, view, replica.MoveStatus())
-                : [])
+            foreach (var step in isOverruled
+                ? MissedMoves.Yield(replica.Ownership, view)
+                : MissedMoves.Unfreeze(replica.Ownership, view, replica.MoveStatus(), IsCurrent))
             {
                 if (replica.Propose(step) && step is ShardLogEntry.Yield { OwnerShard: var owner, Slots: var left })
                 {
@@ -164,6 +144,9 @@ internal sealed class ShardController(
             }
         }));
         return false;
+
+        bool IsCurrent(ShardId shard) => cluster.Table.Of(shard)?.Leader.Leader is { } leader
+            && (leader == cluster.Self ? gossip.IsComparedOrAlone : compared.Contains(leader));
     }
 
     /// <summary>Another shard has had some of its slots under a higher epoch for a while (<see cref="MissedMoves"/>).</summary>
@@ -225,10 +208,6 @@ internal sealed class ShardController(
             && (cluster.IsAlive(leader)
                 || route.Voters.Count(voter => voter != leader && cluster.IsAlive(voter)) * 2 > route.Voters.Count);
     }
-
-    /// <summary>The number of nodes that could host a replica, including this one.</summary>
-    private int LivingNodes() => cluster.Nodes.Keys.Count(node =>
-        cluster.IsAlive(node) && !cluster.IsReluctant(node) && transport.LinkOf(node)?.Session?.Remote.OnlyShard is null);
 
     /// <summary>Another shard has a leader, so slots may come from there.</summary>
     private bool HasPeer(ShardId shard) =>

@@ -32,14 +32,7 @@ public sealed record GateRefusal(GateCode Code, string Detail);
 /// <param name="clock">Tells when tokens end; null for that of this machine.</param>
 public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, TimeProvider? clock = null)
 {
-    /// <summary>
-    /// How long a new process refuses nodes and routers while it has not learned which certificates are revoked. It usually learns that
-    /// within a second. Later they are accepted, because the cluster may be in trouble, and operators sign in with such certificates.
-    /// </summary>
-    private static readonly TimeSpan Learning = TimeSpan.FromSeconds(10);
-
     private readonly TimeProvider _clock = clock ?? TimeProvider.System;
-    private readonly long _started = (clock ?? TimeProvider.System).GetTimestamp();
 
     private DateTimeOffset Now => _clock.GetUtcNow();
 
@@ -188,8 +181,11 @@ public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, Ti
         ? $" It has no answer from {string.Join(", ", silent)}: start what is missing."
         : "";
 
-    private bool IsTrustedProcess(Caller caller) =>
-        caller.IsProcess && (caller.Rules.State.IsKnown || _clock.GetElapsedTime(_started) >= Learning);
+    /// <summary>
+    /// Without the list of revoked certificates only this process's own one counts: operators need a way in while the cluster is in
+    /// trouble, and whoever has that key could run this process anyway.
+    /// </summary>
+    private static bool IsTrustedProcess(Caller caller) => caller.IsProcess && (caller.Rules.State.IsKnown || caller.Security.IsOwn);
 
     /// <summary>Whether the rights that decide about this caller are known and young enough.</summary>
     private bool IsCurrent(Caller caller) =>
@@ -201,11 +197,11 @@ public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, Ti
         var refusal = isUnknown || (caller?.User is not null && !IsCurrent(caller))
                 ? new GateRefusal(
                     GateCode.Unknown,
-                    caller!.IsProcess ? "This process has not learned yet which certificates are revoked: try again in some seconds."
-                    : (isUnknown ? $"This process has not learned yet who may do what.{Silent}"
+                    (caller!.IsProcess ? $"This process has not learned yet which certificates are revoked.{Silent}"
+                        : isUnknown ? $"This process has not learned yet who may do what.{Silent}"
                         : $"For more than {options.MaxAge?.TotalSeconds:0.###} s nobody has confirmed to this process who may do what.")
-                    + " Nothing was done. To look into it, or to recover a lost majority, sign in with a node's certificate: "
-                    + "--cert DIR/node.crt, from its --certs.")
+                    + " Nothing was done. To look into it, or to recover a lost majority, sign in with a node's certificate "
+                    + "at that node: --cert DIR/node.crt, from its --certs.")
             : caller?.Identity is null
                 ? new GateRefusal(
                     GateCode.Unauthenticated, caller?.Problem ?? "Say who you are: with a token, or with a client certificate.")

@@ -25,6 +25,11 @@ public sealed class ConnectionSecurity(Credentials? credentials = null, DateTime
         init => _named = value;
     }
 
+    /// <summary>The other side has shown the certificate of this very process, or a newer one of the same name.</summary>
+    public bool IsOwn =>
+        credentials?.Recent is { Own: { } own } set && Identity is { } named && named == set.Identity
+        && made >= DateOfMaking.Of(own.TargetCertificate);
+
     /// <summary>Why the client's certificate is not trusted; null if it is, or if there is none.</summary>
     public string? Objection
     {

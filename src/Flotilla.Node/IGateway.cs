@@ -264,6 +264,12 @@ public sealed record ReplicaView(
     /// <summary>The data directory was rolled back, so the replica takes no part.</summary>
     public bool IsRolledBack { get; init; }
 
+    /// <summary>The check for a rollback is over for good.</summary>
+    public bool IsChecked { get; init; }
+
+    /// <summary>The voters for whose answer that check waits. The replica takes no part meanwhile.</summary>
+    public IReadOnlyList<NodeId> AwaitedWitnesses { get; init; } = [];
+
     /// <summary>Its group is idle: heartbeats between nodes replace its own.</summary>
     public bool IsQuiet { get; init; }
 

@@ -1,6 +1,7 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Raft;
+using Flotilla.Raft.Identity;
 using Flotilla.Raft.Quiet;
 using Flotilla.Shards;
 using Flotilla.Wire.Peers;
@@ -12,13 +13,16 @@ namespace Flotilla.Node;
 /// <content>Passes what arrives from other processes to the parts that handle it.</content>
 public sealed partial class NodeShell : IPeerEvents
 {
+    /// <summary>The code that refuses the stream of another node for now. That node goes on waiting for this one.</summary>
+    public const string NotYetCode = "not_yet";
+
     int IPeerEvents.Level => _cluster.Level;
 
     bool IPeerEvents.IsNode(NodeId name) => _cluster.Nodes.ContainsKey(name);
 
     void IPeerEvents.OnAll() => _replicas.Host.Go();
 
-    void IPeerEvents.OnMessage(Hello from, in PeerEnvelope envelope) => _replicas.Host.Receive(from, envelope);
+    void IPeerEvents.OnMessage(Hello from, in PeerEnvelope envelope) => _replicas.Receive(from, envelope);
 
     void IPeerEvents.OnRegister(Hello from, in RegisterEnvelope envelope) => _replicas.Host.Receive(from, envelope);
 
@@ -84,6 +88,8 @@ public sealed partial class NodeShell : IPeerEvents
     }
 
     void IPeerEvents.OnGone(NodeId peer) => _replicas.Miss(peer);
+
+    void IPeerEvents.OnPresence(NodeId node, Presence presence) => _replicas.NotePresence(node, presence);
 
     void IPeerEvents.OnSecond(string reason) => Fail(new NodeFailedException($"This process stops, and votes no more: {reason}."));
 }

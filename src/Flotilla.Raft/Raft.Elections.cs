@@ -334,9 +334,10 @@ public sealed partial class Raft
         {
             Send(from, new EmptyReply(Term, empty, !IsEmpty, stored) { Promise = PromiseOf(from) }, PendingHardState);
         }
-        else if (IncarnationOf(from) == incarnation)
+        else
         {
-            // This member was added later, and has restarted. It learns what it had promised, but nothing that could admit it.
+            // This member was added later, perhaps by entries that have not arrived here, and has restarted. It learns what it had
+            // promised, but nothing that could admit it.
             Send(from, new EmptyReply(Term, Empty: false, Begun: false, incarnation) { Promise = PromiseOf(from) }, PendingHardState);
         }
     }

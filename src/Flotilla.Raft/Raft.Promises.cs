@@ -1,4 +1,5 @@
 using Flotilla.Raft.Identity;
+using Flotilla.Raft.Membership;
 
 namespace Flotilla.Raft;
 
@@ -19,23 +20,22 @@ namespace Flotilla.Raft;
 /// replica itself. So it also detects a virtual machine that continues from a snapshot of its memory.</para>
 /// <para>4. <b>No replica is repaired before the check.</b> A leader never resends what was acknowledged in its term, and its
 /// first entries to a member carry what it remembers. So the gap still exists when the replica compares.</para>
-/// <para>5. <b>No replica votes before the check.</b> After a start a replica asks all voters, and neither votes nor requests
-/// votes until each has answered. It waits at most <see cref="RaftOptions.ListenMs"/> for one that does not answer, because a
-/// dead node must not prevent the others from electing a leader. Its registers wait as long: they must not count towards a
-/// majority, and new records would hide the missing ones.</para>
+/// <para>5. <b>No replica takes part before the check.</b> After a start a replica asks all voters. While it waits for one, it does not
+/// vote, campaign, change its term or answer a leader, which may be deposed by a vote that it has forgotten. Its registers wait too: they
+/// must not count towards a majority, and new records would hide the missing ones. A dead node must not stop the others, so the wait for
+/// a voter also ends if the host finds it absent, or if it was asked for long enough (<see cref="Witnesses"/>). A replica that has heard
+/// neither a majority nor a leader waits again for a voter that appears later.</para>
 /// <para>6. <b>A rolled-back replica does not take part.</b> It behaves like one that was never admitted, also after a restart
 /// (<see cref="RaftRecovery.IsRolledBack"/>). A new data directory must become the member instead.</para>
 /// <para>Not detected: state that no answering replica remembers, because all that knew it are gone or were rolled back too. Nor a
 /// gap of one or two register records, if the milestones of a changing epoch fill it during the check.</para>
-/// <para>Detected too late: state whose witness answers after the wait of invariant 5, which an answer to an earlier process ends
-/// too. And during that wait a replica already answers a leader, which may be deposed by a vote that the replica has forgotten.</para>
+/// <para>Detected too late: state whose witness is down, cut off or frozen during the wait of invariant 5.</para>
 /// </content>
 public sealed partial class Raft
 {
     private readonly SortedDictionary<NodeId, Promise> _promises = [];
-    private readonly HashSet<NodeId> _toHear = [];
+    private readonly Witnesses _witnesses;
     private readonly bool _acceptsRollback;
-    private Instant _listensUntil;
 
     /// <summary>This data directory was rolled back, so the replica does not take part.</summary>
     public bool IsRolledBack { get; private set; }
@@ -72,13 +72,35 @@ public sealed partial class Raft
         _hasToWake = true;
     }
 
-    /// <summary>A voter has not answered since the start, and there is still time to wait for it.</summary>
-    public bool IsListening => _toHear.Count > 0 && _now < _listensUntil;
+    /// <summary>This replica waits for a voter to say what it remembers, and takes no part meanwhile.</summary>
+    public bool IsListening => _witnesses.AreAwaited && Admitted;
+
+    /// <summary>The voters for which it waits.</summary>
+    public IReadOnlyList<NodeId> AwaitedWitnesses => IsListening ? [.. _witnesses.Awaited] : [];
+
+    /// <summary>The check is over for good, so <see cref="NotePresence"/> has no effect any more.</summary>
+    public bool IsChecked => _witnesses.Unheard.Count == 0;
 
     /// <summary>
-    /// The host can send messages only from now on, so the wait of invariant 5 begins again. Call it before any other input, if at all.
+    /// The host has found out whether a node's process runs. If its messages need a connection, it reports <see cref="Presence.Unknown"/>
+    /// for each node before the first tick. Otherwise each voter has <see cref="RaftOptions.ListenMs"/> to answer.
     /// </summary>
-    public void BeginListening(Instant now) => _listensUntil = now.PlusMs(_options.ListenMs);
+    public void NotePresence(NodeId node, Presence presence, Instant now)
+    {
+        _now = now;
+        if (Role == Role.Candidate || !Leader.IsNone)
+        {
+            EndCheck();
+        }
+
+        if (_witnesses.Note(node, presence) && presence == Presence.Present)
+        {
+            _askEmptyAt = now;
+        }
+    }
+
+    /// <summary>The replica serves from now on, so it never waits again for a voter. No effect while it listens.</summary>
+    public void EndCheck() => _witnesses.End();
 
     /// <summary>The rollback of this data directory was detected elsewhere, for example by another shard.</summary>
     public void WasRolledBack(Instant now)
@@ -93,9 +115,10 @@ public sealed partial class Raft
     /// <summary>Compares what the sender remembers of this replica with the replica's state.</summary>
     private void Compare(NodeId from, Message message)
     {
-        if (message is EmptyReply || message.Promise.Incarnation == _incarnation)
+        // A node without a replica of this group remembers nothing, and says so with a notice that has no term.
+        if (message is EmptyReply or NotMember { Term.Value: 0 } || message.Promise.Incarnation == _incarnation)
         {
-            _toHear.Remove(from);
+            _witnesses.Heard(from);
         }
 
         var promise = message.Promise;
@@ -189,12 +212,25 @@ public sealed partial class Raft
     /// <summary>The highest committed index that is durable on this leader's own disk.</summary>
     private LogIndex Held => LogIndex.Min(_durableIndex, CommitIndex);
 
+    // Also a learner asks: it may have become a voter in entries that it has lost.
+    private void BeginCheck()
+    {
+        if (Admitted && !IsEmpty)
+        {
+            var voters = Configuration.Members
+                .Where(member => member.Suffrage != Suffrage.Learner && member.Id != _self)
+                .Select(static member => member.Id);
+            _witnesses.Begin(voters.Concat(LooksForLost ? Configuration.Lost : []), _now);
+        }
+    }
+
     private void AskWhatOthersRemember()
     {
         if (_now >= _askEmptyAt)
         {
-            _askEmptyAt = _now.PlusMs(_options.HeartbeatMs);
-            foreach (var voter in _toHear.Order())
+            _askEmptyAt = _now.PlusMs(Witnesses.AskMs);
+            _witnesses.Count(_now);
+            foreach (var voter in _witnesses.Awaited)
             {
                 Send(voter, new EmptyRequest(Term), default);
             }

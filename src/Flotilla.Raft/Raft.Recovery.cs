@@ -90,7 +90,7 @@ public sealed partial class Raft
 
     private void OnShutOut(NodeId from, Message message)
     {
-        _toHear.Remove(from);
+        _witnesses.Heard(from);
         if (!Admitted)
         {
             return;

@@ -98,14 +98,8 @@ public sealed partial class Raft
         IsRolledBack = recovered.IsRolledBack;
         _acceptsRollback = recovered.AcceptsRollback;
         Registers = recovered.Registers;
-        if (Admitted && !IsEmpty && Configuration.IsVoter(self))
-        {
-            _toHear.UnionWith(Configuration.Members
-                .Where(member => member.Suffrage != Suffrage.Learner && member.Id != self)
-                .Select(static member => member.Id));
-            _toHear.UnionWith(LooksForLost ? Configuration.Lost : []);
-            _listensUntil = now.PlusMs(options.ListenMs);
-        }
+        _witnesses = new Witnesses(options);
+        BeginCheck();
 
         _leadsFirst = IsEmpty && voters.Count > 0 && (options.LowestLeadsFirst ? voters.Min() : voters[0]) == self;
         _announced = (Role.Follower, Term, default);
@@ -160,8 +154,7 @@ public sealed partial class Raft
             }
 
             var next = IsRolledBack ? Instant.Never
-                : !Admitted ? _askEmptyAt
-                : IsListening ? Instant.Min(_askEmptyAt, _listensUntil)
+                : !Admitted || IsListening ? _askEmptyAt
                 : Role == Role.Leader ? LeaderDeadline
                 : IsQuiet ? Instant.Never
                 : _electionDeadline;
@@ -255,6 +248,11 @@ public sealed partial class Raft
             return;
         }
 
+        if (IsListening)
+        {
+            return;
+        }
+
         if (known)
         {
             Remember(from, incarnation, message);
@@ -278,7 +276,7 @@ public sealed partial class Raft
 
         switch (message)
         {
-            case RequestVote request when !IsListening:
+            case RequestVote request:
                 OnRequestVote(from, request);
                 break;
             case RequestVoteReply reply:
@@ -296,7 +294,7 @@ public sealed partial class Raft
             case InstallSnapshotReply reply:
                 OnInstallSnapshotReply(from, reply);
                 break;
-            case TimeoutNow when !IsListening:
+            case TimeoutNow:
                 OnTimeoutNow();
                 break;
             case GoQuiet request:

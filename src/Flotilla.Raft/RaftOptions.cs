@@ -25,10 +25,15 @@ public sealed record RaftOptions
     public int HeartbeatMs { get; init; } = 50;
 
     /// <summary>
-    /// How long a restarted replica waits for voters to say what they remember of it, before it votes. Live nodes answer much
-    /// sooner. Milliseconds, default 600.
+    /// How long a restarted replica asks a voter what it remembers, if there is no sign that the voter runs. Milliseconds, default 600.
     /// </summary>
     public int ListenMs { get; init; } = 600;
+
+    /// <summary>
+    /// The same after the last sign that it runs. No overload lasts longer, and a frozen process must not stop the others for ever.
+    /// Milliseconds, default 10,000.
+    /// </summary>
+    public int ListenToPresentMs { get; init; } = 10_000;
 
     /// <summary>
     /// A leader hands over leadership if its own disk acknowledges nothing for this long (hazard 5). Milliseconds, default 1000.

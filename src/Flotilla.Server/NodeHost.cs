@@ -225,6 +225,12 @@ public sealed partial class NodeHost : IAsyncDisposable
                     + "Nothing was changed. Start the node with the release that wrote it.");
         }
 
+        // Other nodes take a closed port for a dead node. They must wait for this one, which may know that their disks were rolled back.
+        if (_rpc is null)
+        {
+            await ListenRpcAsync(Services(InviteeOf(_directory), served: null), cancellation);
+        }
+
         var disk = wrapDisk is null ? _directory.WalDisk : wrapDisk(_directory.WalDisk);
         _starts = "reads its log";
         _wal = await AsideAsync(() => wrapDisk is null
@@ -259,20 +265,17 @@ public sealed partial class NodeHost : IAsyncDisposable
             _loops,
             _loggers));
         var served = Served(_shell);
-        var invitee = _invitee ?? new Invitee(_options.NodeId, _directory.Incarnation, _directory.ClusterId);
-        if (_rpc is null)
-        {
-            await ListenRpcAsync(Services(invitee, served: null), cancellation);
-        }
-
         _shell.Start(Reachable(Http), Reachable(Rpc), new RedisAddresses(Told(Resp), Told(RespCluster)));
         _starts = null;
-        var services = Services(invitee, served);
+        var services = Services(InviteeOf(_directory), served);
         _http!.Serve(served);
         _rpc!.Serve(services);
         _services.SetResult(services);
         _redis?.Serve(served);
     }
+
+    private Invitee InviteeOf(DataDirectory directory) =>
+        _invitee ?? new Invitee(_options.NodeId, directory.Incarnation, directory.ClusterId);
 
     /// <summary>Reads much data on a thread of its own, so that the few threads of the pool answer probes meanwhile.</summary>
     private static Task<T> AsideAsync<T>(Func<T> read) =>

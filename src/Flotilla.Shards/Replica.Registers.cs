@@ -184,6 +184,11 @@ public sealed partial class Replica
     private bool DriveEpochs(ClockReading clock)
     {
         _clock = clock;
+        if (_registers.IsOpen && _machine.Epochs.State.Kind == RegisterKind.Async)
+        {
+            Raft.EndCheck(); // This replica serves alone, and must not stop when another node starts.
+        }
+
         DivertReads(clock);
         var proposed = _epochs.Step(_machine, Raft, _registers, clock);
 

@@ -25,4 +25,28 @@ public sealed class SecondProcessTests
         Assert.Equal("v", await cluster[copy].Gateway.ReadSurelyAsync("k"));
         Assert.False(cluster[copy].Failed.IsCompleted);
     }
+
+    [Fact]
+    public async Task A_copy_does_not_replace_a_process_that_is_frozen()
+    {
+        await using var links = new CuttableLinks();
+        await using var cluster = await TestCluster.StartAsync(3, shards: 1, change: links.Through);
+        await Eventually.IsTrueAsync(() => cluster.Running.All(i => cluster[i].Gateway.View.Nodes.All(n => n.Alive)), "all are connected");
+        var copy = cluster.Copy(1);
+        cluster.Change(copy, static options => options with { Way = static (_, address) => address });
+        var thaw = new TaskCompletionSource();
+        links.Freeze(TestCluster.Id(1), thaw.Task);
+        await cluster.StartNodeAsync(copy);
+        await Eventually.IsTrueAsync(
+            () => cluster.Log.Lines.Any(static line => line.Text.Contains("may still run at", StringComparison.Ordinal)),
+            "the copy is told to wait");
+
+        // By then the streams of the frozen process are closed for their silence.
+        await Task.Delay(TimeSpan.FromSeconds(2), TestContext.Current.CancellationToken);
+        Assert.DoesNotContain(cluster[copy].Gateway.View.Nodes, static node => node.Alive && node.Node != TestCluster.Id(1));
+
+        thaw.SetResult();
+        await cluster[copy].Failed.WaitAsync(TimeSpan.FromSeconds(60), TestContext.Current.CancellationToken);
+        Assert.False(cluster[1].Failed.IsCompleted);
+    }
 }

@@ -20,6 +20,16 @@ internal sealed class SecondProcessException(string message) : HandshakeExceptio
     public const string Code = "second_process";
 }
 
+/// <summary>The other process runs, and will accept the stream later.</summary>
+internal sealed class NotYetException(string message) : HandshakeException(message)
+{
+    /// <summary>The stable code of this refusal.</summary>
+    public const string Code = NodeShell.NotYetCode;
+
+    /// <summary>Nothing is wrong, so no operator needs to know.</summary>
+    public bool IsRoutine { get; init; }
+}
+
 /// <summary>Exchanges the first frame in each direction, which names the process and its cluster.</summary>
 internal static class Handshake
 {
@@ -39,9 +49,13 @@ internal static class Handshake
 
         if (!await stream.WaitToReadAsync(cancellation))
         {
-            throw stream.Status is { FlotillaCode: SecondProcessException.Code, Message: { } reason }
-                ? new SecondProcessException(reason)
-                : new HandshakeException(stream.Status.Message ?? "it closed the stream without a word");
+            var reason = stream.Status.Message ?? "it closed the stream without a word";
+            throw stream.Status.FlotillaCode switch
+            {
+                SecondProcessException.Code => new SecondProcessException(reason),
+                NotYetException.Code => new NotYetException(reason),
+                _ => new HandshakeException(reason),
+            };
         }
 
         var remote = Read(stream, self);

@@ -1,4 +1,5 @@
 using Flotilla.Raft;
+using Flotilla.Raft.Identity;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Peers.Reports;
 
@@ -59,6 +60,11 @@ internal interface IPeerEvents
 
     /// <summary>A peer's stream has ended and its host refused a new connection, so its process is gone.</summary>
     void OnGone(NodeId peer);
+
+    /// <summary>There is news of whether a node's process runs. The reports about one node come in order.</summary>
+    void OnPresence(NodeId node, Presence presence)
+    {
+    }
 
     /// <summary>
     /// A peer refuses this process, because it is connected to another one with the same data directory. The message is for the operator.

@@ -9,7 +9,10 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
 {
     private const int MaxComplaints = 8;
 
+    private readonly Lock _gate = new();
     private volatile string[] _complaints = [];
+    private volatile Hello? _last;
+    private Presence _presence;
     private PeerSession? _session;
     private string? _address;
     private int _dialling;
@@ -39,6 +42,9 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     /// <summary>The open stream, or null.</summary>
     public PeerSession? Session => Volatile.Read(ref _session);
 
+    /// <summary>The process of the open stream, or of the last one; null before the first.</summary>
+    public Hello? Last => _last;
+
     /// <summary>The thumbprint of the own certificate with which the open stream began; null without TLS.</summary>
     public string? Shown { get; set; }
 
@@ -65,27 +71,71 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     /// <summary>Returns true the first time: the caller then becomes the dialler.</summary>
     public bool BeginDialling() => Interlocked.Exchange(ref _dialling, 1) == 0;
 
+    /// <summary>Passes on what was found out about the process. While a stream is open, it is present.</summary>
+    public void Report(Presence presence, IPeerEvents events)
+    {
+        lock (_gate)
+        {
+            // Each sign of life renews the time for which replicas wait.
+            if (presence == Presence.Present || (presence != _presence && Session is null))
+            {
+                events.OnPresence(peer, _presence = presence);
+            }
+        }
+    }
+
+    /// <summary>Returns true if the process was not found at the last attempt. The caller must then look for it, and report.</summary>
+    public bool BeginCall(IPeerEvents events)
+    {
+        lock (_gate)
+        {
+            var isMissing = _presence is Presence.Doubtful or Presence.Absent;
+            if (isMissing)
+            {
+                Report(Presence.Unknown, events);
+            }
+
+            return isMissing;
+        }
+    }
+
     /// <summary>
     /// Returns why a new stream may not replace the open one, or null if it may. A restarted process may. Another data directory
     /// may not while the first process lives. Otherwise the two would replace each other in turn, and neither could work.
     /// </summary>
     public string? Objection(Hello remote) => Objection(Session, remote);
 
-    /// <summary>Installs a new stream and closes the old one, unless there is an <see cref="Objection(Hello)"/>.</summary>
-    public string? Install(PeerSession session)
+    /// <summary>
+    /// Installs a new stream and closes the old one. If both sides have connected at once, both keep the same stream: the one that
+    /// <see cref="PeerSession.IsPreferred"/>. Returns false if that is the old one.
+    /// </summary>
+    /// <exception cref="HandshakeException">The old stream is that of another process.</exception>
+    public bool TryInstall(PeerSession session)
     {
         while (true)
         {
             var seen = Session;
             if (Objection(seen, session.Remote) is { } reason)
             {
-                return reason;
+                throw new HandshakeException(reason);
+            }
+
+            if (!isRouter && seen is { Ended.IsCompleted: false } && seen.Remote.Name.Judge(session.Remote.Name) == Newcomer.AskTheOther)
+            {
+                throw new NotYetException($"another process of node {peer} has just connected");
+            }
+
+            if (seen is { IsPreferred: true, Ended.IsCompleted: false } && !session.IsPreferred
+                && (seen.Remote.Name, seen.Remote.BootNumber) == (session.Remote.Name, session.Remote.BootNumber))
+            {
+                return false;
             }
 
             if (Interlocked.CompareExchange(ref _session, session, seen) == seen)
             {
+                _last = session.Remote;
                 seen?.Close();
-                return null;
+                return true;
             }
         }
     }

@@ -61,6 +61,9 @@ internal sealed partial class PeerSession
     /// <summary>The process at the other end.</summary>
     public Hello Remote { get; }
 
+    /// <summary>The process with the lower id has opened this stream.</summary>
+    public bool IsPreferred { get; init; }
+
     /// <summary>The other side's certificate was revoked since the stream began.</summary>
     public bool IsRevoked => _stream.Security is { IsTls: true, Identity: null };
 

@@ -1,5 +1,6 @@
 using Flotilla.Contracts;
 using Flotilla.Raft;
+using Flotilla.Raft.Identity;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Rpc;
 using Microsoft.Extensions.Logging;
@@ -22,7 +23,7 @@ internal sealed partial class PeerTransport
     private async Task DialAsync(PeerLink link, Hello self)
     {
         var isMyPart = self.IsRouter || self.Node.CompareTo(link.Peer) < 0;
-        var pauseMs = isMyPart ? 0 : _options.DialInsteadMs;
+        var pauseMs = 0;
         while (await PauseAsync(pauseMs))
         {
             if (link.Session is { } stands)
@@ -38,7 +39,11 @@ internal sealed partial class PeerTransport
             try
             {
                 var address = link.Address ?? throw new FormatException("its RPC address is not known yet");
-                if (!IsTaken(link.Occupant))
+                if (IsTaken(link.Occupant))
+                {
+                    Report(link, Presence.Doubtful);
+                }
+                else
                 {
                     await RunAsync(link, await OpenAsync(link, address, self));
                 }
@@ -47,7 +52,8 @@ internal sealed partial class PeerTransport
             {
                 // Try again after any exception, because without a dialler this peer would be cut off for good.
                 _refusal = e is HandshakeException ? e.Message : _refusal;
-                if (!_stop.IsCancellationRequested && link.Complain(e.Message))
+                Report(link, PresenceAfter(e));
+                if (!_stop.IsCancellationRequested && link.Session is null && link.Complain(e.Message))
                 {
                     _log.CannotReachPeer(link.Peer, link.Address ?? "?", e.Message.TrimEnd('.'));
                 }
@@ -122,8 +128,24 @@ internal sealed partial class PeerTransport
             $"node {session.Remote.Node} answers there, not node {link.Peer}: check the addresses in --initial-cluster or --join");
     }
 
-    /// <summary>Opens a stream to the process at an address.</summary>
+    /// <summary>Opens a stream to the process at an address, unless an earlier process of its data directory may run.</summary>
     private async Task<PeerSession> OpenAsync(NodeId expected, string address, Hello self)
+    {
+        var session = await ShakeHandsAsync(expected, address, self);
+        try
+        {
+            return await FindTwinAsync(session.Remote) is { } twin
+                ? throw new HandshakeException($"a copy of node {twin.Node} answers there, and the first process runs at {twin.Rpc}")
+                : session;
+        }
+        catch
+        {
+            await DropAsync(session);
+            throw;
+        }
+    }
+
+    private async Task<PeerSession> ShakeHandsAsync(NodeId expected, string address, Hello self)
     {
         ThrowIfCutOff();
         using var channel = new RpcChannel(
@@ -140,7 +162,10 @@ internal sealed partial class PeerTransport
                 throw new HandshakeException(reason);
             }
 
-            return new PeerSession(stream, remote, self.ClusterId, _options.MaxQueueBytes, _events, OnForward);
+            return new PeerSession(stream, remote, self.ClusterId, _options.MaxQueueBytes, _events, OnForward)
+            {
+                IsPreferred = self.Node.CompareTo(remote.Node) < 0,
+            };
         }
         catch (Exception e)
         {

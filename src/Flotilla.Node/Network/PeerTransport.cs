@@ -11,9 +11,9 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Network;
 
 /// <summary>
-/// Keeps one stream between each pair of processes. The node with the lower id connects; the other one connects only if no stream
-/// comes. Routers always connect themselves. Any process of this cluster is accepted. Messages of replicas are dropped if the peer
-/// has no stream. Thread-safe.
+/// Keeps one stream between each pair of processes. A process connects at once to each node that it learns of. When a stream ends, the
+/// node with the lower id connects again, and the other one only if no stream comes. Routers always connect themselves. Any process of
+/// this cluster is accepted. Messages of replicas are dropped if the peer has no stream. Thread-safe.
 /// </summary>
 internal sealed partial class PeerTransport : IAsyncDisposable
 {
@@ -97,6 +97,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
         if (!link.IsRouter && link.BeginDialling())
         {
             Own(Task.Run(() => DialAsync(link, self)));
+            Own(self.IsRouter ? Task.CompletedTask : CallAsync(link));
         }
     }
 
@@ -195,7 +196,10 @@ internal sealed partial class PeerTransport : IAsyncDisposable
         link.Address = remote.Rpc ?? link.Address;
         try
         {
-            await RunAsync(link, new PeerSession(stream, remote, self.ClusterId, _options.MaxQueueBytes, _events, OnForward));
+            await RunAsync(link, new PeerSession(stream, remote, self.ClusterId, _options.MaxQueueBytes, _events, OnForward)
+            {
+                IsPreferred = remote.Node.CompareTo(self.Node) < 0,
+            });
         }
         catch (HandshakeException e)
         {
@@ -211,14 +215,17 @@ internal sealed partial class PeerTransport : IAsyncDisposable
 
         RpcStatus Refuse(HandshakeException e)
         {
-            if (_refusals.IsDue(e.Message, NodeClock.Now))
+            if (e is not NotYetException { IsRoutine: true } && _refusals.IsDue(e.Message, NodeClock.Now))
             {
                 _log.RefusedPeer(stream.Target, e.Message);
             }
 
-            return e is SecondProcessException
-                ? RpcStatus.WithCode(RpcCode.FailedPrecondition, SecondProcessException.Code, e.Message)
-                : new RpcStatus(e is ImpostorException ? RpcCode.PermissionDenied : RpcCode.FailedPrecondition, e.Message);
+            return e switch
+            {
+                SecondProcessException => RpcStatus.WithCode(RpcCode.FailedPrecondition, SecondProcessException.Code, e.Message),
+                NotYetException => RpcStatus.WithCode(RpcCode.Unavailable, NotYetException.Code, e.Message),
+                _ => new RpcStatus(e is ImpostorException ? RpcCode.PermissionDenied : RpcCode.FailedPrecondition, e.Message),
+            };
         }
     }
 
@@ -259,17 +266,22 @@ internal sealed partial class PeerTransport : IAsyncDisposable
                 : new HandshakeException($"it calls itself {remote.Node}, which is this node's own id: two processes may not share one");
         }
 
-        if (Objection(self, remote) is { } reason)
+        if (Objection(remote) is { } reason)
         {
             throw new HandshakeException(reason);
         }
 
-        if (!remote.IsRouter
-            && LinkOf(remote.Node)?.Session is { } stands
-            && stands.Remote.Name.Judge(remote.Name) == Newcomer.AskTheOther
-            && await stands.AnswersAsync(_options.TwinPatience))
+        // The other node has connected although this one should, and a stream is open. If the new stream replaced it, requests
+        // would be cut off. A restarted process needs a new stream.
+        if (!remote.IsRouter && self.Node.CompareTo(remote.Node) < 0 && LinkOf(remote.Node)?.Session is { } stands
+            && stands.Remote.Name == remote.Name && stands.Remote.BootNumber == remote.BootNumber)
         {
-            throw IsSecond(stands.Remote);
+            throw new NotYetException($"a stream with node {remote.Node} stands already") { IsRoutine = true };
+        }
+
+        if (await FindTwinAsync(remote) is { } twin)
+        {
+            throw IsSecond(twin);
         }
 
         HandshakeException IsSecond(Hello first) => new SecondProcessException(
@@ -292,7 +304,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
         ? $"{(remote.IsRouter ? "router" : "node")} {remote.Node} {objection}"
         : null;
 
-    private string? Objection(Hello self, Hello remote)
+    private string? Objection(Hello remote)
     {
         if (Unfit(remote) is { } reason)
         {
@@ -305,13 +317,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
                 + "its streams would take the place of that node's";
         }
 
-        // The other node has connected although this one should, and a stream is open. If the new stream replaced it, requests
-        // would be cut off. A restarted process needs a new stream.
-        var link = LinkOf(remote.Node);
-        return !remote.IsRouter && self.Node.CompareTo(remote.Node) < 0 && link?.Session is { } stands
-            && stands.Remote.Name == remote.Name && stands.Remote.BootNumber == remote.BootNumber
-            ? $"a stream with node {remote.Node} stands already"
-            : link?.Objection(remote);
+        return LinkOf(remote.Node)?.Objection(remote);
     }
 
     private PeerLink LinkTo(NodeId peer, bool isRouter)
@@ -349,16 +355,33 @@ internal sealed partial class PeerTransport : IAsyncDisposable
     }
 
     /// <summary>Runs a session until it ends, then finds out whether the peer's process is gone.</summary>
-    /// <exception cref="HandshakeException">Meanwhile a process with another data directory has connected under the peer's
-    /// name.</exception>
+    /// <exception cref="HandshakeException">Meanwhile another process has connected under the peer's name.</exception>
     private async Task RunAsync(PeerLink link, PeerSession session)
     {
         await Task.Yield(); // The Hello has arrived on a loop, and the greeting waits for locks.
-        if (link.Install(session) is { } reason)
+        var isInstalled = false;
+        try
         {
-            session.Close();
-            await session.RunAsync();
-            throw new HandshakeException(reason);
+            isInstalled = link.TryInstall(session);
+        }
+        finally
+        {
+            if (!isInstalled)
+            {
+                await DropAsync(session);
+            }
+        }
+
+        if (!isInstalled)
+        {
+            return;
+        }
+
+        if (!link.IsRouter && !(await _started.Task).IsRouter)
+        {
+            // Before the first message of this stream is read.
+            link.Report(Presence.Present, _events);
+            CallAgain();
         }
 
         link.ForgetComplaints();
@@ -384,6 +407,12 @@ internal sealed partial class PeerTransport : IAsyncDisposable
         }
     }
 
+    private static async Task DropAsync(PeerSession session)
+    {
+        session.Close();
+        await session.RunAsync();
+    }
+
     /// <summary>
     /// Detects that a peer's process is gone, so that its shards can elect a new leader at once. The kernel closes the sockets of a
     /// dying process one after the other, and the listener may close last. So this makes a few probes in quick succession.
@@ -403,6 +432,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
                 {
                     _log.PeerGone(link.Peer);
                     _events.OnGone(link.Peer);
+                    Report(link, Presence.Absent);
                     return;
                 }
 

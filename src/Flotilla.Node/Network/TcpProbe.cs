@@ -1,11 +1,15 @@
 using System.Net.Sockets;
 using Flotilla.Contracts;
+using Flotilla.Raft.Identity;
 
 namespace Flotilla.Node.Network;
 
 /// <summary>A bare connect, to tell a process that is gone from one that is only slow.</summary>
 internal static class TcpProbe
 {
+    /// <summary>The kernel repeats a lost packet only after a second. So a silent machine gets this many connects.</summary>
+    private const int Attempts = 3;
+
     private static readonly TimeSpan Patience = TimeSpan.FromMilliseconds(500);
 
     /// <summary>True if the host answered that nobody listens there.</summary>
@@ -28,6 +32,57 @@ internal static class TcpProbe
         catch (OperationCanceledException)
         {
             return false;
+        }
+    }
+
+    /// <summary>
+    /// Whether a process listens at an address. The two kernels decide that, so an overload of either process changes nothing. Never
+    /// throws.
+    /// </summary>
+    /// <param name="address">Its RPC address.</param>
+    /// <param name="patience">How long its machine may be silent, from the first packet on.</param>
+    public static Task<Presence> CallAsync(string address, TimeSpan patience) => !HostPort.TryParse(address, out var target, out _)
+        ? Task.FromResult(Presence.Doubtful)
+        : CallAsync(target, patience);
+
+    private static async Task<Presence> CallAsync(HostPort target, TimeSpan patience)
+    {
+        var attempts = new List<Task<Presence?>>();
+        for (var left = Attempts; left > 0 && !attempts.Exists(static attempt => attempt.IsCompleted); left--)
+        {
+            var limit = patience * left / Attempts;
+            attempts.Add(Task.Factory.StartNew(
+                () => Connect(target, limit), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default));
+            await Task.WhenAny([.. attempts, Task.Delay(patience / Attempts)]);
+        }
+
+        await foreach (var attempt in Task.WhenEach(attempts))
+        {
+            if (await attempt is { } presence)
+            {
+                return presence;
+            }
+        }
+
+        return Presence.Absent;
+    }
+
+    /// <summary>Null for silence. A thread waits, since a timer could expire while the answer waits for a thread of the pool.</summary>
+    private static Presence? Connect(HostPort target, TimeSpan patience)
+    {
+        try
+        {
+            Dial.Connect(target, patience).Dispose();
+            return Presence.Present;
+        }
+        catch (Exception e)
+        {
+            return (e as SocketException)?.SocketErrorCode switch
+            {
+                SocketError.ConnectionRefused => Presence.Absent,
+                SocketError.TimedOut => null,
+                _ => Presence.Doubtful,
+            };
         }
     }
 }

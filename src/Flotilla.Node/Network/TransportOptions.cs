@@ -32,10 +32,13 @@ internal sealed record TransportOptions
     public int MaxBackoffMs { get; init; } = 1000;
 
     /// <summary>
-    /// How long a connected process has to answer a ping when another one with the same data directory connects. Well below
-    /// <see cref="OpenTimeout"/>, within which the other process also needs its answer. Default 500 ms.
+    /// How long one attempt waits for a process whose port accepts connections. Without an answer it counts as running. Twice this is
+    /// below <see cref="OpenTimeout"/>, within which a second process with the same data directory needs its answer. Default 2 s.
     /// </summary>
-    public TimeSpan TwinPatience { get; init; } = TimeSpan.FromMilliseconds(500);
+    public TimeSpan AnswerPatience { get; init; } = TimeSpan.FromSeconds(2);
+
+    /// <summary>A machine that does not answer a connect within this time counts as down. Default 600 ms.</summary>
+    public TimeSpan CallPatience { get; init; } = TimeSpan.FromMilliseconds(new RaftOptions().ListenMs);
 
     /// <summary>
     /// How long to wait for the answer to a forwarded request after another node has become leader. An old leader that is alive
@@ -50,8 +53,8 @@ internal sealed record TransportOptions
     public double AnswerGraceMs { get; init; } = 100;
 
     /// <summary>
-    /// Of two nodes, the one with the lower id connects. The other one connects if there is no stream after this time. It may be
-    /// the only one that knows the address, if it has just joined or moved. Default 1 s.
+    /// When the stream of two nodes ends, the one with the lower id connects again. The other one connects if there is no stream after
+    /// this time. It may be the only one that knows the address. Default 1 s.
     /// </summary>
     public int DialInsteadMs { get; init; } = 1000;
 

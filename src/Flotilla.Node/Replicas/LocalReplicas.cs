@@ -6,6 +6,7 @@ using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
+using Flotilla.Raft.Identity;
 using Flotilla.Raft.Membership;
 using Flotilla.Raft.Quiet;
 using Flotilla.Shards.Moves;
@@ -128,6 +129,11 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         _disk.Start(Handover.Begin, _wal.PrepareSpare, () => _state.Wal.IsHalfWritten, _state.Obstacles, _fail);
         _wal.Start(_network.Send, new WalRelief(LetGo, Host.AskForCheckpoint, () => _snapshots.IsWriting, _snapshots.Write));
         _snapshots.Start();
+        foreach (var node in _cluster.Nodes.Keys)
+        {
+            NotePresence(node, Presence.Unknown); // No time counts against a node before the network has called it.
+        }
+
         foreach (var loop in Host.Loops)
         {
             loop.Start();
@@ -183,6 +189,28 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
 
     /// <summary>A node's process is gone.</summary>
     public void Miss(NodeId node) => PostToAll(LoopInput.ForPeerGone(node));
+
+    /// <summary>There is news of whether a node's process runs. It matters to replicas that check for a rollback.</summary>
+    public void NotePresence(NodeId node, Presence presence)
+    {
+        foreach (var hosted in Host.Replicas.Where(static hosted => !hosted.View.IsChecked))
+        {
+            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, clock) => replica.Raft.NotePresence(node, presence, clock.Now)));
+        }
+    }
+
+    /// <summary>A Raft message has arrived. A node that checks for a rollback is told if there is no replica to answer it.</summary>
+    public void Receive(Hello from, in PeerEnvelope envelope)
+    {
+        if (envelope.Message is EmptyRequest && Host.Of(envelope.Group) is null)
+        {
+            _network.Send([new OutboundMessage(from.Node, envelope.Group, new NotMember(Term.Zero, LogIndex.Zero))]);
+        }
+        else
+        {
+            Host.Receive(from, envelope);
+        }
+    }
 
     long ILoopHost.MemoryFor(HostedReplica hosted) => Memory.RoomFor(hosted);
 

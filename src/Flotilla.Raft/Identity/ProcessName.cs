@@ -8,7 +8,7 @@ public enum Newcomer
 
     /// <summary>
     /// The host now asks the old process a question. The new process is refused if the old one answers, and replaces it
-    /// otherwise.
+    /// once the old one is gone.
     /// </summary>
     AskTheOther = 1,
 
@@ -24,14 +24,15 @@ public enum Newcomer
 /// Neither the lock file nor the boot number detects this: a copy raises the boot number as a restart does.</para>
 /// <para>Invariants:</para>
 /// <para>1. <b>Each peer talks to one process per data directory.</b> Votes and acknowledgements travel only on streams, and a
-/// peer has one stream with a node. A new process gets the stream only if the old one does not answer.</para>
+/// peer has one stream with a node. A new process gets the stream only if the old one is gone.</para>
 /// <para>2. <b>A live process is not replaced, and a dead one blocks nobody.</b> Messages of a dead process may still lie in a
 /// buffer. So only the answer to a question proves that the old process lives, if the question was asked after the new process
-/// connected. A dead process delays the new one by the timeout of this question, or not at all if its connection has
-/// closed.</para>
+/// connected. Silence does not prove that it is dead. The new process waits until the old stream has ended, and until the old address
+/// refuses connections, is unreachable, or belongs to another process.</para>
 /// <para>3. <b>A refused process stops.</b> If two peers each know a different copy, each copy is refused by one of them, and
 /// both stop. The node has then lost its vote, but the cluster loses no acknowledged write.</para>
-/// <para>Not covered: the moment before a copy connects to the peer that refuses it.</para>
+/// <para>Not covered: the moment before a copy connects to the peer that refuses it, and a first process that is cut off from
+/// that peer.</para>
 /// </remarks>
 public readonly record struct ProcessName(Incarnation Incarnation, ulong Process)
 {

@@ -8,9 +8,9 @@ using Flotilla.Topology;
 namespace Flotilla.Server.Http;
 
 /// <summary>
-/// Checks whether the process can serve. On a node, each replica must be admitted and know a leader. On a router, and on a node
-/// without replicas, the topology and a leader of each shard must be known. A node with a warning, such as a nearly full disk, is
-/// ready, because it still serves reads and forwards writes.
+/// Checks whether the process can serve. On a node, each replica must be admitted, be checked for a rollback, and know a leader. On a
+/// router, and on a node without replicas, the topology and a leader of each shard must be known. A node with a warning, such as a nearly
+/// full disk, is ready, because it still serves reads and forwards writes.
 /// </summary>
 /// <remarks>
 /// All checks must pass once. Afterwards a shard without a leader is only a warning. Otherwise every node would fail the probe,
@@ -93,6 +93,15 @@ internal static class Readiness
             {
                 var isUsable = !replica.IsRolledBack && !replica.MembershipIsTaken;
                 Say(replica.Admitted, $"shard-{replica.Shard}-admitted", NotAdmitted(replica, view.Node), wasReady && isUsable);
+                if (replica.AwaitedWitnesses is { Count: > 0 } witnesses)
+                {
+                    Say(
+                        false, $"shard-{replica.Shard}-checked",
+                        $"waiting for node {string.Join(", ", witnesses)} to confirm that this data directory is up to date. "
+                        + "A node that starts answers once it has read its data; stop it if it hangs",
+                        wasReady);
+                }
+
                 Say(!replica.Leader.IsNone, $"shard-{replica.Shard}-leader", "no leader known", wasReady);
             }
         }

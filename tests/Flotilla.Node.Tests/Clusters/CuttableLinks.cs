@@ -9,6 +9,7 @@ internal sealed class CuttableLinks : IAsyncDisposable
     private readonly Lock _gate = new();
     private readonly Dictionary<(NodeId From, NodeId To), CuttingProxy> _proxies = [];
     private readonly HashSet<(NodeId From, NodeId To)> _cut = [];
+    private (NodeId Node, Task Thawed) _frozen = (default, Task.CompletedTask);
 
     /// <summary>Makes a node connect to the others through these links.</summary>
     public NodeOptions Through(NodeOptions options) => options with { Way = (peer, address) => Way(options.NodeId, peer, address) };
@@ -18,6 +19,19 @@ internal sealed class CuttableLinks : IAsyncDisposable
 
     /// <summary>Lets two nodes connect again.</summary>
     public void Mend(NodeId one, NodeId other) => Set(one, other, isCut: false);
+
+    /// <summary>Holds back all that a node sends and receives, until <paramref name="thawed"/> completes.</summary>
+    public void Freeze(NodeId node, Task thawed)
+    {
+        lock (_gate)
+        {
+            _frozen = (node, thawed);
+            foreach (var (_, proxy) in _proxies.Where(link => link.Key.From == node || link.Key.To == node))
+            {
+                proxy.Thawed = thawed;
+            }
+        }
+    }
 
     public async ValueTask DisposeAsync()
     {
@@ -34,6 +48,7 @@ internal sealed class CuttableLinks : IAsyncDisposable
             if (!_proxies.TryGetValue((from, to), out var proxy))
             {
                 _proxies.Add((from, to), proxy = new CuttingProxy(IPEndPoint.Parse(address)) { IsClosed = _cut.Contains((from, to)) });
+                proxy.Thawed = from == _frozen.Node || to == _frozen.Node ? _frozen.Thawed : Task.CompletedTask;
             }
 
             return proxy.Address;

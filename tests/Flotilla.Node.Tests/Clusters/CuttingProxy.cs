@@ -13,6 +13,7 @@ internal sealed class CuttingProxy : IAsyncDisposable
     private readonly CancellationTokenSource _stop = new();
     private readonly Task _accepting;
     private volatile bool _isClosed;
+    private volatile Task _thawed = Task.CompletedTask;
 
     public CuttingProxy(IPEndPoint target)
     {
@@ -29,6 +30,13 @@ internal sealed class CuttingProxy : IAsyncDisposable
     {
         get => _isClosed;
         set => _isClosed = value;
+    }
+
+    /// <summary>Until this completes, connections are accepted and nothing is forwarded, as if the other process were frozen.</summary>
+    public Task Thawed
+    {
+        get => _thawed;
+        set => _thawed = value;
     }
 
     /// <summary>Ends every connection. Bytes under way are lost, in both directions.</summary>
@@ -95,20 +103,21 @@ internal sealed class CuttingProxy : IAsyncDisposable
         _open.TryRemove(far, out _);
     }
 
-    private static async Task PumpAsync(Socket from, Socket to)
+    private async Task PumpAsync(Socket from, Socket to)
     {
         var buffer = new byte[64 << 10];
         try
         {
             while (await from.ReceiveAsync(buffer, SocketFlags.None) is > 0 and var count)
             {
+                await _thawed.WaitAsync(_stop.Token);
                 for (var rest = buffer.AsMemory(0, count); !rest.IsEmpty;)
                 {
                     rest = rest[await to.SendAsync(rest, SocketFlags.None)..];
                 }
             }
         }
-        catch (Exception e) when (e is SocketException or ObjectDisposedException)
+        catch (Exception e) when (e is SocketException or ObjectDisposedException or OperationCanceledException)
         {
             // The connection was cut.
         }

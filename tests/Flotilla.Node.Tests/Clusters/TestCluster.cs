@@ -91,6 +91,24 @@ internal sealed class TestCluster : IAsyncDisposable
     public async Task StartNodeAsync(int node, Func<IDisk, IDisk>? wrapDisk = null) =>
         _hosts[node] = await NodeHost.StartAsync(_options[node], Log, wrapDisk, TestContext.Current.CancellationToken);
 
+    /// <summary>Begins to start a node, which stays at reading its log. The returned function lets it finish its start.</summary>
+    public async Task<Func<Task>> BeginStartAsync(int node)
+    {
+        TrickyDisk? disk = null;
+        var starting = StartNodeAsync(node, inner =>
+        {
+            var held = new TrickyDisk(inner);
+            held.HoldSyncs();
+            return disk = held;
+        });
+        await Eventually.IsTrueAsync(() => disk is not null, "it reads its log");
+        return () =>
+        {
+            disk!.ReleaseSyncs();
+            return starting;
+        };
+    }
+
     /// <summary>Makes another node that joins the cluster through a running one. Returns its index; it does not run yet.</summary>
     public int Add(int? contact, Func<NodeOptions, NodeOptions>? change = null)
     {

@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using Flotilla.Raft.Identity;
 using Flotilla.Raft.Membership;
 using Flotilla.Raft.Quiet;
 using Flotilla.Testing;
@@ -157,6 +158,10 @@ internal sealed class ScenarioWorld : StoryWorld
                 break;
             case "gone":
                 At(words[1]).Raft!.PeerGone(new NodeId(words[2]), At(words[1]).Now);
+                At(words[1]).Pump();
+                break;
+            case "finds":
+                At(words[1]).Raft!.NotePresence(new NodeId(words[2]), Enum.Parse<Presence>(words[3], ignoreCase: true), At(words[1]).Now);
                 At(words[1]).Pump();
                 break;
             case "heard":

@@ -1,3 +1,4 @@
+using Flotilla.Raft.Identity;
 using Flotilla.Shards.Epochs;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology.Descriptors;
@@ -63,18 +64,56 @@ public sealed class RolledBackRegistersTests
         Assert.InRange(fleet.Now.MsSince(began), 600, 650);
     }
 
-    [Fact]
-    public void The_wait_counts_from_when_the_node_can_send()
+    [Theory, InlineData(Presence.Unknown), InlineData(Presence.Present)]
+    public void A_witness_that_may_run_is_awaited(Presence presence)
     {
-        var (fleet, witness, victim, _) = Open(ShardMode.Async);
+        var (fleet, witness, victim, other) = Open(ShardMode.Async);
         WriteAndRollBack(fleet, witness, victim, victim.Registers.Copy());
         Fleet.Isolate(victim);
         fleet.Start(victim);
-        victim.Replica!.Raft.BeginListening(fleet.Now.PlusMs(1000));
+        victim.Replica!.Raft.NotePresence(witness.Id, presence, fleet.Now);
+        victim.Replica.Raft.NotePresence(other.Id, Presence.Absent, fleet.Now);
         var write = fleet.Execute(victim, Command.Put(B("new"), B("v")));
-        fleet.Run(1000);
+        fleet.Run(3000);
         Fleet.Rejoin(victim);
         Assert.Equal(ResultCode.NotLeader, fleet.Result(write).Code);
+    }
+
+    [Theory, InlineData(Presence.Absent, 0), InlineData(Presence.Doubtful, 600), InlineData(Presence.Present, 10_000)]
+    public void The_wait_for_a_voter_that_never_answers_ends_by_what_is_known_of_it(Presence presence, int ms)
+    {
+        var (fleet, _, restarted, dead) = Open(ShardMode.Quorum);
+        Fleet.Kill(dead);
+        Fleet.Kill(restarted);
+        fleet.Start(restarted);
+        restarted.Replica!.Raft.NotePresence(dead.Id, Presence.Unknown, fleet.Now);
+        fleet.Run(2000);
+        restarted.Replica.Raft.NotePresence(dead.Id, presence, fleet.Now);
+        var began = fleet.Now;
+        fleet.Until(() => !restarted.Replica.Raft.IsListening);
+        Assert.InRange(fleet.Now.MsSince(began), ms - 50, ms + 50);
+    }
+
+    [Fact]
+    public void A_pause_of_the_process_does_not_count_against_a_voter()
+    {
+        var (fleet, _, restarted, dead) = Open(ShardMode.Quorum);
+        Fleet.Kill(dead);
+        Fleet.Kill(restarted);
+        fleet.Start(restarted);
+        restarted.Replica!.Raft.Tick(fleet.Now.PlusMs(60_000));
+        Assert.Contains(dead.Id, restarted.Replica.Raft.AwaitedWitnesses);
+    }
+
+    [Fact]
+    public void A_replica_that_serves_alone_goes_on_when_another_node_starts()
+    {
+        var (fleet, leader, restarted, _) = Open(ShardMode.Async);
+        Array.ForEach(fleet.Nodes, Fleet.Kill);
+        fleet.Start(restarted);
+        Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(restarted, Command.Put(B("k"), B("v")))).Code);
+        restarted.Replica!.Raft.NotePresence(leader.Id, Presence.Present, fleet.Now);
+        Assert.True(restarted.Replica.ServesByRegisters);
     }
 
     private static void WriteAndRollBack(Fleet fleet, FleetNode witness, FleetNode victim, RegisterDiskOf image)

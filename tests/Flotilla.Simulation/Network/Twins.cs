@@ -67,6 +67,11 @@ public sealed class Twins(World world, SimulatedNode first, SimulatedNode second
                 return;
             }
 
+            if (!answered && stands.Up && !world.Network.IsCut(peer.Number, stands.Number))
+            {
+                return; // Its port accepts connections, so the newcomer has to ask again.
+            }
+
             world.Count(answered ? "second process refused" : "second process let in");
             if (answered)
             {

@@ -247,6 +247,8 @@ internal sealed partial class HostedReplica : ILocalReplica
             UnaffordableBytes = Replica.Unaffordable?.Bytes ?? 0,
             IsRolledBack = raft.IsRolledBack,
             Rollback = raft.Rollback,
+            IsChecked = raft.IsChecked,
+            AwaitedWitnesses = raft.AwaitedWitnesses,
             Epoch = Replica.Epoch is { Phase: not EpochPhase.Closed } epoch ? epoch : null,
         };
     }

@@ -92,9 +92,6 @@ internal sealed partial class ShardLoop : ILoopWork
         _isStarted = true;
         _loop.Post(() =>
         {
-            // The node may have taken long to start since it made the replicas.
-            _replicas.ForEach(static hosted => hosted.Replica.Raft.BeginListening(NodeClock.Now));
-
             // A replica may have work before any input: apply entries from its disk, or ask which members are empty.
             _replicas.ForEach(_touch);
             _loop.Work = this;

@@ -1,0 +1,157 @@
+using Flotilla.Raft;
+using Flotilla.Raft.Identity;
+using Flotilla.Wire.Peers;
+using Flotilla.Wire.Rpc;
+
+namespace Flotilla.Node.Network;
+
+/// <content>
+/// Finds out whether the process of a node runs. A decision that may lose data must not take a slow process for a dead one. So it asks
+/// the node's port, and does not go by <see cref="IsAlive"/>.
+/// </content>
+internal sealed partial class PeerTransport
+{
+    private const int DoubtfulAttempts = 3;
+
+    /// <summary>
+    /// Whether a process of a node runs and could answer, although it may be starting, overloaded or frozen. False if its machine refuses
+    /// the connection or is silent, or if another process answers there.
+    /// </summary>
+    public async Task<bool> MayRunAsync(NodeId node) =>
+        LinkOf(node) is { } link
+        && (link.Session is not null
+            || (link.Address is { } address && await MayRunAtAsync(node, address, hello => hello.Node == node))
+            || link.Session is not null);
+
+    private async Task<bool> MayRunAtAsync(NodeId node, string address, Func<Hello, bool> isMeant)
+    {
+        if (Links.Any(other => other.Peer != node && other.Session?.Remote.Rpc == address)
+            || await KnockAsync(node, address) != Presence.Present)
+        {
+            return false;
+        }
+
+        var asking = AskAsync();
+        Own(asking);
+        await ((Task)asking).WaitAsync(_options.AnswerPatience).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return !asking.IsCompleted || await asking;
+
+        // A proxy without a process behind it closes every connection. A process that wakes up may close one.
+        async Task<bool> AskAsync()
+        {
+            for (var left = DoubtfulAttempts; ;)
+            {
+                try
+                {
+                    var session = await ShakeHandsAsync(node, address, await _started.Task);
+                    if (isMeant(session.Remote))
+                    {
+                        Welcome(session, address);
+                        return true;
+                    }
+
+                    await DropAsync(session);
+                    return false;
+                }
+                catch (Exception e)
+                {
+                    var presence = PresenceAfter(e);
+                    if (presence != Presence.Doubtful || --left == 0 || !await PauseAsync(_options.MinBackoffMs))
+                    {
+                        return presence is Presence.Present or null;
+                    }
+                }
+            }
+        }
+    }
+
+    private Task<Presence> KnockAsync(NodeId node, string address) => _options.IsCutOff()
+        ? Task.FromResult(Presence.Absent)
+        : TcpProbe.CallAsync(_options.Way(node, address), _options.CallPatience);
+
+    /// <summary>Where a node may be: at the address that it has told last, or at one from this start's flags.</summary>
+    private string[] PlacesOf(PeerLink link) =>
+    [
+        .. _options.Contacts.Where(contact => contact.Node == link.Peer).Select(static contact => contact.Address)
+            .Append(link.Address).OfType<string>().Distinct(StringComparer.Ordinal)
+    ];
+
+    /// <summary>Reports whether a node's port accepts connections, for the replicas that wait for its answer.</summary>
+    private async Task CallAsync(PeerLink link)
+    {
+        var found = await Task.WhenAll(PlacesOf(link).Select(address => KnockAsync(link.Peer, address)));
+        link.Report(
+            found.Contains(Presence.Present) ? Presence.Present
+                : found.Length == 0 || found.Contains(Presence.Doubtful) ? Presence.Doubtful
+                : Presence.Absent,
+            _events);
+    }
+
+    /// <summary>
+    /// A stream has opened, so a replica here may soon find a majority. Nodes that were not found may have started or become reachable too.
+    /// </summary>
+    private void CallAgain()
+    {
+        foreach (var link in Links.Where(static link => link.IsDialled))
+        {
+            if (link.BeginCall(_events))
+            {
+                Own(CallAsync(link));
+            }
+        }
+    }
+
+    /// <summary>Reports a failed attempt to open a stream. It proves nothing about a node that may be at another address.</summary>
+    private void Report(PeerLink link, Presence? presence)
+    {
+        if (presence is { } found && (found == Presence.Present || PlacesOf(link).Length <= 1))
+        {
+            link.Report(found, _events);
+        }
+    }
+
+    /// <summary>What a failed attempt to open a stream says of the process. Null if the attempt has timed out after the connect.</summary>
+    private static Presence? PresenceAfter(Exception failure) => failure switch
+    {
+        NotYetException or RpcException { Status.FlotillaCode: NotYetException.Code } => Presence.Present,
+        RpcException { Failure: RpcFailure.Refused } => Presence.Absent,
+        RpcException { Failure: RpcFailure.TimedOut } or OperationCanceledException => null,
+        _ => Presence.Doubtful,
+    };
+
+    /// <summary>
+    /// Lets a new process of a data directory in only once the earlier one is gone (<see cref="ProcessName"/>). Returns the earlier one if
+    /// it has answered, and null if there is none.
+    /// </summary>
+    /// <exception cref="NotYetException">The earlier process is neither gone, nor does it answer.</exception>
+    private async Task<Hello?> FindTwinAsync(Hello remote)
+    {
+        if (remote.IsRouter || LinkOf(remote.Node) is not { Last: { } first } link || first.Name.Judge(remote.Name) != Newcomer.AskTheOther)
+        {
+            return null;
+        }
+
+        if (link.Session is { } stands && stands.Remote.Name == first.Name)
+        {
+            if (await stands.AnswersAsync(_options.AnswerPatience))
+            {
+                return first;
+            }
+
+            if (!stands.Ended.IsCompleted)
+            {
+                throw NotYet();
+            }
+        }
+
+        // Two processes can't listen at one address.
+        return first.Rpc is { } address && address != remote.Rpc
+            && await MayRunAtAsync(first.Node, address, hello => hello.Name == first.Name)
+                ? throw NotYet()
+                : null;
+
+        NotYetException NotYet() => new(
+            $"an earlier process of node {remote.Node} may still run at {first.Rpc}, with the same data directory. "
+            + "The new one is let in once that one is gone: stop it if it hangs");
+    }
+}

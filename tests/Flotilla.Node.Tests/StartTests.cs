@@ -69,6 +69,24 @@ public sealed class StartTests
     }
 
     [Fact]
+    public async Task No_second_cluster_begins_while_a_peer_reads_its_data()
+    {
+        await using var cluster = await TestCluster.StartAsync(1, shards: 1);
+        await cluster.KillAsync(0);
+        var finishStart = await cluster.BeginStartAsync(0);
+        var first = new SingleShard(SingleShard.First, 1, [cluster.OptionsOf(0).Http]);
+        var requester = Operations.Joining.JoinRequester.Of(cluster.OptionsOf(0) with { Single = first })!;
+        requester.CertaintyPatience = TimeSpan.Zero;
+        var stop = TestContext.Current.CancellationToken;
+        await Eventually.IsTrueAsync(async () => (await requester.TryAsync(first.Name, new(1), stop)).WillAnswer, "it says that it starts");
+        var asking = requester.AskOnceAsync(first.Name, new(1), stop);
+        await Task.Delay(TimeToRefuse, stop);
+        Assert.False(asking.IsCompleted);
+        await finishStart();
+        await asking;
+    }
+
+    [Fact]
     public async Task A_shard_can_be_added_at_once_at_and_to_a_node_that_has_just_joined()
     {
         await using var cluster = await TestCluster.StartAsync(1, shards: 1);

@@ -18,7 +18,11 @@ namespace Flotilla.Node.Operations.Joining;
 /// <param name="Reason">Without an answer: what each node said.</param>
 /// <param name="IsCertain">Without an answer: each node belongs to no cluster, or refused the connection. False if one may run
 /// and did not answer in time.</param>
-public sealed record JoinAttempt(JoinAnswer? Cluster, string Reason, bool IsCertain);
+public sealed record JoinAttempt(JoinAnswer? Cluster, string Reason, bool IsCertain)
+{
+    /// <summary>Without an answer: a node says that it starts, so it will answer.</summary>
+    public bool WillAnswer { get; init; }
+}
 
 /// <summary>
 /// Asks other nodes for their cluster, on a new node: the node of <c>--join</c>, by its RPC address, or the nodes of
@@ -26,10 +30,10 @@ public sealed record JoinAttempt(JoinAnswer? Cluster, string Reason, bool IsCert
 /// </summary>
 public sealed class JoinRequester
 {
+    private const string Starts = "it starts";
     private const int MinPauseMs = 100;
     private const int MaxPauseMs = 2000;
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(2);
-    private static readonly TimeSpan CertaintyPatience = TimeSpan.FromSeconds(10);
 
     private readonly HostPort? _rpc;
     private readonly IReadOnlyList<HostPort> _http;
@@ -45,6 +49,9 @@ public sealed class JoinRequester
 
     /// <summary>The addresses, as the operator gave them.</summary>
     public string Names => _rpc is { } rpc ? rpc.ToString() : string.Join(", ", _http);
+
+    /// <summary>How long <see cref="AskOnceAsync"/> asks a silent node.</summary>
+    internal TimeSpan CertaintyPatience { get; set; } = TimeSpan.FromSeconds(10);
 
     /// <summary>The flag that names the nodes.</summary>
     public string Flag => _rpc is null ? "--peer-shards" : "--join";
@@ -93,7 +100,7 @@ public sealed class JoinRequester
 
     /// <summary>
     /// Asks whether there is a cluster already, before this node begins one. Returns null once every node has said no or is not
-    /// running. A node that runs but does not answer is asked again for ten seconds.
+    /// running. It waits for a node that starts, however long that takes. A silent one is asked again for ten seconds.
     /// </summary>
     /// <param name="self">This node.</param>
     /// <param name="incarnation">Its data directory.</param>
@@ -104,7 +111,11 @@ public sealed class JoinRequester
         while (true)
         {
             var attempt = await TryAsync(self, incarnation, cancellation);
-            if (attempt.Cluster is not null || attempt.IsCertain || NodeClock.Now >= deadline)
+            if (attempt.WillAnswer)
+            {
+                deadline = NodeClock.Now.PlusMs(CertaintyPatience.TotalMilliseconds);
+            }
+            else if (attempt.Cluster is not null || attempt.IsCertain || NodeClock.Now >= deadline)
             {
                 return attempt.Cluster;
             }
@@ -124,10 +135,10 @@ public sealed class JoinRequester
             return await AskRpcAsync(contact, self, incarnation, _credentials, cancellation, _token);
         }
 
-        var (reasons, isCertain) = (new List<string>(), true);
+        var (reasons, isCertain, willAnswer) = (new List<string>(), true, false);
         foreach (var peer in _http)
         {
-            var (rpc, reason, isSure) = await FindAsync(peer, cancellation);
+            var (rpc, reason, isSure) = await FindAsync(peer, self, cancellation);
             var attempt = rpc is { } at
                 ? await AskRpcAsync(at, self, incarnation, _credentials, cancellation)
                 : new JoinAttempt(null, reason, isSure);
@@ -138,9 +149,10 @@ public sealed class JoinRequester
 
             reasons.Add($"{peer}: {attempt.Reason}");
             isCertain &= attempt.IsCertain;
+            willAnswer |= reason == Starts;
         }
 
-        return new JoinAttempt(null, string.Join("; ", reasons), isCertain);
+        return new JoinAttempt(null, string.Join("; ", reasons), isCertain) { WillAnswer = willAnswer };
     }
 
     /// <summary>Asks the node at an RPC address once. Throws only if it is cancelled.</summary>
@@ -172,7 +184,7 @@ public sealed class JoinRequester
     }
 
     /// <summary>The RPC address of the node at an HTTP address, if that node belongs to a cluster.</summary>
-    private async Task<(HostPort? Rpc, string Reason, bool IsCertain)> FindAsync(HostPort peer, CancellationToken cancellation)
+    private async Task<(HostPort? Rpc, string Reason, bool IsCertain)> FindAsync(HostPort peer, NodeId self, CancellationToken cancellation)
     {
         using var http = DirectHttp.Client(Patience, Patience, _credentials);
         try
@@ -180,9 +192,13 @@ public sealed class JoinRequester
             using var answer = await http.GetAsync($"http://{peer}/status", cancellation);
             if (answer.StatusCode == HttpStatusCode.ServiceUnavailable)
             {
-                // Only a node that waits for a cluster names itself. One that still reads its log may have a cluster.
+                // Only a node that waits for a cluster names itself. One that still reads its log may have a cluster. This
+                // node's own address may be among the peers, and it must not wait for itself.
                 var problem = await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.Problem, cancellation);
-                return problem?.Node is null ? (null, "it does not serve yet", false) : (null, "it waits for a cluster itself", true);
+                return problem?.Node is not null ? (null, "it waits for a cluster itself", true)
+                    : problem is { Code: "not_joined", Detail: { } why } && !why.StartsWith($"Node {self} ", StringComparison.Ordinal)
+                        ? (null, Starts, false)
+                    : (null, "it does not serve yet", false);
             }
 
             var status = await answer.EnsureSuccessStatusCode().Content

@@ -344,6 +344,18 @@ public sealed partial class FlotillaClient : IDisposable
         ChangeAsync("recover", $"{ShardOf(shard)}&confirm={(confirm ? "true" : "false")}", wait, cancel);
 
     /// <summary>
+    /// Carries out the recovery that <see cref="RecoverAsync"/> has shown without <c>confirm</c>. It is refused if the survivors or their
+    /// logs are others now.
+    /// </summary>
+    /// <param name="shard">The shard.</param>
+    /// <param name="plan">The <see cref="ShardChangeDocument.Plan"/> of that answer.</param>
+    /// <param name="wait">How long the server waits until the shard has a leader.</param>
+    /// <param name="cancel">Cancels the call.</param>
+    public ValueTask<DocumentResult<ChangeDocument>> ConfirmRecoveryAsync(
+        int shard, string plan, TimeSpan wait, CancellationToken cancel = default) =>
+        ChangeAsync("recover", $"{ShardOf(shard)}&confirm=true&plan={Uri.EscapeDataString(plan)}", wait, cancel);
+
+    /// <summary>
     /// Begins new versions in every shard, so that none repeats that a client holds from a lost cluster, and ends all watches:
     /// <c>POST /raft/renew-versions</c>. Call it before you write data of that cluster. Otherwise like <see cref="AddNodeAsync"/>.
     /// </summary>

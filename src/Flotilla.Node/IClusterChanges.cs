@@ -81,7 +81,8 @@ public interface IClusterChanges
     /// <param name="shard">The shard.</param>
     /// <param name="confirmed">False for a dry run: the answer says what would change.</param>
     /// <param name="patience">How long to wait.</param>
-    Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan patience);
+    /// <param name="plan">The <see cref="ShardProgress.Plan"/> of a dry run: refuse if the survivors are others now. Null for any.</param>
+    Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan patience, string? plan = null);
 
     /// <summary>Makes the leaders take snapshots of everything that they have applied.</summary>
     Task<ChangeAnswer> SnapshotAsync(ShardChoice shards, TimeSpan patience);
@@ -106,7 +107,11 @@ public readonly record struct ShardChoice(ShardId? Only, bool HostedOnly)
 /// <param name="Shard">The shard.</param>
 /// <param name="Code">The outcome so far.</param>
 /// <param name="Detail">An explanation, or null.</param>
-public sealed record ShardProgress(ShardId Shard, ChangeCode Code, string? Detail);
+public sealed record ShardProgress(ShardId Shard, ChangeCode Code, string? Detail)
+{
+    /// <summary>After the dry run of a recovery: names the survivors and the ends of their logs.</summary>
+    public string? Plan { get; init; }
+}
 
 /// <summary>How the creation or removal of a shard stands.</summary>
 /// <param name="Code">Done if it has begun; else why not.</param>

@@ -58,6 +58,52 @@ public sealed class RecoverTests
     }
 
     [Fact]
+    public async Task A_voter_that_starts_or_is_frozen_is_not_passed_over()
+    {
+        await using var links = new CuttableLinks();
+        await using var cluster = await TestCluster.StartAsync(3, shards: 1, change: links.Through);
+        await cluster[2].Gateway.PutSurelyAsync("k", "v");
+        await cluster.KillAsync(0);
+        var thaw = new TaskCompletionSource();
+        links.Freeze(TestCluster.Id(1), thaw.Task);
+        await Eventually.IsTrueAsync(() => cluster[2].Gateway.View.Nodes.Count(static node => node.Alive) == 1, "n2 counts as down");
+        await IsRefusedAsync();
+
+        await cluster.KillAsync(1);
+        thaw.SetResult();
+        var finishStart = await cluster.BeginStartAsync(1);
+        await IsRefusedAsync();
+        await finishStart();
+        Assert.Equal("v", await cluster[2].Gateway.ReadSurelyAsync("k"));
+
+        async Task IsRefusedAsync()
+        {
+            await Eventually.IsTrueAsync(() => cluster[2].Gateway.View.Local is [{ Leader.IsNone: true }], "nobody leads");
+            var answer = await cluster[2].Changes.RecoverAsync(Shard, confirmed: true, TimeSpan.Zero);
+            Assert.Equal(ChangeCode.Refused, answer.Code);
+            Assert.Contains("runs and does not say", answer.Detail, StringComparison.Ordinal);
+        }
+    }
+
+    [Fact]
+    public async Task A_confirmation_counts_only_for_the_survivors_that_were_shown()
+    {
+        await using var cluster = await TestCluster.StartAsync(3, shards: 1);
+        await cluster[0].Gateway.PutSurelyAsync("k", "v");
+        await cluster.KillAsync(0);
+        await cluster.KillAsync(1);
+        var shown = (await AskAsync(cluster[2], confirmed: false)).Shards[0].Plan;
+        await cluster.KillAsync(2);
+        await cluster.StartNodeAsync(0);
+        var refused = await cluster[0].Changes.RecoverAsync(Shard, confirmed: true, Patience, shown);
+        Assert.Equal(ChangeCode.Refused, refused.Code);
+        Assert.Contains("no longer those that were shown", refused.Detail, StringComparison.Ordinal);
+
+        shown = (await AskAsync(cluster[0], confirmed: false)).Shards[0].Plan;
+        Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.RecoverAsync(Shard, confirmed: true, Patience, shown)).Code);
+    }
+
+    [Fact]
     [Trait("Hazard", "72")]
     public async Task What_clients_hold_of_lost_writes_fits_nothing_afterwards()
     {
@@ -85,10 +131,8 @@ public sealed class RecoverTests
         await cluster.KillAsync(0);
         await cluster.KillAsync(1);
         await cluster.StartNodeAsync(2);
-        ChangeAnswer recovered = null!;
-        await Eventually.IsTrueAsync(
-            async () => (recovered = await AskAsync(cluster[2], confirmed: true)).Code == ChangeCode.Done,
-            "it has waited for the others, and goes on alone");
+        var recovered = await AskAsync(cluster[2], confirmed: true);
+        Assert.Equal(ChangeCode.Done, recovered.Code);
         Assert.DoesNotContain("given again", recovered.Shards[0].Detail, StringComparison.Ordinal);
         for (var i = 0; i < 30; i++)
         {

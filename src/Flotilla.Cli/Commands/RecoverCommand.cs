@@ -61,7 +61,8 @@ internal sealed class RecoverCommand : CliCommand
         }
 
         // Check all shards before changing any. A shard that can't be recovered does not stop the others.
-        var (able, refused) = await EachAsync(invocation, client, shards, confirm: false);
+        var (able, refused) = await EachAsync(
+            invocation, client, [.. shards.Select(static shard => (shard, (string?)null))], confirm: false);
         if (able.Count == 0)
         {
             return refused;
@@ -76,22 +77,24 @@ internal sealed class RecoverCommand : CliCommand
         return failed != ExitCode.Done ? failed : refused;
     }
 
-    /// <summary>Asks each shard. Returns the successful ones, and the exit code of the last failure.</summary>
-    private static async Task<(List<int> Able, int Exit)> EachAsync(
-        Invocation invocation, FlotillaClient client, IReadOnlyList<int> shards, bool confirm)
+    /// <summary>Asks each shard. Returns the successful ones with what was shown, and the exit code of the last failure.</summary>
+    private static async Task<(List<(int Shard, string? Plan)> Able, int Exit)> EachAsync(
+        Invocation invocation, FlotillaClient client, IReadOnlyList<(int Shard, string? Plan)> shards, bool confirm)
     {
-        var able = new List<int>();
+        var able = new List<(int Shard, string? Plan)>();
         var exit = ExitCode.Done;
-        foreach (var shard in shards)
+        foreach (var (shard, plan) in shards)
         {
-            var result = await client.RecoverAsync(shard, confirm, Patience, invocation.Shell.Stop);
+            var result = plan is null
+                ? await client.RecoverAsync(shard, confirm, Patience, invocation.Shell.Stop)
+                : await client.ConfirmRecoveryAsync(shard, plan, Patience, invocation.Shell.Stop);
             if (result.Document is not { } change)
             {
                 exit = CommonFlags.Explain(invocation, result.Outcome, result.Error);
                 continue;
             }
 
-            able.Add(shard);
+            able.Add((shard, change.Shards is [var shown] ? shown.Plan : null));
             foreach (var progress in change.Shards)
             {
                 var line = Printable.Field($"shard {progress.Shard}: {progress.Detail}.");

@@ -263,7 +263,11 @@ public sealed record ChangeDocument(string? Node, bool Done, IReadOnlyList<Shard
 }
 
 /// <summary>The progress of a change in one shard, which <paramref name="Detail"/> describes.</summary>
-public sealed record ShardChangeDocument(int Shard, bool Done, string? Detail);
+public sealed record ShardChangeDocument(int Shard, bool Done, string? Detail)
+{
+    /// <summary>After the dry run of a recovery: stands for what it has shown. Send it with the confirmation.</summary>
+    public string? Plan { get; init; }
+}
 
 /// <summary>
 /// Answer to <c>/addshard</c> and <c>/removeshard</c>. <paramref name="State"/> is the shard's current state; the change

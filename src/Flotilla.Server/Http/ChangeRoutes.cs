@@ -160,7 +160,7 @@ internal sealed partial class ChangeRoutes(IClusterChanges? changes, NodeRemoval
         Route.RaftJoin or Route.AddVoter => changes!.AddNodeAsync(request.Node, request.Address, request.Shards, request.Patience),
         Route.RaftLeave when request.Revokes => removal!.RunAsync(request.Node, request.Patience),
         Route.RaftLeave => changes!.RemoveNodeAsync(request.Node, request.Shards, request.Patience),
-        Route.RaftRecover => changes!.RecoverAsync(request.Shards.Only!.Value, request.IsConfirmed, request.Patience),
+        Route.RaftRecover => changes!.RecoverAsync(request.Shards.Only!.Value, request.IsConfirmed, request.Patience, request.Plan),
         Route.RaftTransfer => changes!.TransferAsync(request.Shards.Only!.Value, request.Node, request.Patience),
         Route.FinishUpgrade => changes!.FinishUpgradeAsync(request.Patience),
         Route.RenewVersions => changes!.RenewVersionsAsync(request.Above, request.Patience),
@@ -240,6 +240,7 @@ internal sealed partial class ChangeRoutes(IClusterChanges? changes, NodeRemoval
         {
             Revokes = route == Route.RaftLeave && fields["revoke"] is "true",
             Above = above,
+            Plan = fields["plan"],
         };
         return null;
     }
@@ -247,7 +248,8 @@ internal sealed partial class ChangeRoutes(IClusterChanges? changes, NodeRemoval
     private static ChangeDocument Document(NodeId node, ChangeAnswer answer) => new(
         node.Value,
         answer.Code == ChangeCode.Done,
-        [.. answer.Shards.Select(static p => new ShardChangeDocument(p.Shard.Value, p.Code == ChangeCode.Done, p.Detail))])
+        [.. answer.Shards.Select(static p =>
+            new ShardChangeDocument(p.Shard.Value, p.Code == ChangeCode.Done, p.Detail) { Plan = p.Plan })])
     {
         Revoked = answer.IsRevoked ? true : null,
     };
@@ -262,6 +264,9 @@ internal sealed partial class ChangeRoutes(IClusterChanges? changes, NodeRemoval
     {
         /// <summary>For new versions.</summary>
         public uint Above { get; init; }
+
+        /// <summary>For a recovery: what its dry run has shown.</summary>
+        public string? Plan { get; init; }
 
         /// <summary>Refuse the certificates of the removed node.</summary>
         public bool Revokes { get; init; }

@@ -35,8 +35,8 @@ internal sealed class FakeChanges : IClusterChanges
     public Task<ChangeAnswer> RenewVersionsAsync(uint above, TimeSpan patience) =>
         Note($"renew versions above {above} {patience.TotalSeconds:0.#}");
 
-    public Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan patience) =>
-        Note($"recover {shard}{(confirmed ? " confirmed" : "")} {patience.TotalSeconds:0.#}");
+    public Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan patience, string? plan = null) =>
+        Note($"recover {shard}{(confirmed ? " confirmed" : "")}{(plan is null ? "" : $" as {plan}")} {patience.TotalSeconds:0.#}");
 
     public Task<ChangeAnswer> SnapshotAsync(ShardChoice shards, TimeSpan patience) =>
         Note($"snapshot {Show(shards)} {patience.TotalSeconds:0.#}");

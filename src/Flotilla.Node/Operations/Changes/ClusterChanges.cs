@@ -138,11 +138,11 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
         });
 
     /// <inheritdoc/>
-    public Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan patience) =>
+    public Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan patience, string? plan = null) =>
         ForEachAsync(ShardChoice.One(shard), patience, async (route, _) =>
         {
-            var (_, code, detail) = await _recovery.RunAsync(route, confirmed, patience);
-            return (new Asked(code), detail);
+            var progress = await _recovery.RunAsync(route, confirmed, plan, patience);
+            return (new Asked(progress.Code) { Plan = progress.Plan }, progress.Detail);
         });
 
     /// <inheritdoc/>
@@ -250,7 +250,7 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
             async (i, _) =>
             {
                 var (asked, detail) = await what(routes[i], deadline);
-                progress[i] = new ShardProgress(routes[i].Shard, asked.Code, detail);
+                progress[i] = new ShardProgress(routes[i].Shard, asked.Code, detail) { Plan = asked.Plan };
             });
 
         if (choice.Only is null && progress.Any(static p => p.Code != ChangeCode.OtherShard))
@@ -394,5 +394,8 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
     {
         /// <summary>The request was sent, and may have been executed, although the answer says otherwise or is missing.</summary>
         public bool IsUnclear { get; init; }
+
+        /// <summary>See <see cref="ShardProgress.Plan"/>.</summary>
+        public string? Plan { get; init; }
     }
 }

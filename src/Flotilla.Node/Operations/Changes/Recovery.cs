@@ -11,8 +11,8 @@ namespace Flotilla.Node.Operations.Changes;
 
 /// <summary>
 /// Continues a shard that lost its majority for good. <c>Raft.Recovery.cs</c> explains what may be lost, and why nothing else goes
-/// wrong. The process asks every replica that it can reach for the end of its log, and makes the one with the newest log the only
-/// voter.
+/// wrong. The process asks every replica for the end of its log, and makes the one with the newest log the only voter. It passes over a
+/// member only if no process of it runs that could answer.
 /// </summary>
 /// <param name="cluster">The members of the shard.</param>
 /// <param name="transport">The streams to other nodes.</param>
@@ -23,18 +23,19 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
     private static readonly TimeSpan AnswerPatience = TimeSpan.FromSeconds(1);
 
     /// <summary>Says what the recovery would do and lose, and does it if <paramref name="confirmed"/>.</summary>
-    public async Task<ShardProgress> RunAsync(ShardRoute route, bool confirmed, TimeSpan patience)
+    /// <remarks>With the <paramref name="plan"/> of an earlier answer it does only what that answer said.</remarks>
+    public async Task<ShardProgress> RunAsync(ShardRoute route, bool confirmed, string? plan, TimeSpan patience)
     {
         var deadline = NodeClock.Now.PlusMs(patience.TotalMilliseconds);
         var found = await SurveyAsync(route);
-        while (SilentVoter(route, found) is not null && NodeClock.Now < deadline)
+        while (SilentMember(route, found) is not null && !found.Exists(HasLeader) && NodeClock.Now < deadline)
         {
             // A node that has just died still looks connected.
             await Task.Delay(TimeSpan.FromMilliseconds(PollMs));
             found = await SurveyAsync(route);
         }
 
-        var leader = found.Find(static survivor => survivor.Reply.Code == ChangeCode.Busy);
+        var leader = found.Find(HasLeader);
         if (leader is not null)
         {
             return new ShardProgress(
@@ -43,13 +44,13 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
                 $"{leader.Node} says that it has a leader: there is nothing to recover");
         }
 
-        if (SilentVoter(route, found) is { } silent)
+        if (SilentMember(route, found) is { } silent)
         {
             return new ShardProgress(
                 route.Shard,
                 ChangeCode.Refused,
-                $"{silent.Node} is connected and does not say how far its log reaches: ask again. If its release is too old to say so, "
-                    + "upgrade it; if it is lost for good, stop it");
+                $"{silent.Node} runs and does not say how far its log reaches: ask again once it has started. "
+                    + "If its release is too old to say so, upgrade it; if it is lost for good, stop it");
         }
 
         var survivors = found
@@ -90,9 +91,18 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
             + "Writes that were acknowledged later, or in quorum and async by other nodes, are lost. "
             + $"{string.Join(", ", lost)} {(lost.Length == 1 ? "is" : "are")} shut out for good: "
             + $"to use {(lost.Length == 1 ? "that node" : "those nodes")} again, start with an empty data directory and --join{warning}";
+        var present = string.Join(',', survivors.Select(static s => $"{s.Node}:{s.Reply.Term.Value}:{s.Reply.Index.Value}"));
+        if (plan is not null && plan != present)
+        {
+            return new ShardProgress(
+                route.Shard,
+                ChangeCode.Refused,
+                $"the survivors or their logs are no longer those that were shown, so nothing was changed: ask again. Now {words}");
+        }
+
         if (!confirmed)
         {
-            return new ShardProgress(route.Shard, ChangeCode.UnderWay, words);
+            return new ShardProgress(route.Shard, ChangeCode.UnderWay, words) { Plan = present };
         }
 
         var (reply, detail) = await AskAsync(route, best.Node, new ShardChange(ChangeKind.Recover, best.Node));
@@ -106,11 +116,14 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
             : new ShardProgress(route.Shard, ChangeCode.UnderWay, $"the recovery has begun, and {best.Node} does not lead yet: {words}");
     }
 
-    /// <summary>Returns the end of a replica's log. The code is Busy if the replica leads or has a leader.</summary>
+    /// <summary>Returns the end of a replica's log. The code is Busy if it has a leader, and Unreachable while it starts.</summary>
     public static (ChangeReply Reply, string? Detail) Survey(Replica replica)
     {
         var raft = replica.Raft;
-        var code = !raft.MayRecover ? ChangeCode.Refused : raft.Leader.IsNone ? ChangeCode.Done : ChangeCode.Busy;
+        var code = !raft.MayRecover ? ChangeCode.Refused
+            : raft.IsListening ? ChangeCode.Unreachable
+            : raft.Leader.IsNone ? ChangeCode.Done
+            : ChangeCode.Busy;
         return (
             new ChangeReply(code, Index: raft.Log.LastIndex, Term: raft.Log.LastTerm),
             raft.Level >= FormatLevel.Recovery
@@ -127,19 +140,27 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
                 new ChangeReply(ChangeCode.Refused),
                 "it has a leader or may have one, or the replica has no part in it any more: nothing was changed");
 
-    private static Survivor? SilentVoter(ShardRoute route, List<Survivor> found) =>
-        found.Find(survivor => survivor.Reply.Code == ChangeCode.Unreachable && route.Voters.Contains(survivor.Node));
+    private static bool HasLeader(Survivor survivor) => survivor.Reply.Code == ChangeCode.Busy;
+
+    // NotLeader with a reason comes from a node whose loop has not answered in time, and without one from a node without a replica.
+    private static Survivor? SilentMember(ShardRoute route, List<Survivor> found) => found.Find(survivor =>
+        survivor is { Reply.Code: ChangeCode.Unreachable } or { Reply.Code: ChangeCode.NotLeader, Detail: not null }
+        && route.Members.Contains(survivor.Node));
 
     private async Task<List<Survivor>> SurveyAsync(ShardRoute route)
     {
-        var asked = cluster.Nodes.Keys
-            .Where(node => node == cluster.Self || transport.IsAlive(node))
-            .Select(async node =>
+        var asked = cluster.Nodes.Keys.Select(async node =>
+        {
+            if (node != cluster.Self
+                && !(route.Members.Contains(node) ? await transport.MayRunAsync(node) : transport.LinkOf(node)?.Session is not null))
             {
-                var (reply, detail) = await AskAsync(route, node, new ShardChange(ChangeKind.Survey, default));
-                return new Survivor(node, reply, detail);
-            });
-        return [.. await Task.WhenAll(asked)];
+                return null;
+            }
+
+            var (reply, detail) = await AskAsync(route, node, new ShardChange(ChangeKind.Survey, default));
+            return new Survivor(node, reply, detail);
+        });
+        return [.. (await Task.WhenAll(asked)).OfType<Survivor>()];
     }
 
     private async Task<(ChangeReply Reply, string? Detail)> AskAsync(ShardRoute route, NodeId node, ShardChange change)

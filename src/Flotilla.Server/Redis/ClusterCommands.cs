@@ -16,7 +16,7 @@ internal static class ClusterCommands
     public static RedisCommand[] All { get; } =
     [
         RedisCommand.Of(
-            "cluster", Usual,
+            "cluster", [],
             new("cluster|keyslot", 3, Usual, static (client, command) => client.Say(Slot.Of(command[2].Span).Value)),
             Part("slots", 2, Slots),
             Part("shards", 2, Shards),

@@ -1,6 +1,5 @@
 using Flotilla.Node;
 using Flotilla.Node.Access;
-using Flotilla.Node.Replicas.Memory;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
@@ -12,7 +11,7 @@ namespace Flotilla.Server.Redis;
 /// library sends a pipeline only after it has all earlier replies, so that reply is the first for an arrival of bytes. If a write may be
 /// behind its command, the code becomes <c>UNAVAILABLE</c>, which no library knows.</item>
 /// <item>The node stops loading only between two pipelines, as far as it can tell them apart.</item>
-/// <item>Libraries also repeat a pipeline if its connection ends. So a lack of memory refuses a command, and keeps the connection.</item>
+/// <item>Libraries also repeat a pipeline if its connection ends. So a command that is too long, or has no memory, is dropped.</item>
 /// </list>
 /// </content>
 internal sealed partial class RedisClient
@@ -131,14 +130,23 @@ internal sealed partial class RedisClient
         return error;
     }
 
+    /// <summary>Refuses the unfinished command, if its name is known. The rest of it is read and dropped.</summary>
+    private async ValueTask DropCommandAsync(string error)
+    {
+        await FinishPipelineAsync();
+        if (_stream.Commands.TryDrop(out var name))
+        {
+            await RunAloneAsync(RedisCommand.Find(name[0].Span), name, error);
+            Silence = Silence == ReplySilence.Next ? ReplySilence.None : Silence;
+        }
+    }
+
     /// <summary>There is no memory for the unfinished command or the open transaction, so they are refused.</summary>
     private async ValueTask FreeMemoryAsync()
     {
-        await FinishPipelineAsync();
-        if (_stream.Commands.Waiting > UnderWay.Small / 16 && _stream.Commands.TryDrop(out var name))
+        if (_stream.Commands.Waiting > PacketBytes)
         {
-            await RunAloneAsync(RedisCommand.Find(name[0].Span), name, $"OOM {RedisErrors.NoMemory}");
-            Silence = Silence == ReplySilence.Next ? ReplySilence.None : Silence;
+            await DropCommandAsync($"OOM {RedisErrors.NoMemory}");
         }
 
         if (Transaction.Bytes > 0 && !_stream.TryHold())

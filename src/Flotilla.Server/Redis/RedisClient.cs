@@ -246,7 +246,8 @@ internal sealed partial class RedisClient : IDisposable
 
     private RespLimits LimitsOf(bool isSignedIn) => !isSignedIn ? RespLimits.BeforeSignIn : new RespLimits
     {
-        // A value that is a little too long gets an error, and not the end of the connection.
+        // A value that is a little too long is read, and gets the usual error.
+        MayDrop = true,
         MaxArgumentBytes = (2 * _server.Options.MaxValueBytes) + (64 << 10),
         MaxCommandBytes = (16 << 20) + (2 * _server.Options.MaxValueBytes),
     };
@@ -259,6 +260,13 @@ internal sealed partial class RedisClient : IDisposable
             if (TryRead(out var command))
             {
                 await RunAsync(command);
+                continue;
+            }
+
+            if (_stream.Commands is { IsTooLong: true, Limits: var limits })
+            {
+                var (value, all) = (_server.Options.MaxValueBytes, limits.MaxCommandBytes);
+                await DropCommandAsync($"ERR a value may have {value} bytes and a command {all}; nothing was written");
                 continue;
             }
 

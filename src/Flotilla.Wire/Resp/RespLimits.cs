@@ -28,6 +28,12 @@ public sealed record RespLimits
     /// <summary>The most bytes of a command as it is sent, with the lengths of its arguments.</summary>
     public int MaxCommandBytes { get; init => field = Check(value, HighestCommandBytes); } = HighestCommandBytes;
 
+    /// <summary>
+    /// A command with too many bytes is no protocol error, if Redis would read it: the reader stops at it
+    /// (<see cref="RespReader.IsTooLong"/>), so that it can be dropped.
+    /// </summary>
+    public bool MayDrop { get; init; }
+
     private static int Check(int value, int highest)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(value, 1);

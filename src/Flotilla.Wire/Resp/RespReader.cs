@@ -39,6 +39,9 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     /// </summary>
     public string? Error { get; private set; }
 
+    /// <summary>The unfinished command is over a limit, and waits for <see cref="TryDrop"/>.</summary>
+    public bool IsTooLong { get; private set; }
+
     /// <summary>How many bytes wait for the rest of their command.</summary>
     public int Waiting => _received.Length;
 
@@ -94,7 +97,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     public bool TryDrop(out RespCommand name)
     {
         name = _read == 0 || _isDropping ? default : RespCommand.Copy(_received.Bytes, _places.AsSpan(0, 1));
-        _isDropping |= name.Count > 0;
+        (_isDropping, IsTooLong) = (_isDropping || name.Count > 0, false);
         RemoveDropped();
         _received.Trim();
         return name.Count > 0;
@@ -131,7 +134,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     /// <summary>Finds the arguments of the next command. There are none if it is empty.</summary>
     private bool TryReadPlaces(Span<byte> bytes)
     {
-        if (Error is not null)
+        if (Error is not null || IsTooLong)
         {
             return false;
         }
@@ -216,13 +219,20 @@ public sealed class RespReader(RespLimits limits) : IDisposable
             }
         }
 
-        if (length > Limits.MaxArgumentBytes)
+        var mayDrop = Limits.MayDrop && _read > 0 && length <= RespLimits.HighestArgumentBytes;
+        if (length > Limits.MaxArgumentBytes && !mayDrop)
         {
             return FailLength(length);
         }
 
         _length = (int)length;
-        return _at + length + 2 <= Limits.MaxCommandBytes || Fail("Protocol error: too big request");
+        if (_isDropping || (length <= Limits.MaxArgumentBytes && _at + length + 2 <= Limits.MaxCommandBytes))
+        {
+            return true;
+        }
+
+        IsTooLong = mayDrop;
+        return !mayDrop && Fail("Protocol error: too big request");
     }
 
     /// <summary>Reads a line of a type and a number without a search for its end. Leaves lines that are unusual or not complete.</summary>

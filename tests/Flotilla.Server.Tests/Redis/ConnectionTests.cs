@@ -139,7 +139,16 @@ public sealed class ConnectionTests : IAsyncDisposable
         // The value has more bytes than the system keeps for a connection, so the client still sends when the error is written.
         var port = await StartAsync(isTls);
         using var client = await (isTls ? RedisConnection.OpenTlsAsync(port, _certificates) : RedisConnection.OpenAsync(port));
-        Assert.Equal("-ERR Protocol error: invalid bulk length", await client.AskAsync("SET", "a", new string('x', 20 << 20)));
+        var (text, part) = (new string('x', 20 << 20), new string('x', 1 << 20));
+        foreach (var command in new[] { ["SET", "a", text, "GET"], Enumerable.Repeat(part, 20).Prepend("MSET").ToArray() })
+        {
+            Assert.StartsWith("-ERR a value may have 1048576 bytes", await client.AskAsync(command), StringComparison.Ordinal);
+            Assert.Equal("+PONG", await client.AskAsync("PING"));
+        }
+
+        // Redis does not read this either.
+        await client.WriteAsync($"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$600000000\r\n{text}");
+        Assert.Equal("-ERR Protocol error: invalid bulk length", await client.ReadAsync());
         Assert.Null(await client.ReadAsync());
         Assert.Empty(_store.Writes);
     }

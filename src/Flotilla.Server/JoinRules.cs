@@ -49,6 +49,12 @@ internal static class JoinRules
             }
         }
 
-        return shell.Join(request);
+        var reply = shell.Join(request);
+        if (reply.Status is { Code: RpcCode.FailedPrecondition, Message: { } objection })
+        {
+            gate?.NoteRefusal(identity?.ToString() ?? "nobody", call.PeerAddress, what, objection);
+        }
+
+        return reply;
     }
 }

@@ -90,30 +90,31 @@ public sealed partial class NodeHost
         UnderWay = _underWay,
     };
 
-    private RpcStatus? Refused(string path, ConnectionSecurity connection)
+    /// <summary>Writes the status into the audit log, if it refuses the other process.</summary>
+    private RpcStatus Audited(RpcStatus status, string path, ConnectionSecurity connection)
     {
-        var objection = PeerRules.Objection(path, connection, _options.Credentials);
-        if (objection is { } refused)
+        if (status.Code is RpcCode.Unauthenticated or RpcCode.PermissionDenied or RpcCode.FailedPrecondition)
         {
-            Note(refused, path, connection);
+            _audit?.Refuse(connection.Identity, connection.From, path, status.Message);
         }
 
-        return objection;
+        return status;
     }
 
-    private void Note(RpcStatus refused, string path, ConnectionSecurity connection) =>
-        _audit?.Refuse(connection.Identity?.ToString() ?? "nobody", connection.From, path, null, "refused", refused.Message ?? "");
+    private RpcStatus? Refused(string path, ConnectionSecurity connection) =>
+        PeerRules.Objection(path, connection, _options.Credentials) is { } refusal ? Audited(refusal, path, connection) : null;
 
     private async Task<RpcStatus> AcceptPeerAsync(RpcDuplex stream)
     {
         await _services.Task.WaitAsync(stream.Closed);
-        var status = await Shell.AcceptPeerAsync(stream);
-        if (status.Code == RpcCode.PermissionDenied)
-        {
-            Note(status, PeerCodec.StreamPath, stream.Security);
-        }
+        return Audited(await Shell.AcceptPeerAsync(stream), PeerCodec.StreamPath, stream.Security);
+    }
 
-        return status;
+    private ValueTask<RpcReply<AdoptReply>> Adopt(Invitee invitee, AdoptRequest request, RpcCall call)
+    {
+        var reply = invitee.Adopt(request);
+        _ = Audited(reply.Status, call.Path, call.Security);
+        return new(reply);
     }
 
     /// <summary>
@@ -130,6 +131,7 @@ public sealed partial class NodeHost
         if (_options.Credentials is { } credentials)
         {
             credentials.Complain = security.CertificatesStay;
+            credentials.Refused = _audit is null ? null : _audit.Refuse;
         }
 
         _http = HttpServer.BuildWaiting(
@@ -139,6 +141,7 @@ public sealed partial class NodeHost
                 ListenFlag = _options.HttpFlag,
                 Loops = _loops,
                 Credentials = _options.Credentials,
+                Audit = _audit,
                 AllowedHosts = _options.AllowedHosts,
                 Single = _options.Single?.Shard,
                 Lab = _options.Lab,
@@ -222,8 +225,7 @@ public sealed partial class NodeHost
         };
         services
             .Duplex(PeerCodec.StreamPath, AcceptPeerAsync)
-            .Unary<AdoptRequest, AdoptReply>(
-                JoinCodec.AdoptPath, AdoptRequest.Parser, (request, _) => ValueTask.FromResult(invitee.Adopt(request)));
+            .Unary<AdoptRequest, AdoptReply>(JoinCodec.AdoptPath, AdoptRequest.Parser, (request, call) => Adopt(invitee, request, call));
         if (served is not null)
         {
             services.Unary<JoinRequest, JoinReply>(

@@ -51,6 +51,7 @@ public sealed class RouterHost : IAsyncDisposable
         if (options.Credentials is { } credentials)
         {
             credentials.Complain = security.CertificatesStay;
+            credentials.Refused = audit is null ? null : audit.Refuse;
             credentials.Revocations = Revocations.By(shell.Access);
         }
 
@@ -61,6 +62,7 @@ public sealed class RouterHost : IAsyncDisposable
             Listen = options.Listen,
             ListenFlag = options.ListenFlag,
             Credentials = options.Credentials,
+            Audit = audit,
             AllowedHosts = options.AllowedHosts,
 
             // The nodes' --max-key and --max-value decide. Their replicas check each write.

@@ -1,3 +1,5 @@
+using System.Net;
+
 namespace Flotilla.Contracts.Security;
 
 /// <summary>
@@ -42,6 +44,9 @@ public sealed class Credentials
 
     /// <summary>Called once for each new reason why replaced files can't be used. The earlier ones then stay in use.</summary>
     public Action<string>? Complain { get; set; }
+
+    /// <summary>Called for each TLS connection that a listener refuses or ends: who, from where, what, and why.</summary>
+    internal Action<Identity?, IPAddress?, string, string>? Refused { get; set; }
 
     /// <summary>
     /// Why a trusted certificate is refused all the same, by whom it names and when it was made; null if it is not. Asked again for each

@@ -3,6 +3,7 @@ using System.Net;
 using System.Text;
 using System.Text.Encodings.Web;
 using System.Text.Json;
+using Flotilla.Contracts.Security;
 using Flotilla.Storage.Disk;
 using Flotilla.Wire.Sockets;
 using Microsoft.Extensions.Logging;
@@ -34,6 +35,8 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
 
     private readonly Lock _gate = new();
     private readonly Lock _counting = new(); // Never held while the file is used.
+    private readonly Dictionary<string, long> _leftOut = new(StringComparer.Ordinal); // By result.
+    private GuardedTimer? _endOfSecond;
     private Task _later = Task.CompletedTask;
     private int _waiting;
     private FileStream? _file;
@@ -58,30 +61,40 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
         }
     }
 
-    /// <summary>Writes a line for a refusal. Above <see cref="MostRefusals"/> a second, only their number is written.</summary>
+    /// <summary>
+    /// Writes a line for a refusal. Above <see cref="MostRefusals"/> a second, only their number is written, when the second ends.
+    /// </summary>
     /// <inheritdoc cref="Write"/>
     public void Refuse(string? who, IPAddress? from, string what, byte[]? key, string result, string? detail)
     {
-        var second = Environment.TickCount64 / 1000;
-        long leftOut;
         lock (_counting)
         {
-            leftOut = second == _second ? 0 : Math.Max(0, _refusals - MostRefusals);
+            var (second, ms) = Math.DivRem(Environment.TickCount64, 1000);
             _refusals = second == _second ? _refusals + 1 : 1;
             _second = second;
             if (_refusals > MostRefusals)
             {
+                if (_leftOut.Count == 0)
+                {
+                    _endOfSecond ??= new GuardedTimer(WriteLeftOut);
+                    _endOfSecond.Change(1000 - (int)ms, Timeout.Infinite);
+                }
+
+                _leftOut[result] = _leftOut.GetValueOrDefault(result) + 1;
                 return;
             }
         }
 
-        if (leftOut > 0)
-        {
-            Write(null, null, $"{leftOut} more requests", null, result);
-        }
-
         Write(who, from, Short(what), key, result, detail is null ? null : Short(detail));
     }
+
+    /// <summary>Writes a line for a request or connection that is refused before its rights are checked.</summary>
+    /// <param name="who">Whom the certificate names; null for nobody.</param>
+    /// <param name="from">The client's address; null if unknown.</param>
+    /// <param name="what">What was asked for.</param>
+    /// <param name="reason">Why it is refused.</param>
+    public void Refuse(Identity? who, IPAddress? from, string what, string? reason) =>
+        Refuse(who?.ToString(), from, what, null, "refused", reason);
 
     /// <summary>Writes a line.</summary>
     /// <param name="who">Who; null for nobody.</param>
@@ -127,6 +140,8 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
     /// <inheritdoc/>
     public void Dispose()
     {
+        _endOfSecond?.Dispose();
+        WriteLeftOut();
         _ = Volatile.Read(ref _later).Wait(LastLinesPatience);
         lock (_gate)
         {
@@ -135,6 +150,25 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
     }
 
     private static string Short(string text) => text.Length <= MaxText ? text : text[..MaxText] + "…";
+
+    private void WriteLeftOut()
+    {
+        // Holds the file, so that a stop waits for these lines.
+        lock (_gate)
+        {
+            KeyValuePair<string, long>[] counts;
+            lock (_counting)
+            {
+                counts = [.. _leftOut];
+                _leftOut.Clear();
+            }
+
+            foreach (var (result, count) in counts)
+            {
+                Write(null, null, $"{count} more requests", null, result);
+            }
+        }
+    }
 
     private void Store(byte[] words)
     {

@@ -3,6 +3,7 @@ using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
 using Flotilla.Node;
+using Flotilla.Node.Access;
 using Flotilla.Topology;
 using Flotilla.Wire.Connections;
 
@@ -32,6 +33,9 @@ public sealed record HttpServerOptions : RequestLimits
 
     /// <summary>What the listener shows and trusts; null, the default, for no TLS.</summary>
     public Credentials? Credentials { get; init; }
+
+    /// <summary>Gets the requests of web pages that are refused; null, the default, for no audit log.</summary>
+    public AuditLog? Audit { get; init; }
 
     /// <summary>The loops that serve the sockets. Null, the default, for the shared ones.</summary>
     public Wire.Sockets.EventLoops? Loops { get; init; }

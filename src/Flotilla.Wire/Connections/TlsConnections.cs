@@ -96,7 +96,9 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
         }
     }
 
-    private async Task<ConnectionSecurity> ShakeHandsAsync(SslStream tls, IPEndPoint? from, Action end, CancellationToken closed)
+    /// <summary>Begins TLS as the server. Calls <paramref name="end"/> when the client's certificate is no longer trusted.</summary>
+    /// <exception cref="AuthenticationException">The handshake has failed, which is logged.</exception>
+    internal async Task<ConnectionSecurity> ShakeHandsAsync(SslStream tls, IPEndPoint? from, Action end, CancellationToken closed)
     {
         var set = credentials.Set;
         var handshake = new ServerHandshake(set, protocol is { } name ? [name] : []);
@@ -106,7 +108,9 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
         }
         catch (AuthenticationException e)
         {
-            HandshakeFailed(log, from, e.InnerException?.Message ?? e.Message);
+            var reason = e.GetBaseException().Message;
+            HandshakeFailed(log, from, reason);
+            credentials.Refused?.Invoke(null, from?.Address, "TLS handshake", reason);
             throw;
         }
 
@@ -116,6 +120,8 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
         void EndAsUntrusted()
         {
             TrustHasEnded(log, from);
+            credentials.Refused?.Invoke(
+                handshake.Identity, from?.Address, "TLS connection", "Its certificate is not from a CA that is trusted now.");
             end();
         }
     }
@@ -127,7 +133,7 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
 
     [LoggerMessage(
         EventId = 5012, Level = LogLevel.Information, Message = "The TLS handshake with {Client} failed, and nothing was done: {Reason}")]
-    internal static partial void HandshakeFailed(ILogger log, object? client, string reason);
+    private static partial void HandshakeFailed(ILogger log, object? client, string reason);
 
     private sealed class Negotiated(SslStream tls) : ITlsApplicationProtocolFeature
     {

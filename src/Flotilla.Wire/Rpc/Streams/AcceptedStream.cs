@@ -1,6 +1,5 @@
+using System.Net;
 using System.Net.Sockets;
-using System.Security.Authentication;
-using Flotilla.Contracts.Security;
 using Flotilla.Wire.Connections;
 using Flotilla.Wire.Sockets;
 
@@ -29,9 +28,6 @@ internal sealed class AcceptedStream : StreamConnection
     /// <summary>Completes when the connection has ended.</summary>
     public Task Ended => _ended.Task;
 
-    /// <summary>Why there is no TLS; null unless the other side was refused. Valid once the connection has ended.</summary>
-    public AuthenticationException? HandshakeError { get; private set; }
-
     /// <inheritdoc/>
     public override RpcStatus Status => RpcStatus.Ok;
 
@@ -40,19 +36,20 @@ internal sealed class AcceptedStream : StreamConnection
 
     /// <summary>Takes over a connection that begins like a <see cref="DialledStream"/>. Null if it is already closed.</summary>
     /// <param name="socket">The connection.</param>
-    /// <param name="credentials">What this side shows and trusts; null for a connection without TLS.</param>
+    /// <param name="tls">Begins TLS; null for a connection without TLS.</param>
     /// <param name="loop">Serves the connection.</param>
     /// <param name="serve">Called with the path and the open stream; returns the status that ends the stream.</param>
     public static AcceptedStream? TryBegin(
-        Socket socket, Credentials? credentials, EventLoop loop, Func<string, RpcDuplex, Task<RpcStatus>> serve)
+        Socket socket, TlsConnections? tls, EventLoop loop, Func<string, RpcDuplex, Task<RpcStatus>> serve)
     {
-        var stream = new AcceptedStream(socket.RemoteEndPoint?.ToString() ?? "?", loop, serve);
+        var from = socket.RemoteEndPoint as IPEndPoint;
+        var stream = new AcceptedStream(from?.ToString() ?? "?", loop, serve);
         if (!stream.Take(socket))
         {
             return null;
         }
 
-        _ = Task.Run(() => stream.RunAsync(credentials)); // It may read the files of certificates.
+        _ = Task.Run(() => stream.RunAsync(tls, from)); // It may read the files of certificates.
         return stream;
     }
 
@@ -69,22 +66,15 @@ internal sealed class AcceptedStream : StreamConnection
         _ = ServeAsync(headers.Find(static header => header.Key == ":path").Value ?? "");
     }
 
-    private async Task RunAsync(Credentials? credentials)
+    private async Task RunAsync(TlsConnections? tls, IPEndPoint? from)
     {
         // Whoever connects and then says nothing must not keep its place.
         _patience.Change(HandshakeMs, Timeout.Infinite);
         try
         {
-            if (credentials is not null)
+            if (tls is not null)
             {
-                await EncryptAsync(async tls =>
-                {
-                    var set = credentials.Set;
-                    var handshake = new ServerHandshake(set, Protocol);
-                    await tls.AuthenticateAsServerAsync(handshake.Options, CancellationToken.None).ConfigureAwait(false);
-                    _ = TrustWatch.FollowAsync(credentials, set, handshake.Trusted, Abort, Closed);
-                    return ConnectionSecurity.Of(handshake, credentials, Security.From);
-                }).ConfigureAwait(false);
+                await EncryptAsync(stream => tls.ShakeHandsAsync(stream, from, Abort, Closed)).ConfigureAwait(false);
             }
 
             if (await SkipAsync(Preface.Length).ConfigureAwait(false))
@@ -92,10 +82,9 @@ internal sealed class AcceptedStream : StreamConnection
                 await ReadAsync().ConfigureAwait(false);
             }
         }
-        catch (Exception e)
+        catch (Exception)
         {
             // Whatever a stranger sends must end this connection only.
-            HandshakeError = e as AuthenticationException;
         }
 
         Close();

@@ -28,7 +28,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
     /// <summary>
     /// The protocol of such a connection within TLS. Other servers take it for HTTP/2, which the client offers too.
     /// </summary>
-    protected static SslApplicationProtocol Protocol { get; } = new("flotilla-stream");
+    public static SslApplicationProtocol Protocol { get; } = new("flotilla-stream");
 
     /// <summary>The first bytes of every HTTP/2 connection (RFC 9113, section 3.4).</summary>
     protected static ReadOnlySpan<byte> Preface => "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"u8;

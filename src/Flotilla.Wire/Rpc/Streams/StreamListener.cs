@@ -19,6 +19,7 @@ internal sealed class StreamListener(
 
     private const int MostPeeked = 4 << 10;
 
+    private readonly TlsConnections? _tls = credentials is null ? null : new(credentials, StreamConnection.Protocol, log);
     private readonly HashSet<AcceptedStream> _open = [];
     private bool _stopped;
 
@@ -29,7 +30,7 @@ internal sealed class StreamListener(
     {
         Span<byte> begin = stackalloc byte[Math.Min(accepted.Available, MostPeeked)];
         begin = begin[..(begin.IsEmpty ? 0 : accepted.Receive(begin, SocketFlags.Peek))];
-        var isTls = credentials is not null && DialledStream.BeginsTls(begin);
+        var isTls = _tls is not null && DialledStream.BeginsTls(begin);
         if (!isTls && !begin.StartsWith(DialledStream.Sign))
         {
             return false;
@@ -42,7 +43,7 @@ internal sealed class StreamListener(
                 return false;
             }
 
-            if (AcceptedStream.TryBegin(accepted, isTls ? credentials : null, loops.Next(), serve) is { } stream)
+            if (AcceptedStream.TryBegin(accepted, isTls ? _tls : null, loops.Next(), serve) is { } stream)
             {
                 _open.Add(stream);
                 _ = ForgetAsync(stream);
@@ -75,11 +76,6 @@ internal sealed class StreamListener(
     private async Task ForgetAsync(AcceptedStream stream)
     {
         await stream.Ended.ConfigureAwait(false);
-        if (stream.HandshakeError is { } error)
-        {
-            TlsConnections.HandshakeFailed(log, stream.Target, error.InnerException?.Message ?? error.Message);
-        }
-
         lock (_open)
         {
             _open.Remove(stream);

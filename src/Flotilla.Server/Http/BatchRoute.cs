@@ -1,9 +1,7 @@
 using System.Buffers;
-using System.IO.Pipelines;
 using System.Runtime.InteropServices;
 using Flotilla.Node;
 using Flotilla.Shards;
-using Microsoft.AspNetCore.Http;
 
 namespace Flotilla.Server.Http;
 
@@ -69,7 +67,7 @@ internal sealed class BatchRoute(IGateway gateway, HttpServerOptions options)
 
     /// <summary>
     /// Reads the body into one buffer, because one piece is parsed much faster than several. False if the request is already
-    /// answered or the client is gone.
+    /// answered.
     /// </summary>
     private async Task<bool> TryRead(HttpExchange exchange, BatchBody batch, WriteIdentity? once)
     {
@@ -81,16 +79,7 @@ internal sealed class BatchRoute(IGateway gateway, HttpServerOptions options)
         {
             for (var isWhole = false; !isWhole;)
             {
-                ReadResult read;
-                try
-                {
-                    read = await exchange.Body.ReadAsync();
-                }
-                catch (Exception e) when (e is not BadHttpRequestException && exchange.ClientIsGone)
-                {
-                    return false;
-                }
-
+                var read = await exchange.Body.ReadAsync();
                 var arrived = read.Buffer;
                 var isTooLong = size + arrived.Length > options.MaxBatchBytes;
 

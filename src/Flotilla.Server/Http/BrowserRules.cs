@@ -98,7 +98,8 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
 
         if (request.Origin is { } origin)
         {
-            if (IsOurs(origin, host))
+            // The answer repeats the origin, and a header holds only printable ASCII.
+            if (IsOurs(origin, host) && !origin.AsSpan().ContainsAnyExceptInRange('!', '~'))
             {
                 return request is { Method: "OPTIONS", AsksFor: not null } ? BrowserVerdict.Preflight : BrowserVerdict.PassToPage;
             }

@@ -9,7 +9,6 @@ using Flotilla.Shards;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
-using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Http;
 
@@ -17,8 +16,7 @@ namespace Flotilla.Server.Http;
 /// <param name="changes">Carries out the changes; null if this process can't.</param>
 /// <param name="removal">Removes a node and its rights; null if this process can't.</param>
 /// <param name="single">The shard of a process for one shard, or null.</param>
-/// <param name="logger">Logs defects.</param>
-internal sealed partial class ChangeRoutes(IClusterChanges? changes, NodeRemoval? removal, ShardId? single, ILogger logger)
+internal sealed class ChangeRoutes(IClusterChanges? changes, NodeRemoval? removal, ShardId? single)
 {
     private const double MaxWaitSeconds = 30;
 
@@ -36,56 +34,43 @@ internal sealed partial class ChangeRoutes(IClusterChanges? changes, NodeRemoval
 
     private async Task AnswerAsync(HttpExchange exchange, string path, string query)
     {
-        try
+        exchange.ResponseHeaders.CacheControl = "no-store";
+        var (fields, problem) = await FormFields.ReadAsync(exchange, query);
+        if (problem is null && exchange.Route is Route.AddShard or Route.RemoveShard)
         {
-            exchange.ResponseHeaders.CacheControl = "no-store";
-            var (fields, problem) = await FormFields.ReadAsync(exchange, query);
-            if (problem is null && exchange.Route is Route.AddShard or Route.RemoveShard)
-            {
-                await AnswerLifeAsync(exchange, fields);
-                return;
-            }
-
-            Change? change = null;
-            if (problem is null)
-            {
-                (change, problem) = await ReadAsync(exchange, path, fields);
-            }
-
-            if (change is null)
-            {
-                await exchange.Fail(Problems.BadRequest, problem);
-                return;
-            }
-
-            exchange.Act = change.Act;
-            var answer = await change.Run();
-            if (answer.Code is ChangeCode.Done or ChangeCode.UnderWay)
-            {
-                await exchange.Send(
-                    answer.Code == ChangeCode.Done ? 200 : 202, Document(change.Node, answer), DocumentsJson.Default.ChangeDocument);
-            }
-            else
-            {
-                // One shard refused the change, but others may have made it or begun it. The client must learn that.
-                var kind = Problems.Of(answer.Code);
-                await exchange.Fail(
-                    kind,
-                    Problems.Document(kind, answer.Detail) with
-                    {
-                        Shards = answer.Shards.Count > 0 ? Document(change.Node, answer).Shards : null,
-                    });
-            }
+            await AnswerLifeAsync(exchange, fields);
+            return;
         }
-        catch (Exception e) when (e is not Microsoft.AspNetCore.Http.BadHttpRequestException && exchange.Status == 0)
-        {
-            if (exchange.ClientIsGone)
-            {
-                return; // The client is gone. The change continues.
-            }
 
-            LogBroken(logger, e, exchange.Route);
-            await exchange.Fail(Problems.Internal);
+        Change? change = null;
+        if (problem is null)
+        {
+            (change, problem) = await ReadAsync(exchange, path, fields);
+        }
+
+        if (change is null)
+        {
+            await exchange.Fail(Problems.BadRequest, problem);
+            return;
+        }
+
+        exchange.Act = change.Act;
+        var answer = await change.Run();
+        if (answer.Code is ChangeCode.Done or ChangeCode.UnderWay)
+        {
+            await exchange.Send(
+                answer.Code == ChangeCode.Done ? 200 : 202, Document(change.Node, answer), DocumentsJson.Default.ChangeDocument);
+        }
+        else
+        {
+            // One shard refused the change, but others may have made it or begun it. The client must learn that.
+            var kind = Problems.Of(answer.Code);
+            await exchange.Fail(
+                kind,
+                Problems.Document(kind, answer.Detail) with
+                {
+                    Shards = answer.Shards.Count > 0 ? Document(change.Node, answer).Shards : null,
+                });
         }
     }
 
@@ -277,7 +262,4 @@ internal sealed partial class ChangeRoutes(IClusterChanges? changes, NodeRemoval
             + $"{(Shards.Only is { } shard ? $"shard {shard}" : "all shards")}{(IsConfirmed ? " confirmed" : "")}"
             + (Revokes ? " revoke" : "");
     }
-
-    [LoggerMessage(1013, LogLevel.Error, "Internal error in a request to {Route}: the client got 500. Please report it with this line.")]
-    internal static partial void LogBroken(ILogger logger, Exception exception, Route route);
 }

@@ -1,6 +1,8 @@
 using System.Diagnostics;
+using Flotilla.Node.Access;
 using Flotilla.Server.Console;
 using Flotilla.Server.Metrics;
+using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Hosting.Server;
 using Microsoft.AspNetCore.Hosting.Server.Abstractions;
 using Microsoft.AspNetCore.Http;
@@ -13,7 +15,8 @@ namespace Flotilla.Server.Http;
 /// Takes every request of a listener, and hands it to what answers at present (<see cref="Answers"/>). The server calls it directly,
 /// without middleware, routing or context objects.
 /// </summary>
-internal sealed partial class HttpApplication(Intake intake, HttpMetrics metrics, ILogger logger, CancellationToken stopping)
+internal sealed partial class HttpApplication(
+    Intake intake, HttpMetrics metrics, AuditLog? audit, ILogger logger, CancellationToken stopping)
     : IHttpApplication<HttpExchange>
 {
     private volatile IAnswers? _answers;
@@ -64,14 +67,16 @@ internal sealed partial class HttpApplication(Intake intake, HttpMetrics metrics
 
             var target = RequestTarget.Parse(context.RawTarget);
             context.Route = Routes.Of(target.Path);
-            return !ConsoleRoutes.IsAsset(target.Path) && IsForBrowser(context, out var answered)
-                ? answered
-                : _answers!.Answer(context, target);
+            if (ConsoleRoutes.IsAsset(target.Path) || !IsForBrowser(context, out var answered))
+            {
+                answered = _answers!.Answer(context, target);
+            }
+
+            return answered.IsCompletedSuccessfully ? answered : FinishAsync(context, answered);
         }
-        catch (Exception e) when (e is not BadHttpRequestException)
+        catch (Exception e)
         {
-            LogBroken(logger, e, context.Route);
-            return context.Fail(Problems.Internal);
+            return Failed(context, e);
         }
     }
 
@@ -82,6 +87,48 @@ internal sealed partial class HttpApplication(Intake intake, HttpMetrics metrics
         _answers!.End(context);
         context.Connection?.End();
         metrics.Record(context.Route, context.Status, Stopwatch.GetElapsedTime(context.StartedAt));
+    }
+
+    private async Task FinishAsync(HttpExchange exchange, Task answered)
+    {
+        try
+        {
+            await answered;
+        }
+        catch (Exception e)
+        {
+            await Failed(exchange, e);
+        }
+    }
+
+    /// <summary>
+    /// Ends a request whose route has thrown. Kestrel would log each exception as an error, but most are the client's doing: it is gone, or
+    /// its body is too slow or malformed.
+    /// </summary>
+    private Task Failed(HttpExchange exchange, Exception failure)
+    {
+        // The reader of a body learns of a reset before the request counts as aborted.
+        var isGone = failure is ConnectionResetException or ConnectionAbortedException || exchange.ClientIsGone;
+        int? refusal = failure switch
+        {
+            BadHttpRequestException bad => bad.StatusCode,
+            IOException { InnerException: OverflowException } => StatusCodes.Status400BadRequest, // The size of a chunk is over 2 GiB.
+            _ => null,
+        };
+        if (!isGone && refusal is null)
+        {
+            LogBroken(logger, failure, exchange.Route);
+        }
+
+        if (isGone || exchange.Status != 0)
+        {
+            // Kestrel must learn of a broken body, or it reads on in the connection. After the abort it logs nothing.
+            exchange.Abort();
+            return failure is BadHttpRequestException ? Task.FromException(failure) : Task.CompletedTask;
+        }
+
+        exchange.ResponseHeaders.Connection = "close";
+        return refusal is { } status ? exchange.SendNothing(status) : exchange.Fail(Problems.Internal);
     }
 
     /// <summary>Answers preflight requests, and requests of foreign web pages that are not allowed. False for all other requests.</summary>
@@ -130,6 +177,8 @@ internal sealed partial class HttpApplication(Intake intake, HttpMetrics metrics
         }
         else if (verdict == BrowserVerdict.Refuse)
         {
+            audit?.Refuse(
+                exchange.Security.Identity, exchange.ClientAddress, $"{exchange.Method} {Routes.All[(int)exchange.Route].Template}", reason);
             answered = exchange.Fail(Problems.CrossSite, reason);
         }
 
@@ -137,6 +186,7 @@ internal sealed partial class HttpApplication(Intake intake, HttpMetrics metrics
     }
 
     [LoggerMessage(
-        1012, LogLevel.Error, "Internal error in a request to {Route}: the client got 500. Please report it with this line.")]
+        1012, LogLevel.Error,
+        "Internal error in a request to {Route}: the client got 500, or was disconnected. Please report it with this line.")]
     private static partial void LogBroken(ILogger logger, Exception exception, Route route);
 }

@@ -48,7 +48,7 @@ public sealed class HttpServer : IAsyncDisposable
         });
         _connections = new ConnectionLimit("http", options.FileQuarters, options.MaxConnections, loggers.CreateLogger<HttpServer>());
         _metrics = new HttpMetrics(this, _intake, Listeners);
-        _application = new HttpApplication(_intake, _metrics, loggers.CreateLogger<HttpServer>(), _stopping.Token);
+        _application = new HttpApplication(_intake, _metrics, options.Audit, loggers.CreateLogger<HttpServer>(), _stopping.Token);
     }
 
     /// <summary>The addresses after the start, with the real port instead of 0.</summary>

@@ -70,25 +70,12 @@ internal sealed partial class RecordRoutes
 
     private async Task ReadBodySlowly(HttpExchange exchange, PendingWrite write)
     {
-        while (true)
+        Task answered;
+        while (!TryAnswer(exchange, write, await exchange.Body.ReadAsync(), out answered))
         {
-            ReadResult read;
-            try
-            {
-                read = await exchange.Body.ReadAsync();
-            }
-            catch (Exception e) when (e is not BadHttpRequestException && exchange.ClientIsGone)
-            {
-                // Nothing was proposed, and the client is gone.
-                return;
-            }
-
-            if (TryAnswer(exchange, write, read, out var answered))
-            {
-                await answered;
-                return;
-            }
         }
+
+        await answered;
     }
 
     /// <summary>Checks the data so far. False if it is valid but incomplete.</summary>

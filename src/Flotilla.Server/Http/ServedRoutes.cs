@@ -22,12 +22,11 @@ internal sealed class ServedRoutes(
     private readonly ChangeRoutes _changes = new(
         served.Changes,
         served is { Changes: { } changes, Users: { } users } ? new NodeRemoval(changes, users, served.Gateway) : null,
-        options.Single,
-        logger);
+        options.Single);
 
     private readonly WatchRoute _watch = new(served.Watches, options, logger, stopping);
 
-    private readonly UserRoutes _users = new(served.Users, logger);
+    private readonly UserRoutes _users = new(served.Users);
 
     private readonly ConsoleRoutes _console = new(served, options, logger, stopping);
 

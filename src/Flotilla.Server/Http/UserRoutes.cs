@@ -7,14 +7,12 @@ using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Shards;
 using Flotilla.Wire.Peers;
-using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Http;
 
 /// <summary>Routes for users, their rights and their tokens (docs/security.md).</summary>
 /// <param name="users">Carries out the changes; null if this process can't.</param>
-/// <param name="logger">Logs defects.</param>
-internal sealed class UserRoutes(UserChanges? users, ILogger logger)
+internal sealed class UserRoutes(UserChanges? users)
 {
     private const string Root = "/users/";
     private const string TokenEnd = "/token";
@@ -53,42 +51,31 @@ internal sealed class UserRoutes(UserChanges? users, ILogger logger)
 
     private async Task AnswerAsync(HttpExchange exchange, string name, string query)
     {
-        try
+        exchange.Act = name;
+        if (exchange.Route != Route.Users && !Genesis.IsNodeId(name))
         {
-            exchange.Act = name;
-            if (exchange.Route != Route.Users && !Genesis.IsNodeId(name))
-            {
-                await exchange.Fail(
-                    Problems.BadRequest, $"'{name}' can't name a user: 1 to 64 visible ASCII characters other than , = / and quotes.");
-                return;
-            }
+            await exchange.Fail(
+                Problems.BadRequest, $"'{name}' can't name a user: 1 to 64 visible ASCII characters other than , = / and quotes.");
+            return;
+        }
 
-            var (change, problem) = await ((exchange.Route, exchange.Verb) switch
-            {
-                (Route.Users, _) => RestoreAsync(exchange),
-                (Route.User, Verbs.Put) => SetAsync(exchange, name),
-                (Route.User, _) => Made(users!.RemoveAsync(name, Patience)),
-                (_, Verbs.Post) => AddTokenAsync(exchange, name),
-                _ => RevokeAsync(exchange, name, query),
-            });
-            await (change is null ? exchange.Fail(Problems.BadRequest, problem)
-                : change.Answer.Code != ChangeCode.Done ? exchange.Fail(Problems.Of(change.Answer.Code), change.Answer.Detail)
-                : change.Token is { } token
-                    ? exchange.Send(
-                        200, new TokenDocument(token) { Ends = Time(change.User!.Tokens[^1].Ends) },
-                        UserDocumentsJson.Default.TokenDocument)
-                : change.User is { } user
-                    ? exchange.Send(200, Document(user), UserDocumentsJson.Default.UserDocument)
-                : exchange.SendNothing(204));
-        }
-        catch (Exception e) when (e is not Microsoft.AspNetCore.Http.BadHttpRequestException && exchange.Status == 0)
+        var (change, problem) = await ((exchange.Route, exchange.Verb) switch
         {
-            if (!exchange.ClientIsGone)
-            {
-                ChangeRoutes.LogBroken(logger, e, exchange.Route);
-                await exchange.Fail(Problems.Internal);
-            }
-        }
+            (Route.Users, _) => RestoreAsync(exchange),
+            (Route.User, Verbs.Put) => SetAsync(exchange, name),
+            (Route.User, _) => Made(users!.RemoveAsync(name, Patience)),
+            (_, Verbs.Post) => AddTokenAsync(exchange, name),
+            _ => RevokeAsync(exchange, name, query),
+        });
+        await (change is null ? exchange.Fail(Problems.BadRequest, problem)
+            : change.Answer.Code != ChangeCode.Done ? exchange.Fail(Problems.Of(change.Answer.Code), change.Answer.Detail)
+            : change.Token is { } token
+                ? exchange.Send(
+                    200, new TokenDocument(token) { Ends = Time(change.User!.Tokens[^1].Ends) },
+                    UserDocumentsJson.Default.TokenDocument)
+            : change.User is { } user
+                ? exchange.Send(200, Document(user), UserDocumentsJson.Default.UserDocument)
+            : exchange.SendNothing(204));
     }
 
     private static async Task<(UserChange? Change, string? Problem)> Made(Task<UserChange> change) => (await change, null);

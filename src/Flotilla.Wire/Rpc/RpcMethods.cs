@@ -97,6 +97,7 @@ public sealed class RpcStreamWriter<T>
 
     /// <summary>Sends one message; waits while the caller does not read.</summary>
     /// <exception cref="OperationCanceledException">The call has ended.</exception>
+    /// <exception cref="RpcException">The caller is gone.</exception>
     public async ValueTask WriteAsync(T message)
     {
         _cancellation.ThrowIfCancellationRequested();
@@ -104,7 +105,8 @@ public sealed class RpcStreamWriter<T>
         var result = await _output.FlushAsync(_cancellation).ConfigureAwait(false);
         if (result.IsCompleted)
         {
-            throw new OperationCanceledException(_cancellation);
+            // The caller is gone. The token may learn that a moment later.
+            throw RpcException.CancelledByCaller();
         }
     }
 }

@@ -250,7 +250,7 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
             // The caller has closed the connection, so it can't receive a status.
             return;
         }
-        catch (OperationCanceledException) when (call.IsPastDeadline)
+        catch (Exception e) when (e is OperationCanceledException or IOException && call.IsPastDeadline)
         {
             status = new RpcStatus(RpcCode.DeadlineExceeded, "the deadline of the call has passed");
         }

@@ -10,6 +10,7 @@ using Flotilla.Node.Operations.Meters;
 using Flotilla.Server.Http;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
+using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Server.Tests.Http;
@@ -38,7 +39,7 @@ internal sealed class HttpFixture : IAsyncDisposable
     public static async Task<HttpFixture> StartAsync(
         Func<HttpServerOptions, HttpServerOptions>? change = null, FakeGateway? gateway = null,
         Gate? gate = null, UserChanges? users = null,
-        IReports? reports = null)
+        IReports? reports = null, ILoggerFactory? loggers = null)
     {
         gateway ??= new FakeGateway();
         var changes = new FakeChanges();
@@ -48,7 +49,7 @@ internal sealed class HttpFixture : IAsyncDisposable
             Users = users ?? new UserChanges(new FakeAccess()),
             Reports = reports,
         };
-        var door = HttpServer.Build(change?.Invoke(Options) ?? Options, served);
+        var door = HttpServer.Build(change?.Invoke(Options) ?? Options, served, loggers);
         await door.StartAsync(TestContext.Current.CancellationToken);
         return new HttpFixture(door, gateway, changes);
     }

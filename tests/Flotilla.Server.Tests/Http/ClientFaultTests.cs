@@ -1,0 +1,83 @@
+using System.Net.Sockets;
+using System.Text;
+using System.Text.RegularExpressions;
+
+namespace Flotilla.Server.Tests.Http;
+
+/// <summary>A client's fault is no error of the node: neither in its log nor in its metrics, on any route that reads a body.</summary>
+public sealed partial class ClientFaultTests : IDisposable
+{
+    private static readonly string[] Uploads =
+    [
+        "PUT /kv/a", "POST /kv/a", "POST /batch", "PUT /config/mode", "PUT /config/ring", "POST /raft/join", "POST /console/scale",
+    ];
+
+    private readonly StringWriter _log = new();
+    private readonly TextLoggerFactory _loggers;
+
+    public ClientFaultTests() => _loggers = new TextLoggerFactory(_log);
+
+    [GeneratedRegex("""^flotilla_http_requests_total\{code="5.*\} [1-9]""", RegexOptions.Multiline, matchTimeoutMilliseconds: 60_000)]
+    private static partial Regex ServerErrors { get; }
+
+    public void Dispose()
+    {
+        _loggers.Dispose();
+        _log.Dispose();
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task An_upload_that_its_client_gives_up(bool resets)
+    {
+        await using var door = await HttpFixture.StartAsync(loggers: _loggers);
+        foreach (var upload in Uploads.SelectMany(static upload => Enumerable.Repeat(upload, 10)))
+        {
+            using var client = await door.ConnectAsync();
+            var head = Head(upload, "Expect: 100-continue\r\nContent-Length: 1000");
+            await client.Client.SendAsync(Encoding.ASCII.GetBytes(head), TestContext.Current.CancellationToken);
+            _ = await HttpFixture.ReadAsync(client, until: "100 Continue"); // The route reads the body now.
+            await client.Client.SendAsync("{"u8.ToArray(), TestContext.Current.CancellationToken);
+            client.LingerState = new LingerOption(resets, 0);
+            client.Client.Close();
+        }
+
+        await AssertNoErrorAsync(door);
+    }
+
+    [Theory]
+    [InlineData("Content-Length: 1000", "{", 408)]
+    [InlineData("Transfer-Encoding: chunked", "zz\r\n", 400)]
+    [InlineData("Transfer-Encoding: chunked", "ffffffff\r\n", 400)]
+    public async Task A_body_that_is_too_slow_or_malformed(string header, string body, int status)
+    {
+        await using var door = await HttpFixture.StartAsync(
+            o => status == 408 ? o with { SlowBodyGrace = TimeSpan.FromSeconds(1.2) } : o, loggers: _loggers);
+        var answers = await Task.WhenAll(Uploads.Select(upload => door.RawAsync(Head(upload, header) + body)));
+        Assert.All(answers, answer => Assert.StartsWith($"HTTP/1.1 {status}", answer, StringComparison.Ordinal));
+        await AssertNoErrorAsync(door);
+    }
+
+    [Fact]
+    public async Task An_origin_that_no_answer_can_repeat()
+    {
+        await using var door = await HttpFixture.StartAsync(loggers: _loggers);
+        var answer = await door.RawAsync(Head("GET /kv/a", "Origin: http://localhost/\u0001\r\nConnection: close"));
+        Assert.StartsWith("HTTP/1.1 403", answer, StringComparison.Ordinal);
+        await AssertNoErrorAsync(door);
+    }
+
+    private static string Head(string request, string headers) => $"{request} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n\r\n";
+
+    private async Task AssertNoErrorAsync(HttpFixture door)
+    {
+        await Until.TrueAsync(
+            async () => (await door.GetAsync("/metrics")).Text.Contains("flotilla_http_requests_in_flight 1\n", StringComparison.Ordinal),
+            "all other requests have ended");
+        Assert.DoesNotMatch(ServerErrors, (await door.GetAsync("/metrics")).Text);
+        await door.Door.StopAsync(TimeSpan.FromMinutes(1)); // The server may log when a connection ends.
+        Assert.Equal("", _log.ToString());
+        Assert.Empty(door.Gateway.Writes);
+    }
+}

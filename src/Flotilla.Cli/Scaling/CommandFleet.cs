@@ -5,7 +5,7 @@ namespace Flotilla.Cli.Scaling;
 
 /// <summary>
 /// Starts and ends nodes through an operator's command. The command gets the wanted number of nodes, not "one more", so it may be
-/// called twice.
+/// called twice. It is repeated after a minute, and after a failure it is not called at all for that time.
 /// </summary>
 /// <param name="command">
 /// A shell command, called with the number of nodes as its last argument and in <c>FLOTILLA_NODES</c>. <c>FLOTILLA_REMOVED</c>
@@ -13,14 +13,17 @@ namespace Flotilla.Cli.Scaling;
 /// </param>
 /// <param name="say">Receives the command's output.</param>
 /// <param name="patience">How long to wait for the command before the cluster is looked at again; 10 s by default.</param>
-internal sealed class CommandFleet(string command, TextWriter say, TimeSpan? patience = null) : IFleet
+/// <param name="clock">Tells when a minute is over; null for that of this machine.</param>
+internal sealed class CommandFleet(string command, TextWriter say, TimeSpan? patience = null, TimeProvider? clock = null) : IFleet
 {
     private static readonly TimeSpan Again = TimeSpan.FromMinutes(1);
     private static readonly TimeSpan Longest = TimeSpan.FromMinutes(10);
 
     private readonly TimeSpan _patience = patience ?? TimeSpan.FromSeconds(10);
-    private int _asked;
-    private long _askedAt;
+    private readonly TimeProvider _clock = clock ?? TimeProvider.System;
+
+    /// <summary>The last call that has ended.</summary>
+    private (int Total, long EndedAt, string? Problem)? _last;
 
     /// <summary>A call that went on for longer than the patience. There is no second one beside it.</summary>
     private (int Total, Task<string?> Run)? _running;
@@ -34,9 +37,11 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeSpan? pat
 
     private async Task<string?> RunAsync(int total, string? removed, CancellationToken stop)
     {
-        if (_running is null && total == _asked && Stopwatch.GetElapsedTime(_askedAt) < Again)
+        // A cloud that refuses because of too many calls must not get more of them, whatever the total is by now.
+        if (_running is null && _last is { } last && (last.Total == total || last.Problem is not null)
+            && _clock.GetElapsedTime(last.EndedAt) < Again)
         {
-            return null;
+            return last.Problem;
         }
 
         var (number, run) = _running ?? (total, CallAsync(total, removed, stop));
@@ -51,6 +56,13 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeSpan? pat
     }
 
     private async Task<string?> CallAsync(int total, string? removed, CancellationToken stop)
+    {
+        var problem = await ExecuteAsync(total, removed, stop);
+        _last = (total, _clock.GetTimestamp(), problem);
+        return problem;
+    }
+
+    private async Task<string?> ExecuteAsync(int total, string? removed, CancellationToken stop)
     {
         var number = total.ToString(CultureInfo.InvariantCulture);
         var start = new ProcessStartInfo("/bin/sh", ["-c", command + " \"$@\"", "flotilla", number])
@@ -80,13 +92,9 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeSpan? pat
 
         // A background process of the command may keep its output open.
         _ = await Task.WhenAny(output, Task.Delay(TimeSpan.FromSeconds(1), stop));
-        if (process.ExitCode != 0)
-        {
-            return $"The command for {number} nodes has ended with exit code {process.ExitCode}: {command} {number}";
-        }
-
-        (_asked, _askedAt) = (total, Stopwatch.GetTimestamp());
-        return null;
+        return process.ExitCode == 0
+            ? null
+            : $"The command for {number} nodes has ended with exit code {process.ExitCode}: {command} {number}";
     }
 
     private async Task PassOnAsync(StreamReader from)

@@ -77,6 +77,21 @@ public sealed class Carrying_out
     }
 
     [Fact]
+    public async Task A_command_that_fails_is_called_again_after_a_minute_and_not_before()
+    {
+        var called = Path.Combine(Terminal.TempDir(), "called");
+        var (clock, look, stop) = (new StandingClock(), new ClusterLook(0, [], [], 1, []), TestContext.Current.CancellationToken);
+        var fleet = new CommandFleet($"echo $FLOTILLA_NODES >>{called}; exit 3;", TextWriter.Null, Timeout.InfiniteTimeSpan, clock);
+        foreach (var (second, total) in new[] { (0, 4), (2, 4), (59, 5), (60, 6), (119, 6) })
+        {
+            clock.Seconds = second;
+            Assert.Contains("has ended with exit code 3", await fleet.StartAsync(total, look, stop), StringComparison.Ordinal);
+        }
+
+        Assert.Equal("4\n6\n", await File.ReadAllTextAsync(called, stop));
+    }
+
+    [Fact]
     public async Task A_command_that_hangs_is_told_and_is_not_called_a_second_time()
     {
         var called = Path.Combine(Terminal.TempDir(), "called");
@@ -246,5 +261,14 @@ public sealed class Carrying_out
             memoryUsed = new[] { 1, 1 },
             memoryBudget = new[] { 100, 100 },
         };
+    }
+
+    private sealed class StandingClock : TimeProvider
+    {
+        public long Seconds { get; set; }
+
+        public override long TimestampFrequency => 1;
+
+        public override long GetTimestamp() => Seconds;
     }
 }

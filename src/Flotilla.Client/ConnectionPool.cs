@@ -14,6 +14,9 @@ namespace Flotilla.Client;
 internal sealed class ConnectionPool(
     HostPort endpoint, FlotillaClientOptions options, Func<CancellationToken, ValueTask<string?>>? cluster) : IDisposable
 {
+    /// <summary>The code of an endpoint that serves another protocol.</summary>
+    public const string WrongPort = "wrong_port";
+
     private static readonly TimeSpan BeyondReachPause = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan ProbePause = TimeSpan.FromMilliseconds(500);
     private const int CloseEveryMs = 10_000;
@@ -26,6 +29,7 @@ internal sealed class ConnectionPool(
     private bool _disposed;
     private bool _isRetired;
     private bool _wasReached;
+    private bool _speaksHttp;
 
     /// <summary>The endpoint.</summary>
     public HostPort Endpoint { get; } = endpoint;
@@ -79,8 +83,11 @@ internal sealed class ConnectionPool(
     /// <summary>
     /// Returns a connection that works as far as is known: an idle one, or a new one. Pass it to <see cref="Return"/> or dispose it.
     /// </summary>
+    /// <param name="connectTimeout">The time to connect.</param>
+    /// <param name="answerTimeout">The time for the first answer of an endpoint that has never answered.</param>
+    /// <param name="cancel">Gives up.</param>
     /// <exception cref="Http1Exception">There is none. Nothing of the caller's request was sent.</exception>
-    public ValueTask<Http1Connection> RentAsync(TimeSpan connectTimeout, CancellationToken cancel)
+    public ValueTask<Http1Connection> RentAsync(TimeSpan connectTimeout, TimeSpan answerTimeout, CancellationToken cancel)
     {
         while (true)
         {
@@ -98,7 +105,8 @@ internal sealed class ConnectionPool(
                 // TLS begins with an answer anyway.
                 return options.Endpoints.Count > 1 && options.Credentials is null && !IsSuspect
                     ? ProvenAsync(ConnectAsync(connectTimeout, cancel), connectTimeout, cancel)
-                    : ConnectAsync(connectTimeout, cancel);
+                    : _isLearned || Volatile.Read(ref _speaksHttp) ? ConnectAsync(connectTimeout, cancel)
+                    : ConnectFirstAsync(connectTimeout, answerTimeout, cancel);
             }
 
             if (idle.IsFresh() && ReferenceEquals(idle.Certificates, options.Credentials?.Recent))
@@ -204,7 +212,7 @@ internal sealed class ConnectionPool(
     {
         var connection = await connecting;
         timeout = timeout < options.Timeout / 4 ? timeout : options.Timeout / 4;
-        _ = await AskFirstAsync(connection, "/livez", timeout, cancel);
+        await CheckPortAsync(connection, timeout, cancel);
         if (connection.IsReusable)
         {
             return connection;
@@ -212,6 +220,38 @@ internal sealed class ConnectionPool(
 
         connection.Dispose();
         throw new Http1Exception(Reached.NotSent, timedOut: false, $"{Endpoint} is stopping", cause: null);
+    }
+
+    /// <summary>
+    /// Connects to an endpoint that has never answered. A write sent to a port of another protocol would get no answer, and stay in doubt.
+    /// </summary>
+    private async ValueTask<Http1Connection> ConnectFirstAsync(TimeSpan connectTimeout, TimeSpan answerTimeout, CancellationToken cancel)
+    {
+        var connection = await ConnectAsync(connectTimeout, cancel);
+        await CheckPortAsync(connection, answerTimeout, cancel);
+        if (connection.IsReusable)
+        {
+            return connection;
+        }
+
+        connection.Dispose(); // Some proxies close each connection after one answer.
+        return await ConnectAsync(connectTimeout, cancel);
+    }
+
+    /// <summary>Waits for any answer in HTTP.</summary>
+    /// <exception cref="Http1Exception">There is none, and the connection is closed.</exception>
+    private async ValueTask CheckPortAsync(Http1Connection connection, TimeSpan timeout, CancellationToken cancel)
+    {
+        var answer = await AskFirstAsync(connection, KvRequest.ProbePath, timeout, cancel);
+
+        // Only the RPC port of a node refuses the probe like this. It names the right address.
+        if (answer.Status == 400 && ProblemAnswer.Of(answer) is { Detail: { } hint })
+        {
+            connection.Dispose();
+            throw new Http1Exception(Reached.NotSent, timedOut: false, hint, cause: null) { IsWrongPort = true };
+        }
+
+        Volatile.Write(ref _speaksHttp, true);
     }
 
     /// <summary>Asks something before the caller's request.</summary>
@@ -227,7 +267,11 @@ internal sealed class ConnectionPool(
         catch (Http1Exception failure)
         {
             Return(connection);
-            throw new Http1Exception(Reached.NotSent, failure.TimedOut, failure.Message, failure);
+            var other = (failure.InnerException as Http1ProtocolException)?.Protocol;
+            var message = other is null
+                ? failure.Message
+                : $"{Endpoint} speaks {other}, not HTTP/1.1: give the HTTP address of a node or router. Nothing was done.";
+            throw new Http1Exception(Reached.NotSent, failure.TimedOut, message, failure) { IsWrongPort = other is not null };
         }
         catch (OperationCanceledException)
         {

@@ -218,9 +218,32 @@ public sealed class FlotillaWatch : IDisposable
         }
         catch (Exception e) when (e is HttpRequestException or IOException)
         {
-            return (null, e.InnerException is not HandshakeException tls
-                ? new CallError("unreachable", $"{endpoint}: {e.Message}", 0)
-                : new CallError(tls.IsFinal ? Untrusted : "unreachable", tls.Message, 0));
+            if (e.InnerException is HandshakeException tls)
+            {
+                return (null, new CallError(tls.IsFinal ? Untrusted : "unreachable", tls.Message, 0));
+            }
+
+            var wasConnected = e is not HttpRequestException
+            {
+                HttpRequestError: HttpRequestError.ConnectionError or HttpRequestError.NameResolutionError,
+            };
+            return (null, (wasConnected ? await WrongPortAsync(endpoint, cancel) : null)
+                ?? new CallError("unreachable", $"{endpoint}: {e.Message}", 0));
+        }
+    }
+
+    /// <summary>The error if the endpoint serves another protocol; else null.</summary>
+    private async Task<CallError?> WrongPortAsync(HostPort endpoint, CancellationToken cancel)
+    {
+        using var pool = new ConnectionPool(endpoint, _options, cluster: null);
+        try
+        {
+            (await pool.RentAsync(_options.ConnectTimeout, _options.ConnectTimeout, cancel)).Dispose();
+            return null;
+        }
+        catch (Http1Exception failure)
+        {
+            return failure.IsWrongPort ? new CallError(ConnectionPool.WrongPort, failure.Message, 0) : null;
         }
     }
 

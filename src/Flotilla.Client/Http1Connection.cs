@@ -28,8 +28,11 @@ internal sealed class Http1Exception(Reached reached, bool timedOut, string mess
     public bool Refused => Reached == Reached.NotSent
         && InnerException is SocketException { SocketErrorCode: SocketError.ConnectionRefused } or HandshakeException { IsFinal: false };
 
-    /// <summary>There can be no TLS with this process: a certificate is refused, or the process does not speak TLS.</summary>
-    public bool IsUntrusted => InnerException is HandshakeException { IsFinal: true };
+    /// <summary>The port serves another protocol.</summary>
+    public bool IsWrongPort { get; init; }
+
+    /// <summary>No retry at this endpoint helps: it is the wrong port, a certificate is refused, or the process has no TLS.</summary>
+    public bool IsFinal => IsWrongPort || InnerException is HandshakeException { IsFinal: true };
 
     /// <summary>Whether the request may have been executed.</summary>
     public Reached Reached { get; } = reached;

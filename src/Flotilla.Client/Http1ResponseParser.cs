@@ -1,11 +1,16 @@
 using System.Buffers;
 using System.Buffers.Text;
 using System.Text;
+using Flotilla.Contracts;
 
 namespace Flotilla.Client;
 
 /// <summary>The server sent something that is not an HTTP/1.1 response. It does not tell whether the request was executed.</summary>
-internal sealed class Http1ProtocolException(string message) : IOException(message);
+internal sealed class Http1ProtocolException(string message) : IOException(message)
+{
+    /// <summary>What the server seems to speak, if not even its first bytes are HTTP; else null.</summary>
+    public string? Protocol { get; init; }
+}
 
 /// <summary>
 /// Parses one HTTP/1.1 response (RFC 9112) that arrives in pieces of any size. Does no I/O: the owner receives bytes into
@@ -154,6 +159,11 @@ internal sealed class Http1ResponseParser
     private bool ReadHead()
     {
         var pending = _buffer.AsSpan(_next, _end - _next);
+        if (!pending.StartsWith("HTTP/"u8) && !"HTTP/"u8.StartsWith(pending))
+        {
+            throw new Http1ProtocolException("the answer is not HTTP") { Protocol = OtherProtocol.NameOf(pending) };
+        }
+
         var length = pending.IndexOf("\r\n\r\n"u8);
         if (length < 0)
         {

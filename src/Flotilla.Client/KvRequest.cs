@@ -9,6 +9,9 @@ namespace Flotilla.Client;
 /// <summary>A request of the client. <see cref="Encode"/> writes it as HTTP/1.1.</summary>
 internal sealed record KvRequest
 {
+    /// <summary>The path that shows whether a server answers at all.</summary>
+    public const string ProbePath = "/livez";
+
     /// <summary>The Grpc-Timeout header allows eight digits.</summary>
     private const int LongestTimeoutMs = 99_999_999;
 
@@ -116,7 +119,8 @@ internal sealed record KvRequest
             Ascii(to, $"{separator}forward={(IsRetry || forward == true ? "true" : "false")}");
         }
 
-        Ascii(to, " HTTP/1.1\r\nHost: ");
+        // Redis closes a connection without a reply when it reads the word "Host:". The probe needs that reply to name the wrong port.
+        Ascii(to, Path is ProbePath ? " HTTP/1.1\r\nHost:" : " HTTP/1.1\r\nHost: ");
         Ascii(to, host);
         Ascii(to, "\r\nGrpc-Timeout: ");
         Number(to, Math.Clamp((int)patience.TotalMilliseconds, 1, LongestTimeoutMs));

@@ -9,13 +9,21 @@ internal static class ProblemAnswer
     private const string OfFlotilla = "urn:flotilla:problem:";
 
     /// <summary>The problem document of a Flotilla node in an answer; null if there is none, as in the error of a proxy.</summary>
-    /// <exception cref="JsonException">The body begins like a JSON object, but is not valid.</exception>
-    public static Problem? Of(Http1Response response) =>
-        response.Body.Span.TrimStart(" \r\n\t"u8) is [(byte)'{', ..]
-            && JsonSerializer.Deserialize(response.Body.Span, DocumentsJson.Default.Problem) is { Type: { } type } problem
-            && type.StartsWith(OfFlotilla, StringComparison.Ordinal)
-            ? problem
-            : null;
+    public static Problem? Of(Http1Response response)
+    {
+        try
+        {
+            return response.Body.Span.TrimStart(" \r\n\t"u8) is [(byte)'{', ..]
+                && JsonSerializer.Deserialize(response.Body.Span, DocumentsJson.Default.Problem) is { Type: { } type } problem
+                && type.StartsWith(OfFlotilla, StringComparison.Ordinal)
+                ? problem
+                : null;
+        }
+        catch (JsonException)
+        {
+            return null;
+        }
+    }
 
     /// <summary>The error, from the problem document or else from the status.</summary>
     public static CallError ErrorOf(Http1Response response, Problem? problem) => new(

@@ -21,8 +21,8 @@ internal sealed record Reply(Said Said, CallError Error)
     /// <summary>The connection was refused.</summary>
     public bool NobodyThere { get; init; }
 
-    /// <summary>There can be no TLS with this process.</summary>
-    public bool IsUntrusted { get; init; }
+    /// <summary>No retry at this endpoint helps: it serves another protocol, or there can be no TLS with it.</summary>
+    public bool IsUnusable { get; init; }
 
     /// <summary>The shard's log time at which the idempotency key had ended, in milliseconds; 0 for other errors.</summary>
     public long LogTimeMs { get; init; }

@@ -31,7 +31,7 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
     private bool _anybody;
     private int _hints;
     private int _learned;
-    private int _untrusted;
+    private int _unusable;
 
     /// <summary>The next attempt: the request itself, or a request for an idempotency key.</summary>
     public KvRequest Next => Prepares ? _request with { Prepares = true } : _request;
@@ -135,11 +135,11 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
                 break;
         }
 
-        // Another endpoint may have a good certificate. If none has, no retry helps.
-        _untrusted = reply.IsUntrusted && options.Endpoints.Contains(by) ? _untrusted + 1
-            : reply.IsUntrusted || reply.NobodyThere ? _untrusted
+        // Another endpoint may have the right port and a good certificate. If none has, no retry helps.
+        _unusable = reply.IsUnusable && options.Endpoints.Contains(by) ? _unusable + 1
+            : reply.IsUnusable || reply.NobodyThere ? _unusable
             : 0;
-        if (_untrusted >= options.Endpoints.Count)
+        if (_unusable >= options.Endpoints.Count)
         {
             return Doubt is null ? Ends(CallOutcome.Failed, reply.Error) : GiveUp();
         }

@@ -178,9 +178,16 @@ internal sealed partial class RequestSender : IDisposable
         Http1Connection? connection = null;
         try
         {
-            connection = await pool.RentAsync(Min(_options.ConnectTimeout, left), cancel);
-            connection.Request.ResetWrittenCount();
+            var began = Stopwatch.GetTimestamp();
             var patience = Min(request.IsWrite ? _options.WriteAttemptTimeout : _options.ReadAttemptTimeout, left);
+            connection = await pool.RentAsync(Min(_options.ConnectTimeout, left), patience, cancel);
+            connection.Request.ResetWrittenCount();
+            patience = Min(patience, left - Stopwatch.GetElapsedTime(began));
+            if (patience <= TimeSpan.Zero)
+            {
+                throw new Http1Exception(Reached.NotSent, timedOut: true, $"{pool.Endpoint} did not answer in time", cause: null);
+            }
+
             request.Encode(
                 connection.Request, pool.Name, forward, patience - Min(AnswerGrace, patience / 4), _options.Credentials?.Token);
             var response = await connection.ExchangeAsync(patience, cancel);
@@ -225,13 +232,14 @@ internal sealed partial class RequestSender : IDisposable
             }
 
             var code = interrupted ? "interrupted"
+                : failure.IsWrongPort ? ConnectionPool.WrongPort
                 : failure.TimedOut ? "timeout"
                 : failure.InnerException is HandshakeException ? "tls_failed"
                 : failure.Reached == Reached.NotSent ? "unreachable"
                 : "broken_connection";
             var said = failure.Reached == Reached.Unclear ? Said.Nothing : Said.NotNow;
             var error = new CallError(code, failure.Message, 0);
-            return (new Reply(said, error) { NobodyThere = failure.Refused, IsUntrusted = failure.IsUntrusted }, default);
+            return (new Reply(said, error) { NobodyThere = failure.Refused, IsUnusable = failure.IsFinal }, default);
         }
         catch (OperationCanceledException) when (request.IsRetry)
         {
@@ -264,16 +272,7 @@ internal sealed partial class RequestSender : IDisposable
 
     private static Reply ReplyIn(KvRequest request, Http1Response response)
     {
-        Problem? problem = null;
-        try
-        {
-            problem = ProblemAnswer.Of(response);
-        }
-        catch (JsonException)
-        {
-            // Without a problem document, the status alone decides.
-        }
-
+        var problem = ProblemAnswer.Of(response); // Without one, the status alone decides.
         var reply = Reply.Of(request, ProblemAnswer.ErrorOf(response, problem), problem);
         return (response.Status, reply.Error.Code) switch
         {

@@ -30,7 +30,7 @@ public enum CallOutcome
 /// <summary>Describes a failure.</summary>
 /// <param name="Code">The server's stable code (<c>no_quorum</c> …), or one of the client: <c>unreachable</c>, <c>timeout</c>,
 /// <c>broken_connection</c>, <c>interrupted</c>, <c>bad_answer</c>, <c>tls_failed</c> (a certificate is refused, or one side has no
-/// TLS).</param>
+/// TLS), <c>wrong_port</c> (the endpoint serves another protocol).</param>
 /// <param name="Message">An explanation for people.</param>
 /// <param name="Status">The HTTP status, or 0 if there was no answer.</param>
 public sealed record CallError(string Code, string Message, int Status)

@@ -10,14 +10,14 @@ internal sealed class WatchCourse(FlotillaClientOptions options)
     private TimeSpan? _leaderlessAt;
     private bool _isServed;
     private int _tried;
-    private int _untrusted;
+    private int _unusable;
 
     /// <summary>Takes an event.</summary>
     /// <param name="now">The time.</param>
     /// <param name="isLed">Of a heartbeat: whether all shards have a leader. The others have no news. Null for a change.</param>
     public void Heard(TimeSpan now, bool? isLed)
     {
-        (_isServed, _untrusted) = (true, 0);
+        (_isServed, _unusable) = (true, 0);
         _leaderlessAt = isLed switch
         {
             true => null,
@@ -54,9 +54,9 @@ internal sealed class WatchCourse(FlotillaClientOptions options)
         }
 
         _tried++;
-        _untrusted += error.Code is FlotillaWatch.Untrusted ? 1 : 0;
+        _unusable += error.Code is FlotillaWatch.Untrusted or ConnectionPool.WrongPort ? 1 : 0;
         if (error.Status is 400 or 401 or 403 or 404 or 410 or 501 || error.Code is "unsupported_in_mode"
-            || _untrusted >= options.Endpoints.Count)
+            || _unusable >= options.Endpoints.Count)
         {
             return new WatchEndedException(CallOutcome.Failed, error);
         }

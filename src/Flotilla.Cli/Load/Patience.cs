@@ -64,7 +64,7 @@ internal sealed class Patience(TimeSpan patience, Action<string> warn, string ve
 
     /// <summary>Whether a put failed because the cluster refuses this client, whatever the record is.</summary>
     public static bool IsOfClient(CallOutcome outcome, CallError? error) =>
-        outcome == CallOutcome.Failed && error?.Code is "unauthenticated" or "tls_failed";
+        outcome == CallOutcome.Failed && error?.Code is "unauthenticated" or "tls_failed" or "wrong_port";
 
     /// <summary>Stops the workers. The first reason is kept.</summary>
     public void Fail(LoadFailure failure)

@@ -29,9 +29,10 @@ internal sealed class ClientHandshake(HostPort to, Credentials credentials, para
 
     /// <summary>The error for a handshake that failed.</summary>
     public HandshakeException Explain(Exception error) => new(
-        _objection is { } why
-            ? $"the certificate of {to} is refused: {why}"
-            : $"{to} does not speak TLS, or ended the handshake: {error.Message}",
+        _objection is { } why ? $"the certificate of {to} is refused: {why}"
+            : error.GetBaseException().Message.Contains("no application protocol", StringComparison.Ordinal)
+                ? $"{to} serves another protocol: a node has one port for HTTP, and another for gRPC and other nodes (RPC)"
+            : $"{to} does not speak TLS, or ended the handshake: {error.GetBaseException().Message}",
         isFinal: error is AuthenticationException);
 
     private bool IsTrusted(X509Certificate2? certificate, X509Chain? chain, SslPolicyErrors errors)

@@ -21,6 +21,7 @@ public sealed class RpcChannel : IDisposable
     private readonly RpcChannelOptions _options;
     private readonly HttpMessageInvoker _calls;
     private readonly string _base;
+    private readonly ProtocolCheck _protocol = new();
 
     /// <summary>Creates a channel to <paramref name="address"/>. It connects at the first call.</summary>
     public RpcChannel(HostPort address, RpcChannelOptions? options = null)
@@ -200,7 +201,11 @@ public sealed class RpcChannel : IDisposable
             return RpcException.CancelledByCaller(error);
         }
 
-        return life.IsCancellationRequested ? RpcException.Deadline() : RpcException.FromTransport(error, Address.ToString());
+        var failure = life.IsCancellationRequested ? RpcException.Deadline() : RpcException.FromTransport(error, Address.ToString());
+        return !failure.MayBeDone || _protocol.Other is not { } other ? failure : new RpcException(
+            RpcFailure.Unreachable,
+            new RpcStatus(RpcCode.Unavailable, $"{Address} speaks {other}, not gRPC: the RPC address of a node is needed"),
+            error);
     }
 
     private RpcMessageReader Reader(Stream stream) =>
@@ -262,5 +267,6 @@ public sealed class RpcChannel : IDisposable
         // Also between calls: a call with a short deadline would end before a ping could show that the connection is dead.
         KeepAlivePingPolicy = HttpKeepAlivePingPolicy.Always,
         ConnectCallback = TlsDial.ForHttp(_options.Credentials, SslApplicationProtocol.Http2, _options.ConnectTimeout),
+        PlaintextStreamFilter = (context, _) => new(_protocol.Watch(context.PlaintextStream)),
     });
 }

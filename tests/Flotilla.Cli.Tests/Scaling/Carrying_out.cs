@@ -191,6 +191,8 @@ public sealed class Carrying_out
             context.Response.ContentType = "application/json";
             switch (context.Request.Path.Value)
             {
+                case "/livez":
+                    return;
                 case "/console/report":
                     Looks++;
                     await context.Response.WriteAsync(Report());

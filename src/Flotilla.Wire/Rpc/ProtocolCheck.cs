@@ -1,0 +1,60 @@
+using Flotilla.Contracts;
+using Flotilla.Wire.Connections;
+
+namespace Flotilla.Wire.Rpc;
+
+/// <summary>
+/// Looks at the first byte of each connection of a gRPC client. A server of another protocol has executed no call, which the errors of the
+/// framework do not tell. Thread-safe.
+/// </summary>
+internal sealed class ProtocolCheck
+{
+    private volatile bool _spokeHttp2;
+    private volatile string? _other;
+
+    /// <summary>What the server of the last connection speaks instead of HTTP/2; null if unknown, or if any one has spoken it.</summary>
+    public string? Other => _spokeHttp2 ? null : _other;
+
+    /// <summary>Returns the stream to use for a new connection.</summary>
+    public Stream Watch(Stream connection)
+    {
+        _other = null;
+        return _spokeHttp2 ? connection : new WatchedStream(connection, this);
+    }
+
+    private sealed class WatchedStream(Stream connection, ProtocolCheck check) : ConnectionStream
+    {
+        private bool _isChecked;
+
+        public override ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default) =>
+            _isChecked ? connection.ReadAsync(buffer, cancellationToken) : ReadFirstAsync(buffer, cancellationToken);
+
+        public override ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default) =>
+            connection.WriteAsync(buffer, cancellationToken);
+
+        protected override void Dispose(bool disposing)
+        {
+            connection.Dispose();
+            base.Dispose(disposing);
+        }
+
+        private async ValueTask<int> ReadFirstAsync(Memory<byte> buffer, CancellationToken cancellation)
+        {
+            var count = await connection.ReadAsync(buffer, cancellation).ConfigureAwait(false);
+
+            // A frame begins with three bytes of length, and the first one is shorter than 64 KiB (RFC 9113, section 4.2).
+            if (count > 0 && buffer.Span[0] != 0)
+            {
+                check._other = OtherProtocol.NameOf(buffer.Span[..count]);
+                throw new IOException("the server does not speak HTTP/2");
+            }
+
+            if (count > 0)
+            {
+                (_isChecked, check._spokeHttp2) = (true, true);
+            }
+
+            return count;
+        }
+    }
+}

@@ -63,7 +63,7 @@ internal sealed class DevCommand : CliCommand
         NodeFlags.CheckTuning(invocation);
         var (nodes, shards) = (invocation.Get(Nodes), invocation.Get(NodeFlags.Shards));
         var (httpBase, rpcBase) = (invocation.Get(HttpBase), invocation.Get(RpcBase));
-        var isScaled = invocation.Get(ScaleFlags.AutoScale);
+        var isScaled = ScaleFlags.IsOn(invocation);
         var rules = isScaled ? ScaleFlags.Read(invocation, nodes, MaxNodes, (shards + nodes - 1) / nodes) : null;
         var dataDir = Path.GetFullPath(invocation.Get(DataDir));
         var memory = HeapLimit.ShareOf(rules?.MaxNodes ?? nodes).ToString(CultureInfo.InvariantCulture);

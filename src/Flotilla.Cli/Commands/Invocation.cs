@@ -99,6 +99,18 @@ internal sealed class Invocation
         }
     }
 
+    /// <summary>Warns of settings that can't do what they seem to. The command goes on, because an earlier release did so, too.</summary>
+    public void Warn(string text) => Shell.Err.WriteLine($"flotilla: warning: {text}");
+
+    /// <summary>Warns of each of these flags that is given, since it has no effect without what is <paramref name="needed"/>.</summary>
+    public void WarnOfUnused(IEnumerable<Flag> flags, string needed)
+    {
+        foreach (var (_, source) in flags.Select(Find).OfType<(string, string)>())
+        {
+            Warn($"{source} has no effect without {needed}");
+        }
+    }
+
     private (string Text, string Source)? Find(Flag flag)
     {
         if (flag.TextGiven(_parse) is { } typed)

@@ -98,8 +98,7 @@ internal sealed class NodeCommand : CliCommand
     internal static async Task<int> RunAsync(Invocation invocation, NodeOptions options)
     {
         var shell = invocation.Shell;
-        var hasData = Directory.Exists(options.DataDir) && Directory.EnumerateFileSystemEntries(options.DataDir).Any();
-        invocation.CheckVariables(hasData);
+        invocation.CheckVariables(HasData(options));
         using var stop = InputWatch.Start(invocation.Get(ExitWithInput), shell, options.Lab.Take);
         await shell.Runner.RunNodeAsync(options, shell.Err, stop.Token);
         return ExitCode.Done;
@@ -149,6 +148,12 @@ internal sealed class NodeCommand : CliCommand
             throw new UsageException($"{JoinToken.Name} needs --certs and --tls only: others could read the token on its way");
         }
 
+        security.CheckUse(invocation, name, beginsCluster: !entering.Enters && !HasData(options));
+        if (entering.Contact is null)
+        {
+            invocation.WarnOfUnused([JoinToken], "--join HOST:RPC");
+        }
+
         Secrets.Check(invocation.Shell, invocation.TryGet(JoinToken, out var secret) ? secret : null, "token", always: true);
         security.CheckReach(
             invocation,
@@ -186,6 +191,9 @@ internal sealed class NodeCommand : CliCommand
             JoinTokenFile = invocation.TryGet(JoinToken, out var joinToken) ? joinToken : null,
         });
     }
+
+    private static bool HasData(NodeOptions options) =>
+        Directory.Exists(options.DataDir) && Directory.EnumerateFileSystemEntries(options.DataDir).Any();
 
     private static NodeOptions ReadPlain(Invocation invocation, string name)
     {

@@ -65,7 +65,13 @@ internal sealed class RouterCommand : CliCommand
         }
 
         var listen = invocation.Get(Listen);
+        if (nodes.TrueForAll(node => node == listen))
+        {
+            throw new UsageException($"--nodes names only {listen}, where this router listens: the HTTP address of a node is needed");
+        }
+
         var security = SecurityFlags.Read(invocation);
+        security.CheckUse(invocation, node: null, beginsCluster: false);
         security.CheckReach(invocation, ("--listen", listen));
         return new RouterOptions
         {

@@ -43,6 +43,14 @@ internal static class ScaleFlags
     /// <summary>All flags except <see cref="AutoScale"/>.</summary>
     public static IReadOnlyList<Flag> Rules { get; } = [MaxNodes, Requests, P99, Memory, Keys, After, CoolDown];
 
+    /// <summary>Whether <see cref="AutoScale"/> is given. Warns of rules without it.</summary>
+    public static bool IsOn(Invocation invocation)
+    {
+        var isOn = invocation.Get(AutoScale);
+        invocation.WarnOfUnused(isOn ? [] : Rules, AutoScale.Name);
+        return isOn;
+    }
+
     /// <summary>The rules from the flags.</summary>
     /// <param name="invocation">The command's invocation.</param>
     /// <param name="fewest">The least number of nodes.</param>

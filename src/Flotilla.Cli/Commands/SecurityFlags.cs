@@ -69,6 +69,40 @@ internal sealed record SecurityFlags(Credentials? Credentials, GateOptions Gate,
         }
     }
 
+    /// <summary>Refuses settings with which nobody could ever sign in, and warns of those that work only in part or not at all.</summary>
+    /// <param name="invocation">The command's invocation.</param>
+    /// <param name="node">The node's name; null for a router.</param>
+    /// <param name="beginsCluster">The process begins a new cluster, which has no tokens yet.</param>
+    /// <exception cref="UsageException">Nobody could ever sign in.</exception>
+    public void CheckUse(Invocation invocation, string? node, bool beginsCluster)
+    {
+        const string Remedy = "Start with --certs DIR and TLS (flotilla cert makes the certificates), or with --auth off";
+        if (Credentials is null && Gate.Mode == AuthMode.On && beginsCluster)
+        {
+            throw new UsageException(
+                $"--auth on needs certificates: the only user of a new cluster signs in with one, so nobody could. {Remedy}");
+        }
+
+        if (Credentials is null && Gate.Mode != AuthMode.Off)
+        {
+            invocation.Warn(
+                $"without certificates, users can sign in only from this machine, with tokens that the cluster has already. {Remedy}");
+        }
+
+        if (Gate.Mode == AuthMode.Off)
+        {
+            invocation.WarnOfUnused(Gate.MaxAge is null ? [AuditFile] : [AuditFile, MaxAge], "--auth log or --auth on");
+        }
+
+        if (Credentials?.Set is { Identity: var named }
+            && (node is null ? named is not { Kind: not IdentityKind.User } : named != new Identity(IdentityKind.Node, node)))
+        {
+            invocation.Warn(
+                $"the certificate in --certs names {named?.ToString() ?? "nobody"}, so nodes with TLS refuse this process. Make one with "
+                    + (node is null ? "flotilla cert router NAME HOST" : ShellLine.Of("flotilla cert node", node) + " HOST"));
+        }
+    }
+
     /// <summary>Refuses an address that other machines can reach, unless this protects it or the operator allows it.</summary>
     public void CheckReach(Invocation invocation, params (string Flag, HostPort Address)[] listeners)
     {

@@ -57,7 +57,7 @@ internal sealed class MasterCommand : CliCommand
             throw new UsageException("at least two workers are needed, each named once; a cluster of one node is: flotilla node");
         }
 
-        var isScaled = invocation.Get(ScaleFlags.AutoScale);
+        var isScaled = ScaleFlags.IsOn(invocation);
         var rules = isScaled ? ScaleFlags.Read(invocation, workers.Length, 1000, shardsPerNode: 1) : null;
         if (rules is not null && workers.FirstOrDefault(static worker => !IsHere(worker)) is { Port: not 0 } elsewhere)
         {

@@ -41,6 +41,8 @@ internal sealed class CopyRedisCommand : CliCommand
         "--redis-ca", "FILE", "Redis's CA, for rediss:// [default: the CAs that this machine trusts]", Readers.SomeText);
     private static readonly Flag<string> Certificate = new(
         "--redis-cert", "FILE", "Certificate to show to Redis, with its key as for --cert", Readers.SomeText);
+    private static readonly Flag<string> TlsName = new(
+        "--redis-tls-name", "NAME", "The name in Redis's certificate, if it is not the host of the URL", Readers.SomeText);
     private static readonly Flag<TimeSpan> Silence = new(
         "--redis-timeout", "TIME", "Connect again if Redis is silent for this long",
         Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromHours(1)), "10s");
@@ -67,7 +69,7 @@ internal sealed class CopyRedisCommand : CliCommand
             "flotilla copy-redis rediss://ann@cache:6380/2 --redis-password-file pw --compare-only", "writes nothing")
     {
         Add(_url);
-        Use(Match, Force, DeleteExtra, CompareOnly, Tolerance, PasswordFile, Password, Authorities, Certificate, Silence);
+        Use(Match, Force, DeleteExtra, CompareOnly, Tolerance, PasswordFile, Password, Authorities, Certificate, TlsName, Silence);
         Use(MaxKey, MaxValue, ProgressFile, GiveUpAfter);
         Use(CommonFlags.Client);
     }
@@ -81,6 +83,7 @@ internal sealed class CopyRedisCommand : CliCommand
         }
 
         var url = RedisUrl.Parse(invocation.Argument(_url)!, ReadPassword(invocation));
+        url = invocation.TryGet(TlsName, out var tlsName) ? url with { TlsNames = [tlsName] } : url;
         var tls = ReadCertificates(invocation, url);
         var path = invocation.TryGet(ProgressFile, out var given) ? given
             : $"redis-{url.Address.Host}-{url.Address.Port}-{url.Database}.flotilla-progress";
@@ -112,7 +115,7 @@ internal sealed class CopyRedisCommand : CliCommand
             catch (Exception problem) when (problem is CopyException or OperationCanceledException)
             {
                 attendant.Say(problem is CopyException ? problem.Message : "interrupted");
-                if ((problem is CopyException { IsRestart: true } ? LostKeys : run.Advice) is { } advice)
+                if ((problem is CopyException { IsRestart: true } ? LostKeys : run.AdviceAfter(problem)) is { } advice)
                 {
                     await invocation.Shell.Err.WriteLineAsync(advice);
                 }
@@ -140,8 +143,8 @@ internal sealed class CopyRedisCommand : CliCommand
         try
         {
             return url.IsTls ? Credentials.FromFiles(ca, certificate)
-                : (ca ?? certificate) is null ? null
-                : throw new UsageException($"{Authorities.Name} and {Certificate.Name} need a URL with rediss://");
+                : (ca ?? certificate ?? invocation.WrittenAnywhere(TlsName)) is null ? null
+                : throw new UsageException($"{Authorities.Name}, {Certificate.Name} and {TlsName.Name} need a URL with rediss://");
         }
         catch (CredentialsException problem)
         {
@@ -181,7 +184,10 @@ internal sealed class CopyRedisCommand : CliCommand
         private bool _hasCopied;
 
         // How to go on after a failure; null if nothing was done.
-        public string? Advice => _copier is { IsUnfinished: true } ? "Run the same command again to continue."
+        public string? AdviceAfter(Exception problem) =>
+            _copier is { IsUnfinished: true } && problem is CopyException { Exit: ExitCode.Failed }
+                ? "Remove the cause, then run the same command again to continue."
+            : _copier is { IsUnfinished: true } ? "Run the same command again to continue."
             : _hasCopied ? $"The keys are copied, but not compared. {CompareOnly.Name} compares, and {Force.Name} copies again."
             : null;
 

@@ -42,7 +42,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
     public async Task RunAsync(bool deletesExtra)
     {
         var keys = await source.CountAsync(NotCopied);
-        if (deletesExtra && keys == 0)
+        if (deletesExtra && await source.IsEmptyAsync())
         {
             throw new CopyException("this database of Redis is empty, so --delete-extra would delete every record. Nothing was deleted");
         }
@@ -51,6 +51,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         await attendant.ShowAsync("comparing keys", total, () => Interlocked.Read(ref _listed), () => WalkFlotillaAsync(deletesExtra));
         await attendant.ShowAsync("comparing values", total, () => Compared, WalkRedisAsync);
         await source.CheckLayoutAsync();
+        await source.WarnAsync();
     }
 
     private static string? DifferenceOf(ReadOnlyMemory<byte> one, ReadOnlyMemory<byte> other) =>
@@ -114,9 +115,9 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         {
             await foreach (var group in reader.ReadAsync(master, keys))
             {
-                foreach (var key in group.Where(static key => key.Obstacle is not null))
+                foreach (var (loss, key) in await KeyReader.LossesAsync(master, group))
                 {
-                    NotCopied.Add(key.Obstacle!, key.Key);
+                    NotCopied.Add(loss, key);
                 }
 
                 // Also those that can't be copied: an earlier copy may have left a value.

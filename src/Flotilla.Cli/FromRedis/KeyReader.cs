@@ -1,3 +1,5 @@
+using System.Globalization;
+using System.Text;
 using Flotilla.Server.Requests;
 using Flotilla.Shards.Redis;
 using Flotilla.Wire.Resp;
@@ -21,6 +23,7 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
 
     private const string TooLarge = "value over --max-value";
     private const int GroupBytes = 1 << 20;
+    private const int GroupFields = 10_000;
     private static readonly byte[][] AllFields = RedisLink.Command("SAMPLES 0");
 
     /// <summary>When keys expire, as <see cref="SourceKey.ExpiresAtMs"/>, or <see cref="Absent"/>.</summary>
@@ -36,99 +39,202 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
         });
     }
 
+    /// <summary>What programs would miss in Flotilla: keys with an obstacle, and what does not work in those that are copied.</summary>
+    public static async Task<List<(string Loss, byte[] Key)>> LossesAsync(RedisLink link, List<SourceKey> keys)
+    {
+        var losses = new List<(string, byte[])>();
+        var hashes = new List<(byte[] Key, HashValue Hash)>();
+        foreach (var key in keys)
+        {
+            if ((key.Obstacle ?? (IsHyperLogLog(key.Value) ? "HyperLogLog, of which only the bytes are copied" : null)) is { } loss)
+            {
+                losses.Add((loss, key.Key));
+            }
+            else if (HashValue.Read(key.Value) is { } hash)
+            {
+                hashes.Add((key.Key, hash));
+            }
+        }
+
+        // A server without this command has no such fields.
+        var left = await link.AskOptionalAsync("HPTTL", hashes.Select(static byte[][] (one) =>
+        [
+            one.Key, .. RedisLink.Command(string.Create(CultureInfo.InvariantCulture, $"FIELDS {one.Hash.Count}")),
+            .. one.Hash.Fields.Select(static field => field.Name.ToArray()),
+        ]));
+        losses.AddRange(hashes.Zip(left ?? []).Where(static one => one.Second.Items.Any(static ms => ms.Integer >= 0))
+            .Select(static one => ("hashes whose fields lose their expiry", one.First.Key)));
+        return losses;
+    }
+
     /// <summary>Why Flotilla can't have a record with this key; null if it can.</summary>
     public string? ObstacleOf(byte[] key) => key.Length == 0 ? "empty key" : key.Length > maxKeyBytes ? "key over --max-key" : null;
 
     /// <summary>Reads keys. Leaves out those that are deleted meanwhile, or get another type.</summary>
     public async IAsyncEnumerable<List<SourceKey>> ReadAsync(RedisLink link, byte[][] keys)
     {
-        var (group, bytes) = (new List<Measured>(), 0L);
-        foreach (var key in await MeasureAsync(link, keys))
-        {
-            var weight = key.Key.Length + (key.Obstacle is null ? key.Bytes : 0);
-            if (group.Count > 0 && bytes + weight > GroupBytes)
-            {
-                yield return await FetchAsync(link, group);
-                (group, bytes) = ([], 0);
-            }
-
-            group.Add(key);
-            bytes += weight;
-        }
-
-        if (group.Count > 0)
+        // A value of unknown size is fetched alone.
+        var measured = await MeasureAsync(link, keys);
+        foreach (var group in Groups(measured, static key => key.Key.Length + (key.IsWanted ? key.Bytes ?? GroupBytes : 0), GroupBytes))
         {
             yield return await FetchAsync(link, group);
         }
     }
 
-    // Asks about each key that has no obstacle so far.
-    private static async Task<IEnumerable<(Measured Key, RespReply Reply)>> AskAsync(
-        RedisLink link, IEnumerable<Measured> keys, Func<Measured, byte[][]> command)
+    // The headers of Redis and of Garnet. TYPE calls both a string.
+    private static bool IsHyperLogLog(byte[] value) => value.Length >= 16 && value
+        is [(byte)'H', (byte)'Y', (byte)'L', (byte)'L', 0 or 1, 0, 0, 0, ..]
+        or [0, 0, 0, 0 or 1, (byte)'L', (byte)'L', (byte)'Y', (byte)'H', ..];
+
+    // Only a group of one key may weigh more than the limit.
+    private static IEnumerable<List<Measured>> Groups(List<Measured> keys, Func<Measured, long> weightOf, long limit)
     {
-        var asked = keys.Where(static key => key.Obstacle is null).ToList();
-        return asked.Zip(await link.AskAsync(asked.ConvertAll(key => command(key))));
+        for (int start = 0, end; start < keys.Count; start = end)
+        {
+            var weight = weightOf(keys[start]);
+            for (end = start + 1; end < keys.Count && weight + weightOf(keys[end]) <= limit; end++)
+            {
+                weight += weightOf(keys[end]);
+            }
+
+            yield return keys[start..end];
+        }
     }
+
+    // Nothing comes back if the server lacks the command.
+    private static async Task<List<(Measured Key, RespReply Reply)>> AskOptionalAsync(
+        RedisLink link, List<Measured> keys, string words, params byte[][] behindKey) =>
+        [.. keys.Zip(await link.AskOptionalAsync(words, keys.Select(byte[][] (key) => [key.Key, .. behindKey])) ?? [])];
+
+    private static async Task<List<(Measured Key, RespReply Reply)>> AskAsync(RedisLink link, List<Measured> keys, string words) =>
+        [.. keys.Zip(await link.AskAsync(keys.ConvertAll(key => RedisLink.Command(words, key.Key))))];
 
     private async Task<List<Measured>> MeasureAsync(RedisLink link, byte[][] names)
     {
         var keys = names.Select(key => new Measured(key) { Obstacle = ObstacleOf(key) }).ToList();
-        foreach (var (key, type) in await AskAsync(link, keys, static key => RedisLink.Command("TYPE", key.Key)))
+        foreach (var (key, type) in await AskAsync(link, keys.FindAll(static key => key.IsWanted), "TYPE"))
         {
             key.IsHash = type.Text is "hash";
             key.Obstacle = type.Text is "string" or "hash" or "none" ? null : $"type {type.Text}";
         }
 
-        // A field takes about three bytes at least. Counting the bytes of millions of fields would block Redis.
-        foreach (var (key, length) in await AskAsync(link, keys, static key => RedisLink.Command(key.IsHash ? "HLEN" : "STRLEN", key.Key)))
+        foreach (var (key, length) in await AskOptionalAsync(link, keys.FindAll(static key => key.IsWanted && !key.IsHash), "STRLEN"))
         {
-            key.Bytes = key.Length = length.Integer;
-            key.Obstacle = key.Length * (key.IsHash ? 3 : 1) > maxValueBytes ? TooLarge : null;
+            SetBytes(key, length.Integer);
         }
 
-        // Redis knows only the memory of a hash, which is less than twice its bytes and 200 more for each field.
-        foreach (var (key, memory) in await AskAsync(
-            link, keys.Where(static key => key.IsHash), static key => RedisLink.Command("MEMORY USAGE", [key.Key, .. AllFields])))
+        // A field takes two lengths and a name. Counting the bytes of millions of fields would block Redis.
+        foreach (var (key, count) in await AskOptionalAsync(link, keys.FindAll(static key => key.IsWanted && key.IsHash), "HLEN"))
         {
-            key.Bytes = memory.Integer;
-            key.Obstacle = key.Bytes > (2 * (key.Key.Length + maxValueBytes)) + (200 * (key.Length + 1)) ? TooLarge : null;
+            (key.Fields, key.Obstacle) = (count.Integer, count.Integer * 3 > maxValueBytes ? TooLarge : null);
+        }
+
+        // The memory of a hash is not its size, so it excludes no key. It only saves asking for each field of a small hash.
+        var hashes = keys.FindAll(static key => key.IsWanted && key.Fields > 0);
+        foreach (var (key, memory) in await AskOptionalAsync(link, hashes, "MEMORY USAGE", AllFields))
+        {
+            key.Bytes = memory.Integer > 0 && memory.Integer <= maxValueBytes ? memory.Integer : null;
+        }
+
+        foreach (var group in Groups(hashes.FindAll(static key => key.Bytes is null), static key => key.Fields, GroupFields))
+        {
+            await MeasureFieldsAsync(link, group);
         }
 
         return keys;
     }
 
+    private async Task MeasureFieldsAsync(RedisLink link, List<Measured> hashes)
+    {
+        var fields = (await AskOptionalAsync(link, hashes, "HKEYS"))
+            .SelectMany(static hash => hash.Reply.Items.Select(name => (Hash: hash.Key, Name: name.Bytes.ToArray()))).ToList();
+        var lengths = await link.AskOptionalAsync("HSTRLEN", fields.Select(static byte[][] (field) => [field.Hash.Key, field.Name]));
+        foreach (var ((hash, name), length) in fields.Zip(lengths ?? []))
+        {
+            SetBytes(hash, (hash.Bytes ?? 0) + name.Length + length.Integer);
+        }
+    }
+
+    private void SetBytes(Measured key, long bytes) => (key.Bytes, key.Obstacle) = (bytes, bytes > maxValueBytes ? TooLarge : null);
+
     private async Task<List<SourceKey>> FetchAsync(RedisLink link, List<Measured> group)
     {
-        var read = group.Where(static key => key.Obstacle is not null)
-            .Select(static key => new SourceKey(key.Key, [], Obstacle: key.Obstacle)).ToList();
-        var values = (await AskAsync(link, group, static key => RedisLink.Command(key.IsHash ? "HGETALL" : "GET", key.Key))).ToList();
-        var expiries = await ExpiriesAsync(link, values.Select(static value => value.Key.Key));
-        foreach (var ((key, reply), expiresAtMs) in values.Zip(expiries))
+        foreach (var (key, reply) in await AskAsync(link, group.FindAll(static key => key.IsWanted && !key.IsHash), "GET"))
         {
-            if (expiresAtMs != Absent && (reply.Kind == RespReplyKind.BulkString || reply.Items.Count > 0))
+            key.Value = reply.Kind == RespReplyKind.BulkString ? reply.Bytes.ToArray() : null;
+        }
+
+        var hashes = group.FindAll(static key => key.IsWanted && key.IsHash);
+        foreach (var (key, reply) in await AskOptionalAsync(link, hashes.FindAll(static key => key.Bytes is not null), "HGETALL"))
+        {
+            key.Value = reply.Items.Count > 0 ? HashValue.Encode(FieldsOf(reply)) : null;
+        }
+
+        foreach (var key in hashes.Where(static key => key.Value is null))
+        {
+            await ScanFieldsAsync(link, key);
+        }
+
+        var read = group.FindAll(static key => !key.IsWanted).ConvertAll(static key => new SourceKey(key.Key, [], Obstacle: key.Obstacle));
+        var found = group.FindAll(static key => key.Value is not null);
+        foreach (var (key, expiresAtMs) in found.Zip(await ExpiriesAsync(link, found.Select(static key => key.Key))))
+        {
+            var obstacle = key.Value!.Length > maxValueBytes ? TooLarge
+                : !key.IsHash && RecordTypes.Of(key.Value) != RecordType.String ? "string that begins with Flotilla's mark of a hash"
+                : null;
+            if (expiresAtMs != Absent)
             {
-                var value = !key.IsHash ? reply.Bytes.ToArray()
-                    : HashValue.Encode(reply.Items.Chunk(2).Select(static field => new HashField(field[0].Bytes, field[1].Bytes)));
-                var obstacle = value.Length > maxValueBytes ? TooLarge
-                    : !key.IsHash && RecordTypes.Of(value) != RecordType.String ? "string that begins with Flotilla's mark of a hash"
-                    : null;
-                read.Add(new SourceKey(key.Key, obstacle is null ? value : [], expiresAtMs, obstacle));
+                read.Add(new SourceKey(key.Key, obstacle is null ? key.Value : [], expiresAtMs, obstacle));
             }
+
+            // The keys of a whole page stay in memory, and their values must not.
+            key.Value = null;
         }
 
         return read;
     }
 
-    // What is known about a key before its value is fetched.
+    // For servers that tell no size, or forbid HGETALL. It stops at the limit. A field may come twice.
+    private async Task ScanFieldsAsync(RedisLink link, Measured key)
+    {
+        var (fields, names, bytes, cursor) = (new List<HashField>(), new HashSet<string>(StringComparer.Ordinal), 0L, "0");
+        do
+        {
+            if ((await link.AskOneAsync("HSCAN", [key.Key, .. RedisLink.Command($"{cursor} COUNT 100")])).Items is not [var next, var page])
+            {
+                return;
+            }
+
+            foreach (var field in FieldsOf(page).Where(field => names.Add(Encoding.Latin1.GetString(field.Name.Span))))
+            {
+                fields.Add(field);
+                bytes += field.Name.Length + field.Value.Length;
+            }
+
+            SetBytes(key, bytes);
+            cursor = next.Text;
+        }
+        while (cursor is not "0" && key.IsWanted);
+        key.Value = key.IsWanted && fields.Count > 0 ? HashValue.Encode(fields) : null;
+    }
+
+    private static IEnumerable<HashField> FieldsOf(RespReply pairs) =>
+        pairs.Items.Chunk(2).Select(static field => new HashField(field[0].Bytes, field[1].Bytes));
+
+    // What is known about a key so far.
     private sealed record Measured(byte[] Key)
     {
         public bool IsHash { get; set; }
 
-        // The bytes of a string, or the fields of a hash.
-        public long Length { get; set; }
+        public long Fields { get; set; }
 
-        public long Bytes { get; set; }
+        // About how many bytes the value has; null if that is unknown.
+        public long? Bytes { get; set; }
+
+        public byte[]? Value { get; set; }
 
         public string? Obstacle { get; set; }
+
+        public bool IsWanted => Obstacle is null;
     }
 }

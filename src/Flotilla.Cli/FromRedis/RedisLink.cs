@@ -1,6 +1,7 @@
 using System.Net.Security;
 using System.Net.Sockets;
 using System.Security.Authentication;
+using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using Flotilla.Cli.Flags;
 using Flotilla.Client;
@@ -23,6 +24,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
 {
     private const int ChunkBytes = 64 << 10;
     private static readonly TimeSpan DialPatience = TimeSpan.FromSeconds(10);
+    private readonly HashSet<string> _refused = new(StringComparer.Ordinal);
     private Stream? _stream;
 
     /// <summary>The server's address.</summary>
@@ -36,15 +38,41 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         [.. words.Split(' ').Select(Encoding.ASCII.GetBytes), .. arguments];
 
     /// <summary>The value of a line of <c>INFO</c>; null if there is no such line.</summary>
-    public static string? Field(RespReply info, string name) =>
-        info.Text.Split("\r\n").FirstOrDefault(line => line.StartsWith($"{name}:", StringComparison.Ordinal))?[(name.Length + 1)..];
+    public static string? Field(RespReply? info, string name) =>
+        info?.Text.Split("\r\n").FirstOrDefault(line => line.StartsWith($"{name}:", StringComparison.Ordinal))?[(name.Length + 1)..];
 
     /// <summary>Sends a command, and returns its reply.</summary>
     public async Task<RespReply> AskOneAsync(string words, params byte[][] arguments) => (await AskAsync([Command(words, arguments)]))[0];
 
     /// <summary>Sends commands together, and returns their replies. The only error among them is <c>WRONGTYPE</c>.</summary>
     /// <exception cref="CopyException">The server refuses, has restarted, or has not answered for too long.</exception>
-    public Task<RespReply[]> AskAsync(IReadOnlyList<byte[][]> commands) => attendant.RepeatAsync(() => TryAskAsync(commands));
+    public Task<RespReply[]> AskAsync(IReadOnlyList<byte[][]> commands) =>
+        attendant.RepeatAsync(() => TryAskAsync(commands, isOptional: false));
+
+    /// <summary>Sends a command that the server may lack or forbid. Null if it does.</summary>
+    public async Task<RespReply?> AskOneOptionalAsync(string words) => (await AskOptionalAsync(words, [[]]))?[0];
+
+    /// <summary>Sends such a command once for each list of arguments. Null if the server refuses it, or has done so before.</summary>
+    public async Task<RespReply[]?> AskOptionalAsync(string words, IEnumerable<byte[][]> arguments)
+    {
+        if (_refused.Contains(words))
+        {
+            return null;
+        }
+
+        var commands = arguments.Select(some => Command(words, some)).ToList();
+        var replies = await attendant.RepeatAsync(() => TryAskAsync(commands, isOptional: true));
+        if (!Array.Exists(replies, IsRefusal))
+        {
+            return replies;
+        }
+
+        _refused.Add(words);
+        return null;
+    }
+
+    /// <summary>Tells the user something about this server.</summary>
+    public void Say(string remark) => attendant.Say($"Redis at {Address} {remark}");
 
     /// <summary>Closes the connection.</summary>
     public void Dispose()
@@ -53,7 +81,13 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         _stream = null;
     }
 
-    private async Task<(RespReply[] Replies, CallOutcome Outcome, CallError? Error)> TryAskAsync(IReadOnlyList<byte[][]> commands)
+    private static bool IsRefusal(RespReply reply) => reply.Kind == RespReplyKind.Error && !reply.Bytes.Span.StartsWith("WRONGTYPE"u8);
+
+    private static bool IsFor(X509Certificate? certificate, string name) =>
+        Uri.CheckHostName(name) != UriHostNameType.Unknown && certificate is X509Certificate2 known && known.MatchesHostname(name);
+
+    private async Task<(RespReply[] Replies, CallOutcome Outcome, CallError? Error)> TryAskAsync(
+        IReadOnlyList<byte[][]> commands, bool isOptional)
     {
         try
         {
@@ -63,7 +97,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
                 await SignInAsync();
             }
 
-            return (await ExchangeAsync(commands), CallOutcome.Ok, null);
+            return (await ExchangeAsync(commands, isOptional), CallOutcome.Ok, null);
         }
         catch (RespFormatException problem)
         {
@@ -93,17 +127,24 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
             return;
         }
 
-        var (handshake, secured) = (new ClientHandshake(Address, tls), new SslStream(_stream));
+        var name = url.TlsNames.FirstOrDefault(static name => Uri.CheckHostName(name) == UriHostNameType.Dns) ?? url.TlsNames[0];
+        var (handshake, secured) = (new ClientHandshake(new HostPort(name, Address.Port), tls), new SslStream(_stream));
         _stream = secured;
+        var options = handshake.Options;
+        var isTrusted = options.RemoteCertificateValidationCallback!;
+        options.RemoteCertificateValidationCallback = (sender, certificate, chain, errors) => isTrusted(
+            sender, certificate, chain,
+            url.TlsNames.Any(any => IsFor(certificate, any)) ? errors & ~SslPolicyErrors.RemoteCertificateNameMismatch : errors);
         using var life = CancellationTokenSource.CreateLinkedTokenSource(attendant.Stop);
         life.CancelAfter(silence);
         try
         {
-            await secured.AuthenticateAsClientAsync(handshake.Options, life.Token);
+            await secured.AuthenticateAsClientAsync(options, life.Token);
         }
         catch (AuthenticationException problem)
         {
-            throw new CopyException($"{handshake.Explain(problem).Message}. See --redis-ca and --redis-cert");
+            throw new CopyException(
+                $"Redis at {Address}: {handshake.Explain(problem).Message}. See --redis-ca, --redis-cert and --redis-tls-name");
         }
     }
 
@@ -120,14 +161,19 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
             commands.Add(Command($"SELECT {url.Database}"));
         }
 
+        await ExchangeAsync(commands, isOptional: false);
+
         // Without a run_id, any new connection may be to another run.
-        var runId = Field((await ExchangeAsync([.. commands, Command("INFO server")]))[^1], "run_id") ?? Guid.NewGuid().ToString();
-        RunId = RunId is "" || RunId == runId ? runId
-            : throw new CopyException($"Redis at {Address} has restarted", ExitCode.Unavailable) { IsRestart = true };
+        var told = Field((await ExchangeAsync([Command("INFO server")], isOptional: true))[0], "run_id");
+        RunId = RunId is "" || RunId == told ? told ?? Guid.NewGuid().ToString()
+            : throw new CopyException($"Redis at {Address} {(told is null ? "may have" : "has")} restarted", ExitCode.Unavailable)
+            {
+                IsRestart = true,
+            };
     }
 
     // Redis keeps replies until they are read, so all commands can be sent first.
-    private async Task<RespReply[]> ExchangeAsync(IReadOnlyList<byte[][]> commands)
+    private async Task<RespReply[]> ExchangeAsync(IReadOnlyList<byte[][]> commands, bool isOptional)
     {
         using var writer = new RespWriter();
         using var reader = new RespReplyReader();
@@ -155,14 +201,15 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
                 reader.Took(read > 0 ? read : throw new IOException("it closed the connection"));
             }
 
-            var isRefused = reply.Kind == RespReplyKind.Error && !reply.Bytes.Span.StartsWith("WRONGTYPE"u8);
-            replies[i] = isRefused ? throw Refusal(Encoding.ASCII.GetString(commands[i][0]), Printable.Field(reply.Text)) : reply;
+            replies[i] = IsRefusal(reply)
+                && Refusal(Encoding.ASCII.GetString(commands[i][0]), Printable.Field(reply.Text), isOptional) is { } problem
+                ? throw problem : reply;
         }
 
         return replies;
     }
 
-    private Exception Refusal(string command, string error) => (command, error.Split(' ')[0]) switch
+    private Exception? Refusal(string command, string error, bool isOptional) => (command, error.Split(' ')[0]) switch
     {
         _ when error.StartsWith("ERR max number of clients", StringComparison.Ordinal) => new IOException(error),
         (_, "LOADING" or "BUSY" or "MASTERDOWN" or "CLUSTERDOWN") => new IOException(error),
@@ -171,6 +218,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
 
         // The rest of this error may repeat the password.
         ("AUTH", var code) => new CopyException($"Redis at {Address} refuses the user or password, or has none ({code})"),
+        (_, "ERR" or "NOPERM") when isOptional => null,
         _ => new CopyException($"Redis at {Address} refuses {command}: {error}"),
     };
 }

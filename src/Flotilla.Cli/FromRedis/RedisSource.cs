@@ -19,6 +19,7 @@ internal sealed record ScanPlace(int Master = 0, string Cursor = "0", long Keys 
 internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, RedisLink> linkTo) : IDisposable
 {
     private static readonly byte[][] PageSize = RedisLink.Command("COUNT 1000");
+    private static readonly string[] BitCommands = ["SETBIT", "GETBIT", "BITFIELD", "BITOP", "BITCOUNT"];
     private readonly List<RedisLink> _masters = [];
     private readonly RedisLink[] _owners = new RedisLink[KeySlot.Count];
     private bool _isCluster;
@@ -37,7 +38,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
     {
         _masters.Add(linkTo(url));
         Array.Fill(_owners, _masters[0]);
-        _isCluster = RedisLink.Field(await _masters[0].AskOneAsync("INFO"), "cluster_enabled") is "1";
+        _isCluster = await IsClusterAsync(_masters[0]);
         if (_isCluster)
         {
             await OpenMastersAsync((await _masters[0].AskOneAsync("CLUSTER SLOTS")).Items);
@@ -55,30 +56,28 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
         }
     }
 
-    /// <summary>Returns the number of keys in the database, matching or not.</summary>
+    /// <summary>Returns the number of keys in the database, matching or not; 0 if Redis does not tell it.</summary>
     /// <param name="notCopied">Gets what Redis has besides these keys; null if that is of no interest.</param>
     public async Task<long> CountAsync(Findings? notCopied = null)
     {
         var keys = 0L;
         foreach (var master in _masters)
         {
-            var info = await master.AskOneAsync("INFO");
-            if (RedisLink.Field(info, "master_link_status") is "down")
+            if (RedisLink.Field(await master.AskOneOptionalAsync("INFO replication"), "master_link_status") is "down")
             {
                 throw new CopyException($"Redis at {master.Address} is a replica that has lost its master, so its keys may be stale");
             }
 
-            // Such as "db0:keys=3,expires=1,avg_ttl=5000,subexpiry=0".
-            foreach (var line in info.Text.Split("\r\n").Select(static line => line.Split(':', '=', ',')))
+            // Such as "db0:keys=3,expires=1". Garnet has this section only for those who name it.
+            var keyspace = (await master.AskOneOptionalAsync("INFO keyspace"))?.Text ?? "";
+            foreach (var line in keyspace.Split("\r\n").Select(static line => line.Split(':', '=', ',')))
             {
-                if (line is [['d', 'b', ..] name, "keys", ..] && name != $"db{url.Database}")
+                if (line is [['d', 'b', ..] name, "keys", var digits, ..]
+                    && long.TryParse(digits, CultureInfo.InvariantCulture, out var count))
                 {
-                    notCopied?.Add("in other databases", Encoding.ASCII.GetBytes(name), NumberBehind("keys", line));
-                }
-                else if (line is [['d', 'b', ..] own, "keys", ..])
-                {
-                    keys += NumberBehind("keys", line);
-                    notCopied?.Add("hashes whose fields lose their expiry", Encoding.ASCII.GetBytes(own), NumberBehind("subexpiry", line));
+                    var isOwn = name == $"db{url.Database}";
+                    keys += isOwn ? count : 0;
+                    notCopied?.Add("in other databases", Encoding.ASCII.GetBytes(name), isOwn ? 0 : count);
                 }
             }
         }
@@ -86,18 +85,32 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
         return keys;
     }
 
-    /// <summary>Returns pages of keys, each with its server and the place behind it. A key may come twice.</summary>
-    public async IAsyncEnumerable<(RedisLink Master, byte[][] Keys, ScanPlace Next)> ScanAsync(ScanPlace at)
+    /// <summary>True if the database has no key, matching or not.</summary>
+    public async Task<bool> IsEmptyAsync() => !await ScanAsync(new ScanPlace(), [(byte)'*']).AnyAsync(static page => page.Keys.Length > 0);
+
+    /// <summary>Tells the user of losses that no key shows.</summary>
+    public async Task WarnAsync()
     {
-        while (at.Master < _masters.Count)
+        foreach (var master in _masters)
         {
-            var master = _masters[at.Master];
-            var page = (await master.AskOneAsync($"SCAN {at.Cursor} MATCH", [match, .. PageSize])).Items;
-            var (cursor, keys) = (page[0].Text, page[1].Items);
-            at = new ScanPlace(cursor is "0" ? at.Master + 1 : at.Master, cursor, at.Keys + keys.Count);
-            yield return (master, [.. keys.Select(static key => key.Bytes.ToArray())], at);
+            if (await master.AskOneOptionalAsync("INFO keyspace") is null)
+            {
+                master.Say("refuses INFO. Make sure that it has no keys in other databases, and is no stale replica");
+                return;
+            }
+
+            // A bitmap is a string like any other.
+            var calls = await master.AskOneOptionalAsync("INFO commandstats");
+            if (Array.Find(BitCommands, name => RedisLink.Field(calls, $"cmdstat_{name.ToLowerInvariant()}") is not null) is { } used)
+            {
+                master.Say($"has run {used}. Bitmaps are copied as strings, but Flotilla has no commands for bits");
+                return;
+            }
         }
     }
+
+    /// <summary>Returns pages of keys, each with its server and the place behind it. A key may come twice.</summary>
+    public IAsyncEnumerable<(RedisLink Master, byte[][] Keys, ScanPlace Next)> ScanAsync(ScanPlace at) => ScanAsync(at, match);
 
     /// <summary>The server that has a key, if any does.</summary>
     public RedisLink OwnerOf(byte[] key) => _owners[KeySlot.Of(key)];
@@ -105,10 +118,39 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
     /// <summary>Closes the connections.</summary>
     public void Dispose() => _masters.ForEach(static master => master.Dispose());
 
-    private static long NumberBehind(string name, string[] words) =>
-        Array.IndexOf(words, name) is >= 0 and var at ? long.Parse(words[at + 1], CultureInfo.InvariantCulture) : 0;
+    // Each of these commands may be turned off. A cluster that was taken for one server would be copied in part.
+    private static async Task<bool> IsClusterAsync(RedisLink server) =>
+        RedisLink.Field(await server.AskOneOptionalAsync("INFO cluster"), "cluster_enabled") is { } enabled ? enabled is "1"
+        : ValueOf("mode", await server.AskOneOptionalAsync("HELLO")) is { } mode ? mode is "cluster"
+        : await server.AskOneOptionalAsync("CLUSTER SLOTS") is not null;
 
-    // Each range has its first and last slot, then the master's host and port.
+    // In a list of names, each with its value behind it.
+    private static string? ValueOf(string name, RespReply? pairs) =>
+        pairs?.Items.Chunk(2).FirstOrDefault(pair => pair[0].Text == name)?[^1].Text;
+
+    private static async Task<IEnumerable<string>> SlotsOfAsync(RedisLink master)
+    {
+        // The slots follow eight other words. Only a server's own line shows those that move, in brackets.
+        var nodes = (await master.AskOneOptionalAsync("CLUSTER NODES"))?.Text.Split('\n') ?? [];
+        return Array.Find(nodes, static line => line.Contains("myself,", StringComparison.Ordinal))?.Split(' ').Skip(8)
+            ?? (await master.AskOneAsync("CLUSTER SLOTS")).Items.Select(static range => range.Items)
+                .Select(static range => $"{range[0].Integer}-{range[1].Integer}@{range[2].Items[0].Text}:{range[2].Items[1].Integer}")
+                .Order(StringComparer.Ordinal);
+    }
+
+    private async IAsyncEnumerable<(RedisLink Master, byte[][] Keys, ScanPlace Next)> ScanAsync(ScanPlace at, byte[] pattern)
+    {
+        while (at.Master < _masters.Count)
+        {
+            var master = _masters[at.Master];
+            var page = (await master.AskOneAsync($"SCAN {at.Cursor} MATCH", [pattern, .. PageSize])).Items;
+            var (cursor, keys) = (page[0].Text, page[1].Items);
+            at = new ScanPlace(cursor is "0" ? at.Master + 1 : at.Master, cursor, at.Keys + keys.Count);
+            yield return (master, [.. keys.Select(static key => key.Bytes.ToArray())], at);
+        }
+    }
+
+    // Each range has its first and last slot, then the master's host, port, id and other names.
     private async Task OpenMastersAsync(IReadOnlyList<RespReply> ranges)
     {
         if (ranges.Sum(static range => range.Items[1].Integer - range.Items[0].Integer + 1) != KeySlot.Count)
@@ -120,11 +162,16 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
         _masters.Clear();
         foreach (var range in ranges.Select(static range => range.Items).OrderBy(static range => range[0].Integer))
         {
-            var (host, port) = (range[2].Items[0].Text, (int)range[2].Items[1].Integer);
-            var address = new HostPort(host is "" ? url.Address.Host : host, port);
+            // A master that should be known by its name and has none is called "?".
+            var (host, more) = (range[2].Items[0].Text, range[2].Items.ElementAtOrDefault(3));
+            host = host is "?" ? ValueOf("ip", more) ?? "" : host;
+            var address = new HostPort(host is "" ? url.Address.Host : host, (int)range[2].Items[1].Integer);
             if (_masters.Find(master => master.Address == address) is not { } owner)
             {
-                _masters.Add(owner = linkTo(url with { Address = address }));
+                // Masters often tell their addresses, and share a certificate that has only the cluster's name.
+                string[] names = [host, ValueOf("hostname", more) ?? "", .. url.TlsNames];
+                names = Array.FindAll(names, static name => name is not "");
+                _masters.Add(owner = linkTo(url with { Address = address, TlsNames = names }));
             }
 
             _owners.AsSpan((int)range[0].Integer..((int)range[1].Integer + 1)).Fill(owner);
@@ -136,13 +183,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
         var layout = new List<string>();
         foreach (var master in _masters)
         {
-            if (_isCluster)
-            {
-                // The slots follow eight other words. Only a server's own line shows those that move, in brackets.
-                var nodes = (await master.AskOneAsync("CLUSTER NODES")).Text.Split('\n');
-                layout.AddRange(nodes.First(static line => line.Contains("myself,", StringComparison.Ordinal)).Split(' ').Skip(8));
-            }
-
+            layout.AddRange(_isCluster ? await SlotsOfAsync(master) : []);
             layout.Add(master.RunId);
         }
 

@@ -17,6 +17,9 @@ internal sealed partial record RedisUrl(HostPort Address, bool IsTls, int Databa
     /// <summary>What a URL looks like.</summary>
     public const string Form = "redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], or rediss://… for TLS";
 
+    /// <summary>The server's certificate must be for one of these names or addresses.</summary>
+    public IReadOnlyList<string> TlsNames { get; init; } = [Address.Host];
+
     /// <summary>Reads a URL. As for <c>redis-cli</c>, a single word before the <c>@</c> is the password, unless there is another.</summary>
     /// <param name="text">The URL.</param>
     /// <param name="password">A password from elsewhere, which overrides that of the URL; null for none.</param>

@@ -1,3 +1,6 @@
+using System.Net;
+using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using Flotilla.Cli.FromRedis;
 using Flotilla.Cli.Tests.Fakes;
@@ -60,19 +63,77 @@ public sealed class Connecting : CopyTest
         await one.DoAsync("CLUSTER ADDSLOTSRANGE 0 8191");
         Says("have no master", await CopyAsync(1, one.Url));
         await two.DoAsync("CLUSTER ADDSLOTSRANGE 8192 16383", $"CLUSTER MEET 127.0.0.1 {one.Port} {one.OtherPort}");
-        using var limit = new CancellationTokenSource(TimeSpan.FromMinutes(1));
-        while ((await one.DoAsync("CLUSTER INFO") + await two.DoAsync("CLUSTER INFO")).Contains("state:fail", StringComparison.Ordinal))
-        {
-            await Task.Delay(PollInterval, limit.Token);
-        }
-
+        await UntilServingAsync(one, two);
         await one.DoAsync("SET b 1 EX 1000");
         await two.DoAsync("HSET a f 1");
         await FlotillaAsync("put gone 1");
         var report = ReportOf(await CopyAsync(0, two.Url, "--force", "--delete-extra"));
         Assert.Equal((2, 1, 2), (report.Copied, report.Deleted, report.Compared));
 
+        await Task.WhenAll(new[] { one, two }.Select(static one => one.DoAsync("ACL SETUSER ann on >pw ~* +@read +cluster|slots")));
+        Assert.Equal(2, ReportOf(await CopyAsync(0, $"redis://ann:pw@127.0.0.1:{two.Port}", "--force")).Copied);
+
         await one.DoAsync($"CLUSTER SETSLOT 5 MIGRATING {(await two.DoAsync("CLUSTER MYID"))[1..]}");
         Says("are moving", await CopyAsync(1, two.Url, "--compare-only"));
+    }
+
+    [Theory]
+    [InlineData("localhost", "localhost", "", 0)]
+    [InlineData("127.0.0.1", "127.0.0.1", "", 0)]
+    [InlineData("cache.test", "127.0.0.1", "--redis-tls-name cache.test", 0)]
+    [InlineData("cache.test", "localhost", "", 1)]
+    [InlineData("localhost", "localhost", "--redis-tls-name cache.test", 1)]
+    public async Task A_master_that_tells_its_address_may_have_a_certificate_for_the_name_of_the_cluster(
+        string certified, string host, string flags, int exit)
+    {
+        var (certificate, key) = await CertifyAsync(certified);
+        await using var redis = await RealRedis.StartAsync(
+            "--tls-port", "PORT", "--tls-cert-file", certificate, "--tls-key-file", key, "--tls-auth-clients", "no",
+            "--cluster-enabled", "yes", "--cluster-port", "BUS", "--cluster-announce-ip", "127.0.0.1",
+            "--cluster-announce-port", "PORT");
+        await redis.DoAsync("CLUSTER ADDSLOTSRANGE 0 16383");
+        if (exit == 0)
+        {
+            await UntilServingAsync(redis);
+            await redis.DoAsync("SET a 1");
+        }
+
+        string[] all = ["--redis-ca", certificate, .. flags.Split(' ', StringSplitOptions.RemoveEmptyEntries)];
+        var copy = await CopyAsync(exit, $"rediss://{host}:{redis.OtherPort}", all);
+        Says(exit == 0 ? "copied 1 keys" : "it is for other names", copy);
+    }
+
+    private static async Task UntilServingAsync(params RealRedis[] servers)
+    {
+        using var limit = new CancellationTokenSource(TimeSpan.FromMinutes(1));
+        foreach (var server in servers)
+        {
+            while ((await server.DoAsync("CLUSTER INFO")).Contains("state:fail", StringComparison.Ordinal))
+            {
+                await Task.Delay(PollInterval, limit.Token);
+            }
+        }
+    }
+
+    // Not one of TestCertificates: a certificate of a Flotilla node counts for any name.
+    private async Task<(string Certificate, string Key)> CertifyAsync(string host)
+    {
+        using var key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
+        var (request, names) = (new CertificateRequest("CN=Redis", key, HashAlgorithmName.SHA256), new SubjectAlternativeNameBuilder());
+        if (IPAddress.TryParse(host, out var address))
+        {
+            names.AddIpAddress(address);
+        }
+        else
+        {
+            names.AddDnsName(host);
+        }
+
+        request.CertificateExtensions.Add(names.Build());
+        request.CertificateExtensions.Add(X509BasicConstraintsExtension.CreateForCertificateAuthority());
+        using var certificate = request.CreateSelfSigned(DateTimeOffset.UtcNow.AddDays(-1), DateTimeOffset.UtcNow.AddDays(1));
+        await File.WriteAllTextAsync(PathOf("redis.crt"), certificate.ExportCertificatePem(), TestContext.Current.CancellationToken);
+        await File.WriteAllTextAsync(PathOf("redis.key"), key.ExportPkcs8PrivateKeyPem(), TestContext.Current.CancellationToken);
+        return (PathOf("redis.crt"), PathOf("redis.key"));
     }
 }

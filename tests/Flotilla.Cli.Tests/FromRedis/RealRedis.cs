@@ -13,7 +13,7 @@ internal sealed class RealRedis : IAsyncDisposable
 
     public int Port { get; private set; }
 
-    /// <summary>For the setting that has the value <c>PORT</c>.</summary>
+    /// <summary>For the setting that has the value <c>PORT</c>. One with the value <c>BUS</c> gets a third port.</summary>
     public int OtherPort { get; private set; }
 
     public string Url => $"redis://127.0.0.1:{Port}";
@@ -71,7 +71,7 @@ internal sealed class RealRedis : IAsyncDisposable
         string[] arguments =
         [
             "--bind", "127.0.0.1", "--port", $"{Port}", "--dir", _folder, "--save", "",
-            .. settings.Select(word => word is "PORT" ? $"{OtherPort}" : word),
+            .. settings.Select(word => word is "PORT" ? $"{OtherPort}" : word is "BUS" ? $"{FakeServer.FreePort()}" : word),
         ];
         var start = new ProcessStartInfo("redis-server", arguments) { RedirectStandardOutput = true, UseShellExecute = false };
         _process = Process.Start(start)!;

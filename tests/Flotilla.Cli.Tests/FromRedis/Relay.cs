@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
+using System.Text;
 
 namespace Flotilla.Cli.Tests.FromRedis;
 
@@ -34,6 +35,9 @@ internal sealed class Relay : IAsyncDisposable
 
     /// <summary>Called before each SCAN with its number, from 1.</summary>
     public Func<int, Task<Fate>> OnScan { get; set; } = static _ => Task.FromResult(Fate.Passed);
+
+    /// <summary>Changes the bytes of commands, so that Redis can stand in for another server.</summary>
+    public Func<string, string> Rewrite { get; init; } = static commands => commands;
 
     public long ReplyBytes => Interlocked.Read(ref _replyBytes);
 
@@ -87,7 +91,9 @@ internal sealed class Relay : IAsyncDisposable
             }
 
             Interlocked.Add(ref _replyBytes, isCommands ? 0 : read);
-            await to.WriteAsync(buffer.AsMemory(0, fate == Fate.Passed ? read : 0), _stop.Token);
+            var passed = buffer.AsMemory(0, fate == Fate.Passed ? read : 0);
+            passed = isCommands ? Encoding.Latin1.GetBytes(Rewrite(Encoding.Latin1.GetString(passed.Span))) : passed;
+            await to.WriteAsync(passed, _stop.Token);
         }
     }
 }

@@ -110,7 +110,22 @@ internal static class Application
 
         var invocation = new Invocation(parse, shell, arguments, [.. commands.SelectMany(c => c.Flags), CommonFlags.Config]);
         invocation.Check(command.Flags);
+        WarnOfPoints(invocation, command.Flags);
         return await command.RunAsync(invocation);
+    }
+
+    // No refusal, since scripts that print three decimals mean the fraction.
+    private static void WarnOfPoints(Invocation invocation, IEnumerable<Flag> flags)
+    {
+        foreach (var flag in flags.Where(static flag => flag is Flag<TimeSpan> or Flag<TimeSpan?> or Flag<long> or Flag<(long, long)>))
+        {
+            if (invocation.WrittenAnywhere(flag) is { } text && ThousandsPoint.Find(text) is { } number)
+            {
+                invocation.Shell.Err.WriteLine(
+                    $"flotilla: {flag.Name}: {number} is read as the fraction {ThousandsPoint.Fraction(number)}. "
+                    + $"If you mean {ThousandsPoint.Whole(number)}, leave out the point");
+            }
+        }
     }
 
     /// <summary>The version of this program.</summary>

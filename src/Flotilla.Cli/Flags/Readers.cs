@@ -64,7 +64,7 @@ internal static class Readers
         value = default;
         var (suffix, factor) = Array.Find(TimeUnits, u => text.EndsWith(u.Suffix, StringComparison.Ordinal));
         var digits = suffix is null ? text : text[..^suffix.Length];
-        if (!double.TryParse(digits, NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture, out var number))
+        if (!double.TryParse(digits, NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture, out var number) || double.IsNaN(number))
         {
             return false;
         }
@@ -87,7 +87,7 @@ internal static class Readers
         var (suffix, factor) = Array.Find(SizeUnits, u => text.EndsWith(u.Suffix, StringComparison.OrdinalIgnoreCase));
         var digits = suffix is null ? text : text[..^suffix.Length];
         if (!double.TryParse(digits, NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture, out var number)
-            || number * (suffix is null ? 1 : factor) > max)
+            || !double.IsFinite(number) || number * (suffix is null ? 1 : factor) > max)
         {
             return false;
         }

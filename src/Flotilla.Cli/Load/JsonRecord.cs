@@ -50,9 +50,7 @@ internal static class JsonRecord
             var record = IsOfEtcd(root) ? new InputRecord(
                     line, Exported(root, "key"), Exported(root, "value"), Remark: HasLease(root) ? OfLease : OfEtcd)
                 : ConsulNames(root) is var (key, value) ? new InputRecord(line, BytesOf(root, key), Exported(root, value), Remark: OfConsul)
-                : new InputRecord(
-                    line, BytesOf(root, "key"), ValueOf(root), ExpiresAtMs: ExpiryOf(root),
-                    Remark: IsOfOtherDatabase(root) ? OfDatabase : null);
+                : PlainRecord(root, line);
             return record.Key.Length == 0 ? throw new FormatException("the key is empty") : record;
         }
         catch (FormatException wrong)
@@ -68,6 +66,12 @@ internal static class JsonRecord
 
     /// <summary>What is wrong with a JSON text, without the place.</summary>
     public static string Reason(JsonException broken) => broken.Message.Split(". LineNumber")[0].Split(" Path:")[0].TrimEnd('.');
+
+    private static InputRecord PlainRecord(JsonElement root, long line)
+    {
+        var (key, value, (expiresAtMs, remark)) = (BytesOf(root, "key"), ValueOf(root), ExpiryOf(root));
+        return new InputRecord(line, key, value, ExpiresAtMs: expiresAtMs, Remark: IsOfOtherDatabase(root) ? OfDatabase : remark);
+    }
 
     private static bool IsOfEtcd(JsonElement root) =>
         root.TryGetProperty("create_revision", out _) && root.TryGetProperty("mod_revision", out _);
@@ -136,17 +140,18 @@ internal static class JsonRecord
         throw new FormatException($"{Expected}, but there is no \"{name}\"{hint}");
     }
 
-    private static long ExpiryOf(JsonElement root)
+    private static (long ExpiresAtMs, string? Remark) ExpiryOf(JsonElement root)
     {
         foreach (var member in root.EnumerateObject())
         {
             if (Lifetime.IsNamed(member.Name) && member.Value.ValueKind != JsonValueKind.Null)
             {
-                return Lifetime.Read(member.Name, member.Value.ToString());
+                var point = member.Value.ValueKind == JsonValueKind.Number ? PointMeaning.Fraction : PointMeaning.LikelyFraction;
+                return Lifetime.Read(member.Name, member.Value.ToString(), point);
             }
         }
 
-        return 0;
+        return default;
     }
 
     private static string Shown(JsonElement value) => value.ValueKind switch

@@ -1,11 +1,29 @@
 using System.Globalization;
+using Flotilla.Cli.Flags;
+using Flotilla.Server;
 using Flotilla.Server.Requests;
 
 namespace Flotilla.Cli.Load;
 
+/// <summary>What a point in a number means in an input.</summary>
+internal enum PointMeaning
+{
+    /// <summary>It begins a fraction, as in a number of JSON.</summary>
+    Fraction,
+
+    /// <summary>It begins a fraction, unless the text is from a country that writes 3.600 for 3600.</summary>
+    LikelyFraction,
+
+    /// <summary>Either. Spreadsheets separate cells by semicolons where fractions have a comma, and thousands often a point.</summary>
+    Unknown,
+}
+
 /// <summary>How long a record lives, from a member or column such as <c>ttlSeconds</c>, <c>ttl</c> or <c>expiresAtMs</c>.</summary>
 internal static class Lifetime
 {
+    // Times since 1970 have this many seconds from the year 2001 on, and a hundred times as many milliseconds from 1973 on.
+    private const long SecondsOfDates = 1_000_000_000;
+
     /// <summary>True if a name speaks of a lifetime. Upper case, spaces, <c>-</c> and <c>_</c> in it do not count.</summary>
     public static bool IsNamed(string name) =>
         Plain(name) is var plain && (plain is "pttl" || plain.StartsWith("ttl", StringComparison.Ordinal)
@@ -14,34 +32,60 @@ internal static class Lifetime
     /// <summary>Reads a lifetime.</summary>
     /// <param name="name">The name of the member or column.</param>
     /// <param name="text">The number; empty, or -1 as in Redis, for none.</param>
-    /// <returns>When the record expires, in milliseconds since 1970; 0 for never.</returns>
+    /// <param name="point">What a point in it means.</param>
+    /// <returns>When the record expires, in milliseconds since 1970, or 0 for never. And a remark, if it may mean something else.</returns>
     /// <exception cref="FormatException">The value is none, or the name does not say what it means.</exception>
-    public static long Read(string name, string text)
+    public static (long ExpiresAtMs, string? Remark) Read(string name, string text, PointMeaning point)
     {
         var isNumber = double.TryParse(text, NumberStyles.Float, CultureInfo.InvariantCulture, out var number);
         if (string.IsNullOrWhiteSpace(text) || (isNumber && number == -1))
         {
-            return 0;
+            return (0, null);
         }
 
-        switch (Plain(name))
+        var (unitMs, unit) = Plain(name) switch
         {
-            case "expiresatms":
-                return long.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out var at) && at > 0 ? at
-                    : throw new FormatException($"\"{name}\" must be a time in milliseconds since 1970");
-            case "ttl" or "ttlseconds" or "ttls":
-                return InMs(number * 1000, name, "seconds");
-            case "pttl" or "ttlms" or "ttlmilliseconds":
-                return InMs(number, name, "milliseconds");
-            default:
-                throw new FormatException(
-                    $"\"{name}\" does not say how it counts: name it \"ttlSeconds\" (from now) or \"expiresAtMs\" (since 1970)");
+            "expiresatms" => (0, ""),
+            "ttl" or "ttlseconds" or "ttls" => (1000, "seconds"),
+            "pttl" or "ttlms" or "ttlmilliseconds" => (1, "milliseconds"),
+            _ => throw new FormatException(
+                $"\"{name}\" does not say how it counts: name it \"ttlSeconds\" (from now) or \"expiresAtMs\" (since 1970)"),
+        };
+        if (unitMs == 0)
+        {
+            return (Date(name, text), null);
         }
+
+        if (number * unitMs is not (> 0 and <= RecordRules.MaxTtlMs))
+        {
+            throw new FormatException(
+                $"\"{name}\" must be a number of {unit} above 0, at most a hundred years, such as 3600 or 1.5, not '{Shown(text)}'");
+        }
+
+        var doubtful = point == PointMeaning.Fraction ? null : ThousandsPoint.Find(text);
+        if (doubtful is not null && point == PointMeaning.Unknown)
+        {
+            throw new FormatException(
+                $"\"{name}\" is {doubtful}, whose point may separate thousands or begin a fraction: "
+                + $"write {ThousandsPoint.Whole(doubtful)} or {ThousandsPoint.Fraction(doubtful)}");
+        }
+
+        var remark = doubtful is not null
+            ? $"the point in \"{name}\" was read as in 1.5. If 3.600 means 3600, they expire too early: remove the points, and load again"
+            : unitMs == 1000 && number >= SecondsOfDates
+                ? $"\"{name}\" was read as seconds from now, over 30 years. For a time since 1970, give \"expiresAtMs\" in milliseconds"
+                : null;
+        return (DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() + (long)Math.Ceiling(number * unitMs), remark);
     }
 
-    private static long InMs(double ms, string name, string unit) =>
-        ms is > 0 and <= RecordRules.MaxTtlMs ? DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() + (long)Math.Ceiling(ms)
-            : throw new FormatException($"\"{name}\" must be a number of {unit} above 0, at most a hundred years");
+    private static long Date(string name, string text) =>
+        !long.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out var at) || at == 0
+            ? throw new FormatException($"\"{name}\" must be a time in milliseconds since 1970, in digits only, not '{Shown(text)}'")
+            : at is >= SecondsOfDates and < 100 * SecondsOfDates
+                ? throw new FormatException($"\"{name}\" must be in milliseconds since 1970, and {at} looks like seconds: write {at}000")
+                : at;
+
+    private static string Shown(string text) => Printable.Field(text.Length <= 40 ? text : $"{text[..40]}…");
 
     private static string Plain(string name) =>
         string.Concat(name.Where(static c => c is not (' ' or '-' or '_'))).ToLowerInvariant();

@@ -140,9 +140,10 @@ internal sealed class TableReader : RecordReader
 
         try
         {
-            var expiresAtMs = _header.Lifetime >= 0 && _header.Lifetime < cells.Length
-                ? Lifetime.Read(_header.Names[_header.Lifetime], cells[_header.Lifetime]) : 0;
-            return new InputRecord(Line, key, value, ExpiresAtMs: expiresAtMs);
+            var point = _header.Separator is [';', ..] ? PointMeaning.Unknown : PointMeaning.LikelyFraction;
+            var (expiresAtMs, remark) = _header.Lifetime >= 0 && _header.Lifetime < cells.Length
+                ? Lifetime.Read(_header.Names[_header.Lifetime], cells[_header.Lifetime], point) : default;
+            return new InputRecord(Line, key, value, ExpiresAtMs: expiresAtMs, Remark: remark);
         }
         catch (FormatException wrong)
         {

@@ -29,7 +29,7 @@ cat > shop.csproj << XML
   </ItemGroup>
 </Project>
 XML
-known=${NUGET_PACKAGES:-$HOME/.nuget/packages}
+known=$(cd "$root" && dotnet nuget locals global-packages --list | sed 's/^[^:]*: //')
 NUGET_PACKAGES=$work/packages dotnet build -c Release -v quiet -nologo -o app -p:RestoreFallbackFolders="$known" \
     -p:RestoreAdditionalProjectSources="$root/artifacts/packages" >&2
 python3 "$root/bench/shop/visit.py" "$root/src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll" app/shop.dll

@@ -13,7 +13,15 @@ internal static class LocalProgram
     public static string Assembly => !OperatingSystem.IsLinux()
         ? throw new PlatformNotSupportedException("Flotilla's nodes run on Linux only. Use WSL or a dev container.")
         : AppContext.GetData("Flotilla.Program") is string path && File.Exists(path)
-            ? Path.GetFullPath(path)
+            ? Fastest(Path.GetFullPath(path))
             : throw new FileNotFoundException(
                 "The server of the package Flotilla.Local is missing. Restore and build this project on the machine that runs it.");
+
+    // The package has machine code only for the kind of machine that made it.
+    private static string Fastest(string portable)
+    {
+        var machine = $"linux-{RuntimeInformation.ProcessArchitecture.ToString().ToLowerInvariant()}";
+        var compiled = Path.Combine(Path.GetDirectoryName(portable)!, machine, Path.GetFileName(portable));
+        return File.Exists(compiled) ? compiled : portable;
+    }
 }

@@ -10,10 +10,9 @@ public sealed partial class PackageTests
     [Fact]
     public async Task The_protobuf_library_is_not_older_than_the_generator_of_its_messages()
     {
-        var packages = Environment.GetEnvironmentVariable("NUGET_PACKAGES")
-            ?? Path.Combine(Environment.GetFolderPath(Environment.SpecialFolder.UserProfile), ".nuget", "packages");
         var system = $"linux_{RuntimeInformation.ProcessArchitecture.ToString().ToLowerInvariant()}";
-        var generator = Path.Combine(packages, "grpc.tools", VersionOf("Grpc.Tools"), "tools", system, "protoc");
+        var generator = ((string)AppContext.GetData("PackageFolders")!).Split(';')
+            .Select(folder => Path.Combine(folder, "grpc.tools", VersionOf("Grpc.Tools"), "tools", system, "protoc")).First(File.Exists);
         var start = new ProcessStartInfo(generator, "--version") { RedirectStandardOutput = true, UseShellExecute = false };
         using var protoc = Process.Start(start)!;
         var said = await protoc.StandardOutput.ReadToEndAsync(TestContext.Current.CancellationToken);

@@ -10,11 +10,12 @@ logs="data/dev/logs/*.log dev.log samples/*/log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
 
 install() {
-    local root packages version
+    local root packages version known
     root=$(readlink -f -- "$(dirname -- "${BASH_SOURCE[0]}")/../..")
     "$root/flotilla" --version > /dev/null
     "$root/scripts/pack.sh" --no-build
     packages=$root/artifacts/packages
+    python3 "$root/tests/acceptance/shared/portable.py" "$packages"/*.nupkg
 
     folder=$(mktemp -d -t flotilla-installed-XXXXXX)
     trap 'rm -rf -- "$folder"' EXIT
@@ -27,7 +28,7 @@ install() {
 
     # The samples need other packages too. Those of this run go into a folder of their own, and not into the user's cache.
     rm nuget.config
-    local known=${NUGET_PACKAGES:-$HOME/.nuget/packages}
+    known=$(cd "$root" && dotnet nuget locals global-packages --list | sed 's/^[^:]*: //')
     export NUGET_PACKAGES=$folder/packages RestoreAdditionalProjectSources=$packages RestoreFallbackFolders=$known
     dotnet build samples -v quiet -nologo -nodeReuse:false
     apart "$root/tests/acceptance/installed.sh"

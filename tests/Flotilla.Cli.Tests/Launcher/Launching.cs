@@ -29,6 +29,7 @@ public sealed class Launching
         WriteScript(Path.Combine(_bin, "dotnet"), """
             #!/usr/bin/env bash
             [ ! -e /proc/self/fd/9 ] || echo "leaked lock" >> "$LOG"
+            [ "$1" != --list-runtimes ] || { echo "Microsoft.NETCore.App 10.0.1 [/my dotnet/shared/Microsoft.NETCore.App]"; exit; }
             echo "build in $PWD" >> "$LOG"
             [ ! -e broken ] || { echo "Program.cs(1,1): error CS1002: ; expected"; exit 1; }
             mkdir -p src/Flotilla.Cli/bin/Release/net10.0
@@ -37,6 +38,7 @@ public sealed class Launching
             [ ! -e /proc/self/fd/9 ] || echo "leaked lock" >> "$LOG"
             echo "pid $$"
             for a in "$@"; do echo "<$a>"; done
+            echo "runtime in $DOTNET_ROOT" >&2
             exit 7
             PROGRAM
             chmod +x src/Flotilla.Cli/bin/Release/net10.0/flotilla.part
@@ -77,6 +79,10 @@ public sealed class Launching
         _ = await RunAsync(script, _root);
         Assert.Equal(3, (await BuildsAsync()).Length);
     }
+
+    [Fact]
+    public async Task It_finds_the_runtime_if_dotnet_is_a_wrapper_in_another_folder() =>
+        Assert.Equal("runtime in /my dotnet\n", (await RunAsync(Path.Combine(Tree, "flotilla"), _root)).Err);
 
     [Fact]
     public async Task Several_at_once_build_once()
@@ -143,6 +149,7 @@ public sealed class Launching
         };
         start.Environment["PATH"] = path;
         start.Environment["LOG"] = Log;
+        start.Environment.Remove("DOTNET_ROOT");
         using var process = Process.Start(start)!;
         var output = process.StandardOutput.ReadToEndAsync();
         var error = process.StandardError.ReadToEndAsync();

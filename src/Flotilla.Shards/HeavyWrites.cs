@@ -41,8 +41,8 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
     /// <summary>Whether the next flush can release a write.</summary>
     public bool IsDue(LogIndex applied) => _queue.Count > 0 && (_roundWork < MaxRoundWork || _roundEnd <= applied);
 
-    /// <summary>Takes a write if it must wait. Its memory must not change until its answer.</summary>
-    public bool TryHold(RequestId id, in Command command, Instant deadline, Raft.Raft raft, StateMachine machine)
+    /// <summary>Takes a write if it must wait, or refuses it if too many do. Its memory must not change until its answer.</summary>
+    public bool TryHold(RequestId id, in Command command, Instant deadline, Raft.Raft raft, StateMachine machine, ReplicaOutput output)
     {
         var mustWait = _queue.Count > 0 && command.NamesKey && _slots.ContainsKey(Slot.Of(command.Key.Span));
         var mayBeCut = false;
@@ -54,7 +54,11 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
             mustWait = mustWait || mayBeCut || ScriptCost.WorkOf(in script, machine.Records) >= HeavyWork;
         }
 
-        if (mustWait)
+        if (mustWait && _queue.Count > options.MaxWaiting / 2)
+        {
+            output.Replies.Add((id, CommandResult.Of(ResultCode.Overloaded))); // The other half stays free for other requests.
+        }
+        else if (mustWait)
         {
             var slot = Slot.Of(command.Key.Span);
             _queue.Enqueue(new Waiter(id, command, slot, deadline, mayBeCut));

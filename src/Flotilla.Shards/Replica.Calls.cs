@@ -283,7 +283,7 @@ public sealed partial class Replica
         {
             _output.Replies.Add((id, new CommandResult(ResultCode.ReplicaUnavailable, default, Encoding.ASCII.GetBytes(silent.Value))));
         }
-        else if (!_heavy.TryHold(id, in command, deadline, Raft, _machine))
+        else if (!_heavy.TryHold(id, in command, deadline, Raft, _machine, _output))
         {
             _writes.Gather(id, in command, deadline);
         }

@@ -23,7 +23,8 @@ public sealed class PausedApplyTests
         paused.Open(0);
         paused.Machine.KeepEvents(1 << 20);
         var script = Script("INCR {a}1", "HSET {a}h f v", "INCR {a}2") with { Delta = 100 };
-        var expected = whole.Apply(5, Command.Put(B("k"), B("v")), script.In(session, 1), script.In(session, 1), script.Under("id"), script);
+        var expected = whole.Apply(
+            5, Command.Put(B("k"), B("v")), script.In(session, 1), script.In(session, 1), script.Under("id"), script);
 
         var (machine, results, seen) = (paused.Machine, new List<CommandResult>(), new List<string>());
         for (machine.Apply(whole.Entries[^1], results, work: 1); machine.IsPaused; machine.Resume(work: 1))
@@ -37,7 +38,7 @@ public sealed class PausedApplyTests
         }
 
         Assert.Equal("NotFound NotFound NotFound 1 1 1 1 2 2 2", string.Join(' ', seen));
-        Assert.Equal(expected.Select(Printed), results.Select(Printed));
+        Assert.Equal(expected.Select(Printed), results.Select(Printed), StringComparer.Ordinal);
         Assert.Equal(whole.Machine.StateDigest(), machine.StateDigest());
     }
 
@@ -76,6 +77,14 @@ public sealed class PausedApplyTests
         Assert.Equal(ResultCode.Overloaded, fleet.Result(hasty[^1]).Code);
         Assert.Equal(ResultCode.Indeterminate, fleet.Result(hasty[0]).Code);
         Assert.All(patient, id => Assert.Equal(ResultCode.NotLeader, fleet.Result(id).Code));
+    }
+
+    [Fact]
+    public void They_leave_room_for_other_requests()
+    {
+        var fleet = Filled(1, Options with { MaxWaiting = 20 });
+        Assert.Equal(ResultCode.Overloaded, fleet.Code(Gather(fleet, Enumerable.Repeat(Script("APPEND {a}text x"), 40))[^1]));
+        Assert.InRange(fleet.Leader.Replica!.Waiting, 10, 11);
     }
 
     [Fact]

@@ -70,7 +70,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         var answer = await _gateway.GetAsync(request.Key.Memory, Options(call, request.HasForward, request.Forward, request.Stale))
             .ConfigureAwait(false);
         var value = ShownValue.Of(answer.Result.Value);
-        if (!TryHold(call, value.Bytes.Length))
+        if (!TryHoldAnswer(call, value.Bytes.Length))
         {
             return TooMuch();
         }
@@ -142,7 +142,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             answers = await _gateway.ExecuteManyAsync(batch.Commands, how).ConfigureAwait(false);
         }
 
-        var types = BatchRoom.Share(answers, MaxBatchValues, answer => TryHold(call, answer.Result.Value.Length));
+        var types = BatchRoom.Share(answers, MaxBatchValues, answer => TryHoldAnswer(call, answer.Result.Value.Length));
         return KvStatus.Done(batch.ToResponse(answers, types), AnswerWorth.Of(answers));
     }
 
@@ -175,7 +175,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         }
 
         var response = PageOf(answer, out var bytes);
-        return TryHold(call, bytes) ? KvStatus.Done(response, AnswerWorth.Of(answer)) : TooMuch();
+        return TryHoldAnswer(call, bytes) ? KvStatus.Done(response, AnswerWorth.Of(answer)) : TooMuch();
     }
 
     /// <summary>The gateway has measured the stored values. A page ends earlier if JSON makes it too long for most clients.</summary>
@@ -319,6 +319,16 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
 
     /// <summary>Reserves memory for a long request, value or page until the call has ended. False if there is none.</summary>
     private bool TryHold(RpcCall call, long bytes) => bytes <= UnderWay.Small || TryHoldLong(call, bytes);
+
+    /// <summary>Likewise for an answer that is sent next. The call is cut if its client reads nothing and others need the memory.</summary>
+    private bool TryHoldAnswer(RpcCall call, long bytes) => bytes <= UnderWay.Small || TryHoldLongAnswer(call, bytes);
+
+    private bool TryHoldLongAnswer(RpcCall call, long bytes)
+    {
+        var isHeld = TryHoldLong(call, bytes);
+        call.AtEnd += isHeld ? limits.UnderWay.AwaitClient(() => bytes, call.Abort).Dispose : null;
+        return isHeld;
+    }
 
     private bool TryHoldLong(RpcCall call, long bytes)
     {

@@ -121,6 +121,12 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
         frames.Write(output, BackupFrameKind.Shard, new BackupShard(clusterId, shard.Value).Encode());
         while (blocks.TryWrite(block))
         {
+            if (exchange.HasLostRights())
+            {
+                exchange.Abort();
+                return;
+            }
+
             frames.Write(output, BackupFrameKind.Block, block.WrittenSpan);
             (count, bytes) = (count + 1, bytes + block.WrittenCount);
             block.ResetWrittenCount();

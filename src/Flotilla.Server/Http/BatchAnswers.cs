@@ -28,6 +28,7 @@ internal static class BatchAnswers
             || exchange.Place.TryHold(exchange.Place.Bytes + answer.Result.Value.Length));
         RecordAnswers.Name(exchange, AnswerWorth.Of(answers));
         var output = await exchange.Begin(200, "application/json");
+        using var unread = exchange.AwaitClient();
         try
         {
             await using var writer = new Utf8JsonWriter(output, Json);

@@ -4,6 +4,7 @@ using System.Net;
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
 using Flotilla.Contracts.Http;
+using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Wire.Connections;
 using Microsoft.AspNetCore.Http;
@@ -35,6 +36,9 @@ internal sealed class HttpExchange
 
     /// <summary>Who sends the request; null if rights are not checked. Until it is found out, the sender of the last one.</summary>
     public Caller? Caller { get; set; }
+
+    /// <summary>Decides about <see cref="Caller"/>; null if rights are not checked.</summary>
+    public Gate? Gate { get; set; }
 
     /// <summary>The route, once known.</summary>
     public Route Route { get; set; }
@@ -98,6 +102,47 @@ internal sealed class HttpExchange
         IsTooMuch = false;
     }
 
+    /// <summary>Why the caller may not use the route; null if it may. The gateway decides about keys.</summary>
+    public GateRefusal? CheckRights(Gate gate)
+    {
+        var info = Routes.All[(int)Route];
+        var what = $"{Method} {info.Template}";
+        return info.Access switch
+        {
+            RouteAccess.Open => null,
+            RouteAccess.AllRecords => gate.Check(Caller, isWrite: true, [], what),
+            RouteAccess.Operate => gate.Check(Caller!, RightKind.Operate, what),
+            RouteAccess.Admin => gate.Check(Caller!, RightKind.Admin, what),
+            _ => gate.Check(Caller!, right: null, what),
+        };
+    }
+
+    /// <summary>Whether the right for the route has ended since the request began. The client decides how long a request takes.</summary>
+    public bool HasLostRights()
+    {
+        if (Gate is not { } gate || Caller is not { } before)
+        {
+            return false;
+        }
+
+        // In mode log, each check of the same caller would repeat a line of the audit log.
+        Caller = gate.Renew(before);
+        return (gate.Mode == AuthMode.On || Caller != before) && CheckRights(gate) is not null;
+    }
+
+    /// <summary>For the end of a body: refuses the request if <see cref="HasLostRights"/>.</summary>
+    /// <exception cref="BadHttpRequestException">The request gets 401 or 403.</exception>
+    public void ThrowIfRightsAreLost()
+    {
+        if (HasLostRights())
+        {
+            throw new BadHttpRequestException("The rights have ended while the body arrived.", Caller!.Identity is null ? 401 : 403);
+        }
+    }
+
+    /// <summary>Until the result is disposed, the client is disconnected if it reads nothing and others need its memory.</summary>
+    public IDisposable? AwaitClient() => _place.Bytes == 0 ? null : _place.AwaitClient(Abort);
+
     /// <summary>Sends a complete body. It is no error if the client is gone.</summary>
     public Task Send(int status, string contentType, ReadOnlySpan<byte> body)
     {
@@ -144,6 +189,7 @@ internal sealed class HttpExchange
     {
         _response.Headers.ContentLength = record.Length;
         var output = await Begin(200, contentType);
+        using var unread = AwaitClient();
         try
         {
             if (Verb != Verbs.Head && await record.WriteAsync(output))
@@ -225,7 +271,11 @@ internal sealed class HttpExchange
         await writer.WriteAsync(body);
     }
 
-    private static async Task Flush(PipeWriter writer) => await writer.FlushAsync();
+    private async Task Flush(PipeWriter writer)
+    {
+        using var unread = AwaitClient();
+        await writer.FlushAsync();
+    }
 
     private void Head(int status, string contentType, int length)
     {

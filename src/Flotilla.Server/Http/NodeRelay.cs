@@ -13,6 +13,8 @@ namespace Flotilla.Server.Http;
 /// <param name="credentials">What this process shows and trusts; null for no TLS.</param>
 internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
 {
+    private const int PartBytes = 64 << 10;
+
     /// <summary>How long the node may send nothing, also in the middle of its answer.</summary>
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(10);
 
@@ -63,7 +65,16 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
             if (exchange.Verb != Verbs.Head)
             {
                 await using var body = new PatientStream(await answer.Content.ReadAsStreamAsync(exchange.Gone), Patience);
-                await body.CopyToAsync(output.AsStream(leaveOpen: true), exchange.Gone);
+                var part = new byte[PartBytes];
+                while (await body.ReadAsync(part, exchange.Gone) is > 0 and var count)
+                {
+                    // The other node knows only this one, not the client.
+                    if (exchange.HasLostRights() || (await output.WriteAsync(part.AsMemory(0, count), exchange.Gone)).IsCompleted)
+                    {
+                        exchange.Abort();
+                        return;
+                    }
+                }
             }
         }
         catch (HttpRequestException e) when (exchange.Status == 0)

@@ -116,17 +116,10 @@ internal sealed class ServedRoutes(
                 : null;
         }
 
-        var caller = exchange.Caller = gate.Identify(
+        exchange.Gate = gate;
+        exchange.Caller = gate.Identify(
             exchange.Caller, exchange.Security, BearerToken.Of(exchange.Headers.Authorization), exchange.ClientAddress);
-        var what = $"{exchange.Method} {info.Template}";
-        var objection = isAsset ? null : info.Access switch
-        {
-            RouteAccess.Open => null,
-            RouteAccess.AllRecords => gate.Check(caller, isWrite: true, [], what),
-            RouteAccess.Operate => gate.Check(caller, RightKind.Operate, what),
-            RouteAccess.Admin => gate.Check(caller, RightKind.Admin, what),
-            _ => gate.Check(caller, right: null, what),
-        };
+        var objection = isAsset ? null : exchange.CheckRights(gate);
         return objection is null ? null : (Problems.Of(objection.Code), objection.Detail);
     }
 

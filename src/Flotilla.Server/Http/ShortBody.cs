@@ -30,6 +30,7 @@ internal static class ShortBody
             {
                 var answer = parse(read.Buffer);
                 body.AdvanceTo(read.Buffer.End);
+                exchange.ThrowIfRightsAreLost();
                 return answer;
             }
 

@@ -178,7 +178,7 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
                 {
                     var value = ShownValue.Of(next.Value);
                     var isLong = form.HasValues && value.Bytes.Length > UnderWay.Small;
-                    if (isLong && value.Type is not null && !exchange.Place.TryHold(value.Bytes.Length))
+                    if (isLong && value.Type is not null && !exchange.Place.TryHold(value.Bytes.Length, isForAnswer: true))
                     {
                         return false;
                     }
@@ -248,7 +248,11 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
     private static async ValueTask<long> WriteLong(HttpExchange exchange, PipeWriter output, WatchEvent read, ShownValue value)
     {
         BeginEvent(output, read.Cursor, "put"u8);
-        await LongRecord.OfJson(read.Key.Span, value, read.Version.ToString()).WriteAsync(output);
+        using (exchange.AwaitClient())
+        {
+            await LongRecord.OfJson(read.Key.Span, value, read.Version.ToString()).WriteAsync(output);
+        }
+
         output.Write("\n\n"u8);
         exchange.Place.Release();
         return value.Bytes.Length;

@@ -141,6 +141,8 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
             return null;
         }
 
+        // A client decides how long its body takes, and its rights may have ended meanwhile.
+        caller = caller is null ? null : gate.Renew(caller);
         try
         {
             switch (command.Kind)

@@ -30,9 +30,12 @@ internal sealed class Intake(RequestLimits limits)
         /// <summary>
         /// Reserves a total number of bytes, for the request or its answer. False, and without effect, if there is no memory.
         /// </summary>
-        public bool TryHold(long bytes)
+        /// <param name="bytes">The total.</param>
+        /// <param name="isForAnswer">Without memory the client is disconnected, not refused.</param>
+        public bool TryHold(long bytes, bool isForAnswer = false)
         {
-            if (bytes > Bytes && !intake.Limits.UnderWay.TryTake(bytes - Bytes))
+            var memory = intake.Limits.UnderWay;
+            if (bytes > Bytes && !(isForAnswer ? memory.TryTakeForAnswer(bytes - Bytes) : memory.TryTake(bytes - Bytes)))
             {
                 return false;
             }
@@ -40,6 +43,10 @@ internal sealed class Intake(RequestLimits limits)
             Bytes = Math.Max(bytes, Bytes);
             return true;
         }
+
+        /// <summary>The reserved bytes wait for the client, until the result is disposed. Null if there are none.</summary>
+        public readonly IDisposable? AwaitClient(Action disconnect) =>
+            Bytes is > 0 and var bytes ? intake.Limits.UnderWay.AwaitClient(() => bytes, disconnect) : null;
 
         /// <inheritdoc/>
         public void Dispose()

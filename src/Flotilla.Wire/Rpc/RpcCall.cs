@@ -60,6 +60,9 @@ public sealed class RpcCall : IDisposable
     /// <summary>A header that the caller sent, or null.</summary>
     public string? Header(string name) => _context.Request.Headers.TryGetValue(name, out var values) ? values.ToString() : null;
 
+    /// <summary>Cuts the call, so that the caller takes no part of an answer for the whole. Any thread, until it is disposed.</summary>
+    public void Abort() => _context.Abort();
+
     /// <inheritdoc/>
     public void Dispose()
     {

@@ -2,14 +2,15 @@ namespace Flotilla.Node.Replicas.Memory;
 
 /// <summary>
 /// Limits the bytes of all requests and answers under way with clients (docs/memory.md). Only long values and pages count, so small
-/// requests cost nothing. Thread-safe.
+/// requests cost nothing. Clients that do not read their answers are disconnected before others must do without memory. Thread-safe.
 /// </summary>
 /// <param name="maxBytes">The limit in bytes.</param>
+/// <param name="clock">Tells how long answers have waited; null for that of this machine.</param>
 [System.Diagnostics.CodeAnalysis.SuppressMessage(
     "Design",
     "CA1001:Types that own disposable fields should be disposable",
     Justification = "It lives as long as its process, and nobody asks the semaphore for a handle.")]
-public sealed class UnderWay(long maxBytes)
+public sealed class UnderWay(long maxBytes, TimeProvider? clock = null)
 {
     /// <summary>Values and pages up to this many bytes are not counted, because the limit on requests also limits them.</summary>
     public const int Small = 32 << 10;
@@ -19,6 +20,15 @@ public sealed class UnderWay(long maxBytes)
 
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
 
+    /// <summary>A client whose answer has waited so long is disconnected, rather than a request of another one refused.</summary>
+    private static readonly TimeSpan StalledForRefusal = TimeSpan.FromSeconds(2);
+
+    /// <summary>Likewise, rather than another client disconnected.</summary>
+    private static readonly TimeSpan StalledForDisconnect = TimeSpan.FromMilliseconds(250);
+
+    private readonly TimeProvider _clock = clock ?? TimeProvider.System;
+    private readonly Lock _gate = new();
+    private readonly LinkedList<Unread> _unread = []; // The oldest first.
     private readonly SemaphoreSlim _pages = new((int)Math.Clamp(maxBytes / PageBytes, 1, 64));
     private long _held;
 
@@ -36,9 +46,34 @@ public sealed class UnderWay(long maxBytes)
         await _pages.WaitAsync(Patience, cancellation).ConfigureAwait(false) ? new Page(_pages) : null;
 
     /// <summary>Reserves bytes, which the caller must return. Returns false, and changes nothing, if the limit is reached.</summary>
-    public bool TryTake(long bytes)
+    public bool TryTake(long bytes) => TryTake(bytes, maxBytes);
+
+    /// <summary>Likewise, with a lower limit.</summary>
+    public bool TryTake(long bytes, long limit) => TryTake(bytes, limit, StalledForRefusal);
+
+    /// <summary>Likewise, for an answer that can't be refused any more: without memory its client is disconnected.</summary>
+    public bool TryTakeForAnswer(long bytes) => TryTake(bytes, maxBytes, StalledForDisconnect);
+
+    /// <summary>An answer waits for its client, until the result is disposed.</summary>
+    /// <param name="bytes">Says how much the client has reserved. Any thread calls it.</param>
+    /// <param name="disconnect">Makes the client return that soon. Any thread calls it, but not after the result is disposed.</param>
+    public IDisposable AwaitClient(Func<long> bytes, Action disconnect)
     {
-        if (Interlocked.Add(ref _held, bytes) <= maxBytes)
+        lock (_gate)
+        {
+            var unread = new Unread(this, _clock.GetTimestamp(), bytes, disconnect);
+            unread.Node = _unread.AddLast(unread);
+            return unread;
+        }
+    }
+
+    /// <summary>Returns reserved bytes.</summary>
+    public void Return(long bytes) => Interlocked.Add(ref _held, -bytes);
+
+    private bool TryTake(long bytes, long limit, TimeSpan stalled)
+    {
+        var excess = Interlocked.Add(ref _held, bytes) - limit;
+        if (excess <= 0 || TryDisconnect(excess, stalled))
         {
             return true;
         }
@@ -47,8 +82,59 @@ public sealed class UnderWay(long maxBytes)
         return false;
     }
 
-    /// <summary>Returns reserved bytes.</summary>
-    public void Return(long bytes) => Interlocked.Add(ref _held, -bytes);
+    /// <summary>Disconnects the clients that have waited longest, if that frees so many bytes. They return them a moment later.</summary>
+    private bool TryDisconnect(long bytes, TimeSpan stalled)
+    {
+        lock (_gate)
+        {
+            List<Unread> chosen = [];
+            for (var next = _unread.First; bytes > 0 && next is not null; next = next.Next)
+            {
+                if (_clock.GetElapsedTime(next.Value.Since) < stalled)
+                {
+                    break;
+                }
+
+                if (next.Value.Bytes() is > 0 and var held)
+                {
+                    chosen.Add(next.Value);
+                    bytes -= held;
+                }
+            }
+
+            if (bytes > 0)
+            {
+                return false;
+            }
+
+            foreach (var unread in chosen)
+            {
+                unread.Dispose();
+                unread.Disconnect();
+            }
+
+            return true;
+        }
+    }
+
+    private sealed class Unread(UnderWay memory, long since, Func<long> bytes, Action disconnect) : IDisposable
+    {
+        public LinkedListNode<Unread>? Node { get; set; }
+
+        public long Since => since;
+
+        public Func<long> Bytes => bytes;
+
+        public Action Disconnect => disconnect;
+
+        public void Dispose()
+        {
+            lock (memory._gate)
+            {
+                Node?.List?.Remove(Node);
+            }
+        }
+    }
 
     private sealed class Page(SemaphoreSlim pages) : IDisposable
     {

@@ -53,7 +53,7 @@ public sealed partial class NodeShell : IPeerEvents
 
     void IPeerEvents.OnMove(in MoveEnvelope envelope) => _replicas.Receive(envelope);
 
-    void IPeerEvents.OnPublication(Hello from, in Publication publication) => _broadcast.Receive(from, publication);
+    void IPeerEvents.OnPublication(PeerSession from, in Publication publication) => _broadcast.Receive(from, publication);
 
     void IPeerEvents.OnUp(PeerSession session)
     {
@@ -83,7 +83,7 @@ public sealed partial class NodeShell : IPeerEvents
 
     void IPeerEvents.OnDown(PeerSession session)
     {
-        _broadcast.Part(session.Remote);
+        _broadcast.Part(session);
         _operations.Reports.NoteDown(session.Remote);
     }
 

@@ -192,7 +192,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         // A router has no replicas.
     }
 
-    void IPeerEvents.OnPublication(Hello from, in Publication publication)
+    void IPeerEvents.OnPublication(PeerSession from, in Publication publication)
     {
         // A router has no subscribers, so nodes send it none.
     }

@@ -19,7 +19,7 @@ public sealed class PublishTests
         await third.AskAsync("PSUBSCRIBE", "n*");
         for (var i = 0; i < 200; i++)
         {
-            Assert.Equal(":0", await second.AskAsync("PUBLISH", "news", $"{i}"));
+            Assert.Equal(":2", await second.AskAsync("PUBLISH", "news", $"{i}"));
         }
 
         for (var i = 0; i < 200; i++)
@@ -27,6 +27,74 @@ public sealed class PublishTests
             Assert.Equal($"*[$message $news ${i}]", await first.ReadAsync());
             Assert.Equal($"*[$pmessage $n* $news ${i}]", await third.ReadAsync());
         }
+    }
+
+    [Fact]
+    public async Task A_message_that_was_answered_is_not_overtaken_and_a_pipeline_keeps_its_order_and_counts()
+    {
+        await using var cluster = await TestCluster.StartAsync(3, change: WithRedis);
+        await EverybodyIsConnectedAsync(cluster);
+        using var subscriber = await ConnectAsync(cluster, 1);
+        using var far = await ConnectAsync(cluster, 0);
+        using var near = await ConnectAsync(cluster, 1);
+        await subscriber.AskAsync("SUBSCRIBE", "state");
+        for (var i = 0; i < 100; i++)
+        {
+            Assert.Equal(":1", await far.AskAsync("PUBLISH", "state", "begun"));
+            Assert.Equal(":1", await near.AskAsync("PUBLISH", "state", "done"));
+            Assert.Equal("*[$message $state $begun]", await subscriber.ReadAsync());
+            Assert.Equal("*[$message $state $done]", await subscriber.ReadAsync());
+        }
+
+        await far.WriteAsync(string.Concat(Enumerable.Range(0, 3000).Select(
+            static i => i % 1000 == 7 ? "GET none\r\n" : $"PUBLISH {(i % 3 == 0 ? "state" : "other")} {i}\r\n")));
+        for (var i = 0; i < 3000; i++)
+        {
+            Assert.Equal(i % 1000 == 7 ? "_" : i % 3 == 0 ? ":1" : ":0", await far.ReadAsync());
+        }
+
+        // As in Redis, messages that were answered come before the reply to a later command.
+        await subscriber.SendAsync("UNSUBSCRIBE");
+        foreach (var i in Enumerable.Range(0, 3000).Where(static i => i % 3 == 0 && i % 1000 != 7))
+        {
+            Assert.Equal($"*[$message $state ${i}]", await subscriber.ReadAsync());
+        }
+
+        Assert.Equal("*[$unsubscribe $state :0]", await subscriber.ReadAsync());
+    }
+
+    [Fact]
+    public async Task The_single_port_counts_the_subscribers_of_all_nodes_and_the_cluster_port_those_of_its_own()
+    {
+        await using var cluster = await TestCluster.StartAsync(
+            3, change: static options => WithRedis(options) with { RespCluster = new HostPort("127.0.0.1", 0) });
+        await EverybodyIsConnectedAsync(cluster);
+        using var second = await ConnectAsync(cluster, 1);
+        using var third = await ConnectAsync(cluster, 2);
+        using var single = await ConnectAsync(cluster, 0);
+        using var local = await RedisConnection.OpenAsync(cluster[1].RespCluster!.Value.Port);
+        foreach (var subscriber in new[] { second, third })
+        {
+            await subscriber.AskAsync("SUBSCRIBE", "news");
+            await subscriber.AskAsync("PSUBSCRIBE", "n*");
+        }
+
+        await third.AskAsync("SUBSCRIBE", "sport");
+        await third.AskAsync("PSUBSCRIBE", "s*");
+        Assert.Equal("*[$news :2 $none :0 $sport :1]", await single.AskAsync("PUBSUB", "NUMSUB", "news", "none", "sport"));
+        Assert.Equal("news sport", string.Join(' ', (await single.AskWordsAsync("PUBSUB CHANNELS")).Order(StringComparer.Ordinal)));
+        Assert.Equal("*[$sport]", await single.AskAsync("PUBSUB", "CHANNELS", "?p*"));
+        Assert.Equal(":2", await single.AskAsync("PUBSUB", "NUMPAT"));
+        Assert.Equal(":4", await single.AskAsync("PUBLISH", "news", "1"));
+
+        Assert.Equal("*[$news :1 $sport :0]", await local.AskAsync("PUBSUB", "NUMSUB", "news", "sport"));
+        Assert.Equal("*[$news]", await local.AskAsync("PUBSUB", "CHANNELS"));
+        Assert.Equal(":1", await local.AskAsync("PUBSUB", "NUMPAT"));
+        Assert.Equal(":2", await local.AskAsync("PUBLISH", "news", "2"));
+
+        await cluster.KillAsync(2);
+        Assert.Equal("*[$sport :0]", await single.AskAsync("PUBSUB", "NUMSUB", "sport"));
+        Assert.Equal(":0", await single.AskAsync("PUBLISH", "sport", "3"));
     }
 
     [Fact]

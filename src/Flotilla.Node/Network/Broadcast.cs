@@ -1,4 +1,7 @@
-using System.Collections.Concurrent;
+using System.Buffers.Binary;
+using System.Diagnostics;
+using Flotilla.Raft;
+using Flotilla.Raft.Membership;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Network;
@@ -8,52 +11,60 @@ namespace Flotilla.Node.Network;
 /// when subscribers learn that messages may be missing. Thread-safe.
 /// </summary>
 /// <remarks>
-/// Messages of other nodes wait in a queue for a task of their own, because the threads that receive them also receive Raft's messages. A
-/// message that does not fit into the queue is reported as missing.
+/// <para>Why no message overtakes one that <see cref="PublishInOrderAsync"/> has answered, or that a subscriber has seen:</para>
+/// <para>1. <b>A node answers the question behind held messages when they are in the queues of its subscribers.</b> Whatever is published
+/// after that answer is behind them there.</para>
+/// <para>2. <b>The publisher and all subscribers wait until each node has answered or was given up.</b> Only then the messages are
+/// released.</para>
+/// <para>3. <b>A node that was given up gets no release.</b> It is told so, or its stream ends, and it disconnects its subscribers while
+/// the messages are still held. So none of them sees a message too late, whatever the clocks and the network do.</para>
+/// <para>4. <b>A node that is not asked gets no message</b>, only its number, and so reports it as missing.</para>
+/// <para>Releases before 1.8.0 answer no questions. They get the messages at once, and their subscribers are not counted.</para>
 /// </remarks>
-internal sealed class Broadcast : IBroadcast, IAsyncDisposable
+internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
 {
-    /// <summary>The most bytes of messages that wait for <see cref="Deliver"/>.</summary>
-    private const long MaxWaitingBytes = 32 << 20;
-
-    private const int MessagesAtOnce = 1000;
-    private const double CheckMs = 1000;
-
-    private readonly Func<IEnumerable<PeerSession?>> _sessions;
+    private readonly Func<IEnumerable<IPublicationStream?>> _streams;
     private readonly PeriodicCheck _delivery;
     private readonly Lock _sending = new();
-    private readonly Lock _receiving = new();
-    private readonly Publishers _publishers = new();
-    private readonly ConcurrentQueue<Delivery> _waiting = new();
-    private ISubscribers? _subscribers;
+    private readonly OpenQuestions _questions = new();
+    private readonly TaskCompletionSource _allMet = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private Task _start = Task.CompletedTask; // Until the other nodes are connected, or have had their time for it.
+    private volatile ISubscribers? _subscribers;
     private volatile Action<ReadOnlyMemory<byte>>? _hear;
     private ulong _published;
+    private Instant _quietSince = ProcessStart();
+    private Instant _askedAt;
+    private bool _rests = true; // Questions are not checked.
     private bool _hasEnded;
-    private long _waitingBytes;
-    private volatile bool _isLastMiss; // The last in the queue reports missing messages, and was not passed on yet.
 
-    /// <summary>Creates it for the open streams of a node.</summary>
-    public Broadcast(Func<IEnumerable<PeerSession?>> sessions)
+    /// <summary>Creates it for the open streams of a node. A stream must have left them before <see cref="Part"/>.</summary>
+    public Broadcast(Func<IEnumerable<IPublicationStream?>> streams)
     {
-        _sessions = sessions;
-        _delivery = new PeriodicCheck("the delivery of published messages", Deliver);
+        _streams = streams;
+        _delivery = new PeriodicCheck("the delivery of published messages", () => Deliver(NodeClock.Now));
     }
+
+    private IEnumerable<IPublicationStream> Receivers =>
+        _streams().OfType<IPublicationStream>().Where(static stream => Publishers.TakesPart(stream.Remote));
 
     /// <inheritdoc/>
     public void Serve(ISubscribers subscribers, Action<ReadOnlyMemory<byte>> hear)
     {
-        _hear = hear;
-        Volatile.Write(ref _subscribers, subscribers);
+        (_hear, _subscribers) = (hear, subscribers);
+        _delivery.Wake();
     }
 
-    /// <inheritdoc/>
-    public void Tell(ReadOnlyMemory<byte> note)
+    /// <summary>Names the nodes that should connect after the start. Clients may have come before them.</summary>
+    /// <param name="nodes">The other nodes of the cluster.</param>
+    /// <param name="patience">Completes when publishers should wait for them no longer; null for as long as for a silent node.</param>
+    public void Expect(IEnumerable<NodeId> nodes, Task? patience = null)
     {
-        lock (_sending)
+        lock (_receiving)
         {
-            if (!_hasEnded)
+            _publishers.Expect(nodes, NodeClock.Now);
+            if (_publishers.ExpectsAny)
             {
-                SendToAll(new Publication(_published, PublicationKind.Note, default, note));
+                _start = Task.WhenAny(_allMet.Task, patience ?? Task.Delay(TimeSpan.FromMilliseconds(OpenQuestions.SilenceMs)));
             }
         }
     }
@@ -62,19 +73,65 @@ internal sealed class Broadcast : IBroadcast, IAsyncDisposable
     public void Start(Obstacles obstacles, Action<Exception>? fatal) => _delivery.Start(obstacles, fatal);
 
     /// <inheritdoc/>
-    public int Publish(ReadOnlyMemory<byte> channel, ReadOnlyMemory<byte> message)
+    public void Tell(ReadOnlyMemory<byte> note)
     {
-        // The lock gives the subscribers here the same order as other nodes.
         lock (_sending)
         {
-            if (_hasEnded)
+            if (!_hasEnded)
             {
-                return 0;
+                EnqueueForAll(new Publication(_published, PublicationKind.Note, default, note));
             }
-
-            SendToAll(new Publication(++_published, PublicationKind.Message, channel, message));
-            return Volatile.Read(ref _subscribers)?.Take(channel, message) ?? 0;
         }
+
+        Kick();
+    }
+
+    /// <inheritdoc/>
+    public int[] Publish(IReadOnlyList<ChannelMessage> messages) => Send(messages, isInOrder: false, out _);
+
+    /// <inheritdoc/>
+    public async ValueTask<int[]> PublishInOrderAsync(IReadOnlyList<ChannelMessage> messages)
+    {
+        await _start;
+        var counts = Send(messages, isInOrder: true, out var question);
+        if (question is not null)
+        {
+            await question.Result;
+
+            // A node that counts fewer messages has missed some, and has disconnected its subscribers.
+            foreach (var (_, bytes) in question.Answers.Where(answer => answer.Bytes.Length == counts.Length * sizeof(int)))
+            {
+                for (var i = 0; i < counts.Length; i++)
+                {
+                    counts[i] += BinaryPrimitives.ReadInt32LittleEndian(bytes.Span[(i * sizeof(int))..]);
+                }
+            }
+        }
+
+        return counts;
+    }
+
+    /// <inheritdoc/>
+    public async ValueTask<List<ReadOnlyMemory<byte>>> AskAsync(ReadOnlyMemory<byte> question)
+    {
+        await _start;
+        Question? asked = null;
+        lock (_sending)
+        {
+            foreach (var stream in Receivers.Where(stream => !_hasEnded && Answers(stream) && !_questions.IsBehind(stream)))
+            {
+                _questions.Ask(stream, asked ??= Begin(holdsMessages: false), question);
+            }
+        }
+
+        if (asked is null)
+        {
+            return [];
+        }
+
+        Kick();
+        await asked.Result;
+        return asked.Answers.ConvertAll(static answer => answer.Bytes);
     }
 
     /// <summary>Nothing is published here any more. Tells the other nodes, so that they do not miss this one.</summary>
@@ -83,126 +140,156 @@ internal sealed class Broadcast : IBroadcast, IAsyncDisposable
         lock (_sending)
         {
             _hasEnded = true;
-            SendToAll(new Publication(_published, PublicationKind.Last));
+            EnqueueForAll(new Publication(_published, PublicationKind.Last));
         }
+
+        Kick();
     }
 
     /// <summary>A stream has begun, and nothing was received on it yet.</summary>
-    public void Greet(PeerSession session)
+    public void Greet(IPublicationStream stream)
     {
-        Meet(session.Remote);
+        lock (_receiving)
+        {
+            Report(_publishers.Up(stream.Remote));
+        }
+
+        if (Publishers.TakesPart(stream.Remote))
+        {
+            lock (_sending)
+            {
+                stream.Enqueue(new Publication(_published, _hasEnded ? PublicationKind.Last : PublicationKind.Count)
+                {
+                    QuietMs = (ulong)Math.Max(1, NodeClock.Now.MsSince(_quietSince)),
+                });
+            }
+
+            stream.KickIfDirty();
+        }
+
+        lock (_receiving)
+        {
+            if (!_publishers.ExpectsAny)
+            {
+                _allMet.TrySetResult();
+            }
+        }
+    }
+
+    /// <summary>Stops, and lets all go on who still wait.</summary>
+    public async ValueTask DisposeAsync()
+    {
+        await _delivery.DisposeAsync();
+        List<Question> done = [];
         lock (_sending)
         {
-            if (Publishers.TakesPart(session.Remote))
+            _hasEnded = true;
+            _questions.End(done);
+        }
+
+        foreach (var stream in _incoming.Keys.ToArray())
+        {
+            Forget(stream, _subscribers);
+        }
+
+        done.ForEach(Finish);
+    }
+
+    private static bool Answers(IPublicationStream stream) => stream.Remote.Release.Reads(FormatLevel.OrderedMessages);
+
+    /// <summary>Subscribers may connect while the process still loads its data, long before this object exists.</summary>
+    private static Instant ProcessStart()
+    {
+        using var process = Process.GetCurrentProcess();
+        return NodeClock.Now.PlusMs(-Math.Max(0, (DateTime.UtcNow - process.StartTime.ToUniversalTime()).TotalMilliseconds));
+    }
+
+    /// <summary>Gives messages to the streams and to the subscribers here. The question is null if no node is waited for.</summary>
+    private int[] Send(IReadOnlyList<ChannelMessage> messages, bool isInOrder, out Question? question)
+    {
+        var counts = new int[messages.Count];
+        question = null;
+        ReportIfCutOff();
+
+        // The lock gives the subscribers here the same order as other nodes.
+        lock (_sending)
+        {
+            if (_hasEnded)
             {
-                session.Publish(new Publication(_published, _hasEnded ? PublicationKind.Last : PublicationKind.Count));
+                return counts;
+            }
+
+            var first = _published + 1;
+            (_published, _quietSince) = (_published + (ulong)messages.Count, NodeClock.Now);
+            foreach (var stream in Receivers)
+            {
+                var kind = isInOrder && Answers(stream) ? PublicationKind.Held : PublicationKind.Message;
+                if (kind == PublicationKind.Held && _questions.IsBehind(stream))
+                {
+                    stream.Enqueue(new Publication(_published, PublicationKind.Count));
+                    continue;
+                }
+
+                for (var i = 0; i < messages.Count; i++)
+                {
+                    stream.Enqueue(new Publication(first + (ulong)i, kind, messages[i].Channel, messages[i].Payload));
+                }
+
+                if (kind == PublicationKind.Held)
+                {
+                    _questions.Ask(stream, question ??= Begin(holdsMessages: true), default);
+                }
+            }
+
+            for (var i = 0; i < counts.Length; i++)
+            {
+                counts[i] = _subscribers?.Take(messages[i], question?.Release?.Task ?? Task.CompletedTask) ?? 0;
             }
         }
+
+        Kick();
+        return counts;
     }
 
-    /// <summary>The part of <see cref="Greet"/> that concerns messages of the other side.</summary>
-    public void Meet(Hello from)
+    private Question Begin(bool holdsMessages)
     {
-        lock (_receiving)
+        _askedAt = NodeClock.Now;
+        if (_rests)
         {
-            Note(_publishers.Up(from));
-        }
-    }
-
-    /// <summary>A stream has ended.</summary>
-    public void Part(Hello from)
-    {
-        lock (_receiving)
-        {
-            _publishers.Down(from, NodeClock.Now);
-        }
-    }
-
-    /// <summary>A publication of another node has arrived. Never blocks.</summary>
-    public void Receive(Hello from, in Publication publication)
-    {
-        if (publication.Kind == PublicationKind.Note)
-        {
-            _hear?.Invoke(publication.Message);
-        }
-
-        lock (_receiving)
-        {
-            var isMessage = _publishers.Take(from, publication, out var missing);
-            Note(missing);
-            if (isMessage && Volatile.Read(ref _waitingBytes) + publication.Cost > MaxWaitingBytes)
-            {
-                Note($"too many messages of node {from.Node} came at once");
-            }
-            else if (isMessage)
-            {
-                Interlocked.Add(ref _waitingBytes, publication.Cost);
-                _isLastMiss = false;
-                _waiting.Enqueue(new Delivery(publication, null));
-                _delivery.Wake();
-            }
-        }
-    }
-
-    /// <inheritdoc/>
-    public ValueTask DisposeAsync() => _delivery.DisposeAsync();
-
-    private void SendToAll(in Publication publication)
-    {
-        foreach (var session in _sessions())
-        {
-            if (session is not null && Publishers.TakesPart(session.Remote))
-            {
-                session.Publish(publication);
-            }
-        }
-    }
-
-    /// <summary>Reports missing messages in their place among the others. Several reports in a row are one.</summary>
-    private void Note(string? missing)
-    {
-        if (missing is not null && !_isLastMiss)
-        {
-            _isLastMiss = true;
-            _waiting.Enqueue(new Delivery(default, missing));
+            _rests = false;
             _delivery.Wake();
         }
+
+        return _questions.Begin(holdsMessages);
     }
 
-    /// <summary>Passes on what waits. Returns the milliseconds until the next check for absent nodes.</summary>
-    private double Deliver()
+    /// <summary>No node is waited for any more: releases the messages, and answers the client.</summary>
+    private void Finish(Question question)
     {
-        lock (_receiving)
+        if (question.Release is { } release)
         {
-            while (_publishers.FindAbsent(NodeClock.Now) is { } missing)
-            {
-                Note(missing);
-            }
+            ReportIfCutOff();
+            question.Answers.ForEach(answer => answer.From.Enqueue(new Publication(question.Number, PublicationKind.Release)));
+            release.SetResult();
         }
 
-        for (var i = 0; i < MessagesAtOnce; i++)
-        {
-            if (!_waiting.TryDequeue(out var next))
-            {
-                return CheckMs;
-            }
-
-            var subscribers = Volatile.Read(ref _subscribers);
-            if (next.Missing is { } missing)
-            {
-                _isLastMiss = false; // Before the call, so that it stands for all that was missing until then.
-                subscribers?.Miss(missing);
-            }
-            else
-            {
-                Interlocked.Add(ref _waitingBytes, -next.Publication.Cost);
-                subscribers?.Take(next.Publication.Channel, next.Publication.Message);
-            }
-        }
-
-        return 0;
+        Kick(); // First, so that a crash after the client's answer seldom takes the release with it.
+        question.Set(true);
     }
 
-    /// <summary>A message for the subscribers, or why some are missing.</summary>
-    private readonly record struct Delivery(Publication Publication, string? Missing);
+    private void EnqueueForAll(in Publication publication)
+    {
+        foreach (var stream in Receivers)
+        {
+            stream.Enqueue(publication);
+        }
+    }
+
+    private void Kick()
+    {
+        foreach (var stream in Receivers)
+        {
+            stream.KickIfDirty();
+        }
+    }
 }

@@ -44,7 +44,7 @@ internal interface IPeerEvents
     void OnMove(in MoveEnvelope envelope);
 
     /// <summary>A message that a client has published at the other side, or how many there were.</summary>
-    void OnPublication(Hello from, in Publication publication);
+    void OnPublication(PeerSession from, in Publication publication);
 
     /// <summary>The other side asks for this node's report, with the past since <paramref name="from"/>, in seconds since 1970.</summary>
     void OnReportAsked(PeerSession session, long from);

@@ -114,19 +114,25 @@ internal sealed class OutboundQueue(int maxBytes)
         }
     }
 
-    /// <summary>Adds a publication. If it does not fit, drops it and all others, and only tells their number.</summary>
+    /// <summary>
+    /// Adds a publication. If a message does not fit, drops it and all others, and only tells their number. Questions and answers stay, and
+    /// need no limit: a node that does not answer gets no more questions.
+    /// </summary>
     public void Add(in Publication publication)
     {
-        var next = publication;
-        if (_bytesOfPublications + next.Cost > Math.Min(maxBytes, MaxPublicationBytes) && _bytesOfPublications > 0)
+        if (publication.IsControl || _bytesOfPublications == 0
+            || _bytesOfPublications + publication.Cost <= Math.Min(maxBytes, MaxPublicationBytes))
         {
-            _publications.Clear();
-            _bytesOfPublications = 0;
-            next = new Publication(next.Number, next.Kind == PublicationKind.Last ? next.Kind : PublicationKind.Count);
+            Keep(publication);
+            return;
         }
 
-        _publications.Enqueue(next);
-        _bytesOfPublications += next.Cost;
+        // The number comes first, so that the receiver knows of the loss before it answers.
+        var kept = _publications.Where(static other => other.IsControl).ToList();
+        _publications.Clear();
+        _bytesOfPublications = 0;
+        Keep(new Publication(publication.Number, publication.Kind == PublicationKind.Last ? publication.Kind : PublicationKind.Count));
+        kept.ForEach(other => Keep(other));
     }
 
     /// <summary>Adds a heartbeat of a loop, unless one already waits.</summary>
@@ -174,7 +180,7 @@ internal sealed class OutboundQueue(int maxBytes)
         for (var bytes = 0; bytes < PublicationBytesOfFrame && _publications.TryDequeue(out var next); bytes += next.Cost)
         {
             _filling.Publications.Add(next);
-            _bytesOfPublications -= next.Cost;
+            _bytesOfPublications -= next.IsControl ? 0 : next.Cost;
         }
 
         _sending.Clear();
@@ -187,6 +193,12 @@ internal sealed class OutboundQueue(int maxBytes)
         Count(ref _bytesOfRegisters, -_bytesOfRegisters);
         Count(ref _bytesOfCalls, -_bytesOfCalls);
         return _sending;
+    }
+
+    private void Keep(in Publication publication)
+    {
+        _publications.Enqueue(publication);
+        _bytesOfPublications += publication.IsControl ? 0 : publication.Cost;
     }
 
     private static void Count(ref int waiting, int bytes)

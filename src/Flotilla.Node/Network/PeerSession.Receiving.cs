@@ -122,7 +122,7 @@ internal sealed partial class PeerSession
 
         foreach (var publication in frame.Publications)
         {
-            _events.OnPublication(Remote, publication);
+            _events.OnPublication(this, publication);
         }
 
         if (frame.ReportFrom > 0)

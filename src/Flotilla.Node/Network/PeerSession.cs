@@ -10,7 +10,7 @@ namespace Flotilla.Node.Network;
 /// One open stream between two processes. One task sends everything that waits in one flush, and one task receives. When the stream
 /// ends, sent requests are unclear, and the others certainly not sent. Thread-safe.
 /// </summary>
-internal sealed partial class PeerSession
+internal sealed partial class PeerSession : IPublicationStream
 {
     /// <summary>A longer silence is never put down to an overload.</summary>
     private const int MaxSilenceMs = 10_000;
@@ -163,8 +163,8 @@ internal sealed partial class PeerSession
     /// <summary>Sends a message about a move. It may be dropped.</summary>
     public void SendMove(in MoveEnvelope move) => Say(move, static (queue, move) => queue.AddMove(move));
 
-    /// <summary>Sends a publication, or the number of those that were dropped.</summary>
-    public void Publish(in Publication publication) => Say(publication, static (queue, publication) => queue.Add(publication));
+    /// <inheritdoc/>
+    public void Enqueue(in Publication publication) => Queue(publication, static (queue, publication) => queue.Add(publication));
 
     /// <summary>Sends a heartbeat of one of this process's loops. It may be dropped.</summary>
     public void SendHeartbeat(uint loop) => Say(loop, static (queue, loop) => queue.AddHeartbeat(loop));

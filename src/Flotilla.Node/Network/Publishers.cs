@@ -22,11 +22,12 @@ namespace Flotilla.Node.Network;
 /// <para>4. another process has taken the place of a node's last one, or of one that was never connected here, as the boot number shows,
 /// or</para>
 /// <para>5. a node has had no stream for some seconds. There is another one if the node then returns with a higher number or a new process,
-/// because clients may have subscribed meanwhile.</para>
+/// because clients may have subscribed meanwhile. A node that was expected at the start counts as away since then.</para>
+/// <para>6. A process that has lost all its streams was probably cut off or frozen. Its next message brings the report of 5 forward.</para>
 /// <para>Certainly nothing is missing if a stream ends and the next one begins with the expected number; after a stop in good order, if the
 /// process's last number arrived and was the expected one; and from routers and earlier releases, which publish nothing.</para>
-/// <para>Not covered: a node that has never been connected here. Once it is, its number shows whether it has published. If its process ends
-/// before, nobody here learns what that has published.</para>
+/// <para>A stream also begins with the time for which its process has published nothing. Newer subscribers miss nothing of that node, so
+/// those who come while this node starts usually stay.</para>
 /// </remarks>
 internal sealed class Publishers
 {
@@ -34,13 +35,27 @@ internal sealed class Publishers
     public const double PatienceMs = 5000;
 
     private readonly Dictionary<NodeId, Publisher> _known = [];
+    private readonly Dictionary<NodeId, Instant> _expected = [];
 
     /// <summary>Whether a process sends and wants published messages.</summary>
     public static bool TakesPart(Hello process) => !process.IsRouter && process.Release.Reads(FormatLevel.RedisCommands);
 
+    /// <summary>A node that is expected has neither connected nor been reported.</summary>
+    public bool ExpectsAny => _expected.Count > 0;
+
+    /// <summary>These nodes should connect from now on.</summary>
+    public void Expect(IEnumerable<NodeId> nodes, Instant now)
+    {
+        foreach (var node in nodes.Where(node => !_known.ContainsKey(node)))
+        {
+            _expected[node] = now;
+        }
+    }
+
     /// <summary>A stream has begun. Returns why messages may be missing, or null.</summary>
     public string? Up(Hello from)
     {
+        _expected.Remove(from.Node);
         if (!TakesPart(from))
         {
             return null;
@@ -49,11 +64,11 @@ internal sealed class Publishers
         if (_known.TryGetValue(from.Node, out var known) && known.Process == from.Name)
         {
             known.Streams++;
-            known.IsReported = false;
+            (known.IsReported, known.IsCutOff) = (false, false);
             return null;
         }
 
-        _known[from.Node] = new Publisher(from) { Streams = 1 };
+        _known[from.Node] = new Publisher(from) { Streams = 1, HasUnknownPast = known is null && from.BootNumber > 1 };
         return known is null || (known.HasEnded && known.IsFollowedBy(from)) ? null : $"node {from.Node} was restarted";
     }
 
@@ -64,6 +79,13 @@ internal sealed class Publishers
         {
             known.Streams--;
             known.AloneSince = now;
+            if (!known.HasEnded && _known.Values.All(static other => other.Streams == 0))
+            {
+                foreach (var other in _known.Values)
+                {
+                    other.IsCutOff = true;
+                }
+            }
         }
     }
 
@@ -79,15 +101,16 @@ internal sealed class Publishers
             return false;
         }
 
-        var isMessage = publication.Kind == PublicationKind.Message;
+        var isMessage = publication.IsMessage;
         var expected = known.Number + (isMessage ? 1UL : 0);
         if (publication.Number < expected)
         {
             return false; // A stream that was replaced still brings it.
         }
 
-        missing = publication.Number > expected ? $"messages of node {from.Node} did not arrive" : null;
-        known.Number = publication.Number;
+        missing = publication.Number > expected ? $"messages of node {from.Node} did not arrive"
+            : known.HasUnknownPast && publication.QuietMs > 0 ? $"node {from.Node} was restarted" : null;
+        (known.Number, known.HasUnknownPast) = (publication.Number, false);
         known.HasEnded |= publication.Kind == PublicationKind.Last;
         return isMessage;
     }
@@ -104,7 +127,32 @@ internal sealed class Publishers
             }
         }
 
+        foreach (var (node, since) in _expected)
+        {
+            if (now.MsSince(since) >= PatienceMs)
+            {
+                _expected.Remove(node);
+                return $"node {node} is not connected";
+            }
+        }
+
         return null;
+    }
+
+    /// <summary>Before subscribers see a message: finds nodes that are still away since this process lost all its streams.</summary>
+    public string? FindCutOff()
+    {
+        string? missing = null;
+        foreach (var known in _known.Values)
+        {
+            if (known is { IsCutOff: true, HasEnded: false, IsReported: false })
+            {
+                known.IsReported = true;
+                missing = "this node has lost its connections to all others";
+            }
+        }
+
+        return missing;
     }
 
     private Publisher? Find(Hello from) => _known.TryGetValue(from.Node, out var known) && known.Process == from.Name ? known : null;
@@ -122,6 +170,12 @@ internal sealed class Publishers
 
         /// <summary>Its absence was reported.</summary>
         public bool IsReported { get; set; }
+
+        /// <summary>It has had no stream since a moment at which no node had one.</summary>
+        public bool IsCutOff { get; set; }
+
+        /// <summary>The node had earlier processes, which were never connected here, and this one has sent nothing yet.</summary>
+        public bool HasUnknownPast { get; set; }
 
         /// <summary>It has said that it publishes no more.</summary>
         public bool HasEnded { get; set; }

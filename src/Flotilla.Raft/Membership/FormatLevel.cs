@@ -53,6 +53,9 @@ public static class FormatLevel
     /// <summary>From this level on, a Redis transaction that exceeds a limit fails as a whole.</summary>
     public const int WholeTransactions = 8;
 
+    /// <summary>Releases that read this level count the subscribers of a published message, and hold it until all nodes have it.</summary>
+    public const int OrderedMessages = 8;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = Checksums;
 

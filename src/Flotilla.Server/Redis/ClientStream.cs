@@ -46,6 +46,9 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay me
     /// <summary>The client sends no more, or the listener stops.</summary>
     public bool HasEnded => socket.HasEnded;
 
+    /// <summary>Says how much more memory the client's replies have reserved. Any thread calls it.</summary>
+    public Func<long> ReservedBytes { get; set; } = static () => 0;
+
     private long WaitingBytes => Commands.Waiting + KeptBytes;
 
     // A buffer doubles when it grows.
@@ -143,7 +146,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay me
     /// </summary>
     private async ValueTask WaitForClientAsync(Task sending, long cost)
     {
-        if (cost > 0 && !memory.TryTake(cost))
+        if (cost > 0 && !memory.TryTakeForAnswer(cost))
         {
             // It does not wait for the send to fail: meanwhile other clients would need further buffers.
             Abort();
@@ -152,6 +155,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay me
 
         try
         {
+            using var unread = memory.AwaitClient(() => cost + _heldBytes + ReservedBytes(), Abort);
             while (MayReceiveAhead(cost)
                 && await Task.WhenAny(sending, _aside ??= ReadAsideAsync()) != sending && _aside.IsCompletedSuccessfully)
             {
@@ -175,8 +179,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay me
         if (bytes > Math.Max(FreeBytes, _heldBytes))
         {
             // Long commands leave a quarter of the memory to short ones and to replies.
-            var isTooMuch = bytes > 2 * UnderWay.Small && memory.Held + bytes - _heldBytes > memory.MaxBytes / 4 * 3;
-            if (isTooMuch || !memory.TryTake(bytes - _heldBytes))
+            if (!memory.TryTake(bytes - _heldBytes, bytes > 2 * UnderWay.Small ? memory.MaxBytes / 4 * 3 : memory.MaxBytes))
             {
                 return false;
             }

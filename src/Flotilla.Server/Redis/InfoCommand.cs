@@ -96,7 +96,7 @@ internal static class InfoCommand
         ("instantaneous_ops_per_sec", server.Metrics.CallsPerSecond), ("total_net_input_bytes", server.Metrics.ReceivedBytes),
         ("total_net_output_bytes", server.Metrics.SentBytes), ("rejected_connections", server.Connections.Refused), ("evicted_keys", 0),
         ("keyspace_hits", server.Metrics.Hits), ("keyspace_misses", server.Metrics.Misses),
-        ("pubsub_channels", server.Subscribers.ChannelsLike("*"u8.ToArray()).Count), ("pubsub_patterns", server.Subscribers.PatternCount),
+        ("pubsub_channels", server.Subscribers.Names(isPattern: false).Length), ("pubsub_patterns", server.Subscribers.PatternCount),
         ("total_error_replies", server.Metrics.Errors.Sum(static one => one.Value)),
     ];
 

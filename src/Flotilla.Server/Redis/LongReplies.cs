@@ -44,15 +44,24 @@ internal static class LongReplies
     }
 
     /// <summary>Sends the values of answers to gets that have no error, one after the other.</summary>
-    public static async ValueTask SendAsync(RedisClient client, ArraySegment<Answer> answers, bool isArray)
+    /// <exception cref="IOException">The connection is broken, or the right to read a key has ended since.</exception>
+    public static async ValueTask SendAsync(
+        RedisClient client, IEnumerable<ReadOnlyMemory<byte>> keys, ArraySegment<Answer> answers, bool isArray)
     {
         if (isArray)
         {
             client.Reply.WriteArrayHeader(answers.Count);
         }
 
-        foreach (var answer in answers)
+        foreach (var (key, answer) in keys.Zip(answers))
         {
+            if (client.Served.Gate is { Mode: AuthMode.On } gate
+                && gate.Check(client.Caller, isWrite: false, key.Span, "get") is not null)
+            {
+                await client.FlushAsync(); // Earlier replies may be those of writes.
+                throw new IOException("The rights of this client have ended.");
+            }
+
             if (IsString(in answer))
             {
                 await client.SendValueAsync(answer.Result.Value);

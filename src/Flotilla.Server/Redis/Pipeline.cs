@@ -32,6 +32,7 @@ internal sealed class Pipeline(RedisClient client)
     private readonly List<Waiting> _waiting = [];
     private readonly PipelineRoom _room = new(client);
     private bool _mayWait; // A command is for a shard that does not answer.
+    private readonly Publishing _messages = new(client); // They came before all other commands that wait.
 
     private enum Form
     {
@@ -48,7 +49,8 @@ internal sealed class Pipeline(RedisClient client)
     }
 
     /// <summary>False if no more commands should be carried out together.</summary>
-    public bool TryMakeRoom() => _commands.Count < MaxTogether && _room.TryFit(_commands.Count + 1);
+    public bool TryMakeRoom() =>
+        _commands.Count == 0 ? _messages.HasRoom : _commands.Count < MaxTogether && _room.TryFit(_commands.Count + 1);
 
     /// <summary>
     /// Whether the commands so far should be finished first, because this one is the first for a shard that does not answer. Later ones
@@ -74,7 +76,7 @@ internal sealed class Pipeline(RedisClient client)
     {
         if (entry.Plain == PlainCommand.None || !HasUsualSizes(entry, command))
         {
-            return TryAddScript(entry, command) || TryAddRead(entry, command);
+            return TryAddScript(entry, command) || TryAddRead(entry, command) || (_waiting.Count == 0 && _messages.TryAdd(entry, command));
         }
 
         var before = _commands.Count;
@@ -123,6 +125,11 @@ internal sealed class Pipeline(RedisClient client)
     public async ValueTask FinishAsync(bool nextMayWait = false)
     {
         _mayWait = nextMayWait;
+        if (_messages.Any)
+        {
+            await _messages.FinishAsync();
+        }
+
         if (_waiting.Count == 0)
         {
             return;
@@ -191,7 +198,7 @@ internal sealed class Pipeline(RedisClient client)
             }
             else if (waiting.Form is Form.Value or Form.Values && LongReplies.AreLong(its))
             {
-                await LongReplies.SendAsync(client, its, isArray: waiting.Form == Form.Values);
+                await LongReplies.SendAsync(client, KeysOf(its), its, isArray: waiting.Form == Form.Values);
             }
             else
             {
@@ -211,6 +218,9 @@ internal sealed class Pipeline(RedisClient client)
             client.Meter.CountLookups(code is ResultCode.Ok or ResultCode.NotFound ? 1 : 0, code == ResultCode.Ok ? 1 : 0);
         }
     }
+
+    private IEnumerable<ReadOnlyMemory<byte>> KeysOf(ArraySegment<Answer> answers) =>
+        _commands.Skip(answers.Offset).Select(static command => command.Key);
 
     /// <summary>Why a record was not increased, as far as its present value tells.</summary>
     private async ValueTask<string> WhyNotAsync(Command increment)

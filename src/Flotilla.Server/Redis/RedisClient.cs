@@ -30,6 +30,7 @@ internal sealed partial class RedisClient : IDisposable
         (_server, Ends, _stream, _security) = (server, ends, stream, security);
         (_replies, _nowhere) = (new RespWriter { OnError = OnError }, new RespWriter { OnError = OnError });
         Meter = new CommandMeter(server.Metrics, ends);
+        _stream.ReservedBytes = () => _place.Bytes;
         _pipeline = new Pipeline(this);
         Subscriptions = new Subscriptions(this);
     }
@@ -206,17 +207,6 @@ internal sealed partial class RedisClient : IDisposable
         }
     }
 
-    /// <summary>Sends the published messages that wait for it.</summary>
-    public async ValueTask SendMessagesAsync()
-    {
-        while (Subscriptions.TryWrite(_replies))
-        {
-            await FlushAsync(FlushBytes);
-        }
-
-        await FlushAsync();
-    }
-
     /// <summary>Closes its connection. Any thread may call it.</summary>
     public void Abort() => _stream.Abort();
 
@@ -229,19 +219,15 @@ internal sealed partial class RedisClient : IDisposable
         _nowhere.Dispose();
     }
 
+    /// <summary>As in Redis, the messages that were published before a command arrived are sent before its reply.</summary>
     private async Task SendMessagesUntilCommandAsync()
     {
-        do
+        for (var hasCommand = false; !hasCommand;)
         {
             await Task.WhenAny(_stream.Arrival, Subscriptions.Arrival);
-            if (Served.Gate is { Mode: AuthMode.On } gate && gate.Check(Caller!, right: null, "receive messages") is not null)
-            {
-                throw new IOException("The rights of this subscriber have ended.");
-            }
-
-            await SendMessagesAsync();
+            hasCommand = _stream.Arrival.IsCompleted;
+            await Subscriptions.SendAsync();
         }
-        while (!_stream.Arrival.IsCompleted);
     }
 
     private RespLimits LimitsOf(bool isSignedIn) => !isSignedIn ? RespLimits.BeforeSignIn : new RespLimits

@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Text;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
@@ -10,20 +11,24 @@ namespace Flotilla.Server.Redis;
 /// Which clients have subscribed to which channels and patterns. Gives each message to their <see cref="Subscriptions"/>, in which it waits
 /// until the client's own task sends it. Thread-safe.
 /// </summary>
-/// <param name="maxWaitingBytes">The most bytes of messages that wait for all clients together.</param>
+/// <param name="maxWaitingBytes">The most bytes of messages that wait for all clients together. A message counts once.</param>
 /// <param name="log">Gets the reason when connections are closed.</param>
 internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : ISubscribers
 {
-    /// <summary>A loop may give a message to this many clients itself.</summary>
-    private const int FewClients = 1000;
+    /// <summary>How soon a subscriber that gets no messages is disconnected when its rights end.</summary>
+    private static readonly TimeSpan ReviewInterval = TimeSpan.FromSeconds(1);
 
     private readonly Lock _gate = new(); // Loops wait for it, so no pattern is matched under it.
     private readonly Dictionary<string, Audience> _channels = new(StringComparer.Ordinal);
     private readonly Dictionary<string, Audience> _patterns = new(StringComparer.Ordinal);
+    private readonly HashSet<Subscriptions> _clients = []; // Also those that have unsubscribed, until their messages are sent.
     private Audience[]? _allPatterns; // A copy; null after a change.
+    private long _waitingBytes;
+    private long _lastNumber;
+    private bool _isReviewing;
 
     /// <summary>The bytes of messages that wait for clients.</summary>
-    public UnderWay Waiting { get; } = new(maxWaitingBytes);
+    public long WaitingBytes => Interlocked.Read(ref _waitingBytes);
 
     /// <summary>The bytes of all subscriptions. They have a limit of their own, so that they leave room for messages.</summary>
     public UnderWay Subscribed { get; } = new(maxWaitingBytes / 2);
@@ -49,20 +54,14 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// <summary>Any bytes as a text that can be a key: each byte is one character.</summary>
     public static string NameOf(ReadOnlyMemory<byte> bytes) => Encoding.Latin1.GetString(bytes.Span);
 
-    /// <summary>The channels with subscribers that a pattern matches.</summary>
-    public List<ReadOnlyMemory<byte>> ChannelsLike(ReadOnlyMemory<byte> pattern)
+    /// <summary>The channels or the patterns that have subscribers.</summary>
+    public ReadOnlyMemory<byte>[] Names(bool isPattern)
     {
-        Audience[] all;
         lock (_gate)
         {
-            all = [.. _channels.Values];
+            return [.. (isPattern ? _patterns : _channels).Values.Select(static audience => audience.Name)];
         }
-
-        return [.. all.Select(static audience => audience.Name).Where(name => Glob.Matches(pattern.Span, name.Span))];
     }
-
-    /// <summary>Whether <see cref="Take"/> is little work for a message to this channel.</summary>
-    public bool IsQuick(ReadOnlyMemory<byte> channel) => PatternCount == 0 && CountOf(channel) <= FewClients;
 
     /// <summary>How many clients have subscribed to a channel, patterns aside.</summary>
     public int CountOf(ReadOnlyMemory<byte> channel)
@@ -87,6 +86,12 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
             }
 
             audience.Clients.Add(client);
+            _clients.Add(client);
+            if (!_isReviewing)
+            {
+                _isReviewing = true;
+                _ = ReviewRightsAsync();
+            }
         }
     }
 
@@ -104,35 +109,62 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         }
     }
 
-    /// <inheritdoc/>
-    public int Take(ReadOnlyMemory<byte> channel, ReadOnlyMemory<byte> message)
+    /// <summary>The client has no subscriptions any more, and no message waits for it.</summary>
+    public void Forget(Subscriptions client)
     {
-        var count = 0;
-        List<Subscriptions>? slow = null;
-        var matching = Array.FindAll(AllPatterns(), audience => Glob.Matches(audience.Name.Span, channel.Span));
         lock (_gate)
         {
-            if (_channels.TryGetValue(NameOf(channel), out var direct))
+            _clients.Remove(client);
+        }
+    }
+
+    /// <summary>A message begins to wait for one more client.</summary>
+    public void Hold(SharedMessage message) =>
+        Interlocked.Add(ref _waitingBytes, Delivery.OwnBytes + (message.CountReaders(1) == 1 ? message.Bytes : 0));
+
+    /// <summary>A message waits for one client less.</summary>
+    public void Drop(SharedMessage message) =>
+        Interlocked.Add(ref _waitingBytes, -Delivery.OwnBytes - (message.CountReaders(-1) == 0 ? message.Bytes : 0));
+
+    /// <inheritdoc/>
+    public int Take(ChannelMessage message, Task release)
+    {
+        var count = 0;
+        SharedMessage? shared = null;
+        List<Subscriptions>? slow = null;
+        var matching = Array.FindAll(AllPatterns(), audience => Glob.Matches(audience.Name.Span, message.Channel.Span));
+        lock (_gate)
+        {
+            if (_channels.TryGetValue(NameOf(message.Channel), out var direct))
             {
-                Give(direct, new Delivery(null, channel, message));
+                Give(direct, null);
             }
 
             foreach (var audience in matching)
             {
-                Give(audience, new Delivery(audience.Name, channel, message));
+                Give(audience, audience.Name);
             }
         }
 
         // Not under the lock, because clients that end leave the lists.
         slow?.ForEach(static client => client.Close());
+        if (WaitingBytes > maxWaitingBytes)
+        {
+            MakeRoom();
+        }
+
         return count;
 
-        void Give(Audience audience, Delivery delivery)
+        void Give(Audience audience, ReadOnlyMemory<byte>? pattern)
         {
+            var delivery = new Delivery(pattern, shared ??= new SharedMessage(message, release, ++_lastNumber));
             foreach (var client in audience.Clients)
             {
-                count++;
-                if (!client.TryAdd(delivery))
+                if (client.TryAdd(delivery))
+                {
+                    count++;
+                }
+                else
                 {
                     (slow ??= []).Add(client);
                 }
@@ -140,14 +172,19 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         }
     }
 
-    /// <summary>Closes the connections of all subscribers, so that clients which keep copies of records read them anew.</summary>
-    public void Miss(string reason)
+    /// <inheritdoc/>
+    public ReadOnlyMemory<byte> Answer(ReadOnlyMemory<byte> question) => PubSubCommand.Answer(this, question);
+
+    /// <summary>Closes the connections of subscribers, so that clients which keep copies of records read them anew.</summary>
+    public void Miss(string reason, TimeSpan age = default)
     {
         HashSet<Subscriptions> all;
         lock (_gate)
         {
             all = [.. _channels.Values.Concat(_patterns.Values)
-                .Where(static audience => !audience.Name.Span.EndsWith(Hints)).SelectMany(static audience => audience.Clients)];
+                .Where(static audience => !audience.Name.Span.EndsWith(Hints)).SelectMany(static audience => audience.Clients)
+                .Concat(_clients.Where(static client => client.Oldest is not null))
+                .Where(client => Stopwatch.GetElapsedTime(client.Since) >= age)];
         }
 
         if (all.Count > 0)
@@ -158,6 +195,49 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         foreach (var client in all)
         {
             client.Close();
+        }
+    }
+
+    /// <summary>Closes the clients that are furthest behind, until the messages of the others fit.</summary>
+    private void MakeRoom()
+    {
+        var count = 0;
+        var behind = AllClients().Select(static client => (Client: client, client.Oldest)).Where(static one => one.Oldest is not null);
+        foreach (var (client, _) in behind.OrderBy(static one => one.Oldest).TakeWhile(_ => WaitingBytes > maxWaitingBytes))
+        {
+            client.Close();
+            count++;
+        }
+
+        if (count > 0)
+        {
+            SlowSubscribersAreClosed(log, count, maxWaitingBytes >> 20);
+        }
+    }
+
+    /// <summary>Runs while there are subscribers.</summary>
+    private async Task ReviewRightsAsync()
+    {
+        while (true)
+        {
+            await Task.Delay(ReviewInterval).ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+            Array.ForEach(AllClients(), static client => client.ReviewRights());
+            lock (_gate)
+            {
+                if (_clients.Count == 0)
+                {
+                    _isReviewing = false;
+                    return;
+                }
+            }
+        }
+    }
+
+    private Subscriptions[] AllClients()
+    {
+        lock (_gate)
+        {
+            return [.. _clients];
         }
     }
 
@@ -175,6 +255,12 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         + "Clients connect and subscribe again by themselves.")]
     private static partial void SubscribersAreClosed(ILogger logger, int count, string reason);
 
+    [LoggerMessage(
+        1039, LogLevel.Warning,
+        "The connections of {Count} Redis subscribers are closed, because they were furthest behind when unread messages reached "
+        + "{Limit} MiB. Make them read faster, or give the node more memory.")]
+    private static partial void SlowSubscribersAreClosed(ILogger logger, int count, long limit);
+
     /// <summary>A channel or pattern, and who has subscribed to it.</summary>
     private sealed record Audience(ReadOnlyMemory<byte> Name)
     {
@@ -182,12 +268,35 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     }
 }
 
+/// <summary>A message that waits for subscribers, who share its bytes. Thread-safe.</summary>
+internal sealed class SharedMessage(ChannelMessage content, Task release, long number)
+{
+    private int _readers;
+
+    /// <summary>What was published.</summary>
+    public ChannelMessage Content => content;
+
+    /// <summary>Completes when subscribers may see it.</summary>
+    public Task Release => release;
+
+    /// <summary>Later messages have higher numbers.</summary>
+    public long Number => number;
+
+    /// <summary>The approximate bytes that it takes.</summary>
+    public long Bytes => content.Channel.Length + content.Payload.Length + 160;
+
+    /// <summary>Changes for how many clients it waits, and returns their number.</summary>
+    public int CountReaders(int more) => Interlocked.Add(ref _readers, more);
+}
+
 /// <summary>A message for one subscriber.</summary>
 /// <param name="Pattern">The pattern that matched the channel; null if the client has subscribed to the channel.</param>
-/// <param name="Channel">The channel.</param>
 /// <param name="Message">The message.</param>
-internal readonly record struct Delivery(ReadOnlyMemory<byte>? Pattern, ReadOnlyMemory<byte> Channel, ReadOnlyMemory<byte> Message)
+internal readonly record struct Delivery(ReadOnlyMemory<byte>? Pattern, SharedMessage Message)
 {
-    /// <summary>The approximate bytes that it takes.</summary>
-    public long Cost => Channel.Length + Message.Length + 64;
+    /// <summary>The approximate bytes of its place in a queue.</summary>
+    public const long OwnBytes = 64;
+
+    /// <summary>What it counts for the limit of its client.</summary>
+    public long Cost => Message.Content.Channel.Length + Message.Content.Payload.Length + OwnBytes;
 }

@@ -1,6 +1,8 @@
-using Flotilla.Shards.Redis;
+using System.Diagnostics;
+using Flotilla.Node;
+using Flotilla.Node.Access;
+using Flotilla.Node.Replicas.Memory;
 using Flotilla.Wire.Resp;
-using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Server.Redis;
 
@@ -13,6 +15,8 @@ internal sealed class Subscriptions(RedisClient client)
     /// <summary>The most bytes of messages that wait for one client, as in Redis. Its connection is closed if there are more.</summary>
     public const long MaxWaitingBytes = 32 << 20;
 
+    private const int FlushBytes = 8 << 10;
+
     private static readonly string[] Usual = ["pubsub", "noscript", "loading", "stale"];
 
     private readonly Lock _gate = new();
@@ -20,7 +24,9 @@ internal sealed class Subscriptions(RedisClient client)
     private readonly HashSet<string> _patterns = new(StringComparer.Ordinal);
     private readonly Queue<Delivery> _waiting = new();
     private TaskCompletionSource _arrival = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private volatile Caller? _checked; // Whose rights were checked last.
     private long _waitingBytes;
+    private long _subscribedBytes;
     private bool _isClosed;
 
     /// <summary>The commands of publishers and subscribers.</summary>
@@ -30,14 +36,29 @@ internal sealed class Subscriptions(RedisClient client)
         new("psubscribe", -2, Usual, SubscribeAsync) { IsControl = true },
         new("unsubscribe", -1, Usual, UnsubscribeAsync) { IsControl = true },
         new("punsubscribe", -1, Usual, UnsubscribeAsync) { IsControl = true },
-        new("publish", 3, ["pubsub", "loading", "stale", "fast"], PublishAsync),
-        new("pubsub", -2, ["pubsub", "loading", "stale"], InspectAsync),
+        new("publish", 3, ["pubsub", "loading", "stale", "fast"], Publishing.RunAsync),
+        new("pubsub", -2, ["pubsub", "loading", "stale"], PubSubCommand.RunAsync),
     ];
 
     /// <summary>How many channels and patterns it has subscribed to.</summary>
     public int Count => _channels.Count + _patterns.Count;
 
-    /// <summary>Completes when a message waits.</summary>
+    /// <summary>The timestamp of the first of them. Any thread that has found it among the subscribers.</summary>
+    public long Since { get; private set; }
+
+    /// <summary>The number of the oldest message that waits; null if none does. Any thread.</summary>
+    public long? Oldest
+    {
+        get
+        {
+            lock (_gate)
+            {
+                return _waiting.TryPeek(out var first) ? first.Message.Number : null;
+            }
+        }
+    }
+
+    /// <summary>Completes when <see cref="SendAsync"/> has something to do.</summary>
     public Task Arrival
     {
         get
@@ -55,22 +76,18 @@ internal sealed class Subscriptions(RedisClient client)
             or "subscribe" or "psubscribe" or "unsubscribe" or "punsubscribe" ? null
         : $"ERR Can't execute '{entry.Name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
 
-    /// <summary>Adds a message to those that wait. False if there are too many: the connection must be closed. Any thread.</summary>
+    /// <summary>Adds a message to those that wait. False if there are too many, or the connection is closed. Any thread.</summary>
     public bool TryAdd(in Delivery delivery)
     {
         lock (_gate)
         {
+            _isClosed |= _waitingBytes + delivery.Cost > MaxWaitingBytes;
             if (_isClosed)
             {
-                return true;
-            }
-
-            if (_waitingBytes + delivery.Cost > MaxWaitingBytes || !client.Server.Subscribers.Waiting.TryTake(delivery.Cost))
-            {
-                _isClosed = true;
                 return false;
             }
 
+            client.Server.Subscribers.Hold(delivery.Message);
             _waitingBytes += delivery.Cost;
             _waiting.Enqueue(delivery);
             _arrival.TrySetResult();
@@ -78,63 +95,144 @@ internal sealed class Subscriptions(RedisClient client)
         }
     }
 
-    /// <summary>Writes the next message that waits. Returns false if there is none.</summary>
-    public bool TryWrite(RespWriter to)
+    /// <summary>Sends the messages that wait now, each once it is released. Later ones wait, so that commands get their turn.</summary>
+    /// <exception cref="IOException">The connection is broken, or the client's rights have ended.</exception>
+    public async ValueTask SendAsync()
     {
-        Delivery next;
+        int left;
         lock (_gate)
         {
-            if (!_waiting.TryDequeue(out next))
-            {
-                if (_arrival.Task.IsCompleted)
-                {
-                    _arrival = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-                }
+            left = _waiting.Count;
+            _arrival = _arrival.Task.IsCompleted ? new(TaskCreationOptions.RunContinuationsAsynchronously) : _arrival;
+        }
 
-                return false;
+        if (Count > 0)
+        {
+            CheckRights();
+        }
+
+        for (; left > 0; left--)
+        {
+            if (First().Message.Release is { IsCompleted: false } release)
+            {
+                await client.FlushAsync();
+                await release;
             }
 
-            _waitingBytes -= next.Cost;
+            CheckRights();
+            await WriteAsync(First());
+            Drop(1);
         }
 
-        client.Server.Subscribers.Waiting.Return(next.Cost);
-        to.WritePushHeader(next.Pattern is null ? 3 : 4);
-        to.WriteBulkString(next.Pattern is null ? "message"u8 : "pmessage"u8);
-        if (next.Pattern is { } pattern)
-        {
-            to.WriteBulkString(pattern.Span);
-        }
-
-        to.WriteBulkString(next.Channel.Span);
-        to.WriteBulkString(next.Message.Span);
-        return true;
+        await client.FlushAsync();
     }
 
-    /// <summary>Closes the client's connection. Any thread.</summary>
-    public void Close() => client.Abort();
+    /// <summary>Has the client's task check its rights, if they may have changed. Any thread.</summary>
+    public void ReviewRights()
+    {
+        if (client.Served.Gate is { Mode: AuthMode.On } gate && (_checked is not { } known || gate.Renew(known) != known))
+        {
+            lock (_gate)
+            {
+                _arrival.TrySetResult();
+            }
+        }
+    }
+
+    /// <summary>Closes the client's connection, and frees the memory of its messages at once. Any thread.</summary>
+    public void Close()
+    {
+        lock (_gate)
+        {
+            _isClosed = true;
+        }
+
+        client.Abort();
+        Drop(int.MaxValue);
+    }
 
     /// <summary>Ends all subscriptions, and drops the messages that wait.</summary>
     public void End()
     {
         Leave(_channels, isPattern: false);
         Leave(_patterns, isPattern: true);
-        lock (_gate)
-        {
-            client.Server.Subscribers.Waiting.Return(_waitingBytes);
-            _waitingBytes = 0;
-            _waiting.Clear();
-        }
+        client.Server.Subscribers.Forget(this);
+        Return(_subscribedBytes);
+        Drop(int.MaxValue);
 
         void Leave(HashSet<string> names, bool isPattern)
         {
             foreach (var name in names)
             {
                 client.Server.Subscribers.Remove(this, name, isPattern);
-                client.Server.Subscribers.Subscribed.Return(CostOf(name));
             }
 
             names.Clear();
         }
+    }
+
+    private Delivery First()
+    {
+        lock (_gate)
+        {
+            return _isClosed ? throw new IOException("This subscriber has missed messages.") : _waiting.Peek();
+        }
+    }
+
+    private void Drop(int count)
+    {
+        lock (_gate)
+        {
+            for (; count > 0 && _waiting.TryDequeue(out var first); count--)
+            {
+                _waitingBytes -= first.Cost;
+                client.Server.Subscribers.Drop(first.Message);
+            }
+        }
+    }
+
+    private void CheckRights()
+    {
+        if (client.Served.Gate is { Mode: AuthMode.On } gate
+            && gate.Check(_checked = client.Caller!, right: null, "receive messages") is not null)
+        {
+            throw new IOException("The rights of this subscriber have ended.");
+        }
+    }
+
+    private ValueTask WriteAsync(in Delivery delivery)
+    {
+        var (to, (channel, payload)) = (client.Push, delivery.Message.Content);
+        to.WritePushHeader(delivery.Pattern is null ? 3 : 4);
+        to.WriteBulkString(delivery.Pattern is null ? "message"u8 : "pmessage"u8);
+        if (delivery.Pattern is { } pattern)
+        {
+            to.WriteBulkString(pattern.Span);
+        }
+
+        to.WriteBulkString(channel.Span);
+        if (payload.Length > UnderWay.Small && client.Silence == ReplySilence.None)
+        {
+            return client.SendValueAsync(payload); // No subscriber needs a copy.
+        }
+
+        to.WriteBulkString(payload.Span);
+        return client.FlushAsync(FlushBytes);
+    }
+
+    /// <summary>Clients with many subscriptions leave a quarter of the memory to those with few.</summary>
+    private bool TryReserve(long bytes)
+    {
+        var memory = client.Server.Subscribers.Subscribed;
+        var fits = (_subscribedBytes + bytes <= UnderWay.Small || memory.Held + bytes <= memory.MaxBytes / 4 * 3) && memory.TryTake(bytes);
+        _subscribedBytes += fits ? bytes : 0;
+        return fits;
+    }
+
+    private void Return(long bytes)
+    {
+        client.Server.Subscribers.Subscribed.Return(bytes);
+        _subscribedBytes -= bytes;
     }
 
     private static bool IsPattern(RespCommand command) => command[0].Span[0] is (byte)'p' or (byte)'P';
@@ -146,7 +244,7 @@ internal sealed class Subscriptions(RedisClient client)
 
     private static ValueTask SubscribeAsync(RedisClient client, RespCommand command)
     {
-        if (Refuses(client, "subscribe") || IsInTransaction(client, command))
+        if (ConnectionCommands.Refuses(client, "subscribe", right: null) || IsInTransaction(client, command))
         {
             return default;
         }
@@ -157,11 +255,12 @@ internal sealed class Subscriptions(RedisClient client)
             var name = Subscribers.NameOf(command[i]);
             if (!own.Names(isPattern).Contains(name))
             {
-                if (!client.Server.Subscribers.Subscribed.TryTake(CostOf(name)))
+                if (!own.TryReserve(CostOf(name)))
                 {
                     return client.Fail("OOM this node has no memory for more subscriptions; those that were confirmed stay");
                 }
 
+                own.Since = own.Count == 0 ? Stopwatch.GetTimestamp() : own.Since;
                 own.Names(isPattern).Add(name);
                 client.Server.Subscribers.Add(own, command[i], isPattern);
             }
@@ -189,16 +288,21 @@ internal sealed class Subscriptions(RedisClient client)
             client.Server.Subscribers.Remove(own, name, isPattern);
         }
 
-        await client.SendMessagesAsync(); // None may come behind the confirmation.
+        await own.SendAsync(); // None may come behind the confirmation.
         foreach (var name in leaving)
         {
-            client.Server.Subscribers.Subscribed.Return(names.Remove(name) ? CostOf(name) : 0);
+            own.Return(names.Remove(name) ? CostOf(name) : 0);
             own.Confirm(isPattern ? "punsubscribe"u8 : "unsubscribe"u8, System.Text.Encoding.Latin1.GetBytes(name));
         }
 
         if (leaving.Length == 0)
         {
             own.Confirm(isPattern ? "punsubscribe"u8 : "unsubscribe"u8, null);
+        }
+
+        if (own.Count == 0)
+        {
+            own.End();
         }
     }
 
@@ -217,68 +321,6 @@ internal sealed class Subscriptions(RedisClient client)
 
         client.Push.WriteInteger(Count);
     }
-
-    private static async ValueTask PublishAsync(RedisClient client, RespCommand command)
-    {
-        var options = client.Server.Options;
-        if (command[1].Length > options.MaxKeyBytes || command[2].Length > options.MaxValueBytes)
-        {
-            client.Reply.WriteError(
-                $"ERR a channel may have {options.MaxKeyBytes} bytes and a message {options.MaxValueBytes}; nothing was published");
-        }
-        else if (!Refuses(client, "publish"))
-        {
-            if (EventLoop.Current is not null && !client.Server.Subscribers.IsQuick(command[1]))
-            {
-                await Task.Yield();
-            }
-
-            client.Reply.WriteInteger(client.Served.Broadcast is { } all
-                ? all.Publish(command[1], command[2])
-                : client.Server.Subscribers.Take(command[1], command[2]));
-        }
-    }
-
-    /// <summary><c>PUBSUB</c>, which speaks of this node's clients only, as in a cluster of Redis.</summary>
-    private static async ValueTask InspectAsync(RedisClient client, RespCommand command)
-    {
-        await Task.Yield(); // Matching a pattern may take too long for a loop.
-        var part = System.Text.Encoding.UTF8.GetString(command[1].Span).ToLowerInvariant();
-        var (reply, subscribers) = (client.Reply, client.Server.Subscribers);
-        switch (part, command.Count)
-        {
-            case ("channels" or "numsub" or "numpat", _) when Refuses(client, $"pubsub {part}"):
-                break;
-            case ("channels", 2 or 3):
-                var channels = subscribers.ChannelsLike(command.Count == 3 ? command[2] : "*"u8.ToArray());
-                reply.WriteArrayHeader(channels.Count);
-                channels.ForEach(channel => reply.WriteBulkString(channel.Span));
-                break;
-            case ("numsub", _):
-                reply.WriteArrayHeader(2 * (command.Count - 2));
-                for (var i = 2; i < command.Count; i++)
-                {
-                    reply.WriteBulkString(command[i].Span);
-                    reply.WriteInteger(subscribers.CountOf(command[i]));
-                }
-
-                break;
-            case ("numpat", 2):
-                reply.WriteInteger(subscribers.PatternCount);
-                break;
-            case ("channels", _):
-                reply.WriteError("ERR unknown subcommand or wrong number of arguments for 'CHANNELS'. Try PUBSUB HELP.");
-                break;
-            case ("numpat", _):
-                reply.WriteError(RedisErrors.WrongCount("pubsub|numpat"));
-                break;
-            default:
-                reply.WriteError(RedisErrors.UnknownPart("pubsub", command[1]));
-                break;
-        }
-    }
-
-    private static bool Refuses(RedisClient client, string what) => ConnectionCommands.Refuses(client, what, right: null);
 
     /// <summary>Refuses a command behind <c>MULTI</c>. Its confirmations have no place in the reply to <c>EXEC</c>.</summary>
     private static bool IsInTransaction(RedisClient client, RespCommand command)

@@ -93,6 +93,7 @@ public static class PeerCodec
                 Kind = (uint)publication.Kind,
                 Channel = UnsafeByteOperations.UnsafeWrap(publication.Channel),
                 Message = UnsafeByteOperations.UnsafeWrap(publication.Message),
+                QuietMs = publication.QuietMs,
             });
         }
 
@@ -175,11 +176,14 @@ public static class PeerCodec
 
         foreach (var publication in proto.Publications)
         {
-            Check.That(publication.Kind <= (uint)PublicationKind.Note, "a publication is of an unknown kind");
+            Check.That(publication.Kind <= (uint)PublicationKind.Late, "a publication is of an unknown kind");
             var length = (long)publication.Channel.Length + publication.Message.Length;
             Check.That(length <= PeerFrame.MaxPublicationBytes, "a publication is too long");
             into.Publications.Add(new Publication(
-                publication.Number, (PublicationKind)publication.Kind, publication.Channel.Memory, publication.Message.Memory));
+                publication.Number, (PublicationKind)publication.Kind, publication.Channel.Memory, publication.Message.Memory)
+            {
+                QuietMs = publication.QuietMs,
+            });
         }
     }
 }

@@ -1,6 +1,6 @@
 namespace Flotilla.Wire.Peers;
 
-/// <summary>What a <see cref="Publication"/> is.</summary>
+/// <summary>What a <see cref="Publication"/> is. Kinds from <see cref="Held"/> on go only to releases that read format level 8.</summary>
 public enum PublicationKind : byte
 {
     /// <summary>A message.</summary>
@@ -14,16 +14,43 @@ public enum PublicationKind : byte
 
     /// <summary>Like <see cref="Count"/>, with a note for the receiver's listener: a cursor of a listing.</summary>
     Note = 3,
+
+    /// <summary>A message that subscribers get only after the <see cref="Release"/> of the next question.</summary>
+    Held = 4,
+
+    /// <summary>Without bytes, asks how many subscribers each held message has. With bytes, it is for the receiver's listener.</summary>
+    Question = 5,
+
+    /// <summary>The answer to the question with its number.</summary>
+    Answer = 6,
+
+    /// <summary>The first bytes of the next question or answer, which is long.</summary>
+    Part = 7,
+
+    /// <summary>The answer to this question came in time, so the subscribers may get its messages.</summary>
+    Release = 8,
+
+    /// <summary>The sender has stopped waiting for the answer to this question. Later messages may have overtaken its messages.</summary>
+    Late = 9,
 }
 
-/// <summary>A message that a client has published at the sender, or only how many there were.</summary>
-/// <param name="Number">How many messages the process had published by then, this one included.</param>
+/// <summary>A message that a client has published at the sender, or what two nodes say about such messages.</summary>
+/// <param name="Number">How many messages the process had published by then, this one included; or the number of a question.</param>
 /// <param name="Kind">What it is.</param>
 /// <param name="Channel">The channel; empty without a message.</param>
-/// <param name="Message">The message.</param>
+/// <param name="Message">The message, or the bytes of a note, question or answer.</param>
 public readonly record struct Publication(
     ulong Number, PublicationKind Kind, ReadOnlyMemory<byte> Channel = default, ReadOnlyMemory<byte> Message = default)
 {
+    /// <summary>At the beginning of a stream: for how long the process has run without publishing. 0 says nothing.</summary>
+    public ulong QuietMs { get; init; }
+
     /// <summary>The approximate size in a frame, in bytes.</summary>
     public int Cost => Channel.Length + Message.Length + 32;
+
+    /// <summary>It is for subscribers.</summary>
+    public bool IsMessage => Kind is PublicationKind.Message or PublicationKind.Held;
+
+    /// <summary>It belongs to a question. Somebody waits for it, so no queue drops it.</summary>
+    public bool IsControl => Kind >= PublicationKind.Question;
 }

@@ -1,93 +1,296 @@
-using System.Collections.Concurrent;
 using Flotilla.Node.Network;
-using Flotilla.Node.Tests.Clusters;
-using Flotilla.Raft;
 using Flotilla.Wire.Peers;
-using Microsoft.Extensions.Logging.Abstractions;
+using static Flotilla.Node.Tests.Parts.BroadcastWorld;
 
 namespace Flotilla.Node.Tests.Parts;
 
-/// <summary>What one node does with messages of its own clients and of other nodes.</summary>
-public sealed class BroadcastTests : IAsyncLifetime
+/// <summary>The order and the counts of published messages, while nodes are slow, frozen and cut off.</summary>
+public sealed class BroadcastTests
 {
-    private static readonly Hello N2 = new(
-        PeerFrame.ProtocolVersion, new NodeId("n2"), new Incarnation(5), 1, 9, null, null, IsRouter: false);
-
-    private readonly Broadcast _broadcast = new(static () => []);
-    private readonly Subscribers _subscribers = new();
-
-    public ValueTask InitializeAsync()
-    {
-        _broadcast.Serve(_subscribers, static _ => { });
-        _broadcast.Start(new Obstacles(NullLogger.Instance), fatal: null);
-        return default;
-    }
-
-    public ValueTask DisposeAsync() => _broadcast.DisposeAsync();
+    private const int MiB = 1 << 20;
 
     [Fact]
-    public void Subscribers_of_the_same_node_get_a_message_before_the_publisher_is_answered()
+    public async Task A_node_without_others_answers_at_once_and_publishes_nothing_after_its_end()
     {
-        Assert.Equal(1, _broadcast.Publish("news"u8.ToArray(), "1"u8.ToArray()));
-        Assert.Equal("news 1", Assert.Single(_subscribers.Heard));
-        _broadcast.End();
-        Assert.Equal(0, _broadcast.Publish("news"u8.ToArray(), "2"u8.ToArray()));
+        var node = new BroadcastWorld(1)[1];
+        Assert.Equal(1, Assert.Single(await node.PublishAsync("a")));
+        node.Broadcast.End();
+        Assert.Equal(0, Assert.Single(await node.PublishAsync("b")));
+        Assert.Equal("a", node.Seen);
     }
 
     [Fact]
-    public async Task A_flood_that_the_subscribers_cannot_follow_is_reported_once_in_its_place()
+    public async Task Neither_the_publisher_nor_a_subscriber_hears_of_a_message_before_all_nodes_have_it()
     {
-        const int mib = 1 << 20;
-        _subscribers.MayGoOn.Reset();
-        Join();
-        for (var i = 1; i <= 100; i++)
+        var world = new BroadcastWorld(3);
+        world[1].LinkTo(world[3]).IsSlow = true;
+        var published = world[1].PublishAsync("a", "b");
+        world.Pass(OpenQuestions.ChecksOfBusy - 1);
+        Assert.False(published.IsCompleted);
+        Assert.All(world.Nodes, static node => Assert.Equal("", node.Seen));
+
+        world[1].LinkTo(world[3]).IsSlow = false;
+        world.Settle();
+        Assert.Equal("3 3", string.Join(' ', await published));
+        Assert.All(world.Nodes, static node => Assert.Equal(("a b", false), (node.Seen, node.IsClosed)));
+        Assert.Single(world[1].LinkTo(world[2]).Kinds, PublicationKind.Question);
+    }
+
+    [Fact]
+    public void Messages_of_the_cluster_port_wait_for_nobody_and_count_the_subscribers_here()
+    {
+        var world = new BroadcastWorld(2);
+        Assert.Equal(1, Assert.Single(world[1].Broadcast.Publish([Member.Message("a")])));
+        Assert.Equal("a", world[1].Seen);
+        world.Settle();
+        Assert.Equal("a", world[2].Seen);
+    }
+
+    [Fact]
+    public async Task A_frozen_node_delays_one_publication_and_counts_again_when_it_answers()
+    {
+        var world = new BroadcastWorld(3);
+        world[3].IsFrozen = true;
+        var first = world[1].PublishAsync("a");
+        world.Pass(OpenQuestions.ChecksOfSilent);
+        Assert.True(world[1].HasAnswered("a"));
+        Assert.Equal(2, Assert.Single(await first));
+
+        _ = world[1].PublishAsync("b");
+        world.Settle();
+        Assert.Equal(("a b", "a b"), (world[1].Seen, world[2].Seen));
+
+        world[3].IsFrozen = false;
+        world.Settle();
+        Assert.Equal((true, ""), (world[3].IsClosed, world[3].Seen));
+        Assert.False(world[1].IsClosed || world[2].IsClosed);
+
+        world[3].Misses.Clear(); // The client subscribes again.
+        var later = world[1].PublishAsync("c");
+        world.Settle();
+        Assert.Equal(3, Assert.Single(await later));
+    }
+
+    [Theory]
+    [InlineData(2)]
+    [InlineData(3)]
+    public void A_node_that_thaws_shows_no_newer_message_before_the_one_that_it_was_late_for(int second)
+    {
+        var world = new BroadcastWorld(3);
+        world[3].IsFrozen = true;
+        _ = world[1].PublishAsync("a");
+        world.Pass(OpenQuestions.ChecksOfSilent);
+
+        _ = world[second].PublishAsync("b");
+        world[2].LinkTo(world[3]).Carry();
+        world.Run(world[3]);
+        world[3].IsFrozen = false;
+        world.Settle();
+        Assert.Equal((true, ""), (world[3].IsClosed, world[3].Seen));
+        Assert.Equal(("a b", "a b"), (world[1].Seen, world[2].Seen));
+    }
+
+    [Fact]
+    public void A_node_that_has_lost_all_streams_shows_no_new_message_before_all_are_back()
+    {
+        var world = new BroadcastWorld(3);
+        Cut(world[3], world[1]);
+        Cut(world[3], world[2]);
+        _ = world[1].PublishAsync("a");
+        world.Settle();
+        Connect(world[3], world[2]);
+        _ = world[2].PublishAsync("b");
+        world.Settle();
+        Assert.Equal((true, ""), (world[3].IsClosed, world[3].Seen));
+        Assert.Equal(("a b", "a b"), (world[1].Seen, world[2].Seen));
+    }
+
+    [Fact]
+    public void Subscribers_stay_if_all_streams_come_back_and_nothing_was_published()
+    {
+        var world = new BroadcastWorld(2);
+        Cut(world[1], world[2]);
+        Connect(world[1], world[2]);
+        _ = world[1].PublishAsync("a");
+        world.Settle();
+        Assert.All(world.Nodes, static node => Assert.Equal(("a", false), (node.Seen, node.IsClosed)));
+    }
+
+    [Fact]
+    public async Task A_stream_that_ends_delays_no_publisher_and_its_held_messages_are_reported()
+    {
+        var world = new BroadcastWorld(3);
+        var published = world[1].PublishAsync("a");
+        world[1].LinkTo(world[3]).Carry();
+        Cut(world[1], world[3]);
+        world.Settle();
+        Assert.Equal(2, Assert.Single(await published));
+        Assert.Equal((true, "", "a"), (world[3].IsClosed, world[3].Seen, world[2].Seen));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task The_first_publisher_after_a_start_waits_a_while_for_the_other_nodes(bool connects)
+    {
+        var (starting, other, patience) = (new Member(1, Release.Own), new Member(2, EarlierRelease), new TaskCompletionSource());
+        starting.Broadcast.Expect([other.Hello.Node], patience.Task);
+        var published = starting.PublishAsync("a");
+        Assert.False(published.IsCompleted);
+        (connects ? () => Connect(starting, other) : (Action)patience.SetResult)();
+        await published;
+        Assert.Equal(connects ? 2 : 0, starting.Links.Sum(static link => link.Carry()));
+    }
+
+    [Fact]
+    public async Task A_node_that_stops_answers_its_publishers()
+    {
+        var world = new BroadcastWorld(2);
+        var published = world[1].PublishAsync("a");
+        await world[1].Broadcast.DisposeAsync();
+        Assert.Equal(1, Assert.Single(await published));
+    }
+
+    [Fact]
+    public async Task An_earlier_release_gets_only_what_it_can_read_and_is_not_waited_for()
+    {
+        var world = new BroadcastWorld(3, EarlierRelease);
+        var link = world[1].LinkTo(world[3]);
+        link.IsSlow = true;
+        var (published, asked) = (world[1].PublishAsync("a"), world[1].Broadcast.AskAsync(new byte[1]).AsTask());
+        world.Settle();
+        Assert.Equal(2, Assert.Single(await published));
+        Assert.Single(await asked);
+
+        link.IsSlow = false;
+        world.Settle();
+        Assert.Equal([PublicationKind.Count, PublicationKind.Message], link.Kinds);
+        Assert.Equal("a", world[3].Seen);
+    }
+
+    [Fact]
+    public async Task Questions_and_answers_may_be_longer_than_a_frame_and_than_a_queue()
+    {
+        var world = new BroadcastWorld(2);
+        var question = new byte[(17 * MiB) + 1];
+        new Random(1).NextBytes(question);
+        var asked = world[1].Broadcast.AskAsync(question).AsTask();
+        _ = world[1].PublishAsync("a");
+        world.Settle();
+        Assert.True(Assert.Single(await asked).Span.SequenceEqual(question));
+        Assert.Equal("a", world[2].Seen);
+    }
+
+    [Fact]
+    public async Task Publishers_whose_messages_a_full_queue_drops_are_answered_and_the_loss_is_reported()
+    {
+        var world = new BroadcastWorld(2);
+        var text = new string('x', MiB);
+        var published = Enumerable.Range(0, 20).Select(_ => world[1].PublishAsync(text)).ToArray();
+        world.Settle();
+        await Task.WhenAll(published);
+        Assert.Equal((true, ""), (world[2].IsClosed, world[2].Seen));
+    }
+
+    [Fact]
+    public void A_flood_that_the_subscribers_cannot_follow_is_reported_once_in_its_place()
+    {
+        var world = new BroadcastWorld(2);
+        var (from, payload) = (world[1].LinkTo(world[2]), Member.Message(new string('x', MiB)).Payload);
+        for (var i = 1UL; i <= 100; i++)
         {
-            _broadcast.Receive(N2, new Publication((ulong)i, PublicationKind.Message, "news"u8.ToArray(), new byte[mib]));
-
-            // If the first message were taken in the middle of the flood, another one would fit behind the gap.
-            await Eventually.IsTrueAsync(() => _subscribers.HasBegun, "the subscribers take the first message");
+            world[1].Broadcast.Receive(from, new Publication(i, PublicationKind.Message, "news"u8.ToArray(), payload));
         }
 
-        _subscribers.MayGoOn.Set();
-        await Eventually.IsTrueAsync(() => _subscribers.Heard.LastOrDefault() == "missing", "messages are missing");
-        Assert.InRange(_subscribers.Heard.Count, 10, 40);
-        Assert.Equal("missing", _subscribers.Heard.Last());
-
-        _broadcast.Receive(N2, new Publication(101, PublicationKind.Message, "news"u8.ToArray(), "101"u8.ToArray()));
-        await Eventually.IsTrueAsync(() => _subscribers.Heard.Last() == "news 101", "later messages arrive");
-        Assert.Single(_subscribers.Heard, "missing");
+        world.Settle();
+        Assert.Equal(31, world[1].Seen.Split(' ').Length);
+        world[1].Broadcast.Receive(from, new Publication(101, PublicationKind.Message, "news"u8.ToArray(), "101"u8.ToArray()));
+        world.Settle();
+        Assert.True(world[1].HasAnswered("101"));
+        Assert.Single(world[1].Misses);
     }
 
     [Fact]
-    public async Task Each_gap_is_reported_even_if_no_message_came_since_the_last_report()
+    public void Each_gap_is_reported_even_if_no_message_came_since_the_last_report()
     {
-        Join();
+        var world = new BroadcastWorld(2);
         for (var i = 1; i <= 3; i++)
         {
-            _broadcast.Receive(N2, new Publication((ulong)i, PublicationKind.Count));
-            await Eventually.IsTrueAsync(() => _subscribers.Heard.Count == i, "there is one more report");
+            world[1].Broadcast.Receive(world[1].LinkTo(world[2]), new Publication((ulong)i, PublicationKind.Count));
+            world.Settle();
+            Assert.Equal(i, world[1].Misses.Count);
         }
     }
 
-    /// <summary>The beginning of a stream, as far as receiving is concerned.</summary>
-    private void Join() => _broadcast.Meet(N2);
-
-    private sealed class Subscribers : ISubscribers
+    [Theory]
+    [InlineData(PublicationKind.Count, 60_000)]
+    [InlineData(PublicationKind.Held, 0)]
+    public void What_a_node_misses_before_it_serves_is_reported_with_its_age_when_it_does(PublicationKind kind, ulong quietMs)
     {
-        public ConcurrentQueue<string> Heard { get; } = new();
+        var (starting, other) = (new Member(1, Release.Own, serves: false), new Member(2, Release.Own));
+        var began = NodeClock.Now;
+        Connect(starting, other);
+        starting.Broadcast.Receive(starting.LinkTo(other), new Publication(1, kind) { QuietMs = quietMs });
+        starting.Broadcast.Deliver(NodeClock.Now);
+        starting.Broadcast.Serve(starting, static _ => { });
+        starting.Broadcast.Deliver(NodeClock.Now);
+        Assert.InRange(Assert.Single(starting.Misses).TotalMilliseconds, quietMs, quietMs + 1 + NodeClock.Now.MsSince(began));
+    }
 
-        public ManualResetEventSlim MayGoOn { get; } = new(initialState: true);
-
-        public bool HasBegun { get; private set; }
-
-        public int Take(ReadOnlyMemory<byte> channel, ReadOnlyMemory<byte> message)
+    [Fact]
+    public void Whatever_freezes_or_breaks_no_subscriber_sees_a_wrong_order_or_stays_after_a_gap()
+    {
+        var complete = 0;
+        for (var seed = 0; seed < 100; seed++)
         {
-            HasBegun = true;
-            MayGoOn.Wait();
-            Heard.Enqueue($"{GatewayText.Text(channel)} {(message.Length < 10 ? GatewayText.Text(message) : "…")}");
-            return 1;
+            var (random, world) = (new Random(seed), new BroadcastWorld(3));
+            var (count, last) = (0, world[1]);
+            for (var step = 0; step < 40; step++)
+            {
+                var node = world[random.Next(1, 4)];
+                var link = node.Links[random.Next(2)];
+                switch (random.Next(20))
+                {
+                    case 0:
+                        node.IsFrozen = !node.IsFrozen;
+                        break;
+                    case 1:
+                        link.IsSlow = !link.IsSlow;
+                        break;
+                    case 2 when random.Next(3) == 0:
+                        Cut(node, link.To);
+                        Connect(node, link.To);
+                        break;
+                    case < 5:
+                        world.Pass(random.Next(2 * OpenQuestions.ChecksOfBusy));
+                        break;
+                    case < 12 when count == 0 || last.HasAnswered($"{count - 1:00}"):
+                        _ = (last = node).PublishAsync($"{count++:00}");
+                        break;
+                    default:
+                        link.Carry();
+                        world.Run(link.To);
+                        break;
+                }
+            }
+
+            foreach (var node in world.Nodes)
+            {
+                node.IsFrozen = false;
+                node.Links.ForEach(static link => link.IsSlow = false);
+            }
+
+            world.Settle();
+            foreach (var node in world.Nodes)
+            {
+                var seen = node.Seen.Split(' ', StringSplitOptions.RemoveEmptyEntries);
+                var isInOrder = seen.Zip(seen.Skip(1)).All(static pair => string.CompareOrdinal(pair.First, pair.Second) < 0);
+                var isRight = isInOrder && (node.IsClosed || seen.Length == count);
+                Assert.True(isRight, $"seed {seed}: of {count} messages, {node.Hello.Node} saw {node.Seen}");
+                complete += node.IsClosed ? 0 : 1;
+            }
         }
 
-        public void Miss(string reason) => Heard.Enqueue("missing");
+        Assert.InRange(complete, 30, 290);
     }
 }

@@ -125,6 +125,27 @@ public sealed class PublishersTests
     }
 
     [Fact]
+    public void A_node_that_does_not_connect_after_the_start_is_reported_once()
+    {
+        _publishers.Expect([N2.Node, new NodeId("n3"), new NodeId("n4")], Start);
+        _publishers.Up(N2);
+        _publishers.Up(Process("n4", 41) with { Release = Release.BeforeLevels });
+        Assert.Null(_publishers.FindAbsent(Start.PlusMs(Publishers.PatienceMs - 1)));
+        Assert.Equal("node n3 is not connected", _publishers.FindAbsent(Start.PlusMs(Publishers.PatienceMs)));
+        Assert.Null(_publishers.FindAbsent(Start.PlusMs(60_000)));
+    }
+
+    [Fact]
+    public void The_first_process_that_connects_may_have_taken_the_place_of_one_that_published()
+    {
+        var second = Process("n2", 22, boot: 2);
+        _publishers.Up(second);
+        _publishers.Take(second, new Publication(0, PublicationKind.Count) { QuietMs = 300 }, out var missing);
+        Assert.Equal("node n2 was restarted", missing);
+        Assert.Equal((true, false), Take(second, 1));
+    }
+
+    [Fact]
     public void Routers_and_earlier_releases_publish_nothing()
     {
         foreach (var other in new[] { N2 with { IsRouter = true }, N2 with { Release = Release.BeforeLevels } })

@@ -65,7 +65,10 @@ internal sealed class RandomFrames(int seed)
 
         for (var i = Chance(20) ? _random.Next(4) : 0; i > 0; i--)
         {
-            frame.Publications.Add(new Publication(Number(), (PublicationKind)_random.Next(3), Bytes(0, 30), Bytes(0, 300)));
+            frame.Publications.Add(new Publication(Number(), (PublicationKind)_random.Next(10), Bytes(0, 30), Bytes(0, 300))
+            {
+                QuietMs = Number(),
+            });
         }
 
         frame.ReportFrom = Chance(10) ? Number() : 0;

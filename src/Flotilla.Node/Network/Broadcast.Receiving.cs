@@ -1,0 +1,322 @@
+using System.Buffers;
+using System.Buffers.Binary;
+using System.Collections.Concurrent;
+using Flotilla.Raft;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Node.Network;
+
+/// <content>
+/// What other nodes send waits in one queue for a task of its own, because the threads that receive it also receive Raft's messages. A
+/// message that does not fit into the queue is reported as missing.
+/// </content>
+internal sealed partial class Broadcast
+{
+    /// <summary>The most bytes of messages that wait for <see cref="Deliver"/>.</summary>
+    private const long MaxWaitingBytes = 32 << 20;
+
+    /// <summary>More than all names of channels at a node can have, and than any command.</summary>
+    private const int MaxAnswerBytes = 64 << 20;
+
+    private const int AtOnce = 1000;
+    private const double RestMs = 1000;
+
+    private readonly Lock _receiving = new();
+    private readonly Publishers _publishers = new();
+    private readonly ConcurrentQueue<Arrival> _waiting = new();
+    private long _waitingBytes;
+    private volatile bool _isLastMiss; // No message is in the queue behind a report of missing ones, which was not passed on yet.
+
+    // Only the task uses these.
+    private readonly Dictionary<IPublicationStream, Incoming> _incoming = [];
+    private readonly List<Question> _done = [];
+    private Instant _checkedAt;
+    private Instant? _lostUntil; // Messages published before this have found no listener.
+
+    /// <summary>A stream has ended, and nothing is received on it any more.</summary>
+    public void Part(IPublicationStream stream)
+    {
+        lock (_receiving)
+        {
+            _publishers.Down(stream.Remote, NodeClock.Now);
+            Queue(new Arrival(stream, null));
+        }
+    }
+
+    /// <summary>A publication of another node has arrived. Never blocks.</summary>
+    public void Receive(IPublicationStream from, in Publication publication)
+    {
+        if (publication.IsControl)
+        {
+            Queue(new Arrival(from, publication));
+            return;
+        }
+
+        if (publication.Kind == PublicationKind.Note)
+        {
+            _hear?.Invoke(publication.Message);
+        }
+
+        lock (_receiving)
+        {
+            var isMessage = _publishers.Take(from.Remote, publication, out var missing);
+            Report(missing, TimeSpan.FromMilliseconds(Math.Min(publication.QuietMs, int.MaxValue)));
+            if (isMessage && Volatile.Read(ref _waitingBytes) + publication.Cost > MaxWaitingBytes)
+            {
+                Report($"too many messages of node {from.Remote.Node} came at once");
+            }
+            else if (isMessage)
+            {
+                Interlocked.Add(ref _waitingBytes, publication.Cost);
+                _isLastMiss = false;
+                Queue(new Arrival(from, publication));
+            }
+        }
+    }
+
+    /// <summary>One run of the task: passes on what waits, and checks the nodes. Returns the milliseconds until the next run.</summary>
+    internal double Deliver(Instant now)
+    {
+        var subscribers = _subscribers;
+        if (subscribers is not null && _lostUntil is { } until)
+        {
+            _lostUntil = null;
+            subscribers.Miss("this node was starting", TimeSpan.FromMilliseconds(Math.Max(0, now.MsSince(until))));
+        }
+
+        lock (_receiving)
+        {
+            while (_publishers.FindAbsent(now) is { } missing)
+            {
+                Report(missing);
+            }
+        }
+
+        var count = 0;
+        for (; count < AtOnce && _waiting.TryDequeue(out var next); count++)
+        {
+            Pass(next, subscribers);
+        }
+
+        double pauseMs;
+        lock (_sending)
+        {
+            if (now.MsSince(_checkedAt) >= OpenQuestions.CheckMs)
+            {
+                _checkedAt = now;
+                _questions.Check(_done);
+            }
+
+            // It stays awake for a while, so that not each question has to wake it.
+            _rests = now.MsSince(_askedAt) > RestMs && !_questions.Any;
+            pauseMs = count == AtOnce ? 0 : _rests ? RestMs : OpenQuestions.CheckMs - now.MsSince(_checkedAt);
+        }
+
+        _done.ForEach(Finish);
+        _done.Clear();
+        if (count > 0 || pauseMs < RestMs)
+        {
+            Kick();
+        }
+
+        return pauseMs;
+    }
+
+    private void Queue(Arrival arrival)
+    {
+        _waiting.Enqueue(arrival);
+        _delivery.Wake();
+    }
+
+    /// <summary>Reports missing messages in their place among the others. Several reports in a row are one.</summary>
+    private void Report(string? missing, TimeSpan age = default)
+    {
+        if (missing is not null && !_isLastMiss)
+        {
+            _isLastMiss = age == default; // A report with an age does not concern all subscribers.
+            Queue(new Arrival(null, null, missing, age));
+        }
+    }
+
+    /// <summary>Subscribers of a node that was cut off should not see a new message while earlier ones are probably missing.</summary>
+    private void ReportIfCutOff()
+    {
+        string? missing;
+        lock (_receiving)
+        {
+            missing = _publishers.FindCutOff();
+        }
+
+        if (missing is not null)
+        {
+            _subscribers?.Miss(missing);
+        }
+    }
+
+    private void Pass(in Arrival arrival, ISubscribers? subscribers)
+    {
+        if (arrival.From is not { } from)
+        {
+            _isLastMiss &= arrival.Age != default; // Before the call, so that it stands for all that was missing until then.
+            Miss(arrival.Missing!, arrival.Age, subscribers);
+        }
+        else if (arrival.Publication is not { } publication)
+        {
+            Forget(from, subscribers);
+            lock (_sending)
+            {
+                _questions.Part(from, _done);
+            }
+        }
+        else if (publication.IsMessage)
+        {
+            Interlocked.Add(ref _waitingBytes, -publication.Cost);
+            Take(from, publication, subscribers);
+        }
+        else
+        {
+            Control(from, publication, subscribers);
+        }
+    }
+
+    private void Miss(string reason, TimeSpan age, ISubscribers? subscribers)
+    {
+        if (subscribers is not null)
+        {
+            subscribers.Miss(reason, age);
+        }
+        else if (NodeClock.Now.PlusMs(-age.TotalMilliseconds) is var until && (_lostUntil is not { } known || until > known))
+        {
+            _lostUntil = until;
+        }
+    }
+
+    private void Take(IPublicationStream from, in Publication publication, ISubscribers? subscribers)
+    {
+        var message = new ChannelMessage(publication.Channel, publication.Message);
+        if (subscribers is null)
+        {
+            _lostUntil = NodeClock.Now;
+        }
+        else if (publication.Kind == PublicationKind.Message)
+        {
+            ReportIfCutOff();
+            _ = subscribers.Take(message, Task.CompletedTask);
+        }
+        else
+        {
+            var batch = IncomingOf(from).Open ??= new HeldBatch();
+            batch.Counts.Add(subscribers.Take(message, batch.Release.Task));
+        }
+    }
+
+    private void Control(IPublicationStream from, in Publication publication, ISubscribers? subscribers)
+    {
+        var incoming = IncomingOf(from);
+        var number = publication.Number;
+        switch (publication.Kind)
+        {
+            case PublicationKind.Part when (incoming.Parts ??= new()).WrittenCount < MaxAnswerBytes:
+                incoming.Parts.Write(publication.Message.Span);
+                break;
+            case PublicationKind.Question:
+                var question = incoming.Whole(publication.Message);
+                var answer = question.IsEmpty ? incoming.Hold(number) : subscribers?.Answer(question) ?? default;
+                lock (_sending)
+                {
+                    OpenQuestions.Enqueue(from, PublicationKind.Answer, number, answer);
+                }
+
+                break;
+            case PublicationKind.Answer:
+                var bytes = incoming.Whole(publication.Message);
+                lock (_sending)
+                {
+                    _questions.Answer(from, number, bytes, _done);
+                }
+
+                break;
+            case PublicationKind.Release when incoming.Held.Remove(number, out var batch):
+                ReportIfCutOff();
+                batch.Release.SetResult();
+                break;
+            case PublicationKind.Late when incoming.Held.Remove(number, out var batch):
+                subscribers?.Miss($"this node answered node {from.Remote.Node} too late");
+                batch.Release.SetResult();
+                break;
+        }
+    }
+
+    /// <summary>No release can come any more, so nobody knows whether the held messages were in time.</summary>
+    private void Forget(IPublicationStream stream, ISubscribers? subscribers)
+    {
+        if (!_incoming.Remove(stream, out var incoming))
+        {
+            return;
+        }
+
+        var batches = incoming.Held.Values.Append(incoming.Open).OfType<HeldBatch>().ToList();
+        if (batches.Exists(static batch => batch.HasSubscribers))
+        {
+            subscribers?.Miss($"the connection to node {stream.Remote.Node} ended while messages were under way");
+        }
+
+        batches.ForEach(static batch => batch.Release.SetResult());
+    }
+
+    private Incoming IncomingOf(IPublicationStream stream) =>
+        _incoming.TryGetValue(stream, out var known) ? known : _incoming[stream] = new Incoming();
+
+    /// <summary>A publication; without one, the end of a stream; without a stream, why messages are missing.</summary>
+    private readonly record struct Arrival(
+        IPublicationStream? From, Publication? Publication, string? Missing = null, TimeSpan Age = default);
+
+    /// <summary>The held messages of one question.</summary>
+    private sealed class HeldBatch
+    {
+        public List<int> Counts { get; } = [];
+
+        public TaskCompletionSource Release { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        public bool HasSubscribers => Counts.Exists(static count => count > 0);
+    }
+
+    /// <summary>What one stream has begun and not finished.</summary>
+    private sealed class Incoming
+    {
+        /// <summary>The messages whose question has not come yet.</summary>
+        public HeldBatch? Open { get; set; }
+
+        /// <summary>The messages that wait for their release, by the number of their question.</summary>
+        public Dictionary<ulong, HeldBatch> Held { get; } = [];
+
+        public ArrayBufferWriter<byte>? Parts { get; set; }
+
+        /// <summary>Returns the counts of the open messages. Without subscribers the answer is empty, and gets no release.</summary>
+        public ReadOnlyMemory<byte> Hold(ulong number)
+        {
+            (var batch, Open) = (Open, null);
+            if (batch is not { HasSubscribers: true })
+            {
+                return default;
+            }
+
+            Held[number] = batch;
+            var bytes = new byte[batch.Counts.Count * sizeof(int)];
+            for (var i = 0; i < batch.Counts.Count; i++)
+            {
+                BinaryPrimitives.WriteInt32LittleEndian(bytes.AsSpan(i * sizeof(int)), batch.Counts[i]);
+            }
+
+            return bytes;
+        }
+
+        /// <summary>Joins the last bytes of a question or answer with its parts.</summary>
+        public ReadOnlyMemory<byte> Whole(ReadOnlyMemory<byte> last)
+        {
+            (var parts, Parts) = (Parts, null);
+            parts?.Write(last.Span);
+            return parts?.WrittenMemory ?? last;
+        }
+    }
+}

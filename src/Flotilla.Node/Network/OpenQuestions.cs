@@ -1,0 +1,162 @@
+using Flotilla.Wire.Peers;
+using Flotilla.Wire.Sockets;
+
+namespace Flotilla.Node.Network;
+
+/// <summary>
+/// The questions of this node that wait for answers of other nodes. Decides when to stop waiting for a node; the order of messages does
+/// not depend on that moment (<see cref="Broadcast"/>). Not thread-safe.
+/// </summary>
+internal sealed class OpenQuestions
+{
+    /// <summary>The time between two calls of <see cref="Check"/>. Calls are counted, so a pause of this process blames no other.</summary>
+    public const double CheckMs = 50;
+
+    /// <summary>After so many checks without an answer, nobody waits for a node from which nothing else arrives either.</summary>
+    public const int ChecksOfSilent = 15;
+
+    /// <summary>After so many, nobody waits for an overloaded node either. Client libraries give up after about 3 s.</summary>
+    public const int ChecksOfBusy = 30;
+
+    /// <summary>How long a silent node is waited for.</summary>
+    public const double SilenceMs = ChecksOfSilent * CheckMs;
+
+    private const int PartBytes = 1 << 20;
+
+    private readonly Dictionary<IPublicationStream, Respondent> _respondents = [];
+    private ulong _lastNumber;
+
+    /// <summary>Whether a question waits.</summary>
+    public bool Any => _respondents.Values.Any(static respondent => respondent.Open.Count > 0);
+
+    /// <summary>Adds a question or an answer to a stream's queue, in parts that leave room in each frame for other messages.</summary>
+    public static void Enqueue(IPublicationStream to, PublicationKind kind, ulong number, ReadOnlyMemory<byte> bytes)
+    {
+        for (; bytes.Length > PartBytes; bytes = bytes[PartBytes..])
+        {
+            to.Enqueue(new Publication(number, PublicationKind.Part, default, bytes[..PartBytes]));
+        }
+
+        to.Enqueue(new Publication(number, kind, default, bytes));
+    }
+
+    /// <summary>The node was too late, and has not answered its last question yet. It gets no new one until then.</summary>
+    public bool IsBehind(IPublicationStream stream) => _respondents.TryGetValue(stream, out var known) && known.IsBehind;
+
+    /// <summary>Makes a question, which nobody was asked yet.</summary>
+    public Question Begin(bool holdsMessages) => new(++_lastNumber, holdsMessages);
+
+    /// <summary>Asks a node that is not behind.</summary>
+    public void Ask(IPublicationStream stream, Question question, ReadOnlyMemory<byte> bytes)
+    {
+        if (!_respondents.TryGetValue(stream, out var respondent))
+        {
+            _respondents.Add(stream, respondent = new Respondent());
+        }
+
+        respondent.Open.Add(question.Number, question);
+        respondent.LastAsked = question.Number;
+        question.Unanswered++;
+        Enqueue(stream, PublicationKind.Question, question.Number, bytes);
+    }
+
+    /// <summary>An answer has arrived. Adds its question to <paramref name="done"/> if it was the last one.</summary>
+    public void Answer(IPublicationStream from, ulong number, ReadOnlyMemory<byte> bytes, List<Question> done)
+    {
+        if (!_respondents.TryGetValue(from, out var respondent))
+        {
+            return;
+        }
+
+        respondent.Checks = 0;
+        respondent.IsBehind &= number != respondent.LastAsked;
+        if (respondent.Open.Remove(number, out var question))
+        {
+            if (!bytes.IsEmpty)
+            {
+                question.Answers.Add((from, bytes));
+            }
+
+            Settle(question, done);
+        }
+    }
+
+    /// <summary>Stops waiting for nodes that do not answer.</summary>
+    public void Check(List<Question> done)
+    {
+        foreach (var (stream, respondent) in _respondents)
+        {
+            respondent.Checks = respondent.Open.Count == 0 ? 0 : respondent.Checks + 1;
+            if (respondent.Checks >= ChecksOfBusy || (respondent.Checks >= ChecksOfSilent && stream.IsSilent(SilenceMs)))
+            {
+                GiveUp(stream, respondent, done);
+            }
+        }
+    }
+
+    /// <summary>A stream has ended.</summary>
+    public void Part(IPublicationStream stream, List<Question> done)
+    {
+        if (_respondents.Remove(stream, out var respondent))
+        {
+            GiveUp(stream, respondent, done);
+        }
+    }
+
+    /// <summary>Stops waiting for all nodes.</summary>
+    public void End(List<Question> done)
+    {
+        foreach (var (stream, respondent) in _respondents)
+        {
+            GiveUp(stream, respondent, done);
+        }
+    }
+
+    private static void GiveUp(IPublicationStream stream, Respondent respondent, List<Question> done)
+    {
+        foreach (var question in respondent.Open.Values)
+        {
+            stream.Enqueue(new Publication(question.Number, PublicationKind.Late));
+            Settle(question, done);
+        }
+
+        respondent.Open.Clear();
+        respondent.IsBehind = true;
+    }
+
+    private static void Settle(Question question, List<Question> done)
+    {
+        if (--question.Unanswered == 0)
+        {
+            done.Add(question);
+        }
+    }
+
+    private sealed class Respondent
+    {
+        public Dictionary<ulong, Question> Open { get; } = [];
+
+        public ulong LastAsked { get; set; }
+
+        /// <summary>The checks since its last answer, while questions were open.</summary>
+        public int Checks { get; set; }
+
+        public bool IsBehind { get; set; }
+    }
+}
+
+/// <summary>A question to all nodes. Completes when none is waited for any more.</summary>
+internal sealed class Question(ulong number, bool holdsMessages) : Completion<bool>
+{
+    /// <summary>Its number in this process.</summary>
+    public ulong Number => number;
+
+    /// <summary>Lets the subscribers here see its messages; null if it has none.</summary>
+    public TaskCompletionSource? Release { get; } = holdsMessages ? new(TaskCreationOptions.RunContinuationsAsynchronously) : null;
+
+    /// <summary>The answers that came in time, without the empty ones.</summary>
+    public List<(IPublicationStream From, ReadOnlyMemory<byte> Bytes)> Answers { get; } = [];
+
+    /// <summary>How many nodes are waited for.</summary>
+    public int Unanswered { get; set; }
+}

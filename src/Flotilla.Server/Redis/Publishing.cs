@@ -1,0 +1,113 @@
+using Flotilla.Node;
+using Flotilla.Wire.Resp;
+using Flotilla.Wire.Sockets;
+
+namespace Flotilla.Server.Redis;
+
+/// <summary>
+/// <c>PUBLISH</c>. On the port that looks like a single Redis it waits for the other nodes, so the commands that a client sends together
+/// share one round trip. On the cluster port it counts only this node's subscribers, and waits for nobody, as in a Redis Cluster.
+/// </summary>
+internal sealed class Publishing(RedisClient client)
+{
+    private const int MaxMessages = 1024;
+    private const int MaxBytes = 256 << 10;
+
+    /// <summary>A loop may give messages to so many subscribers itself.</summary>
+    private const int QuickWork = 4000;
+
+    private readonly List<ChannelMessage> _messages = [];
+    private RedisCommand? _entry; // Null for a command by itself, which the caller counts.
+    private long _bytes;
+    private long _work;
+
+    /// <summary>Messages wait for <see cref="FinishAsync"/>.</summary>
+    public bool Any => _messages.Count > 0;
+
+    /// <summary>More messages may be published together with these. Other publishers wait while they are given to subscribers.</summary>
+    public bool HasRoom => _messages.Count < MaxMessages && _bytes < MaxBytes && _work < QuickWork / 2;
+
+    /// <summary>Carries out one command by itself.</summary>
+    public static ValueTask RunAsync(RedisClient client, RespCommand command)
+    {
+        if (SizeProblem(client, command) is { } problem)
+        {
+            return client.Fail(problem);
+        }
+
+        var alone = new Publishing(client);
+        alone.Add(command);
+        return alone.PublishAsync();
+    }
+
+    /// <summary>Adds a command if it is a valid <c>PUBLISH</c>.</summary>
+    public bool TryAdd(RedisCommand entry, RespCommand command)
+    {
+        if (entry.Name != "publish" || SizeProblem(client, command) is not null)
+        {
+            return false;
+        }
+
+        _entry = entry;
+        Add(command);
+        return true;
+    }
+
+    /// <summary>Publishes the messages, and writes the replies.</summary>
+    public async ValueTask FinishAsync()
+    {
+        await client.FlushAsync(); // Finished replies must not wait for other nodes.
+        client.BeginReply(_entry);
+        await PublishAsync();
+        client.Meter.End();
+        _messages.Clear();
+        _messages.Capacity = Math.Min(_messages.Capacity, 16);
+        (_bytes, _work) = (0, 0);
+    }
+
+    private static string? SizeProblem(RedisClient client, RespCommand command) =>
+        client.Server.Options is var options && (command[1].Length > options.MaxKeyBytes || command[2].Length > options.MaxValueBytes)
+            ? $"ERR a channel may have {options.MaxKeyBytes} bytes and a message {options.MaxValueBytes}; nothing was published"
+            : null;
+
+    private async ValueTask PublishAsync()
+    {
+        var subscribers = client.Server.Subscribers;
+        if (EventLoop.Current is not null && (_work > QuickWork || subscribers.PatternCount > 0))
+        {
+            await Task.Yield();
+        }
+
+        // Each refusal is a reply, and a line of the audit log.
+        while (Any && ConnectionCommands.Refuses(client, "publish", right: null))
+        {
+            _messages.RemoveAt(0);
+            EndReply();
+        }
+
+        int[] counts = !Any ? []
+            : client.Served.Broadcast is not { } all ? [.. _messages.Select(message => subscribers.Take(message, Task.CompletedTask))]
+            : client.Ends.IsCluster ? all.Publish(_messages)
+            : await all.PublishInOrderAsync(_messages);
+        foreach (var count in counts)
+        {
+            client.Reply.WriteInteger(count);
+            EndReply();
+        }
+    }
+
+    private void EndReply()
+    {
+        if (_entry is not null)
+        {
+            client.EndReply();
+        }
+    }
+
+    private void Add(RespCommand command)
+    {
+        _messages.Add(new ChannelMessage(command[1], command[2]));
+        _bytes += command.Bytes;
+        _work += client.Server.Subscribers.CountOf(command[1]) + client.Server.Subscribers.PatternCount;
+    }
+}

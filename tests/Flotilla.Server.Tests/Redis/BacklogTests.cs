@@ -1,0 +1,215 @@
+using Flotilla.Contracts;
+using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Server.Redis;
+using Flotilla.Server.Requests;
+using Flotilla.Server.Tests.Fakes;
+using Flotilla.Server.Tests.Http;
+using Flotilla.Testing;
+using Microsoft.Extensions.Logging.Abstractions;
+
+namespace Flotilla.Server.Tests.Redis;
+
+/// <summary>Clients for which messages or replies wait: they keep no right that has ended, and cost no other its connection.</summary>
+public sealed class BacklogTests : IAsyncDisposable
+{
+    private const int MiB = 1 << 20;
+
+    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
+    private static readonly string Long = new('x', MiB);
+
+    private readonly FakeAccess _access = new();
+    private readonly FakeGateway _store = new();
+    private readonly List<RedisConnection> _clients = [];
+    private RedisServer _server = null!;
+
+    public ValueTask DisposeAsync()
+    {
+        _clients.ForEach(static client => client.Dispose());
+        return _server.DisposeAsync();
+    }
+
+    [Theory]
+    [InlineData("removed")]
+    [InlineData("revoked")]
+    [InlineData("ended")]
+    public async Task A_subscriber_whose_rights_end_gets_no_message_that_waits_for_it(string how)
+    {
+        await StartAsync(128, hasUsers: true);
+        await _access.AddAsync("ann", "read a");
+        var token = (await _access.Users.AddTokenAsync("ann", TimeSpan.FromHours(1), Patience)).Token!;
+        var subscriber = await ConnectAsync($"AUTH {token}", "SUBSCRIBE news");
+        var release = new TaskCompletionSource();
+        Give("1", Task.CompletedTask);
+        Give("2", release.Task);
+        Assert.Equal("*[$message $news $1]", await subscriber.ReadAsync());
+
+        _access.Clock.Now += TimeSpan.FromHours(how == "ended" ? 1 : 0);
+        await (how == "removed" ? _access.Users.RemoveAsync("ann", Patience)
+            : how == "revoked" ? _access.Users.RevokeAsync("ann", exceptNewest: false, Patience) : Task.CompletedTask);
+        release.SetResult();
+        Assert.Null(await subscriber.ReadAsync());
+    }
+
+    [Fact]
+    public async Task A_removed_user_is_disconnected_without_a_message_and_one_with_a_new_token_stays()
+    {
+        await StartAsync(128, hasUsers: true);
+        var ann = await ConnectAsync($"AUTH {await _access.AddAsync("ann", "read a")}", "SUBSCRIBE news");
+        var bob = await ConnectAsync($"AUTH {await _access.AddAsync("bob", "read a")}", "HELLO 3", "SUBSCRIBE news");
+        Assert.Equal("+OK", await bob.AskAsync("AUTH", (await _access.Users.AddTokenAsync("bob", null, Patience)).Token!));
+        await _access.Users.RevokeAsync("bob", exceptNewest: true, Patience);
+        await _access.Users.RemoveAsync("ann", Patience);
+        Assert.Null(await ann.ReadAsync());
+        Give("1", Task.CompletedTask);
+        Assert.Equal(">[$message $news $1]", await bob.ReadAsync());
+    }
+
+    [Fact]
+    public async Task A_transaction_is_checked_by_the_rights_at_its_end()
+    {
+        await StartAsync(128, hasUsers: true);
+        var client = await ConnectAsync($"AUTH {await _access.AddAsync("ann", "write a")}", "MULTI", "SET a 1");
+        await _access.AddAsync("ann", "write b");
+        Assert.Contains("NOPERM", await client.AskAsync("EXEC"), StringComparison.Ordinal);
+        Assert.Empty(_store.Writes);
+    }
+
+    [Fact]
+    public async Task A_long_reply_ends_with_the_right_to_read_its_keys()
+    {
+        await StartAsync(128, hasUsers: true);
+        var client = await ConnectAsync($"AUTH {await _access.AddAsync("ann", "write a")}", $"SET a {Long}");
+        var read = new TaskCompletionSource<Answer>();
+        var answer = await _store.GetAsync("a"u8.ToArray(), default);
+        _store.OnGet = _ => new ValueTask<Answer>(read.Task);
+        await client.SendAsync("GET", "a");
+        await Until.TrueAsync(() => _store.Reads.Count == 2, "the get is allowed");
+        await _access.AddAsync("ann", "write b");
+        read.SetResult(answer);
+        Assert.Null(await client.ReadAsync());
+    }
+
+    [Fact]
+    public async Task Subscribers_that_read_nothing_are_closed_when_the_shared_limit_is_reached_and_one_that_reads_is_not()
+    {
+        await StartAsync(8);
+        var (reader, publisher) = (await ConnectAsync("SUBSCRIBE prices"), await ConnectAsync());
+        for (var i = 0; i < 4; i++)
+        {
+            await ConnectAsync($"SUBSCRIBE logs{i}");
+        }
+
+        for (var round = 0; await publisher.AskAsync("PUBSUB", "CHANNELS", "logs*") != "*[]"; round++)
+        {
+            Assert.InRange(round, 0, 1000);
+            await publisher.AskAsync("PUBLISH", $"logs{round % 4}", Long[..(MiB / 2)]);
+            Assert.Equal(":1", await publisher.AskAsync("PUBLISH", "prices", Long));
+            Assert.Equal($"*[$message $prices ${Long}]", await reader.ReadAsync());
+        }
+
+        await Until.TrueAsync(() => _server.Subscribers.WaitingBytes == 0, "the memory is free");
+    }
+
+    [Fact]
+    public async Task A_long_message_counts_once_however_many_subscribers_it_has()
+    {
+        await StartAsync(4);
+        for (var i = 0; i < 10; i++)
+        {
+            await ConnectAsync("SUBSCRIBE news");
+        }
+
+        var release = new TaskCompletionSource();
+        Assert.Equal(10, Give(Long, release.Task));
+        release.SetResult();
+        foreach (var subscriber in _clients)
+        {
+            Assert.Equal($"*[$message $news ${Long}]", await subscriber.ReadAsync());
+        }
+    }
+
+    [Fact]
+    public async Task A_client_with_many_subscriptions_leaves_room_for_those_of_others()
+    {
+        await StartAsync(1);
+        var (greedy, other) = (await ConnectAsync(), await ConnectAsync());
+        for (var i = 0; await greedy.AskAsync("SUBSCRIBE", $"{i:0000}") is ['*', ..]; i++)
+        {
+            Assert.InRange(i, 0, 2000);
+        }
+
+        Assert.Equal("*[$subscribe $news :1]", await other.AskAsync("SUBSCRIBE", "news"));
+    }
+
+    [Fact]
+    public async Task A_held_message_is_not_sent_after_a_loss_even_to_a_client_that_unsubscribes()
+    {
+        await StartAsync(128);
+        var subscriber = await ConnectAsync("SUBSCRIBE news");
+        var release = new TaskCompletionSource();
+        Give("1", release.Task);
+        await subscriber.SendAsync("UNSUBSCRIBE");
+        _server.Subscribers.Miss("this node answered node n2 too late");
+        release.SetResult();
+        Assert.Null(await subscriber.ReadAsync());
+    }
+
+    [Fact]
+    public async Task A_loss_from_before_a_subscription_does_not_concern_it()
+    {
+        await StartAsync(128);
+        var subscriber = await ConnectAsync("SUBSCRIBE news");
+        _server.Subscribers.Miss("messages of node n2 did not arrive", TimeSpan.FromDays(1));
+        Assert.Equal("*[$pong $]", await subscriber.AskAsync("PING"));
+    }
+
+    [Fact]
+    public async Task A_client_that_reads_no_replies_is_closed_when_another_needs_its_memory()
+    {
+        var memory = await StartAsync(64);
+        var (deaf, other) = (await ConnectAsync($"SET a {Long}"), await ConnectAsync());
+        await deaf.WriteAsync(string.Concat(Enumerable.Repeat("GETRANGE a 0 -1\r\n", 100)));
+
+        // All memory is granted once the deaf client is given up, and only while it holds some.
+        await Until.TrueAsync(
+            () =>
+            {
+                _access.Clock.Now += TimeSpan.FromSeconds(2);
+                if (memory.Held > 0 && memory.TryTake(memory.MaxBytes))
+                {
+                    memory.Return(memory.MaxBytes);
+                }
+
+                return _server.Clients.Count == 1;
+            },
+            "the deaf client is closed");
+        Assert.Equal($"${Long}", await other.AskAsync("GETRANGE", "a", "0", "-1"));
+    }
+
+    private int Give(string text, Task release) =>
+        _server.Subscribers.Take(new ChannelMessage("news"u8.ToArray(), System.Text.Encoding.ASCII.GetBytes(text)), release);
+
+    private async Task<UnderWay> StartAsync(int memoryMiB, bool hasUsers = false)
+    {
+        var memory = new UnderWay(memoryMiB * MiB, _access.Clock);
+        _server = await RedisServer.StartAsync(
+            new RedisServerOptions(new RequestLimits { UnderWay = memory }) { Listen = new HostPort("127.0.0.1", 0) },
+            NullLoggerFactory.Instance,
+            TestContext.Current.CancellationToken);
+        _server.Serve(new Served(_store, hasUsers ? _access.Gate() : null));
+        return memory;
+    }
+
+    private async Task<RedisConnection> ConnectAsync(params string[] commands)
+    {
+        var client = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
+        _clients.Add(client);
+        foreach (var command in commands)
+        {
+            Assert.NotEqual('-', (await client.AskAsync(command.Split(' ')))![0]);
+        }
+
+        return client;
+    }
+}

@@ -216,6 +216,7 @@ public sealed partial class NodeHost
         {
             Later = served is null ? _services.Task : null,
             Objection = (path, connection) => Refused(path, connection)
+                ?? Starting(path)
                 ?? (path == JoinCodec.AdoptPath || invitee.Entered.IsCompletedSuccessfully
                     ? null
                     : RpcStatus.WithCode(RpcCode.Unavailable, "not_joined", NotJoinedToPeers())),
@@ -235,6 +236,12 @@ public sealed partial class NodeHost
 
         return services;
     }
+
+    /// <summary>The refusal of a node that reads its data; null afterwards. Clients try another node, and nodes wait for it.</summary>
+    private RpcStatus? Starting(string path) => _invitee is null && NotServing() is { } why
+        ? RpcStatus.WithCode(
+            RpcCode.Unavailable, path is PeerCodec.StreamPath or JoinCodec.Path ? NodeShell.NotYetCode : "not_joined", why)
+        : null;
 
     /// <summary>Opens the RPC listener, for other nodes and gRPC clients.</summary>
     private async Task ListenRpcAsync(RpcServices services, CancellationToken cancellation)

@@ -32,6 +32,10 @@ public sealed class StartTests
         Assert.Equal(HttpStatusCode.ServiceUnavailable, status);
         Assert.Contains("\"not_joined\"", text, StringComparison.Ordinal);
         Assert.DoesNotContain("\"node\"", text, StringComparison.Ordinal); // Nobody may take it for a node that waits to be added.
+        using var channel = new RpcChannel(cluster.OptionsOf(0).Rpc);
+        var refusal = await Assert.ThrowsAsync<RpcException>(() => channel.UnaryAsync(
+            "/flotilla.v1.KV/Get", new GetRequest(), GetResponse.Parser, TimeSpan.FromSeconds(60), TestContext.Current.CancellationToken));
+        Assert.Equal("not_joined", refusal.Status.FlotillaCode);
         Assert.False(starting.IsCompleted);
         disk!.ReleaseSyncs();
         await starting;

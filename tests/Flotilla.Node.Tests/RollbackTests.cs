@@ -15,6 +15,9 @@ public sealed class RollbackTests
 {
     private static readonly ShardId Shard = new(1);
 
+    /// <summary>Longer than the wait for a silent voter and an election together.</summary>
+    private static readonly TimeSpan TimeToElect = TimeSpan.FromSeconds(1);
+
     [Theory, InlineData(ShardMode.Raft, true), InlineData(ShardMode.Raft, false), InlineData(ShardMode.Quorum, false)]
     public async Task A_node_that_was_rolled_back_is_replaced_by_itself_and_nothing_is_lost(ShardMode mode, bool leads)
     {
@@ -205,10 +208,9 @@ public sealed class RollbackTests
             .SelectMany(static known => known).FirstOrDefault(known => known.Member == TestCluster.Id(node)).Promise;
     }
 
-    /// <summary>Lasts longer than the wait for a silent voter and an election together.</summary>
     private static async Task NothingIsReadAsync(TestCluster cluster, params int[] nodes)
     {
-        await Task.Delay(TimeSpan.FromSeconds(1), TestContext.Current.CancellationToken);
+        await Task.Delay(TimeToElect, TestContext.Current.CancellationToken);
         var options = new CallOptions(true, Stale: cluster.OptionsOf(nodes[0]).Mode == ShardMode.Async, TimeoutMs: 500);
         var answers = await Task.WhenAll(nodes.Select(node => cluster[node].Gateway.GetAsync(GatewayText.Bytes("k"), options).AsTask()));
         Assert.All(answers, static answer => Assert.False(answer.Result.Code is ResultCode.Ok or ResultCode.NotFound));

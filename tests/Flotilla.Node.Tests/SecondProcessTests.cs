@@ -6,6 +6,8 @@ namespace Flotilla.Node.Tests;
 [Trait("Hazard", "17")]
 public sealed class SecondProcessTests
 {
+    private static readonly TimeSpan TimeToCloseSilentStreams = TimeSpan.FromSeconds(2);
+
     [Theory, InlineData(0), InlineData(1), InlineData(2)]
     public async Task The_process_of_a_copied_directory_stops_while_the_first_one_lives_and_goes_on_once_that_is_gone(int original)
     {
@@ -41,8 +43,7 @@ public sealed class SecondProcessTests
             () => cluster.Log.Lines.Any(static line => line.Text.Contains("may still run at", StringComparison.Ordinal)),
             "the copy is told to wait");
 
-        // By then the streams of the frozen process are closed for their silence.
-        await Task.Delay(TimeSpan.FromSeconds(2), TestContext.Current.CancellationToken);
+        await Task.Delay(TimeToCloseSilentStreams, TestContext.Current.CancellationToken);
         Assert.DoesNotContain(cluster[copy].Gateway.View.Nodes, static node => node.Alive && node.Node != TestCluster.Id(1));
 
         thaw.SetResult();

@@ -354,9 +354,9 @@ internal sealed partial class RedisClient : IDisposable
         }
         else if (!isQueued)
         {
-            if (entry!.AsksShards)
+            if (entry!.AsksShards || entry.Name == "pubsub")
             {
-                await FlushAsync(); // Finished replies must not wait for a shard.
+                await FlushAsync(); // Finished replies must not wait for a shard or another node.
             }
 
             await LongReplies.RunAsync(this, entry, command);

@@ -43,6 +43,9 @@ internal sealed class Subscriptions(RedisClient client)
     /// <summary>How many channels and patterns it has subscribed to.</summary>
     public int Count => _channels.Count + _patterns.Count;
 
+    /// <summary>The same apart. Any thread may read it.</summary>
+    public (int Channels, int Patterns) Counts => (_channels.Count, _patterns.Count);
+
     /// <summary>The timestamp of the first of them. Any thread that has found it among the subscribers.</summary>
     public long Since { get; private set; }
 

@@ -2,6 +2,7 @@ using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
+using Flotilla.Server.Tests.Http;
 using Flotilla.Shards;
 using Flotilla.Testing;
 using Microsoft.Extensions.Logging.Abstractions;
@@ -149,6 +150,7 @@ public sealed class FailureTests : RedisTest
             Assert.Equal(
                 "-NOAUTH -WRONGPASS -WRONGPASS +OK -NOPERM -NOPERM",
                 await AskAsync(client, "HELLO 3", "AUTH secret", $"AUTH bob {token}", $"AUTH ann {token}", "SET a 1", "CLIENT LIST"));
+            await Until.TrueAsync(() => File.ReadAllLines(file).Length >= 6, "the lines are written");
         }
 
         var lines = await File.ReadAllLinesAsync(file, TestContext.Current.CancellationToken);

@@ -261,6 +261,9 @@ public sealed record ReplicaView(
     /// <summary>Proof, found by this replica, that the data directory was rolled back; else null.</summary>
     public Rollback? Rollback { get; init; }
 
+    /// <summary>The members that hold different data, if this replica knows of any; else null.</summary>
+    public Divergence? Divergence { get; init; }
+
     /// <summary>The data directory was rolled back, so the replica takes no part.</summary>
     public bool IsRolledBack { get; init; }
 

@@ -158,6 +158,9 @@ internal static partial class NodeLog
     [LoggerMessage(EventId = 2108, Level = LogLevel.Error, Message = "{Warning}")]
     public static partial void MetAnotherDirectory(this ILogger log, string warning);
 
+    [LoggerMessage(EventId = 2610, Level = LogLevel.Error, Message = "{Problem}")]
+    public static partial void ReplicasDiffer(this ILogger log, string problem);
+
     [LoggerMessage(EventId = 2109, Level = LogLevel.Warning, Message = "{Problem}")]
     public static partial void ClockIsWrong(this ILogger log, string problem);
 

@@ -17,6 +17,14 @@ public abstract record Message(Term Term)
     /// messages.
     /// </summary>
     public ulong Registers { get; init; }
+
+    /// <summary>
+    /// In <see cref="AppendEntries"/>, <see cref="GoQuiet"/> and their replies: what the sender has applied (<c>Raft.Checksums.cs</c>).
+    /// </summary>
+    public Checksum Checksum { get; init; }
+
+    /// <summary>In these replies: how the sender compares with the leader.</summary>
+    public Comparison Comparison { get; init; }
 }
 
 /// <summary>

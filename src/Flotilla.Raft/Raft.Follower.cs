@@ -13,6 +13,13 @@ public sealed partial class Raft
             return;
         }
 
+        CompareWithLeader(request.Checksum);
+        if (Conflicts(request))
+        {
+            Refuse(from, request);
+            return;
+        }
+
         var previous = request.PrevLogIndex;
         var entries = request.Entries;
         if (previous < Log.Base.Index)
@@ -42,7 +49,12 @@ public sealed partial class Raft
         var match = entries.Count > 0 ? verified : LogIndex.Min(verified, _durableIndex);
         Send(
             from,
-            new AppendEntriesReply(Term, true, match, default, default, default, request.Round, HasNoRoom) { Registers = Registers },
+            new AppendEntriesReply(Term, true, match, default, default, default, request.Round, HasNoRoom)
+            {
+                Registers = Registers,
+                Checksum = _checksum,
+                Comparison = WithLeader
+            },
             DurableThrough(match));
     }
 
@@ -110,7 +122,9 @@ public sealed partial class Raft
             from,
             new AppendEntriesReply(Term, false, default, conflictIndex, conflictTerm, request.PrevLogIndex, request.Round, HasNoRoom)
             {
-                Registers = Registers
+                Registers = Registers,
+                Checksum = _checksum,
+                Comparison = WithLeader
             },
             PendingHardState);
     }

@@ -176,6 +176,7 @@ public sealed partial class Raft
                 return;
             }
 
+            MarkSides();
             PromoteLearners();
             TellTheLost();
             if (AskToBeQuiet())
@@ -266,6 +267,7 @@ public sealed partial class Raft
                 Met = MetAs(follower.Id),
                 Held = Held,
                 Registers = Registers,
+                Checksum = _checksum,
                 Promise = promise
             },
             default);
@@ -286,6 +288,7 @@ public sealed partial class Raft
                 Met = MetAs(follower.Id),
                 Held = Held,
                 Registers = Registers,
+                Checksum = _checksum,
                 Promise = PromiseOf(follower.Id)
             },
             default);
@@ -301,6 +304,7 @@ public sealed partial class Raft
         // A refusal that names no conflict answers a request of an earlier term. Its round may be of this replica's previous process,
         // which had counted further, so it confirms nothing (hazard 31).
         follower.Heard(reply.Success || reply.ConflictIndex > LogIndex.Zero ? reply.Round : 0, _now);
+        NoteComparison(follower, reply);
         var match = follower.Match;
         var isNews = false;
         if (reply.Success)

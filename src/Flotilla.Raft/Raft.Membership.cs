@@ -57,10 +57,11 @@ public sealed partial class Raft
     public bool HoldsMembers { get; set; }
 
     /// <summary>
-    /// <see cref="HoldsMembers"/> currently keeps this leader from ending a joint configuration or promoting a learner. A joint
-    /// configuration needs majorities of both halves until it ends. This reduces availability, but not safety.
+    /// <see cref="HoldsMembers"/> currently keeps this leader from ending a joint configuration, promoting a learner, or marking members
+    /// that differ. A joint configuration needs majorities of both halves until it ends. This reduces availability, but not safety.
     /// </summary>
-    public bool IsHeldBack => HoldsMembers && Role == Role.Leader && ((Configuration.IsJoint && MayAdvance) || !DueLearner.IsNone);
+    public bool IsHeldBack =>
+        HoldsMembers && Role == Role.Leader && ((Configuration.IsJoint && MayAdvance) || !DueLearner.IsNone || MarksAreDue);
 
     /// <summary>
     /// The data directory that counts for a member: the one in the configuration or, for an initial member, the one that was met
@@ -102,7 +103,8 @@ public sealed partial class Raft
             return ChangeOutcome.TooManyMembers;
         }
 
-        return Change(Configuration.Adding(id, incarnation, address));
+        // The new member gets this leader's data, and so belongs to its side.
+        return Change(Configuration.Adding(id, incarnation, address).Marking(other => IsMarked(other == id ? _self : other)));
     }
 
     /// <summary>Removes a member. This replica can remove itself, and then hands over leadership.</summary>
@@ -183,10 +185,11 @@ public sealed partial class Raft
 
     /// <summary>
     /// Whether a member has answered <paramref name="round"/> of <see cref="BeginRound"/>. Always true for this leader itself,
-    /// and false if this replica does not lead.
+    /// and false if this replica does not lead, or if the member can store none of its entries (<see cref="Agreement.Conflicts"/>).
     /// </summary>
     public bool HasAnswered(NodeId member, ulong round) =>
-        Role == Role.Leader && (member == _self || FollowerOf(member)?.Round >= round);
+        Role == Role.Leader
+        && (member == _self || (FollowerOf(member) is { Comparison.Agreement: not Agreement.Conflicts } known && known.Round >= round));
 
     /// <summary>
     /// Whether a majority of the voters has answered <paramref name="round"/> of <see cref="BeginRound"/>; in a joint configuration,

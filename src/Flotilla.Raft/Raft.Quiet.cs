@@ -11,8 +11,8 @@ namespace Flotilla.Raft;
 /// <see cref="RaftOptions.QuietAfterMs"/> and knows that every member holds its whole log. A follower agrees if it has applied
 /// that log and has nothing in progress, and is quiet from then on. The leader becomes quiet once all followers have agreed to
 /// the same request and it is still idle. Every uncertainty keeps the group awake: a learner, a membership change, a removed
-/// member that still gets the log, a snapshot or leadership transfer, a full or slow disk, a slot move, or a silent member. If
-/// the leader does not become quiet, its next heartbeats wake the followers that agreed.</para>
+/// member that still gets the log, a snapshot or leadership transfer, a full or slow disk, a slot move, a silent member, or one
+/// that differs. If the leader does not become quiet, its next heartbeats wake the followers that agreed.</para>
 /// <para><b>Safety.</b> Being quiet changes no term, vote, entry, commit index or read index. It stops three timers: the leader's
 /// heartbeats, its CheckQuorum, and the followers' elections. No promise depends on a timer, and elections are safe whenever they
 /// start. A deposed leader that does not know it cannot answer requests: a read needs a majority's answer to a round that begins
@@ -119,7 +119,7 @@ public sealed partial class Raft
         && Configuration.IsVoter(_self) && !Configuration.IsJoint && Configuration.Learners.Count == 0;
 
     private bool MayAskToBeQuiet =>
-        IsAtRest && AcceptsProposals && !LooksForLost && _farewells.Count == 0 && _followers.TrueForAll(IsAtRestToo);
+        IsAtRest && AcceptsProposals && !LooksForLost && !ReplicasDiffer && _farewells.Count == 0 && _followers.TrueForAll(IsAtRestToo);
 
     private bool IsAtRestToo(Follower follower) =>
         follower is { Flow: Flow.Replicate, HasNoRoom: false, Fetching: false } && follower.Match == Log.LastIndex
@@ -150,7 +150,10 @@ public sealed partial class Raft
         foreach (var follower in _followers)
         {
             follower.LastSent = _now;
-            Send(follower.Id, new GoQuiet(Term, Log.LastIndex, Pulse.Boot, Pulse.Loop, _questions) { Registers = Registers }, default);
+            Send(
+                follower.Id,
+                new GoQuiet(Term, Log.LastIndex, Pulse.Boot, Pulse.Loop, _questions) { Registers = Registers, Checksum = _checksum },
+                default);
         }
 
         GoQuietIfAllAgree();
@@ -167,6 +170,7 @@ public sealed partial class Raft
     private void OnGoQuiet(NodeId from, Incarnation incarnation, GoQuiet request)
     {
         HearLeader(from);
+        CompareWithLeader(request.Checksum);
 
         // The leader's log ends at the index of the request, and only the leader writes in this term. The logs are equal if the
         // last entry here is also known to be committed, which only the leader can have said.
@@ -177,7 +181,10 @@ public sealed partial class Raft
             LeaderPulse = new Pulse(incarnation, request.Boot, request.Loop);
         }
 
-        Send(from, new GoQuietReply(Term, request.Question, agrees) { Registers = Registers }, PendingHardState);
+        Send(
+            from,
+            new GoQuietReply(Term, request.Question, agrees) { Registers = Registers, Checksum = _checksum, Comparison = WithLeader },
+            PendingHardState);
     }
 
     private void OnGoQuietReply(NodeId from, GoQuietReply reply)
@@ -188,6 +195,7 @@ public sealed partial class Raft
         }
 
         follower.Heard(0, _now);
+        NoteComparison(follower, reply);
         if (!reply.Agrees)
         {
             // The next heartbeats wake the followers that agreed.

@@ -56,7 +56,8 @@ public sealed partial class Raft
     public void RequestRead(ulong id, Instant now)
     {
         _now = now;
-        if (Role != Role.Leader && Leader.IsNone)
+        // A follower that differs from the leader would answer from other data.
+        if (Role != Role.Leader && (Leader.IsNone || WithLeader.Differs))
         {
             _failedReads.Add(id);
             return;

@@ -276,6 +276,7 @@ public sealed partial class Raft
                 && follower.Next <= Log.Base.Index
                 && !SnapshotIsSuspect
                 && !follower.HasNoRoom
+                && !IsOnOtherSide(follower.Id)
                 && _now.MsSince(follower.LastHeard) < ElectionTimeoutMs)
             {
                 follower.BeginSnapshot(Snapshot!, _now);

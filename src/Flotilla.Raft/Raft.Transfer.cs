@@ -120,7 +120,10 @@ public sealed partial class Raft
         return best;
     }
 
-    private bool MayLead(NodeId id) => Configuration.Find(id) is { Suffrage: Membership.Suffrage.Voter or Membership.Suffrage.Incoming };
+    // If replicas differ, reads show the leader's side. So only a leader that was removed hands over to the other one.
+    private bool MayLead(NodeId id) =>
+        Configuration.Find(id) is { Suffrage: Membership.Suffrage.Voter or Membership.Suffrage.Incoming }
+        && !(IsOnOtherSide(id) && Configuration.IsVoter(_self));
 
     private void OnTimeoutNow()
     {

@@ -218,7 +218,7 @@ public enum ResultCode : byte
 
     /// <summary>
     /// A replica that must hold every write does not answer (<see cref="ReplicaOptions.SyncSilenceMs"/>); nothing was
-    /// written. <see cref="CommandResult.Value"/> is its node's id.
+    /// written. <see cref="CommandResult.Value"/> is its node's id. Without a value: the replicas differ (<c>Raft.Checksums.cs</c>).
     /// </summary>
     ReplicaUnavailable = 14,
 

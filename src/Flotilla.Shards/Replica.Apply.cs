@@ -83,6 +83,7 @@ public sealed partial class Replica
 
         if (!IsPaused)
         {
+            Raft.NoteChecksum(_machine.Checksum);
             _snapshots.Applied(Math.Max(entry.Cost, _machine.EntryWork / WorkPerSnapshotByte));
             if (_wantsResults)
             {

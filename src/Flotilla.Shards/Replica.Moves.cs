@@ -125,7 +125,7 @@ public sealed partial class Replica
     {
         var proposed = false;
         TakeHeldMessages();
-        _moves.HasMemory = !VotersAmong(Memory.Full).Any();
+        _moves.HasMemory = !VotersAmong(Memory.Full).Any() && !Raft.ReplicasDiffer;
         var mayStep = Raft.AcceptsProposals && !IsPaused; // A move copies the records of whole entries.
         foreach (var wanted in _moves.Step(
             _machine, Raft.Role == Role.Leader ? Raft.Term : null, mayStep, HeldByAll, clock.Now, _output.Moves))
@@ -134,6 +134,11 @@ public sealed partial class Replica
             if (_machine.Epochs.State.IsRunning && step is not ShardLogEntry.SetAccess)
             {
                 continue; // The step would have no effect now. It is requested again.
+            }
+
+            if (step is ShardLogEntry.Begin or ShardLogEntry.Freeze && Raft.ReplicasDiffer)
+            {
+                continue; // The move would keep the leader's data, and delete those of the other side.
             }
 
             if (Raft.Level < FormatLevel.Batches && step is ShardLogEntry.Stage stage && Chunk.HasBatches(stage.Items))

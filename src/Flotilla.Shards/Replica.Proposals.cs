@@ -30,6 +30,11 @@ public sealed partial class Replica
     {
         _writes.IsBehind = IsBehind;
         _heavy.Release(Raft, _machine, clock.Now, _output);
+        if (Raft.ReplicasDiffer && Raft.Role == Role.Leader)
+        {
+            _writes.Refuse(static (command, _) => command.NamesKey ? CommandResult.Of(ResultCode.ReplicaUnavailable) : null, _output);
+        }
+
         if (Memory.Full.Count > 0 && Raft.Role == Role.Leader)
         {
             _writes.Refuse((command, _) => RefusalForMemory(in command), _output);

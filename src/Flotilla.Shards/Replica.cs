@@ -103,6 +103,7 @@ public sealed partial class Replica
         Raft = new Raft.Raft(self, incarnation, genesis.Voters, raft, recovered, seed, clock.Now) { HoldsMembers = true };
         _registers.Restore(_machine, Raft, clock);
         _machine.Level = Raft.ConfigurationAt(LastApplied).Level;
+        Raft.NoteChecksum(_machine.Checksum);
     }
 
     /// <summary>The Raft group, to read its state.</summary>
@@ -277,6 +278,7 @@ public sealed partial class Replica
             _machine.KeepEvents(_options.EventBytes);
             _logClock.Saw(state.LogTimeMs, clock.Now);
             _snapshots.Installed();
+            Raft.NoteChecksum(state.Checksum);
         }
 
         Raft.Reluctant = _isReluctant; // The replica has its state again.

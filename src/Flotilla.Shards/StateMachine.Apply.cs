@@ -1,4 +1,5 @@
 using Flotilla.Raft;
+using Flotilla.Raft.Membership;
 using Flotilla.Registers.Epochs;
 using Flotilla.Shards.Epochs;
 using Flotilla.Shards.Moves;
@@ -123,6 +124,7 @@ public sealed partial class StateMachine
 
     private void EndEntry()
     {
+        _store.EndEntry(Entry, LogTimeMs, counts: Level >= FormatLevel.Checksums);
         LastApplied = Entry.Index;
         LastTerm = Entry.Term;
         DropEntry();

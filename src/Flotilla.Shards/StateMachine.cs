@@ -26,7 +26,7 @@ public sealed partial class StateMachine
     /// </summary>
     public const int MaxExpiredPerEntry = 1024;
 
-    private readonly IRecordStore _store;
+    private readonly ChecksummedStore _store;
     private readonly ExpiryIndex _expiry;
     private readonly SessionTable _sessions;
     private readonly IdempotencyTable _keys;
@@ -57,9 +57,9 @@ public sealed partial class StateMachine
     internal StateMachine(
         IRecordStore store, ExpiryIndex expiry, Ownership ownership, SessionTable sessions, IdempotencyTable keys,
         LogIndex lastApplied, Term lastTerm, long logTimeMs,
-        (EpochState State, LogIndex Configuration, bool IsJoint) epochs, Renewal renewal = default)
+        (EpochState State, LogIndex Configuration, bool IsJoint) epochs, Renewal renewal = default, ulong checksum = 0)
     {
-        _store = store;
+        _store = new ChecksummedStore(store, checksum);
         _expiry = expiry;
         Ownership = ownership;
         _sessions = sessions;
@@ -73,7 +73,7 @@ public sealed partial class StateMachine
         ConfigurationIndex = epochs.Configuration;
         IsConfigurationJoint = epochs.IsJoint;
         Renewal = renewal;
-        _moves = new MoveRules(store, expiry, sessions, _lives, ownership);
+        _moves = new MoveRules(_store, expiry, sessions, _lives, ownership);
         if (ownership.IncomingById.Count > 0)
         {
             Staging.Restore(ownership.Incoming, store);
@@ -93,6 +93,9 @@ public sealed partial class StateMachine
 
     /// <summary>The term of that entry; 0 before the first.</summary>
     public Term LastTerm { get; private set; }
+
+    /// <summary>The running checksum of the applied entries and their effects; none below <see cref="FormatLevel.Checksums"/>.</summary>
+    public Checksum Checksum => _store.Checksum == 0 ? default : new(LastApplied, _store.Checksum);
 
     /// <summary>The highest stamp applied, in milliseconds since the Unix epoch; 0 before the first. Never decreases.</summary>
     public long LogTimeMs { get; private set; }
@@ -166,7 +169,7 @@ public sealed partial class StateMachine
     /// </summary>
     /// <param name="configuration">The group's configuration as of <see cref="LastApplied"/>, which becomes part of the
     /// image. Up to <see cref="StateImage.MaxConfigurationBytes"/>; must never change.</param>
-    /// <param name="forBackup">Leaves out <see cref="Renewal"/>, which only replicas need, and earlier releases can't read.</param>
+    /// <param name="forBackup">Leaves out what only replicas need, and earlier releases can't read: renewal and checksum.</param>
     /// <exception cref="InvalidOperationException"><see cref="MayTakeImage"/> is false.</exception>
     public StateImage TakeImage(ReadOnlyMemory<byte> configuration, bool forBackup = false)
     {
@@ -181,6 +184,7 @@ public sealed partial class StateMachine
             Ownership.Slots, Ownership.Encoded, _sessions.Snapshot(), _sessions.ResultCount, _keys.Snapshot())
         {
             Renewal = forBackup ? default : Renewal,
+            Checksum = forBackup ? 0 : _store.Checksum,
         };
     }
 
@@ -262,6 +266,11 @@ public sealed partial class StateMachine
     {
         var visitor = new DigestVisitor(new StableHash(0));
         visitor.Hash.Add((ulong)LogTimeMs);
+        if (!Checksum.IsNone)
+        {
+            visitor.Hash.Add(Checksum.Value);
+        }
+
         foreach (var (epoch, slots) in Ownership.Slots.Runs())
         {
             visitor.Hash.Add(((ulong)epoch.Value << 32) | (uint)slots);

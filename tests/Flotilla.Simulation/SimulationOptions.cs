@@ -295,7 +295,9 @@ public sealed record SimulationOptions
         {
             MixedReleases = mixed,
             FirstRing = !mixed && ring.Hit(0.4) ? Ring.Newest : Ring.First,
-            FirstLevel = options.Registers ? FormatLevel.Access : FormatLevel.First, // Counts only with the newest ring.
+
+            // Counts only with the newest ring.
+            FirstLevel = seed % 3 == 0 ? FormatLevel.Newest : options.Registers ? FormatLevel.Access : FormatLevel.First,
             RingUpgradeUs = options.Moves && !mixed && ring.Hit(0.6) ? ring.Between(500_000, 10_000_000) : 0,
         };
     }

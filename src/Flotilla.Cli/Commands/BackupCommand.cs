@@ -24,6 +24,9 @@ internal sealed class BackupCommand : CliCommand
 
     private static readonly Toggle Verify = new("--verify", "Check that FILE is complete, and show what it contains");
 
+    private static readonly Flag<string> Node = new(
+        "--node", "NAME", "Read the shards of this node only from it; exports its side if replicas differ", Readers.NodeName);
+
     private readonly Argument<string> _file = new("FILE") { Description = "The backup file; replaced only when the new one is complete" };
 
     public BackupCommand()
@@ -35,7 +38,7 @@ internal sealed class BackupCommand : CliCommand
             "flotilla backup --verify monday.flotilla", "checks the file; needs no cluster")
     {
         Add(_file);
-        Use(Verify);
+        Use(Verify, Node);
         Use(CommonFlags.Client);
     }
 
@@ -50,8 +53,14 @@ internal sealed class BackupCommand : CliCommand
                 "a backup can't be written to standard output: give a FILE, and copy it when it is complete");
         }
 
+        var node = invocation.TryGet(Node, out var named) ? named : null;
         if (invocation.Get(Verify))
         {
+            if (node is not null)
+            {
+                throw new UsageException("--verify reads only the file: leave out --node");
+            }
+
             using var reader = BackupReader.Open(file);
             var found = await CheckAsync(invocation, reader, "backup", file);
             if (found is null)
@@ -93,10 +102,20 @@ internal sealed class BackupCommand : CliCommand
                 new CallError("no_quorum", $"{cluster.Asked} has not learned yet which shards there are", 0));
         }
 
+        if (node is not null && !cluster.Shards.Any(s => s.Voters.Contains(node, StringComparer.Ordinal)))
+        {
+            throw new UsageException($"--node {node} is a voter of no shard: flotilla status lists the nodes");
+        }
+
+        foreach (var problem in cluster.Problems.Where(p => node is null && p.Text.Contains("replicas differ", StringComparison.Ordinal)))
+        {
+            await shell.Err.WriteLineAsync($"flotilla backup: the file will hold only one side. {problem}");
+        }
+
         using var source = new ShardSource(client.Options);
         using var backup = BackupFile.Create(file, new BackupHead(clusterId, begun.ToUnixTimeMilliseconds(), shards.Count));
         var progress = new ProgressLine(shell.Err, shell.ErrIsTerminal, Math.Max(1, cluster.Shards.Sum(s => s.Keys)), 0);
-        var fetching = FetchAsync(invocation, client, source, backup, clusterId, shards);
+        var fetching = FetchAsync(invocation, client, source, backup, clusterId, shards, node);
         while (!fetching.IsCompleted)
         {
             await Task.WhenAny(fetching, Task.Delay(ProgressLine.Interval, CancellationToken.None));
@@ -168,7 +187,8 @@ internal sealed class BackupCommand : CliCommand
     /// may be missing from all images. Then its present owner is read again. Returns null, or the reason for a failure.
     /// </summary>
     private static async Task<string?> FetchAsync(
-        Invocation invocation, FlotillaClient client, ShardSource source, BackupFile backup, ulong clusterId, IReadOnlyList<int> shards)
+        Invocation invocation, FlotillaClient client, ShardSource source, BackupFile backup, ulong clusterId, IReadOnlyList<int> shards,
+        string? only)
     {
         var stop = invocation.Shell.Stop;
         var patience = invocation.Get(CommonFlags.Timeout);
@@ -178,7 +198,7 @@ internal sealed class BackupCommand : CliCommand
         {
             foreach (var shard in shards)
             {
-                if (await FetchAsync(client, source, backup, new BackupShard(clusterId, shard), patience, stop) is { } reason)
+                if (await FetchAsync(client, source, backup, new BackupShard(clusterId, shard), only, patience, stop) is { } reason)
                 {
                     return reason;
                 }
@@ -211,7 +231,8 @@ internal sealed class BackupCommand : CliCommand
 
     /// <summary>Fetches one shard. Also returns null if the shard is gone, because then other shards have its slots.</summary>
     private static async Task<string?> FetchAsync(
-        FlotillaClient client, ShardSource source, BackupFile backup, BackupShard shard, TimeSpan patience, CancellationToken stop)
+        FlotillaClient client, ShardSource source, BackupFile backup, BackupShard shard, string? only, TimeSpan patience,
+        CancellationToken stop)
     {
         for (var begun = Environment.TickCount64; ;)
         {
@@ -222,7 +243,7 @@ internal sealed class BackupCommand : CliCommand
                 return null;
             }
 
-            foreach (var node in status.Document is { } document ? Candidates(document, shard.Shard) : [])
+            foreach (var node in status.Document is { } document ? Candidates(document, shard.Shard, only) : [])
             {
                 reason = await source.TryFetchAsync(node.Id, node.Http, shard, backup, stop);
                 if (reason is null)
@@ -242,12 +263,17 @@ internal sealed class BackupCommand : CliCommand
         }
     }
 
-    /// <summary>The voters of a shard, the leader first: it has the newest state and need not ask for a read index.</summary>
-    private static IEnumerable<(string Id, HostPort Http)> Candidates(StatusDocument status, int shard)
+    /// <summary>
+    /// The voters of a shard, the leader first: it has the newest state and need not ask for a read index. If <paramref name="only"/> is
+    /// one of them, no other.
+    /// </summary>
+    private static IEnumerable<(string Id, HostPort Http)> Candidates(StatusDocument status, int shard, string? only)
     {
         var known = status.Shards.FirstOrDefault(s => s.Id == shard);
+        var voters = known?.Voters ?? [];
+        voters = only is not null && voters.Contains(only, StringComparer.Ordinal) ? [only] : voters;
         return status.Nodes
-            .Where(n => known?.Voters.Contains(n.Id, StringComparer.Ordinal) == true)
+            .Where(n => voters.Contains(n.Id, StringComparer.Ordinal))
             .OrderByDescending(n => string.Equals(n.Id, known?.Leader, StringComparison.Ordinal)).ThenByDescending(n => n.Alive)
             .Select(n => (n.Id, Parsed: HostPort.TryParse(n.Http, out var http, out _) ? http : (HostPort?)null))
             .Where(n => n.Parsed is not null)

@@ -11,7 +11,8 @@ namespace Flotilla.Node.Gateways;
 
 /// <summary>
 /// Takes the state of shards from the replicas here. It first makes a linearizable read: the replica then has applied every write
-/// that was acknowledged before the read began. So the state of a follower is as good as the leader's.
+/// that was acknowledged before the read began. So the state of a follower is as good as the leader's. If the replicas
+/// differ, each gives its own state as it is, so that an operator can compare them.
 /// </summary>
 internal sealed class BackupServer(ClusterState cluster, TimeSpan timeout) : IBackups
 {
@@ -49,8 +50,8 @@ internal sealed class BackupServer(ClusterState cluster, TimeSpan timeout) : IBa
             {
                 Page = EmptyRange,
             };
-            var outcome = await Attempts.LocalAsync(local, read, route.Leader.Leader);
-            if (outcome.Code != ResultCode.Ok)
+            if (local.View.Divergence is null
+                && await Attempts.LocalAsync(local, read, route.Leader.Leader) is { Code: not ResultCode.Ok } outcome)
             {
                 return Refused(outcome.Code, outcome.Detail ?? $"shard {shard} has no leader that confirms what the replica here has");
             }

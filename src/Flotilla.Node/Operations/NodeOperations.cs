@@ -39,10 +39,12 @@ internal sealed class NodeOperations : IAsyncDisposable
             Incidents = replicas.Incidents,
         });
         Reports = new Reports(options.NodeId, isRouter: false, meters, () => transport.Links);
+        var diverged = new DivergedShards(replicas.Host, log);
         var isSingle = options.Single is not null;
         _tasks =
         [
             _rollback,
+            diverged,
             meters,
             access,
             new AccessHandover(cluster, Changes),
@@ -74,6 +76,7 @@ internal sealed class NodeOperations : IAsyncDisposable
             .. new[] { _rollback.Warning }.OfType<string>().Concat(DoubledShards.Warnings(gossip.View))
                 .Select(static text => new StatusProblem(StatusProblem.Warning, text)),
             .. SecurityWarnings.Of($"node {options.NodeId}", options.Credentials, options.Gate, access),
+            .. diverged.Problems,
             .. OtherDirectories.Warnings(replicas.Host.Replicas, transport.Links),
         ]);
     }

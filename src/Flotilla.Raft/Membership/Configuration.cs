@@ -29,8 +29,14 @@ public enum Suffrage : byte
 /// </param>
 public readonly record struct Member(NodeId Id, Suffrage Suffrage, Incarnation Incarnation, string Address)
 {
+    /// <summary>
+    /// The marked members hold other data than the rest (<c>Raft.Checksums.cs</c>). That does not say which side is right. Only from
+    /// <see cref="FormatLevel.Checksums"/> on.
+    /// </summary>
+    public bool IsMarked { get; init; }
+
     /// <inheritdoc/>
-    public override string ToString() => Suffrage switch
+    public override string ToString() => (IsMarked ? "!" : "") + Suffrage switch
     {
         Suffrage.Learner => $"{Id}?",
         Suffrage.Incoming => $"+{Id}",
@@ -54,6 +60,7 @@ public readonly record struct RemovedMember(NodeId Id, Incarnation Incarnation);
 /// <item>Members are unique and ordered by id. There are at most <see cref="MaxMembers"/>.</item>
 /// <item>Each half has a voter. Only <see cref="None"/> has no members.</item>
 /// <item>Learners belong to no half. Adding or removing one changes no majority, and so needs no joint configuration.</item>
+/// <item>Not all members are marked: with one side left, the marks end.</item>
 /// </list>
 /// </remarks>
 public sealed class Configuration : IEquatable<Configuration>
@@ -85,7 +92,13 @@ public sealed class Configuration : IEquatable<Configuration>
             ? gone
             : [.. gone.Where(static member => member.Id != ShutOutName).TakeLast(MaxRemoved - shutOut.Length), .. shutOut];
         Member[] ordered = [.. members.OrderBy(member => member.Id)];
+        if (Array.TrueForAll(ordered, static member => member.IsMarked))
+        {
+            ordered = [.. ordered.Select(static member => member with { IsMarked = false })];
+        }
+
         Members = ordered;
+        HasMarks = Array.Exists(ordered, static member => member.IsMarked);
         IsJoint = Array.Exists(ordered, member => member.Suffrage is Suffrage.Incoming or Suffrage.Outgoing);
         Voters = Of(ordered, Suffrage.Voter, Suffrage.Incoming);
         OldVoters = IsJoint ? Of(ordered, Suffrage.Voter, Suffrage.Outgoing) : [];
@@ -141,6 +154,9 @@ public sealed class Configuration : IEquatable<Configuration>
 
     /// <summary>A change of voters is in progress: majorities of both halves are needed.</summary>
     public bool IsJoint { get; }
+
+    /// <summary>Members hold different data (<see cref="Member.IsMarked"/>).</summary>
+    public bool HasMarks { get; }
 
     /// <summary>The first configuration of a group. The incarnations of its voters are not known yet.</summary>
     public static Configuration Genesis(IEnumerable<NodeId> voters, int level = FormatLevel.First) =>
@@ -235,6 +251,10 @@ public sealed class Configuration : IEquatable<Configuration>
     /// <summary>This configuration with the incarnations from <paramref name="known"/> for all members that have none yet.</summary>
     public Configuration WithIncarnations(Func<NodeId, Incarnation> known) =>
         new(Members.Select(m => m.Incarnation.IsNone ? m with { Incarnation = known(m.Id) } : m), Removed, Level);
+
+    /// <summary>The same members with other marks.</summary>
+    public Configuration Marking(Func<NodeId, bool> isMarked) =>
+        new(Members.Select(m => m with { IsMarked = isMarked(m.Id) }), Removed, Level) { Confirmed = Confirmed };
 
     /// <summary>The same members at another level.</summary>
     public Configuration AtLevel(int level) => new(Members, Removed, level);

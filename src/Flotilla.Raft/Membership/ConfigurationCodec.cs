@@ -12,7 +12,7 @@ namespace Flotilla.Raft.Membership;
 /// configuration = format:u8 (1, 2, 3)  [level:u8 (2 or more), from format 2 on]  [confirmed:u64, in format 3]
 ///                 count:u8  count × member, ordered by id   count:u8  count × removed, by age
 /// removed       = incarnation:u64  id:text (not empty)
-/// member        = suffrage:u8  incarnation:u64 little-endian  id:text (not empty)  address:text
+/// member        = suffrage:u8 (+ 128 if marked, from level 8 on)  incarnation:u64 little-endian  id:text (not empty)  address:text
 /// text          = length:u8  length × u8, UTF-8
 /// </code>
 /// Configurations at the first format level are written in format 1, which every release reads. Only a recovery's first entry
@@ -23,6 +23,7 @@ public static class ConfigurationCodec
     private const byte FirstFormat = 1;
     private const byte FormatWithLevel = 2;
     private const byte FormatOfRecovery = 3;
+    private const byte Marked = 0x80;
 
     /// <summary>The longest id or address, in bytes of UTF-8.</summary>
     public const int MaxTextBytes = byte.MaxValue;
@@ -52,7 +53,7 @@ public static class ConfigurationCodec
         bytes.Add((byte)configuration.Members.Count);
         foreach (var member in configuration.Members)
         {
-            bytes.Add((byte)member.Suffrage);
+            bytes.Add((byte)((byte)member.Suffrage | (member.IsMarked ? Marked : 0)));
             AddNumber(bytes, member.Incarnation.Value);
             AddText(bytes, member.Id.Value);
             AddText(bytes, member.Address);
@@ -80,20 +81,22 @@ public static class ConfigurationCodec
         bytes = bytes[1..];
         for (var i = 0; i < members.Length; i++)
         {
-            if (bytes.IsEmpty || bytes[0] > (byte)Suffrage.Outgoing)
+            if (bytes.IsEmpty)
             {
                 return null;
             }
 
-            var suffrage = (Suffrage)bytes[0];
+            var isMarked = level >= FormatLevel.Checksums && bytes[0] >= Marked;
+            var suffrage = (Suffrage)(bytes[0] - (isMarked ? Marked : 0));
             bytes = bytes[1..];
-            if (!TryTakeNumber(ref bytes, out var incarnation) || !TryTakeText(ref bytes, out var id) || id.Length == 0
+            if (suffrage > Suffrage.Outgoing || !TryTakeNumber(ref bytes, out var incarnation)
+                || !TryTakeText(ref bytes, out var id) || id.Length == 0
                 || !TryTakeText(ref bytes, out var address) || (i > 0 && new NodeId(id).CompareTo(members[i - 1].Id) <= 0))
             {
                 return null;
             }
 
-            members[i] = new Member(new NodeId(id), suffrage, new Incarnation(incarnation), address);
+            members[i] = new Member(new NodeId(id), suffrage, new Incarnation(incarnation), address) { IsMarked = isMarked };
         }
 
         if (bytes.IsEmpty || bytes[0] > Configuration.MaxRemoved)

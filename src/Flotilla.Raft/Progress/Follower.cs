@@ -70,6 +70,9 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     /// </summary>
     public bool HasNoRoom { get; private set; }
 
+    /// <summary>How the follower's data compare with the leader's. After a conflict it gets heartbeats only.</summary>
+    public Comparison Comparison { get; set; }
+
     /// <summary>The snapshot that is being sent; null except in <see cref="Flow.Snapshot"/>.</summary>
     public SnapshotTransfer? Transfer { get; private set; }
 
@@ -142,7 +145,7 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
 
     public bool MaySend(RaftOptions options, LogIndex termStart) => Flow switch
     {
-        _ when HasNoRoom && Next > termStart => false,
+        _ when (HasNoRoom && Next > termStart) || Comparison.Agreement == Agreement.Conflicts => false,
         Flow.Probe => !ProbeSent,
         Flow.Replicate => _inflight.Count < options.MaxInflightAppends && _inflightBytes < options.MaxInflightBytes,
         _ => false,

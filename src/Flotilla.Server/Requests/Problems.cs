@@ -169,7 +169,7 @@ internal static class Problems
 
     public static ProblemKind ReplicaSilent { get; } = new(
         503, RpcCode.Unavailable, "replica_unavailable",
-        "A replica that must hold every write does not answer",
+        "A replica that the write needs does not answer, or differs",
         "In the modes sync and chain a write must be on every replica in sync, and one does not answer. Nothing was written. "
             + "Start it, wait until it is taken out of the in-sync set (--heal-after), or switch to mode raft.",
         Redis: "NOREPLICAS", RetryAfter: true);

@@ -221,7 +221,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
 
         var configuration = raft.ConfigurationAt(machine.LastApplied);
         if (!machine.MayOpen(kind) || raft.ConfigurationIndex > machine.LastApplied
-            || configuration.IsJoint || configuration.Voters.Count == 0)
+            || configuration.IsJoint || configuration.Voters.Count == 0 || raft.ReplicasDiffer)
         {
             return false; // Entries will remove the obstacle.
         }

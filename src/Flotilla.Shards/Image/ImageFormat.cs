@@ -11,6 +11,7 @@ namespace Flotilla.Shards.Image;
 /// header      = "FLSI"  format:u8  lastApplied:varint  lastTerm:varint  logTime:varint (ms)
 ///               sessions:varint  results:varint  keys:varint  records:varint   (how many of each follow)
 ///               configuration:bytes (up to 128 KiB)  epochs:bytes (EpochStateCodec; since format 5)
+///               in format 7: checksum:varint (not 0; ChecksummedStore)
 ///               if versions were renewed: modeEpoch:varint  id:varint (not 0)  eventsFrom:varint (only since format level 6)
 /// slots       = runs of (epoch:varint  count:varint), 16384 slots in all; epoch 0: not owned
 /// ownership   = OwnershipCodec, in one or more pieces
@@ -35,10 +36,13 @@ namespace Flotilla.Shards.Image;
 internal static class ImageFormat
 {
     /// <summary>
-    /// The format that is written. All formats from 1 on are read. Format 1 has idempotency keys in clear text, format 2 nothing of
+    /// The newest format. All formats from 1 on are read. Format 1 has idempotency keys in clear text, format 2 nothing of
     /// moves, format 3 nothing of modes, format 4 nothing of register epochs, format 5 no voters that were skipped at the end of one.
     /// </summary>
-    public const byte Version = 6;
+    public const byte Version = 7;
+
+    /// <summary>The format of images without a checksum: backups, and snapshots below the format level that brings it.</summary>
+    public const byte WithoutChecksum = 6;
 
     /// <summary>The first bytes of every image, after the number and kind of its first block.</summary>
     public static ReadOnlySpan<byte> Magic => "FLSI"u8;

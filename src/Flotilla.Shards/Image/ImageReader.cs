@@ -295,7 +295,7 @@ public sealed class ImageReader
 
         _machine = new StateMachine(
             _records.Finish(), _records.Due, _ownership!, _sessions, _keys,
-            _header.LastApplied, _header.LastTerm, _header.LogTimeMs, _header.Epochs, _header.Renewal);
+            _header.LastApplied, _header.LastTerm, _header.LogTimeMs, _header.Epochs, _header.Renewal, _header.Checksum);
     }
 
     private readonly record struct Header(
@@ -307,6 +307,8 @@ public sealed class ImageReader
             = (EpochState.None, LogIndex.Zero, false);
 
         public Renewal Renewal { get; private init; }
+
+        public ulong Checksum { get; private init; }
 
         public static Header Read(ref EncodedReader<MalformedImageException> reader)
         {
@@ -320,6 +322,12 @@ public sealed class ImageReader
             header = header.Format < 5
                 ? header
                 : header with { Epochs = EpochStateCodec.Decode(reader.Bytes(), header.LastApplied, header.Format) };
+            if (header.Format > ImageFormat.WithoutChecksum)
+            {
+                header = header with { Checksum = reader.Varint(ulong.MaxValue) };
+                reader.Require(header.Checksum != 0, "the checksum is 0");
+            }
+
             return reader.Remaining == 0
                 ? header
                 : header with { Renewal = reader.Renewal() with { EventsFrom = reader.Varint(ulong.MaxValue) } };

@@ -71,13 +71,13 @@ public sealed class ImageWriter
     }
 
     // header = magic:4 × u8  format:u8  lastApplied:varint  lastTerm:varint  logTime:varint (ms)
-    //          sessions:varint  results:varint  keys:varint  records:varint   configuration:bytes  epochs:bytes  renewal
+    //          sessions:varint  results:varint  keys:varint  records:varint   configuration:bytes  epochs:bytes  checksum  renewal
     private int WriteHeader(Span<byte> to, int at)
     {
         to[at++] = (byte)BlockKind.Header;
         ImageFormat.Magic.CopyTo(to[at..]);
         at += ImageFormat.Magic.Length;
-        to[at++] = ImageFormat.Version;
+        to[at++] = _image.Checksum == 0 ? ImageFormat.WithoutChecksum : ImageFormat.Version;
         at = Encoded.WriteVarint(to, at, _image.LastApplied.Value);
         at = Encoded.WriteVarint(to, at, _image.LastTerm.Value);
         at = Encoded.WriteVarint(to, at, (ulong)_image.LogTimeMs);
@@ -87,6 +87,7 @@ public sealed class ImageWriter
         at = Encoded.WriteVarint(to, at, (ulong)_image.Records.Count);
         at = Encoded.WriteBytes(to, at, _image.Configuration.Span);
         at = Encoded.WriteBytes(to, at, _image.Epochs);
+        at = _image.Checksum == 0 ? at : Encoded.WriteVarint(to, at, _image.Checksum);
         if (_image.Renewal is { IsNone: false } renewal)
         {
             at = Encoded.WriteVarint(to, at, renewal.ModeEpoch);

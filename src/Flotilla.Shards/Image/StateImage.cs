@@ -59,6 +59,9 @@ public sealed class StateImage
     /// <summary>The last renewal of versions.</summary>
     internal Renewal Renewal { get; init; }
 
+    /// <summary>The running checksum of the applied entries; 0 for none.</summary>
+    internal ulong Checksum { get; init; }
+
     /// <summary>The records.</summary>
     public IRecordView Records { get; }
 

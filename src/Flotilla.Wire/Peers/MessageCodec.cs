@@ -13,7 +13,16 @@ internal static class MessageCodec
     public static Proto.Envelope ToProto(in PeerEnvelope envelope)
     {
         var message = envelope.Message;
-        var proto = new Proto.Envelope { Group = envelope.Group.Value, Term = message.Term.Value, Registers = message.Registers };
+        var proto = new Proto.Envelope
+        {
+            Group = envelope.Group.Value,
+            Term = message.Term.Value,
+            Registers = message.Registers,
+            Applied = message.Checksum.Index.Value,
+            Checksum = message.Checksum.Value,
+            Compared = message.Comparison.Index.Value,
+            Agreement = (uint)message.Comparison.Agreement,
+        };
         if (message.Promise is { Incarnation.IsNone: false } promise)
         {
             proto.Promise = new Proto.Promise
@@ -130,16 +139,16 @@ internal static class MessageCodec
             Proto.Envelope.MessageOneofCase.GoQuietReply => new GoQuietReply(term, proto.GoQuietReply.Question, proto.GoQuietReply.Agrees),
             _ => throw new PeerFormatException("an envelope holds no message that is known here"),
         };
-        if (proto.Promise is { } promise)
+        Check.That(proto.Agreement <= (uint)Agreement.Conflicts, "a comparison has no result that is known here");
+        return new PeerEnvelope(new GroupId(proto.Group), message with
         {
-            message = message with
-            {
-                Promise = new Promise(
-                    new Incarnation(promise.Incarnation), new Term(promise.Term), new LogIndex(promise.Index), promise.Registers),
-            };
-        }
-
-        return new PeerEnvelope(new GroupId(proto.Group), proto.Registers == 0 ? message : message with { Registers = proto.Registers });
+            Promise = proto.Promise is { } promise
+                ? new Promise(new Incarnation(promise.Incarnation), new Term(promise.Term), new LogIndex(promise.Index), promise.Registers)
+                : default,
+            Registers = proto.Registers,
+            Checksum = new Checksum(new LogIndex(proto.Applied), proto.Checksum),
+            Comparison = new Comparison(new LogIndex(proto.Compared), (Agreement)proto.Agreement),
+        });
     }
 
     private static GoQuiet FromProto(Term term, Proto.GoQuiet proto)

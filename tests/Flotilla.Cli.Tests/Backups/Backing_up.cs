@@ -210,6 +210,20 @@ public sealed class Backing_up
         Assert.Empty(Directory.GetFiles(folder));
     }
 
+    [Fact]
+    public async Task A_backup_from_one_node_takes_its_shards_from_no_other()
+    {
+        var file = Path.Combine(Terminal.TempDir(), "b");
+        await using var cluster = await RealCluster.StartAsync(nodes: 3, shards: 1);
+        var backup = await Terminal.RunAsync(["backup", file, "--node", "n3"], cluster.Env);
+        Assert.True(backup.Exit == 0, backup.Err);
+        Assert.Equal(2, (await Terminal.RunAsync(["backup", file, "--node", "n4"], cluster.Env)).Exit);
+
+        await cluster.Nodes[2].StopAsync();
+        var refused = await Terminal.RunAsync(["backup", file, "--node", "n3", "--timeout", "1s"], cluster.Env);
+        Assert.Equal(5, refused.Exit);
+    }
+
     private static FlotillaClient ClientOf(RealCluster cluster) =>
         new(new FlotillaClientOptions
         {

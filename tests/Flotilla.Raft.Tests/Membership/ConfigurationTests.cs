@@ -35,6 +35,21 @@ public sealed class ConfigurationTests
     }
 
     [Fact]
+    public void Marks_are_stored_from_their_level_on_and_end_with_the_last_member_of_a_side()
+    {
+        var marked = Configuration.Genesis([A, B, C], FormatLevel.Checksums).Marking(static id => id != A);
+        var bytes = ConfigurationCodec.Encode(marked);
+        Assert.Equal(marked, ConfigurationCodec.Decode(bytes));
+        bytes[1]--;
+        Assert.Null(ConfigurationCodec.Decode(bytes));
+
+        Assert.True(marked.Removing(A).HasMarks);
+        Assert.False(marked.Removing(A).LeavingJoint().HasMarks);
+        Assert.True(marked.Removing(B).LeavingJoint().HasMarks);
+        Assert.False(marked.Recovering(B, LogIndex.Zero).HasMarks);
+    }
+
+    [Fact]
     public void Who_was_removed_is_remembered_until_it_is_added_again()
     {
         var all = Configuration.Genesis([A, B, C]).WithIncarnations(_ => new Incarnation(1));

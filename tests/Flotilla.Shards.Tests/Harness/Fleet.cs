@@ -50,6 +50,9 @@ internal sealed class Fleet
 
     public FleetNode[] Nodes { get; }
 
+    /// <summary>The test makes replicas differ on purpose.</summary>
+    public bool MayDiffer { get; init; }
+
     public long NowMicroseconds { get; private set; } = 1_000_000;
 
     public Instant Now => new(NowMicroseconds);
@@ -108,7 +111,7 @@ internal sealed class Fleet
         recovered = recovered with { SnapshotConfiguration = restored.Configuration };
         node.Replica = new Replica(
             Genesis, node.Id, node.Incarnation, _options, recovered, (ulong)(node.Generation * 31) + node.Incarnation.Value, Clock(node),
-            restored.State is null ? (_model ? new SortedStore() : new BTree()) : null,
+            restored.State is null ? (node.HasDefect ? new FaultyStore() : _model ? new SortedStore() : new BTree()) : null,
             restored.State, (ulong)node.Generation,
             node.Registers.Recovery());
         // Nothing here reports that a node's heartbeats stopped, so the leader of a quiet group must not die.
@@ -456,7 +459,7 @@ internal sealed class Fleet
 
     private void CompareStates(Replica replica)
     {
-        if (replica.IsMakingWay)
+        if (replica.IsMakingWay || MayDiffer)
         {
             return;
         }

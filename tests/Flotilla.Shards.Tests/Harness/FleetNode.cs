@@ -24,6 +24,21 @@ internal sealed class FleetNode(NodeId id, Incarnation incarnation)
         Log.Clear();
     }
 
+    /// <summary>Copies the disk. The action puts the copy back; the process must be dead then.</summary>
+    public Action Image()
+    {
+        var (hardState, log) = (_hardState, Log.ToArray());
+        return () =>
+        {
+            _hardState = hardState;
+            Log.Clear();
+            Log.AddRange(log);
+        };
+    }
+
+    /// <summary>From its next start on, it keeps its records in a <see cref="FaultyStore"/>.</summary>
+    public bool HasDefect { get; set; }
+
     public Replica? Replica { get; set; }
 
     public int Generation { get; set; }

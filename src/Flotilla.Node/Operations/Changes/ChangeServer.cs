@@ -433,8 +433,9 @@ internal sealed class ChangeServer(
 
         return replica.TransferLeadership(target, clock) || !replica.Raft.AcceptsProposals
             ? (new ChangeReply(ChangeCode.UnderWay), $"{cluster.Self} hands over")
-            : (new ChangeReply(ChangeCode.Refused), target.IsNone
-                ? "no other voter answers, so nobody else can lead it"
+            : (new ChangeReply(ChangeCode.Refused),
+                replica.Raft.ReplicasDiffer ? "its replicas differ, so only a voter with the leader's data can take over"
+                : target.IsNone ? "no other voter answers, so nobody else can lead it"
                 : $"node {target} does not answer, so it can't lead");
     }
 

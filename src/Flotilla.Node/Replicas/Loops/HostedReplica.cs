@@ -249,6 +249,7 @@ internal sealed partial class HostedReplica : ILocalReplica
             Rollback = raft.Rollback,
             IsChecked = raft.IsChecked,
             AwaitedWitnesses = raft.AwaitedWitnesses,
+            Divergence = raft.Divergence,
             Epoch = Replica.Epoch is { Phase: not EpochPhase.Closed } epoch ? epoch : null,
         };
     }

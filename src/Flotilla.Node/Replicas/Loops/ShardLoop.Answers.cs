@@ -38,6 +38,12 @@ internal sealed partial class ShardLoop
     /// <summary>The text for a refusal whose result names nodes.</summary>
     private static string? Words(HostedReplica hosted, in CommandResult result)
     {
+        if (result is { Code: ResultCode.ReplicaUnavailable, Value.IsEmpty: true })
+        {
+            return $"the replicas of shard {hosted.Genesis.Shard} differ, so it takes no writes. Nothing was written. "
+                + "flotilla status names them, and says what to do";
+        }
+
         if (result.Code is not (ResultCode.NoRoom or ResultCode.ReplicaUnavailable or ResultCode.Overloaded) || result.Value.IsEmpty)
         {
             return null;

@@ -1,0 +1,42 @@
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Node.Replicas;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Node.Operations;
+
+/// <summary>Tells operators of shards whose replicas differ (<c>Raft.Checksums.cs</c>), in <c>status</c> and once in the log.</summary>
+internal sealed class DivergedShards(ReplicaHost host, ILogger log) : PeriodicTask("the report of replicas that differ")
+{
+    private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
+
+    private StatusProblem[] _logged = [];
+
+    /// <summary>One problem for each such shard with a replica here. Nodes that know the same sides use the same words.</summary>
+    public IEnumerable<StatusProblem> Problems =>
+        from view in host.Replicas.Select(static replica => replica.View)
+        where view is { Divergence: not null, MembershipIsTaken: false, Standing: not Standing.Removed }
+        select new StatusProblem(
+            StatusProblem.Bad,
+            $"Shard {view.Shard} takes no writes, since its replicas differ: the data on {string.Join(" and ", view.Divergence!.One)} "
+                + $"are not those on {string.Join(" and ", view.Divergence.Other)}. Either side may be right, so reads may be wrong, and "
+                + "nothing was deleted. Export each side with flotilla backup FILE --node NAME, and choose. To keep a majority, remove "
+                + "the other nodes with flotilla remove-node. To keep a minority, stop the other nodes, and run "
+                + $"{ShellLine.Flotilla($"recover --shard {view.Shard}")}. Then add them again with empty data directories.");
+
+    /// <inheritdoc/>
+    protected override bool IsVital => false;
+
+    /// <inheritdoc/>
+    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    {
+        StatusProblem[] problems = [.. Problems];
+        foreach (var problem in problems.Except(_logged))
+        {
+            log.ReplicasDiffer(problem.Text);
+        }
+
+        _logged = problems;
+        return new(Period);
+    }
+}

@@ -1,0 +1,175 @@
+using Flotilla.Raft.Membership;
+using Flotilla.Raft.Progress;
+
+namespace Flotilla.Raft;
+
+/// <content>
+/// Finds replicas that differ. Raft rules that out only if disks keep what they acknowledged and applying is deterministic. After a
+/// rollback that nobody noticed, two logs can hold different entries under one index and term. A defect can make two replicas apply
+/// one entry differently.
+/// <list type="number">
+/// <item><b>Checksums are compared at equal indexes.</b> The leader's messages carry its <see cref="Checksum"/>. A follower that has not
+/// reached that index keeps the checksum until it has, so a follower that is always behind is compared too. Each checksum covers all
+/// earlier entries, so a comparison that is left out hides nothing.</item>
+/// <item><b>A committed entry is never replaced.</b> The leader of a term holds all entries that its followers have committed (Leader
+/// Completeness). If it has another entry at such an index, or none, the logs conflict. The follower keeps its log.</item>
+/// <item><b>The finding is durable.</b> The leader marks the sides in the configuration (<see cref="Member.IsMarked"/>). So later leaders
+/// know them at once, also if one side is down. The marks change no majority.</item>
+/// <item><b>No side overwrites the other</b>, since the minority may be right. No snapshot goes to the other side. The host takes no
+/// writes while <see cref="ReplicasDiffer"/>. Elections and changes of members continue, so that an operator can choose.</item>
+/// <item><b>The marks end</b> when the members of one side are removed, or when one leader finds all members equal after the entry with
+/// the marks. A restart does that if the damage was only in memory.</item>
+/// </list>
+/// <para>A follower that is so far behind that it needs a snapshot shares no index with the leader. It is not compared before the snapshot
+/// replaces its state.</para>
+/// </content>
+public sealed partial class Raft
+{
+    private Checksum _checksum;
+    private (Term Term, Checksum Awaited, Comparison Result) _compared; // With the leader of that term.
+
+    /// <summary>This replica knows that members of the group hold different data.</summary>
+    public bool ReplicasDiffer => Configuration.HasMarks || WithLeader.Differs || HasMemberThatDiffers;
+
+    /// <summary>The members that differ, as far as this replica knows; null unless <see cref="ReplicasDiffer"/>.</summary>
+    public Divergence? Divergence
+    {
+        get
+        {
+            if (!ReplicasDiffer)
+            {
+                return null;
+            }
+
+            // The marks of a leader also show what it could not commit. A follower without marks knows only itself and its leader.
+            var marked = Role == Role.Leader ? DueMarks : Configuration;
+            NodeId[][] sides = marked.HasMarks
+                ? [.. marked.Members.GroupBy(static member => member.IsMarked, static member => member.Id).Select(Enumerable.ToArray)]
+                : [.. new[] { _self, Leader }.Where(static node => !node.IsNone).Distinct().Order().Select(static node => new[] { node })];
+            return sides is [var one, var other] ? new Divergence(one, other) : null;
+        }
+    }
+
+    // Removed members stay followers for a while.
+    private bool HasMemberThatDiffers
+    {
+        get
+        {
+            foreach (var follower in _followers)
+            {
+                if (follower.Comparison.Differs && Configuration.Find(follower.Id) is not null)
+                {
+                    return true;
+                }
+            }
+
+            return false;
+        }
+    }
+
+    /// <summary>How this follower compares with the leader of its term.</summary>
+    private Comparison WithLeader => _compared.Term == Term ? _compared.Result : default;
+
+    /// <summary>This leader has found something that the configuration does not say yet, and may append it.</summary>
+    private bool MarksAreDue =>
+        ReplicasDiffer && Level >= FormatLevel.Checksums && MayChange() == ChangeOutcome.Accepted && !DueMarks.Equals(Configuration);
+
+    /// <summary>The configuration with the sides that this leader knows.</summary>
+    private Configuration DueMarks
+    {
+        get
+        {
+            var marked = Configuration.Marking(id => IsMarked(_self) ^ IsOnOtherSide(id));
+
+            // A member that was not compared may be the one that differs.
+            return marked.HasMarks || Configuration.Members.All(member => member.Id == _self || IsEqualNow(FollowerOf(member.Id)))
+                ? marked
+                : Configuration;
+        }
+    }
+
+    /// <summary>
+    /// The state machine has applied an entry, or was loaded from a snapshot. Call it for each entry, since any may be the one to compare.
+    /// </summary>
+    public void NoteChecksum(Checksum checksum)
+    {
+        _checksum = checksum;
+        CompareAwaited();
+    }
+
+    /// <summary>Invariant 1, at a follower.</summary>
+    private void CompareWithLeader(Checksum leaders)
+    {
+        _compared = _compared.Term == Term ? _compared : (Term, default, default);
+        if (!leaders.IsNone && (_compared.Awaited.IsNone || _compared.Awaited.Index <= _checksum.Index))
+        {
+            _compared.Awaited = leaders;
+            CompareAwaited();
+        }
+    }
+
+    private void CompareAwaited()
+    {
+        if (_compared.Awaited is { IsNone: false } awaited && awaited.Index == _checksum.Index
+            && _compared.Result.Agreement != Agreement.Conflicts)
+        {
+            _compared.Result = new Comparison(awaited.Index, awaited.Value == _checksum.Value ? Agreement.Equal : Agreement.Differs);
+        }
+    }
+
+    /// <summary>Invariant 2, at a follower: whether the leader's message names another term for an entry that is committed here.</summary>
+    private bool Conflicts(AppendEntries request)
+    {
+        var conflicts = Conflicts(request.PrevLogIndex, request.PrevLogTerm);
+        for (var i = 0; i < request.Entries.Count && request.Entries[i].Index <= CommitIndex; i++)
+        {
+            conflicts |= Conflicts(request.Entries[i].Index, request.Entries[i].Term);
+        }
+
+        if (conflicts)
+        {
+            _compared.Result = new Comparison(CommitIndex, Agreement.Conflicts);
+
+            // After a restart only the commit hint protects these entries.
+            _commitHintDue |= CommitIndex > _persistedCommit;
+        }
+
+        return conflicts;
+    }
+
+    private bool Conflicts(LogIndex index, Term term) =>
+        index <= CommitIndex && index >= Log.Base.Index && Log.TermAt(index) != term;
+
+    /// <summary>Keeps what a member's reply says about its data.</summary>
+    private void NoteComparison(Follower follower, Message reply)
+    {
+        var applied = reply.Checksum.Index;
+        var comparison = applied > Log.LastIndex ? new Comparison(applied, Agreement.Conflicts) : reply.Comparison;
+        if (comparison.Agreement != Agreement.Unknown
+            && (comparison.Differs || comparison.Index >= follower.Comparison.Index)
+            && follower.Comparison.Agreement != Agreement.Conflicts)
+        {
+            follower.Comparison = comparison;
+        }
+    }
+
+    /// <summary>Invariants 3 and 5.</summary>
+    private void MarkSides()
+    {
+        if (!HoldsMembers && MarksAreDue)
+        {
+            AppendConfiguration(DueMarks);
+        }
+    }
+
+    /// <summary>Whether a member's data differ from those here: by this leader's own comparison, or else by the marks.</summary>
+    private bool IsOnOtherSide(NodeId member) =>
+        FollowerOf(member) is var follower && (follower?.Comparison.Differs == true
+            || (Configuration.HasMarks && !IsEqualNow(follower) && IsMarked(member) != IsMarked(_self)));
+
+    // Replicas that apply their logs after a restart are equal up to the entry at which they part.
+    private bool IsEqualNow(Follower? follower) =>
+        follower?.Comparison is { Agreement: Agreement.Equal } comparison && comparison.Index >= ConfigurationIndex;
+
+    private bool IsMarked(NodeId member) => Configuration.Find(member) is { IsMarked: true };
+}

@@ -68,6 +68,7 @@ public sealed partial class NodeShell : IPeerEvents
         if (!remote.IsRouter)
         {
             _cluster.Learn(remote.Node, new NodeAddresses(remote.Http, remote.Rpc, null));
+            _cluster.LearnSingle(remote.Node, remote.OnlyShard is not null);
             _replicas.Meet(remote);
         }
 

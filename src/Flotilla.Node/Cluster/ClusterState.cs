@@ -41,6 +41,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
 
     private ImmutableSortedDictionary<NodeId, NodeAddresses> _nodes = ImmutableSortedDictionary<NodeId, NodeAddresses>.Empty;
     private ImmutableHashSet<NodeId> _reluctant = [];
+    private ImmutableHashSet<NodeId> _single = [];
     private ImmutableDictionary<NodeId, NodeLoad> _loads = ImmutableDictionary<NodeId, NodeLoad>.Empty;
     private ImmutableList<string> _routers = [];
     private ImmutableDictionary<NodeId, Incarnation> _directories = ImmutableDictionary<NodeId, Incarnation>.Empty;
@@ -157,6 +158,13 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     /// <summary>Stores whether another node would rather not lead.</summary>
     public void LearnReluctance(NodeId node, bool isReluctant) =>
         ImmutableInterlocked.Update(ref _reluctant, (seen, node) => isReluctant ? seen.Add(node) : seen.Remove(node), node);
+
+    /// <summary>Stores whether another node's process is for one shard only.</summary>
+    public void LearnSingle(NodeId node, bool isSingle) =>
+        ImmutableInterlocked.Update(ref _single, (seen, node) => isSingle ? seen.Add(node) : seen.Remove(node), node);
+
+    /// <summary>The node has said that it hosts one shard only. It may be down now.</summary>
+    public bool IsSingle(NodeId node) => Volatile.Read(ref _single).Contains(node);
 
     /// <summary>Stores a node's load. Other nodes hear of this node's load within a second.</summary>
     public void LearnLoad(NodeId node, NodeLoad load) =>

@@ -71,11 +71,15 @@ public static class ShardLife
     /// <param name="configuration">The shard's committed configuration.</param>
     /// <param name="replication">The intended number of replicas.</param>
     /// <param name="view">The leader's view of the other shards.</param>
-    public static bool HasReplicas(Configuration configuration, int replication, OwnershipView view)
+    /// <param name="isBound">Whether a node has said that it hosts one shard only. Such voters do not count. Null for none.</param>
+    public static bool HasReplicas(Configuration configuration, int replication, OwnershipView view, Func<NodeId, bool>? isBound = null)
     {
         ArgumentNullException.ThrowIfNull(configuration);
         ArgumentNullException.ThrowIfNull(view);
-        var most = view.Shards.Where(static d => d.Slots.Count > 0).Select(static d => d.Voters.Length).DefaultIfEmpty(replication).Max();
+        var most = view.Shards.Where(static d => d.Slots.Count > 0)
+            .Select(d => d.Voters.Count(voter => isBound?.Invoke(new NodeId(voter.Node)) != true))
+            .DefaultIfEmpty(replication)
+            .Max();
         return !configuration.IsJoint && configuration.Voters.Count >= Math.Min(replication, most);
     }
 

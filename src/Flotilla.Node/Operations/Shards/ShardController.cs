@@ -100,7 +100,8 @@ internal sealed class ShardController(
     {
         var key = new ShardKey(hosted.Genesis.Shard, hosted.Genesis.Group.Value);
         var (configuration, isCommitted) = hosted.Configuration;
-        var hasReplicas = isCommitted && (isSingle ? HasPeer(key.Shard) : ShardLife.HasReplicas(configuration, replication, view));
+        var hasReplicas = isCommitted && hosted.News.State == ShardState.Joining
+            && (isSingle ? HasPeer(key.Shard) : ShardLife.HasReplicas(configuration, replication, view, cluster.IsSingle));
         var isSecond = hosted.News.State != ShardState.Retired && _seconds.ShouldGo(hosted, view, NodeClock.Now);
         var isOverruled = IsOverruled(key);
         if (hosted.News.State == ShardState.Retired

@@ -177,8 +177,8 @@ internal sealed partial class HttpApplication(
         }
         else if (verdict == BrowserVerdict.Refuse)
         {
-            audit?.Refuse(
-                exchange.Security.Identity, exchange.ClientAddress, $"{exchange.Method} {Routes.All[(int)exchange.Route].Template}", reason);
+            var what = $"{exchange.Method} {Routes.All[(int)exchange.Route].Template}";
+            audit?.Refuse(exchange.Security.Identity, exchange.ClientAddress, what, reason);
             answered = exchange.Fail(Problems.CrossSite, reason);
         }
 

@@ -130,6 +130,8 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
             var opening = await watches!.OpenAsync(request, ended.Token);
             if (opening.Stream is null)
             {
+                // A client that leaves cancels the opening, which is no failure of the cluster.
+                exchange.Gone.ThrowIfCancellationRequested();
                 await Refuse(exchange, opening);
                 return;
             }

@@ -1,6 +1,7 @@
 using System.Net.Sockets;
 using System.Text;
 using System.Text.RegularExpressions;
+using Flotilla.Node;
 
 namespace Flotilla.Server.Tests.Http;
 
@@ -68,6 +69,21 @@ public sealed partial class ClientFaultTests : IDisposable
         await AssertNoErrorAsync(door);
     }
 
+    [Fact]
+    public async Task A_watch_that_its_client_leaves_before_it_has_begun()
+    {
+        var watches = new SlowWatches();
+        await using var door = await HttpFixture.StartAsync(loggers: _loggers, watches: watches);
+        using (var client = await door.ConnectAsync())
+        {
+            var head = Head("GET /watch", "Accept: */*");
+            await client.Client.SendAsync(Encoding.ASCII.GetBytes(head), TestContext.Current.CancellationToken);
+            await watches.Asked.Task;
+        }
+
+        await AssertNoErrorAsync(door);
+    }
+
     private static string Head(string request, string headers) => $"{request} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n\r\n";
 
     private async Task AssertNoErrorAsync(HttpFixture door)
@@ -79,5 +95,18 @@ public sealed partial class ClientFaultTests : IDisposable
         await door.Door.StopAsync(TimeSpan.FromMinutes(1)); // The server may log when a connection ends.
         Assert.Equal("", _log.ToString());
         Assert.Empty(door.Gateway.Writes);
+    }
+
+    /// <summary>Opens no watch, and ends as the real ones do when they are cancelled.</summary>
+    private sealed class SlowWatches : IWatches
+    {
+        public TaskCompletionSource Asked { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        public async ValueTask<WatchOpening> OpenAsync(WatchRequest request, CancellationToken cancellation)
+        {
+            Asked.SetResult();
+            await Task.Delay(Timeout.Infinite, cancellation).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            return new WatchOpening(WatchOutcome.NoQuorum, null, null);
+        }
     }
 }

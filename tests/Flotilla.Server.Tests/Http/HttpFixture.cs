@@ -4,6 +4,7 @@ using System.Text;
 using System.Text.Json;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
+using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Node.Gateways;
 using Flotilla.Node.Operations.Meters;
@@ -39,11 +40,11 @@ internal sealed class HttpFixture : IAsyncDisposable
     public static async Task<HttpFixture> StartAsync(
         Func<HttpServerOptions, HttpServerOptions>? change = null, FakeGateway? gateway = null,
         Gate? gate = null, UserChanges? users = null,
-        IReports? reports = null, ILoggerFactory? loggers = null)
+        IReports? reports = null, ILoggerFactory? loggers = null, IWatches? watches = null)
     {
         gateway ??= new FakeGateway();
         var changes = new FakeChanges();
-        var served = new Served(gateway, gate)
+        var served = new Served(gateway, gate, watches)
         {
             Changes = changes,
             Users = users ?? new UserChanges(new FakeAccess()),

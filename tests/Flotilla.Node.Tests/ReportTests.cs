@@ -42,6 +42,19 @@ public sealed class ReportTests
                 .SelectMany(static process => process.Report.Incidents).Any(incident => incident.Kind == kind && incident.Node == node);
     }
 
+    [Fact]
+    public async Task A_node_tells_the_memory_of_its_process_and_the_size_of_its_directory()
+    {
+        await using var cluster = await TestCluster.StartAsync(2, shards: 1, replicas: 2);
+        var directory = new DirectoryInfo(cluster.OptionsOf(1).DataDir);
+        await Eventually.IsTrueAsync(
+            () => Ask(cluster[0].Reports).FirstOrDefault(static process => process.Name == TestCluster.Id(1))?.Report.Latest is { } told
+                && told.MemoryResident > 0 && Math.Abs(told.DiskUsed - Size()) < 64 << 10,
+            "it counts the preallocated log too");
+
+        long Size() => directory.EnumerateFiles("*", SearchOption.AllDirectories).Sum(static file => file.Exists ? file.Length : 0);
+    }
+
     [Theory]
     [InlineData(0)]
     [InlineData(100)]

@@ -75,6 +75,7 @@ internal sealed class StatusCommand : CliCommand
             "node", "http", "rpc", "alive", "leads", "replicas", "keys", "memory", "release")
         {
             Spare = ["release", "rpc"],
+            Caption = "memory: what data takes of its limit; the process takes more",
         };
         foreach (var node in overview.Nodes)
         {

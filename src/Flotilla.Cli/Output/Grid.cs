@@ -11,6 +11,9 @@ internal sealed class Grid(string title, params string[] columns)
     /// <summary>Columns to hide on a narrow terminal, the first ones first.</summary>
     public IReadOnlyList<string> Spare { get; init; } = [];
 
+    /// <summary>A line below the table on a terminal; null for none.</summary>
+    public string? Caption { get; init; }
+
     /// <summary>Adds a row.</summary>
     public void Add(params string[] cells) => _rows.Add(cells);
 
@@ -51,6 +54,7 @@ internal sealed class Grid(string title, params string[] columns)
         }
 
         var table = new Table { Title = new TableTitle(Markup.Escape(title)), Border = TableBorder.Rounded };
+        table.Caption = Caption is null ? null : new TableTitle(Markup.Escape(Caption));
         foreach (var (name, cells) in shown)
         {
             var isNumber = cells.TrueForAll(

@@ -32,9 +32,10 @@ internal sealed class NodeOperations : IAsyncDisposable
         var access = new ClusterAccess(cluster, changes);
         (ClusterChanges, Access) = (changes, access);
         _rollback = new RollbackWatch(options.NodeId, state.Rollback, replicas.Host, transport, cluster, changes, gossip, log);
+        var directory = new DirectorySize(options.DataDir);
         var meters = new NodeMeters(new MeterSources(
             () => views.Now, () => replicas.Host.Replicas, gateway.Meter, () => gateway.UnderWay, () => transport.QueuedBytes,
-            () => replicas.DiskBytes)
+            () => (directory.Bytes, replicas.FreeDiskBytes))
         {
             Incidents = replicas.Incidents,
         });
@@ -45,6 +46,7 @@ internal sealed class NodeOperations : IAsyncDisposable
         [
             _rollback,
             diverged,
+            directory,
             meters,
             access,
             new AccessHandover(cluster, Changes),

@@ -94,8 +94,8 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     /// <summary>Hands over the leadership of this node's shards.</summary>
     public Handover Handover { get; }
 
-    /// <summary>The bytes of the log and the snapshots, and the free bytes of the disk.</summary>
-    public (long Used, long Free) DiskBytes => (_wal.Length + _state.Snapshots.DiskBytes, _disk.FreeBytes);
+    /// <summary>The free bytes of the disk.</summary>
+    public long FreeDiskBytes => _disk.FreeBytes;
 
     /// <summary>What happened to the replicas here and the console should show. Whoever reports it takes it out.</summary>
     public ConcurrentQueue<Incident> Incidents { get; } = new();

@@ -39,6 +39,7 @@ internal static class ConsoleSections
         ("queuedBytes", static sample => sample.QueuedBytes),
         ("keys", static sample => sample.Keys),
         ("bytes", static sample => sample.Bytes),
+        ("memoryResident", static sample => sample.MemoryResident),
         ("memoryUsed", static sample => sample.MemoryUsed),
         ("memoryBudget", static sample => sample.MemoryBudget),
         ("diskUsed", static sample => sample.DiskUsed),
@@ -227,7 +228,7 @@ internal static class ConsoleSections
         Rate(reads, sample), Rate(writes, sample), Rate(sample.Errors, sample), Rate(sample.Excess, sample),
         sample.Reads.Percentile(0.5), sample.Reads.Percentile(0.99), sample.Writes.Percentile(0.5), sample.Writes.Percentile(0.99),
         sample.LongestSync, sample.UnderWay, sample.QueuedBytes, sample.Keys, sample.Bytes,
-        sample.MemoryUsed, sample.MemoryBudget, sample.DiskUsed, sample.DiskFree);
+        sample.MemoryResident, sample.MemoryUsed, sample.MemoryBudget, sample.DiskUsed, sample.DiskFree);
 
     private static double Rate(long count, NodeSample sample) => Math.Round(count / (double)sample.Seconds, 1);
 
@@ -249,6 +250,7 @@ internal static class ConsoleSections
             LongestSync = samples.Max(static sample => sample.LongestSync),
             UnderWay = samples.Sum(static sample => sample.UnderWay),
             QueuedBytes = samples.Sum(static sample => sample.QueuedBytes),
+            MemoryResident = samples.Sum(static sample => sample.MemoryResident),
             MemoryUsed = samples.Sum(static sample => sample.MemoryUsed),
             MemoryBudget = samples.Sum(static sample => sample.MemoryBudget),
             DiskUsed = samples.Sum(static sample => sample.DiskUsed),

@@ -16,7 +16,7 @@ namespace Flotilla.Node.Operations.Meters;
 /// <param name="Calls">The requests of its clients.</param>
 /// <param name="UnderWay">The number of requests without an answer.</param>
 /// <param name="QueuedBytes">Bytes that wait for other nodes.</param>
-/// <param name="Disk">The bytes of the log and the snapshots, and the free bytes.</param>
+/// <param name="Disk">The bytes of the data directory, and the free bytes.</param>
 internal sealed record MeterSources(
     Func<ClusterView> View, Func<IReadOnlyCollection<HostedReplica>> Replicas, CallMeter Calls, Func<int> UnderWay,
     Func<long> QueuedBytes, Func<(long Used, long Free)> Disk)
@@ -159,6 +159,7 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
             QueuedBytes = sources.QueuedBytes(),
             Keys = replicas.Sum(static replica => replica.Keys),
             Bytes = replicas.Sum(static replica => replica.Bytes),
+            MemoryResident = Environment.WorkingSet,
             MemoryUsed = view.Memory?.Used ?? 0,
             MemoryBudget = view.Memory?.Budget ?? 0,
             DiskUsed = sources.Disk().Used,

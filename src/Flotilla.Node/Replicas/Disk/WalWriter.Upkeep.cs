@@ -11,15 +11,11 @@ namespace Flotilla.Node.Replicas.Disk;
 internal sealed partial class WalWriter
 {
     private double _haste = 1;
-    private long _length;
     private long _lookAt;
     private volatile bool _isReadingAgain;
 
     /// <summary>How many times faster than usual snapshots should be written; see <see cref="LogUpkeep.Haste"/>. Any thread.</summary>
     public double Haste => Volatile.Read(ref _haste);
-
-    /// <summary>The log's length in bytes. Any thread.</summary>
-    public long Length => Volatile.Read(ref _length);
 
     /// <summary>Reports that a group can't free its entries yet. Any thread.</summary>
     public void Refuse(GroupId group)
@@ -32,7 +28,6 @@ internal sealed partial class WalWriter
     private void Relieve()
     {
         var (length, written, groups) = (_wal.LengthBytes, _wal.WrittenBytes, _wal.GroupCount);
-        Volatile.Write(ref _length, length);
         if (written < _lookAt)
         {
             return;

@@ -68,13 +68,16 @@ public sealed record NodeSample(long Time, int Seconds)
     /// <summary>The size of these records, in bytes.</summary>
     public long Bytes { get; init; }
 
+    /// <summary>Memory of the process that is in RAM, in bytes; 0 from a release before 1.8.0.</summary>
+    public long MemoryResident { get; init; }
+
     /// <summary>Memory used for data, in bytes.</summary>
     public long MemoryUsed { get; init; }
 
     /// <summary>Memory available for data, in bytes.</summary>
     public long MemoryBudget { get; init; }
 
-    /// <summary>Bytes of the log and the snapshots.</summary>
+    /// <summary>Bytes of all files in the data directory.</summary>
     public long DiskUsed { get; init; }
 
     /// <summary>Free bytes on the disk of the log.</summary>

@@ -220,6 +220,7 @@ export function makeCluster(nodeCount, shardCount, port) {
         queuedBytes: Math.round(wave(time, 9000 * of, seed)),
         keys: 140_000 * of,
         bytes: 21e6 * of,
+        memoryResident: wave(time, 420e6 * of, 1),
         memoryUsed: wave(time, 310e6 * of, 1),
         memoryBudget: 2e9 * of,
         diskUsed: 700e6 * of,

@@ -151,8 +151,12 @@ export interface Sample {
     /** Records and their bytes held by the node; in `total`: of the cluster, each counted once, null while a shard is silent. */
     keys: number | null;
     bytes: number | null;
+    /** Bytes of the process in RAM, as `ps` shows them; 0 from a node of a release before 1.8.0. */
+    memoryResident: number;
+    /** What its data takes of them, garbage left out, and may take. */
     memoryUsed: number;
     memoryBudget: number;
+    /** Bytes of all files in the data directory, and free bytes of its disk; in `total`: of the fullest disk. */
     diskUsed: number;
     diskFree: number;
 }

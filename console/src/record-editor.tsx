@@ -1,9 +1,10 @@
 // One record: its value in three forms, saved only over the version that was read.
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { propose } from "./actions";
 import { type Call, curl, flotilla, send } from "./calls";
+import { Expiry, readRecord, secondsUntil } from "./expiry";
 import { Choice, Command } from "./parts";
-import { useKnown, useObstacle } from "./store";
+import { nodeTime, useKnown, useObstacle } from "./store";
 import { bodyOf, type Form, type Item, isText, nameOf, parse, pathOf, show, valueOf } from "./values";
 
 interface Conflict {
@@ -25,6 +26,7 @@ export function RecordEditor(props: {
     const [edited, setEdited] = useState<string | null>(null);
     const [newKey, setNewKey] = useState("");
     const [ttl, setTtl] = useState("");
+    const [persists, setPersists] = useState(false);
     const [problem, setProblem] = useState<string | null>(null);
     const [note, setNote] = useState("");
     const [conflict, setConflict] = useState<Conflict | null>(null);
@@ -39,19 +41,30 @@ export function RecordEditor(props: {
     const name = base ? nameOf(base) : newKey;
     const target = base ?? { key: newKey };
     const bytes = text === null ? "" : parse(text, form);
-    const save = (over: string | null): Call => ({
+    // The list may be old, and a watch does not tell the expiry.
+    useEffect(() => {
+        if (base) {
+            readRecord(base, isBare).then(({ body }) =>
+                setBase(old => (body && body.version === old?.version ? body : old)),
+            );
+        }
+    }, [base?.version]);
+
+    /** The time to live for a save; 0 for none. Without a wish the expiry stays: null if it has passed. */
+    const lifeOf = (record: Item | null) => (persists ? 0 : ttl ? Number(ttl) : secondsUntil(record?.expiresAtMs));
+    const save = (over: string | null, life: number): Call => ({
         method: "PUT",
         path: pathOf(target),
-        body: bodyOf(bytes as Uint8Array, Number(ttl)),
+        body: bodyOf(bytes as Uint8Array, life),
         headers: {
             "Content-Type": "application/json",
             ...(isBare ? {} : over ? { "If-Match": `"${over}"` } : { "If-None-Match": "*" }),
         },
     });
     const showConflict = async () => {
-        const answer = await send<Item>({ method: "GET", path: pathOf(target) });
-        if (answer.ok || answer.status === 404) {
-            setConflict({ theirs: answer.ok ? answer.body : null });
+        const answer = await readRecord(target, isBare);
+        if (answer.ok) {
+            setConflict({ theirs: answer.body });
         } else {
             setProblem(`Not saved: somebody else was faster. What is there now can't be read: ${answer.problem}`);
         }
@@ -65,15 +78,36 @@ export function RecordEditor(props: {
             return;
         }
 
-        const answer = await send<{ version: string }>(save(over));
+        if (!persists && ttl && !(Number(ttl) > 0)) {
+            setProblem("Not saved: the time to live must be more than 0 seconds.");
+            return;
+        }
+
+        // A put replaces the expiry, so the one that is there now is read and sent again.
+        const there = (base || over) && !persists && !ttl ? await readRecord(target, isBare) : null;
+        const life = lifeOf(there?.body ?? base);
+        if (there?.ok === false || life === null) {
+            setProblem(
+                there?.ok === false
+                    ? `Not saved, since its expiry can't be read: ${there.problem}`
+                    : "Not saved: the record has expired. To write it anew, give it a time to live, or remove the expiry.",
+            );
+            return;
+        }
+
+        const expiresAtMs = life ? Math.round(nodeTime() + life * 1000) : undefined;
+        const answer = await send<{ version: string }>(save(over, life));
         if (answer.ok) {
             const value = JSON.parse(bodyOf(bytes, 0)) as Partial<Item>;
             const saved: Item = {
                 ...(base?.keyBase64 ? { keyBase64: base.keyBase64 } : { key: name }),
                 ...value,
                 version: answer.body.version,
+                expiresAtMs,
             };
             setBase(saved);
+            setTtl("");
+            setPersists(false);
             setEdited(null);
             setConflict(null);
             setNote(`Saved as version ${saved.version}.`);
@@ -107,6 +141,7 @@ export function RecordEditor(props: {
         props.onChange(name, theirs);
     };
     const isOutdated = base && props.latest && props.latest.version !== base.version;
+    const shownLife = base?.expiresAtMs === null ? null : lifeOf(base);
     const valid = typeof bytes !== "string" && (base ? !base.type : newKey);
     return (
         <section class="panel editor" aria-label={base ? `Record ${name}` : "New record"}>
@@ -157,18 +192,31 @@ export function RecordEditor(props: {
                     />
                 </label>
             )}
+            {base && (
+                <p>
+                    Expires: <Expiry at={base.expiresAtMs} />
+                    {base.expiresAtMs ? `, ${new Date(base.expiresAtMs).toLocaleString("en-GB")}` : ""}
+                </p>
+            )}
             <label class="inline">
                 Delete it by itself after
                 <input
                     type="number"
                     min="0"
                     value={ttl}
-                    placeholder="never"
+                    placeholder={base?.expiresAtMs && !persists ? "keep" : "never"}
+                    disabled={persists}
                     onInput={e => setTtl(e.currentTarget.value)}
                 />{" "}
                 seconds
             </label>
-            {base && <p class="quiet">Version {base.version}. Saving sets the time to live anew.</p>}
+            {(!!base?.expiresAtMs || persists) && (
+                <label class="inline">
+                    <input type="checkbox" checked={persists} onChange={e => setPersists(e.currentTarget.checked)} />
+                    Remove the expiry
+                </label>
+            )}
+            {base && <p class="quiet">Version {base.version}. Saving keeps the expiry, unless you change it.</p>}
             <div role="status">
                 {isOutdated && !conflict && (
                     <p class="warning">Somebody has changed this record since you opened it.</p>
@@ -200,13 +248,13 @@ export function RecordEditor(props: {
                     )}
                 </div>
             )}
-            {valid && (
+            {valid && shownLife !== null && (
                 <details>
                     <summary>The same in a terminal</summary>
                     {isText(bytes) && hasWord(target) && (
-                        <Command text={flotilla(`put${flags(base, ttl, isBare)}`, name, show(bytes, "text")!)} />
+                        <Command text={flotilla(`put${flags(base, shownLife, isBare)}`, name, show(bytes, "text")!)} />
                     )}
-                    <Command text={curl(save(base?.version ?? null))} />
+                    <Command text={curl(save(base?.version ?? null, shownLife))} />
                 </details>
             )}
         </section>
@@ -216,9 +264,9 @@ export function RecordEditor(props: {
 /** Whether a command line can name the record: no word of one holds a zero, or bytes that are no text. */
 const hasWord = (record: { key?: string }): boolean => record.key !== undefined && !record.key.includes("\0");
 
-function flags(base: Item | null, ttl: string, isBare: boolean): string {
+function flags(base: Item | null, life: number, isBare: boolean): string {
     const condition = isBare ? "" : base ? ` --if-version ${base.version}` : " --if-absent";
-    return condition + (Number(ttl) > 0 ? ` --ttl ${ttl}s` : "");
+    return condition + (life > 0 ? ` --ttl ${Math.ceil(life)}s` : "");
 }
 
 /** Says why a record that is no string can't be saved here. */
@@ -240,6 +288,11 @@ function Compare(props: { conflict: Conflict; form: Form; onKeep: () => void; on
                 {theirs ? "This is there now:" : "The record was deleted meanwhile."}
             </p>
             {theirs && <pre tabIndex={0}>{show(valueOf(theirs), props.form) ?? show(valueOf(theirs), "hex")}</pre>}
+            {!!theirs?.expiresAtMs && (
+                <p>
+                    Expires: <Expiry at={theirs.expiresAtMs} />
+                </p>
+            )}
             {theirs && <TypeNotice item={theirs} />}
             <div class="buttons">
                 <button type="button" disabled={!!theirs?.type} onClick={props.onKeep}>

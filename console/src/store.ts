@@ -24,6 +24,11 @@ const readers = new Map<keyof Known, Set<() => void>>();
 /** Each second of the last hour, oldest first. Changed in place: read it when `numbers` has changed. */
 export let history: Numbers[] = [];
 
+let clockAhead = Date.now() - performance.now();
+
+/** The time at the node, in milliseconds since 1970. Records expire by it, and the browser's clock may be wrong. */
+export const nodeTime = (): number => performance.now() + clockAhead;
+
 /** Draws the component anew whenever the section changes. */
 export function useKnown<K extends keyof Known>(section: K): Known[K] | undefined {
     const [, redraw] = useState(0);
@@ -48,6 +53,7 @@ export function learn<K extends keyof Known>(section: K, value: Known[K]): void 
         remember(value as Past);
     } else if (section === "numbers") {
         const now = value as Numbers;
+        clockAhead = now.time - performance.now();
         history.push(now);
         while (history[0] && history[0].time < now.time - hour) {
             history.shift();

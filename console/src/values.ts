@@ -7,6 +7,8 @@ export interface Item {
     /** Missing for a string. A hash of a Redis client has its fields as JSON in the value. */
     type?: string;
     version: string;
+    /** Milliseconds since 1970. Missing if it never expires; null if not known, since watches do not tell it. */
+    expiresAtMs?: number | null;
 }
 
 export type Form = "text" | "json" | "hex";
@@ -26,7 +28,7 @@ export const valueOf = (item: Item): Uint8Array =>
     item.value !== undefined ? encoder.encode(item.value) : fromBase64(item.valueBase64 ?? "");
 
 /** What names the record in the page: its key, or base64 of one that is no text. */
-export const nameOf = (item: Item): string => item.key ?? `base64:${item.keyBase64}`;
+export const nameOf = (item: { key?: string; keyBase64?: string }): string => item.key ?? `base64:${item.keyBase64}`;
 
 /** The record's address. Browsers fold segments of dots and change some characters: only plain keys go into paths. */
 export function pathOf(item: { key?: string; keyBase64?: string }): string {
@@ -36,6 +38,13 @@ export function pathOf(item: { key?: string; keyBase64?: string }): string {
 
     return `/kv?keyBase64=${encodeURIComponent(item.keyBase64 ?? toBase64(encoder.encode(item.key)))}`;
 }
+
+/** The key as the value of a query's parameter. */
+export const queryOf = (item: { key?: string; keyBase64?: string }): string =>
+    Array.from(
+        item.key !== undefined ? encoder.encode(item.key) : fromBase64(item.keyBase64 ?? ""),
+        byte => `%${byte.toString(16).padStart(2, "0")}`,
+    ).join("");
 
 export const isText = (data: Uint8Array): boolean => {
     try {

@@ -112,6 +112,31 @@ test("Who saves over a newer value sees both, and decides", async () => {
     assert.equal((await call("GET", "/kv/hello")).value, "mine");
 });
 
+test("A record's expiry is shown and stays on saving, also if the browser's clock is wrong", async () => {
+    const expiry = async () => (await call("GET", "/kv?keys=session")).items[0].expiresAtMs;
+    const other = await open("n1");
+    await other.clock.setSystemTime(Date.now() - 86_400_000);
+    await show("data", other);
+    await other.getByLabel("Follow changes live").check();
+    await other.getByText("Every change appears here").waitFor();
+    await call("PUT", "/kv/session", { value: "old", ttlSeconds: 36_000 });
+    const before = await expiry();
+    await other.getByRole("button", { name: "session" }).click();
+    await other.getByText("Expires: in 10 hours").waitFor();
+    await other.getByRole("textbox", { name: "Value", exact: true }).fill("new");
+    await other.getByRole("button", { name: "Save" }).click();
+    await other.getByText("Saved as version").waitFor();
+    assert.equal((await call("GET", "/kv/session")).value, "new");
+    assert.ok(Math.abs((await expiry()) - before) < 60_000);
+    await other.getByRole("button", { name: "Read again" }).click();
+    await row("session", other).getByText("in 10 hours").waitFor();
+    await other.getByLabel("Remove the expiry").check();
+    await other.getByRole("button", { name: "Save" }).click();
+    await other.getByText("Expires: never").waitFor();
+    assert.equal(await expiry(), undefined);
+    await other.context().close();
+});
+
 test("Changes are followed live", async () => {
     await show("data");
     await page.getByLabel("Follow changes live").check();

@@ -3,6 +3,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { explain, send } from "../calls";
 import { ask, url } from "../connection";
 import { follow } from "../events";
+import { Expiry } from "../expiry";
 import { plural } from "../format";
 import { Explain } from "../parts";
 import { RecordEditor } from "../record-editor";
@@ -68,7 +69,7 @@ export function DataView() {
                     await search(null);
                     setFollowing(true);
                 } else if (["put", "delete", "expire"].includes(name)) {
-                    setItems(old => apply(old, told, name === "put", more.current));
+                    setItems(old => apply(old, { ...told, expiresAtMs: null }, name === "put", more.current));
                 }
             },
             async onRefusal(answer) {
@@ -125,6 +126,7 @@ export function DataView() {
                             <tr>
                                 <th>Key</th>
                                 <th>Value</th>
+                                <th>Expires</th>
                             </tr>
                         </thead>
                         <tbody>
@@ -143,6 +145,9 @@ export function DataView() {
                                     </th>
                                     <td>
                                         {item.type && <span class="tag">{item.type}</span>} {preview(item)}
+                                    </td>
+                                    <td>
+                                        <Expiry at={item.expiresAtMs} />
                                     </td>
                                 </tr>
                             ))}

@@ -72,7 +72,15 @@ const charts: {
         format: count,
         of: [["errors", s => s.errors]],
     },
-    { title: "Memory", about: "Used by the processes.", format: bytes, of: [["memory", s => s.memoryUsed]] },
+    {
+        title: "Memory",
+        about: "What the processes have in RAM, and what their data takes of it.",
+        format: bytes,
+        of: [
+            ["RAM", s => s.memoryResident],
+            ["data", s => s.memoryUsed],
+        ],
+    },
 ];
 
 const ranges = [

@@ -111,12 +111,14 @@ function Tiles(props: { total: Sample }) {
                     ? "unknown while no replica of some shard answers"
                     : `${bytes(total.bytes)} of data, each record counted once`}
             </Tile>
-            <Tile name="Memory" value={bytes(total.memoryUsed)}>
-                <Meter label="Memory" used={total.memoryUsed} of={total.memoryBudget} /> of {bytes(total.memoryBudget)}
+            <Tile name="Memory" value={bytes(total.memoryResident || null)}>
+                in RAM, all nodes and routers
+                <br />
+                <Meter label="Memory for data" used={total.memoryUsed} of={total.memoryBudget} /> data takes{" "}
+                {bytes(total.memoryUsed)} of its limit of {bytes(total.memoryBudget)}
             </Tile>
             <Tile name="Disk" value={bytes(total.diskUsed)}>
-                <Meter label="Disk" used={total.diskUsed} of={total.diskUsed + total.diskFree} />{" "}
-                {bytes(total.diskFree)} free
+                in the data directories of all nodes; {bytes(total.diskFree)} free on the fullest disk
             </Tile>
         </section>
     );
@@ -159,7 +161,9 @@ function Nodes() {
                             <th class="number">Operations/s</th>
                             <th class="number">Write p99</th>
                             <th class="number">Log sync</th>
-                            <th>Memory</th>
+                            <th class="number">RAM</th>
+                            <th>Memory for data</th>
+                            <th class="number">Disk</th>
                             <th>Address</th>
                             <th>Release</th>
                         </tr>
@@ -179,15 +183,17 @@ function Nodes() {
                                     <td class="number">{compact(now && now.reads + now.writes)}</td>
                                     <td class="number">{latency(now?.writeP99)}</td>
                                     <td class="number">{latency(now?.sync)}</td>
+                                    <td class="number">{bytes(now?.memoryResident || null)}</td>
                                     <td>
                                         {now && (
                                             <Meter
-                                                label={`Memory of ${node.id}`}
+                                                label={`Memory for data of ${node.id}`}
                                                 used={now.memoryUsed}
                                                 of={now.memoryBudget}
                                             />
                                         )}
                                     </td>
+                                    <td class="number">{bytes(now?.diskUsed)}</td>
                                     <td>{node.http ?? "not known"}</td>
                                     <td>{node.release ?? "not known"}</td>
                                 </tr>

@@ -115,7 +115,9 @@ public sealed partial class Raft
         if (Log.TermAt(request.PrevLogIndex) is { } term)
         {
             conflictTerm = term;
-            conflictIndex = Log.FirstOfTermAt(request.PrevLogIndex);
+
+            // Committed entries need not come again. And the next probe then checks the last of them, before a snapshot could replace it.
+            conflictIndex = LogIndex.Max(Log.FirstOfTermAt(request.PrevLogIndex), CommitIndex.Next);
         }
 
         Send(

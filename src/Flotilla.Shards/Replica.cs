@@ -102,7 +102,9 @@ public sealed partial class Replica
         var raft = options.Raft with { FirstLevel = genesis.Level };
         Raft = new Raft.Raft(self, incarnation, genesis.Voters, raft, recovered, seed, clock.Now) { HoldsMembers = true };
         _registers.Restore(_machine, Raft, clock);
-        _machine.Level = Raft.ConfigurationAt(LastApplied).Level;
+
+        // A replica that joins has no configuration before the log's first one, but applies the entries before it as all others do.
+        _machine.Level = Math.Max(genesis.Level, Raft.ConfigurationAt(LastApplied).Level);
         Raft.NoteChecksum(_machine.Checksum);
     }
 
@@ -273,8 +275,8 @@ public sealed partial class Replica
 
         if (state.LastApplied > _machine.LastApplied)
         {
+            state.Level = Math.Max(_machine.Level, configuration.Level);
             _machine = state;
-            _machine.Level = configuration.Level;
             _machine.KeepEvents(_options.EventBytes);
             _logClock.Saw(state.LogTimeMs, clock.Now);
             _snapshots.Installed();

@@ -12,10 +12,38 @@ public sealed class DivergenceTests
     private static readonly ShardId Shard = new(1);
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(20);
 
+    [Fact]
+    public async Task A_shard_that_is_added_later_is_equal_at_the_replicas_that_join_it()
+    {
+        await using var cluster = await TestCluster.StartAsync(3, shards: 1);
+        var added = new ShardId(2);
+        Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.AddShardAsync(added, address: null)).Code);
+
+        // A group becomes quiet only after its replicas were compared and found equal.
+        await Eventually.IsTrueAsync(
+            () => cluster.Running.All(node => cluster[node].Gateway.View.Local
+                .Any(replica => replica.Shard == added && replica is { IsQuiet: true, Voters.Count: 3, Slots: > 0, Divergence: null })),
+            "it has three voters and slots, and rests");
+    }
+
+    [Fact]
+    public async Task If_the_witness_also_proves_the_rollback_the_majority_is_kept_by_accepting_it()
+    {
+        await using var cluster = await DivergeAsync(lost: 40, onTop: 1);
+        await Eventually.IsTrueAsync(() => cluster.Running.Any(node => Says(cluster, node, "replicas differ")), "it is found");
+        await cluster.StopAsync(1);
+        cluster.Change(1, static options => options with { AcceptRollback = true });
+        await cluster.StartNodeAsync(1);
+        await RemoveWitnessAsync(cluster);
+        await cluster[2].Gateway.PutSurelyAsync("next", "v");
+        Assert.Equal("of the majority", await cluster[1].Gateway.ReadSurelyAsync("k"));
+    }
+
     [Theory, InlineData(true), InlineData(false)]
     public async Task An_operator_is_told_exports_both_sides_and_keeps_either(bool keepsMajority)
     {
-        await using var cluster = await DivergeAsync();
+        // n2 gets past the term and index that n1 remembers of it, so n1 cannot prove the rollback.
+        await using var cluster = await DivergeAsync(lost: 1, onTop: 10);
         await Eventually.IsTrueAsync(
             () => cluster.Running.All(node => Says(cluster, node, "Shard 1 takes no writes, since its replicas differ"))
                 && Says(cluster, 1, "the data on n1 are not those on n2 and n3") && cluster.Log.Has(2610, "replicas differ"),
@@ -33,10 +61,7 @@ public sealed class DivergenceTests
 
         if (keepsMajority)
         {
-            await Eventually.IsTrueAsync(
-                async () => await cluster[1].Changes.RemoveNodeAsync(TestCluster.Id(0), ShardChoice.All, Patience)
-                    is { Code: ChangeCode.Done },
-                "n1 is removed");
+            await RemoveWitnessAsync(cluster);
         }
         else
         {
@@ -58,7 +83,11 @@ public sealed class DivergenceTests
         await Eventually.IsTrueAsync(() => !cluster.Running.Any(node => Says(cluster, node, "replicas differ")), "the problem is gone");
     }
 
-    private static async Task<TestCluster> DivergeAsync()
+    private static Task RemoveWitnessAsync(TestCluster cluster) => Eventually.IsTrueAsync(
+        async () => await cluster[1].Changes.RemoveNodeAsync(TestCluster.Id(0), ShardChoice.All, Patience) is { Code: ChangeCode.Done },
+        "n1 is removed");
+
+    private static async Task<TestCluster> DivergeAsync(int lost, int onTop)
     {
         var cluster = await TestCluster.StartAsync(3, shards: 1);
         await cluster[0].Gateway.PutSurelyAsync("k", "old");
@@ -69,7 +98,10 @@ public sealed class DivergenceTests
         await cluster.StopAsync(1);
         TestCluster.CopyDirectory(data, data + ".image");
         await cluster.StartNodeAsync(1);
-        await cluster[0].Gateway.PutSurelyAsync("k", "of the witness");
+        for (var i = 0; i < lost; i++)
+        {
+            await cluster[0].Gateway.PutSurelyAsync("k", "of the witness");
+        }
 
         // A disk knows that a write is committed when it stores the next one.
         await cluster[0].Gateway.PutSurelyAsync("other", "v");
@@ -80,8 +112,7 @@ public sealed class DivergenceTests
         await cluster.StartNodeAsync(1);
         await cluster.StartNodeAsync(2);
 
-        // n2 must get past the term and index that n1 remembers of it. Otherwise n1 only shows that n2 was rolled back.
-        for (var i = 0; i < 10; i++)
+        for (var i = 0; i < onTop; i++)
         {
             await cluster[1].Gateway.PutSurelyAsync("k", "of the majority");
             var leader = await cluster.LeaderAsync(Shard);

@@ -199,6 +199,41 @@ public sealed class DivergenceTests
     }
 
     [Fact]
+    [Trait("Hazard", "17")]
+    public void A_witness_is_compared_before_it_gets_a_snapshot_if_the_leader_still_has_one_of_its_indexes()
+    {
+        var fleet = Checked(new Fleet(3, new ReplicaOptions { Raft = new RaftOptions { LogTailBytes = 0 } }) { MayDiffer = true });
+        var (witness, rolledBack, behind) = (fleet.Nodes[0], fleet.Nodes[1], fleet.Nodes[2]);
+        fleet.Run(2000);
+        Fleet.Kill(behind);
+        var before = rolledBack.Image();
+        Assert.All(Enumerable.Range(0, 10), _ => Assert.Equal(ResultCode.Ok, Put(fleet, "a")));
+        fleet.Run(2000);
+        Fleet.Kill(rolledBack);
+        _ = fleet.Execute(witness, Command.Put(B("uncommitted"), B("v")));
+        fleet.Run(10);
+        Fleet.Kill(witness);
+        before();
+        fleet.Start(rolledBack);
+        fleet.Start(behind);
+        AwaitLeader(fleet);
+        for (var i = 0; i < 20; i++)
+        {
+            Assert.Equal(ResultCode.Ok, Put(fleet, "b"));
+            if (i == 3)
+            {
+                fleet.Leader.Replica!.AskForSnapshot();
+                fleet.Run(500);
+            }
+        }
+
+        fleet.Start(witness);
+        fleet.Run(5000);
+        Assert.Equal("a first", KeysOf(fleet, witness));
+        Assert.Equal("n1 | n2 n3", Sides(fleet.Leader));
+    }
+
+    [Fact]
     public void Different_entries_under_one_index_and_term_are_found_in_an_idle_shard()
     {
         var fleet = Checked(new Fleet(3, isQuiet: true) { MayDiffer = true });

@@ -85,7 +85,7 @@ internal sealed class HttpMetrics : IDisposable
             return counters[status] ??= _meter.CreateCounter<long>(
                 "flotilla_http_requests_total",
                 null,
-                "Requests answered, by route and status; code 0 got no answer because the client was gone or its body was no HTTP.",
+                "Requests answered, by route and status; code 0 got no answer because the client was gone.",
                 [new("code", status), new("route", Routes.All[(int)route].Template)]);
         }
     }

@@ -16,7 +16,10 @@ namespace Flotilla.Server.Redis;
 /// </content>
 internal sealed partial class RedisClient
 {
-    /// <summary>So many bytes that were sent at once arrive at once. Of a longer pipeline, a part may still be on its way.</summary>
+    /// <summary>
+    /// So many bytes that were sent at once arrive at once. Of a longer pipeline, a part may still be on its way, even if exactly one
+    /// command has arrived: a packet or the library's buffer can end where a command ends.
+    /// </summary>
     private const int PacketBytes = 1024;
 
     private const int NodePatienceMs = 20_000;
@@ -126,7 +129,7 @@ internal sealed partial class RedisClient
         }
 
         _server.Metrics.CountError(Ends, word, _replying.Entry, _replying.Runs);
-        Transaction.NoteError(_replying.Entry, word);
+        Transaction.NoteError(_replying.Entry, word, error);
         return error;
     }
 

@@ -1,3 +1,5 @@
+using System.Collections;
+using System.Globalization;
 using Flotilla.Node;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
@@ -13,6 +15,7 @@ namespace Flotilla.Server.Redis;
 /// </summary>
 /// <remarks>
 /// One Redis never fails to watch or read a key, so libraries do not look at these replies. Therefore such an error makes <c>EXEC</c> fail.
+/// And <c>EXEC</c> ends the watch, so it must then give no error after which a library sends the transaction again by itself.
 /// </remarks>
 internal sealed class Transaction
 {
@@ -20,6 +23,7 @@ internal sealed class Transaction
     private readonly List<(ReadOnlyMemory<byte> Key, Version Version)> _watched = [];
     private bool _isSpoilt; // A command was refused, so EXEC answers an error.
     private bool _isUnguarded; // It is not known whether a watched record has changed, so EXEC answers as if one had.
+    private BitArray? _movedSlots; // The same for these slots only. The client was sent elsewhere, but a slot can come back.
     private int _bytes;
     private int _watchedBytes;
 
@@ -80,14 +84,19 @@ internal sealed class Transaction
         }
 
         End();
-        return "EXECABORT Transaction discarded because of: " + refusal[(refusal.IndexOf(' ', StringComparison.Ordinal) + 1)..];
+        return Aborted(refusal);
     }
 
-    /// <summary>A command has got an error with this code.</summary>
-    public void NoteError(RedisCommand? entry, string word)
+    /// <summary>A command has got this error, which begins with this code.</summary>
+    public void NoteError(RedisCommand? entry, string word, string error)
     {
         var mayPass = RedisErrors.MayPass(word);
-        if (!IsOpen && (entry?.Name is "watch" || (_watched.Count > 0 && (mayPass || word is "NOPERM" or "NOAUTH"))))
+        var breaksWatch = (!IsOpen && entry?.Name is "watch") || (_watched.Count > 0 && (mayPass || word is "NOPERM" or "NOAUTH"));
+        if (breaksWatch && !IsOpen && word is "MOVED")
+        {
+            (_movedSlots ??= new BitArray(Slot.Count))[int.Parse(error.Split(' ')[1], CultureInfo.InvariantCulture)] = true;
+        }
+        else if (breaksWatch)
         {
             // Programs try again if a watched record has changed, which would never end if the error stays.
             _isUnguarded |= mayPass;
@@ -106,7 +115,7 @@ internal sealed class Transaction
     /// <summary>Forgets everything.</summary>
     public void End()
     {
-        (IsOpen, _isSpoilt, _isUnguarded, _bytes, _watchedBytes) = (false, false, false, 0, 0);
+        (IsOpen, _isSpoilt, _isUnguarded, _movedSlots, _bytes, _watchedBytes) = (false, false, false, null, 0, 0);
         _commands.Clear();
         _watched.Clear();
     }
@@ -190,15 +199,17 @@ internal sealed class Transaction
         }
 
         var (commands, watched) = (transaction._commands.ToArray(), transaction._watched.ToArray());
-        var (isSpoilt, isUnguarded) = (transaction._isSpoilt, transaction._isUnguarded);
+        var (isSpoilt, isUnguarded, moved) = (transaction._isSpoilt, transaction._isUnguarded, transaction._movedSlots);
         transaction.End();
         if (isSpoilt)
         {
-            client.Reply.WriteError("EXECABORT Transaction discarded because of previous errors.");
+            // After the usual text, ioredis follows the MOVED or TRYAGAIN of the queued commands, and sends them again without WATCH.
+            client.Reply.WriteError(isUnguarded ? "EXECABORT Transaction discarded because of: a command has failed since WATCH"
+                : "EXECABORT Transaction discarded because of previous errors.");
             return;
         }
 
-        if (isUnguarded)
+        if (isUnguarded || (moved is not null && SlotsOf(commands, watched).Any(slot => moved[slot.Value])))
         {
             client.Reply.WriteNullArray();
             return;
@@ -215,7 +226,7 @@ internal sealed class Transaction
                 data = [["EXISTS"u8.ToArray(), watched[0].Key]]; // Something must run to find out whether the records have changed.
             }
 
-            if (!AreTogether(commands, watched))
+            if (SlotsOf(commands, watched).Count() > 1)
             {
                 client.Reply.WriteError(RedisErrors.CrossSlot);
                 return;
@@ -230,7 +241,9 @@ internal sealed class Transaction
                 }
                 else
                 {
-                    client.Reply.WriteError(RedisErrors.OfScript(in answer));
+                    var error = RedisErrors.OfScript(in answer);
+                    client.Reply.WriteError(
+                        watched.Length > 0 && RedisErrors.RepeatsPipeline(RedisErrors.WordOf(error)) ? Aborted(error) : error);
                 }
 
                 return;
@@ -259,13 +272,15 @@ internal sealed class Transaction
         transaction.IsRunning = false;
     }
 
-    private static bool AreTogether(
+    private static string Aborted(string error) =>
+        "EXECABORT Transaction discarded because of: " + error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..];
+
+    private static IEnumerable<Slot> SlotsOf(
         (RedisCommand Entry, RespCommand Command)[] commands, (ReadOnlyMemory<byte> Key, Version Version)[] watched) =>
         commands
             .Where(static one => one.Entry.Data is not null)
             .SelectMany(static one => one.Entry.Data!.KeysOf(DataRequests.ArgumentsOf(one.Command)))
             .Concat(watched.Select(static one => one.Key))
             .Select(static key => Slot.Of(key.Span))
-            .Distinct()
-            .Count() <= 1;
+            .Distinct();
 }

@@ -49,6 +49,14 @@ public sealed class ClusterPortTests
             ("ASKING", "+OK"), ($"GET {key}", "$v"), ($"GET {key}", moved), ("READONLY", "+OK"), ($"GET {key}", "$v"),
             ($"INCR {key}", moved), ("READWRITE", "+OK"), ("MULTI", "+OK"), ($"SET {key} lost", moved),
             ("EXEC", "-EXECABORT Transaction discarded because of previous errors."),
+
+            // A WATCH that was sent elsewhere stops only a transaction of its slot. With ASKING it is as if the slot had come back.
+            ($"WATCH {key}", moved), ("MULTI", "+OK"), ($"SET k{masters.IndexOf(0)} v", "+QUEUED"), ("EXEC", "*[+OK]"),
+            ($"WATCH {key}", moved), ("ASKING", "+OK"), ("MULTI", "+OK"), ($"SET {key} lost", "+QUEUED"), ("EXEC", "_"),
+
+            // The slot leaves after WATCH. The usual text would make ioredis repeat the transaction at the other node, unguarded.
+            ("ASKING", "+OK"), ($"WATCH {key}", "+OK"), ("MULTI", "+OK"), ($"SET {key} lost", moved),
+            ("EXEC", "-EXECABORT Transaction discarded because of: a command has failed since WATCH"),
         })
         {
             Assert.Equal(reply, await clients[0].AskAsync(command.Split(' ')));

@@ -30,6 +30,19 @@ public sealed class FailureTests : RedisTest
         Assert.Equal("+OK +QUEUED *[+PONG]", await AskAsync(client, "MULTI", "PING", "EXEC"));
     }
 
+    [Theory]
+    [InlineData(ResultCode.NoQuorum, "-EXECABORT", "-CLUSTERDOWN")]
+    [InlineData(ResultCode.SlotMoving, "-EXECABORT", "-TRYAGAIN")]
+    [InlineData(ResultCode.ReplicaUnavailable, "-EXECABORT", "-NOREPLICAS")]
+    [InlineData(ResultCode.Indeterminate, "-UNCERTAIN", "-UNCERTAIN")]
+    public async Task No_error_makes_a_library_repeat_a_transaction_without_its_WATCH(ResultCode code, string watched, string unwatched)
+    {
+        var client = await StartAsync();
+        Store.OnExecute = (_, _) => new(FakeGateway.Answered(code));
+        Assert.Equal($"+OK +OK +QUEUED {watched}", await AskAsync(client, "WATCH a", "MULTI", "SET a 1", "EXEC"));
+        Assert.Equal($"+OK +QUEUED {unwatched}", await AskAsync(client, "MULTI", "SET a 1", "EXEC"));
+    }
+
     [Fact]
     public async Task A_WATCH_of_too_many_keys_makes_EXEC_fail_until_UNWATCH()
     {
@@ -118,7 +131,7 @@ public sealed class FailureTests : RedisTest
     public async Task A_node_that_loads_serves_what_Redis_serves_then()
     {
         var (client, subscriber) = (await StartAsync(isLoading: true), await OpenAsync());
-        Assert.Equal("*[$subscribe $news :1]", await AskAsync(subscriber, "SUBSCRIBE news"));
+        Assert.Equal("*[$subscribe $news :1] -LOADING", await AskAsync(subscriber, "SUBSCRIBE news", "PING"));
         Assert.Equal("-LOADING -LOADING -LOADING -LOADING", await AskAsync(client, "PING", "GET a", "DBSIZE", "WAIT 0 0"));
         Assert.Equal("+OK +OK $a +OK", await AskAsync(client, "AUTH default x", "SELECT 0", "ECHO a", "CLIENT SETNAME me"));
         Assert.Contains("loading:1", await client.AskAsync("INFO", "all"), StringComparison.Ordinal);

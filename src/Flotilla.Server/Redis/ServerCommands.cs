@@ -58,8 +58,6 @@ internal static class ServerCommands
         var error = !RespInteger.TryParse(command[1].Span, out var wanted) ? RedisErrors.NotInteger
             : !RespInteger.TryParse(command[2].Span, out timeoutMs) ? "ERR timeout is not an integer or out of range"
             : timeoutMs < 0 ? "ERR timeout is negative"
-            : client.Served.Gateway.View.Shards.FirstOrDefault(shard => shard.IsOpen && wanted > PromisedBy(shard)) is { } open
-                ? $"ERR mode {open.Mode} can confirm {PromisedBy(open)} replicas, and no more: switch to raft, sync or chain"
             : null;
         if (error is not null)
         {
@@ -67,6 +65,9 @@ internal static class ServerCommands
             return;
         }
 
+        // The modes quorum and async never confirm more than they promise, so waiting for more would be in vain.
+        var mayWait = !client.Transaction.IsRunning
+            && !client.Served.Gateway.View.Shards.Any(shard => shard.IsOpen && wanted > PromisedBy(shard));
         var (began, replicas) = (Stopwatch.GetTimestamp(), 0);
         client.IsBlocked = true;
         while (client.Served.Probes is { } probes)
@@ -86,7 +87,7 @@ internal static class ServerCommands
 
         static int PromisedBy(ShardView shard) => shard.Mode == "async" ? 0 : shard.Voters.Count / 2;
 
-        int LeftMs() => client.Transaction.IsRunning ? 0 : timeoutMs == 0 ? int.MaxValue
+        int LeftMs() => !mayWait ? 0 : timeoutMs == 0 ? int.MaxValue
             : (int)Math.Clamp(timeoutMs - (long)Stopwatch.GetElapsedTime(began).TotalMilliseconds, 0, int.MaxValue);
     }
 

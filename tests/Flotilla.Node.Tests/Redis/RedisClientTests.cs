@@ -175,7 +175,8 @@ public sealed class RedisClientTests
         Assert.Equal("$1", await client.AskAsync("GET a".Split(' ')));
         Assert.Equal("+OK", await client.AskAsync("MSET {t}a 1 {t}b 2".Split(' ')));
         Assert.Equal("*[$1 $2]", await client.AskAsync("MGET {t}a {t}b".Split(' ')));
-        foreach (var command in new[] { "INCR a", "SET a 2 NX", "APPEND a 1", "HSET h f v", "WAIT 1 0", "DEL a" })
+        Assert.Equal(":0", await client.AskAsync("WAIT 1 0".Split(' ')));
+        foreach (var command in new[] { "INCR a", "SET a 2 NX", "APPEND a 1", "HSET h f v", "DEL a" })
         {
             Assert.Matches($"^-ERR .*mode.* {name}", await client.AskAsync(command.Split(' ')));
         }

@@ -4,6 +4,7 @@ using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Raft;
 using Flotilla.Shards;
+using Flotilla.Storage.Identity;
 
 namespace Flotilla.Cli.Commands;
 
@@ -192,8 +193,8 @@ internal sealed class NodeCommand : CliCommand
         });
     }
 
-    private static bool HasData(NodeOptions options) =>
-        Directory.Exists(options.DataDir) && Directory.EnumerateFileSystemEntries(options.DataDir).Any();
+    // Other entries say nothing: a new volume has lost+found, and a start that failed leaves its lock.
+    private static bool HasData(NodeOptions options) => File.Exists(Path.Combine(options.DataDir, IdentityFile.Name));
 
     private static NodeOptions ReadPlain(Invocation invocation, string name)
     {

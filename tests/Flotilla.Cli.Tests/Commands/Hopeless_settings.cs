@@ -15,6 +15,7 @@ public sealed class Hopeless_settings : IDisposable
     [Fact]
     public async Task Rights_without_certificates_begin_no_cluster_and_are_a_warning_where_there_may_be_tokens()
     {
+        Directory.CreateDirectory(Path.Combine(_data, "lost+found"));
         var refused = await Terminal.RunAsync([.. Node, "--auth", "on"]);
         Assert.Equal((ExitCode.Usage, null), (refused.Exit, refused.Node));
         Assert.Contains("--auth on needs certificates", refused.Err, StringComparison.Ordinal);

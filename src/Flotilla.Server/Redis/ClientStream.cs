@@ -49,6 +49,9 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay me
     /// <summary>Says how much more memory the client's replies have reserved. Any thread calls it.</summary>
     public Func<long> ReservedBytes { get; set; } = static () => 0;
 
+    /// <summary>The client has asked not to be disconnected when others need memory.</summary>
+    public bool IsSpared { get; set; }
+
     private long WaitingBytes => Commands.Waiting + KeptBytes;
 
     // A buffer doubles when it grows.
@@ -155,7 +158,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay me
 
         try
         {
-            using var unread = memory.AwaitClient(() => cost + _heldBytes + ReservedBytes(), Abort);
+            using var unread = memory.AwaitClient(() => cost + _heldBytes + ReservedBytes(), Abort, IsSpared);
             while (MayReceiveAhead(cost)
                 && await Task.WhenAny(sending, _aside ??= ReadAsideAsync()) != sending && _aside.IsCompletedSuccessfully)
             {

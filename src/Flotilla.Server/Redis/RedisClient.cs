@@ -22,6 +22,7 @@ internal sealed partial class RedisClient : IDisposable
     private readonly RespWriter _nowhere;
     private readonly Pipeline _pipeline;
     private Caller? _caller;
+    private bool _isNoTouch;
     private string? _failure; // Ends the connection, behind the replies to what came before.
     private Intake.Place _place; // While commands are under way.
 
@@ -68,8 +69,12 @@ internal sealed partial class RedisClient : IDisposable
     /// <summary>Counts its commands.</summary>
     public CommandMeter Meter { get; }
 
-    /// <summary>What <c>CLIENT NO-EVICT</c> and <c>NO-TOUCH</c> have set. Both always hold, because nothing is evicted.</summary>
-    public (bool NoEvict, bool NoTouch) Switches { get; set; }
+    /// <summary>What <c>CLIENT NO-EVICT</c> and <c>NO-TOUCH</c> have set. The second always holds, because no key is evicted.</summary>
+    public (bool NoEvict, bool NoTouch) Switches
+    {
+        get => (_stream.IsSpared, _isNoTouch);
+        set => (_stream.IsSpared, _isNoTouch) = value;
+    }
 
     /// <summary>The name of its user when it last sent a command. Any thread may read it.</summary>
     public string User => _caller?.Identity?.Name ?? "default";

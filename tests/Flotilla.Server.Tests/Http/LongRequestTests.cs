@@ -88,6 +88,21 @@ public sealed class LongRequestTests
         Assert.Equal(["first", "second"], closed);
     }
 
+    [Fact]
+    public void Clients_that_are_spared_keep_up_to_half_of_the_memory()
+    {
+        var memory = new UnderWay(100, _access.Clock);
+        List<string> closed = [];
+        Assert.True(memory.TryTake(100));
+        using var first = memory.AwaitClient(() => 40, () => closed.Add("first"), isSpared: true);
+        using var second = memory.AwaitClient(() => 40, () => closed.Add("second"), isSpared: true);
+        using var usual = memory.AwaitClient(() => 20, () => closed.Add("usual"));
+        _access.Clock.Now += TimeSpan.FromSeconds(2);
+        Assert.False(memory.TryTake(61));
+        Assert.True(memory.TryTake(60));
+        Assert.Equal(["second", "usual"], closed);
+    }
+
     private static async Task<HttpServer> StartAsync(Served served)
     {
         var door = HttpServer.Build(new HttpServerOptions { Listen = new HostPort("127.0.0.1", 0) }, served);

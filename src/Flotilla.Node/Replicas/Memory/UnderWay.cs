@@ -57,11 +57,12 @@ public sealed class UnderWay(long maxBytes, TimeProvider? clock = null)
     /// <summary>An answer waits for its client, until the result is disposed.</summary>
     /// <param name="bytes">Says how much the client has reserved. Any thread calls it.</param>
     /// <param name="disconnect">Makes the client return that soon. Any thread calls it, but not after the result is disposed.</param>
-    public IDisposable AwaitClient(Func<long> bytes, Action disconnect)
+    /// <param name="isSpared">It is not disconnected for others, as long as such clients leave them half of the memory.</param>
+    public IDisposable AwaitClient(Func<long> bytes, Action disconnect, bool isSpared = false)
     {
         lock (_gate)
         {
-            var unread = new Unread(this, _clock.GetTimestamp(), bytes, disconnect);
+            var unread = new Unread(this, _clock.GetTimestamp(), bytes, disconnect) { IsSpared = isSpared };
             unread.Node = _unread.AddLast(unread);
             return unread;
         }
@@ -88,6 +89,7 @@ public sealed class UnderWay(long maxBytes, TimeProvider? clock = null)
         lock (_gate)
         {
             List<Unread> chosen = [];
+            var spare = maxBytes / 2;
             for (var next = _unread.First; bytes > 0 && next is not null; next = next.Next)
             {
                 if (_clock.GetElapsedTime(next.Value.Since) < stalled)
@@ -95,7 +97,12 @@ public sealed class UnderWay(long maxBytes, TimeProvider? clock = null)
                     break;
                 }
 
-                if (next.Value.Bytes() is > 0 and var held)
+                var held = next.Value.Bytes();
+                if (next.Value.IsSpared && held <= spare)
+                {
+                    spare -= held;
+                }
+                else if (held > 0)
                 {
                     chosen.Add(next.Value);
                     bytes -= held;
@@ -120,6 +127,8 @@ public sealed class UnderWay(long maxBytes, TimeProvider? clock = null)
     private sealed class Unread(UnderWay memory, long since, Func<long> bytes, Action disconnect) : IDisposable
     {
         public LinkedListNode<Unread>? Node { get; set; }
+
+        public bool IsSpared { get; init; }
 
         public long Since => since;
 

@@ -28,11 +28,20 @@ public interface IBroadcast
 /// <summary>Gets the messages of <see cref="IBroadcast"/>. Several threads may call it at once; it must not block.</summary>
 public interface ISubscribers
 {
+    /// <summary>The release of a message that is not held.</summary>
+    static Task<string?> Released { get; } = Task.FromResult<string?>(null);
+
     /// <summary>A message was published. Those of one node come one after the other, in the order in which it published them.</summary>
     /// <param name="message">It takes its place in the queue of each subscriber now.</param>
-    /// <param name="release">No subscriber may see it before this completes.</param>
+    /// <param name="release">
+    /// No subscriber may see it before this completes. A result other than null says why the message is missed, as a clause: then its
+    /// subscribers get neither it nor a later one.
+    /// </param>
     /// <returns>How many times subscribers got it.</returns>
-    int Take(ChannelMessage message, Task release);
+    int Take(ChannelMessage message, Task<string?> release);
+
+    /// <summary>Releases have said that messages are missed. Their subscribers get no further one, wherever it is queued.</summary>
+    void CloseMissed();
 
     /// <summary>Answers a question of <see cref="IBroadcast.AskAsync"/> from another node.</summary>
     ReadOnlyMemory<byte> Answer(ReadOnlyMemory<byte> question);

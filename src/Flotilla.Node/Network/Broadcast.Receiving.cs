@@ -18,6 +18,12 @@ internal sealed partial class Broadcast
     /// <summary>More than all names of channels at a node can have, and than any command.</summary>
     private const int MaxAnswerBytes = 64 << 20;
 
+    /// <summary>
+    /// After so many checks in which nothing has come from a node, subscribers wait no longer for its releases. Its stream may stay open
+    /// much longer. A node that is heard may itself be waiting for a third one.
+    /// </summary>
+    internal const int ChecksOfSilentPublisher = 30;
+
     private const int AtOnce = 1000;
     private const double RestMs = 1000;
 
@@ -26,6 +32,7 @@ internal sealed partial class Broadcast
     private readonly ConcurrentQueue<Arrival> _waiting = new();
     private long _waitingBytes;
     private volatile bool _isLastMiss; // No message is in the queue behind a report of missing ones, which was not passed on yet.
+    private volatile bool _hasMissed; // A release has said so since the last CloseMissed.
 
     // Only the task uses these.
     private readonly Dictionary<IPublicationStream, Incoming> _incoming = [];
@@ -98,17 +105,31 @@ internal sealed partial class Broadcast
             Pass(next, subscribers);
         }
 
+        var isDue = now.MsSince(_checkedAt) >= OpenQuestions.CheckMs;
+        var holds = false;
+        foreach (var (stream, incoming) in _incoming)
+        {
+            if (isDue && incoming.CountSilence(stream.LastHeard) >= ChecksOfSilentPublisher)
+            {
+                incoming.GiveUp($"node {stream.Remote.Node} fell silent while messages were under way");
+                _hasMissed = true;
+            }
+
+            holds |= incoming.Holds;
+        }
+
+        CloseMissed();
         double pauseMs;
         lock (_sending)
         {
-            if (now.MsSince(_checkedAt) >= OpenQuestions.CheckMs)
+            if (isDue)
             {
                 _checkedAt = now;
                 _questions.Check(_done);
             }
 
             // It stays awake for a while, so that not each question has to wake it.
-            _rests = now.MsSince(_askedAt) > RestMs && !_questions.Any;
+            _rests = now.MsSince(_askedAt) > RestMs && !_questions.Any && !holds;
             pauseMs = count == AtOnce ? 0 : _rests ? RestMs : OpenQuestions.CheckMs - now.MsSince(_checkedAt);
         }
 
@@ -138,9 +159,20 @@ internal sealed partial class Broadcast
         }
     }
 
-    /// <summary>Subscribers of a node that was cut off should not see a new message while earlier ones are probably missing.</summary>
-    private void ReportIfCutOff()
+    /// <summary>It looks at all subscribers, so one call serves many missed messages.</summary>
+    private void CloseMissed()
     {
+        if (_hasMissed)
+        {
+            _hasMissed = false;
+            _subscribers?.CloseMissed();
+        }
+    }
+
+    /// <summary>Subscribers should not see a new message while earlier ones are missing, or probably so after a cut.</summary>
+    private void ReportBeforeMessage()
+    {
+        CloseMissed();
         string? missing;
         lock (_receiving)
         {
@@ -162,7 +194,7 @@ internal sealed partial class Broadcast
         }
         else if (arrival.Publication is not { } publication)
         {
-            Forget(from, subscribers);
+            Forget(from);
             lock (_sending)
             {
                 _questions.Part(from, _done);
@@ -200,8 +232,12 @@ internal sealed partial class Broadcast
         }
         else if (publication.Kind == PublicationKind.Message)
         {
-            ReportIfCutOff();
-            _ = subscribers.Take(message, Task.CompletedTask);
+            ReportBeforeMessage();
+            _ = subscribers.Take(message, ISubscribers.Released);
+        }
+        else if (publication.Kind == PublicationKind.Skipped)
+        {
+            _hasMissed = subscribers.Take(message, Task.FromResult<string?>(TooLateFor(from))) > 0 || _hasMissed;
         }
         else
         {
@@ -237,32 +273,27 @@ internal sealed partial class Broadcast
 
                 break;
             case PublicationKind.Release when incoming.Held.Remove(number, out var batch):
-                ReportIfCutOff();
-                batch.Release.SetResult();
+                ReportBeforeMessage();
+                batch.Release.TrySetResult(null);
                 break;
             case PublicationKind.Late when incoming.Held.Remove(number, out var batch):
-                subscribers?.Miss($"this node answered node {from.Remote.Node} too late");
-                batch.Release.SetResult();
+                batch.Release.TrySetResult(TooLateFor(from));
+                _hasMissed = true;
                 break;
         }
     }
 
     /// <summary>No release can come any more, so nobody knows whether the held messages were in time.</summary>
-    private void Forget(IPublicationStream stream, ISubscribers? subscribers)
+    private void Forget(IPublicationStream stream)
     {
-        if (!_incoming.Remove(stream, out var incoming))
+        if (_incoming.Remove(stream, out var incoming))
         {
-            return;
+            incoming.GiveUp($"the connection to node {stream.Remote.Node} ended while messages were under way");
+            _hasMissed = true;
         }
-
-        var batches = incoming.Held.Values.Append(incoming.Open).OfType<HeldBatch>().ToList();
-        if (batches.Exists(static batch => batch.HasSubscribers))
-        {
-            subscribers?.Miss($"the connection to node {stream.Remote.Node} ended while messages were under way");
-        }
-
-        batches.ForEach(static batch => batch.Release.SetResult());
     }
+
+    private static string TooLateFor(IPublicationStream stream) => $"this node answered node {stream.Remote.Node} too late";
 
     private Incoming IncomingOf(IPublicationStream stream) =>
         _incoming.TryGetValue(stream, out var known) ? known : _incoming[stream] = new Incoming();
@@ -276,7 +307,7 @@ internal sealed partial class Broadcast
     {
         public List<int> Counts { get; } = [];
 
-        public TaskCompletionSource Release { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        public TaskCompletionSource<string?> Release { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
         public bool HasSubscribers => Counts.Exists(static count => count > 0);
     }
@@ -284,6 +315,9 @@ internal sealed partial class Broadcast
     /// <summary>What one stream has begun and not finished.</summary>
     private sealed class Incoming
     {
+        private Instant _heard;
+        private int _silentChecks;
+
         /// <summary>The messages whose question has not come yet.</summary>
         public HeldBatch? Open { get; set; }
 
@@ -291,6 +325,27 @@ internal sealed partial class Broadcast
         public Dictionary<ulong, HeldBatch> Held { get; } = [];
 
         public ArrayBufferWriter<byte>? Parts { get; set; }
+
+        /// <summary>Subscribers may be waiting for a release.</summary>
+        public bool Holds => Held.Count > 0 || Open is { Release.Task.IsCompleted: false };
+
+        /// <summary>One check: returns for how many in a row messages were held and nothing arrived.</summary>
+        public int CountSilence(Instant heard)
+        {
+            (_silentChecks, _heard) = (Holds && heard == _heard ? _silentChecks + 1 : 0, heard);
+            return _silentChecks;
+        }
+
+        /// <summary>The subscribers of the held messages miss them, even if a release still comes.</summary>
+        public void GiveUp(string reason)
+        {
+            foreach (var batch in Held.Values.Append(Open))
+            {
+                batch?.Release.TrySetResult(reason);
+            }
+
+            Held.Clear();
+        }
 
         /// <summary>Returns the counts of the open messages. Without subscribers the answer is empty, and gets no release.</summary>
         public ReadOnlyMemory<byte> Hold(ulong number)

@@ -16,9 +16,9 @@ namespace Flotilla.Node.Network;
 /// after that answer is behind them there.</para>
 /// <para>2. <b>The publisher and all subscribers wait until each node has answered or was given up.</b> Only then the messages are
 /// released.</para>
-/// <para>3. <b>A node that was given up gets no release.</b> It is told so, or its stream ends, and it disconnects its subscribers while
-/// the messages are still held. So none of them sees a message too late, whatever the clocks and the network do.</para>
-/// <para>4. <b>A node that is not asked gets no message</b>, only its number, and so reports it as missing.</para>
+/// <para>3. <b>A node that was given up gets no release.</b> When it is told so, or the stream ends or stays silent, it disconnects the
+/// subscribers of the held messages. So none of them sees a message too late, whatever the clocks and the network do.</para>
+/// <para>4. <b>A node that is not asked gets no message</b>, only its channel, and disconnects the subscribers of that.</para>
 /// <para>Releases before 1.8.0 answer no questions. They get the messages at once, and their subscribers are not counted.</para>
 /// </remarks>
 internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
@@ -187,11 +187,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
             _questions.End(done);
         }
 
-        foreach (var stream in _incoming.Keys.ToArray())
-        {
-            Forget(stream, _subscribers);
-        }
-
+        Array.ForEach(_incoming.Keys.ToArray(), Forget);
         done.ForEach(Finish);
     }
 
@@ -209,7 +205,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
     {
         var counts = new int[messages.Count];
         question = null;
-        ReportIfCutOff();
+        ReportBeforeMessage();
 
         // The lock gives the subscribers here the same order as other nodes.
         lock (_sending)
@@ -224,15 +220,11 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
             foreach (var stream in Receivers)
             {
                 var kind = isInOrder && Answers(stream) ? PublicationKind.Held : PublicationKind.Message;
-                if (kind == PublicationKind.Held && _questions.IsBehind(stream))
-                {
-                    stream.Enqueue(new Publication(_published, PublicationKind.Count));
-                    continue;
-                }
-
+                kind = kind == PublicationKind.Held && _questions.IsBehind(stream) ? PublicationKind.Skipped : kind;
                 for (var i = 0; i < messages.Count; i++)
                 {
-                    stream.Enqueue(new Publication(first + (ulong)i, kind, messages[i].Channel, messages[i].Payload));
+                    var payload = kind == PublicationKind.Skipped ? default : messages[i].Payload;
+                    stream.Enqueue(new Publication(first + (ulong)i, kind, messages[i].Channel, payload));
                 }
 
                 if (kind == PublicationKind.Held)
@@ -243,7 +235,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
 
             for (var i = 0; i < counts.Length; i++)
             {
-                counts[i] = _subscribers?.Take(messages[i], question?.Release?.Task ?? Task.CompletedTask) ?? 0;
+                counts[i] = _subscribers?.Take(messages[i], question?.Release?.Task ?? ISubscribers.Released) ?? 0;
             }
         }
 
@@ -268,9 +260,9 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
     {
         if (question.Release is { } release)
         {
-            ReportIfCutOff();
+            ReportBeforeMessage();
             question.Answers.ForEach(answer => answer.From.Enqueue(new Publication(question.Number, PublicationKind.Release)));
-            release.SetResult();
+            release.SetResult(null);
         }
 
         Kick(); // First, so that a crash after the client's answer seldom takes the release with it.

@@ -1,3 +1,4 @@
+using Flotilla.Raft;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Network;
@@ -7,6 +8,9 @@ internal interface IPublicationStream
 {
     /// <summary>The process at the other end.</summary>
     Hello Remote { get; }
+
+    /// <summary>When something last arrived from it.</summary>
+    Instant LastHeard { get; }
 
     /// <summary>Adds a publication to the queue. A full queue drops messages, and sends their number.</summary>
     void Enqueue(in Publication publication);

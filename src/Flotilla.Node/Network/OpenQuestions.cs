@@ -152,7 +152,8 @@ internal sealed class Question(ulong number, bool holdsMessages) : Completion<bo
     public ulong Number => number;
 
     /// <summary>Lets the subscribers here see its messages; null if it has none.</summary>
-    public TaskCompletionSource? Release { get; } = holdsMessages ? new(TaskCreationOptions.RunContinuationsAsynchronously) : null;
+    public TaskCompletionSource<string?>? Release { get; } =
+        holdsMessages ? new(TaskCreationOptions.RunContinuationsAsynchronously) : null;
 
     /// <summary>The answers that came in time, without the empty ones.</summary>
     public List<(IPublicationStream From, ReadOnlyMemory<byte> Bytes)> Answers { get; } = [];

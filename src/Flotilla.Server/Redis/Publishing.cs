@@ -86,7 +86,7 @@ internal sealed class Publishing(RedisClient client)
         }
 
         int[] counts = !Any ? []
-            : client.Served.Broadcast is not { } all ? [.. _messages.Select(message => subscribers.Take(message, Task.CompletedTask))]
+            : client.Served.Broadcast is not { } all ? [.. _messages.Select(message => subscribers.Take(message, ISubscribers.Released))]
             : client.Ends.IsCluster ? all.Publish(_messages)
             : await all.PublishInOrderAsync(_messages);
         foreach (var count in counts)

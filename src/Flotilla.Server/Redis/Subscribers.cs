@@ -46,10 +46,10 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     }
 
     /// <summary>
-    /// Every connection of StackExchange.Redis subscribes to this channel, behind a prefix if it has one. Its messages only say that a
+    /// Every connection of StackExchange.Redis subscribes to such a channel, behind a prefix if it has one. Its messages only say that a
     /// master has changed, so missing one is no reason to close a connection that also carries commands.
     /// </summary>
-    private static ReadOnlySpan<byte> Hints => "__Booksleeve_MasterChanged"u8;
+    public static bool IsForHints(ReadOnlyMemory<byte> name) => name.Span.EndsWith("__Booksleeve_MasterChanged"u8);
 
     /// <summary>Any bytes as a text that can be a key: each byte is one character.</summary>
     public static string NameOf(ReadOnlyMemory<byte> bytes) => Encoding.Latin1.GetString(bytes.Span);
@@ -127,7 +127,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         Interlocked.Add(ref _waitingBytes, -Delivery.OwnBytes - (message.CountReaders(-1) == 0 ? message.Bytes : 0));
 
     /// <inheritdoc/>
-    public int Take(ChannelMessage message, Task release)
+    public int Take(ChannelMessage message, Task<string?> release)
     {
         var count = 0;
         SharedMessage? shared = null;
@@ -182,7 +182,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         lock (_gate)
         {
             all = [.. _channels.Values.Concat(_patterns.Values)
-                .Where(static audience => !audience.Name.Span.EndsWith(Hints)).SelectMany(static audience => audience.Clients)
+                .Where(static audience => !IsForHints(audience.Name)).SelectMany(static audience => audience.Clients)
                 .Concat(_clients.Where(static client => client.Oldest is not null))
                 .Where(client => Stopwatch.GetElapsedTime(client.Since) >= age)];
         }
@@ -198,13 +198,32 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         }
     }
 
-    /// <summary>Closes the clients that are furthest behind, until the messages of the others fit.</summary>
+    /// <inheritdoc/>
+    public void CloseMissed()
+    {
+        var reasons = AllClients().Select(static client => client.CloseIfMissed()).OfType<string>();
+        foreach (var (reason, count) in reasons.CountBy(static reason => reason))
+        {
+            SubscribersAreClosed(log, count, reason);
+        }
+    }
+
+    /// <summary>
+    /// Closes the clients that are furthest behind, until the messages of the others fit. Those that asked for it are spared, as long as
+    /// they leave half of the memory to the others.
+    /// </summary>
     private void MakeRoom()
     {
-        var count = 0;
+        var (count, spare) = (0, maxWaitingBytes / 2);
         var behind = AllClients().Select(static client => (Client: client, client.Oldest)).Where(static one => one.Oldest is not null);
         foreach (var (client, _) in behind.OrderBy(static one => one.Oldest).TakeWhile(_ => WaitingBytes > maxWaitingBytes))
         {
+            if (client.IsSpared && client.WaitingBytes is var bytes && bytes <= spare)
+            {
+                spare -= bytes;
+                continue;
+            }
+
             client.Close();
             count++;
         }
@@ -269,21 +288,24 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
 }
 
 /// <summary>A message that waits for subscribers, who share its bytes. Thread-safe.</summary>
-internal sealed class SharedMessage(ChannelMessage content, Task release, long number)
+internal sealed class SharedMessage(ChannelMessage content, Task<string?> release, long number)
 {
+    /// <summary>The approximate bytes that it takes beside its content.</summary>
+    public const long OwnBytes = 160;
+
     private int _readers;
 
     /// <summary>What was published.</summary>
     public ChannelMessage Content => content;
 
-    /// <summary>Completes when subscribers may see it.</summary>
-    public Task Release => release;
+    /// <summary>Completes with null when subscribers may see it, or with the reason why they miss it.</summary>
+    public Task<string?> Release => release;
 
     /// <summary>Later messages have higher numbers.</summary>
     public long Number => number;
 
     /// <summary>The approximate bytes that it takes.</summary>
-    public long Bytes => content.Channel.Length + content.Payload.Length + 160;
+    public long Bytes => content.Channel.Length + content.Payload.Length + OwnBytes;
 
     /// <summary>Changes for how many clients it waits, and returns their number.</summary>
     public int CountReaders(int more) => Interlocked.Add(ref _readers, more);
@@ -296,6 +318,12 @@ internal readonly record struct Delivery(ReadOnlyMemory<byte>? Pattern, SharedMe
 {
     /// <summary>The approximate bytes of its place in a queue.</summary>
     public const long OwnBytes = 64;
+
+    /// <summary>Why its client must be closed; null if the message is not missed so far, or is only a hint.</summary>
+    public string? Missed =>
+        Message.Release is { IsCompleted: true, Result: { } reason } && !Subscribers.IsForHints(Pattern ?? Message.Content.Channel)
+            ? reason
+            : null;
 
     /// <summary>What it counts for the limit of its client.</summary>
     public long Cost => Message.Content.Channel.Length + Message.Content.Payload.Length + OwnBytes;

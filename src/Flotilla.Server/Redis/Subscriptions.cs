@@ -61,6 +61,21 @@ internal sealed class Subscriptions(RedisClient client)
         }
     }
 
+    /// <summary>The memory of the messages that wait, as if no other client shared them. Any thread.</summary>
+    public long WaitingBytes
+    {
+        get
+        {
+            lock (_gate)
+            {
+                return _waitingBytes + (_waiting.Count * SharedMessage.OwnBytes);
+            }
+        }
+    }
+
+    /// <summary>The client has asked not to be disconnected for others. Any thread.</summary>
+    public bool IsSpared => client.Switches.NoEvict;
+
     /// <summary>Completes when <see cref="SendAsync"/> has something to do.</summary>
     public Task Arrival
     {
@@ -99,7 +114,7 @@ internal sealed class Subscriptions(RedisClient client)
     }
 
     /// <summary>Sends the messages that wait now, each once it is released. Later ones wait, so that commands get their turn.</summary>
-    /// <exception cref="IOException">The connection is broken, or the client's rights have ended.</exception>
+    /// <exception cref="IOException">The connection is broken, the client has missed a message, or its rights have ended.</exception>
     public async ValueTask SendAsync()
     {
         int left;
@@ -116,14 +131,23 @@ internal sealed class Subscriptions(RedisClient client)
 
         for (; left > 0; left--)
         {
-            if (First().Message.Release is { IsCompleted: false } release)
+            var release = First().Message.Release;
+            if (!release.IsCompleted)
             {
                 await client.FlushAsync();
-                await release;
             }
 
-            CheckRights();
-            await WriteAsync(First());
+            if (await release is null)
+            {
+                CheckRights();
+                await WriteAsync(First());
+            }
+            else if (First().Missed is not null)
+            {
+                client.Server.Subscribers.CloseMissed(); // All at once, for one line in the log.
+                throw new IOException("This subscriber has missed messages.");
+            }
+
             Drop(1);
         }
 
@@ -152,6 +176,24 @@ internal sealed class Subscriptions(RedisClient client)
 
         client.Abort();
         Drop(int.MaxValue);
+    }
+
+    /// <summary>Closes the connection if a message that waits is missed. Returns why, but only once. Any thread.</summary>
+    public string? CloseIfMissed()
+    {
+        string? reason;
+        lock (_gate)
+        {
+            reason = _isClosed ? null : _waiting.Select(static one => one.Missed).FirstOrDefault(static missed => missed is not null);
+            _isClosed |= reason is not null;
+        }
+
+        if (reason is not null)
+        {
+            Close();
+        }
+
+        return reason;
     }
 
     /// <summary>Ends all subscriptions, and drops the messages that wait.</summary>

@@ -176,7 +176,7 @@ public static class PeerCodec
 
         foreach (var publication in proto.Publications)
         {
-            Check.That(publication.Kind <= (uint)PublicationKind.Late, "a publication is of an unknown kind");
+            Check.That(publication.Kind <= (uint)PublicationKind.Skipped, "a publication is of an unknown kind");
             var length = (long)publication.Channel.Length + publication.Message.Length;
             Check.That(length <= PeerFrame.MaxPublicationBytes, "a publication is too long");
             into.Publications.Add(new Publication(

@@ -32,6 +32,9 @@ public enum PublicationKind : byte
 
     /// <summary>The sender has stopped waiting for the answer to this question. Later messages may have overtaken its messages.</summary>
     Late = 9,
+
+    /// <summary>The channel of a message that would have been held, for a node that is not waited for. It comes too late.</summary>
+    Skipped = 10,
 }
 
 /// <summary>A message that a client has published at the sender, or what two nodes say about such messages.</summary>
@@ -49,8 +52,8 @@ public readonly record struct Publication(
     public int Cost => Channel.Length + Message.Length + 32;
 
     /// <summary>It is for subscribers.</summary>
-    public bool IsMessage => Kind is PublicationKind.Message or PublicationKind.Held;
+    public bool IsMessage => Kind is PublicationKind.Message or PublicationKind.Held or PublicationKind.Skipped;
 
     /// <summary>It belongs to a question. Somebody waits for it, so no queue drops it.</summary>
-    public bool IsControl => Kind >= PublicationKind.Question;
+    public bool IsControl => Kind is >= PublicationKind.Question and <= PublicationKind.Late;
 }

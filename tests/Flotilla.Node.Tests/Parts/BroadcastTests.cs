@@ -65,10 +65,79 @@ public sealed class BroadcastTests
         Assert.Equal((true, ""), (world[3].IsClosed, world[3].Seen));
         Assert.False(world[1].IsClosed || world[2].IsClosed);
 
-        world[3].Misses.Clear(); // The client subscribes again.
+        world[3].Subscribe("news");
         var later = world[1].PublishAsync("c");
         world.Settle();
         Assert.Equal(3, Assert.Single(await later));
+    }
+
+    [Fact]
+    public async Task A_node_that_pauses_keeps_the_subscribers_of_other_channels_and_counts_again_while_publishing_goes_on()
+    {
+        var world = new BroadcastWorld(2);
+        world[2].Subscribe("sport");
+        world[2].IsFrozen = true;
+        _ = world[1].PublishAsync("a");
+        world.Pass(OpenQuestions.ChecksOfSilent);
+        Assert.Equal("1 1", string.Join(' ', await world[1].PublishAsync("b", "c")));
+
+        world[2].IsFrozen = false;
+        world[1].LinkTo(world[2]).Carry();
+        world.Run(world[2]);
+        _ = world[1].PublishAsync("d"); // Before the late answer arrives.
+        world.Settle();
+        var later = world[1].Broadcast.PublishInOrderAsync([new ChannelMessage("sport"u8.ToArray(), "e"u8.ToArray())]).AsTask();
+        world.Settle();
+        Assert.Equal(1, Assert.Single(await later));
+        Assert.Equal((false, "e"), (world[2].IsClosed, world[2].Seen));
+    }
+
+    [Fact]
+    public void A_subscriber_is_closed_for_a_message_that_was_published_while_its_node_was_not_waited_for()
+    {
+        var world = new BroadcastWorld(2);
+        world[2].IsFrozen = true;
+        _ = world[1].Broadcast.AskAsync(new byte[1]).AsTask();
+        world.Pass(OpenQuestions.ChecksOfSilent);
+        _ = world[1].PublishAsync("a");
+        world[2].IsFrozen = false;
+        world.Settle();
+        Assert.Equal((true, ""), (world[2].IsClosed, world[2].Seen));
+        Assert.Empty(world[2].Misses); // That would concern all subscribers.
+    }
+
+    [Fact]
+    public void Subscribers_wait_for_a_frozen_publisher_only_for_a_while_and_never_see_what_it_releases_afterwards()
+    {
+        var world = new BroadcastWorld(3);
+        world[3].Subscribe("sport");
+        _ = world[1].PublishAsync("a");
+        world[1].Links.ForEach(static link => link.Carry());
+        world[1].IsFrozen = true;
+        world.Pass(Broadcast.ChecksOfSilentPublisher - 1);
+        Assert.False(world[2].IsClosed);
+        Assert.InRange(world[2].Broadcast.Deliver(world.Now), 0, OpenQuestions.CheckMs);
+        world.Pass(2);
+        Assert.True(world[2].IsClosed);
+
+        world[1].IsFrozen = false;
+        world.Settle();
+        Assert.Equal(("a", "", false), (world[1].Seen, world[2].Seen, world[3].IsClosed));
+        Assert.Empty(world[2].Misses);
+    }
+
+    [Fact]
+    public void Subscribers_go_on_waiting_for_a_publisher_that_is_heard()
+    {
+        var world = new BroadcastWorld(2);
+        _ = world[1].PublishAsync("a");
+        var link = world[1].LinkTo(world[2]);
+        link.Carry();
+        link.IsSlow = true;
+        world.Pass(2 * Broadcast.ChecksOfSilentPublisher);
+        link.IsSlow = false;
+        world.Settle();
+        Assert.Equal((false, "a"), (world[2].IsClosed, world[2].Seen));
     }
 
     [Theory]

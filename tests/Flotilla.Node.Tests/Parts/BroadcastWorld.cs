@@ -11,8 +11,6 @@ internal sealed class BroadcastWorld
 {
     public static readonly Release EarlierRelease = new("1.7.0", FormatLevel.First, FormatLevel.RedisCommands);
 
-    private Instant _now = NodeClock.Now;
-
     public BroadcastWorld(int count, Release? ofLast = null)
     {
         Nodes = [.. Enumerable.Range(1, count).Select(i => new Member(i, i == count && ofLast is not null ? ofLast : Release.Own))];
@@ -25,6 +23,8 @@ internal sealed class BroadcastWorld
     }
 
     public Member[] Nodes { get; }
+
+    public Instant Now { get; private set; } = NodeClock.Now;
 
     public Member this[int number] => Nodes[number - 1];
 
@@ -48,7 +48,7 @@ internal sealed class BroadcastWorld
         other.Broadcast.Part(there.Back);
     }
 
-    public void Run(Member node) => node.Broadcast.Deliver(_now);
+    public void Run(Member node) => node.Broadcast.Deliver(Now);
 
     /// <summary>The nodes that are not frozen exchange all that they have to say.</summary>
     public void Settle()
@@ -66,15 +66,16 @@ internal sealed class BroadcastWorld
     {
         for (var i = 0; i < checks; i++)
         {
-            _now = _now.PlusMs(OpenQuestions.CheckMs);
+            Now = Now.PlusMs(OpenQuestions.CheckMs);
             Settle();
         }
     }
 
-    /// <summary>A node and its subscriber, which does not connect again.</summary>
+    /// <summary>A node and its subscriber, which does not connect again by itself.</summary>
     internal sealed class Member : ISubscribers
     {
-        private readonly List<(string Text, Task Release)> _queue = [];
+        private readonly List<(string Text, Task<string?> Release)> _queue = [];
+        private string _channel = "news";
         private string? _seenAtEnd;
 
         public Member(int number, Release release, bool serves = true)
@@ -100,11 +101,19 @@ internal sealed class BroadcastWorld
 
         public List<TimeSpan> Misses { get; } = [];
 
-        public bool IsClosed => Misses.Count > 0;
+        public bool IsClosed => Misses.Count > 0 || _queue.Exists(static one => one.Release is { IsCompleted: true, Result: not null });
 
         /// <summary>What the subscriber has got.</summary>
-        public string Seen =>
-            _seenAtEnd ?? string.Join(' ', _queue.TakeWhile(static one => one.Release.IsCompleted).Select(static one => one.Text));
+        public string Seen => _seenAtEnd ?? string.Join(
+            ' ', _queue.TakeWhile(static one => one.Release is { IsCompleted: true, Result: null }).Select(static one => one.Text));
+
+        /// <summary>The subscriber connects again, to this channel.</summary>
+        public void Subscribe(string channel)
+        {
+            (_channel, _seenAtEnd) = (channel, null);
+            _queue.Clear();
+            Misses.Clear();
+        }
 
         public Link LinkTo(Member other) => Links.Single(link => link.To == other);
 
@@ -116,13 +125,20 @@ internal sealed class BroadcastWorld
         /// <summary>Whether it waits no longer for a message that it has published.</summary>
         public bool HasAnswered(string text) => _queue.Single(one => one.Text == text).Release.IsCompleted;
 
-        public int Take(ChannelMessage message, Task release)
+        public int Take(ChannelMessage message, Task<string?> release)
         {
+            if (!Ascii.Equals(message.Channel.Span, _channel))
+            {
+                return 0;
+            }
+
             _queue.Add((Encoding.ASCII.GetString(message.Payload.Span[..Math.Min(9, message.Payload.Length)]), release));
             return IsClosed ? 0 : 1;
         }
 
         public ReadOnlyMemory<byte> Answer(ReadOnlyMemory<byte> question) => question;
+
+        public void CloseMissed() => _seenAtEnd = IsClosed ? Seen : null;
 
         public void Miss(string reason, TimeSpan age = default)
         {
@@ -135,6 +151,7 @@ internal sealed class BroadcastWorld
     internal sealed class Link(Member to) : IPublicationStream
     {
         private readonly OutboundQueue _queue = new(maxBytes: 64 << 20);
+        private Instant _heard;
 
         public Member To => to;
 
@@ -146,6 +163,8 @@ internal sealed class BroadcastWorld
         public List<PublicationKind> Kinds { get; } = [];
 
         public Hello Remote => to.Hello;
+
+        public Instant LastHeard => to.IsFrozen ? _heard : _heard = _heard.PlusMs(1);
 
         public void Enqueue(in Publication publication) => _queue.Add(publication);
 

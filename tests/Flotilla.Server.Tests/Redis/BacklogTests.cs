@@ -1,3 +1,4 @@
+using System.Text;
 using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
@@ -39,15 +40,15 @@ public sealed class BacklogTests : IAsyncDisposable
         await _access.AddAsync("ann", "read a");
         var token = (await _access.Users.AddTokenAsync("ann", TimeSpan.FromHours(1), Patience)).Token!;
         var subscriber = await ConnectAsync($"AUTH {token}", "SUBSCRIBE news");
-        var release = new TaskCompletionSource();
-        Give("1", Task.CompletedTask);
+        var release = new TaskCompletionSource<string?>();
+        Give("1", ISubscribers.Released);
         Give("2", release.Task);
         Assert.Equal("*[$message $news $1]", await subscriber.ReadAsync());
 
         _access.Clock.Now += TimeSpan.FromHours(how == "ended" ? 1 : 0);
         await (how == "removed" ? _access.Users.RemoveAsync("ann", Patience)
             : how == "revoked" ? _access.Users.RevokeAsync("ann", exceptNewest: false, Patience) : Task.CompletedTask);
-        release.SetResult();
+        release.SetResult(null);
         Assert.Null(await subscriber.ReadAsync());
     }
 
@@ -61,7 +62,7 @@ public sealed class BacklogTests : IAsyncDisposable
         await _access.Users.RevokeAsync("bob", exceptNewest: true, Patience);
         await _access.Users.RemoveAsync("ann", Patience);
         Assert.Null(await ann.ReadAsync());
-        Give("1", Task.CompletedTask);
+        Give("1", ISubscribers.Released);
         Assert.Equal(">[$message $news $1]", await bob.ReadAsync());
     }
 
@@ -120,9 +121,9 @@ public sealed class BacklogTests : IAsyncDisposable
             await ConnectAsync("SUBSCRIBE news");
         }
 
-        var release = new TaskCompletionSource();
+        var release = new TaskCompletionSource<string?>();
         Assert.Equal(10, Give(Long, release.Task));
-        release.SetResult();
+        release.SetResult(null);
         foreach (var subscriber in _clients)
         {
             Assert.Equal($"*[$message $news ${Long}]", await subscriber.ReadAsync());
@@ -147,11 +148,11 @@ public sealed class BacklogTests : IAsyncDisposable
     {
         await StartAsync(128);
         var subscriber = await ConnectAsync("SUBSCRIBE news");
-        var release = new TaskCompletionSource();
+        var release = new TaskCompletionSource<string?>();
         Give("1", release.Task);
         await subscriber.SendAsync("UNSUBSCRIBE");
         _server.Subscribers.Miss("this node answered node n2 too late");
-        release.SetResult();
+        release.SetResult(null);
         Assert.Null(await subscriber.ReadAsync());
     }
 
@@ -187,8 +188,70 @@ public sealed class BacklogTests : IAsyncDisposable
         Assert.Equal($"${Long}", await other.AskAsync("GETRANGE", "a", "0", "-1"));
     }
 
-    private int Give(string text, Task release) =>
-        _server.Subscribers.Take(new ChannelMessage("news"u8.ToArray(), System.Text.Encoding.ASCII.GetBytes(text)), release);
+    [Fact]
+    public async Task A_message_that_is_missed_closes_only_its_own_subscribers()
+    {
+        await StartAsync(128);
+        var (direct, byPattern) = (await ConnectAsync("SUBSCRIBE news"), await ConnectAsync("PSUBSCRIBE n*"));
+        var other = await ConnectAsync("SUBSCRIBE sport", "SUBSCRIBE __Booksleeve_MasterChanged");
+        var release = new TaskCompletionSource<string?>();
+        Give("1", release.Task);
+        Give("2", ISubscribers.Released);
+        Give("3", release.Task, "__Booksleeve_MasterChanged");
+        Give("4", ISubscribers.Released, "sport");
+        release.SetResult("this node answered node n2 too late");
+        Assert.Null(await direct.ReadAsync());
+        Assert.Null(await byPattern.ReadAsync());
+        Assert.Equal("*[$message $sport $4]", await other.ReadAsync());
+    }
+
+    [Fact]
+    public async Task A_subscriber_that_has_missed_a_message_gets_none_that_is_released_afterwards()
+    {
+        await StartAsync(128);
+        var subscriber = await ConnectAsync("SUBSCRIBE news");
+        var release = new TaskCompletionSource<string?>();
+        Give("newer", release.Task);
+        Give("older", Task.FromResult<string?>("this node answered node n2 too late"));
+        _server.Subscribers.CloseMissed();
+        release.SetResult(null);
+        Assert.Null(await subscriber.ReadAsync());
+    }
+
+    [Theory]
+    [InlineData(3, "news")]
+    [InlineData(5, "sport")]
+    public async Task No_evict_spares_the_subscriber_that_is_furthest_behind_unless_it_takes_half_of_the_memory(int count, string stays)
+    {
+        await StartAsync(8);
+        var (spared, other) = (await ConnectAsync("CLIENT NO-EVICT on", "SUBSCRIBE news"), await ConnectAsync("SUBSCRIBE sport"));
+        var release = new TaskCompletionSource<string?>();
+        for (var i = 0; i < 8; i++)
+        {
+            Give(Long, release.Task, i < count ? "news" : "sport");
+        }
+
+        release.SetResult(null);
+        Assert.Equal($"*[$message ${stays} ${Long}]", await (stays == "news" ? spared : other).ReadAsync());
+        Assert.Null(await (stays == "news" ? other : spared).ReadAsync());
+    }
+
+    [Fact]
+    public async Task No_evict_spares_a_client_that_reads_no_replies()
+    {
+        var memory = await StartAsync(128);
+        var deaf = await ConnectAsync("CLIENT NO-EVICT on", $"SET a {Long}");
+        await deaf.WriteAsync(string.Concat(Enumerable.Repeat("GETRANGE a 0 -1\r\n", 40)));
+        for (var i = 0; i < 40; i++)
+        {
+            _access.Clock.Now += TimeSpan.FromSeconds(2);
+            memory.Return(memory.TryTake(1, limit: memory.Held) ? 1 : 0); // One byte more than there is.
+            Assert.Equal($"${Long}", await deaf.ReadAsync());
+        }
+    }
+
+    private int Give(string text, Task<string?> release, string channel = "news") =>
+        _server.Subscribers.Take(new ChannelMessage(Encoding.ASCII.GetBytes(channel), Encoding.ASCII.GetBytes(text)), release);
 
     private async Task<UnderWay> StartAsync(int memoryMiB, bool hasUsers = false)
     {

@@ -386,7 +386,7 @@ public sealed class PeerCodecTests
         {
             Registers = { new Proto.Register { Group = 1, Message = ByteString.CopyFrom(new byte[PeerFrame.MaxRegisterBytes + 1]) } },
         },
-        ["a publication of an unknown kind"] = new() { Publications = { new Proto.Publication { Number = 1, Kind = 10 } } },
+        ["a publication of an unknown kind"] = new() { Publications = { new Proto.Publication { Number = 1, Kind = 11 } } },
         ["a publication without bounds"] = new()
         {
             Publications = { new Proto.Publication { Message = ByteString.CopyFrom(new byte[PeerFrame.MaxPublicationBytes + 1]) } },

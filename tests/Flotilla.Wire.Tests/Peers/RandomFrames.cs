@@ -65,7 +65,7 @@ internal sealed class RandomFrames(int seed)
 
         for (var i = Chance(20) ? _random.Next(4) : 0; i > 0; i--)
         {
-            frame.Publications.Add(new Publication(Number(), (PublicationKind)_random.Next(10), Bytes(0, 30), Bytes(0, 300))
+            frame.Publications.Add(new Publication(Number(), (PublicationKind)_random.Next(11), Bytes(0, 30), Bytes(0, 300))
             {
                 QuietMs = Number(),
             });

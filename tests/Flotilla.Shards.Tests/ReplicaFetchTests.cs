@@ -23,6 +23,10 @@ public sealed class ReplicaFetchTests
             new LogIndex(5),
             [(new LogIndex(1), new Term(1)), (new LogIndex(4), new Term(2))]));
 
+        // It takes part once the other voters have answered.
+        replica.Receive(Nodes[0], new Incarnation(1), new EmptyReply(new Term(3), false, true, new Incarnation(3)), Clock);
+        replica.Receive(Nodes[1], new Incarnation(2), new EmptyReply(new Term(3), false, true, new Incarnation(3)), Clock);
+
         // The leader of term 3 replaces the last two and adds one. Then all are committed.
         Entry[] entries = [.. Enumerable.Range(4, 3).Select(i => Put(i, 3, "kept"))];
         replica.Receive(

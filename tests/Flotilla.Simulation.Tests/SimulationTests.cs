@@ -8,7 +8,7 @@ public sealed class SimulationTests
 {
     private const ulong FirstSeeds = 200;
     private const ulong SeedWithMoves = SimulationOptions.FirstWithMoves;
-    private const ulong SeedsWithMoves = 10;
+    private const ulong SeedsWithMoves = 12;
     private const ulong SeedWithModes = SimulationOptions.FirstWithModes;
     private const ulong SeedsWithModes = 6;
     private const ulong SeedWithRegisters = SimulationOptions.FirstWithRegisters;

@@ -156,7 +156,7 @@ public sealed class UserTests
     }
 
     [Fact]
-    public void A_new_process_refuses_nodes_until_it_knows_which_certificates_are_revoked_or_nobody_tells_it()
+    public void A_new_process_refuses_nodes_until_it_knows_which_certificates_are_revoked()
     {
         using var certificates = new Testing.TestCertificates();
         _access.State = _access.State with { IsKnown = false };
@@ -169,10 +169,9 @@ public sealed class UserTests
         GateRefusal? Check() => gate.Check(gate.Identify(null, node, null, null), RightKind.Admin, "users");
         Assert.Equal(GateCode.Unknown, Check()?.Code);
 
-        // The cluster may have lost its majority, so the certificates of nodes are what operators have.
-        _access.Clock.Now += TimeSpan.FromSeconds(10);
-        Assert.Null(Check());
-        _access.Clock.Now -= TimeSpan.FromSeconds(10);
+        // No time replaces the list.
+        _access.Clock.Now += TimeSpan.FromMinutes(10);
+        Assert.Equal(GateCode.Unknown, Check()?.Code);
         _access.State = _access.State with { IsKnown = true };
         Assert.Null(Check());
     }

@@ -118,9 +118,13 @@ public sealed class BeginningTests
     {
         await using var cluster = await TestCluster.StartAsync(3, shards: 1);
         Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.RemoveNodeAsync(TestCluster.Id(2), ShardChoice.All, Patience)).Code);
+
+        // The joint configuration shows two voters too, but names nobody as removed. A quiet group is past it.
         await Eventually.IsTrueAsync(
-            () => cluster.Running.All(i => cluster[i].Gateway.View.Shards.All(static s => s.Voters.Count == 2)),
-            "all know that it is empty");
+            () => cluster[0].Gateway.View is { Local: [{ IsQuiet: true }], Shards: [var settled] }
+                && cluster.Running.All(i => cluster[i].Gateway.View.Shards is [{ Voters.Count: 2 } seen]
+                    && string.Equals(seen.Version, settled.Version, StringComparison.Ordinal)),
+            "all know that it was removed");
         foreach (var asked in cluster.Running)
         {
             var born = await cluster[asked].Changes.AddShardAsync(new ShardId(asked + 2), address: null);

@@ -91,6 +91,12 @@ public sealed partial class Replica
             }
 
             NoteEpoch(epochs, clock);
+            if (entry.Kind == EntryKind.Configuration
+                && Raft.ConfigurationAt(entry.Index.Previous).HasMarks && !Raft.ConfigurationAt(entry.Index).HasMarks)
+            {
+                // One side was kept. Applying the log again may give the other side's data, so new members must get a snapshot.
+                _ = LetGo(entry.Index, entry.Index, clock);
+            }
         }
 
         return _machine.EntryWork - workBefore;

@@ -119,6 +119,27 @@ public sealed class DivergenceTests
     }
 
     [Fact]
+    public void New_members_get_the_side_that_was_kept_although_the_log_gives_the_other()
+    {
+        var fleet = Diverged();
+        var kept = fleet.Nodes[2];
+        Fleet.Kill(fleet.Nodes[0]);
+        Fleet.Kill(fleet.Nodes[1]);
+        fleet.Run(2000);
+        Assert.True(kept.Replica!.Raft.Recover(fleet.Clock(kept).WallMs, fleet.Now, static _ => default));
+        fleet.Step(kept);
+        fleet.Run(2000);
+
+        var added = fleet.Nodes[0];
+        added.Wipe();
+        fleet.Start(added);
+        Assert.Equal(ChangeOutcome.Accepted, kept.Replica.AddMember(added.Id, added.Incarnation, "", fleet.Clock(kept)));
+        fleet.Run(5000);
+        Assert.Equal("first", KeysOf(fleet, added));
+        Assert.Equal(ResultCode.Ok, Put(fleet, "later"));
+    }
+
+    [Fact]
     public void A_member_that_was_not_compared_keeps_the_marks()
     {
         var fleet = WithDefect(0);

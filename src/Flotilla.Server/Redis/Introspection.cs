@@ -15,8 +15,11 @@ internal static class Introspection
         new("command|docs", -2, Usual, NoDocs),
         new("command|list", -2, Usual, List),
         new("command|info", -2, Usual, Describe),
-        new("command|getkeys", -4, Usual, KeysOf))
-        with { Arity = -1, Run = DescribeAll };
+        new("command|getkeys", -4, Usual, KeysOf)) with
+    {
+        Arity = -1,
+        Run = DescribeAll,
+    };
 
     private static bool Is(ReadOnlyMemory<byte> text, string word) => ConnectionCommands.Is(text, word);
 

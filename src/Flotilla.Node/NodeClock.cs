@@ -13,7 +13,14 @@ internal static class NodeClock
     private static readonly long Origin = Stopwatch.GetTimestamp();
 
     /// <summary>The monotonic clock.</summary>
-    public static Instant Now => new(1 + (long)((Stopwatch.GetTimestamp() - Origin) * MicrosecondsPerTick));
+    public static Instant Now
+    {
+        get
+        {
+            var origin = Origin; // The first call sets it, and must not read the clock before that.
+            return new(1 + (long)((Stopwatch.GetTimestamp() - origin) * MicrosecondsPerTick));
+        }
+    }
 
     /// <summary>Both clocks.</summary>
     public static ClockReading Read() => new(Now, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());

@@ -190,7 +190,7 @@ export interface Incident {
 // Questions that the page asks with GET, by query.
 
 /** GET /console/key?key=… : where a key lives. */
-export interface KeyPlace {
+export interface KeyLocation {
     key: string;
     /** The part of the key that decides: what stands in the first {…}, or all of it. */
     hashed: string;

@@ -1,7 +1,7 @@
 // The ring as a picture: arcs of slots outside, nodes inside, and lines from shards to the nodes that hold them.
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { ofShard } from "./colours";
-import type { Cluster, KeyPlace, Node, Preview, Ring, Shard } from "./contract";
+import type { Cluster, KeyLocation, Node, Preview, Ring, Shard } from "./contract";
 import { brief, byName, plural, share } from "./format";
 import {
     arcs,
@@ -31,7 +31,7 @@ export const mostApart = 16;
 export function RingDrawing(props: {
     ring: Ring;
     cluster: Cluster;
-    place: KeyPlace | null;
+    place: KeyLocation | null;
     preview: Preview | null;
     /** The shard that the pointer is on, here or in the table. */
     marked: number | null;

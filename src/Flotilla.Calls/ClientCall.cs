@@ -88,7 +88,7 @@ public abstract class ClientCall
             return End(in end, now);
         }
 
-        if (!Wanted.Forward && _targets.Choose(Course.Next(Wanted), default, Course.Attempts) is { Place: Place.Elsewhere } elsewhere)
+        if (!Wanted.Forward && _targets.Choose(Course.Next(Wanted), default, Course.Attempts) is { Location: Location.Elsewhere } elsewhere)
         {
             _target = elsewhere;
         }
@@ -125,7 +125,7 @@ public abstract class ClientCall
     /// <summary>Waits for something newer than the last attempt knew, or ends.</summary>
     private protected virtual Step Rest(Instant now)
     {
-        if (_target.Place == Place.Elsewhere)
+        if (_target.Location == Location.Elsewhere)
         {
             var refusal = _target.Leader.IsNone
                 ? Course.Leaderless(_target.Route!)
@@ -133,7 +133,7 @@ public abstract class ClientCall
             return End(GivenUp(refusal), now);
         }
 
-        if (_target.Place == Place.Nowhere)
+        if (_target.Location == Location.Nowhere)
         {
             Course.NoteNowhere(in _target);
         }

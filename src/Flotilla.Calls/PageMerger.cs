@@ -22,15 +22,15 @@ public static class PageMerger
     public static List<Record> Merge(IReadOnlyList<PagePart> pages, int limit, out ReadOnlyMemory<byte>? next)
     {
         var merged = new List<Record>(limit);
-        var places = new int[pages.Count];
+        var indexes = new int[pages.Count];
         var end = EndOf(pages);
         while (true)
         {
             var first = -1;
             for (var i = 0; i < pages.Count; i++)
             {
-                places[i] = SkipOthers(pages[i], places[i]);
-                if (places[i] < pages[i].Page.Records.Count && (first < 0 || KeyAt(i).SequenceCompareTo(KeyAt(first)) < 0))
+                indexes[i] = SkipOthers(pages[i], indexes[i]);
+                if (indexes[i] < pages[i].Page.Records.Count && (first < 0 || KeyAt(i).SequenceCompareTo(KeyAt(first)) < 0))
                 {
                     first = i;
                 }
@@ -42,7 +42,7 @@ public static class PageMerger
                 return merged;
             }
 
-            var record = pages[first].Page.Records[places[first]];
+            var record = pages[first].Page.Records[indexes[first]];
             if (merged.Count == limit)
             {
                 next = record.Key;
@@ -50,10 +50,10 @@ public static class PageMerger
             }
 
             merged.Add(record);
-            places[first]++;
+            indexes[first]++;
         }
 
-        ReadOnlySpan<byte> KeyAt(int page) => pages[page].Page.Records[places[page]].Key.Span;
+        ReadOnlySpan<byte> KeyAt(int page) => pages[page].Page.Records[indexes[page]].Key.Span;
     }
 
     // The last key that every page speaks of; null if all do to the end. A page that has more holds at least one record.
@@ -71,14 +71,14 @@ public static class PageMerger
         return end;
     }
 
-    private static int SkipOthers(in PagePart part, int place)
+    private static int SkipOthers(in PagePart part, int index)
     {
-        while (part.Slots is { } slots && place < part.Page.Records.Count && !slots.Contains(Slot.Of(part.Page.Records[place].Key.Span)))
+        while (part.Slots is { } slots && index < part.Page.Records.Count && !slots.Contains(Slot.Of(part.Page.Records[index].Key.Span)))
         {
-            place++;
+            index++;
         }
 
-        return place;
+        return index;
     }
 
     /// <summary>The smallest key above another: the same with a zero byte behind it.</summary>

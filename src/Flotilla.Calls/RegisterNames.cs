@@ -21,9 +21,9 @@ internal static class RegisterNames
     /// <summary>What a first attempt carries.</summary>
     /// <param name="command">As the client wants it.</param>
     /// <param name="name">The name that was drawn for it; null for none yet.</param>
-    /// <param name="place">Where it goes.</param>
-    public static Command First(in Command command, RegisterName? name, Place place) =>
-        name is null && place == Place.There && command.FitsRegisters
+    /// <param name="location">Where it goes.</param>
+    public static Command First(in Command command, RegisterName? name, Location location) =>
+        name is null && location == Location.There && command.FitsRegisters
             ? command with { Value = default, WriteIdentity = new WriteIdentity.NameWanted() }
             : command with { WriteIdentity = new WriteIdentity.ByRegister(name) };
 

@@ -3,7 +3,7 @@ using Flotilla.Raft;
 namespace Flotilla.Calls;
 
 /// <summary>Where an attempt goes.</summary>
-public enum Place : byte
+public enum Location : byte
 {
     /// <summary>Nowhere at this moment: the shard or its leader is not known, or can't be reached.</summary>
     Nowhere,
@@ -19,12 +19,12 @@ public enum Place : byte
 }
 
 /// <summary>Where an attempt goes, as chosen from what is known at this moment.</summary>
-/// <param name="Place">Which of the following counts.</param>
+/// <param name="Location">Which of the following counts.</param>
 /// <param name="Route">The shard; null while none is known.</param>
 /// <param name="Leader">Who is believed to lead it, or carries the call out as a voter; none if unknown.</param>
-public readonly record struct Target(Place Place, IRoute? Route, NodeId Leader)
+public readonly record struct Target(Location Location, IRoute? Route, NodeId Leader)
 {
-    /// <summary>The node to ask (<see cref="Place.There"/>): the leader, or another one that passes the call on.</summary>
+    /// <summary>The node to ask (<see cref="Location.There"/>): the leader, or another one that passes the call on.</summary>
     public NodeId Node { get; init; } = Leader;
 
     /// <summary>The node is not asked as the leader.</summary>
@@ -45,11 +45,11 @@ public readonly record struct Target(Place Place, IRoute? Route, NodeId Leader)
     /// <summary>How long to wait for its answer before another is asked, in milliseconds; null for as long as the call may take.</summary>
     public double? PatienceMs { get; init; }
 
-    /// <summary>For <see cref="Place.Nowhere"/>: in words, or null.</summary>
+    /// <summary>For <see cref="Location.Nowhere"/>: in words, or null.</summary>
     public string? Why { get; init; }
 
     /// <summary>There is somebody to ask.</summary>
-    public bool IsReachable => Place is Place.Here or Place.There;
+    public bool IsReachable => Location is Location.Here or Location.There;
 }
 
 /// <summary>Knows whom to ask.</summary>

@@ -26,7 +26,7 @@ public sealed class Targets(ICluster cluster) : ITargets
         var route = ask.Shard == default ? cluster.Of(ask.Command.Key.Span) : cluster.Of(ask.Shard);
         if (route is null)
         {
-            return new Target(Place.Nowhere, null, default) { News = tableNews, TableNews = tableNews, WaitMs = double.MaxValue };
+            return new Target(Location.Nowhere, null, default) { News = tableNews, TableNews = tableNews, WaitMs = double.MaxValue };
         }
 
         var (known, news) = route.Leader;
@@ -54,32 +54,32 @@ public sealed class Targets(ICluster cluster) : ITargets
     {
         if (AsksHere(ask, route, leader, attempt))
         {
-            return new Target(Place.Here, route, leader) { WaitMs = ask.IsWrite || leader.IsNone || leader == cluster.Self ? null : 0 };
+            return new Target(Location.Here, route, leader) { WaitMs = ask.IsWrite || leader.IsNone || leader == cluster.Self ? null : 0 };
         }
 
         if (!ask.Forward)
         {
-            return new Target(Place.Elsewhere, route, MayLead(route, leader) ? leader : default);
+            return new Target(Location.Elsewhere, route, MayLead(route, leader) ? leader : default);
         }
 
         if (!ask.IsWrite && attempt == 0 && TailFor(route, leader) is { IsNone: false } tail && cluster.Reaches(tail))
         {
-            return new Target(Place.There, route, leader) { Node = tail, AnyReplica = true, WaitMs = 0, PatienceMs = TailPatienceMs };
+            return new Target(Location.There, route, leader) { Node = tail, AnyReplica = true, WaitMs = 0, PatienceMs = TailPatienceMs };
         }
 
         if (!leader.IsNone && cluster.Reaches(leader))
         {
-            return new Target(Place.There, route, leader);
+            return new Target(Location.There, route, leader);
         }
 
         if ((ask.Stale || attempt > 0) && AnotherOf(route, leader) is { IsNone: false } other)
         {
-            return new Target(Place.There, route, leader) { Node = other, AnyReplica = true };
+            return new Target(Location.There, route, leader) { Node = other, AnyReplica = true };
         }
 
         return leader.IsNone
-            ? new Target(Place.Nowhere, route, leader) { WaitMs = double.MaxValue }
-            : new Target(Place.Nowhere, route, leader)
+            ? new Target(Location.Nowhere, route, leader) { WaitMs = double.MaxValue }
+            : new Target(Location.Nowhere, route, leader)
             {
                 WaitMs = RelayAfterMs,
                 Why = $"node {leader}, the last known leader of shard {route.Shard}, can't be reached",

@@ -32,32 +32,32 @@ internal sealed class VoterTargets(ICluster cluster)
             return Here(route);
         }
 
-        var place = (ask.Command.Key.IsEmpty ? route.Shard.Value : Slot.Of(ask.Command.Key.Span).Value) + attempt;
-        var other = Reachable(voters, place, alsoSuspects: false);
-        other = other.IsNone ? Reachable(voters, place, alsoSuspects: true) : other;
+        var index = (ask.Command.Key.IsEmpty ? route.Shard.Value : Slot.Of(ask.Command.Key.Span).Value) + attempt;
+        var other = Reachable(voters, index, alsoSuspects: false);
+        other = other.IsNone ? Reachable(voters, index, alsoSuspects: true) : other;
         if (!ask.Forward)
         {
-            return new Target(Place.Elsewhere, route, other) { IsOpen = true };
+            return new Target(Location.Elsewhere, route, other) { IsOpen = true };
         }
 
         if (!other.IsNone)
         {
             var patienceMs = SilentMs * (1 << Math.Min(attempt, MaxDoublings));
-            return new Target(Place.There, route, other) { IsOpen = true, AnyReplica = true, PatienceMs = patienceMs };
+            return new Target(Location.There, route, other) { IsOpen = true, AnyReplica = true, PatienceMs = patienceMs };
         }
 
         return isMine
             ? Here(route)
-            : new Target(Place.Nowhere, route, default)
+            : new Target(Location.Nowhere, route, default)
             {
                 IsOpen = true,
                 Why = $"no voter of shard {route.Shard} ({string.Join(", ", voters)}) can be reached",
             };
     }
 
-    private Target Here(IRoute route) => new(Place.Here, route, cluster.Self) { IsOpen = true };
+    private Target Here(IRoute route) => new(Location.Here, route, cluster.Self) { IsOpen = true };
 
-    private NodeId Reachable(IReadOnlyList<NodeId> voters, int place, bool alsoSuspects)
+    private NodeId Reachable(IReadOnlyList<NodeId> voters, int index, bool alsoSuspects)
     {
         var count = 0;
         foreach (var voter in voters)
@@ -65,7 +65,7 @@ internal sealed class VoterTargets(ICluster cluster)
             count += MayAsk(voter, alsoSuspects) ? 1 : 0;
         }
 
-        var skip = count == 0 ? 0 : place % count;
+        var skip = count == 0 ? 0 : index % count;
         foreach (var voter in voters)
         {
             if (MayAsk(voter, alsoSuspects) && skip-- == 0)

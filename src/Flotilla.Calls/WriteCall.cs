@@ -102,7 +102,7 @@ public sealed class WriteCall : ClientCall
         if (!IsNamed && once is WriteIdentity.NameWanted && NamedAnswer.NameIn(outcome.Result) is { } drawn)
         {
             (_name, _namedAt) = (drawn, Target.Route!.Shard);
-            Wanted = Wanted with { Command = RegisterNames.First(in _command, _name, Target.Place) };
+            Wanted = Wanted with { Command = RegisterNames.First(in _command, _name, Target.Location) };
             return AskAgain();
         }
 
@@ -200,7 +200,7 @@ public sealed class WriteCall : ClientCall
         {
             Unname();
             _needsSession = false;
-            Wanted = Wanted with { Command = RegisterNames.First(in _command, _name, target.Place) };
+            Wanted = Wanted with { Command = RegisterNames.First(in _command, _name, target.Location) };
         }
         else if (Wanted.Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.NameWanted)
         {

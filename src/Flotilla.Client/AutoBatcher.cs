@@ -73,15 +73,15 @@ internal sealed class AutoBatcher : IDisposable
             _ = await new BatchCall(_client, _sender, _options, commands, stale: false, CancellationToken.None)
             {
                 Started = calls[0].Started,
-                OnEnded = (place, result) =>
+                OnEnded = (index, result) =>
                 {
                     if (result is { } end)
                     {
-                        calls[place].End(end);
+                        calls[index].End(end);
                     }
                     else
                     {
-                        _ = SendAloneAsync(calls[place]);
+                        _ = SendAloneAsync(calls[index]);
                     }
 
                     if (Interlocked.Decrement(ref unended) == 0)

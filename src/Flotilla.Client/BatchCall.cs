@@ -46,7 +46,7 @@ internal sealed class BatchCall(
     {
         cancel.ThrowIfCancellationRequested();
         var all = Enumerable.Range(0, commands.Count).ToArray();
-        await Task.WhenAll((await ByLeaderAsync(all)).Select(places => SendAsync(places, options.DirectRouting)));
+        await Task.WhenAll((await ByLeaderAsync(all)).Select(indexes => SendAsync(indexes, options.DirectRouting)));
         if (OnEnded is null && Array.Exists(all, GoesSingly))
         {
             await SendSinglyAsync(all);
@@ -67,39 +67,39 @@ internal sealed class BatchCall(
         var routing = await sender.LearnRoutingAsync(cancel);
         var ofShard = new Dictionary<int, List<int>>();
         var ofLeader = new Dictionary<string, List<int>>(StringComparer.Ordinal);
-        foreach (var place in all)
+        foreach (var index in all)
         {
-            var slot = KeySlot.Of(commands[place].Key.Span);
+            var slot = KeySlot.Of(commands[index].Key.Span);
             var shard = routing.ShardOf(slot);
-            if (!ofShard.TryGetValue(shard, out var places))
+            if (!ofShard.TryGetValue(shard, out var indexes))
             {
                 var leader = routing.LeaderOf(slot)?.ToString() ?? "";
-                places = ofLeader.TryGetValue(leader, out var others) ? others : ofLeader[leader] = [];
-                ofShard.Add(shard, places);
+                indexes = ofLeader.TryGetValue(leader, out var others) ? others : ofLeader[leader] = [];
+                ofShard.Add(shard, indexes);
             }
 
-            places.Add(place);
+            indexes.Add(index);
         }
 
-        return ofLeader.Values.Select(static places => places.ToArray());
+        return ofLeader.Values.Select(static indexes => indexes.ToArray());
     }
 
-    private async Task SendAsync(int[] places, bool direct)
+    private async Task SendAsync(int[] indexes, bool direct)
     {
-        for (var round = 0; places.Length > 0; round++)
+        for (var round = 0; indexes.Length > 0; round++)
         {
             var request = sender.Named(new KvRequest
             {
                 Method = "POST",
                 Path = "/batch",
-                Key = direct && round == 0 ? commands[places[0]].Key : default,
+                Key = direct && round == 0 ? commands[indexes[0]].Key : default,
                 ContentType = KvRequest.Json,
                 Stale = stale,
-                IsRepeatable = Array.TrueForAll(places, place => commands[place].Op == BatchOp.Get),
+                IsRepeatable = Array.TrueForAll(indexes, index => commands[index].Op == BatchOp.Get),
             });
-            var isAnswered = await AskAsync(request, places, places);
+            var isAnswered = await AskAsync(request, indexes, indexes);
             for (var again = 0; isAnswered && request.IdempotencyKey is not null
-                && Unended(places, CallOutcome.Unknown) is { Length: > 0 } inDoubt; again++)
+                && Unended(indexes, CallOutcome.Unknown) is { Length: > 0 } inDoubt; again++)
             {
                 if (!await PauseAsync(again, ShortestAttempt))
                 {
@@ -108,7 +108,7 @@ internal sealed class BatchCall(
                 }
 
                 request = request with { IsRetry = true };
-                isAnswered = await AskAsync(request, places, inDoubt);
+                isAnswered = await AskAsync(request, indexes, inDoubt);
             }
 
             if (!isAnswered)
@@ -116,14 +116,14 @@ internal sealed class BatchCall(
                 return;
             }
 
-            if (direct && Array.Exists(places, place => _results[place].Error?.Code is "not_leader"))
+            if (direct && Array.Exists(indexes, index => _results[index].Error?.Code is "not_leader"))
             {
                 sender.Refresh();
             }
 
-            places = Unended(places, CallOutcome.Unavailable);
+            indexes = Unended(indexes, CallOutcome.Unavailable);
             var least = request.IsRepeatable ? ShortestAttempt : RequestCourse.LeastForAnswer(options);
-            if (OnEnded is not null || (places.Length > 0 && !await PauseAsync(round, least)))
+            if (OnEnded is not null || (indexes.Length > 0 && !await PauseAsync(round, least)))
             {
                 return;
             }
@@ -133,57 +133,57 @@ internal sealed class BatchCall(
     /// <summary>
     /// Selects the commands with this outcome that may be sent again, and the gets behind them, which must be read again.
     /// </summary>
-    private int[] Unended(int[] places, CallOutcome outcome)
+    private int[] Unended(int[] indexes, CallOutcome outcome)
     {
-        if (OnEnded is not null || !Array.Exists(places, IsUnended))
+        if (OnEnded is not null || !Array.Exists(indexes, IsUnended))
         {
-            return Array.FindAll(places, IsUnended);
+            return Array.FindAll(indexes, IsUnended);
         }
 
         var again = new HashSet<int>();
         var overtakers = new Dictionary<string, BatchOp>(StringComparer.Ordinal);
-        foreach (var place in places.Reverse())
+        foreach (var index in indexes.Reverse())
         {
-            var (op, key) = (commands[place].Op, KeyOf(place));
-            if (IsUnended(place))
+            var (op, key) = (commands[index].Op, KeyOf(index));
+            if (IsUnended(index))
             {
                 if (!overtakers.TryGetValue(key, out var overtaker) || (op == BatchOp.Increment && overtaker == op))
                 {
-                    again.Add(place);
+                    again.Add(index);
                 }
             }
-            else if (op != BatchOp.Get && _results[place].Outcome is CallOutcome.Ok or CallOutcome.NotFound or CallOutcome.Unknown)
+            else if (op != BatchOp.Get && _results[index].Outcome is CallOutcome.Ok or CallOutcome.NotFound or CallOutcome.Unknown)
             {
                 overtakers[key] = overtakers.GetValueOrDefault(key, op) == op ? op : BatchOp.Put;
             }
         }
 
         var written = new HashSet<string>(StringComparer.Ordinal);
-        foreach (var place in places)
+        foreach (var index in indexes)
         {
-            if (commands[place].Op != BatchOp.Get && again.Contains(place))
+            if (commands[index].Op != BatchOp.Get && again.Contains(index))
             {
-                written.Add(KeyOf(place));
+                written.Add(KeyOf(index));
             }
-            else if (commands[place].Op == BatchOp.Get && written.Contains(KeyOf(place)))
+            else if (commands[index].Op == BatchOp.Get && written.Contains(KeyOf(index)))
             {
-                again.Add(place);
+                again.Add(index);
             }
         }
 
-        return Array.FindAll(places, again.Contains);
+        return Array.FindAll(indexes, again.Contains);
 
-        bool IsUnended(int place) => outcome == CallOutcome.Unknown ? IsInDoubt(place) : _results[place].Outcome == outcome;
+        bool IsUnended(int index) => outcome == CallOutcome.Unknown ? IsInDoubt(index) : _results[index].Outcome == outcome;
     }
 
     /// <summary>
     /// Sends the wanted commands of a request, and stores their results. False if there was no answer in time, or the whole
     /// request was refused.
     /// </summary>
-    private async Task<bool> AskAsync(KvRequest request, int[] places, int[] wanted)
+    private async Task<bool> AskAsync(KvRequest request, int[] indexes, int[] wanted)
     {
         using var body = new PooledBuffer();
-        BatchJson.Write(body, commands, places, wanted);
+        BatchJson.Write(body, commands, indexes, wanted);
         CallOutcome outcome;
         CallError? error;
         try
@@ -192,7 +192,7 @@ internal sealed class BatchCall(
                 request with { Body = body.Written },
                 response =>
                 {
-                    if (BatchJson.Read(response.Body.Span, places, _results) is > 0 and var logTimeMs)
+                    if (BatchJson.Read(response.Body.Span, indexes, _results) is > 0 and var logTimeMs)
                     {
                         sender.LearnTime(logTimeMs);
                     }
@@ -208,15 +208,15 @@ internal sealed class BatchCall(
             (outcome, error) = (CallOutcome.Unavailable, new CallError("interrupted", "interrupted before it was sent", 0));
         }
 
-        foreach (var place in wanted)
+        foreach (var index in wanted)
         {
             // An earlier answer says more than a timeout.
             var reason = error is { Status: 0, Code: not "interrupted" } && (request.IsRetry || outcome == CallOutcome.Unavailable)
-                && _results[place].Error is { Status: > 0 } earlier ? earlier : error;
-            var result = error is null ? _results[place] : new BatchResult(outcome, default, null, reason);
+                && _results[index].Error is { Status: > 0 } earlier ? earlier : error;
+            var result = error is null ? _results[index] : new BatchResult(outcome, default, null, reason);
 
             // If a retry is refused, the attempt before may still have been executed. A read has no effect, so it is never in doubt.
-            _results[place] = (result.Outcome, commands[place].Op) switch
+            _results[index] = (result.Outcome, commands[index].Op) switch
             {
                 (CallOutcome.Unknown, BatchOp.Get) => result with { Outcome = CallOutcome.Unavailable },
                 (CallOutcome.Unavailable, not BatchOp.Get) when request.IsRetry => result with { Outcome = CallOutcome.Unknown },
@@ -225,17 +225,17 @@ internal sealed class BatchCall(
         }
 
         var isAnswered = error is null;
-        End(isAnswered && request.IdempotencyKey is not null ? Array.FindAll(wanted, place => !IsInDoubt(place)) : wanted, isAnswered);
+        End(isAnswered && request.IdempotencyKey is not null ? Array.FindAll(wanted, index => !IsInDoubt(index)) : wanted, isAnswered);
         return isAnswered;
     }
 
-    private void End(int[] places, bool isAnswered)
+    private void End(int[] indexes, bool isAnswered)
     {
-        foreach (var place in OnEnded is null ? [] : places)
+        foreach (var index in OnEnded is null ? [] : indexes)
         {
             // There was no answer, so the timeout has passed.
-            var isRefusedForNow = isAnswered && _results[place].Outcome == CallOutcome.Unavailable;
-            OnEnded!(place, isRefusedForNow || GoesSingly(place) ? null : _results[place]);
+            var isRefusedForNow = isAnswered && _results[index].Outcome == CallOutcome.Unavailable;
+            OnEnded!(index, isRefusedForNow || GoesSingly(index) ? null : _results[index]);
         }
     }
 
@@ -243,32 +243,32 @@ internal sealed class BatchCall(
     {
         // Includes all gets of the same keys: one behind a put was answered without the put.
         var keys = all.Where(GoesSingly).Select(KeyOf).ToHashSet(StringComparer.Ordinal);
-        var ofKeys = all.Where(place => keys.Contains(KeyOf(place))
-            && (commands[place].Op == BatchOp.Get || GoesSingly(place))).GroupBy(KeyOf, StringComparer.Ordinal);
-        await Parallel.ForEachAsync(ofKeys, new ParallelOptions { MaxDegreeOfParallelism = SinglesAtOnce }, async (places, _) =>
+        var ofKeys = all.Where(index => keys.Contains(KeyOf(index))
+            && (commands[index].Op == BatchOp.Get || GoesSingly(index))).GroupBy(KeyOf, StringComparer.Ordinal);
+        await Parallel.ForEachAsync(ofKeys, new ParallelOptions { MaxDegreeOfParallelism = SinglesAtOnce }, async (indexes, _) =>
         {
-            foreach (var place in places)
+            foreach (var index in indexes)
             {
                 try
                 {
-                    _results[place] = await client.SendAsync(commands[place], stale, Started, cancel);
+                    _results[index] = await client.SendAsync(commands[index], stale, Started, cancel);
                 }
                 catch (OperationCanceledException)
                 {
-                    _results[place] = new BatchResult(
+                    _results[index] = new BatchResult(
                         CallOutcome.Unavailable, default, null, new CallError("interrupted", "interrupted before it was sent", 0));
                 }
             }
         });
     }
 
-    private bool IsInDoubt(int place) => _results[place] is { Outcome: CallOutcome.Unknown, Error: not { IsForgotten: true } };
+    private bool IsInDoubt(int index) => _results[index] is { Outcome: CallOutcome.Unknown, Error: not { IsForgotten: true } };
 
-    private bool GoesSingly(int place) => _results[place] is { Outcome: not CallOutcome.Unknown, Error.Code: { } code } && code switch
+    private bool GoesSingly(int index) => _results[index] is { Outcome: not CallOutcome.Unknown, Error.Code: { } code } && code switch
     {
-        "unknown_route" => commands[place].Op != BatchOp.Check,
+        "unknown_route" => commands[index].Op != BatchOp.Check,
         "unsupported_in_mode" => options.ExactlyOnce
-            && commands[place] is { Op: BatchOp.Put or BatchOp.Delete, Options: null or { IfVersion: null, IfAbsent: false } },
+            && commands[index] is { Op: BatchOp.Put or BatchOp.Delete, Options: null or { IfVersion: null, IfAbsent: false } },
 
         // A single invalid command makes the server refuse the whole batch, and must not affect other callers.
         "bad_request" or "too_large" or "forbidden" => OnEnded is not null,
@@ -276,7 +276,7 @@ internal sealed class BatchCall(
     };
 
     // Latin-1 maps each byte to one character.
-    private string KeyOf(int place) => Encoding.Latin1.GetString(commands[place].Key.Span);
+    private string KeyOf(int index) => Encoding.Latin1.GetString(commands[index].Key.Span);
 
     private async Task<bool> PauseAsync(int round, TimeSpan leastForAttempt)
     {

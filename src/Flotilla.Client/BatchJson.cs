@@ -23,11 +23,11 @@ internal static class BatchJson
     /// <summary>Writes a request.</summary>
     /// <param name="to">The destination.</param>
     /// <param name="commands">All commands of the caller.</param>
-    /// <param name="places">Indexes of the commands in this request, in order.</param>
-    /// <param name="wanted">Those of <paramref name="places"/> to execute, in the same order. The others are written as null.</param>
+    /// <param name="indexes">Indexes of the commands in this request, in order.</param>
+    /// <param name="wanted">Those of <paramref name="indexes"/> to execute, in the same order. The others are written as null.</param>
     /// <param name="isAtomic">The commands take effect all together or not at all.</param>
     public static void Write(
-        IBufferWriter<byte> to, IReadOnlyList<BatchCommand> commands, int[] places, int[] wanted, bool isAtomic = false)
+        IBufferWriter<byte> to, IReadOnlyList<BatchCommand> commands, int[] indexes, int[] wanted, bool isAtomic = false)
     {
         using var writer = new Utf8JsonWriter(to, Options);
         writer.WriteStartObject();
@@ -38,11 +38,11 @@ internal static class BatchJson
 
         writer.WriteStartArray("commands"u8);
         var next = 0;
-        foreach (var place in places)
+        foreach (var index in indexes)
         {
-            if (next < wanted.Length && wanted[next] == place)
+            if (next < wanted.Length && wanted[next] == index)
             {
-                Write(writer, commands[place]);
+                Write(writer, commands[index]);
                 next++;
             }
             else
@@ -57,15 +57,15 @@ internal static class BatchJson
 
     /// <summary>Reads an answer.</summary>
     /// <param name="body">The body of the answer.</param>
-    /// <param name="places">Indexes of the commands in the request, in order.</param>
+    /// <param name="indexes">Indexes of the commands in the request, in order.</param>
     /// <param name="results">Gets each result at the command's index; a null in the answer changes nothing.</param>
     /// <returns>If a shard refused a key because its end time had passed, that shard's time in milliseconds since 1970; else 0.</returns>
     /// <exception cref="JsonException">The body is malformed.</exception>
-    public static long Read(ReadOnlySpan<byte> body, int[] places, BatchResult[] results)
+    public static long Read(ReadOnlySpan<byte> body, int[] indexes, BatchResult[] results)
     {
         try
         {
-            return ReadAll(body, places, results);
+            return ReadAll(body, indexes, results);
         }
         catch (Exception garbled) when (garbled is InvalidOperationException or FormatException)
         {
@@ -73,7 +73,7 @@ internal static class BatchJson
         }
     }
 
-    private static long ReadAll(ReadOnlySpan<byte> body, int[] places, BatchResult[] results)
+    private static long ReadAll(ReadOnlySpan<byte> body, int[] indexes, BatchResult[] results)
     {
         var logTimeMs = 0L;
         var reader = new Utf8JsonReader(body);
@@ -83,12 +83,12 @@ internal static class BatchJson
             throw new JsonException("the answer has no results: is this a Flotilla node?");
         }
 
-        foreach (var place in places)
+        foreach (var index in indexes)
         {
             reader.Read();
             if (reader.TokenType == JsonTokenType.StartObject)
             {
-                results[place] = ReadResult(ref reader, ref logTimeMs);
+                results[index] = ReadResult(ref reader, ref logTimeMs);
             }
             else if (reader.TokenType != JsonTokenType.Null)
             {

@@ -33,9 +33,9 @@ public sealed partial class FlotillaClient
     public async ValueTask<AtomicResult> AtomicAsync(IReadOnlyList<BatchCommand> commands, CancellationToken cancel = default)
     {
         ArgumentNullException.ThrowIfNull(commands);
-        var places = Enumerable.Range(0, commands.Count).ToArray();
+        var indexes = Enumerable.Range(0, commands.Count).ToArray();
         using var body = new PooledBuffer();
-        BatchJson.Write(body, commands, places, places, isAtomic: true);
+        BatchJson.Write(body, commands, indexes, indexes, isAtomic: true);
         return await _sender.SendAsync(
             new KvRequest
             {
@@ -48,7 +48,7 @@ public sealed partial class FlotillaClient
             response =>
             {
                 var results = new BatchResult[commands.Count];
-                _ = BatchJson.Read(response.Body.Span, places, results);
+                _ = BatchJson.Read(response.Body.Span, indexes, results);
                 return new AtomicResult(CallOutcome.Ok, results, null, null);
             },
             static (outcome, error, version) => new AtomicResult(outcome, [], version, Explained(error)),

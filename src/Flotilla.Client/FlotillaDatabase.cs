@@ -104,7 +104,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         return new CommitResult(Committed: true)
         {
             Version = written < 0 ? RecordVersion.None : VersionOf(end.Results[written].Version),
-            Sums = [.. end.Results.Where((_, place) => steps[place] is AtomicStep.Increment)
+            Sums = [.. end.Results.Where((_, index) => steps[index] is AtomicStep.Increment)
                 .Select(static sum => long.Parse(sum.Value.Span, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture))],
         };
     }

@@ -181,15 +181,15 @@ public sealed class FlotillaWatch : IDisposable
     }
 
     /// <summary>Whether this watch could continue at another endpoint. Meanwhile it goes on where it is.</summary>
-    private async Task<bool> ServesAsync(int place, CancellationToken cancel)
+    private async Task<bool> ServesAsync(int index, CancellationToken cancel)
     {
-        using var reader = (await ConnectAsync(place, cancel)).Reader;
+        using var reader = (await ConnectAsync(index, cancel)).Reader;
         return reader is not null;
     }
 
-    private async Task<(StreamReader? Reader, CallError? Error)> ConnectAsync(int place, CancellationToken cancel)
+    private async Task<(StreamReader? Reader, CallError? Error)> ConnectAsync(int index, CancellationToken cancel)
     {
-        var endpoint = _options.Endpoints[place % _options.Endpoints.Count];
+        var endpoint = _options.Endpoints[index % _options.Endpoints.Count];
         using var patience = CancellationTokenSource.CreateLinkedTokenSource(cancel);
         patience.CancelAfter(_options.WriteAttemptTimeout); // As a write, the beginning of a watch needs the leaders.
         try

@@ -68,8 +68,8 @@ internal static class Dial
     /// <summary>IPv6 and IPv4 by turns, beginning with the family that the system prefers: one of them may lead nowhere.</summary>
     internal static IEnumerable<IPAddress> InTurns(IEnumerable<IPAddress> addresses) =>
         addresses.GroupBy(static address => address.AddressFamily)
-            .SelectMany(static family => family.Select(static (address, place) => (address, place)))
-            .OrderBy(static one => one.place).Select(static one => one.address);
+            .SelectMany(static family => family.Select(static (address, index) => (address, index)))
+            .OrderBy(static one => one.index).Select(static one => one.address);
 
     internal static async ValueTask<Socket> ConnectAsync(Attempts attempts, CancellationTokenSource life)
     {

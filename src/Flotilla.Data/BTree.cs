@@ -49,7 +49,7 @@ public sealed class BTree : IRecordStore
     /// <exception cref="ArgumentException">The key is longer than <see cref="MaxKeyBytes"/>.</exception>
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
-        ThrowIfUnfit(key);
+        ThrowIfInvalid(key);
         CountPut(_writer.Put(key, value, version, expiresAtMs, out var oldValueLength), key.Length, value.Length, oldValueLength);
     }
 
@@ -59,7 +59,7 @@ public sealed class BTree : IRecordStore
     /// </exception>
     public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
     {
-        ThrowIfUnfit(key);
+        ThrowIfInvalid(key);
         if (value.Length < Record.LongBytes)
         {
             throw new ArgumentException(
@@ -151,7 +151,7 @@ public sealed class BTree : IRecordStore
         Bytes += valueLength + (replaced ? -oldValueLength : keyLength);
     }
 
-    private void ThrowIfUnfit(ReadOnlySpan<byte> key)
+    private void ThrowIfInvalid(ReadOnlySpan<byte> key)
     {
         ThrowIfVisited();
         if (key.Length > MaxKeyBytes)

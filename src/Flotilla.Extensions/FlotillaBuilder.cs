@@ -19,9 +19,9 @@ namespace Flotilla.Extensions;
 /// </summary>
 public sealed class FlotillaBuilder
 {
-    private readonly Uses _uses;
+    private readonly HealthTargets _targets;
 
-    internal FlotillaBuilder(IServiceCollection services, Uses uses) => (Services, _uses) = (services, uses);
+    internal FlotillaBuilder(IServiceCollection services, HealthTargets targets) => (Services, _targets) = (services, targets);
 
     /// <summary>The application's services.</summary>
     public IServiceCollection Services { get; }
@@ -60,7 +60,7 @@ public sealed class FlotillaBuilder
         Services.AddKeyedSingleton(key, (provider, _) =>
         {
             var backplane = new FlotillaBackplane(Database(provider), prefix, Time(provider), Logger<FlotillaBackplane>(provider));
-            _uses.Watches.Enqueue(backplane.Watch);
+            _targets.Watches.Enqueue(backplane.Watch);
             return backplane;
         });
         FlotillaBackplane Of(IServiceProvider provider) => provider.GetRequiredKeyedService<FlotillaBackplane>(key);
@@ -79,7 +79,7 @@ public sealed class FlotillaBuilder
         Services.AddSingleton(provider =>
         {
             var locks = new FlotillaLocks(Database(provider), options, Logger<FlotillaLocks>(provider));
-            _uses.Watches.Enqueue(locks.Watch);
+            _targets.Watches.Enqueue(locks.Watch);
             return locks;
         });
         Services.AddSingleton<IDistributedLockProvider>(Locks);
@@ -117,7 +117,7 @@ public sealed class FlotillaBuilder
     /// <param name="use">What needs them, as the health check names it.</param>
     public FlotillaBuilder NeedsOrder(string use)
     {
-        _uses.Ordered.Enqueue(use);
+        _targets.Ordered.Enqueue(use);
         return this;
     }
 
@@ -132,7 +132,7 @@ public sealed class FlotillaBuilder
 
     private FlotillaBuilder Keeps(string prefix)
     {
-        _uses.Prefixes.Enqueue(prefix);
+        _targets.Prefixes.Enqueue(prefix);
         return this;
     }
 }

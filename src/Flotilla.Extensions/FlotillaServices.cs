@@ -28,7 +28,8 @@ public static class FlotillaServices
     /// </summary>
     public static FlotillaBuilder AddFlotilla(this IServiceCollection services, string? connection = null)
     {
-        if (services.FirstOrDefault(static added => added.ServiceType == typeof(Uses))?.ImplementationInstance is Uses earlier)
+        if (services.FirstOrDefault(static added => added.ServiceType == typeof(HealthTargets))?.ImplementationInstance
+            is HealthTargets earlier)
         {
             return (connection ?? earlier.Connection) == earlier.Connection
                 ? new FlotillaBuilder(services, earlier)
@@ -36,15 +37,15 @@ public static class FlotillaServices
                     "AddFlotilla was called with two different connections. For a second cluster use FlotillaDatabase.Connect.");
         }
 
-        var uses = new Uses(connection ?? Name);
-        services.AddSingleton(uses).AddLogging().AddHostedService<FlotillaStart>();
+        var targets = new HealthTargets(connection ?? Name);
+        services.AddSingleton(targets).AddLogging().AddHostedService<FlotillaStart>();
         services.TryAddSingleton(TimeProvider.System);
-        services.TryAddSingleton(provider => Connect(provider.GetService<IConfiguration>(), uses.Connection));
+        services.TryAddSingleton(provider => Connect(provider.GetService<IConfiguration>(), targets.Connection));
         services.TryAddSingleton<IFlotillaDatabase>(static provider => provider.GetRequiredService<FlotillaDatabase>());
         services.AddHealthChecks().AddCheck<FlotillaHealthCheck>(Name, HealthStatus.Unhealthy, tags: [], TimeSpan.FromSeconds(5));
         services.ConfigureOpenTelemetryTracerProvider(static traces => traces.AddSource(FlotillaDatabase.TelemetryName));
         services.ConfigureOpenTelemetryMeterProvider(static metrics => metrics.AddMeter(FlotillaDatabase.TelemetryName));
-        return new FlotillaBuilder(services, uses);
+        return new FlotillaBuilder(services, targets);
     }
 
     /// <summary>

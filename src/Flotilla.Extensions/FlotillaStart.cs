@@ -7,7 +7,7 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Extensions;
 
 /// <summary>Runs when the application starts.</summary>
-internal sealed class FlotillaStart(IServiceProvider services, Uses uses) : IHostedService
+internal sealed class FlotillaStart(IServiceProvider services, HealthTargets targets) : IHostedService
 {
     /// <inheritdoc/>
     public Task StartAsync(CancellationToken cancellationToken)
@@ -20,8 +20,8 @@ internal sealed class FlotillaStart(IServiceProvider services, Uses uses) : IHos
         foreach (var provider in root?.Providers.OfType<FlotillaConfigurationProvider>() ?? [])
         {
             provider.Logger = services.GetRequiredService<ILogger<FlotillaConfigurationProvider>>();
-            uses.Ordered.Enqueue("live configuration");
-            uses.Watches.Enqueue(provider.Watch);
+            targets.Ordered.Enqueue("live configuration");
+            targets.Watches.Enqueue(provider.Watch);
         }
 
         return Task.CompletedTask;

@@ -15,14 +15,14 @@ public sealed class LabLink
     /// <summary>The line that connects the process again.</summary>
     public const string HealWord = "heal";
 
-    private volatile string[] _place = [];
+    private volatile string[] _addressAndKey = [];
     private volatile bool _isCutOff;
 
     /// <summary>The lab's address, <c>HOST:PORT</c>; null if there is none.</summary>
-    public string? Address => _place.FirstOrDefault();
+    public string? Address => _addressAndKey.FirstOrDefault();
 
     /// <summary>What the lab wants to see from those who use it: a secret; null if it asks for nothing.</summary>
-    public string? Key => _place.ElementAtOrDefault(1);
+    public string? Key => _addressAndKey.ElementAtOrDefault(1);
 
     /// <summary>The process must not be connected to any other.</summary>
     public bool IsCutOff => _isCutOff;
@@ -33,7 +33,7 @@ public sealed class LabLink
         ArgumentNullException.ThrowIfNull(line);
         if (line.StartsWith(AddressWord, StringComparison.Ordinal))
         {
-            _place = line[AddressWord.Length..].Split(' ');
+            _addressAndKey = line[AddressWord.Length..].Split(' ');
         }
         else if (line is CutWord or HealWord)
         {

@@ -216,7 +216,7 @@ public sealed partial class NodeShell : IAsyncDisposable
     public async Task SettleAsync()
     {
         _broadcast.End();
-        await _replicas.Handover.SettleAsync(() => _gateway.UnderWay, SettlePatience);
+        await _replicas.Handover.SettleAsync(() => _gateway.InFlight, SettlePatience);
         await _gateway.CloseSessionsAsync(ClosePatience);
     }
 

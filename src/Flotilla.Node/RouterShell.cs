@@ -83,7 +83,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
                 () => _views.Now,
                 static () => [],
                 _gateway.Meter,
-                () => _gateway.UnderWay,
+                () => _gateway.InFlight,
                 () => _transport.QueuedBytes,
                 static () => default));
         _reports = new Reports(_self, isRouter: true, _meters, () => _transport.Links);

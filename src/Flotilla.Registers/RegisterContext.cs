@@ -6,14 +6,14 @@ namespace Flotilla.Registers;
 /// </summary>
 internal sealed class RegisterContext(RegisterOptions options, ulong boot, EpochMilestones milestones)
 {
-    private readonly SortedDictionary<(ulong After, ulong Place), Action> _waiting = [];
+    private readonly SortedDictionary<(ulong After, ulong Order), Action> _waiting = [];
     private readonly Queue<Action> _ready = new();
     private List<RegisterRecord> _records = [];
     private List<RegisterEffect> _effects = [];
     private ulong _persists;
     private ulong _durable;
     private ulong _questions;
-    private ulong _places;
+    private ulong _order;
 
     public RegisterOptions Options => options;
 
@@ -61,7 +61,7 @@ internal sealed class RegisterContext(RegisterOptions options, ulong boot, Epoch
         }
         else
         {
-            _waiting.Add((durable, ++_places), then);
+            _waiting.Add((durable, ++_order), then);
         }
     }
 
@@ -69,9 +69,9 @@ internal sealed class RegisterContext(RegisterOptions options, ulong boot, Epoch
     {
         Invariant.Require(number <= _persists, "the disk acknowledges only what it was given");
         _durable = Math.Max(_durable, number);
-        while (_waiting.Count > 0 && _waiting.First() is var (place, then) && place.After <= _durable)
+        while (_waiting.Count > 0 && _waiting.First() is var (key, then) && key.After <= _durable)
         {
-            _ = _waiting.Remove(place);
+            _ = _waiting.Remove(key);
             _ready.Enqueue(then);
         }
     }

@@ -50,9 +50,9 @@ internal static class JoinRules
         }
 
         var reply = shell.Join(request);
-        if (reply.Status is { Code: RpcCode.FailedPrecondition, Message: { } objection })
+        if (reply.Status is { Code: RpcCode.FailedPrecondition, Message: { } refusal })
         {
-            gate?.NoteRefusal(identity?.ToString() ?? "nobody", call.PeerAddress, what, objection);
+            gate?.NoteRefusal(identity?.ToString() ?? "nobody", call.PeerAddress, what, refusal);
         }
 
         return reply;

@@ -70,7 +70,7 @@ public sealed partial class NodeHost
     /// </summary>
     private HostPort Reachable(HostPort listen)
     {
-        if (!Reach.IsAny(listen.Host))
+        if (!AddressCheck.IsAny(listen.Host))
         {
             return listen;
         }
@@ -87,7 +87,7 @@ public sealed partial class NodeHost
         ForwardDefault = _options.Forward,
         MaxKeyBytes = _options.Replica.MaxKeyBytes,
         MaxValueBytes = _options.Replica.MaxValueBytes,
-        UnderWay = _underWay,
+        Memory = _requestMemory,
     };
 
     /// <summary>Writes the status into the audit log, if it refuses the other process.</summary>
@@ -102,7 +102,7 @@ public sealed partial class NodeHost
     }
 
     private RpcStatus? Refused(string path, ConnectionSecurity connection) =>
-        PeerRules.Objection(path, connection, _options.Credentials) is { } refusal ? Audited(refusal, path, connection) : null;
+        PeerRules.Refusal(path, connection, _options.Credentials) is { } refusal ? Audited(refusal, path, connection) : null;
 
     private async Task<RpcStatus> AcceptPeerAsync(RpcDuplex stream)
     {
@@ -215,7 +215,7 @@ public sealed partial class NodeHost
         var services = new RpcServices(_loggers)
         {
             Later = served is null ? _services.Task : null,
-            Objection = (path, connection) => Refused(path, connection)
+            Refusal = (path, connection) => Refused(path, connection)
                 ?? Starting(path)
                 ?? (path == JoinCodec.AdoptPath || invitee.Entered.IsCompletedSuccessfully
                     ? null
@@ -248,8 +248,8 @@ public sealed partial class NodeHost
     {
         _rpc = await Ports.ListenAsync(_options, services, _loops, _loggers, cancellation);
         Rpc = _options.Rpc with { Port = _rpc.Port };
-        var reach = new Reach(_loggers.CreateLogger("Flotilla.Node"), Dns.GetHostAddressesAsync);
-        await reach.CheckAsync(_options, Reachable(Http), Reachable(Rpc), cancellation);
+        var check = new AddressCheck(_loggers.CreateLogger("Flotilla.Node"), Dns.GetHostAddressesAsync);
+        await check.CheckAsync(_options, Reachable(Http), Reachable(Rpc), cancellation);
     }
 
     private async Task CloseListenersAsync()

@@ -40,7 +40,7 @@ public sealed partial class NodeHost : IAsyncDisposable
     private readonly NodeOptions _options;
     private readonly ILoggerFactory _loggers;
     private readonly TaskCompletionSource<RpcServices> _services = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly UnderWay _underWay = new(MemoryBudget.OfProcess.UnderWayBytes);
+    private readonly RequestMemory _requestMemory = new(MemoryBudget.OfProcess.RequestBytes);
     private readonly Obstacles _obstacles;
     private readonly EventLoops _loops;
     private DataDirectory? _directory;
@@ -292,7 +292,7 @@ public sealed partial class NodeHost : IAsyncDisposable
                     + "start this one under one of those ids, or let it enter a running cluster with --join HOST:RPC.");
         }
 
-        if (_options.Enters && Reach.IsAny(_options.Rpc.Host))
+        if (_options.Enters && AddressCheck.IsAny(_options.Rpc.Host))
         {
             throw new NodeFailedException(
                 $"Other nodes can't connect to {_options.Rpc}. Set --rpc to an address of this machine that they can reach.");

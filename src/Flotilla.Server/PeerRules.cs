@@ -13,7 +13,7 @@ internal static class PeerRules
     /// <param name="path">The method.</param>
     /// <param name="security">The connection.</param>
     /// <param name="credentials">What this process shows and trusts; null for no TLS.</param>
-    public static RpcStatus? Objection(string path, ConnectionSecurity security, Credentials? credentials) =>
+    public static RpcStatus? Refusal(string path, ConnectionSecurity security, Credentials? credentials) =>
         credentials is null || (credentials.AlsoPlain && !security.IsTls) ? null
         : !security.IsTls
             ? RpcStatus.WithCode(
@@ -25,5 +25,5 @@ internal static class PeerRules
             + "Make one with flotilla cert node.");
 
     private static string Named(ConnectionSecurity security) =>
-        security.Objection is { } why ? $"is refused: {why}" : $"names {security.Identity?.ToString() ?? "nobody"}";
+        security.Refusal is { } why ? $"is refused: {why}" : $"names {security.Identity?.ToString() ?? "nobody"}";
 }

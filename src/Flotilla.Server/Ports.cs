@@ -25,7 +25,7 @@ internal static class Ports
         catch (Exception e) when (e is IOException or SocketException)
         {
             var alsoThere = options.InitialCluster.Count > 1 ? " (and in --initial-cluster of a new cluster)" : "";
-            var why = WhyNot(options.Rpc, options.RpcFlag + alsoThere, e);
+            var why = DescribeFailure(options.Rpc, options.RpcFlag + alsoThere, e);
             throw new NodeFailedException($"RPC can't listen on {options.Rpc}: {why}", e);
         }
     }
@@ -44,7 +44,7 @@ internal static class Ports
             : [.. (await Dns.GetHostAddressesAsync(host, cancellation)).Distinct().OrderBy(static found => found.AddressFamily)];
 
     /// <summary>Why a listener has failed to open, and what to do with its flag.</summary>
-    public static string WhyNot(HostPort listen, string flag, Exception failure) => CodeOf(failure) switch
+    public static string DescribeFailure(HostPort listen, string flag, Exception failure) => CodeOf(failure) switch
     {
         SocketError.AddressAlreadyInUse =>
             $"another process uses the port. Stop it (`ss -ltnp 'sport = :{listen.Port}'` shows it), or choose another port with {flag}.",

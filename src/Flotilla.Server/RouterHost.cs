@@ -68,7 +68,7 @@ public sealed class RouterHost : IAsyncDisposable
             // The nodes' --max-key and --max-value decide. Their replicas check each write.
             MaxKeyBytes = ReplicaOptions.LongestKeyBytes,
             MaxValueBytes = ReplicaOptions.LongestValueBytes,
-            UnderWay = new(MemoryBudget.OfProcess.UnderWayBytes),
+            Memory = new(MemoryBudget.OfProcess.RequestBytes),
             Lab = options.Lab,
         };
         var served = new Served(shell.Gateway, gate, shell.Watches, loggers)
@@ -92,8 +92,8 @@ public sealed class RouterHost : IAsyncDisposable
 
         if (!options.Listen.IsLoopback)
         {
-            var reach = new Reach(loggers.CreateLogger("Flotilla.Router"), Dns.GetHostAddressesAsync);
-            await reach.CheckAsync(options.ListenFlag, options.Listen, options.Nodes, cancellation);
+            var check = new AddressCheck(loggers.CreateLogger("Flotilla.Router"), Dns.GetHostAddressesAsync);
+            await check.CheckAsync(options.ListenFlag, options.Listen, options.Nodes, cancellation);
         }
 
         shell.Start();

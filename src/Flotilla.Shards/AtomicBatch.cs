@@ -102,10 +102,10 @@ public static class AtomicBatch
     }
 
     /// <summary>The result of a batch that failed at the command in this place.</summary>
-    internal static CommandResult Failed(in CommandResult result, int place)
+    internal static CommandResult Failed(in CommandResult result, int index)
     {
-        var value = new byte[Encoded.VarintSize((uint)place)];
-        _ = Encoded.WriteVarint(value, 0, (uint)place);
+        var value = new byte[Encoded.VarintSize((uint)index)];
+        _ = Encoded.WriteVarint(value, 0, (uint)index);
         return result with { Value = value };
     }
 
@@ -136,7 +136,7 @@ public static class AtomicBatch
                 return ResultCode.TooLarge;
             }
 
-            if (RecordTypes.FaultOf(command.Value) is not null)
+            if (RecordTypes.RefusalOf(command.Value) is not null)
             {
                 return ResultCode.BadRequest;
             }

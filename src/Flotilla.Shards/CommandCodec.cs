@@ -43,7 +43,7 @@ namespace Flotilla.Shards;
 ///   Check                version (in an Atomic only)
 ///
 /// Since format level 7:
-///   Run                  longestValue:varint (bytes, below 2^31)   script:bytes (Redis.RedisScript)
+///   Run                  longestValue:varint (bytes, below 2^31)   Redis batch:bytes (Redis.RedisBatch)
 /// </code>
 /// Nothing follows the last command. A count of 0 is a time entry, which only advances the log time. Plain commands
 /// look the same in all formats. Each batch has exactly one encoding per format, and the decoder accepts nothing else.
@@ -130,9 +130,9 @@ public static class CommandCodec
     /// </summary>
     public static int SizeOf(in Command command)
     {
-        if (CommandRules.Fault(in command) is { } fault)
+        if (CommandRules.Refusal(in command) is { } refusal)
         {
-            throw new ArgumentOutOfRangeException(nameof(command), fault);
+            throw new ArgumentOutOfRangeException(nameof(command), refusal);
         }
 
         return SizeUnchecked(in command);
@@ -151,7 +151,8 @@ public static class CommandCodec
             CommandKind.Increment => size + Encoded.VarintSize(Encoded.ZigZag(command.Delta)),
             CommandKind.CompareAndDelete or CommandKind.Check => size + VersionEncoding.SizeOf(command.Expected),
             CommandKind.LearnKeys or CommandKind.Atomic => checked(size + Encoded.BytesSize(command.Value.Length)),
-            CommandKind.Run => checked(size + Encoded.VarintSize((ulong)command.Delta) + Encoded.BytesSize(command.Value.Length)),
+            CommandKind.RedisBatch =>
+                checked(size + Encoded.VarintSize((ulong)command.MaxValueBytes) + Encoded.BytesSize(command.Value.Length)),
             _ => size,
         };
     }
@@ -203,7 +204,7 @@ public static class CommandCodec
         _ => throw new InvalidOperationException($"{once.GetType().Name} is not encoded."),
     };
 
-    private static int SizeOf(SessionId session) => Encoded.VarintSize(session.Index.Value) + Encoded.VarintSize(session.Place);
+    private static int SizeOf(SessionId session) => Encoded.VarintSize(session.Index.Value) + Encoded.VarintSize(session.Offset);
 
     private static int Write(Span<byte> to, int at, in Command command)
     {
@@ -229,8 +230,8 @@ public static class CommandCodec
                 return VersionEncoding.Write(to, at, command.Expected);
             case CommandKind.LearnKeys or CommandKind.Atomic:
                 return Encoded.WriteBytes(to, at, command.Value.Span);
-            case CommandKind.Run:
-                return Encoded.WriteBytes(to, Encoded.WriteVarint(to, at, (ulong)command.Delta), command.Value.Span);
+            case CommandKind.RedisBatch:
+                return Encoded.WriteBytes(to, Encoded.WriteVarint(to, at, (ulong)command.MaxValueBytes), command.Value.Span);
             default:
                 return at;
         }
@@ -272,7 +273,7 @@ public static class CommandCodec
     private static int Write(Span<byte> to, int at, SessionId session)
     {
         at = Encoded.WriteVarint(to, at, session.Index.Value);
-        return Encoded.WriteVarint(to, at, session.Place);
+        return Encoded.WriteVarint(to, at, session.Offset);
     }
 
     private static Command ReadCommand(ref EncodedReader<MalformedPayloadException> reader, byte format, bool isInner = false)
@@ -280,7 +281,7 @@ public static class CommandCodec
         var at = reader.At;
         var head = reader.Byte();
         var kind = (CommandKind)(format == 1 ? head : head & KindBits);
-        var last = format == 1 ? CommandKind.CompareAndDelete : format < 5 ? CommandKind.CloseSession : CommandKind.Run;
+        var last = format == 1 ? CommandKind.CompareAndDelete : format < 5 ? CommandKind.CloseSession : CommandKind.RedisBatch;
         var isKnown = isInner
             ? (byte)kind == head && kind is (>= CommandKind.Put and <= CommandKind.CompareAndDelete) or CommandKind.Check
             : kind >= CommandKind.Put && kind <= last && kind != CommandKind.Check;
@@ -314,17 +315,17 @@ public static class CommandCodec
                 return new Command(kind, key, default, reader.Version(), 0, 0, once);
             case CommandKind.LearnKeys:
                 var learning = new Command(kind, key, reader.Bytes(), default, 0, 0, once);
-                reader.Require(RestoredKeys.Fault(in learning) is null, "what should be idempotency keys is not");
+                reader.Require(RestoredKeys.Refusal(in learning) is null, "what should be idempotency keys is not");
                 return learning;
             case CommandKind.Atomic:
                 var commands = reader.Bytes();
                 DecodeInner(commands, null);
                 return new Command(kind, key, commands, default, 0, 0, once);
-            case CommandKind.Run:
-                var longestValue = (long)reader.Varint(int.MaxValue);
-                var script = reader.Bytes();
-                ScriptCodec.Check(script);
-                return new Command(kind, key, script, default, 0, longestValue, once);
+            case CommandKind.RedisBatch:
+                var longestValue = (int)reader.Varint(int.MaxValue);
+                var batch = reader.Bytes();
+                RedisBatchCodec.Check(batch);
+                return new Command(kind, key, batch, default, 0, 0, once) { MaxValueBytes = longestValue };
             case CommandKind.CompareAndSwap:
                 expected = reader.Version();
                 break;

@@ -9,28 +9,28 @@ namespace Flotilla.Shards;
 internal static class CommandRules
 {
     /// <summary>Why a command is invalid; null if it is valid.</summary>
-    public static string? Fault(in Command command) => command.Kind switch
+    public static string? Refusal(in Command command) => command.Kind switch
     {
         CommandKind.OpenSession =>
             command.WriteIdentity is WriteIdentity.Opening { Terms.IsValid: true } ? null : "A session must be opened under valid terms.",
         CommandKind.CloseSession => command.WriteIdentity is WriteIdentity.Closing ? null : "The session to close must be named.",
-        (>= CommandKind.Put and <= CommandKind.CompareAndDelete) or CommandKind.LearnKeys or CommandKind.Atomic or CommandKind.Run =>
+        (>= CommandKind.Put and <= CommandKind.CompareAndDelete) or CommandKind.LearnKeys or CommandKind.Atomic or CommandKind.RedisBatch =>
             command.Key.IsEmpty ? "A key must not be empty."
             : command.TtlMs < 0 ? "A time to live must not be negative."
-            : command.Kind == CommandKind.LearnKeys && RestoredKeys.Fault(in command) is { } fault ? fault
+            : command.Kind == CommandKind.LearnKeys && RestoredKeys.Refusal(in command) is { } refusal ? refusal
             : command.WriteIdentity is WriteIdentity.SameWrite or WriteIdentity.NameWanted or WriteIdentity.ByRegister { Name: not null }
                 && command.Kind is not (CommandKind.Put or CommandKind.Delete)
                 ? "Only a put or a delete can be a named write of a register."
-            : command.WriteIdentity is null ? null : Fault(command.WriteIdentity),
+            : command.WriteIdentity is null ? null : Refusal(command.WriteIdentity),
         _ => $"There is no command kind {(byte)command.Kind}.",
     };
 
     /// <summary>See <see cref="Command.Level"/>.</summary>
     public static int LevelOf(in Command command) => command.Kind switch
     {
-        CommandKind.Run => FormatLevel.RedisCommands,
+        CommandKind.RedisBatch => FormatLevel.RedisCommands,
         CommandKind.Atomic => FormatLevel.Batches,
-        CommandKind.LearnKeys when RestoredKeys.Fault(in command) is null && Chunk.HasBatches(command.Value) => FormatLevel.Batches,
+        CommandKind.LearnKeys when RestoredKeys.Refusal(in command) is null && Chunk.HasBatches(command.Value) => FormatLevel.Batches,
         _ => FormatLevel.First,
     };
 
@@ -39,7 +39,7 @@ internal static class CommandRules
     /// </summary>
     public static Command UnderTerms(in Command command, ReplicaOptions options)
     {
-        var limited = command.Kind == CommandKind.Run ? command with { Delta = options.MaxValueBytes } : command;
+        var limited = command.Kind == CommandKind.RedisBatch ? command with { MaxValueBytes = options.MaxValueBytes } : command;
         return UnderLife(in limited, options);
     }
 
@@ -52,7 +52,7 @@ internal static class CommandRules
         _ => command,
     };
 
-    private static string? Fault(WriteIdentity once) => once switch
+    private static string? Refusal(WriteIdentity once) => once switch
     {
         WriteIdentity.InSession { } s when s.Sequence >= s.Mark => null,
         WriteIdentity.InSession => "A sequence must not be below the mark that comes with it.",

@@ -54,10 +54,10 @@ public enum CommandKind : byte
     Check = 11,
 
     /// <summary>
-    /// Runs Redis commands (<see cref="Redis.RedisScript"/>). <see cref="Command.Delta"/> is the longest value that they may write,
-    /// which the leader sets. Logs may contain it since format level <see cref="Raft.Membership.FormatLevel.RedisCommands"/>.
+    /// Runs Redis commands (<see cref="Redis.RedisBatch"/>). Logs may contain it since format level
+    /// <see cref="Raft.Membership.FormatLevel.RedisCommands"/>.
     /// </summary>
-    Run = 12,
+    RedisBatch = 12,
 }
 
 /// <summary>
@@ -69,7 +69,7 @@ public enum CommandKind : byte
 /// <param name="Value">The new value, up to 1 MiB by default.</param>
 /// <param name="Expected">The version that the record must have (compare-and-…, check).</param>
 /// <param name="TtlMs">The time to live, in milliseconds of log time; 0 for ever.</param>
-/// <param name="Delta">The number to add (<see cref="CommandKind.Increment"/>), or a limit (<see cref="CommandKind.Run"/>).</param>
+/// <param name="Delta">The number to add (<see cref="CommandKind.Increment"/>).</param>
 /// <param name="WriteIdentity">How the command takes effect once although it may be proposed repeatedly; null for a plain command.</param>
 public readonly record struct Command(
     CommandKind Kind,
@@ -80,6 +80,9 @@ public readonly record struct Command(
     long Delta,
     WriteIdentity? WriteIdentity = null)
 {
+    /// <summary>The longest value that a <see cref="CommandKind.RedisBatch"/> may write. The leader sets it.</summary>
+    public int MaxValueBytes { get; init; }
+
     /// <summary>Whether the command names a key. The opening and the closing of a session do not.</summary>
     public bool NamesKey => Kind is not (CommandKind.OpenSession or CommandKind.CloseSession);
 

@@ -6,16 +6,16 @@ using Flotilla.Topology;
 namespace Flotilla.Shards;
 
 /// <summary>
-/// Scripts that take far more <see cref="Work"/> than their bytes, and wait at the leader for their turn. Every request to a shard waits
-/// for all that is in its log. So these enter the log in short rounds, and other writes overtake them.
+/// Redis batches that take far more <see cref="Work"/> than their bytes, and wait at the leader for their turn. Every request to a shard
+/// waits for all that is in its log. So these enter the log in short rounds, and other writes overtake them.
 /// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>No write here is in a log, so every refusal is definite.</item>
 /// <item>Writes to one slot keep their order: while one waits here, the later ones queue behind it, whatever their work.</item>
 /// <item>A round has one write at least. Once it is full, the next one begins when the whole log up to it is applied.</item>
-/// <item>Below <see cref="FormatLevel.WholeTransactions"/>, a script that may be cut begins a round. All earlier writes to its slot are
-/// applied then. So its records show whether it will run to its end, and otherwise it is refused.</item>
+/// <item>Below <see cref="FormatLevel.WholeTransactions"/>, a Redis batch that may be cut begins a round. All earlier writes to its slot
+/// are applied then. So its records show whether it will run to its end, and otherwise it is refused.</item>
 /// </list>
 /// </remarks>
 internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
@@ -46,12 +46,12 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
     {
         var mustWait = _queue.Count > 0 && command.NamesKey && _slots.ContainsKey(Slot.Of(command.Key.Span));
         var mayBeCut = false;
-        if (command.Kind == CommandKind.Run && raft.Role == Role.Leader)
+        if (command.Kind == CommandKind.RedisBatch && raft.Role == Role.Leader)
         {
-            var script = ScriptCodec.Decode(command.Value);
-            mayBeCut = raft.Level == FormatLevel.RedisCommands && script.Commands.Count > 1
-                && ScriptCost.MayBeCut(in script, machine.Records, options.MaxValueBytes);
-            mustWait = mustWait || mayBeCut || ScriptCost.WorkOf(in script, machine.Records) >= HeavyWork;
+            var batch = RedisBatchCodec.Decode(command.Value);
+            mayBeCut = raft.Level == FormatLevel.RedisCommands && batch.Commands.Count > 1
+                && RedisBatchCost.MayBeCut(in batch, machine.Records, options.MaxValueBytes);
+            mustWait = mustWait || mayBeCut || RedisBatchCost.WorkOf(in batch, machine.Records) >= HeavyWork;
         }
 
         if (mustWait && _queue.Count > options.MaxWaiting / 2)
@@ -89,9 +89,9 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
 
             Forget(_queue.Dequeue());
             var command = next.Command;
-            DecodedScript? script = command.Kind == CommandKind.Run ? ScriptCodec.Decode(command.Value) : null;
-            _roundWork += Math.Max(HeavyWork, script is null ? 0 : ScriptCost.WorkOf(script.Value, machine.Records));
-            if (next.MayBeCut && raft.Level < FormatLevel.WholeTransactions && RefusalOf(next, script!.Value, machine) is { } refusal)
+            DecodedBatch? batch = command.Kind == CommandKind.RedisBatch ? RedisBatchCodec.Decode(command.Value) : null;
+            _roundWork += Math.Max(HeavyWork, batch is null ? 0 : RedisBatchCost.WorkOf(batch.Value, machine.Records));
+            if (next.MayBeCut && raft.Level < FormatLevel.WholeTransactions && RefusalOf(next, batch!.Value, machine) is { } refusal)
             {
                 output.Replies.Add((next.Id, refusal));
             }
@@ -120,10 +120,10 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
         }
     }
 
-    // A script that has run only gets its stored result. The records of a slot that is still arriving may be incomplete.
-    private static CommandResult? RefusalOf(Waiter waiter, in DecodedScript script, StateMachine machine) =>
+    // A Redis batch that has run only gets its stored result. The records of a slot that is still arriving may be incomplete.
+    private static CommandResult? RefusalOf(Waiter waiter, in DecodedBatch batch, StateMachine machine) =>
         machine.TurnsAway(waiter.Slot, stale: false)
-        ?? (!machine.TryRecall(waiter.Command, outlived: false, out _) && ScriptCost.MayBeCut(in script, machine.Records, 0)
+        ?? (!machine.TryRecall(waiter.Command, outlived: false, out _) && RedisBatchCost.MayBeCut(in batch, machine.Records, 0)
             ? CommandResult.Of(ResultCode.NeedsUpgrade) : null);
 
     private void Refuse(Instant until, ResultCode code, ReplicaOutput output)

@@ -72,7 +72,7 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
     }
 
     /// <summary>The last part of the version of the command at this place in its entry.</summary>
-    public ulong SubOf(uint place) => IsNone ? place : ((ulong)place << MarkBits) | Mark;
+    public ulong SubOf(uint offset) => IsNone ? offset : ((ulong)offset << MarkBits) | Mark;
 
     /// <summary>The new version of a record that a doubtful entry wrote. It keeps its order among the others.</summary>
     public Version Renamed(Version version) =>

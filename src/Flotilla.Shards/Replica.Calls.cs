@@ -76,11 +76,11 @@ public sealed partial class Replica
     {
         var proposed = CommandRules.UnderTerms(in command, _options);
         deadline = Cap(deadline, clock.Now);
-        if (CommandRules.Fault(in proposed) is not null)
+        if (CommandRules.Refusal(in proposed) is not null)
         {
             _output.Replies.Add((id, CommandResult.Of(ResultCode.BadRequest)));
         }
-        else if (ExcessOf(in proposed) is { } refusal)
+        else if (SizeRefusalOf(in proposed) is { } refusal)
         {
             _output.Replies.Add((id, refusal));
         }
@@ -104,7 +104,7 @@ public sealed partial class Replica
                 || (refusal is { Code: ResultCode.KeyExpired, Version.IsNone: true }
                     && proposed.Kind is not (CommandKind.Put or CommandKind.Delete)))
             {
-                _uncarried.Add(RegisterCall.Write(id, in proposed, deadline));
+                _unsupported.Add(RegisterCall.Write(id, in proposed, deadline));
             }
             else
             {
@@ -118,7 +118,7 @@ public sealed partial class Replica
         }
         else
         {
-            Make(RegisterCall.Write(id, in proposed, deadline), way, clock);
+            Route(RegisterCall.Write(id, in proposed, deadline), way, clock);
         }
     }
 
@@ -134,13 +134,13 @@ public sealed partial class Replica
     public void Get(RequestId id, ReadOnlyMemory<byte> key, bool stale, Instant deadline, ClockReading clock)
     {
         deadline = Cap(deadline, clock.Now);
-        if (key.IsEmpty || Excess(CommandKind.Get, key.Length, 0) is not null)
+        if (key.IsEmpty || SizeRefusal(CommandKind.Get, key.Length, 0) is not null)
         {
-            _output.Replies.Add((id, Excess(CommandKind.Get, key.Length, 0) ?? CommandResult.Of(ResultCode.BadRequest)));
+            _output.Replies.Add((id, SizeRefusal(CommandKind.Get, key.Length, 0) ?? CommandResult.Of(ResultCode.BadRequest)));
         }
         else if (Way is var way && way != CallWay.Log)
         {
-            Make(RegisterCall.Get(id, key, stale, deadline), way, clock);
+            Route(RegisterCall.Get(id, key, stale, deadline), way, clock);
         }
         else if (LeavesToOthers(stale, clock.Now))
         {
@@ -169,7 +169,7 @@ public sealed partial class Replica
         }
         else if (Way is var way && way != CallWay.Log)
         {
-            Make(RegisterCall.Page(id, in request, stale, deadline), way, clock);
+            Route(RegisterCall.Page(id, in request, stale, deadline), way, clock);
         }
         else if (LeavesToOthers(stale, clock.Now))
         {
@@ -182,7 +182,7 @@ public sealed partial class Replica
     }
 
     /// <summary>Sends a request that owns its memory on its way.</summary>
-    private void Make(RegisterCall call, CallWay way, ClockReading clock)
+    private void Route(RegisterCall call, CallWay way, ClockReading clock)
     {
         switch (way)
         {
@@ -196,7 +196,7 @@ public sealed partial class Replica
                 _output.Answer(call, CommandResult.Of(ResultCode.NotLeader));
                 break;
             case CallWay.Registers when call.Scan is { Keys: not null }:
-                _uncarried.Add(call);
+                _unsupported.Add(call);
                 break;
             case CallWay.Registers when call.Scan is { Limit: < 1 or > ScanPages.MaxLimit }:
                 _output.Answer(call, CommandResult.Of(ResultCode.BadRequest));
@@ -319,7 +319,7 @@ public sealed partial class Replica
         _held.Count > 0 && WayOfHeld is var way && way != CallWay.Held && !(way == CallWay.Log && IsInDoubt(now));
 
     /// <summary>Sends held requests on their way, once it is known.</summary>
-    private void MakeHeldCalls(ClockReading clock)
+    private void RouteHeldCalls(ClockReading clock)
     {
         if (!MayMakeHeld(clock.Now))
         {
@@ -337,7 +337,7 @@ public sealed partial class Replica
             }
             else
             {
-                Make(call, way, clock);
+                Route(call, way, clock);
             }
         }
 
@@ -373,9 +373,9 @@ public sealed partial class Replica
     /// async replica that finds no leader refuses by itself, as it also serves by itself. While it is not sealed, its
     /// epoch can only have ended by a forced switch without it.
     /// </summary>
-    private void DecideUncarried(ClockReading clock)
+    private void DecideUnsupported(ClockReading clock)
     {
-        while (_uncarried.TryTake(LastApplied, out var call, out var isCurrent))
+        while (_unsupported.TryTake(LastApplied, out var call, out var isCurrent))
         {
             var command = call.Command;
             var refusal = !isCurrent && !(_registers.IsOpen && _machine.Epochs.State.Kind == RegisterKind.Async)
@@ -388,7 +388,7 @@ public sealed partial class Replica
             }
             else
             {
-                Make(call, WayOfWrites, clock);
+                Route(call, WayOfWrites, clock);
             }
         }
     }
@@ -407,29 +407,29 @@ public sealed partial class Replica
             var call = read.Scan is { } request
                 ? RegisterCall.Page(read.Id, in request, stale: false, read.Deadline)
                 : RegisterCall.Get(read.Id, read.Key, stale: false, read.Deadline);
-            Make(call, Way, clock);
+            Route(call, Way, clock);
         }
 
         _diverted.Clear();
     }
 
-    private CommandResult? Excess(CommandKind kind, int keyBytes, int valueBytes) =>
+    private CommandResult? SizeRefusal(CommandKind kind, int keyBytes, int valueBytes) =>
         keyBytes > ReplicaOptions.LongestKeyFor(kind, _options.MaxKeyBytes) || valueBytes > _options.MaxValueBytes
             ? CommandResult.Of(ResultCode.TooLarge)
         : Waiting >= _options.MaxWaiting ? CommandResult.Of(ResultCode.Overloaded)
         : null;
 
-    private CommandResult? ExcessOf(in Command command)
+    private CommandResult? SizeRefusalOf(in Command command)
     {
         ResultCode? refusal = command.Kind switch
         {
             CommandKind.Atomic => AtomicBatch.Refusal(in command, _options),
-            CommandKind.Run => RedisScript.Refusal(in command, _options),
-            _ => RecordTypes.FaultOf(command.Value) is null ? null : ResultCode.BadRequest,
+            CommandKind.RedisBatch => RedisBatch.Refusal(in command, _options),
+            _ => RecordTypes.RefusalOf(command.Value) is null ? null : ResultCode.BadRequest,
         };
         return refusal is { } code ? CommandResult.Of(code)
-            : command.Kind is CommandKind.Atomic or CommandKind.Run ? Excess(command.Kind, 0, 0)
-            : Excess(command.Kind, command.Key.Length, command.Value.Length);
+            : command.Kind is CommandKind.Atomic or CommandKind.RedisBatch ? SizeRefusal(command.Kind, 0, 0)
+            : SizeRefusal(command.Kind, command.Key.Length, command.Value.Length);
     }
 
     // A leader answers at once if a slot is frozen or has moved away, so that such requests fill neither the log nor
@@ -442,7 +442,7 @@ public sealed partial class Replica
     /// <summary>Refuses commands that the mode does not support.</summary>
     /// <remarks>
     /// <para>Between two epochs only the leader refuses. The state applied here may be old, so
-    /// <see cref="DecideUncarried"/> first checks that it is current.</para>
+    /// <see cref="DecideUnsupported"/> first checks that it is current.</para>
     /// <para>A retry in a session gets no definite refusal, since an earlier attempt may have been executed. The log
     /// finds its result, if there is one. While an epoch runs, the log's state is frozen, and a look into it is enough
     /// (<see cref="StateMachine.WhileEpochRuns"/>).</para>

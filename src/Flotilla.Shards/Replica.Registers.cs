@@ -193,7 +193,7 @@ public sealed partial class Replica
         var proposed = _epochs.Step(_machine, Raft, _registers, clock);
 
         // Heartbeats show which members are in sync. Requests to the registers need no log.
-        Raft.StaysAwake = _writes.Count + _heavy.Count + _reads.Count + _held.Count + _uncarried.Count > 0
+        Raft.StaysAwake = _writes.Count + _heavy.Count + _reads.Count + _held.Count + _unsupported.Count > 0
             || Ownership.HasMoves || Modes.InSyncGate.Holds(Ownership) || _epochs.IsBusy;
         return proposed;
     }

@@ -43,7 +43,7 @@ public sealed partial class Replica
     private readonly EpochDriver _epochs;
     private readonly RegisterHost _registers;
     private readonly HeldCalls _held = new();
-    private readonly UnsupportedCalls _uncarried = new();
+    private readonly UnsupportedCalls _unsupported = new();
     private StateMachine _machine;
 
     // The node reads the last output until the next flush. Answers made meanwhile go into the other one.
@@ -127,21 +127,21 @@ public sealed partial class Replica
     public IRecordView Records => _machine.Records;
 
     /// <summary>Commands and reads without an answer; at most <see cref="ReplicaOptions.MaxWaiting"/>.</summary>
-    public int Waiting => _writes.Count + _heavy.Count + _reads.Count + _held.Count + _uncarried.Count + _registers.Calls;
+    public int Waiting => _writes.Count + _heavy.Count + _reads.Count + _held.Count + _unsupported.Count + _registers.Calls;
 
     /// <summary>When <see cref="Tick"/> and <see cref="Flush"/> have work, if nothing else happens before.</summary>
     public Instant NextDeadline
     {
         get
         {
-            if (IsBehind || MayProposeMore || (_reads.More && MayRead) || _registersGoOn || _uncarried.IsDue(LastApplied))
+            if (IsBehind || MayProposeMore || (_reads.More && MayRead) || _registersGoOn || _unsupported.IsDue(LastApplied))
             {
                 return _now;
             }
 
             var waiting = Instant.Min(
                 Instant.Min(Instant.Min(_writes.EarliestDeadline, _heavy.EarliestDeadline), _reads.EarliestDeadline),
-                Instant.Min(_held.EarliestDeadline, _uncarried.EarliestDeadline));
+                Instant.Min(_held.EarliestDeadline, _unsupported.EarliestDeadline));
             var doubt = _held.Count > 0 && _inSync.DoubtEndsAt > _now ? _inSync.DoubtEndsAt : Instant.Never;
             var own = Instant.Min(
                 Instant.Min(Instant.Min(doubt, _expiryDeadline), _committed.RetryAt),
@@ -309,11 +309,11 @@ public sealed partial class Replica
     public ReplicaOutput Flush(ClockReading clock)
     {
         _now = clock.Now;
-        DecideUncarried(clock);
-        MakeHeldCalls(clock);
+        DecideUnsupported(clock);
+        RouteHeldCalls(clock);
         ProposeWrites(clock);
         _reads.Request(Raft, _now);
-        _uncarried.Request(Raft, _now);
+        _unsupported.Request(Raft, _now);
         FollowChain();
         CarryOut(Raft.TakeEffects());
         Apply(clock);
@@ -340,7 +340,7 @@ public sealed partial class Replica
         _writes.Expire(_now, _output);
         _reads.Expire(_now, _output);
         _held.Expire(_now, _output);
-        _uncarried.Expire(_now, _output);
+        _unsupported.Expire(_now, _output);
 
         (_output, _lastOutput) = (_lastOutput, _output);
         _output.Clear();
@@ -357,11 +357,11 @@ public sealed partial class Replica
                     break; // Apply reads the commit index itself.
                 case Effect.ReadReady ready:
                     _reads.Ready(ready.Id, ready.Index);
-                    _uncarried.Answered(ready.Id, ready.Index);
+                    _unsupported.Answered(ready.Id, ready.Index);
                     break;
                 case Effect.ReadFailed failed:
                     _reads.Failed(failed.Id, _output);
-                    _uncarried.Answered(failed.Id, null);
+                    _unsupported.Answered(failed.Id, null);
                     break;
                 default:
                     _output.Effects.Add(effect);

@@ -13,7 +13,7 @@ namespace Flotilla.Shards;
 /// <list type="number">
 /// <item><b>Pauses change no result.</b> Nothing but <see cref="Resume"/> changes a paused machine. So replicas may pause at different
 /// places, and have the same state at the end of the entry.</item>
-/// <item><b>Reads may see a paused machine.</b> It shows the effects of some whole commands of the entry, and nothing of a script that
+/// <item><b>Reads may see a paused machine.</b> It shows the effects of some whole commands of the entry, and nothing of a Redis batch that
 /// has not ended. The entry is committed, so every later linearizable read waits for all of it.</item>
 /// <item><b>Whatever stands for a log index waits for the end of the entry:</b> <see cref="LastApplied"/>, images, digests, and the
 /// events that watchers may read.</item>
@@ -105,7 +105,7 @@ public sealed partial class StateMachine
         {
             var command = _batch[_next];
             var result = isFrozen ? WhileEpochRuns(in command) : Execute(in command, index, (uint)_next, _results is not null);
-            if (_script is null)
+            if (_redisBatch is null)
             {
                 _results?.Add(isFrozen || result.Version.Counter == index.Value ? result : Renamed(in result, in command));
                 EntryWork += Work.OfCommand;
@@ -133,7 +133,7 @@ public sealed partial class StateMachine
     // Releases the payload.
     private void DropEntry()
     {
-        (IsPaused, Entry, _results, _script, _undecided) = (false, default, null, null, null);
+        (IsPaused, Entry, _results, _redisBatch, _undecided) = (false, default, null, null, null);
         _batch.Clear();
     }
 

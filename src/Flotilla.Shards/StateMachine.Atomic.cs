@@ -22,16 +22,16 @@ public sealed partial class StateMachine
         var results = new EncodedWriter(_inner.Count);
         CommandResult? failed = null;
         _undecided = new SortedDictionary<ReadOnlyMemory<byte>, Record?>(ByKey);
-        for (var place = 0; place < _inner.Count && failed is null; place++)
+        for (var index = 0; index < _inner.Count && failed is null; index++)
         {
-            var result = Execute(_inner[place], version, wanted: true);
+            var result = Execute(_inner[index], version, wanted: true);
             if (result.Code is ResultCode.Ok or ResultCode.NotFound)
             {
                 AtomicBatch.Write(results, in result);
             }
             else
             {
-                failed = AtomicBatch.Failed(in result, place);
+                failed = AtomicBatch.Failed(in result, index);
             }
         }
 

@@ -13,14 +13,14 @@ namespace Flotilla.Shards;
 public sealed partial class StateMachine
 {
     // The order matters. A command for a slot that is not owned has no effect, and leaves its session unchanged. Then a
-    // command that was executed before gets its stored result, and is not executed again. A script that pauses has no
+    // command that was executed before gets its stored result, and is not executed again. A Redis batch that pauses has no
     // result yet. Its command comes here again, and is admitted again, since nothing has changed.
-    private CommandResult Execute(in Command command, LogIndex index, uint place, bool wanted)
+    private CommandResult Execute(in Command command, LogIndex index, uint offset, bool wanted)
     {
         switch (command.WriteIdentity)
         {
             case WriteIdentity.Opening opening:
-                return _sessions.Open(new SessionId(index, (uint)Renewal.SubOf(place)), opening.Terms, LogTimeMs);
+                return _sessions.Open(new SessionId(index, (uint)Renewal.SubOf(offset)), opening.Terms, LogTimeMs);
             case WriteIdentity.Closing closing:
                 return _sessions.Close(closing.Session, LogTimeMs);
         }
@@ -31,7 +31,7 @@ public sealed partial class StateMachine
             return refusal;
         }
 
-        var version = new Version(Ownership.EpochOf(slot), Epochs.State.ModeEpoch, index.Value, Renewal.SubOf(place));
+        var version = new Version(Ownership.EpochOf(slot), Epochs.State.ModeEpoch, index.Value, Renewal.SubOf(offset));
         switch (command.WriteIdentity)
         {
             case WriteIdentity.InSession once:
@@ -43,7 +43,7 @@ public sealed partial class StateMachine
                 if (_sessions.Admits(key, once, slot, LogTimeMs, out var answer))
                 {
                     answer = Execute(in command, version, wanted: true);
-                    if (_script is null)
+                    if (_redisBatch is null)
                     {
                         _sessions.Record(key, once, slot, in answer);
                     }
@@ -59,7 +59,7 @@ public sealed partial class StateMachine
                     }
 
                     answer = Execute(in command, version, wanted: true);
-                    if (_script is null)
+                    if (_redisBatch is null)
                     {
                         _keys.Record(once, identity, slot, in answer, LogTimeMs);
                     }
@@ -98,7 +98,7 @@ public sealed partial class StateMachine
                 return new CommandResult(ResultCode.Ok, version, default);
             case CommandKind.Atomic:
                 return ExecuteAll(in command, version);
-            case CommandKind.Run:
+            case CommandKind.RedisBatch:
                 return Run(in command, version, wanted);
             case CommandKind.Check:
                 return Matches(in command, out var found) || found.Version == command.Expected // no version, and no record

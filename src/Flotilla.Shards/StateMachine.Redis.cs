@@ -6,18 +6,18 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards;
 
-/// <content>Redis commands. Their writes go into <see cref="_undecided"/> as those of an atomic batch do. So a script writes each
+/// <content>Redis commands. Their writes go into <see cref="_undecided"/> as those of an atomic batch do. So a batch writes each
 /// record once, under one version, and it can pause or fail without a trace.</content>
 public sealed partial class StateMachine
 {
-    private RunningScript? _script; // Set from a script's first command to its last, so also in a pause between them.
+    private RunningBatch? _redisBatch; // Set from a batch's first command to its last, so also in a pause between them.
 
-    // Begins or continues a script. The result means nothing if the script pauses.
+    // Begins or continues a batch. The result means nothing if the batch pauses.
     private CommandResult Run(in Command command, Version version, bool wanted)
     {
-        if (_script is null)
+        if (_redisBatch is null)
         {
-            var (watched, commands) = ScriptCodec.Decode(command.Value);
+            var (watched, commands) = RedisBatchCodec.Decode(command.Value);
             foreach (var (key, expected) in watched)
             {
                 var there = TryFind(key, out var record) ? record.Version : Version.None;
@@ -28,31 +28,31 @@ public sealed partial class StateMachine
             }
 
             _undecided = new SortedDictionary<ReadOnlyMemory<byte>, Record?>(ByKey);
-            _script = new RunningScript(this, commands, version, (int)command.Delta, wanted);
+            _redisBatch = new RunningBatch(this, commands, version, command.MaxValueBytes, wanted);
         }
 
-        var script = _script;
+        var batch = _redisBatch;
         do
         {
-            if (script.RunNext() is { } excess)
+            if (batch.RunNext() is { } excess)
             {
-                (_script, _undecided) = (null, null);
+                (_redisBatch, _undecided) = (null, null);
                 return new CommandResult(ResultCode.BadRequest, default, Encoding.ASCII.GetBytes(excess));
             }
         }
-        while (!script.IsDone && EntryWork < _pauseAt);
+        while (!batch.IsDone && EntryWork < _pauseAt);
 
-        if (!script.IsDone)
+        if (!batch.IsDone)
         {
             return default;
         }
 
-        _script = null;
+        _redisBatch = null;
         Decide(version);
-        return new CommandResult(ResultCode.Ok, version, script.Replies);
+        return new CommandResult(ResultCode.Ok, version, batch.Replies);
     }
 
-    private sealed class RunningScript(
+    private sealed class RunningBatch(
         StateMachine machine, IReadOnlyList<(DataCommand Command, IReadOnlyList<ReadOnlyMemory<byte>> Arguments)> commands,
         Version version, int maxValueBytes, bool wanted) : IDataRecords
     {
@@ -75,32 +75,32 @@ public sealed partial class StateMachine
 
         public int MaxValueBytes => maxValueBytes;
 
-        /// <summary>Runs one command. Returns the limit that the script has exceeded, if it must fail as a whole.</summary>
+        /// <summary>Runs one command. Returns the limit that the batch has exceeded, if it must fail as a whole.</summary>
         public string? RunNext()
         {
             var isWhole = machine.Level >= FormatLevel.WholeTransactions;
-            if (isWhole && _writtenBytes > RedisScript.MaxWrittenBytes)
+            if (isWhole && _writtenBytes > RedisBatch.MaxWrittenBytes)
             {
                 // Only the last value of each record takes memory.
                 _writtenBytes = machine._undecided!.Values.Sum(static record => (long)(record?.Value.Length ?? 0));
                 machine.EntryWork += machine._undecided.Count;
-                if (_writtenBytes > RedisScript.MaxWrittenBytes)
+                if (_writtenBytes > RedisBatch.MaxWrittenBytes)
                 {
                     return WritesTooMuch;
                 }
             }
 
             var (command, arguments) = commands[_next++];
-            var reply = new ReplyWriter(RedisScript.MaxReplyBytes - _replyBytes, onlyCounts: !wanted);
+            var reply = new ReplyWriter(RedisBatch.MaxReplyBytes - _replyBytes, onlyCounts: !wanted);
             var call = new DataRun(command, arguments, this, reply);
             _touchedBytes = 0;
-            if (_writtenBytes <= RedisScript.MaxWrittenBytes)
+            if (_writtenBytes <= RedisBatch.MaxWrittenBytes)
             {
                 command.Run(call);
             }
             else
             {
-                // As earlier releases do. Leaders of this one propose no such script (ScriptCost.MayBeCut).
+                // As earlier releases do. Leaders of this one propose no such batch (RedisBatchCost.MayBeCut).
                 call.Fail("ERR the transaction has written too much, so this command was not executed");
             }
 

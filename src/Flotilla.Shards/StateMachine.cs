@@ -32,7 +32,7 @@ public sealed partial class StateMachine
     private readonly IdempotencyTable _keys;
     private readonly MoveRules _moves;
     private readonly Removals _removals;
-    private readonly Lives _lives;
+    private readonly Lifetimes _lifetimes;
     private LastEnd? _lastEnd; // the last epoch that ended here
 
     /// <summary>The state before the first entry.</summary>
@@ -64,7 +64,7 @@ public sealed partial class StateMachine
         Ownership = ownership;
         _sessions = sessions;
         _keys = keys;
-        _lives = new Lives(sessions, keys);
+        _lifetimes = new Lifetimes(sessions, keys);
         LastApplied = lastApplied;
         LastTerm = lastTerm;
         LogTimeMs = logTimeMs;
@@ -73,7 +73,7 @@ public sealed partial class StateMachine
         ConfigurationIndex = epochs.Configuration;
         IsConfigurationJoint = epochs.IsJoint;
         Renewal = renewal;
-        _moves = new MoveRules(_store, expiry, sessions, _lives, ownership);
+        _moves = new MoveRules(_store, expiry, sessions, _lifetimes, ownership);
         if (ownership.IncomingById.Count > 0)
         {
             Staging.Restore(ownership.Incoming, store);
@@ -114,18 +114,18 @@ public sealed partial class StateMachine
 
     /// <summary>
     /// The log time at which the leader must enter the time, unless another entry comes before: for the next record that expires, or
-    /// for idempotency keys (<see cref="Lives"/>). <see cref="long.MaxValue"/> for never.
+    /// for idempotency keys (<see cref="Lifetimes"/>). <see cref="long.MaxValue"/> for never.
     /// </summary>
-    public long NextTimeMs => Epochs.State.IsRunning ? long.MaxValue : Math.Min(_expiry.NextMs, _lives.NextMs(LogTimeMs));
+    public long NextTimeMs => Epochs.State.IsRunning ? long.MaxValue : Math.Min(_expiry.NextMs, _lifetimes.NextMs(LogTimeMs));
 
     /// <summary>
-    /// The group's format level as of <see cref="LastApplied"/>. Who restores a machine from an image sets it, from the configuration
-    /// there.
+    /// The group's format level as of <see cref="LastApplied"/>. After a restore, <see cref="Replica"/> sets it from the
+    /// configuration in the snapshot.
     /// </summary>
     public int Level
     {
-        get => _lives.Level;
-        set => _lives.Level = value;
+        get => _lifetimes.Level;
+        set => _lifetimes.Level = value;
     }
 
     /// <summary>
@@ -203,7 +203,7 @@ public sealed partial class StateMachine
             return refusal;
         }
 
-        // Not TryFind, which would show the changes of a paused script.
+        // Not TryFind, which would show the changes of a paused Redis batch.
         if (!_store.TryGet(key.Span, out var record) || IsExpired(record.ExpiresAtMs, LogTimeMs))
         {
             return CommandResult.Of(ResultCode.NotFound);
@@ -251,7 +251,7 @@ public sealed partial class StateMachine
             WriteIdentity.InSession once => _moves.SessionKeyOf(once, slot) is { } key
                 && _sessions.TryRecall(key, once, slot, LogTimeMs, out answer),
             WriteIdentity.ByKey once => _keys.TryRecall(once, in command, slot, LogTimeMs, out answer)
-                || (outlived && _lives.TryRecallOutlived(once, in command, slot, LogTimeMs, out answer)),
+                || (outlived && _lifetimes.TryRecallOutlived(once, in command, slot, LogTimeMs, out answer)),
             _ => false,
         };
         answer = Renamed(in answer, in command);
@@ -289,7 +289,7 @@ public sealed partial class StateMachine
 
     private void Advance(long stampMs, int commands)
     {
-        LogTimeMs = _lives.Advance(LogTimeMs, stampMs);
+        LogTimeMs = _lifetimes.Advance(LogTimeMs, stampMs);
         for (var n = 0; n < MaxExpiredPerEntry && _expiry.TryTake(LogTimeMs, out var key); n++)
         {
             if (Events is { } events && _store.TryGet(key.Span, out var record))
@@ -302,7 +302,7 @@ public sealed partial class StateMachine
             _removals.Note(key.Span, Epochs.State.ModeEpoch);
         }
 
-        _lives.RemoveExpired(LogTimeMs, commands);
+        _lifetimes.RemoveExpired(LogTimeMs, commands);
     }
 
     /// <summary>Whether a record with this expiry time has expired at this log time.</summary>

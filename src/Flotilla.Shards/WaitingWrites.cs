@@ -46,7 +46,7 @@ internal sealed class WaitingWrites(ReplicaOptions options)
     public bool HasGathered => _gathered.Count > 0;
 
     /// <summary>
-    /// Committed entries wait to be applied. Then no scripts are proposed, since their work may be far above any estimate, and the
+    /// Committed entries wait to be applied. Then no Redis batches are proposed, since their work may be far above any estimate, and the
     /// backlog could grow without end.
     /// </summary>
     public bool IsBehind { get; set; }
@@ -106,7 +106,7 @@ internal sealed class WaitingWrites(ReplicaOptions options)
             return last; // The disk could not begin yet. Until it can, all new writes share one entry.
         }
 
-        if (raft.Role == Role.Leader && IsBehind && _commands.Exists(static command => command.Kind == CommandKind.Run))
+        if (raft.Role == Role.Leader && IsBehind && _commands.Exists(static command => command.Kind == CommandKind.RedisBatch))
         {
             return last;
         }

@@ -83,8 +83,8 @@ public abstract record WriteIdentity
 /// Identifies a session within its shard's group for ever, by the place in the log of the command that opened it. Ordered by age.
 /// </summary>
 /// <param name="Index">The entry's index.</param>
-/// <param name="Place">The command's place in the entry, from 0.</param>
-public readonly record struct SessionId(LogIndex Index, uint Place) : IComparable<SessionId>
+/// <param name="Offset">The command's place in the entry, from 0.</param>
+public readonly record struct SessionId(LogIndex Index, uint Offset) : IComparable<SessionId>
 {
     /// <summary>
     /// The session that an <see cref="CommandKind.OpenSession"/> with this result opened. The code must be <see cref="ResultCode.Ok"/>.
@@ -98,11 +98,11 @@ public readonly record struct SessionId(LogIndex Index, uint Place) : IComparabl
     public int CompareTo(SessionId other)
     {
         var c = Index.CompareTo(other.Index);
-        return c != 0 ? c : Place.CompareTo(other.Place);
+        return c != 0 ? c : Offset.CompareTo(other.Offset);
     }
 
     /// <inheritdoc/>
-    public override string ToString() => $"s{Index}.{Place}";
+    public override string ToString() => $"s{Index}.{Offset}";
 }
 
 /// <summary>

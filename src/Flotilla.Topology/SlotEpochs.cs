@@ -178,15 +178,15 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
     /// <summary>Slots and epochs, in the order of the slots.</summary>
     public IEnumerable<(Slot Slot, SlotEpoch Epoch)> Entries()
     {
-        var place = 0;
+        var index = 0;
         foreach (var slot in Slots.Slots())
         {
-            yield return (slot, At(place++));
+            yield return (slot, At(index++));
         }
     }
 
     /// <summary>The epoch of the slot at this position in <see cref="Slots"/>.</summary>
-    internal SlotEpoch At(int place) => new(IsUniform ? _epochs[0] : _epochs[place]);
+    internal SlotEpoch At(int index) => new(IsUniform ? _epochs[0] : _epochs[index]);
 
     /// <inheritdoc/>
     public bool Equals(SlotEpochs? other) =>
@@ -212,10 +212,10 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
         }
 
         var epochs = new uint[slots.Count];
-        var place = 0;
+        var index = 0;
         foreach (var slot in slots.Slots())
         {
-            epochs[place++] = epochOf(slot).Value;
+            epochs[index++] = epochOf(slot).Value;
         }
 
         return new SlotEpochs(slots, epochs);

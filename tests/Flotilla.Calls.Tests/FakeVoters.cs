@@ -59,7 +59,7 @@ internal sealed class FakeVoters : IFakeReplicas
         var asOpen = ask.AsOpen ?? IsThoughtOpen;
         _route.EpochVoters = IsThoughtOpen ? _route.Voters : [];
         var voter = asOpen ? attempt % 3 : 0;
-        return new Target(voter == 0 && IsMember ? Place.Here : Place.There, _route, _route.Voters[voter])
+        return new Target(voter == 0 && IsMember ? Location.Here : Location.There, _route, _route.Voters[voter])
         {
             AnyReplica = asOpen,
             IsOpen = asOpen,
@@ -92,7 +92,7 @@ internal sealed class FakeVoters : IFakeReplicas
                 return lost;
             case Fate.AnswerLost:
                 var result = Execute(in command);
-                return target.Place == Place.Here && result is { Code: ResultCode.Ok }
+                return target.Location == Location.Here && result is { Code: ResultCode.Ok }
                     ? lost with { Result = NamedAnswer.Unclear(new RegisterName(result.Version, 0)) }
                     : lost;
             default:

@@ -98,7 +98,7 @@ public sealed class HostingTests(SharedCluster shared)
         await using var app = shared.App(static _ => { });
         var prefix = new string('k', 17_000);
         using var refused = new EndlessWatch(shared.Database, prefix, static _ => { }, () => { }, () => NullLogger.Instance);
-        app.GetRequiredService<Uses>().Watches.Enqueue(refused);
+        app.GetRequiredService<HealthTargets>().Watches.Enqueue(refused);
         refused.Start();
         await SaysAsync(app, HealthStatus.Degraded, "do not arrive (bad_request)");
     }

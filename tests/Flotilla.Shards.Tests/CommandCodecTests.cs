@@ -297,7 +297,7 @@ public sealed class CommandCodecTests
 
     private static string Printed(Command c) =>
         $"{c.Kind} {Convert.ToHexString(c.Key.Span)} {Convert.ToHexString(c.Value.Span)} {c.Expected} {c.TtlMs} "
-            + $"{c.Delta} "
+            + $"{c.Delta} {c.MaxValueBytes} "
             + $"{(c.WriteIdentity is WriteIdentity.ByKey k
                 ? $"{Convert.ToHexString(k.Key.Span)} {k.Terms} {k.UntilMs}"
                 : c.WriteIdentity)}";

@@ -132,7 +132,7 @@ public sealed class FakeShards : IFakeReplicas
     public Target Choose(in Ask ask, NodeId hint, int attempt)
     {
         var route = _routes[ask.Shard == default ? Owner : ask.Shard.Value - 1];
-        return new Target(LedElsewhere && !ask.Forward ? Place.Elsewhere : Place.Here, route, new NodeId("n1"));
+        return new Target(LedElsewhere && !ask.Forward ? Location.Elsewhere : Location.Here, route, new NodeId("n1"));
     }
 
     /// <inheritdoc/>

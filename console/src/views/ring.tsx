@@ -3,7 +3,7 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import { Act, type Deed } from "../actions";
 import { send } from "../calls";
 import { ofShard } from "../colours";
-import type { Cluster, KeyPlace, Move, Preview, Ring } from "../contract";
+import type { Cluster, KeyLocation, Move, Preview, Ring } from "../contract";
 import { bytes, clock, compact, count, plural, share } from "../format";
 import { size, slots } from "../geometry";
 import { Command, Explain } from "../parts";
@@ -14,7 +14,7 @@ export function RingView(props: { rest: string }) {
     const cluster = useKnown("cluster");
     const ring = useKnown("ring");
     const program = useKnown("hello")?.program ?? "flotilla";
-    const [place, setPlace] = useState<KeyPlace | null>(null);
+    const [place, setPlace] = useState<KeyLocation | null>(null);
     const [preview, setPreview] = useState<Preview | null>(null);
     const [marked, setMarked] = useState<number | null>(null);
     // What would move depends on who is there.
@@ -114,7 +114,7 @@ function SlotTable(props: { cluster: Cluster; ring: Ring; onMark: (shard: number
     );
 }
 
-function KeyFinder(props: { place: KeyPlace | null; onPlace: (place: KeyPlace | null) => void }) {
+function KeyFinder(props: { place: KeyLocation | null; onPlace: (place: KeyLocation | null) => void }) {
     const [key, setKey] = useState("");
     const [problem, setProblem] = useState<string | null>(null);
     const { place, onPlace } = props;
@@ -127,7 +127,7 @@ function KeyFinder(props: { place: KeyPlace | null; onPlace: (place: KeyPlace | 
 
         let isOver = false;
         const timer = setTimeout(async () => {
-            const answer = await send<KeyPlace>({ method: "GET", path: `/console/key?key=${encodeURIComponent(key)}` });
+            const answer = await send<KeyLocation>({ method: "GET", path: `/console/key?key=${encodeURIComponent(key)}` });
             if (!isOver) {
                 onPlace(answer.ok ? answer.body : null);
                 setProblem(answer.problem);

@@ -21,9 +21,9 @@ internal sealed record RestoreReport(
 /// record. A shard's idempotency keys are written before its records. So a client that repeats a write to the new cluster finds
 /// its key whenever it finds the record.
 /// </summary>
-internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan patience, Action<string> warn)
+internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan giveUpAfter, Action<string> warn)
 {
-    private readonly Patience _patience = new(patience, warn);
+    private readonly RetryBudget _budget = new(giveUpAfter, warn);
     private BulkPuts? _puts;
     private long _keys;
     private long _keysLeftOut;
@@ -41,10 +41,10 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan pati
     public long IdempotencyKeysLeftOut => Interlocked.Read(ref _keysLeftOut);
 
     /// <summary>Puts that were repeated.</summary>
-    public long Repeated => _patience.Repeated;
+    public long Repeated => _budget.Repeated;
 
     /// <summary>Why the restore stopped, or null.</summary>
-    public LoadFailure? Failure => _patience.Failure;
+    public LoadFailure? Failure => _budget.Failure;
 
     /// <summary>
     /// Restores the records that count, until the backup ends, <paramref name="stop"/> is cancelled, or a put fails for good.
@@ -53,7 +53,7 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan pati
     public async Task RunAsync(BackupReader backup, SlotCover counting, CancellationToken stop)
     {
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(stop);
-        var puts = _puts = new BulkPuts(client, workers, _patience, Ended, halt);
+        var puts = _puts = new BulkPuts(client, workers, _budget, Ended, halt);
         puts.Start();
         var block = new List<OutgoingRecord>();
         var keys = new KeyBatches();
@@ -117,7 +117,7 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan pati
         var result = await client.PutIdempotencyKeysAsync(key, body, CancellationToken.None);
         if (result.Outcome == CallOutcome.Ok)
         {
-            _patience.Stored();
+            _budget.Stored();
             Interlocked.Add(ref _keys, count);
             return true;
         }
@@ -128,7 +128,7 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan pati
             return true;
         }
 
-        if (!_patience.Retries(result.Outcome, result.Error))
+        if (!_budget.Retries(result.Outcome, result.Error))
         {
             Fail("idempotency keys", result.Error);
         }
@@ -137,5 +137,5 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan pati
     }
 
     private void Fail(string what, CallError error) =>
-        _patience.Fail(new LoadFailure($"the cluster refused {what}: {error.Message} ({error.Code})", ExitCode.Failed));
+        _budget.Fail(new LoadFailure($"the cluster refused {what}: {error.Message} ({error.Code})", ExitCode.Failed));
 }

@@ -15,9 +15,9 @@ internal static class Secrets
     /// <param name="always">Also if nobody sees the warning at once, because it is for a log. Scripts are spared.</param>
     public static void Check(Shell shell, string? path, string what, bool always = false)
     {
-        if (path is not null && (always || shell.ErrIsTerminal) && SecretFile.Objection(path, what) is { } objection)
+        if (path is not null && (always || shell.ErrIsTerminal) && SecretFile.Refusal(path, what) is { } refusal)
         {
-            shell.Err.WriteLine($"flotilla: {objection}");
+            shell.Err.WriteLine($"flotilla: {refusal}");
         }
     }
 }

@@ -87,21 +87,21 @@ internal sealed class CopyRedisCommand : CliCommand
         var tls = ReadCertificates(invocation, url);
         var path = invocation.TryGet(ProgressFile, out var given) ? given
             : $"redis-{url.Address.Host}-{url.Address.Port}-{url.Database}.flotilla-progress";
-        var attendant = new Attendant(invocation.Shell, invocation.Get(GiveUpAfter));
+        var retries = new CopyRetries(invocation.Shell, invocation.Get(GiveUpAfter));
 
         // No idempotency keys, as for `load`: the same value twice is the same as once.
         var options = BulkPuts.Options(CommonFlags.ClientOptions(invocation), Copier.Workers) with { ExactlyOnce = false };
         using var client = new FlotillaClient(options);
-        if (await client.StatusAsync(attendant.Stop) is { Document: null } status)
+        if (await client.StatusAsync(retries.Stop) is { Document: null } status)
         {
             return CommonFlags.Explain(invocation, status.Outcome, status.Error);
         }
 
-        var run = new Run(invocation, client, attendant, $"{url} {invocation.Get(Match)}", path);
+        var run = new Run(invocation, client, retries, $"{url} {invocation.Get(Match)}", path);
         while (true)
         {
             using var source = new RedisSource(
-                url, Encoding.UTF8.GetBytes(invocation.Get(Match)), at => new RedisLink(at, tls, invocation.Get(Silence), attendant));
+                url, Encoding.UTF8.GetBytes(invocation.Get(Match)), at => new RedisLink(at, tls, invocation.Get(Silence), retries));
             try
             {
                 await source.OpenAsync();
@@ -110,11 +110,11 @@ internal sealed class CopyRedisCommand : CliCommand
             catch (CopyException restart) when (restart.IsRestart && !invocation.Get(DeleteExtra))
             {
                 // Not with --delete-extra: Redis may have lost keys whose only copies Flotilla has now.
-                attendant.Say(restart.Message);
+                retries.Say(restart.Message);
             }
             catch (Exception problem) when (problem is CopyException or OperationCanceledException)
             {
-                attendant.Say(problem is CopyException ? problem.Message : "interrupted");
+                retries.Say(problem is CopyException ? problem.Message : "interrupted");
                 if ((problem is CopyException { IsRestart: true } ? LostKeys : run.AdviceAfter(problem)) is { } advice)
                 {
                     await invocation.Shell.Err.WriteLineAsync(advice);
@@ -177,7 +177,7 @@ internal sealed class CopyRedisCommand : CliCommand
     }
 
     // Copies and compares; once more for each restart of Redis.
-    private sealed class Run(Invocation invocation, FlotillaClient client, Attendant attendant, string name, string path)
+    private sealed class Run(Invocation invocation, FlotillaClient client, CopyRetries retries, string name, string path)
     {
         private readonly KeyReader _reader = new(invocation.Get(MaxKey), invocation.Get(MaxValue));
         private Copier? _copier;
@@ -196,14 +196,14 @@ internal sealed class CopyRedisCommand : CliCommand
             if (!invocation.Get(CompareOnly))
             {
                 var started = Stopwatch.GetTimestamp();
-                _copier = new Copier(source, _reader, client, attendant);
+                _copier = new Copier(source, _reader, client, retries);
                 await _copier.RunAsync(name, path, invocation.Get(Force) || _hasCopied);
                 _hasCopied = true;
                 var seconds = Stopwatch.GetElapsedTime(started).TotalSeconds;
                 await invocation.Shell.Err.WriteLineAsync($"copied {_copier.Copied:N0} keys in {seconds:0.0} s");
             }
 
-            var comparison = new Comparison(source, _reader, client, attendant, (long)invocation.Get(Tolerance).TotalMilliseconds);
+            var comparison = new Comparison(source, _reader, client, retries, (long)invocation.Get(Tolerance).TotalMilliseconds);
             await comparison.RunAsync(invocation.Get(DeleteExtra));
             return new CopyReport(
                 _copier?.Copied ?? 0, comparison.Deleted, comparison.Compared, comparison.Differences.All, comparison.NotCopied.All);

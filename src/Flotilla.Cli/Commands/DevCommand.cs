@@ -89,7 +89,7 @@ internal sealed class DevCommand : CliCommand
         var later = Enumerable.Range(firstNodes + 1, MaxNodes - firstNodes);
         IReadOnlyList<DevProcess> plan =
         [
-            .. first.SkipLast(1).Where((_, place) => IsWanted(place + 1)).Select(Protected),
+            .. first.SkipLast(1).Where((_, index) => IsWanted(index + 1)).Select(Protected),
             .. later.Where(IsWanted).Select(number => Joining(number, new HostPort("127.0.0.1", rpcBase + 1))),
             Protected(first[^1]),
         ];

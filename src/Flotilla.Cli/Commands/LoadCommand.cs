@@ -117,7 +117,7 @@ internal sealed class LoadCommand : CliCommand
                 $"goes on behind {reader.Unit} {begin.Line} ({begin.Records:N0} records are done; remove {path} to begin anew)"));
         }
 
-        var acks = new AckTracker(new LoadPlace(begin.Line, begin.Records, reader.Digest));
+        var acks = new AckTracker(new LoadPosition(begin.Line, begin.Records, reader.Digest));
         var bar = new ProgressLine(shell.Err, shell.ErrIsTerminal, total, begin.Records);
         var loader = new Loader(client, clients, skipBad, patience, warning => bar.Say($"flotilla load: {warning}"));
         var loading = loader.RunAsync(reader, acks, shell.Stop);

@@ -38,8 +38,8 @@ internal static class ShardCommands
         }
         else
         {
-            var place = life.Node is { } node ? $", created at {node}" : "";
-            invocation.Shell.Out.WriteLine(Printable.Field($"shard {life.Shard} is {life.State}{place}"));
+            var location = life.Node is { } node ? $", created at {node}" : "";
+            invocation.Shell.Out.WriteLine(Printable.Field($"shard {life.Shard} is {life.State}{location}"));
         }
 
         return ExitCode.Done;

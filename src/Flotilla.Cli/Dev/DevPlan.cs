@@ -18,7 +18,7 @@ internal sealed record DevProcess(
     /// <summary>
     /// The process that uses the node's data directory, even if it was started elsewhere. Null if there is none, and for a router.
     /// </summary>
-    public string? Pid => Arguments.IndexOf("--data-dir") is >= 0 and var place && Arguments[place + 1] is var directory
+    public string? Pid => Arguments.IndexOf("--data-dir") is >= 0 and var index && Arguments[index + 1] is var directory
         ? NodeDirectory.PidIn(directory, directory)
         : null;
 

@@ -12,9 +12,9 @@ namespace Flotilla.Cli.FromRedis;
 /// <param name="source">The Redis.</param>
 /// <param name="reader">Reads its keys.</param>
 /// <param name="client">Flotilla.</param>
-/// <param name="attendant">Repeats calls, and shows the progress.</param>
+/// <param name="retries">Repeats calls, and shows the progress.</param>
 /// <param name="toleranceMs">By how much the times of expiry may differ.</param>
-internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaClient client, Attendant attendant, long toleranceMs)
+internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaClient client, CopyRetries retries, long toleranceMs)
 {
     private const string Surplus = "only in Flotilla";
 
@@ -48,8 +48,8 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         }
 
         var total = source.Match is [(byte)'*'] ? keys : 0;
-        await attendant.ShowAsync("comparing keys", total, () => Interlocked.Read(ref _listed), () => WalkFlotillaAsync(deletesExtra));
-        await attendant.ShowAsync("comparing values", total, () => Compared, WalkRedisAsync);
+        await retries.ShowAsync("comparing keys", total, () => Interlocked.Read(ref _listed), () => WalkFlotillaAsync(deletesExtra));
+        await retries.ShowAsync("comparing values", total, () => Compared, WalkRedisAsync);
         await source.CheckLayoutAsync();
         await source.WarnAsync();
     }
@@ -68,7 +68,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         string? cursor = null;
         do
         {
-            var page = await attendant.ReadAsync(() => client.ListAsync(Glob.PrefixOf(source.Match), 1000, cursor, attendant.Stop));
+            var page = await retries.ReadAsync(() => client.ListAsync(Glob.PrefixOf(source.Match), 1000, cursor, retries.Stop));
             var records = page.Items.Select(static item => (Key: RecordBytes.KeyOf(item), Item: item))
                 .Where(record => Glob.Matches(source.Match, record.Key));
             foreach (var owned in records.GroupBy(record => source.OwnerOf(record.Key)))
@@ -111,7 +111,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
 
     private async Task WalkRedisAsync()
     {
-        await foreach (var (master, keys, _) in source.ScanAsync(new ScanPlace()))
+        await foreach (var (master, keys, _) in source.ScanAsync(new ScanPosition()))
         {
             await foreach (var group in reader.ReadAsync(master, keys))
             {
@@ -146,9 +146,9 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         (one == 0) == (other == 0) && (Math.Abs(one - other) <= toleranceMs || Math.Min(one, other) > Now + FarMs);
 
     private async Task<IReadOnlyList<BatchResult>> SendAsync(List<BatchCommand> commands) => commands.Count == 0 ? []
-        : await attendant.RepeatAsync(async () =>
+        : await retries.RepeatAsync(async () =>
         {
-            var results = await client.BatchAsync(commands, cancel: attendant.Stop);
+            var results = await client.BatchAsync(commands, cancel: retries.Stop);
             var failed = results.FirstOrDefault(
                 static result => result.Outcome is CallOutcome.Failed or CallOutcome.Unavailable or CallOutcome.Unknown);
             return (results, failed.Outcome, failed.Error);

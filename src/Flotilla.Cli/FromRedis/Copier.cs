@@ -8,7 +8,7 @@ namespace Flotilla.Cli.FromRedis;
 /// Puts the keys of a Redis into Flotilla, in rounds. A round ends when all its puts are acknowledged, and then its place is saved.
 /// Keys that can't be copied are passed over: <see cref="Comparison"/> finds them, also those before an interruption.
 /// </summary>
-internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClient client, Attendant attendant)
+internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClient client, CopyRetries retries)
 {
     /// <summary>Batches that are under way at a time.</summary>
     public const int Workers = 8;
@@ -29,8 +29,8 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
     /// <param name="force">Also if Flotilla has records that the copy may replace.</param>
     public async Task RunAsync(string name, string path, bool force)
     {
-        var copy = $"{name} into {(await attendant.ReadAsync(() => client.StatusAsync(attendant.Stop))).ClusterId}";
-        var progress = new CopyProgress(CopyProgress.PresentFormat, copy, source.Layout, new ScanPlace());
+        var copy = $"{name} into {(await retries.ReadAsync(() => client.StatusAsync(retries.Stop))).ClusterId}";
+        var progress = new CopyProgress(CopyProgress.PresentFormat, copy, source.Layout, new ScanPosition());
         var earlier = CopyProgress.Read(path);
         if (earlier?.Copy != copy && !force)
         {
@@ -40,21 +40,21 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         if (earlier?.Copy == copy && earlier.Layout == source.Layout)
         {
             progress = earlier;
-            attendant.Say($"continues after {earlier.Place.Keys:N0} keys (remove {path} to begin anew)");
+            retries.Say($"continues after {earlier.Position.Keys:N0} keys (remove {path} to begin anew)");
         }
         else if (earlier is not null)
         {
-            attendant.Say($"begins anew: {(earlier.Copy == copy ? "Redis has restarted or moved slots" : $"{path} is of another copy")}");
+            retries.Say($"begins anew: {(earlier.Copy == copy ? "Redis has restarted or moved slots" : $"{path} is of another copy")}");
         }
 
-        _read = progress.Place.Keys;
+        _read = progress.Position.Keys;
         var total = await source.CountAsync();
-        await attendant.ShowAsync("copying", source.Match is [(byte)'*'] ? total : 0, () => Interlocked.Read(ref _read), async () =>
+        await retries.ShowAsync("copying", source.Match is [(byte)'*'] ? total : 0, () => Interlocked.Read(ref _read), async () =>
         {
-            await using var pages = source.ScanAsync(progress.Place).GetAsyncEnumerator(CancellationToken.None);
-            for (var place = progress.Place; place is not null; place = await RoundAsync(pages))
+            await using var pages = source.ScanAsync(progress.Position).GetAsyncEnumerator(CancellationToken.None);
+            for (var position = progress.Position; position is not null; position = await RoundAsync(pages))
             {
-                (progress with { Place = place }).Write(path);
+                (progress with { Position = position }).Write(path);
                 IsUnfinished = true;
             }
         });
@@ -64,7 +64,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
 
     private async Task RefuseRecordsAsync()
     {
-        if ((await attendant.ReadAsync(() => client.ListAsync(Glob.PrefixOf(source.Match), 1, null, attendant.Stop))).Items is [var first])
+        if ((await retries.ReadAsync(() => client.ListAsync(Glob.PrefixOf(source.Match), 1, null, retries.Stop))).Items is [var first])
         {
             throw new CopyException(
                 $"this cluster holds records, {Findings.Show(RecordBytes.KeyOf(first))} for one. Nothing was written. "
@@ -73,18 +73,18 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
     }
 
     // Returns the place behind the round; null if no keys are left.
-    private async Task<ScanPlace?> RoundAsync(IAsyncEnumerator<(RedisLink Master, byte[][] Keys, ScanPlace Next)> pages)
+    private async Task<ScanPosition?> RoundAsync(IAsyncEnumerator<(RedisLink Master, byte[][] Keys, ScanPosition Next)> pages)
     {
-        using var halt = CancellationTokenSource.CreateLinkedTokenSource(attendant.Stop);
-        var patience = attendant.NewPatience("stored");
-        var puts = new BulkPuts(client, Workers, patience, (record, error) => Ended(record, error, patience), halt);
-        ScanPlace? place = null;
+        using var halt = CancellationTokenSource.CreateLinkedTokenSource(retries.Stop);
+        var budget = retries.NewBudget("stored");
+        var puts = new BulkPuts(client, Workers, budget, (record, error) => Ended(record, error, budget), halt);
+        ScanPosition? position = null;
         puts.Start();
         try
         {
             for (var page = 0; page < PagesPerRound && !halt.IsCancellationRequested && await pages.MoveNextAsync(); page++)
             {
-                (var master, var keys, place) = pages.Current;
+                (var master, var keys, position) = pages.Current;
                 await foreach (var group in reader.ReadAsync(master, keys))
                 {
                     foreach (var key in group.Where(static key => key.Obstacle is null))
@@ -106,11 +106,11 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
             Copied += puts.Stored;
         }
 
-        attendant.Stop.ThrowIfCancellationRequested();
-        return patience.Failure is { } failure ? throw new CopyException(failure.Message, failure.ExitCode) : place;
+        retries.Stop.ThrowIfCancellationRequested();
+        return budget.Failure is { } failure ? throw new CopyException(failure.Message, failure.ExitCode) : position;
     }
 
-    private bool Ended(OutgoingRecord record, CallError? error, Patience patience)
+    private bool Ended(OutgoingRecord record, CallError? error, RetryBudget budget)
     {
         if (error is null)
         {
@@ -120,13 +120,13 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         var refusal = $"Flotilla refuses {Findings.Show(record.Key)}: {error.Message} ({error.Code})";
         if (error.Code is not "too_large")
         {
-            patience.Fail(new LoadFailure(refusal, ExitCode.Failed));
+            budget.Fail(new LoadFailure(refusal, ExitCode.Failed));
             return false;
         }
 
         if (Interlocked.Increment(ref _tooLarge) == 1)
         {
-            attendant.Say($"{refusal}. Such keys count as missing, unless --max-key and --max-value are those of the nodes");
+            retries.Say($"{refusal}. Such keys count as missing, unless --max-key and --max-value are those of the nodes");
         }
 
         return true;

@@ -7,9 +7,9 @@ namespace Flotilla.Cli.FromRedis;
 /// <summary>The content of a progress file of <c>flotilla copy-redis</c>.</summary>
 /// <param name="Format">The version of this format.</param>
 /// <param name="Copy">What is copied into which cluster.</param>
-/// <param name="Layout">The <see cref="RedisSource.Layout"/> for which the place is valid.</param>
-/// <param name="Place">Flotilla has acknowledged all keys before it.</param>
-internal sealed record CopyProgress(int Format, string Copy, string Layout, ScanPlace Place)
+/// <param name="Layout">The <see cref="RedisSource.Layout"/> for which the position is valid.</param>
+/// <param name="Position">Flotilla has acknowledged all keys before it.</param>
+internal sealed record CopyProgress(int Format, string Copy, string Layout, [property: JsonPropertyName("place")] ScanPosition Position)
 {
     /// <summary>The format that this release writes.</summary>
     public const int PresentFormat = 1;
@@ -22,7 +22,8 @@ internal sealed record CopyProgress(int Format, string Copy, string Layout, Scan
         {
             return !File.Exists(path) ? null
                 : JsonSerializer.Deserialize(File.ReadAllBytes(path), CopyProgressJson.Default.CopyProgress)
-                    is { Format: PresentFormat, Place.Master: >= 0 } progress && progress.Place.Cursor.All(char.IsAsciiDigit) ? progress
+                    is { Format: PresentFormat, Position.Master: >= 0 } progress
+                    && progress.Position.Cursor.All(char.IsAsciiDigit) ? progress
                 : throw new JsonException();
         }
         catch (JsonException)

@@ -19,8 +19,8 @@ namespace Flotilla.Cli.FromRedis;
 /// <param name="url">The server.</param>
 /// <param name="tls">The certificates; null for a plain connection.</param>
 /// <param name="silence">A connection counts as broken if no byte moves for this long.</param>
-/// <param name="attendant">Decides how long to try.</param>
-internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence, Attendant attendant) : IDisposable
+/// <param name="retries">Decides how long to try.</param>
+internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence, CopyRetries retries) : IDisposable
 {
     private const int ChunkBytes = 64 << 10;
     private static readonly TimeSpan DialPatience = TimeSpan.FromSeconds(10);
@@ -47,7 +47,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
     /// <summary>Sends commands together, and returns their replies. The only error among them is <c>WRONGTYPE</c>.</summary>
     /// <exception cref="CopyException">The server refuses, has restarted, or has not answered for too long.</exception>
     public Task<RespReply[]> AskAsync(IReadOnlyList<byte[][]> commands) =>
-        attendant.RepeatAsync(() => TryAskAsync(commands, isOptional: false));
+        retries.RepeatAsync(() => TryAskAsync(commands, isOptional: false));
 
     /// <summary>Sends a command that the server may lack or forbid. Null if it does.</summary>
     public async Task<RespReply?> AskOneOptionalAsync(string words) => (await AskOptionalAsync(words, [[]]))?[0];
@@ -61,7 +61,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         }
 
         var commands = arguments.Select(some => Command(words, some)).ToList();
-        var replies = await attendant.RepeatAsync(() => TryAskAsync(commands, isOptional: true));
+        var replies = await retries.RepeatAsync(() => TryAskAsync(commands, isOptional: true));
         if (!Array.Exists(replies, IsRefusal))
         {
             return replies;
@@ -72,7 +72,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
     }
 
     /// <summary>Tells the user something about this server.</summary>
-    public void Say(string remark) => attendant.Say($"Redis at {Address} {remark}");
+    public void Say(string remark) => retries.Say($"Redis at {Address} {remark}");
 
     /// <summary>Closes the connection.</summary>
     public void Dispose()
@@ -106,7 +106,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         catch (Exception problem) when (problem is IOException or SocketException or OperationCanceledException)
         {
             Dispose();
-            attendant.Stop.ThrowIfCancellationRequested();
+            retries.Stop.ThrowIfCancellationRequested();
             var reason = problem is OperationCanceledException ? $"no answer for {Readers.Show(silence)}" : problem.Message;
             if (RunId is "" && problem is not OperationCanceledException)
             {
@@ -121,7 +121,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
 
     private async Task ConnectAsync()
     {
-        _stream = new NetworkStream(await Dial.ConnectAsync(Address, DialPatience, attendant.Stop), ownsSocket: true);
+        _stream = new NetworkStream(await Dial.ConnectAsync(Address, DialPatience, retries.Stop), ownsSocket: true);
         if (tls is null)
         {
             return;
@@ -135,7 +135,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         options.RemoteCertificateValidationCallback = (sender, certificate, chain, errors) => isTrusted(
             sender, certificate, chain,
             url.TlsNames.Any(any => IsFor(certificate, any)) ? errors & ~SslPolicyErrors.RemoteCertificateNameMismatch : errors);
-        using var life = CancellationTokenSource.CreateLinkedTokenSource(attendant.Stop);
+        using var life = CancellationTokenSource.CreateLinkedTokenSource(retries.Stop);
         life.CancelAfter(silence);
         try
         {
@@ -177,7 +177,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
     {
         using var writer = new RespWriter();
         using var reader = new RespReplyReader();
-        using var life = CancellationTokenSource.CreateLinkedTokenSource(attendant.Stop);
+        using var life = CancellationTokenSource.CreateLinkedTokenSource(retries.Stop);
         foreach (var command in commands)
         {
             writer.WriteArrayHeader(command.Length);

@@ -10,7 +10,7 @@ namespace Flotilla.Cli.FromRedis;
 /// <param name="Master">The index of the server.</param>
 /// <param name="Cursor">The cursor of <c>SCAN</c> there.</param>
 /// <param name="Keys">The number of keys before it.</param>
-internal sealed record ScanPlace(int Master = 0, string Cursor = "0", long Keys = 0);
+internal sealed record ScanPosition(int Master = 0, string Cursor = "0", long Keys = 0);
 
 /// <summary>The keys of one database of a Redis server, or of all masters of a Redis Cluster. One caller at a time.</summary>
 /// <param name="url">The Redis.</param>
@@ -27,7 +27,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
     /// <summary>Only keys that match this pattern count.</summary>
     public byte[] Match => match;
 
-    /// <summary>The runs of the servers, and their slots. A <see cref="ScanPlace"/> is valid only while this stays the same.</summary>
+    /// <summary>The runs of the servers, and their slots. A <see cref="ScanPosition"/> is valid only while this stays the same.</summary>
     public string Layout { get; private set; } = "";
 
     /// <summary>The error for a Redis Cluster in which <c>SCAN</c> could miss keys.</summary>
@@ -86,7 +86,8 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
     }
 
     /// <summary>True if the database has no key, matching or not.</summary>
-    public async Task<bool> IsEmptyAsync() => !await ScanAsync(new ScanPlace(), [(byte)'*']).AnyAsync(static page => page.Keys.Length > 0);
+    public async Task<bool> IsEmptyAsync() =>
+        !await ScanAsync(new ScanPosition(), [(byte)'*']).AnyAsync(static page => page.Keys.Length > 0);
 
     /// <summary>Tells the user of losses that no key shows.</summary>
     public async Task WarnAsync()
@@ -110,7 +111,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
     }
 
     /// <summary>Returns pages of keys, each with its server and the place behind it. A key may come twice.</summary>
-    public IAsyncEnumerable<(RedisLink Master, byte[][] Keys, ScanPlace Next)> ScanAsync(ScanPlace at) => ScanAsync(at, match);
+    public IAsyncEnumerable<(RedisLink Master, byte[][] Keys, ScanPosition Next)> ScanAsync(ScanPosition at) => ScanAsync(at, match);
 
     /// <summary>The server that has a key, if any does.</summary>
     public RedisLink OwnerOf(byte[] key) => _owners[KeySlot.Of(key)];
@@ -138,14 +139,14 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
                 .Order(StringComparer.Ordinal);
     }
 
-    private async IAsyncEnumerable<(RedisLink Master, byte[][] Keys, ScanPlace Next)> ScanAsync(ScanPlace at, byte[] pattern)
+    private async IAsyncEnumerable<(RedisLink Master, byte[][] Keys, ScanPosition Next)> ScanAsync(ScanPosition at, byte[] pattern)
     {
         while (at.Master < _masters.Count)
         {
             var master = _masters[at.Master];
             var page = (await master.AskOneAsync($"SCAN {at.Cursor} MATCH", [pattern, .. PageSize])).Items;
             var (cursor, keys) = (page[0].Text, page[1].Items);
-            at = new ScanPlace(cursor is "0" ? at.Master + 1 : at.Master, cursor, at.Keys + keys.Count);
+            at = new ScanPosition(cursor is "0" ? at.Master + 1 : at.Master, cursor, at.Keys + keys.Count);
             yield return (master, [.. keys.Select(static key => key.Bytes.ToArray())], at);
         }
     }

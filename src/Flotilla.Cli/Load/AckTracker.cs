@@ -4,7 +4,7 @@ namespace Flotilla.Cli.Load;
 /// <param name="Line">The last line that is done.</param>
 /// <param name="Records">Records stored up to there.</param>
 /// <param name="Digest">Checksum of all records up to there.</param>
-internal readonly record struct LoadPlace(long Line, long Records, uint Digest);
+internal readonly record struct LoadPosition(long Line, long Records, uint Digest);
 
 /// <summary>
 /// Records are sent in order and acknowledged in any order. This class finds the place before which all are acknowledged. Thread-safe.
@@ -13,14 +13,14 @@ internal sealed class AckTracker
 {
     private readonly Lock _gate = new();
     private readonly Queue<Slot> _underWay = new();
-    private LoadPlace _done;
+    private LoadPosition _done;
     private long _records;
 
     /// <summary>Continues at the place where an earlier load stopped.</summary>
-    public AckTracker(LoadPlace begin) => _done = begin;
+    public AckTracker(LoadPosition begin) => _done = begin;
 
     /// <summary>The place before which everything is acknowledged.</summary>
-    public LoadPlace Done
+    public LoadPosition Done
     {
         get
         {
@@ -60,7 +60,7 @@ internal sealed class AckTracker
             while (_underWay.TryPeek(out var first) && first.State != 0)
             {
                 _ = _underWay.Dequeue();
-                _done = new LoadPlace(first.Line, _done.Records + (first.State == 2 ? 1 : 0), first.Digest);
+                _done = new LoadPosition(first.Line, _done.Records + (first.State == 2 ? 1 : 0), first.Digest);
             }
         }
     }

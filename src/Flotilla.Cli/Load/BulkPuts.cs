@@ -22,11 +22,11 @@ internal readonly record struct OutgoingRecord(byte[] Key, byte[] Value, long Ex
 /// </summary>
 /// <param name="client">The cluster.</param>
 /// <param name="workers">Number of batches under way at a time.</param>
-/// <param name="patience">Stop if nothing could be stored for this long.</param>
+/// <param name="budget">Stop if nothing could be stored for this long.</param>
 /// <param name="ended">Called for each record that is stored (no error) or refused for good. Returning false stops the workers.</param>
 /// <param name="halt">When cancelled, the workers only wait for requests that were already sent.</param>
 internal sealed class BulkPuts(
-    FlotillaClient client, int workers, Patience patience, Func<OutgoingRecord, CallError?, bool> ended, CancellationTokenSource halt)
+    FlotillaClient client, int workers, RetryBudget budget, Func<OutgoingRecord, CallError?, bool> ended, CancellationTokenSource halt)
 {
     // Single puts that a worker has under way where a batch can't be used.
     private const int SinglesAtOnce = 64;
@@ -143,7 +143,7 @@ internal sealed class BulkPuts(
                 stored++;
                 _ = ended(batch[i], null);
             }
-            else if (patience.Retries(outcome, error!))
+            else if (budget.Retries(outcome, error!))
             {
                 batch[left++] = batch[i];
             }
@@ -156,10 +156,10 @@ internal sealed class BulkPuts(
         batch.RemoveRange(left, batch.Count - left);
         if (stored > 0)
         {
-            patience.Stored();
+            budget.Stored();
             Interlocked.Add(ref _stored, stored);
         }
-        else if (patience.Failure is not null)
+        else if (budget.Failure is not null)
         {
             await halt.CancelAsync();
         }
@@ -183,7 +183,7 @@ internal sealed class BulkPuts(
 
         // A node refuses the whole batch if one record is invalid. Single puts give each record its own result.
         int[] refused = [.. Enumerable.Range(0, results.Length).Where(i =>
-            results[i].Outcome == CallOutcome.Failed && !Patience.IsOfClient(results[i].Outcome, results[i].Error))];
+            results[i].Outcome == CallOutcome.Failed && !RetryBudget.IsOfClient(results[i].Outcome, results[i].Error))];
         await Parallel.ForEachAsync(
             refused,
             new ParallelOptions { MaxDegreeOfParallelism = SinglesAtOnce },

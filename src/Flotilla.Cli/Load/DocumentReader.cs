@@ -168,7 +168,7 @@ internal sealed class DocumentReader(InputText text) : RecordReader
                         {
                             var length = (int)(reader.BytesConsumed - before.BytesConsumed);
                             var bytes = _buffer.AsSpan(_start + (int)before.BytesConsumed, length);
-                            record = text.ProblemWith(bytes, mustBeText: true) is { } problem
+                            record = text.RefusalOf(bytes, mustBeText: true) is { } problem
                                 ? new InputRecord(++_count, [], [], problem)
                                 : JsonRecord.Parse(document.RootElement, ++_count);
                         }

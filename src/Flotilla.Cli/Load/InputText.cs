@@ -88,7 +88,7 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
     }
 
     /// <summary>Describes invalid characters in a part of the text and what to do; null if there are none.</summary>
-    public string? ProblemWith(ReadOnlySpan<byte> part, bool mustBeText = false)
+    public string? RefusalOf(ReadOnlySpan<byte> part, bool mustBeText = false)
     {
         if (IsBytes && !mustBeText)
         {

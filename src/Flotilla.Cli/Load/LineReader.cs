@@ -153,7 +153,7 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
 
     private InputRecord Parse(ReadOnlyMemory<byte> line)
     {
-        if (text.ProblemWith(line.Span, mustBeText: isJson) is { } problem)
+        if (text.RefusalOf(line.Span, mustBeText: isJson) is { } problem)
         {
             return Bad(problem);
         }

@@ -20,13 +20,13 @@ internal sealed record LoadReport(
 /// matters only if another write of the same key came in between, from another client or a later line of the file. A client with
 /// idempotency keys prevents this, because all attempts of a call take effect once.
 /// </summary>
-internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, TimeSpan patience, Action<string> warn)
+internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, TimeSpan giveUpAfter, Action<string> warn)
 {
     /// <summary>What to do about a line that stops the load.</summary>
     public const string Remedy = "Mend it and run the same command again, or pass over what is wrong with --skip-bad.";
 
     private const int WarningsShown = 20;
-    private readonly Patience _patience = new(patience, warn);
+    private readonly RetryBudget _budget = new(giveUpAfter, warn);
     private long _bad;
     private string _unit = "line";
 
@@ -37,10 +37,10 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
     public long Expired { get; private set; }
 
     /// <summary>Puts that were repeated.</summary>
-    public long Repeated => _patience.Repeated;
+    public long Repeated => _budget.Repeated;
 
     /// <summary>Why the load stopped, or null.</summary>
-    public LoadFailure? Failure => _patience.Failure;
+    public LoadFailure? Failure => _budget.Failure;
 
     /// <summary>
     /// Loads until the input ends, <paramref name="stop"/> is cancelled, or a put fails for good. Waits for the outcome of every
@@ -49,7 +49,7 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
     public async Task RunAsync(RecordReader reader, AckTracker acks, CancellationToken stop)
     {
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(stop);
-        var puts = new BulkPuts(client, workers, _patience, (record, error) => Ended(record, error, acks), halt)
+        var puts = new BulkPuts(client, workers, _budget, (record, error) => Ended(record, error, acks), halt)
         {
             LeftOut = record => acks.Complete(record.Slot!, stored: false),
         };
@@ -80,7 +80,7 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
         }
         catch (IOException problem)
         {
-            _patience.Fail(new LoadFailure($"the rest can't be read: {problem.Message}", ExitCode.Failed));
+            _budget.Fail(new LoadFailure($"the rest can't be read: {problem.Message}", ExitCode.Failed));
         }
 
         await puts.CompleteAsync();
@@ -104,7 +104,7 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
         var message = string.Create(CultureInfo.InvariantCulture, $"{_unit} {line}: {problem}");
         if (!skipBad)
         {
-            _patience.Fail(new LoadFailure($"{message}. {Remedy}", ExitCode.Failed));
+            _budget.Fail(new LoadFailure($"{message}. {Remedy}", ExitCode.Failed));
             return false;
         }
 

@@ -34,7 +34,7 @@ internal sealed class ProgressFile(string? path, FlotillaClient client)
     }
 
     /// <summary>Stores a place.</summary>
-    public async Task SaveAsync(LoadPlace done)
+    public async Task SaveAsync(LoadPosition done)
     {
         if (path is null || done.Line == 0)
         {

@@ -128,7 +128,7 @@ internal sealed class TableReader : RecordReader
         }
 
         var (key, value) = (Encoding.Latin1.GetBytes(cells[_header.Key]), Encoding.Latin1.GetBytes(cells[_header.Value]));
-        if ((_text.ProblemWith(key) ?? _text.ProblemWith(value)) is { } problem)
+        if ((_text.RefusalOf(key) ?? _text.RefusalOf(value)) is { } problem)
         {
             return Bad(problem);
         }

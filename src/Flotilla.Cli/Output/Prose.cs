@@ -21,14 +21,14 @@ internal static class Prose
                 line = 0;
             }
 
-            foreach (var (place, word) in paragraph.Split(' ').Index())
+            foreach (var (index, word) in paragraph.Split(' ').Index())
             {
-                if (place > 0 && line + 1 + word.Length > width)
+                if (index > 0 && line + 1 + word.Length > width)
                 {
                     wrapped.Append('\n').Append(' ', indent);
                     line = indent;
                 }
-                else if (place > 0)
+                else if (index > 0)
                 {
                     wrapped.Append(' ');
                     line++;

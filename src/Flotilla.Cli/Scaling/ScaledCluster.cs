@@ -60,11 +60,11 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
 
     /// <summary>Adds a shard at a node. Returns null, or the reason for a failure.</summary>
     public async Task<string?> AddShardAsync(int number, NodeLook at, CancellationToken stop) =>
-        ProblemIn(await _client.AddShardAsync(number, AddressOf(at), stop));
+        ErrorIn(await _client.AddShardAsync(number, AddressOf(at), stop));
 
     /// <summary>Removes a shard. Returns null, or the reason for a failure.</summary>
     public async Task<string?> RemoveShardAsync(int number, CancellationToken stop) =>
-        ProblemIn(await _client.RemoveShardAsync(number, stop));
+        ErrorIn(await _client.RemoveShardAsync(number, stop));
 
     /// <summary>
     /// Removes a node from a shard, or from all. Done is true once the node has no replica there. Otherwise the text is the
@@ -73,7 +73,7 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
     public async Task<(bool IsDone, string? Problem)> RemoveNodeAsync(string name, int? shard, CancellationToken stop)
     {
         var result = await _client.RemoveNodeAsync(name, shard, TimeSpan.FromSeconds(2), stop);
-        return (result.Document?.Done == true, ProblemIn(result));
+        return (result.Document?.Done == true, ErrorIn(result));
     }
 
     /// <inheritdoc/>
@@ -85,7 +85,7 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
 
     private static HostPort? AddressOf(NodeLook node) => HostPort.TryParse(node.Http, out var address, out _) ? address : null;
 
-    private static string? ProblemIn<T>(DocumentResult<T> result)
+    private static string? ErrorIn<T>(DocumentResult<T> result)
         where T : class => result.Document is not null ? null : result.Error?.Message ?? result.Outcome.ToString();
 
     private async Task<(HttpResponseMessage? Answer, string? Problem)> AskAsync(

@@ -12,8 +12,8 @@ internal sealed record CertificateFiles(CertificateFile? Authorities, Certificat
     /// <summary>Reads the files.</summary>
     /// <exception cref="CredentialsException">A file can't be read, or others can read the private key.</exception>
     public static CertificateFiles Read(string? authorities, string? certificate, string? key) =>
-        (key ?? certificate) is { } secret && SecretFile.Objection(secret, "private key") is { } objection
-            ? throw new CredentialsException(objection)
+        (key ?? certificate) is { } secret && SecretFile.Refusal(secret, "private key") is { } refusal
+            ? throw new CredentialsException(refusal)
             : new CertificateFiles(Read(authorities), Read(certificate), Read(key));
 
     private static CertificateFile? Read(string? path)

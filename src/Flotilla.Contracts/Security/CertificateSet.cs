@@ -49,7 +49,7 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
             return null;
         }
 
-        return ObjectionTo(own, null);
+        return RefusalOf(own, null);
     }
 
     /// <summary>Other files have replaced these.</summary>
@@ -75,7 +75,7 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
     /// <summary>Why a certificate is not trusted, to follow "it is refused: ".</summary>
     /// <param name="certificate">The certificate of the other side.</param>
     /// <param name="chain">What was found out about it.</param>
-    public string ObjectionTo(X509Certificate2 certificate, X509Chain? chain) =>
+    public string RefusalOf(X509Certificate2 certificate, X509Chain? chain) =>
         certificate.NotAfter < DateTime.Now ? $"it expired on {certificate.NotAfter:yyyy-MM-dd HH:mm}"
         : certificate.NotBefore > DateTime.Now ? $"it is valid from {certificate.NotBefore:yyyy-MM-dd HH:mm} on; check both clocks"
         : Authorities is null ? "this machine does not know the CA that signed it; name the cluster's own, ca.crt"

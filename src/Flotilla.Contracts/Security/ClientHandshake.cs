@@ -49,7 +49,7 @@ internal sealed class ClientHandshake(HostPort to, Credentials credentials, para
         {
             SslPolicyErrors.None => null,
             SslPolicyErrors.RemoteCertificateNameMismatch => isOfCluster ? null : $"it is for other names than {to.Host}",
-            _ => _set.ObjectionTo(certificate, chain),
+            _ => _set.RefusalOf(certificate, chain),
         };
         _objection ??= isOfCluster ? credentials.Revocations?.Invoke(Identity.Of(certificate)!.Value, DateOfMaking.Of(certificate)) : null;
         return _objection is null;

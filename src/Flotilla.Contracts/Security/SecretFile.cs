@@ -12,7 +12,7 @@ internal static class SecretFile
     /// </summary>
     /// <param name="path">The file. Links are followed.</param>
     /// <param name="what">What it holds: "private key".</param>
-    public static string? Objection(string path, string what)
+    public static string? Refusal(string path, string what)
     {
         if (OperatingSystem.IsWindows() || !File.Exists(path))
         {

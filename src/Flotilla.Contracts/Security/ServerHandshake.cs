@@ -24,7 +24,7 @@ internal sealed class ServerHandshake(CertificateSet set, params IEnumerable<Ssl
     public DateTimeOffset Made { get; private set; }
 
     /// <summary>Why the client's certificate is not trusted; null if it is, or if there is none.</summary>
-    public string? Objection { get; private set; }
+    public string? Refusal { get; private set; }
 
     /// <summary>How to begin.</summary>
     public SslServerAuthenticationOptions Options => new()
@@ -56,13 +56,13 @@ internal sealed class ServerHandshake(CertificateSet set, params IEnumerable<Ssl
             Made = DateOfMaking.Of(shown);
             Identity = isTrusted ? Security.Identity.Of(shown) : null;
             Trusted = isTrusted ? shown.RawData : null;
-            Objection = !isTrusted ? set.ObjectionTo(shown, chain)
+            Refusal = !isTrusted ? set.RefusalOf(shown, chain)
                 : Identity is null ? "it names no user, node or router (URI:user:NAME among its alternative names)"
                 : null;
         }
         catch (Exception e) when (e is CryptographicException or AsnContentException or FormatException)
         {
-            Objection = $"it can't be read: {e.Message}";
+            Refusal = $"it can't be read: {e.Message}";
         }
     }
 }

@@ -75,7 +75,7 @@ public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, Ti
         {
             Identity = identity,
             User = identity is { Kind: IdentityKind.User, Name: var name } ? rules.Find(name) : null,
-            Problem = security.Objection is { } why ? $"The client certificate is refused: {why}." : null,
+            Problem = security.Refusal is { } why ? $"The client certificate is refused: {why}." : null,
         };
     }
 

@@ -173,7 +173,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     });
 
     /// <summary>Why no certificate can be revoked yet; null if it can.</summary>
-    public ChangeAnswer? WhyNotRevoke => !access.State.IsKnown ? Unknown : access.HasPages ? null : NeedsUpgrade("revoked certificates");
+    public ChangeAnswer? RefusalToRevoke => !access.State.IsKnown ? Unknown : access.HasPages ? null : NeedsUpgrade("revoked certificates");
 
     private static ChangeAnswer NeedsUpgrade(string what) => new(
         ChangeCode.NeedsUpgrade, [],

@@ -9,7 +9,7 @@ internal sealed class RoutingTable
 {
     // For each slot, the shard's index in _shards plus 1; 0 for none. References would make the array four times as large, and so a
     // large object. With frequent changes of the table, such objects cause full garbage collections.
-    private readonly ushort[] _places = new ushort[Slot.Count];
+    private readonly ushort[] _indexes = new ushort[Slot.Count];
     private readonly ShardRoute[] _shards;
     private readonly Dictionary<ShardId, ShardRoute> _byShard = [];
 
@@ -25,10 +25,10 @@ internal sealed class RoutingTable
         for (var i = 0; i < _shards.Length; i++)
         {
             _byShard[_shards[i].Shard] = _shards[i];
-            var place = checked((ushort)(i + 1));
+            var index = checked((ushort)(i + 1));
             foreach (var slot in _shards[i].Slots.Slots())
             {
-                _places[slot.Value] = place;
+                _indexes[slot.Value] = index;
             }
         }
     }
@@ -40,7 +40,7 @@ internal sealed class RoutingTable
     public ulong ClusterId { get; }
 
     /// <summary>Every slot has an owner.</summary>
-    public bool IsComplete => !_places.AsSpan().Contains((ushort)0);
+    public bool IsComplete => !_indexes.AsSpan().Contains((ushort)0);
 
     /// <summary>All shards that are not retired, by number.</summary>
     public IReadOnlyList<ShardRoute> Shards => _shards;
@@ -60,7 +60,7 @@ internal sealed class RoutingTable
     public ShardRoute? Of(ReadOnlySpan<byte> key) => Of(Slot.Of(key));
 
     /// <summary>The shard of a slot; null while its owner is unknown.</summary>
-    public ShardRoute? Of(Slot slot) => _places[slot.Value] is > 0 and var place ? _shards[place - 1] : null;
+    public ShardRoute? Of(Slot slot) => _indexes[slot.Value] is > 0 and var index ? _shards[index - 1] : null;
 
     /// <summary>The shards that own any of these slots, by number.</summary>
     public IReadOnlyList<ShardRoute> OwnersOf(SlotSet slots) => slots.Count == Slot.Count
@@ -72,7 +72,7 @@ internal sealed class RoutingTable
         ClusterId == other.ClusterId
         && _shards.AsSpan().SequenceEqual(other._shards)
         && Past.SequenceEqual(other.Past)
-        && _places.AsSpan().SequenceEqual(other._places);
+        && _indexes.AsSpan().SequenceEqual(other._indexes);
 
     /// <summary>A shard by number, or null.</summary>
     public ShardRoute? Of(ShardId shard) => _byShard.GetValueOrDefault(shard);

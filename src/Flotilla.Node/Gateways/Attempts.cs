@@ -42,7 +42,7 @@ internal static class Attempts
         var leader = route.Leader.Leader;
         return outcome switch
         {
-            ForwardOutcome.Answered when reply.Result.Value.Length > UnderWay.Small
+            ForwardOutcome.Answered when reply.Result.Value.Length > RequestMemory.Small
                 && ask.TryHold?.Invoke(reply.Result.Value.Length) == false =>
                 Outcome.Of(ResultCode.Overloaded, "too many long values are under way here; read fewer at once", leader),
             ForwardOutcome.Answered => new Outcome(reply.Result, reply.Page, reply.Leader.IsNone ? leader : reply.Leader, reply.Detail)

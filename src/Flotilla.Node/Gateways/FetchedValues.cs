@@ -7,7 +7,7 @@ namespace Flotilla.Node.Gateways;
 /// gigabytes, and the batch's caller sees their lengths only at the end. Thread-safe.
 /// </summary>
 /// <param name="memory">The memory of all batches.</param>
-internal sealed class FetchedValues(UnderWay memory) : IDisposable
+internal sealed class FetchedValues(RequestMemory memory) : IDisposable
 {
     private readonly Lock _gate = new();
     private long _bytes;

@@ -33,8 +33,8 @@ internal sealed class Gateway : IGateway, IDisposable
     private readonly CallRunner _runner;
     private readonly TimeSpan _defaultTimeout;
     private readonly ILogger _log;
-    private readonly UnderWay _fetched = new(MemoryBudget.OfProcess.UnderWayBytes);
-    private int _underWay;
+    private readonly RequestMemory _fetched = new(MemoryBudget.OfProcess.RequestBytes);
+    private int _inFlight;
 
     /// <summary>Creates a gateway without sessions.</summary>
     public Gateway(ClusterState cluster, PeerTransport transport, ClusterViews views, TimeSpan defaultTimeout, ILogger log)
@@ -53,7 +53,7 @@ internal sealed class Gateway : IGateway, IDisposable
     public ShardProbes Probes { get; }
 
     /// <summary>Requests of this process's own clients that have no answer yet.</summary>
-    public int UnderWay => Volatile.Read(ref _underWay);
+    public int InFlight => Volatile.Read(ref _inFlight);
 
     /// <summary>Counts the requests of this process's own clients.</summary>
     public CallMeter Meter { get; } = new();
@@ -64,7 +64,7 @@ internal sealed class Gateway : IGateway, IDisposable
     /// <inheritdoc/>
     public async ValueTask<Answer> ExecuteAsync(Command command, CallOptions options)
     {
-        Interlocked.Increment(ref _underWay);
+        Interlocked.Increment(ref _inFlight);
         try
         {
             var began = NodeClock.Now;
@@ -90,7 +90,7 @@ internal sealed class Gateway : IGateway, IDisposable
         }
         finally
         {
-            Interlocked.Decrement(ref _underWay);
+            Interlocked.Decrement(ref _inFlight);
         }
     }
 
@@ -103,14 +103,14 @@ internal sealed class Gateway : IGateway, IDisposable
         var start = NodeClock.Now; // The timeout is for the whole batch, so later commands get no extra time.
         var (answers, isAnswered) = (new Answer[commands.Count], new bool[commands.Count]);
         var gets = commands.Count(static command => command.Kind == CommandKind.Get);
-        Interlocked.Add(ref _underWay, answers.Length);
+        Interlocked.Add(ref _inFlight, answers.Length);
         try
         {
             if (gets == answers.Length && !Probes.Outages.Any)
             {
                 var how = new Ask(default, default, options.Stale, options.Forward, DeadlineOf(start, options));
-                await LocalGets.RunAsync(commands, _cluster.Table, _targets, how, (place, route, outcome) =>
-                    (answers[place], isAnswered[place]) = (ToAnswer(isRead: true, route, start, in outcome, options), true));
+                await LocalGets.RunAsync(commands, _cluster.Table, _targets, how, (index, route, outcome) =>
+                    (answers[index], isAnswered[index]) = (ToAnswer(isRead: true, route, start, in outcome, options), true));
             }
 
             if (isAnswered.Contains(false))
@@ -122,7 +122,7 @@ internal sealed class Gateway : IGateway, IDisposable
         }
         finally
         {
-            Interlocked.Add(ref _underWay, -answers.Length);
+            Interlocked.Add(ref _inFlight, -answers.Length);
         }
     }
 
@@ -174,7 +174,7 @@ internal sealed class Gateway : IGateway, IDisposable
         IReadOnlyList<Command> commands, CallOptions options, Instant start, int gets, Answer[] answers, bool[] isAnswered)
     {
         var calls = new List<ClientCall>(Math.Min(answers.Length, MaxTogether));
-        var asked = new List<(int Place, Command Command)>(calls.Capacity);
+        var asked = new List<(int Index, Command Command)>(calls.Capacity);
 
         // For each key under way: whether it is read. A read and a write of one key must go one after the other.
         var reads = gets > 0 && gets < commands.Count ? new Dictionary<ReadOnlyMemory<byte>, bool>(KeyComparer.Instance) : null;
@@ -213,8 +213,8 @@ internal sealed class Gateway : IGateway, IDisposable
             await _runner.RunAsync(calls);
             for (var i = 0; i < calls.Count; i++)
             {
-                var (place, command) = asked[i];
-                answers[place] = ToAnswer(in command, began, ToldOf(in command, in calls[i].Outcome, options), options);
+                var (index, command) = asked[i];
+                answers[index] = ToAnswer(in command, began, ToldOf(in command, in calls[i].Outcome, options), options);
             }
 
             calls.Clear();
@@ -230,9 +230,9 @@ internal sealed class Gateway : IGateway, IDisposable
     // Checks a command before any attempt. A key that a node issued in a register mode becomes the write's version.
     private static Outcome? RefusalOf(ref Command command, CallOptions options)
     {
-        var fault = command.Key.IsEmpty ? EmptyKey
+        var invalid = command.Key.IsEmpty ? EmptyKey
             : command.TtlMs < 0 ? "a time to live must not be negative"
-            : command.Kind != CommandKind.Run && RecordTypes.FaultOf(command.Value) is { } marked ? marked
+            : command.Kind != CommandKind.RedisBatch && RecordTypes.RefusalOf(command.Value) is { } marked ? marked
             : command.WriteIdentity is not (null
                 or WriteIdentity.NameWanted
                 or WriteIdentity.ByKey { Key.Length: > 0 and <= WriteIdentity.ByKey.MaxKeyBytes })
@@ -240,9 +240,9 @@ internal sealed class Gateway : IGateway, IDisposable
             : options.IsRetry && command.WriteIdentity is not WriteIdentity.ByKey && command.Kind != CommandKind.Get
                 ? "only a write with an idempotency key can be sent again as a retry"
             : null;
-        if (fault is not null)
+        if (invalid is not null)
         {
-            return Outcome.Of(ResultCode.BadRequest, fault);
+            return Outcome.Of(ResultCode.BadRequest, invalid);
         }
 
         if (command.WriteIdentity is not WriteIdentity.ByKey { Key: var key })
@@ -339,7 +339,7 @@ internal sealed class Gateway : IGateway, IDisposable
         }
 
         var call = new ReadCall(_targets, in ask);
-        Interlocked.Increment(ref _underWay);
+        Interlocked.Increment(ref _inFlight);
         try
         {
             await _runner.RunAsync(call);
@@ -347,7 +347,7 @@ internal sealed class Gateway : IGateway, IDisposable
         }
         finally
         {
-            Interlocked.Decrement(ref _underWay);
+            Interlocked.Decrement(ref _inFlight);
         }
     }
 }

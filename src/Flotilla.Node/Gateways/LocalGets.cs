@@ -17,7 +17,7 @@ internal sealed class LocalGets
     private const int PageBytes = 256 << 10;
 
     private readonly ShardRoute _route;
-    private readonly List<(int Place, Slot Slot)> _gets;
+    private readonly List<(int Index, Slot Slot)> _gets;
     private readonly List<ReadOnlyMemory<byte>> _keys;
     private ValueTask<Outcome> _page;
 
@@ -49,9 +49,9 @@ internal sealed class LocalGets
     {
         var groups = new List<LocalGets>();
         var byShard = new Dictionary<ShardRoute, LocalGets>();
-        for (var place = 0; place < gets.Count; place++)
+        for (var index = 0; index < gets.Count; index++)
         {
-            var key = gets[place].Key;
+            var key = gets[index].Key;
             var slot = Slot.Of(key.Span);
             if (key.IsEmpty || table.Of(slot) is not { Local: not null } route)
             {
@@ -63,7 +63,7 @@ internal sealed class LocalGets
                 groups.Add(byShard[route] = group = new LocalGets(route, (2 * gets.Count / table.Shards.Count) + 1));
             }
 
-            group._gets.Add((place, slot));
+            group._gets.Add((index, slot));
             group._keys.Add(key);
         }
 
@@ -73,7 +73,7 @@ internal sealed class LocalGets
     private bool TryBegin(Targets targets, in Ask how)
     {
         var ask = how with { Shard = _route.Shard, Page = new ScanRequest(default, default, _keys.Count, PageBytes) { Keys = _keys } };
-        if (targets.Choose(in ask, default, 0) is not { Place: Place.Here, IsOpen: false } target || _route.Hosted is not { } local)
+        if (targets.Choose(in ask, default, 0) is not { Location: Location.Here, IsOpen: false } target || _route.Hosted is not { } local)
         {
             return false;
         }
@@ -107,7 +107,7 @@ internal sealed class LocalGets
                 next++;
             }
 
-            answer(_gets[i].Place, _route, new Outcome(result, null, outcome.Leader, null) { Mode = outcome.Mode });
+            answer(_gets[i].Index, _route, new Outcome(result, null, outcome.Leader, null) { Mode = outcome.Mode });
         }
     }
 }

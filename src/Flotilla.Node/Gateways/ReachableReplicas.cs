@@ -64,7 +64,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
     private ValueTask<Outcome> AskNowAsync(in Target target, in Ask ask, bool more)
     {
         var route = (ShardRoute)target.Route!;
-        if (target.Place == Place.Here)
+        if (target.Location == Location.Here)
         {
             return route.Hosted is { } local
                 ? Attempts.LocalAsync(local, ask, target.Leader, more)
@@ -88,7 +88,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
     /// <inheritdoc/>
     public void Kick(in Target target)
     {
-        if (target.Place == Place.Here)
+        if (target.Location == Location.Here)
         {
             ((ShardRoute)target.Route!).Hosted?.Loop.Go();
         }

@@ -103,7 +103,7 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     /// Returns why a new stream may not replace the open one, or null if it may. A restarted process may. Another data directory
     /// may not while the first process lives. Otherwise the two would replace each other in turn, and neither could work.
     /// </summary>
-    public string? Objection(Hello remote) => Objection(Session, remote);
+    public string? Refusal(Hello remote) => Refusal(Session, remote);
 
     /// <summary>
     /// Installs a new stream and closes the old one. If both sides have connected at once, both keep the same stream: the one that
@@ -115,7 +115,7 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
         while (true)
         {
             var seen = Session;
-            if (Objection(seen, session.Remote) is { } reason)
+            if (Refusal(seen, session.Remote) is { } reason)
             {
                 throw new HandshakeException(reason);
             }
@@ -143,7 +143,7 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     /// <summary>Removes a stream that has ended. Returns false if a newer one is open.</summary>
     public bool Remove(PeerSession session) => Interlocked.CompareExchange(ref _session, null, session) == session;
 
-    private static string? Objection(PeerSession? stands, Hello remote) =>
+    private static string? Refusal(PeerSession? stands, Hello remote) =>
         stands is null || stands.Remote.Name.Judge(remote.Name) != Newcomer.Refuse
             ? null
             : $"another process speaks as {remote.Node} already, from another data directory "

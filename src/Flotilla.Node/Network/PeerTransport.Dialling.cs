@@ -157,7 +157,7 @@ internal sealed partial class PeerTransport
             using var limit = CancellationTokenSource.CreateLinkedTokenSource(_stop.Token);
             limit.CancelAfter(_options.OpenTimeout);
             var remote = await Handshake.DialAsync(stream, self, limit.Token);
-            if ((Unfit(remote) ?? Handshake.Impostor(remote, stream.Security)) is { } reason)
+            if ((RefusalOfRelease(remote) ?? Handshake.Impostor(remote, stream.Security)) is { } reason)
             {
                 throw new HandshakeException(reason);
             }

@@ -70,7 +70,7 @@ internal sealed partial class PeerTransport
         : TcpProbe.CallAsync(_options.Way(node, address), _options.CallPatience);
 
     /// <summary>Where a node may be: at the address that it has told last, or at one from this start's flags.</summary>
-    private string[] PlacesOf(PeerLink link) =>
+    private string[] AddressesOf(PeerLink link) =>
     [
         .. _options.Contacts.Where(contact => contact.Node == link.Peer).Select(static contact => contact.Address)
             .Append(link.Address).OfType<string>().Distinct(StringComparer.Ordinal)
@@ -79,7 +79,7 @@ internal sealed partial class PeerTransport
     /// <summary>Reports whether a node's port accepts connections, for the replicas that wait for its answer.</summary>
     private async Task CallAsync(PeerLink link)
     {
-        var found = await Task.WhenAll(PlacesOf(link).Select(address => KnockAsync(link.Peer, address)));
+        var found = await Task.WhenAll(AddressesOf(link).Select(address => KnockAsync(link.Peer, address)));
         link.Report(
             found.Contains(Presence.Present) ? Presence.Present
                 : found.Length == 0 || found.Contains(Presence.Doubtful) ? Presence.Doubtful
@@ -104,7 +104,7 @@ internal sealed partial class PeerTransport
     /// <summary>Reports a failed attempt to open a stream. It proves nothing about a node that may be at another address.</summary>
     private void Report(PeerLink link, Presence? presence)
     {
-        if (presence is { } found && (found == Presence.Present || PlacesOf(link).Length <= 1))
+        if (presence is { } found && (found == Presence.Present || AddressesOf(link).Length <= 1))
         {
             link.Report(found, _events);
         }

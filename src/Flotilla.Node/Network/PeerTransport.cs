@@ -164,7 +164,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
     {
         foreach (var link in Links)
         {
-            if (link.Session is { } session && Unfit(session.Remote) is not null)
+            if (link.Session is { } session && RefusalOfRelease(session.Remote) is not null)
             {
                 session.Close();
             }
@@ -266,7 +266,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
                 : new HandshakeException($"it calls itself {remote.Node}, which is this node's own id: two processes may not share one");
         }
 
-        if (Objection(remote) is { } reason)
+        if (RefusalOf(remote) is { } reason)
         {
             throw new HandshakeException(reason);
         }
@@ -300,13 +300,13 @@ internal sealed partial class PeerTransport : IAsyncDisposable
         }
     }
 
-    private string? Unfit(Hello remote) => remote.Release.ObjectionAt(_events.Level) is { } objection
-        ? $"{(remote.IsRouter ? "router" : "node")} {remote.Node} {objection}"
+    private string? RefusalOfRelease(Hello remote) => remote.Release.RefusalAt(_events.Level) is { } refusal
+        ? $"{(remote.IsRouter ? "router" : "node")} {remote.Node} {refusal}"
         : null;
 
-    private string? Objection(Hello remote)
+    private string? RefusalOf(Hello remote)
     {
-        if (Unfit(remote) is { } reason)
+        if (RefusalOfRelease(remote) is { } reason)
         {
             return reason;
         }
@@ -317,7 +317,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
                 + "its streams would take the place of that node's";
         }
 
-        return LinkOf(remote.Node)?.Objection(remote);
+        return LinkOf(remote.Node)?.Refusal(remote);
     }
 
     private PeerLink LinkTo(NodeId peer, bool isRouter)
@@ -389,7 +389,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
         _log.PeerUp(link.Peer, session.Remote.BootNumber);
         _events.OnUp(session);
         // The level may have been raised since the handshake.
-        if (_stop.IsCancellationRequested || Unfit(session.Remote) is not null)
+        if (_stop.IsCancellationRequested || RefusalOfRelease(session.Remote) is not null)
         {
             session.Close();
         }

@@ -34,7 +34,7 @@ internal sealed class NodeOperations : IAsyncDisposable
         _rollback = new RollbackWatch(options.NodeId, state.Rollback, replicas.Host, transport, cluster, changes, gossip, log);
         var directory = new DirectorySize(options.DataDir);
         var meters = new NodeMeters(new MeterSources(
-            () => views.Now, () => replicas.Host.Replicas, gateway.Meter, () => gateway.UnderWay, () => transport.QueuedBytes,
+            () => views.Now, () => replicas.Host.Replicas, gateway.Meter, () => gateway.InFlight, () => transport.QueuedBytes,
             () => (directory.Bytes, replicas.FreeDiskBytes))
         {
             Incidents = replicas.Incidents,

@@ -34,7 +34,7 @@ internal static class OtherDirectories
     /// Why this node's directory seems to belong to another cluster: other directories are the members, and the other nodes are not
     /// the ones that it knows. Null if it does not.
     /// </summary>
-    public static string? Objection(IEnumerable<HostedReplica> replicas, IEnumerable<PeerLink> links)
+    public static string? Refusal(IEnumerable<HostedReplica> replicas, IEnumerable<PeerLink> links)
     {
         var strangers = Strangers(replicas.Where(static replica => replica.View.MembershipIsTaken), links);
         return strangers.Count == 0

@@ -100,7 +100,7 @@ internal sealed class RollbackWatch(
     /// <summary>Whether the directory is another cluster's. Several checks in a row must say so, because nodes come and go.</summary>
     private string? Foreign()
     {
-        var reason = OtherDirectories.Objection(host.Replicas, transport.Links);
+        var reason = OtherDirectories.Refusal(host.Replicas, transport.Links);
         _foreignLooks = reason is null ? 0 : _foreignLooks + 1;
         return IsForeign ? reason : null;
     }

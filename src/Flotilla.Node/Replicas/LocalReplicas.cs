@@ -76,7 +76,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         Memory = new MemoryWatch(options, budget, () => Host.Replicas, network, log);
         _courier = new MoveCourier(cluster, network, Host.Of);
         Handover = new Handover(cluster, network, Host.Loops);
-        state.Obstacles.Add(() => new[] { _disk.Objection }.OfType<string>().Concat(Memory.Warnings)
+        state.Obstacles.Add(() => new[] { _disk.Refusal }.OfType<string>().Concat(Memory.Warnings)
             .Select(static text => new StatusProblem(StatusProblem.Warning, text)));
         gossip.Begin(Host.Recover());
         foreach (var member in Host.KnownMembers())
@@ -101,7 +101,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     public ConcurrentQueue<Incident> Incidents { get; } = new();
 
     /// <inheritdoc/>
-    public string? NoWritesBecause => _disk.Objection;
+    public string? NoWritesBecause => _disk.Refusal;
 
     /// <inheritdoc/>
     public string? NoRegisterWritesBecause

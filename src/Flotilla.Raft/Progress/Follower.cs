@@ -26,12 +26,12 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     private const double MinRelayPauseMs = 1000;
     private const double MaxRelayPauseMs = 64_000;
 
-    private readonly Queue<UnderWay> _inflight = new();
+    private readonly Queue<SentAppend> _inflight = new();
     private long _inflightBytes;
     private int _inflightRelayed;
     private double _relayPauseMs = MinRelayPauseMs;
 
-    private readonly record struct UnderWay(LogIndex Last, int Bytes, Instant SentAt, bool IsRelayed);
+    private readonly record struct SentAppend(LogIndex Last, int Bytes, Instant SentAt, bool IsRelayed);
 
     public NodeId Id { get; } = id;
 
@@ -161,7 +161,7 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
         }
 
         Next = last.Next;
-        _inflight.Enqueue(new UnderWay(last, bytes, now, isRelayed));
+        _inflight.Enqueue(new SentAppend(last, bytes, now, isRelayed));
         _inflightBytes += bytes;
         _inflightRelayed += isRelayed ? 1 : 0;
     }

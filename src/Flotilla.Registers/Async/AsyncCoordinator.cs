@@ -212,12 +212,12 @@ internal sealed class AsyncCoordinator : Coordinator
         RegisterAnswer answer,
         RegisterAnswer inVain)
     {
-        var place = ++_calls;
+        var index = ++_calls;
         _deadlineUs = Math.Min(_deadlineUs, deadlineUs);
-        _waiting.Add(place, new Waiting(call, key, deadlineUs, inVain));
+        _waiting.Add(index, new Waiting(call, key, deadlineUs, inVain));
         Context.When(number, () =>
         {
-            if (_waiting.Remove(place))
+            if (_waiting.Remove(index))
             {
                 Context.Answer(call, answer);
             }

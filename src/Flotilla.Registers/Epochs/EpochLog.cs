@@ -204,13 +204,13 @@ public sealed class EpochLog(IMergeTarget records, EpochState state) : IMergedSt
     public EpochTerms TermsFor(string self, SlotEpochs slots, IRecordView view, long timeMs)
     {
         Invariant.Require(State.IsRunning, "only an epoch that runs has terms");
-        var place = State.Voters.ToList().IndexOf(self);
+        var position = State.Voters.ToList().IndexOf(self);
         return new EpochTerms(
             State.Epoch,
             State.Origin,
             State.Kind,
             State.ModeEpoch,
-            place < 0 ? null : new Voter((ushort)place),
+            position < 0 ? null : new Voter((ushort)position),
             State.Voters.Count,
             slots,
             view,

@@ -58,7 +58,7 @@ internal sealed record ReportSection(
     PastSection Past,
     IReadOnlyList<IncidentPart> Timeline);
 
-internal sealed record KeyPlace(string Key, string Hashed, int Slot, int? Shard, string? Leader, IReadOnlyList<string> Replicas);
+internal sealed record KeyLocation(string Key, string Hashed, int Slot, int? Shard, string? Leader, IReadOnlyList<string> Replicas);
 
 internal sealed record PreviewPart(
     string Sentence, bool Fits, int Slots, long Records, long Bytes, IReadOnlyList<FlowPart> Moves, string Command);
@@ -77,7 +77,7 @@ internal sealed record ModeChoice(
 [JsonSerializable(typeof(PastSection))]
 [JsonSerializable(typeof(IReadOnlyList<IncidentPart>))]
 [JsonSerializable(typeof(ReportSection))]
-[JsonSerializable(typeof(KeyPlace))]
+[JsonSerializable(typeof(KeyLocation))]
 [JsonSerializable(typeof(PreviewPart))]
 [JsonSerializable(typeof(IReadOnlyList<ModeChoice>))]
 internal sealed partial class ConsoleJson : JsonSerializerContext;

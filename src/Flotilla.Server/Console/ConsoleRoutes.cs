@@ -176,10 +176,10 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
         var slot = Slot.Of(key);
         var owner = served.Gateway.View.Shards.FirstOrDefault(
             shard => shard.Ranges.Any(range => range.First <= slot.Value && slot.Value <= range.Last));
-        return exchange.Send(200, new KeyPlace(
+        return exchange.Send(200, new KeyLocation(
             Encoding.UTF8.GetString(key), Encoding.UTF8.GetString(Slot.Hashed(key)), slot.Value, owner?.Shard.Value, owner?.Leader.Value,
             [.. (owner?.Voters ?? []).Select(static node => node.ToString())]),
-            ConsoleJson.Default.KeyPlace);
+            ConsoleJson.Default.KeyLocation);
     }
 
     private static byte[] Asset(string name)

@@ -227,7 +227,7 @@ internal static class ConsoleSections
     private static SamplePart Of(NodeSample sample, long reads, long writes) => new(
         Rate(reads, sample), Rate(writes, sample), Rate(sample.Errors, sample), Rate(sample.Excess, sample),
         sample.Reads.Percentile(0.5), sample.Reads.Percentile(0.99), sample.Writes.Percentile(0.5), sample.Writes.Percentile(0.99),
-        sample.LongestSync, sample.UnderWay, sample.QueuedBytes, sample.Keys, sample.Bytes,
+        sample.LongestSync, sample.InFlight, sample.QueuedBytes, sample.Keys, sample.Bytes,
         sample.MemoryResident, sample.MemoryUsed, sample.MemoryBudget, sample.DiskUsed, sample.DiskFree);
 
     private static double Rate(long count, NodeSample sample) => Math.Round(count / (double)sample.Seconds, 1);
@@ -248,7 +248,7 @@ internal static class ConsoleSections
             Errors = samples.Sum(static sample => sample.Errors),
             Excess = samples.Sum(static sample => sample.Excess),
             LongestSync = samples.Max(static sample => sample.LongestSync),
-            UnderWay = samples.Sum(static sample => sample.UnderWay),
+            InFlight = samples.Sum(static sample => sample.InFlight),
             QueuedBytes = samples.Sum(static sample => sample.QueuedBytes),
             MemoryResident = samples.Sum(static sample => sample.MemoryResident),
             MemoryUsed = samples.Sum(static sample => sample.MemoryUsed),

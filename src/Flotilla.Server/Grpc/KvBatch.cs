@@ -9,7 +9,7 @@ namespace Flotilla.Server.Grpc;
 /// <summary>Reads the commands of a Batch call, and writes its answer.</summary>
 internal sealed class KvBatch(BatchRequest request, KvCommands reader)
 {
-    private readonly List<int> _places = [];
+    private readonly List<int> _indexes = [];
 
     /// <summary>The commands, in order.</summary>
     public List<Command> Commands { get; } = [];
@@ -26,20 +26,20 @@ internal sealed class KvBatch(BatchRequest request, KvCommands reader)
             return KvStatus.Of(Problems.TooLarge, $"A batch has at most {IGateway.MaxBatch} commands. Nothing was written.");
         }
 
-        for (var place = 0; place < request.Commands.Count; place++)
+        for (var index = 0; index < request.Commands.Count; index++)
         {
-            if (request.Commands[place].CommandCase == BatchCommand.CommandOneofCase.None)
+            if (request.Commands[index].CommandCase == BatchCommand.CommandOneofCase.None)
             {
                 continue;
             }
 
-            if (Read(request.Commands[place], out var command) is { } problem)
+            if (Read(request.Commands[index], out var command) is { } problem)
             {
-                return problem with { Message = $"commands[{place}]: {problem.Message}" };
+                return problem with { Message = $"commands[{index}]: {problem.Message}" };
             }
 
             Commands.Add(command);
-            _places.Add(place);
+            _indexes.Add(index);
         }
 
         if (request.Atomic)
@@ -49,7 +49,7 @@ internal sealed class KvBatch(BatchRequest request, KvCommands reader)
             return refusal is { } refused ? KvStatus.Of(refused) : null;
         }
 
-        return IdempotencyHeader.NameAll(once, CollectionsMarshal.AsSpan(Commands), CollectionsMarshal.AsSpan(_places)) is { } wrong
+        return IdempotencyHeader.NameAll(once, CollectionsMarshal.AsSpan(Commands), CollectionsMarshal.AsSpan(_indexes)) is { } wrong
             ? KvStatus.BadRequest(wrong)
             : null;
     }
@@ -61,10 +61,10 @@ internal sealed class KvBatch(BatchRequest request, KvCommands reader)
     {
         var response = new BatchResponse();
         response.Results.Capacity = request.Commands.Count;
-        for (var (place, next) = (0, 0); place < request.Commands.Count; place++)
+        for (var (index, next) = (0, 0); index < request.Commands.Count; index++)
         {
-            var isCommand = next < answers.Length && _places[next] == place;
-            response.Results.Add(isCommand ? ResultOf(request.Commands[place], answers[next], types?[next]) : new BatchResult());
+            var isCommand = next < answers.Length && _indexes[next] == index;
+            response.Results.Add(isCommand ? ResultOf(request.Commands[index], answers[next], types?[next]) : new BatchResult());
             next += isCommand ? 1 : 0;
         }
 

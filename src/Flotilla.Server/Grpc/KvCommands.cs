@@ -18,14 +18,14 @@ internal sealed class KvCommands(RequestLimits limits)
     public RpcStatus? Read(GetRequest request, out Command command)
     {
         command = Command.Get(request.Key.Memory);
-        return KeyProblem(request.Key, CommandKind.Get);
+        return KeyRefusal(request.Key, CommandKind.Get);
     }
 
     /// <summary>Reads a Put.</summary>
     public RpcStatus? Read(PutRequest request, out Command command)
     {
         command = default;
-        if (KeyProblem(request.Key, CommandKind.Put) is { } problem)
+        if (KeyRefusal(request.Key, CommandKind.Put) is { } problem)
         {
             return problem;
         }
@@ -40,7 +40,7 @@ internal sealed class KvCommands(RequestLimits limits)
                 : null;
         }
 
-        if (RecordRules.ValueProblem(request.Value.Length, limits.MaxValueBytes) is { } tooLong)
+        if (RecordRules.ValueRefusal(request.Value.Length, limits.MaxValueBytes) is { } tooLong)
         {
             return KvStatus.Of(Problems.TooLarge, tooLong);
         }
@@ -50,7 +50,7 @@ internal sealed class KvCommands(RequestLimits limits)
             return KvStatus.BadRequest("Use either expected_version or only_if_absent, not both.");
         }
 
-        if (RecordRules.TtlMsProblem(request.TtlMs) is { } badTtl)
+        if (RecordRules.TtlMsRefusal(request.TtlMs) is { } badTtl)
         {
             return KvStatus.BadRequest(badTtl);
         }
@@ -64,7 +64,7 @@ internal sealed class KvCommands(RequestLimits limits)
     public RpcStatus? Read(DeleteRequest request, out Command command)
     {
         command = Command.Delete(request.Key.Memory);
-        return KeyProblem(request.Key, CommandKind.Delete) ?? ReadVersion(request.ExpectedVersion, ref command);
+        return KeyRefusal(request.Key, CommandKind.Delete) ?? ReadVersion(request.ExpectedVersion, ref command);
     }
 
     /// <summary>Reads a check of an atomic batch.</summary>
@@ -72,7 +72,7 @@ internal sealed class KvCommands(RequestLimits limits)
     {
         var isVersion = Version.TryParse(request.ExpectedVersion, out var expected) || request.ExpectedVersion.Length == 0;
         command = Command.Check(request.Key.Memory, expected);
-        return KeyProblem(request.Key, CommandKind.Check) ?? (isVersion ? null : NotAVersion(request.ExpectedVersion));
+        return KeyRefusal(request.Key, CommandKind.Check) ?? (isVersion ? null : NotAVersion(request.ExpectedVersion));
     }
 
     /// <summary>The answer to a read.</summary>
@@ -101,8 +101,8 @@ internal sealed class KvCommands(RequestLimits limits)
         request.Prepare ? new DeleteResponse { IdempotencyKey = IssuedKey(answer) }
             : new DeleteResponse { Deleted = answer.Result.Code == ResultCode.Ok };
 
-    private RpcStatus? KeyProblem(ByteString key, CommandKind kind) =>
-        RecordRules.KeyProblem(key.Length, kind, limits.MaxKeyBytes, out var problem) is { } detail ? KvStatus.Of(problem, detail) : null;
+    private RpcStatus? KeyRefusal(ByteString key, CommandKind kind) =>
+        RecordRules.KeyRefusal(key.Length, kind, limits.MaxKeyBytes, out var problem) is { } detail ? KvStatus.Of(problem, detail) : null;
 
     /// <summary>Adds the condition <c>expected_version</c> if there is one.</summary>
     private static RpcStatus? ReadVersion(string text, ref Command command)

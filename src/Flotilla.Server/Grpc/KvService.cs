@@ -41,7 +41,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
     {
         ArgumentNullException.ThrowIfNull(services);
         // Asked before the request is read: strangers must not use up the memory for requests.
-        services.Admission = (call, bytes) => (bytes > UnderWay.Small ? Refusal(call, right: null) : null)
+        services.Admission = (call, bytes) => (bytes > RequestMemory.Small ? Refusal(call, right: null) : null)
             ?? (TryHold(call, bytes) ? null : TooMuch());
         Add(services, "Get", GetRequest.Parser, GetAsync);
         Add(
@@ -61,8 +61,8 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             return problem;
         }
 
-        using var place = _intake.Enter();
-        if (!place.IsFree)
+        using var permit = _intake.Enter();
+        if (!permit.IsFree)
         {
             return TooMuch();
         }
@@ -97,8 +97,8 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             return problem;
         }
 
-        using var place = _intake.Enter();
-        if (!place.IsFree)
+        using var permit = _intake.Enter();
+        if (!permit.IsFree)
         {
             return TooMuch();
         }
@@ -119,8 +119,8 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             return problem.Value;
         }
 
-        using var place = _intake.Enter();
-        if (!place.IsFree)
+        using var permit = _intake.Enter();
+        if (!permit.IsFree)
         {
             return TooMuch();
         }
@@ -150,18 +150,18 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
     {
         var limit = request.Limit == 0 ? RecordRules.DefaultPage : (int)Math.Min(request.Limit, int.MaxValue);
         var page = new Shards.ScanRequest(request.From.Memory, request.Prefix.Memory, limit, limits.MaxPageBytes);
-        if (RecordRules.ScanProblem(page, out var kind) is { } problem)
+        if (RecordRules.ScanRefusal(page, out var kind) is { } problem)
         {
             return KvStatus.Of(kind, problem);
         }
 
-        using var place = _intake.Enter();
-        if (!place.IsFree)
+        using var permit = _intake.Enter();
+        if (!permit.IsFree)
         {
             return TooMuch();
         }
 
-        using var turn = await limits.UnderWay.BeginPageAsync(call.Cancellation).ConfigureAwait(false);
+        using var turn = await limits.Memory.BeginPageAsync(call.Cancellation).ConfigureAwait(false);
         if (turn is null)
         {
             return TooMuch();
@@ -224,7 +224,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         }
 
         var problem = NodeRules.ReadAddress(request.Address, "address", out var address);
-        if ((NodeRules.NameProblem(request.Id) ?? problem) is { } wrong)
+        if ((NodeRules.NameRefusal(request.Id) ?? problem) is { } wrong)
         {
             return KvStatus.BadRequest(wrong);
         }
@@ -318,26 +318,26 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
     }
 
     /// <summary>Reserves memory for a long request, value or page until the call has ended. False if there is none.</summary>
-    private bool TryHold(RpcCall call, long bytes) => bytes <= UnderWay.Small || TryHoldLong(call, bytes);
+    private bool TryHold(RpcCall call, long bytes) => bytes <= RequestMemory.Small || TryHoldLong(call, bytes);
 
     /// <summary>Likewise for an answer that is sent next. The call is cut if its client reads nothing and others need the memory.</summary>
-    private bool TryHoldAnswer(RpcCall call, long bytes) => bytes <= UnderWay.Small || TryHoldLongAnswer(call, bytes);
+    private bool TryHoldAnswer(RpcCall call, long bytes) => bytes <= RequestMemory.Small || TryHoldLongAnswer(call, bytes);
 
     private bool TryHoldLongAnswer(RpcCall call, long bytes)
     {
         var isHeld = TryHoldLong(call, bytes);
-        call.AtEnd += isHeld ? limits.UnderWay.AwaitClient(() => bytes, call.Abort).Dispose : null;
+        call.AtEnd += isHeld ? limits.Memory.AwaitClient(() => bytes, call.Abort).Dispose : null;
         return isHeld;
     }
 
     private bool TryHoldLong(RpcCall call, long bytes)
     {
-        if (!limits.UnderWay.TryTake(bytes))
+        if (!limits.Memory.TryTake(bytes))
         {
             return false;
         }
 
-        call.AtEnd += () => limits.UnderWay.Return(bytes);
+        call.AtEnd += () => limits.Memory.Return(bytes);
         return true;
     }
 

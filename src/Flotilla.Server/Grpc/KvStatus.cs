@@ -35,10 +35,10 @@ internal static class KvStatus
     public static RpcStatus Of(in Answer answer)
     {
         var status = Of(answer.Result.Code, answer.Detail, answer.Result.Version, answer.Leader, answer.LeaderHttp, AnswerWorth.Of(answer));
-        return AtomicBatch.FailedAt(answer.Result) is not { } place ? status : status with
+        return AtomicBatch.FailedAt(answer.Result) is not { } index ? status : status with
         {
-            Message = $"commands[{place}]: {status.Message}",
-            Trailers = [.. status.Trailers!, new("flotilla-command", place.ToString(CultureInfo.InvariantCulture))],
+            Message = $"commands[{index}]: {status.Message}",
+            Trailers = [.. status.Trailers!, new("flotilla-command", index.ToString(CultureInfo.InvariantCulture))],
         };
     }
 

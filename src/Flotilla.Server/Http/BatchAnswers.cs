@@ -25,7 +25,7 @@ internal static class BatchAnswers
     public static async Task Send(HttpExchange exchange, int maxBytes, BatchBody batch, Answer[] answers)
     {
         var types = BatchRoom.Share(answers, maxBytes, answer => !answer.HoldsValue
-            || exchange.Place.TryHold(exchange.Place.Bytes + answer.Result.Value.Length));
+            || exchange.Permit.TryHold(exchange.Permit.Bytes + answer.Result.Value.Length));
         RecordAnswers.Name(exchange, AnswerWorth.Of(answers));
         var output = await exchange.Begin(200, "application/json");
         using var unread = exchange.AwaitClient();
@@ -35,9 +35,9 @@ internal static class BatchAnswers
             writer.WriteStartObject();
             writer.WriteStartArray("results"u8);
             var sent = 0L;
-            for (var (place, next) = (0, 0); place < batch.Count; place++)
+            for (var (index, next) = (0, 0); index < batch.Count; index++)
             {
-                if (next < answers.Length && batch.Places[next] == place)
+                if (next < answers.Length && batch.Indexes[next] == index)
                 {
                     Write(writer, batch.Commands[next].Kind, answers[next], types?[next]);
                     next++;

@@ -33,7 +33,7 @@ internal sealed class BatchBody(RequestLimits limits)
     public List<Command> Commands { get; } = [];
 
     /// <summary>The place of each of <see cref="Commands"/> in the batch. A null in the request has a place but no command.</summary>
-    public List<int> Places { get; } = [];
+    public List<int> Indexes { get; } = [];
 
     /// <summary>True for an atomic batch: all commands take effect, or none.</summary>
     public bool IsAtomic { get; private set; }
@@ -135,7 +135,7 @@ internal sealed class BatchBody(RequestLimits limits)
         reader.Read();
         if (!IsAtomic && Commands.FindIndex(static command => command.Kind == CommandKind.Check) is >= 0 and var check)
         {
-            detail = $"commands[{Places[check]}]: \"check\" goes in batches with \"atomic\":true. Nothing was written.";
+            detail = $"commands[{Indexes[check]}]: \"check\" goes in batches with \"atomic\":true. Nothing was written.";
             return Problems.BadRequest;
         }
 
@@ -184,17 +184,17 @@ internal sealed class BatchBody(RequestLimits limits)
             }
         }
 
-        detail = Fault(op, given, command);
+        detail = Refusal(op, given, command);
         if (detail is not null)
         {
             return Problems.BadRequest;
         }
 
         command = command with { Kind = KindOf(op!) };
-        detail = RecordRules.KeyProblem(command.Key.Length, command.Kind, limits.MaxKeyBytes, out var keyProblem);
+        detail = RecordRules.KeyRefusal(command.Key.Length, command.Kind, limits.MaxKeyBytes, out var keyRefusal);
         if (detail is not null)
         {
-            return keyProblem;
+            return keyRefusal;
         }
 
         Commands.Add(
@@ -202,7 +202,7 @@ internal sealed class BatchBody(RequestLimits limits)
             : given.HasFlag(Fields.IfVersion) ? ConditionalWrite.Over(command, command.Expected)
             : given.HasFlag(Fields.IfAbsent) ? ConditionalWrite.Over(command, null)
             : command);
-        Places.Add(Count);
+        Indexes.Add(Count);
         return null;
     }
 
@@ -263,7 +263,7 @@ internal sealed class BatchBody(RequestLimits limits)
     }
 
     /// <summary>Checks whether the fields of a command fit together. Returns the error, or null.</summary>
-    private static string? Fault(string? op, Fields given, in Command command)
+    private static string? Refusal(string? op, Fields given, in Command command)
     {
         const Fields keys = Fields.Key | Fields.KeyBase64;
         const Fields values = Fields.Value | Fields.ValueBase64;

@@ -21,9 +21,9 @@ internal sealed class BatchRoute(IGateway gateway, HttpServerOptions options)
             return exchange.Fail(Problems.BadRequest, problem);
         }
 
-        if (RecordRoutes.ObjectionToBody(exchange.Headers) is { } objection)
+        if (RecordRoutes.RefusalOfBody(exchange.Headers) is { } reason)
         {
-            return exchange.Fail(Problems.BadRequest, objection);
+            return exchange.Fail(Problems.BadRequest, reason);
         }
 
         return exchange.Headers.ContentLength > options.MaxBatchBytes ? TooLong(exchange) : Run(exchange, call, once);
@@ -84,7 +84,7 @@ internal sealed class BatchRoute(IGateway gateway, HttpServerOptions options)
                 var isTooLong = size + arrived.Length > options.MaxBatchBytes;
 
                 // Twice the size, because the commands hold copies that stay when the buffer is returned.
-                if (isTooLong || !exchange.Place.TryHold(2 * (size + arrived.Length)))
+                if (isTooLong || !exchange.Permit.TryHold(2 * (size + arrived.Length)))
                 {
                     exchange.Body.AdvanceTo(arrived.End);
                     await (isTooLong ? TooLong(exchange) : exchange.Fail(Problems.Overloaded));
@@ -109,7 +109,7 @@ internal sealed class BatchRoute(IGateway gateway, HttpServerOptions options)
             if (kind is null && !batch.IsAtomic)
             {
                 detail = IdempotencyHeader.NameAll(
-                    once, CollectionsMarshal.AsSpan(batch.Commands), CollectionsMarshal.AsSpan(batch.Places));
+                    once, CollectionsMarshal.AsSpan(batch.Commands), CollectionsMarshal.AsSpan(batch.Indexes));
                 kind = detail is null ? null : Problems.BadRequest;
             }
 

@@ -168,7 +168,7 @@ internal sealed class ChangeRoutes(IClusterChanges? changes, NodeRemoval? remova
         }
 
         HostPort rpc = default;
-        var problem = (node is null ? null : NodeRules.NameProblem(node))
+        var problem = (node is null ? null : NodeRules.NameRefusal(node))
             ?? (address is null ? null : NodeRules.ReadAddress(address, "addr", out rpc));
         if (problem is not null)
         {

@@ -70,7 +70,7 @@ internal readonly record struct Condition(ConditionKind Kind, Version Version, S
     }
 
     /// <summary>The message for an <c>If-Match</c> that did not hold; null for the usual one.</summary>
-    public static string? WhyNot(IHeaderDictionary headers) => !headers.IfMatch.ToString().Contains("W/", StringComparison.Ordinal) ? null
+    public static string? Refusal(IHeaderDictionary headers) => !headers.IfMatch.ToString().Contains("W/", StringComparison.Ordinal) ? null
         : "If-Match has a weak ETag, W/\"…\", which never matches (RFC 9110, section 13.1.1). Nothing was written. "
             + "Proxies that compress make ETags weak: leave out W/, or send the version that the body has, in quotes.";
 

@@ -83,7 +83,7 @@ internal sealed partial class HttpApplication(
     /// <inheritdoc/>
     public void DisposeContext(HttpExchange context, Exception? exception)
     {
-        context.Place.Dispose();
+        context.Permit.Dispose();
         _answers!.End(context);
         context.Connection?.End();
         metrics.Record(context.Route, context.Status, Stopwatch.GetElapsedTime(context.StartedAt));

@@ -26,7 +26,7 @@ internal sealed class HttpExchange
     private IFeatureCollection _features = null!;
     private IHttpRequestFeature _request = null!;
     private IHttpResponseFeature _response = null!;
-    private Intake.Place _place;
+    private Intake.Permit _permit;
 
     /// <summary>The connection, for the count of open connections.</summary>
     public OpenConnection? Connection { get; private set; }
@@ -59,7 +59,7 @@ internal sealed class HttpExchange
     public bool IsTooMuch { get; private set; }
 
     /// <summary>Its place among the requests under way, and the memory for its body or a long answer.</summary>
-    public ref Intake.Place Place => ref _place;
+    public ref Intake.Permit Permit => ref _permit;
 
     /// <summary>The method's token.</summary>
     public string Method => _request.Method;
@@ -86,9 +86,9 @@ internal sealed class HttpExchange
     public CancellationToken Gone => _features.Get<IHttpRequestLifetimeFeature>()?.RequestAborted ?? CancellationToken.None;
 
     /// <summary>Prepares for the next request of the connection.</summary>
-    public void Begin(IFeatureCollection features, Intake.Place place, long startedAt)
+    public void Begin(IFeatureCollection features, Intake.Permit permit, long startedAt)
     {
-        _place = place;
+        _permit = permit;
         _features = features;
         Connection ??= features.Get<OpenConnection>();
         Security ??= features.Get<ConnectionSecurity>() ?? new ConnectionSecurity();
@@ -141,7 +141,7 @@ internal sealed class HttpExchange
     }
 
     /// <summary>Until the result is disposed, the client is disconnected if it reads nothing and others need its memory.</summary>
-    public IDisposable? AwaitClient() => _place.Bytes == 0 ? null : _place.AwaitClient(Abort);
+    public IDisposable? AwaitClient() => _permit.Bytes == 0 ? null : _permit.AwaitClient(Abort);
 
     /// <summary>Sends a complete body. It is no error if the client is gone.</summary>
     public Task Send(int status, string contentType, ReadOnlySpan<byte> body)

@@ -255,7 +255,7 @@ public sealed class HttpServer : IAsyncDisposable
     }
 
     private string Explain(Exception exception) =>
-        $"HTTP can't listen on {_options.Listen}: {Ports.WhyNot(_options.Listen, _options.ListenFlag, exception)}";
+        $"HTTP can't listen on {_options.Listen}: {Ports.DescribeFailure(_options.Listen, _options.ListenFlag, exception)}";
 
     private async Task DropServerAsync()
     {

@@ -88,5 +88,5 @@ public sealed record HttpServerOptions : RequestLimits
     /// <summary>
     /// The longest body of a batch, and the most bytes of values in its answer: 16 MiB, or less if there is little memory for requests.
     /// </summary>
-    internal int MaxBatchBytes => (int)Math.Min(16 << 20, UnderWay.MaxBytes / 4);
+    internal int MaxBatchBytes => (int)Math.Min(16 << 20, Memory.MaxBytes / 4);
 }

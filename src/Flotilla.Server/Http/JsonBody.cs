@@ -211,8 +211,8 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
         }
 
         detail = name.StartsWith("key", StringComparison.Ordinal)
-            ? RecordRules.KeyLengthProblem(length, maxBytes)
-            : RecordRules.ValueProblem(length, maxBytes);
+            ? RecordRules.KeyLengthRefusal(length, maxBytes)
+            : RecordRules.ValueRefusal(length, maxBytes);
         return detail is null ? null : Problems.TooLarge;
     }
 }

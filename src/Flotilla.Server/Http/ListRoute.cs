@@ -18,7 +18,7 @@ internal sealed class ListRoute(IGateway gateway, RequestLimits limits)
             return exchange.Fail(Problems.BadRequest, problem);
         }
 
-        return RecordRules.ScanProblem(request, out var kind) is { } wrong ? exchange.Fail(kind, wrong) : Read(exchange, request, call);
+        return RecordRules.ScanRefusal(request, out var kind) is { } wrong ? exchange.Fail(kind, wrong) : Read(exchange, request, call);
     }
 
     private string? TryRequest(HttpExchange exchange, in QueryParameters query, out ScanRequest request, out CallOptions call)
@@ -66,7 +66,7 @@ internal sealed class ListRoute(IGateway gateway, RequestLimits limits)
     private async Task Read(HttpExchange exchange, ScanRequest request, CallOptions call)
     {
         Task sent;
-        using (var page = await limits.UnderWay.BeginPageAsync())
+        using (var page = await limits.Memory.BeginPageAsync())
         {
             sent = page is null
                 ? exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyAnswers)

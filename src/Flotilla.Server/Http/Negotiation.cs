@@ -26,15 +26,15 @@ internal static class Negotiation
         }
 
         var (bytes, json) = (QualityOf(Bytes, accept), QualityOf(Json, accept));
-        return bytes.Value > json.Value || (bytes.Value == json.Value && bytes.Value > 0 && bytes.Place < json.Place);
+        return bytes.Value > json.Value || (bytes.Value == json.Value && bytes.Value > 0 && bytes.Index < json.Index);
     }
 
     /// <summary>
     /// The quality of a type by the most specific range, and the place of that range, which is the last one if it has a wildcard.
     /// </summary>
-    private static (double Value, int Place) QualityOf(string type, StringValues accept)
+    private static (double Value, int Index) QualityOf(string type, StringValues accept)
     {
-        var (found, quality, place, at) = (0, 0.0, int.MaxValue, 0);
+        var (found, quality, index, at) = (0, 0.0, int.MaxValue, 0);
         foreach (var line in accept)
         {
             foreach (var part in line.AsSpan().Split(','))
@@ -48,12 +48,12 @@ internal static class Negotiation
                     : name is "*/*" ? 1 : 0;
                 if (rank > found)
                 {
-                    (found, quality, place) = (rank, end < 0 ? 1 : WeightIn(range[end..]), rank == 3 ? at : int.MaxValue);
+                    (found, quality, index) = (rank, end < 0 ? 1 : WeightIn(range[end..]), rank == 3 ? at : int.MaxValue);
                 }
             }
         }
 
-        return (quality, place);
+        return (quality, index);
     }
 
     /// <summary>The parameter <c>q</c>; 1 without a valid one.</summary>

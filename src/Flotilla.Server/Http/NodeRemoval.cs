@@ -19,7 +19,7 @@ internal sealed class NodeRemoval(IClusterChanges changes, UserChanges users, IG
     /// <summary>Removes the node and revokes its certificates. Repeated, it revokes those made since too.</summary>
     public async Task<ChangeAnswer> RunAsync(NodeId node, TimeSpan patience)
     {
-        if (users.WhyNotRevoke is { } tooEarly)
+        if (users.RefusalToRevoke is { } tooEarly)
         {
             return tooEarly;
         }

@@ -41,7 +41,7 @@ internal static class RecordAnswers
         if (request.IfMatch.Count != 0 && !Condition.Lists(request.IfMatch, etag, weak: false))
         {
             var mismatch = Problems.VersionMismatch;
-            return exchange.Fail(mismatch, Problems.Document(mismatch, Condition.WhyNot(request), version: version));
+            return exchange.Fail(mismatch, Problems.Document(mismatch, Condition.Refusal(request), version: version));
         }
 
         if (request.IfNoneMatch.Count != 0 && Condition.Lists(request.IfNoneMatch, etag, weak: true))
@@ -50,9 +50,9 @@ internal static class RecordAnswers
         }
 
         var value = ShownValue.Of(result.Value);
-        var isLong = value.Bytes.Length > UnderWay.Small;
+        var isLong = value.Bytes.Length > RequestMemory.Small;
         var held = (answer.HoldsValue ? result.Value.Length : 0) + (value.Type is null ? 0 : value.Bytes.Length);
-        if (isLong && !exchange.Place.TryHold(LongRecord.HeldBytes + held))
+        if (isLong && !exchange.Permit.TryHold(LongRecord.HeldBytes + held))
         {
             return exchange.Fail(Problems.Overloaded, TooManyAnswers);
         }
@@ -205,7 +205,7 @@ internal static class RecordAnswers
 
     /// <summary>Sends a finished page, if there is memory for it.</summary>
     public static Task SendItems(HttpExchange exchange, JsonScratch json) =>
-        json.Written.Length <= UnderWay.Small || exchange.Place.TryHold(json.Written.Length)
+        json.Written.Length <= RequestMemory.Small || exchange.Permit.TryHold(json.Written.Length)
             ? exchange.Send(200, json)
             : exchange.Fail(Problems.Overloaded, TooManyAnswers);
 
@@ -228,7 +228,7 @@ internal static class RecordAnswers
     {
         var kind = Problems.Of(answer.Result.Code);
         var document = Problems.Document(kind, answer);
-        if (kind == Problems.VersionMismatch && Condition.WhyNot(exchange.Headers) is { } why)
+        if (kind == Problems.VersionMismatch && Condition.Refusal(exchange.Headers) is { } why)
         {
             document = document with { Detail = why };
         }

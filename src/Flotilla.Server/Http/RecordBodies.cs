@@ -38,7 +38,7 @@ internal sealed partial class RecordRoutes
     /// <summary>
     /// Why a body can't be taken as it is; null if it can. A part of a value must not replace the whole one (RFC 9110, section 14.5).
     /// </summary>
-    public static string? ObjectionToBody(IHeaderDictionary headers) =>
+    public static string? RefusalOfBody(IHeaderDictionary headers) =>
         headers.ContentRange.Count != 0 ? "A value is written whole. Leave out Content-Range, and send all of it. Nothing was written."
         : headers.ContentEncoding is { Count: not 0 } coding && !coding.ToString().Equals("identity", StringComparison.OrdinalIgnoreCase)
             ? "Bodies with a Content-Encoding are not supported. Send the body uncompressed."
@@ -47,9 +47,9 @@ internal sealed partial class RecordRoutes
     private Task ReadBody(HttpExchange exchange, in PendingWrite write)
     {
         var headers = exchange.Headers;
-        if (ObjectionToBody(headers) is { } objection)
+        if (RefusalOfBody(headers) is { } refusal)
         {
-            return exchange.Fail(Problems.BadRequest, objection);
+            return exchange.Fail(Problems.BadRequest, refusal);
         }
 
         var length = headers.ContentLength;
@@ -58,7 +58,7 @@ internal sealed partial class RecordRoutes
             return BodyTooLarge(exchange, write.Body);
         }
 
-        if (!exchange.Place.TryHold(length ?? 0))
+        if (!exchange.Permit.TryHold(length ?? 0))
         {
             return exchange.Fail(Problems.Overloaded);
         }
@@ -82,7 +82,7 @@ internal sealed partial class RecordRoutes
     private bool TryAnswer(HttpExchange exchange, in PendingWrite write, in ReadResult read, out Task answered)
     {
         var isTooLarge = read.Buffer.Length > MaxBody(write.Body);
-        if (isTooLarge || !exchange.Place.TryHold(read.Buffer.Length))
+        if (isTooLarge || !exchange.Permit.TryHold(read.Buffer.Length))
         {
             exchange.Body.AdvanceTo(read.Buffer.End);
             answered = isTooLarge ? BodyTooLarge(exchange, write.Body) : exchange.Fail(Problems.Overloaded);
@@ -107,7 +107,7 @@ internal sealed partial class RecordRoutes
         Command command = default;
         switch (write.Body)
         {
-            case BodyKind.Bytes when RecordRules.ValueProblem(body.Length, options.MaxValueBytes) is { } tooLong:
+            case BodyKind.Bytes when RecordRules.ValueRefusal(body.Length, options.MaxValueBytes) is { } tooLong:
                 (problem, detail) = (Problems.TooLarge, tooLong);
                 break;
             case BodyKind.Bytes:

@@ -67,7 +67,7 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
     public Task WithKey(HttpExchange exchange, byte[] key, in QueryParameters query, Verbs verb, byte[]? value = null)
     {
         var isNew = verb is Verbs.Put or Verbs.Post;
-        if (RecordRules.KeyProblem(key.Length, isNew ? CommandKind.Put : CommandKind.Get, options.MaxKeyBytes, out var kind) is { } problem)
+        if (RecordRules.KeyRefusal(key.Length, isNew ? CommandKind.Put : CommandKind.Get, options.MaxKeyBytes, out var kind) is { } problem)
         {
             return exchange.Fail(kind, problem);
         }
@@ -107,7 +107,7 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
 
         if (value is not null)
         {
-            return RecordRules.ValueProblem(value.Length, options.MaxValueBytes) is { } tooLong
+            return RecordRules.ValueRefusal(value.Length, options.MaxValueBytes) is { } tooLong
                 ? exchange.Fail(Problems.TooLarge, tooLong)
                 : Execute(exchange, condition.On(Command.Put(key, value, ttlMs)) with { WriteIdentity = once }, condition, call);
         }

@@ -59,7 +59,7 @@ internal sealed class ServedRoutes(
             return Unroutable(exchange, info, target);
         }
 
-        if (isLimited && !exchange.Place.IsFree)
+        if (isLimited && !exchange.Permit.IsFree)
         {
             return exchange.Fail(
                 Problems.Overloaded, $"{options.MaxInFlight} requests are under way here. Nothing was written; try again later.");
@@ -119,8 +119,8 @@ internal sealed class ServedRoutes(
         exchange.Gate = gate;
         exchange.Caller = gate.Identify(
             exchange.Caller, exchange.Security, BearerToken.Of(exchange.Headers.Authorization), exchange.ClientAddress);
-        var objection = isAsset ? null : exchange.CheckRights(gate);
-        return objection is null ? null : (Problems.Of(objection.Code), objection.Detail);
+        var refusal = isAsset ? null : exchange.CheckRights(gate);
+        return refusal is null ? null : (Problems.Of(refusal.Code), refusal.Detail);
     }
 
     /// <summary>Writes down changes of the cluster and its users. The gate writes down what it refuses.</summary>

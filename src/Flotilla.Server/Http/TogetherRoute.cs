@@ -22,7 +22,7 @@ internal sealed class TogetherRoute(IGateway gateway, RequestLimits limits)
     private async Task Read(HttpExchange exchange, List<ReadOnlyMemory<byte>> keys, CallOptions call)
     {
         Task sent;
-        using (var page = await limits.UnderWay.BeginPageAsync())
+        using (var page = await limits.Memory.BeginPageAsync())
         {
             sent = page is null
                 ? exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyAnswers)

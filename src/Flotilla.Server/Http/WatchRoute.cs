@@ -179,8 +179,8 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
                 for (var next = first; next is not null; next = written < FlushBytes ? stream.TryTake() : null)
                 {
                     var value = ShownValue.Of(next.Value);
-                    var isLong = form.HasValues && value.Bytes.Length > UnderWay.Small;
-                    if (isLong && value.Type is not null && !exchange.Place.TryHold(value.Bytes.Length, isForAnswer: true))
+                    var isLong = form.HasValues && value.Bytes.Length > RequestMemory.Small;
+                    if (isLong && value.Type is not null && !exchange.Permit.TryHold(value.Bytes.Length, isForAnswer: true))
                     {
                         return false;
                     }
@@ -256,7 +256,7 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
         }
 
         output.Write("\n\n"u8);
-        exchange.Place.Release();
+        exchange.Permit.Release();
         return value.Bytes.Length;
     }
 

@@ -17,7 +17,7 @@ namespace Flotilla.Server.Redis;
 /// <param name="stream">The socket, or TLS over it.</param>
 /// <param name="memory">The memory for long requests and replies.</param>
 /// <param name="metrics">Counts the bytes.</param>
-internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay memory, RedisMetrics metrics) : IDisposable
+internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemory memory, RedisMetrics metrics) : IDisposable
 {
     private const int ReadBytes = 16 << 10;
 
@@ -182,7 +182,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, UnderWay me
         if (bytes > Math.Max(FreeBytes, _heldBytes))
         {
             // Long commands leave a quarter of the memory to short ones and to replies.
-            if (!memory.TryTake(bytes - _heldBytes, bytes > 2 * UnderWay.Small ? memory.MaxBytes / 4 * 3 : memory.MaxBytes))
+            if (!memory.TryTake(bytes - _heldBytes, bytes > 2 * RequestMemory.Small ? memory.MaxBytes / 4 * 3 : memory.MaxBytes))
             {
                 return false;
             }

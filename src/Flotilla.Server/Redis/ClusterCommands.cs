@@ -31,7 +31,7 @@ internal static class ClusterCommands
     ];
 
     /// <summary>Why a command on the cluster port is not carried out here; null if it is.</summary>
-    public static string? Objection(RedisClient client, RedisCommand entry, RespCommand command)
+    public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
     {
         var redirects = client.Redirects;
         client.Redirects = redirects with { IsAsking = redirects.IsAsking && (client.Transaction.IsOpen || entry.Name == "multi") };

@@ -19,13 +19,13 @@ internal static class DataRequests
     {
         var data = DataCommand.Find(command[0].Span)!;
         var arguments = ArgumentsOf(command);
-        if (data.Fault(arguments) is { } fault)
+        if (data.Refusal(arguments) is { } refusal)
         {
-            client.Reply.WriteError(fault);
+            client.Reply.WriteError(refusal);
         }
         else if (data.IsWrite)
         {
-            Reply(client, await client.Served.Gateway.ExecuteAsync(RedisScript.Of([arguments], []), client.Options));
+            Reply(client, await client.Served.Gateway.ExecuteAsync(RedisBatch.Of([arguments], []), client.Options));
         }
         else
         {
@@ -50,16 +50,16 @@ internal static class DataRequests
         return arguments;
     }
 
-    /// <summary>Writes the reply to a script of one command.</summary>
+    /// <summary>Writes the reply to a Redis batch of one command.</summary>
     public static void Reply(RedisClient client, in Answer answer)
     {
         if (answer.Result.Code == ResultCode.Ok)
         {
-            client.Reply.WriteEncoded(RedisScript.RepliesOf(answer.Result)[0].Span);
+            client.Reply.WriteEncoded(RedisBatch.RepliesOf(answer.Result)[0].Span);
         }
         else
         {
-            client.Reply.WriteError(RedisErrors.OfScript(in answer));
+            client.Reply.WriteError(RedisErrors.OfRedisBatch(in answer));
         }
     }
 
@@ -70,7 +70,7 @@ internal static class DataRequests
         if (code is ResultCode.Ok or ResultCode.NotFound)
         {
             Data.Record[] records = code == ResultCode.Ok ? [new(command[1], value, version, ExpiresAtMs: 0)] : [];
-            client.Reply.WriteEncoded(RedisScript.Read(ArgumentsOf(command), records, nowMs: 0).Span);
+            client.Reply.WriteEncoded(RedisBatch.Read(ArgumentsOf(command), records, nowMs: 0).Span);
         }
         else
         {
@@ -81,13 +81,13 @@ internal static class DataRequests
     private static async ValueTask ReadAsync(RedisClient client, DataCommand data, ReadOnlyMemory<byte>[] arguments)
     {
         var keys = data.KeysOf(arguments).ToArray();
-        using var page = await client.Server.Options.UnderWay.BeginPageAsync();
+        using var page = await client.Server.Options.Memory.BeginPageAsync();
         var answer = page is null ? TooManyPages : await client.Served.Gateway.GetManyAsync(keys, client.Options);
         if (answer.Code == ResultCode.Ok)
         {
             client.Meter.CountLookups(keys.Length, answer.Records.Count);
             var nowMs = TimeProvider.System.GetUtcNow().ToUnixTimeMilliseconds();
-            client.Reply.WriteEncoded(RedisScript.Read(arguments, answer.Records, nowMs).Span);
+            client.Reply.WriteEncoded(RedisBatch.Read(arguments, answer.Records, nowMs).Span);
         }
         else
         {

@@ -106,11 +106,11 @@ internal static class Introspection
             return client.Fail("ERR Invalid number of arguments specified for command");
         }
 
-        var places = Enumerable.Range(1, count - 1).Where(i => entry.IsKey(i, count)).ToArray();
-        client.Reply.WriteArrayHeader(places.Length);
-        foreach (var place in places)
+        var indexes = Enumerable.Range(1, count - 1).Where(i => entry.IsKey(i, count)).ToArray();
+        client.Reply.WriteArrayHeader(indexes.Length);
+        foreach (var index in indexes)
         {
-            client.Reply.WriteBulkString(command[place + 2].Span);
+            client.Reply.WriteBulkString(command[index + 2].Span);
         }
 
         return default;

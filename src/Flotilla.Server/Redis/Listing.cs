@@ -41,7 +41,7 @@ internal sealed class Listing
         }
 
         await Task.Yield(); // Merging a page and matching its keys take too long for a loop.
-        using var turn = await _client.Server.Options.UnderWay.BeginPageAsync();
+        using var turn = await _client.Server.Options.Memory.BeginPageAsync();
         if (turn is null)
         {
             return DataRequests.TooManyPages;

@@ -10,8 +10,8 @@ namespace Flotilla.Server.Redis;
 /// Bounds the memory of replies with long values, for which a client can ask with a few bytes.
 /// <list type="number">
 /// <item>GET and MGET send such a value from its record, without a copy.</item>
-/// <item>A script copies the values that it returns. It can't be refused afterwards, because it has written. So it gets the memory for the
-/// longest values before it runs, or waits for one of the turns of pages.</item>
+/// <item>A Redis batch copies the values that it returns. It can't be refused afterwards, because it has written. So it gets the memory
+/// for the longest values before it runs, or waits for one of the turns of pages.</item>
 /// <item>All other replies count while they wait for their client (<see cref="ClientStream.SendAsync"/>).</item>
 /// </list>
 /// </summary>
@@ -21,9 +21,9 @@ internal static class LongReplies
     private const long KeyBytes = 512;
 
     /// <summary>Reserves the memory for a command with many keys, each of which is a request. Returns the error if there is none.</summary>
-    public static string? Objection(RedisClient client, RedisCommand entry, RespCommand command) =>
+    public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command) =>
         entry is { Plain: not PlainCommand.None, LastKey: < 0 } && !client.Transaction.IsOpen
-        && (command.Count / entry.KeyStep * KeyBytes) is > UnderWay.Small and var bytes && !client.TryHold(bytes)
+        && (command.Count / entry.KeyStep * KeyBytes) is > RequestMemory.Small and var bytes && !client.TryHold(bytes)
             ? $"OOM {RedisErrors.NoMemory}" : null;
 
     /// <summary>Whether these answers to gets have no error, and too many bytes to be copied.</summary>
@@ -40,7 +40,7 @@ internal static class LongReplies
             bytes += IsString(in answer) ? answer.Result.Value.Length : 0;
         }
 
-        return bytes > UnderWay.Small;
+        return bytes > RequestMemory.Small;
     }
 
     /// <summary>Sends the values of answers to gets that have no error, one after the other.</summary>
@@ -73,7 +73,7 @@ internal static class LongReplies
         }
     }
 
-    /// <summary>Whether the reply to this command can have a record's value, if it runs in a script.</summary>
+    /// <summary>Whether the reply to this command can have a record's value, if it runs in a Redis batch.</summary>
     public static bool ReturnsValue(RedisCommand entry, RespCommand command)
     {
         var returns = entry.Data is { IsWrite: false } || entry.Name is "getex" or "getset" or "getdel";
@@ -85,7 +85,7 @@ internal static class LongReplies
         return returns;
     }
 
-    /// <summary>Reserves the memory for the reply to a script, if it needs any.</summary>
+    /// <summary>Reserves the memory for the reply to a Redis batch, if it needs any.</summary>
     public static bool TryReserve(RedisClient client, RedisCommand entry, RespCommand command)
     {
         var values = entry.Name == "exec" ? client.Transaction.Values
@@ -96,7 +96,7 @@ internal static class LongReplies
 
     /// <summary>Reserves memory that a client may need, until its replies are sent. Leaves half of it to what can't wait.</summary>
     public static bool TryReserve(RedisClient client, long bytes) =>
-        client.Server.Options.UnderWay is var memory && memory.Held + bytes <= memory.MaxBytes / 2 && client.TryHold(bytes);
+        client.Server.Options.Memory is var memory && memory.Held + bytes <= memory.MaxBytes / 2 && client.TryHold(bytes);
 
     /// <summary>Carries out one command, once there is memory for its reply.</summary>
     public static ValueTask RunAsync(RedisClient client, RedisCommand entry, RespCommand command) =>
@@ -104,7 +104,7 @@ internal static class LongReplies
 
     private static async ValueTask RunInTurnAsync(RedisClient client, RedisCommand entry, RespCommand command)
     {
-        using var turn = await client.Server.Options.UnderWay.BeginPageAsync();
+        using var turn = await client.Server.Options.Memory.BeginPageAsync();
         await (turn is null ? client.Fail(client.Transaction.Refuse(command, $"OOM {RedisErrors.NoMemory}"))
             : entry.Run(client, command));
     }

@@ -45,12 +45,12 @@ internal static class OneSlot
 
     private static async ValueTask<bool> TryWriteAsync(RedisClient client, RespCommand command)
     {
-        if (command.Bytes > RedisScript.MaxBytes)
+        if (command.Bytes > RedisBatch.MaxBytes)
         {
             return false;
         }
 
-        var answer = await client.Served.Gateway.ExecuteAsync(RedisScript.Of([DataRequests.ArgumentsOf(command)], []), client.Options);
+        var answer = await client.Served.Gateway.ExecuteAsync(RedisBatch.Of([DataRequests.ArgumentsOf(command)], []), client.Options);
         if (MustSplit(answer.Result.Code))
         {
             return false;
@@ -79,10 +79,10 @@ internal static class OneSlot
     // The turn ends before the reply is sent, because a client may read slowly. From then on the values count as the client's memory.
     private static async ValueTask<ScanAnswer> FetchAsync(RedisClient client, ReadOnlyMemory<byte>[] keys, bool keepsValues)
     {
-        using var turn = await client.Server.Options.UnderWay.BeginPageAsync();
+        using var turn = await client.Server.Options.Memory.BeginPageAsync();
         var page = turn is null ? DataRequests.TooManyPages : await client.Served.Gateway.GetManyAsync(keys, client.Options);
         var bytes = keepsValues ? page.Records.Sum(static record => (long)record.Value.Length) : 0;
-        return bytes <= UnderWay.Small || client.TryHold(bytes) ? page : DataRequests.TooManyPages;
+        return bytes <= RequestMemory.Small || client.TryHold(bytes) ? page : DataRequests.TooManyPages;
     }
 
     // The page has the records in the order of the keys, without the missing ones.

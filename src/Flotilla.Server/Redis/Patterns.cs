@@ -13,7 +13,7 @@ internal static class Patterns
     private const int MaxBytes = 512;
 
     /// <summary>Why a command is refused because of a pattern; null if it is not.</summary>
-    public static string? Objection(RedisClient client, RedisCommand entry, RespCommand command)
+    public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
     {
         // Options come in pairs of a name and a value.
         var (first, step) = entry.Plain != PlainCommand.None ? default : entry.Name switch

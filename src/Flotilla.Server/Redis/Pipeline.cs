@@ -76,14 +76,15 @@ internal sealed class Pipeline(RedisClient client)
     {
         if (entry.Plain == PlainCommand.None || !HasUsualSizes(entry, command))
         {
-            return TryAddScript(entry, command) || TryAddRead(entry, command) || (_waiting.Count == 0 && _messages.TryAdd(entry, command));
+            return TryAddRedisBatch(entry, command) || TryAddRead(entry, command)
+                || (_waiting.Count == 0 && _messages.TryAdd(entry, command));
         }
 
         var before = _commands.Count;
         if (TryRead(entry.Plain, command) is not { } form)
         {
             _commands.RemoveRange(before, _commands.Count - before);
-            return TryAddScript(entry, command);
+            return TryAddRedisBatch(entry, command);
         }
 
         _waiting.Add(new Waiting(entry, command, form, _commands.Count - before));
@@ -93,14 +94,14 @@ internal sealed class Pipeline(RedisClient client)
     /// <summary>
     /// Adds a command that runs on the replicas. It must have one key: those of different keys take effect in any order.
     /// </summary>
-    private bool TryAddScript(RedisCommand entry, RespCommand command)
+    private bool TryAddRedisBatch(RedisCommand entry, RespCommand command)
     {
         if (entry is not { Data.IsWrite: true, FirstKey: 1, LastKey: 1 } || !LongReplies.TryReserve(client, entry, command))
         {
             return false;
         }
 
-        _commands.Add(RedisScript.Of([DataRequests.ArgumentsOf(command)], []));
+        _commands.Add(RedisBatch.Of([DataRequests.ArgumentsOf(command)], []));
         _waiting.Add(new Waiting(entry, command, Form.Encoded, 1));
         return true;
     }
@@ -110,7 +111,7 @@ internal sealed class Pipeline(RedisClient client)
     {
         if (entry is not { Data.IsWrite: false, FirstKey: 1, LastKey: 1, Name: not ("ttl" or "pttl" or "expiretime" or "pexpiretime") }
             || entry.Name == "hscan" // Its pattern is not matched on the loop.
-            || !HasUsualSizes(entry, command) || entry.Data.Fault(DataRequests.ArgumentsOf(command)) is not null)
+            || !HasUsualSizes(entry, command) || entry.Data.Refusal(DataRequests.ArgumentsOf(command)) is not null)
         {
             return false;
         }
@@ -244,8 +245,8 @@ internal sealed class Pipeline(RedisClient client)
         {
             var length = command[i].Length;
             var problem = entry.IsKey(i, command.Count)
-                ? RecordRules.KeyProblem(length, CommandKind.Put, options.MaxKeyBytes, out _)
-                : RecordRules.ValueProblem(length, options.MaxValueBytes);
+                ? RecordRules.KeyRefusal(length, CommandKind.Put, options.MaxKeyBytes, out _)
+                : RecordRules.ValueRefusal(length, options.MaxValueBytes);
             if (problem is not null)
             {
                 return false;
@@ -377,10 +378,10 @@ internal sealed class Pipeline(RedisClient client)
                 to.WriteInteger(sum);
                 break;
             case Form.Encoded when code == ResultCode.Ok:
-                to.WriteEncoded(RedisScript.RepliesOf(first.Result)[0].Span);
+                to.WriteEncoded(RedisBatch.RepliesOf(first.Result)[0].Span);
                 break;
             case Form.Encoded:
-                to.WriteError(RedisErrors.OfScript(in first));
+                to.WriteError(RedisErrors.OfRedisBatch(in first));
                 break;
             case Form.Values or Form.Ok or Form.Found or Form.Deleted:
                 WriteAll(to, form, answers);

@@ -13,7 +13,7 @@ internal sealed class PipelineRoom(RedisClient client)
     /// <summary>The approximate bytes of a request that is under way, without its value.</summary>
     private const int RequestBytes = 1024;
 
-    private long _bytes = UnderWay.Small;
+    private long _bytes = RequestMemory.Small;
     private int _valueBytes = client.Server.Options.MaxValueBytes;
 
     /// <summary>Reserves memory for a batch of so many requests. False if there is none.</summary>
@@ -25,7 +25,7 @@ internal sealed class PipelineRoom(RedisClient client)
             return true;
         }
 
-        // It takes about twice as much, so that it seldom asks.
+        // The reservation about doubles, so that the pipeline seldom asks the RequestMemory of the process for more.
         var fits = LongReplies.TryReserve(client, needed);
         _bytes += fits ? needed : 0;
         return fits;
@@ -35,7 +35,7 @@ internal sealed class PipelineRoom(RedisClient client)
     public void Keep(List<Command> commands, Answer[] answers)
     {
         var left = _bytes;
-        (_bytes, _valueBytes) = (UnderWay.Small, 0);
+        (_bytes, _valueBytes) = (RequestMemory.Small, 0);
         for (var i = 0; i < answers.Length; i++)
         {
             ref var answer = ref answers[i];

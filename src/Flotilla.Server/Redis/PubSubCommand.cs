@@ -76,7 +76,7 @@ internal static class PubSubCommand
     private static async ValueTask ListAsync(RedisClient client, Topic topic, ReadOnlyMemory<byte> pattern)
     {
         // The lists may be long, so only some are fetched at once.
-        using var turn = await client.Server.Options.UnderWay.BeginPageAsync();
+        using var turn = await client.Server.Options.Memory.BeginPageAsync();
         if (turn is null)
         {
             client.Reply.WriteError(RedisErrors.Of(ResultCode.Overloaded, detail: null));

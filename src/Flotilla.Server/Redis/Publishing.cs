@@ -30,7 +30,7 @@ internal sealed class Publishing(RedisClient client)
     /// <summary>Carries out one command by itself.</summary>
     public static ValueTask RunAsync(RedisClient client, RespCommand command)
     {
-        if (SizeProblem(client, command) is { } problem)
+        if (SizeRefusal(client, command) is { } problem)
         {
             return client.Fail(problem);
         }
@@ -43,7 +43,7 @@ internal sealed class Publishing(RedisClient client)
     /// <summary>Adds a command if it is a valid <c>PUBLISH</c>.</summary>
     public bool TryAdd(RedisCommand entry, RespCommand command)
     {
-        if (entry.Name != "publish" || SizeProblem(client, command) is not null)
+        if (entry.Name != "publish" || SizeRefusal(client, command) is not null)
         {
             return false;
         }
@@ -65,7 +65,7 @@ internal sealed class Publishing(RedisClient client)
         (_bytes, _work) = (0, 0);
     }
 
-    private static string? SizeProblem(RedisClient client, RespCommand command) =>
+    private static string? SizeRefusal(RedisClient client, RespCommand command) =>
         client.Server.Options is var options && (command[1].Length > options.MaxKeyBytes || command[2].Length > options.MaxValueBytes)
             ? $"ERR a channel may have {options.MaxKeyBytes} bytes and a message {options.MaxValueBytes}; nothing was published"
             : null;

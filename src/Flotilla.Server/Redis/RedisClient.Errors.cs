@@ -190,11 +190,11 @@ internal sealed partial class RedisClient
 
     /// <summary>Why a valid command is not carried out now; null if it is.</summary>
     private string? Refusal(RedisCommand entry, RespCommand command) =>
-        SignInObjection(entry) ?? (IsLoading && !entry.IsServedWhileLoading ? RedisErrors.Loading : null) ?? LoadObjection(entry)
-        ?? Subscriptions.Objection(entry) ?? (Ends.IsCluster && !IsLoading ? ClusterCommands.Objection(this, entry, command) : null)
-        ?? Patterns.Objection(this, entry, command) ?? LongReplies.Objection(this, entry, command);
+        SignInRefusal(entry) ?? (IsLoading && !entry.IsServedWhileLoading ? RedisErrors.Loading : null) ?? LoadRefusal(entry)
+        ?? Subscriptions.Refusal(entry) ?? (Ends.IsCluster && !IsLoading ? ClusterCommands.Refusal(this, entry, command) : null)
+        ?? Patterns.Refusal(this, entry, command) ?? LongReplies.Refusal(this, entry, command);
 
-    private string? SignInObjection(RedisCommand entry)
+    private string? SignInRefusal(RedisCommand entry)
     {
         if (Served.Gate is not { } gate || entry.IsOpen || Caller!.Identity is not null)
         {
@@ -211,9 +211,9 @@ internal sealed partial class RedisClient
     }
 
     // MULTI is never refused for this: the commands behind it would be carried out one by one.
-    private string? LoadObjection(RedisCommand entry)
+    private string? LoadRefusal(RedisCommand entry)
     {
-        if (_place.IsFree || !entry.AsksShards)
+        if (_permit.IsFree || !entry.AsksShards)
         {
             return null;
         }

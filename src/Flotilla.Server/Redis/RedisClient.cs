@@ -24,14 +24,14 @@ internal sealed partial class RedisClient : IDisposable
     private Caller? _caller;
     private bool _isNoTouch;
     private string? _failure; // Ends the connection, behind the replies to what came before.
-    private Intake.Place _place; // While commands are under way.
+    private Intake.Permit _permit; // While commands are under way.
 
     public RedisClient(RedisServer server, ClientEnds ends, ClientStream stream, ConnectionSecurity security)
     {
         (_server, Ends, _stream, _security) = (server, ends, stream, security);
         (_replies, _nowhere) = (new RespWriter { OnError = OnError }, new RespWriter { OnError = OnError });
         Meter = new CommandMeter(server.Metrics, ends);
-        _stream.ReservedBytes = () => _place.Bytes;
+        _stream.ReservedBytes = () => _permit.Bytes;
         _pipeline = new Pipeline(this);
         Subscriptions = new Subscriptions(this);
     }
@@ -137,14 +137,14 @@ internal sealed partial class RedisClient : IDisposable
                 return;
             }
 
-            _place = _server.Intake.Enter();
+            _permit = _server.Intake.Enter();
             try
             {
                 await RunAllAsync();
             }
             finally
             {
-                _place.Dispose();
+                _permit.Dispose();
             }
 
             IsLeaving |= _server.IsStopping;
@@ -182,7 +182,7 @@ internal sealed partial class RedisClient : IDisposable
     {
         await _pipeline.FinishAsync(nextMayWait);
         await FlushAsync(FlushBytes);
-        _place.Release();
+        _permit.Release();
     }
 
     /// <summary>Sends the replies if there are at least so many bytes of them. Waits for a client that does not read.</summary>
@@ -200,10 +200,10 @@ internal sealed partial class RedisClient : IDisposable
     /// <summary>Replies with the value of a record. A long one is sent at once, and not copied.</summary>
     public async ValueTask SendValueAsync(ReadOnlyMemory<byte> value)
     {
-        if (value.Length <= UnderWay.Small)
+        if (value.Length <= RequestMemory.Small)
         {
             Reply.WriteBulkString(value.Span);
-            await FlushAsync(UnderWay.Small);
+            await FlushAsync(RequestMemory.Small);
         }
         else if (Silence == ReplySilence.None)
         {
@@ -289,7 +289,7 @@ internal sealed partial class RedisClient : IDisposable
     }
 
     /// <summary>Reserves more memory for replies, until they are sent. False if there is none.</summary>
-    public bool TryHold(long bytes) => _place.TryHold(_place.Bytes + bytes);
+    public bool TryHold(long bytes) => _permit.TryHold(_permit.Bytes + bytes);
 
     private async ValueTask RunAsync(RespCommand command)
     {

@@ -152,8 +152,8 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     public bool Takes(int count) => Arity >= 0 ? count == Arity : count >= -Arity;
 
     /// <summary>Whether the argument at this place is a key.</summary>
-    public bool IsKey(int place, int count) =>
-        FirstKey > 0 && place >= FirstKey && place <= (LastKey < 0 ? count + LastKey : LastKey) && (place - FirstKey) % KeyStep == 0;
+    public bool IsKey(int index, int count) =>
+        FirstKey > 0 && index >= FirstKey && index <= (LastKey < 0 ? count + LastKey : LastKey) && (index - FirstKey) % KeyStep == 0;
 
     private static ValueTask Help(RedisClient client, string name, IReadOnlyList<RedisCommand> parts)
     {

@@ -45,10 +45,10 @@ internal static class RedisErrors
     public static string WrongCount(string command) => $"ERR wrong number of arguments for '{command}' command";
 
     /// <summary>For the answer to commands that run on the replicas.</summary>
-    public static string OfScript(in Answer answer) => answer.Result.Code != ResultCode.BadRequest ? Of(in answer)
+    public static string OfRedisBatch(in Answer answer) => answer.Result.Code != ResultCode.BadRequest ? Of(in answer)
         : !answer.Result.Value.IsEmpty ? $"EXECABORT Transaction discarded because of: {Shown(answer.Result.Value)}"
         : "ERR a key must not be empty, and a transaction has at most "
-            + $"{RedisScript.MaxCommands} commands and {RedisScript.MaxArguments} arguments; nothing was written";
+            + $"{RedisBatch.MaxCommands} commands and {RedisBatch.MaxArguments} arguments; nothing was written";
 
     /// <summary>For the answer to a request.</summary>
     public static string Of(in Answer answer) => Of(answer.Result.Code, answer.Detail);

@@ -35,7 +35,7 @@ public sealed partial class RedisServer : IAsyncDisposable
         Connections = new ConnectionLimit("redis", 1, options.MaxConnections, _log, keepsIdle: true);
         Metrics = new RedisMetrics(options.MetricsScope ?? this, () => Clients.Values, Connections.Most);
         _served = new Served(new NoCluster(), loggers: loggers);
-        Subscribers = new Subscribers(options.UnderWay.MaxBytes, _log);
+        Subscribers = new Subscribers(options.Memory.MaxBytes, _log);
         _tls = options.Credentials is { } credentials ? new TlsConnections(credentials, protocol: null, _log) : null;
         _loops = options.Loops ?? EventLoops.Shared;
     }
@@ -171,7 +171,7 @@ public sealed partial class RedisServer : IAsyncDisposable
         {
             opened.ForEach(static acceptor => acceptor.Dispose());
             var why = $"Redis clients can't be served on {address}: "
-                + Ports.WhyNot(address, isCluster ? "--resp-cluster HOST:PORT" : "--resp HOST:PORT", e);
+                + Ports.DescribeFailure(address, isCluster ? "--resp-cluster HOST:PORT" : "--resp HOST:PORT", e);
             if (!Options.IfFree || e.SocketErrorCode != SocketError.AddressAlreadyInUse)
             {
                 throw new NodeFailedException(why, e);
@@ -206,13 +206,13 @@ public sealed partial class RedisServer : IAsyncDisposable
         using var closed = new CancellationTokenSource();
         try
         {
-            var place = Connections.Add(socket.Abort, closed.Token);
+            var admitted = Connections.Add(socket.Abort, closed.Token);
             var (stream, security) = _tls is null
                 ? (socket, new ConnectionSecurity { From = ends.From.Address })
                 : await _tls.AcceptAsync(socket, ends.From, socket.Abort, closed.Token);
-            using var client = new RedisClient(this, ends, new ClientStream(socket, stream, Options.UnderWay, Metrics), security);
+            using var client = new RedisClient(this, ends, new ClientStream(socket, stream, Options.Memory, Metrics), security);
             Clients[ends.Id] = client;
-            await client.ServeAsync(place);
+            await client.ServeAsync(admitted);
         }
         catch (Exception e) when (e is IOException or AuthenticationException)
         {

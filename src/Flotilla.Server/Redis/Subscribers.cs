@@ -31,7 +31,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     public long WaitingBytes => Interlocked.Read(ref _waitingBytes);
 
     /// <summary>The bytes of all subscriptions. They have a limit of their own, so that they leave room for messages.</summary>
-    public UnderWay Subscribed { get; } = new(maxWaitingBytes / 2);
+    public RequestMemory Subscribed { get; } = new(maxWaitingBytes / 2);
 
     /// <summary>How many patterns have subscribers.</summary>
     public int PatternCount

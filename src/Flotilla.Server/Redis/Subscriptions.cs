@@ -89,7 +89,7 @@ internal sealed class Subscriptions(RedisClient client)
     }
 
     /// <summary>Why a command is refused now; null if it is not. In version 2, a message could be taken for a reply.</summary>
-    public string? Objection(RedisCommand entry) =>
+    public string? Refusal(RedisCommand entry) =>
         Count == 0 || client.Protocol == 3 || entry.Name is "ping" or "quit" or "reset"
             or "subscribe" or "psubscribe" or "unsubscribe" or "punsubscribe" ? null
         : $"ERR Can't execute '{entry.Name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
@@ -256,7 +256,7 @@ internal sealed class Subscriptions(RedisClient client)
         }
 
         to.WriteBulkString(channel.Span);
-        if (payload.Length > UnderWay.Small && client.Silence == ReplySilence.None)
+        if (payload.Length > RequestMemory.Small && client.Silence == ReplySilence.None)
         {
             return client.SendValueAsync(payload); // No subscriber needs a copy.
         }
@@ -269,7 +269,8 @@ internal sealed class Subscriptions(RedisClient client)
     private bool TryReserve(long bytes)
     {
         var memory = client.Server.Subscribers.Subscribed;
-        var fits = (_subscribedBytes + bytes <= UnderWay.Small || memory.Held + bytes <= memory.MaxBytes / 4 * 3) && memory.TryTake(bytes);
+        var fits = (_subscribedBytes + bytes <= RequestMemory.Small || memory.Held + bytes <= memory.MaxBytes / 4 * 3)
+            && memory.TryTake(bytes);
         _subscribedBytes += fits ? bytes : 0;
         return fits;
     }

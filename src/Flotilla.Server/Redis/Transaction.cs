@@ -58,12 +58,12 @@ internal sealed class Transaction
     /// <summary>Keeps a command. Returns the error if it can't.</summary>
     public string? Add(RedisCommand entry, RespCommand command)
     {
-        _bytes = Math.Min(_bytes + command.Bytes, RedisScript.MaxBytes + 1);
-        if (entry.IsListing || _commands.Count == RedisScript.MaxCommands || _bytes > RedisScript.MaxBytes)
+        _bytes = Math.Min(_bytes + command.Bytes, RedisBatch.MaxBytes + 1);
+        if (entry.IsListing || _commands.Count == RedisBatch.MaxCommands || _bytes > RedisBatch.MaxBytes)
         {
             _commands.Clear();
             return Refuse(command, entry.IsListing ? "ERR Command not allowed inside a transaction"
-                : $"ERR a transaction has at most {RedisScript.MaxCommands} commands and {RedisScript.MaxBytes} bytes");
+                : $"ERR a transaction has at most {RedisBatch.MaxCommands} commands and {RedisBatch.MaxBytes} bytes");
         }
 
         if (!_isSpoilt)
@@ -165,9 +165,9 @@ internal sealed class Transaction
             return;
         }
 
-        if (client.Transaction._watched.Count + command.Count > RedisScript.MaxCommands)
+        if (client.Transaction._watched.Count + command.Count > RedisBatch.MaxCommands)
         {
-            client.Reply.WriteError($"ERR at most {RedisScript.MaxCommands} keys can be watched");
+            client.Reply.WriteError($"ERR at most {RedisBatch.MaxCommands} keys can be watched");
             return;
         }
 
@@ -232,7 +232,7 @@ internal sealed class Transaction
                 return;
             }
 
-            var answer = await client.Served.Gateway.ExecuteAsync(RedisScript.Of(data, watched), client.Options);
+            var answer = await client.Served.Gateway.ExecuteAsync(RedisBatch.Of(data, watched), client.Options);
             if (answer.Result.Code != ResultCode.Ok)
             {
                 if (answer.Result.Code == ResultCode.VersionMismatch)
@@ -241,7 +241,7 @@ internal sealed class Transaction
                 }
                 else
                 {
-                    var error = RedisErrors.OfScript(in answer);
+                    var error = RedisErrors.OfRedisBatch(in answer);
                     client.Reply.WriteError(
                         watched.Length > 0 && RedisErrors.RepeatsPipeline(RedisErrors.WordOf(error)) ? Aborted(error) : error);
                 }
@@ -249,7 +249,7 @@ internal sealed class Transaction
                 return;
             }
 
-            replies = RedisScript.RepliesOf(answer.Result);
+            replies = RedisBatch.RepliesOf(answer.Result);
         }
 
         client.Reply.WriteArrayHeader(commands.Length);

@@ -10,13 +10,13 @@ internal static class AtomicRequest
 {
     /// <summary>Combines the commands of a batch into one. Returns null, or the error for the client; then nothing was done.</summary>
     /// <param name="commands">The commands.</param>
-    /// <param name="places">Number of places in the batch. A place without a command is refused.</param>
+    /// <param name="count">Number of places in the batch. A place without a command is refused.</param>
     /// <param name="once">The idempotency key of the whole batch.</param>
     /// <param name="atomic">The combined command.</param>
-    public static Answer? Refusal(IReadOnlyList<Command> commands, int places, WriteIdentity? once, out Command atomic)
+    public static Answer? Refusal(IReadOnlyList<Command> commands, int count, WriteIdentity? once, out Command atomic)
     {
         atomic = default;
-        if (places > AtomicBatch.MaxCommands || commands.Sum(static c => (long)c.Key.Length + c.Value.Length) > AtomicBatch.MaxBytes)
+        if (count > AtomicBatch.MaxCommands || commands.Sum(static c => (long)c.Key.Length + c.Value.Length) > AtomicBatch.MaxBytes)
         {
             return Refused(
                 ResultCode.TooLarge,
@@ -24,7 +24,7 @@ internal static class AtomicRequest
                 + "Nothing was written.");
         }
 
-        if (commands.Count < Math.Max(places, 1) || commands.Any(static c => c.Kind == CommandKind.Get))
+        if (commands.Count < Math.Max(count, 1) || commands.Any(static c => c.Kind == CommandKind.Get))
         {
             return Refused(ResultCode.BadRequest,
                 "An atomic batch has puts, deletes, increments and checks, at least one, and no gets and no gaps. Nothing was written.");

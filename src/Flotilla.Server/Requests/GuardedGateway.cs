@@ -99,7 +99,7 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
     private async Task<Answer[]> ExecuteAllowedAsync(IReadOnlyList<Command> commands, CallOptions options)
     {
         var answers = new Answer[commands.Count];
-        var (allowed, places) = (new List<Command>(commands.Count), new List<int>(commands.Count));
+        var (allowed, indexes) = (new List<Command>(commands.Count), new List<int>(commands.Count));
         for (var i = 0; i < commands.Count; i++)
         {
             var command = commands[i];
@@ -110,7 +110,7 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
             else
             {
                 allowed.Add(command);
-                places.Add(i);
+                indexes.Add(i);
             }
         }
 
@@ -122,7 +122,7 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
         var done = allowed.Count == 0 ? [] : await gateway.ExecuteManyAsync(allowed, options);
         for (var i = 0; i < done.Length; i++)
         {
-            answers[places[i]] = done[i];
+            answers[indexes[i]] = done[i];
         }
 
         return answers;
@@ -150,8 +150,8 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
                 case CommandKind.Atomic:
                     return AtomicBatch.CommandsOf(in command)
                         .Select(part => Check(in part, caller)).FirstOrDefault(static refusal => refusal is not null);
-                case CommandKind.Run:
-                    return CheckScript(gate, in command, caller);
+                case CommandKind.RedisBatch:
+                    return CheckRedisBatch(gate, in command, caller);
             }
         }
         catch (MalformedPayloadException)
@@ -161,15 +161,15 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
 
         // Idempotency keys of a backup belong to all keys of a slot.
         return command.Kind == CommandKind.LearnKeys
-            ? gate.Check(caller, isWrite: true, [], "restore idempotency keys") is { } objection ? Refused(objection) : null
+            ? gate.Check(caller, isWrite: true, [], "restore idempotency keys") is { } reason ? Refused(reason) : null
             : gate.Check(
                 caller, isWrite: command.Kind is not (CommandKind.Get or CommandKind.Check), command.Key.Span,
                 Names[command.Kind]) is { } refused ? Refused(refused) : null;
     }
 
-    private static Answer? CheckScript(Gate gate, in Command script, Caller? caller)
+    private static Answer? CheckRedisBatch(Gate gate, in Command batch, Caller? caller)
     {
-        foreach (var (key, _) in RedisScript.WatchedOf(in script))
+        foreach (var (key, _) in RedisBatch.WatchedOf(in batch))
         {
             if (gate.Check(caller, isWrite: false, key.Span, "watch") is { } refusal)
             {
@@ -177,7 +177,7 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
             }
         }
 
-        foreach (var (command, arguments) in RedisScript.CommandsOf(in script))
+        foreach (var (command, arguments) in RedisBatch.CommandsOf(in batch))
         {
             foreach (var key in command.KeysOf(arguments))
             {

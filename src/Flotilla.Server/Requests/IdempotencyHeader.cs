@@ -76,8 +76,8 @@ internal static class IdempotencyHeader
     /// </summary>
     /// <param name="once">The key from <see cref="TryParse"/>.</param>
     /// <param name="commands">The commands; gets need no key.</param>
-    /// <param name="places">The place of each command.</param>
-    public static string? NameAll(WriteIdentity? once, Span<Command> commands, ReadOnlySpan<int> places)
+    /// <param name="indexes">The place of each command.</param>
+    public static string? NameAll(WriteIdentity? once, Span<Command> commands, ReadOnlySpan<int> indexes)
     {
         if (once is not WriteIdentity.ByKey batch)
         {
@@ -96,7 +96,7 @@ internal static class IdempotencyHeader
         {
             if (commands[i].Kind != CommandKind.Get)
             {
-                _ = Utf8Formatter.TryFormat(places[i], key[(batch.Key.Length + 1)..], out var digits);
+                _ = Utf8Formatter.TryFormat(indexes[i], key[(batch.Key.Length + 1)..], out var digits);
                 commands[i] = commands[i] with { WriteIdentity = batch with { Key = key[..(batch.Key.Length + 1 + digits)].ToArray() } };
             }
         }

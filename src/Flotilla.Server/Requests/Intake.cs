@@ -9,17 +9,17 @@ internal sealed class Intake(RequestLimits limits)
     public int InFlight => Volatile.Read(ref _inFlight);
 
     /// <summary>Bytes of all requests and answers under way, of the process's other listeners too.</summary>
-    public long HeldBytes => limits.UnderWay.Held;
+    public long HeldBytes => limits.Memory.Held;
 
-    /// <summary>Counts a new request. Dispose its place when the answer was sent.</summary>
-    public Place Enter()
+    /// <summary>Counts a new request. Dispose its permit when the answer was sent.</summary>
+    public Permit Enter()
     {
         Interlocked.Increment(ref _inFlight);
-        return new Place(this);
+        return new Permit(this);
     }
 
-    /// <summary>The place of one request, and its memory. Not thread-safe, and changes: do not copy it.</summary>
-    internal struct Place(Intake intake) : IDisposable
+    /// <summary>The permit of one request, and its memory. Not thread-safe, and changes: do not copy it.</summary>
+    internal struct Permit(Intake intake) : IDisposable
     {
         /// <summary>The number of requests under way is within the limit, including this one.</summary>
         public readonly bool IsFree => intake.InFlight <= intake.Limits.MaxInFlight;
@@ -34,7 +34,7 @@ internal sealed class Intake(RequestLimits limits)
         /// <param name="isForAnswer">Without memory the client is disconnected, not refused.</param>
         public bool TryHold(long bytes, bool isForAnswer = false)
         {
-            var memory = intake.Limits.UnderWay;
+            var memory = intake.Limits.Memory;
             if (bytes > Bytes && !(isForAnswer ? memory.TryTakeForAnswer(bytes - Bytes) : memory.TryTake(bytes - Bytes)))
             {
                 return false;
@@ -46,7 +46,7 @@ internal sealed class Intake(RequestLimits limits)
 
         /// <summary>The reserved bytes wait for the client, until the result is disposed. Null if there are none.</summary>
         public readonly IDisposable? AwaitClient(Action disconnect) =>
-            Bytes is > 0 and var bytes ? intake.Limits.UnderWay.AwaitClient(() => bytes, disconnect) : null;
+            Bytes is > 0 and var bytes ? intake.Limits.Memory.AwaitClient(() => bytes, disconnect) : null;
 
         /// <inheritdoc/>
         public void Dispose()
@@ -60,7 +60,7 @@ internal sealed class Intake(RequestLimits limits)
         {
             if (Bytes != 0)
             {
-                intake.Limits.UnderWay.Return(Bytes);
+                intake.Limits.Memory.Return(Bytes);
                 Bytes = 0;
             }
         }

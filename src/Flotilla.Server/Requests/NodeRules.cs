@@ -9,7 +9,7 @@ internal static class NodeRules
     private const int MaxAddress = 250;
 
     /// <summary>What is wrong with a node's name; null if nothing is.</summary>
-    public static string? NameProblem(string name) =>
+    public static string? NameRefusal(string name) =>
         Genesis.IsNodeId(name) ? null : $"'{name}' can't name a node: 1 to 64 visible ASCII characters other than , = / and quotes.";
 
     /// <summary>Reads a node's RPC address. Returns what is wrong with it, or null.</summary>

@@ -259,9 +259,9 @@ internal static class Problems
         var leader = kind == NotLeader ? new LeaderHint(answer.Leader.Value, answer.LeaderHttp) : null;
         var version = kind == VersionMismatch && !answer.Result.Version.IsNone ? answer.Result.Version.ToString() : null;
         var document = Document(kind, answer.Detail, leader, version);
-        if (AtomicBatch.FailedAt(answer.Result) is { } place)
+        if (AtomicBatch.FailedAt(answer.Result) is { } index)
         {
-            document = document with { Command = place, Detail = $"commands[{place}]: {document.Detail}" };
+            document = document with { Command = index, Detail = $"commands[{index}]: {document.Detail}" };
         }
 
         if (answer.Result.Code == ResultCode.SessionExpired)

@@ -22,22 +22,22 @@ internal static class RecordRules
     /// <param name="kind">What is to be done with the record.</param>
     /// <param name="maxKeyBytes">The longest key of a new record here.</param>
     /// <param name="kindOfProblem">The kind of problem.</param>
-    public static string? KeyProblem(int length, CommandKind kind, int maxKeyBytes, out ProblemKind kindOfProblem)
+    public static string? KeyRefusal(int length, CommandKind kind, int maxKeyBytes, out ProblemKind kindOfProblem)
     {
         var longest = ReplicaOptions.LongestKeyFor(kind, maxKeyBytes);
         kindOfProblem = length == 0 ? Problems.BadRequest : Problems.TooLarge;
-        return length == 0 ? "The key is empty." : KeyLengthProblem(length, longest);
+        return length == 0 ? "The key is empty." : KeyLengthRefusal(length, longest);
     }
 
     /// <summary>What is wrong with a value; null if nothing is. The replicas check it again (<c>Replica.Calls.cs</c>).</summary>
     /// <param name="length">Its bytes.</param>
     /// <param name="maxValueBytes">The longest value here.</param>
-    public static string? ValueProblem(long length, int maxValueBytes) => length > maxValueBytes ? ValueOver(maxValueBytes) : null;
+    public static string? ValueRefusal(long length, int maxValueBytes) => length > maxValueBytes ? ValueOver(maxValueBytes) : null;
 
     /// <summary>What is wrong with a request for a page of records; null if nothing is.</summary>
     /// <param name="request">The request.</param>
     /// <param name="kind">The kind of problem.</param>
-    public static string? ScanProblem(in ScanRequest request, out ProblemKind kind)
+    public static string? ScanRefusal(in ScanRequest request, out ProblemKind kind)
     {
         // The key to continue from may be one byte longer than any key: the longest key with a zero byte behind it (PageMerger).
         var isTooLong = request.Prefix.Length > ReplicaOptions.LongestKeyBytes || request.From.Length > ReplicaOptions.LongestKeyBytes + 1;
@@ -48,11 +48,11 @@ internal static class RecordRules
     }
 
     /// <summary>The message if a key has more than <paramref name="max"/> bytes; otherwise null.</summary>
-    public static string? KeyLengthProblem(int length, int max) =>
+    public static string? KeyLengthRefusal(int length, int max) =>
         length > max ? $"The key has {length} bytes; the limit is {max}. Nothing was written." : null;
 
     /// <summary>What is wrong with a time to live in milliseconds, where 0 means none; null if nothing is.</summary>
-    public static string? TtlMsProblem(ulong ttlMs) => ttlMs > MaxTtlMs ? $"ttl_ms must be at most {MaxTtlMs}." : null;
+    public static string? TtlMsRefusal(ulong ttlMs) => ttlMs > MaxTtlMs ? $"ttl_ms must be at most {MaxTtlMs}." : null;
 
     /// <summary>The message for a time to live in seconds that <see cref="TryTtl"/> refuses, or that is no number.</summary>
     public static string BadTtl(string howMany = "a") =>

@@ -26,7 +26,7 @@ public record RequestLimits
     /// The memory for long requests and answers, shared with the process's other listeners. Above it, requests are answered
     /// <c>overloaded</c>. Default 256 MiB.
     /// </summary>
-    public UnderWay UnderWay { get; init; } = new(256L << 20);
+    public RequestMemory Memory { get; init; } = new(256L << 20);
 
     /// <summary>Bytes of keys and values on one page of a listing; a page has at least one record. Default 1 MiB.</summary>
     public int MaxPageBytes { get; init; } = 1 << 20;

@@ -382,7 +382,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         reading.Readers = readers;
         if (state.Kind == RegisterKind.Async)
         {
-            reading.Lost = [.. host.Voters.Where((_, place) => !readers.Contains(new Voter((ushort)place)))];
+            reading.Lost = [.. host.Voters.Where((_, index) => !readers.Contains(new Voter((ushort)index)))];
         }
 
         host.Step(
@@ -415,8 +415,8 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         Work.Reading reading, Leading leading, EpochState state, Raft.Raft raft, RegisterHost host, bool isForced, Instant now)
     {
         var all = Enumerable.Range(0, state.Voters.Count)
-            .Where(place => !IsShutOut(raft, state.Voters[place]))
-            .Select(static place => new Voter((ushort)place));
+            .Where(index => !IsShutOut(raft, state.Voters[index]))
+            .Select(static index => new Voter((ushort)index));
         if (state.Kind == RegisterKind.Quorum)
         {
             return [.. all];

@@ -132,10 +132,10 @@ internal sealed class RegisterHost
     /// </summary>
     public void Receive(NodeId from, Incarnation incarnation, RegisterMessage message, Raft.Raft raft, ClockReading clock)
     {
-        var place = Array.IndexOf(_voters, from);
-        if (place >= 0 && !incarnation.IsNone && raft.IncarnationOf(from) == incarnation)
+        var index = Array.IndexOf(_voters, from);
+        if (index >= 0 && !incarnation.IsNone && raft.IncarnationOf(from) == incarnation)
         {
-            Step(new RegisterInput.Received(new Voter((ushort)place), message), clock);
+            Step(new RegisterInput.Received(new Voter((ushort)index), message), clock);
         }
     }
 
@@ -200,6 +200,6 @@ internal sealed class RegisterHost
     private void TellOverfull() =>
         _registers.Overfull = Overfull.Count == 0
             ? 0
-            : _voters.Select((voter, place) => Overfull.Contains(voter) ? 1UL << place : 0)
+            : _voters.Select((voter, index) => Overfull.Contains(voter) ? 1UL << index : 0)
                 .Aggregate(0UL, static (all, bit) => all | bit);
 }

@@ -42,7 +42,7 @@ internal ref struct Digest128
         var digest = new Digest128(Key0, Key1);
         digest.Add((ulong)command.Kind);
         digest.Add((ulong)command.TtlMs);
-        digest.Add(command.Kind == CommandKind.Run ? 0 : (ulong)command.Delta); // The limit of the leader, which may change.
+        digest.Add((ulong)command.Delta); // Without MaxValueBytes: another leader may set another limit.
         digest.Add(((ulong)command.Expected.SlotEpoch << 32) | command.Expected.ModeEpoch);
         digest.Add(command.Expected.Counter);
         digest.Add(command.Expected.Sub);

@@ -32,17 +32,17 @@ internal sealed class KeyIndex(KeyPages pages)
             return -1;
         }
 
-        var place = part[In(part, bucket)] - 1;
-        while (place >= 0 && !pages[place].Is(KeyPages.OffsetOf(place), name))
+        var index = part[In(part, bucket)] - 1;
+        while (index >= 0 && !pages[index].Is(KeyPages.OffsetOf(index), name))
         {
-            place = pages[place].Links[KeyPages.OffsetOf(place)] - 1;
+            index = pages[index].Links[KeyPages.OffsetOf(index)] - 1;
         }
 
-        return place;
+        return index;
     }
 
     /// <summary>Adds a key whose name is not there.</summary>
-    public void Add(UInt128 name, int place)
+    public void Add(UInt128 name, int index)
     {
         if (_parts.Length == 0)
         {
@@ -57,12 +57,12 @@ internal sealed class KeyIndex(KeyPages pages)
             part.First = Moved(part.First, part.First.Length * 2);
         }
 
-        Link(part.First, bucket, place);
+        Link(part.First, bucket, index);
         part.Count++;
     }
 
     /// <summary>Removes the key at a place, if it is the one that <see cref="Find"/> returns.</summary>
-    public void Remove(UInt128 name, int place)
+    public void Remove(UInt128 name, int index)
     {
         if (_parts.Length == 0)
         {
@@ -81,7 +81,7 @@ internal sealed class KeyIndex(KeyPages pages)
         {
             var at = link - 1;
             ref var next = ref pages[at].Links[KeyPages.OffsetOf(at)];
-            if (at == place)
+            if (at == index)
             {
                 link = next;
                 part.Count--;
@@ -100,24 +100,24 @@ internal sealed class KeyIndex(KeyPages pages)
         var to = new int[length];
         foreach (var first in from)
         {
-            for (var place = first - 1; place >= 0;)
+            for (var index = first - 1; index >= 0;)
             {
-                var page = pages[place];
-                var offset = KeyPages.OffsetOf(place);
+                var page = pages[index];
+                var offset = KeyPages.OffsetOf(index);
                 var next = page.Links[offset] - 1;
-                Link(to, BucketOf(page.NameOf(offset)), place);
-                place = next;
+                Link(to, BucketOf(page.NameOf(offset)), index);
+                index = next;
             }
         }
 
         return to;
     }
 
-    private void Link(int[] part, ulong bucket, int place)
+    private void Link(int[] part, ulong bucket, int index)
     {
         ref var first = ref part[In(part, bucket)];
-        pages[place].Links[KeyPages.OffsetOf(place)] = first;
-        first = place + 1;
+        pages[index].Links[KeyPages.OffsetOf(index)] = first;
+        first = index + 1;
     }
 
     // Multiply-shift hashing with secret odd factors. The upper bits are mixed best.

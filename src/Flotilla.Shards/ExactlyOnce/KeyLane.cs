@@ -43,8 +43,8 @@ internal sealed class KeyLane(int number)
     public long LastDueMs =>
         _tail!.DueOf(_tail.Count - 1) is var due && due < long.MaxValue - _widthMs ? due + _widthMs : long.MaxValue;
 
-    /// <summary>The most log time that one entry takes from the lives of these keys (<see cref="Lives"/>).</summary>
-    public long StepMs { get; } = Lives.StepMs(ShortestOf(number));
+    /// <summary>The most log time that one entry takes from the lives of these keys (<see cref="Lifetimes"/>).</summary>
+    public long StepMs { get; } = Lifetimes.StepMs(ShortestOf(number));
 
     /// <summary>The lane for a life in milliseconds, 1 or more. There are eight lanes between two powers of two.</summary>
     public static int For(long lifeMs)
@@ -77,7 +77,7 @@ internal sealed class KeyLane(int number)
             _tail = page;
         }
 
-        return KeyPages.PlaceOf(_tail.Id, _tail.Count - 1);
+        return KeyPages.IndexOf(_tail.Id, _tail.Count - 1);
     }
 
     /// <summary>Lets all keys expire later.</summary>
@@ -153,11 +153,11 @@ internal sealed class KeyPages
     }
 
     /// <summary>The page of a place.</summary>
-    public KeyPage this[int place] => _pages[place >> KeyPage.Shift]!;
+    public KeyPage this[int index] => _pages[index >> KeyPage.Shift]!;
 
     /// <summary>The place of a key.</summary>
-    public static int PlaceOf(int page, int offset) => checked(page << KeyPage.Shift) | offset;
+    public static int IndexOf(int page, int offset) => checked(page << KeyPage.Shift) | offset;
 
     /// <summary>The position of a place within its page.</summary>
-    public static int OffsetOf(int place) => place & (KeyPage.MaxKeys - 1);
+    public static int OffsetOf(int index) => index & (KeyPage.MaxKeys - 1);
 }

@@ -115,24 +115,24 @@ internal sealed class KeyPage
         new(this, _baseMs > long.MaxValue - int.MaxValue - byMs ? _baseMs : _baseMs + byMs); // Some keys live without end.
 
     /// <summary>Whether the key at a place has this name.</summary>
-    public bool Is(int place, UInt128 name)
+    public bool Is(int offset, UInt128 name)
     {
-        ref readonly var there = ref _keys[place].Name;
+        ref readonly var there = ref _keys[offset].Name;
         return there.Low == (ulong)name && there.High == (ulong)(name >> 64);
     }
 
     /// <summary>The name of a key.</summary>
-    public UInt128 NameOf(int place) => new(_keys[place].Name.High, _keys[place].Name.Low);
+    public UInt128 NameOf(int offset) => new(_keys[offset].Name.High, _keys[offset].Name.Low);
 
     /// <summary>When a key expires.</summary>
-    public long DueOf(int place) => _baseMs + _keys[place].DueMs;
+    public long DueOf(int offset) => _baseMs + _keys[offset].DueMs;
 
     /// <summary>A key as it was added. Any thread may read keys that existed when a snapshot was taken.</summary>
-    public KeyRecord this[int place]
+    public KeyRecord this[int offset]
     {
         get
         {
-            ref readonly var key = ref _keys[place];
+            ref readonly var key = ref _keys[offset];
             var wide = (key.Flags & Packed.IsWide) != 0
                 ? _wide[(int)key.Counter]
                 : new Wide(new Version(key.SlotEpoch, 0, key.Counter, key.Sub), 0);

@@ -35,7 +35,7 @@ internal readonly record struct RecordedResult(ulong Sequence, Slot Slot, Result
     /// <summary>The part of a result that is stored.</summary>
     public static RecordedResult Of(ulong sequence, Slot slot, in CommandResult result)
     {
-        var value = RedisScript.Kept(in result);
+        var value = RedisBatch.Kept(in result);
         return MayBeKept(result.Code, value.Length)
             ? new RecordedResult(sequence, slot, result.Code, result.Version, value.IsEmpty ? null : value.ToArray())
             : throw new InvalidOperationException($"An outcome {result.Code} with {value.Length} bytes is not one of execution.");

@@ -47,7 +47,7 @@ public static class RestoredKeys
     }
 
     /// <summary>Why a command with keys is invalid; null if it is valid.</summary>
-    internal static string? Fault(in Command command)
+    internal static string? Refusal(in Command command)
     {
         try
         {

@@ -18,7 +18,7 @@ namespace Flotilla.Shards.ExactlyOnce;
 /// results are limited too. A write over a limit is refused before it has an effect. No live session or result is ever evicted.</item>
 /// <item><b>A full table does not stay full.</b> The request for a session is itself an entry, and its stamp first advances
 /// the log time, which expires old sessions. So sessions need no time entries. After an idle time they expire later
-/// (<see cref="Lives"/>), while the shard serves again.</item>
+/// (<see cref="Lifetimes"/>), while the shard serves again.</item>
 /// <item><b>Copies that arrive with slots</b> (<see cref="Install"/>) follow the same rules. They are never refused,
 /// but count towards the limit for new sessions.</item>
 /// </list>
@@ -53,7 +53,7 @@ internal sealed class SessionTable
         }
 
         Add(new Session(SessionKey.Own(id), terms, _edit) { LastUsedMs = logTimeMs });
-        return new CommandResult(ResultCode.Ok, new Data.Version(0, 0, id.Index.Value, id.Place), default);
+        return new CommandResult(ResultCode.Ok, new Data.Version(0, 0, id.Index.Value, id.Offset), default);
     }
 
     /// <summary>Closes a session.</summary>
@@ -150,13 +150,13 @@ internal sealed class SessionTable
         ResultCount += recorded.Weight;
     }
 
-    /// <summary>Extends each session's life by what a move of the log time exceeds a step (<see cref="Lives"/>).</summary>
+    /// <summary>Extends each session's life by what a move of the log time exceeds a step (<see cref="Lifetimes"/>).</summary>
     public void Skip(long fromMs, long toMs)
     {
         // The times in _due are too early then, which is allowed.
         for (var i = 0; i < _sessions.Count; i++)
         {
-            var skippedMs = toMs - fromMs - Lives.StepMs(_sessions[i].Terms.IdleMs);
+            var skippedMs = toMs - fromMs - Lifetimes.StepMs(_sessions[i].Terms.IdleMs);
             if (skippedMs > 0)
             {
                 Own(_sessions[i]).LastUsedMs += skippedMs;
@@ -207,8 +207,8 @@ internal sealed class SessionTable
     /// <summary>The current sessions of a lineage, 0 for the shard's own. Valid until the next change.</summary>
     public ReadOnlySpan<Session> Of(int lineage)
     {
-        var from = PlaceOf(new SessionKey(lineage, default, default));
-        var to = PlaceOf(new SessionKey(lineage + 1, default, default));
+        var from = IndexOf(new SessionKey(lineage, default, default));
+        var to = IndexOf(new SessionKey(lineage + 1, default, default));
         return CollectionsMarshal.AsSpan(_sessions)[from..to];
     }
 
@@ -234,7 +234,7 @@ internal sealed class SessionTable
             hash.Add((uint)session.Key.Lineage);
             hash.Add(session.Key.Origin.Value);
             hash.Add(session.Key.Id.Index.Value);
-            hash.Add(session.Key.Id.Place);
+            hash.Add(session.Key.Id.Offset);
             hash.Add((ulong)session.Terms.IdleMs);
             hash.Add((uint)session.Terms.Window);
             hash.Add((uint)session.Terms.MaxSessions);
@@ -265,7 +265,7 @@ internal sealed class SessionTable
     private void Add(Session session)
     {
         _byKey.Add(session.Key, new TimedSession(session, session.DueMs));
-        _sessions.Insert(PlaceOf(session.Key), session);
+        _sessions.Insert(IndexOf(session.Key), session);
         _due.Add((session.DueMs, session.Key));
     }
 
@@ -274,7 +274,7 @@ internal sealed class SessionTable
         ResultCount -= session.Weight;
         _due.Remove((_byKey[session.Key].QueuedMs, session.Key));
         _byKey.Remove(session.Key);
-        _sessions.RemoveAt(PlaceOf(session.Key));
+        _sessions.RemoveAt(IndexOf(session.Key));
     }
 
     private Session Own(Session session)
@@ -285,14 +285,14 @@ internal sealed class SessionTable
         }
 
         var copy = session.Copy(_edit);
-        _sessions[PlaceOf(session.Key)] = copy;
+        _sessions[IndexOf(session.Key)] = copy;
         ref var timed = ref CollectionsMarshal.GetValueRefOrNullRef(_byKey, session.Key);
         timed = timed with { Session = copy };
         return copy;
     }
 
     // The place of the first session whose key is not lower. Most new sessions go to the end.
-    private int PlaceOf(SessionKey key)
+    private int IndexOf(SessionKey key)
     {
         var low = 0;
         var high = _sessions.Count;

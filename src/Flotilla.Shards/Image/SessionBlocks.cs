@@ -50,7 +50,7 @@ internal sealed class SessionBlocks(Session[] sessions)
         at = Encoded.WriteVarint(to, at, (uint)session.Key.Lineage);
         at = Encoded.WriteVarint(to, at, session.Key.Origin.Value);
         at = Encoded.WriteVarint(to, at, session.Key.Id.Index.Value);
-        at = Encoded.WriteVarint(to, at, session.Key.Id.Place);
+        at = Encoded.WriteVarint(to, at, session.Key.Id.Offset);
         at = Encoded.WriteVarint(to, at, (ulong)session.Terms.IdleMs);
         at = Encoded.WriteVarint(to, at, (uint)session.Terms.Window);
         at = Encoded.WriteVarint(to, at, (uint)session.Terms.MaxSessions);

@@ -136,7 +136,7 @@ internal static class Chunk
         to.Varint((uint)session.Lineage);
         to.Varint(session.Origin.Value);
         to.Varint(session.Id.Index.Value);
-        to.Varint(session.Id.Place);
+        to.Varint(session.Id.Offset);
         to.Varint((ulong)session.Terms.IdleMs);
         to.Varint((uint)session.Terms.Window);
         to.Varint((uint)session.Terms.MaxSessions);

@@ -60,13 +60,13 @@ internal static class ItemDigest
     {
         var digest = Digest128.Begin();
         digest.Add(5);
-        var place = 0;
+        var index = 0;
         foreach (var (slot, epoch) in slots.Entries())
         {
             digest.Add(((ulong)slot.Value << 32) | epoch.Value);
-            digest.Add((ulong)(bySlot[place] >> 64));
-            digest.Add((ulong)bySlot[place]);
-            place++;
+            digest.Add((ulong)(bySlot[index] >> 64));
+            digest.Add((ulong)bySlot[index]);
+            index++;
         }
 
         digest.Add((ulong)(sessions >> 64));
@@ -80,7 +80,7 @@ internal static class ItemDigest
         digest.Add((uint)session.Lineage);
         digest.Add(session.Origin.Value);
         digest.Add(session.Id.Index.Value);
-        digest.Add(session.Id.Place);
+        digest.Add(session.Id.Offset);
     }
 
     private static void Add(ref Digest128 digest, Version version)

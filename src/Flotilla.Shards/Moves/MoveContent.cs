@@ -14,7 +14,7 @@ namespace Flotilla.Shards.Moves;
 /// </remarks>
 internal sealed class MoveContent(SlotEpochs slots)
 {
-    private readonly SlotPlaces _places = new(slots.Slots);
+    private readonly SlotIndexes _indexes = new(slots.Slots);
     private readonly UInt128[] _digests = new UInt128[slots.Count];
     private readonly Queue<SlotPass> _passes = [];
     private readonly EncodedWriter _chunk = new(64 << 10);
@@ -39,7 +39,7 @@ internal sealed class MoveContent(SlotEpochs slots)
     {
         _view = view;
         ToLook += view.Count;
-        _passes.Enqueue(new RecordScan(view, _places, _digests, SlotSet.Empty, Scanned));
+        _passes.Enqueue(new RecordScan(view, _indexes, _digests, SlotSet.Empty, Scanned));
     }
 
     /// <summary>Sends all slots whole, to a target that has no data of them.</summary>
@@ -48,31 +48,31 @@ internal sealed class MoveContent(SlotEpochs slots)
         _view = view;
         _keys = keys;
         ToLook += view.Count;
-        _passes.Enqueue(new RecordScan(view, _places, _digests, slots.Slots, Scanned));
-        _passes.Enqueue(new KeyScan(keys, null, _places));
+        _passes.Enqueue(new RecordScan(view, _indexes, _digests, slots.Slots, Scanned));
+        _passes.Enqueue(new KeyScan(keys, null, _indexes));
     }
 
     /// <summary>After <see cref="Compare"/>: sends the slots whole whose staged data differs.</summary>
     public void SendDiffering(IReadOnlyList<UInt128> staged, KeyImage keys)
     {
         _keys = keys;
-        var differ = SlotSet.Where(s => _places.PlaceOf(s) is >= 0 and var place && staged[place] != _digests[place]);
-        var toReset = SlotSet.Where(s => differ.Contains(s) && staged[_places.PlaceOf(s)] != 0);
+        var differ = SlotSet.Where(s => _indexes.IndexOf(s) is >= 0 and var index && staged[index] != _digests[index]);
+        var toReset = SlotSet.Where(s => differ.Contains(s) && staged[_indexes.IndexOf(s)] != 0);
         _passes.Enqueue(new Resets(toReset));
         if (!differ.IsEmpty)
         {
             ToLook += _view!.Count;
-            _passes.Enqueue(new RecordScan(_view, _places, null, differ, Scanned));
+            _passes.Enqueue(new RecordScan(_view, _indexes, null, differ, Scanned));
         }
 
-        _passes.Enqueue(new KeyScan(keys, null, _places));
+        _passes.Enqueue(new KeyScan(keys, null, _indexes));
     }
 
     /// <summary>Sends what has changed since the last view.</summary>
     public void SendChanges(IRecordView view, KeyImage keys)
     {
-        _passes.Enqueue(new RecordChanges(_view!, view, _places, _digests, n => Sent += n));
-        _passes.Enqueue(new KeyScan(keys, _keys, _places));
+        _passes.Enqueue(new RecordChanges(_view!, view, _indexes, _digests, n => Sent += n));
+        _passes.Enqueue(new KeyScan(keys, _keys, _indexes));
         _view = view;
         _keys = keys;
     }

@@ -138,7 +138,7 @@ internal static class MoveEncoding
         var set = reader.Set();
         var epochs = new uint[set.Count];
         var (epoch, left) = (0u, 0);
-        for (var place = 0; place < epochs.Length; place++)
+        for (var index = 0; index < epochs.Length; index++)
         {
             if (left == 0)
             {
@@ -148,7 +148,7 @@ internal static class MoveEncoding
                 reader.Require(epoch > 0 && epoch != before, "an epoch is 0, or two neighbouring runs are one");
             }
 
-            epochs[place] = epoch;
+            epochs[index] = epoch;
             left--;
         }
 

@@ -48,7 +48,7 @@ namespace Flotilla.Shards.Moves;
 /// and copied sessions. While a slot is staged, the target stores its keys twice.</para>
 /// </remarks>
 internal sealed class MoveRules(
-    IRecordStore store, ExpiryIndex expiry, SessionTable sessions, Lives lives, Ownership ownership)
+    IRecordStore store, ExpiryIndex expiry, SessionTable sessions, Lifetimes lifetimes, Ownership ownership)
 {
     /// <summary>Applies a step.</summary>
     /// <param name="step">The step.</param>
@@ -287,7 +287,7 @@ internal sealed class MoveRules(
         }
 
         var items = Chunk.Read(step.Items);
-        var staging = new Staging(move, store, expiry, lives, logTimeMs);
+        var staging = new Staging(move, store, expiry, lifetimes, logTimeMs);
         if (!staging.Fits(items))
         {
             return false;
@@ -316,13 +316,13 @@ internal sealed class MoveRules(
             return false;
         }
 
-        logTimeMs = lives.Advance(logTimeMs, step.LogTimeMs);
+        logTimeMs = lifetimes.Advance(logTimeMs, step.LogTimeMs);
         var before = ownership.LastLineage;
         ownership.Take(move.Slots, move.Lineages);
         foreach (var copy in move.Sessions)
         {
             var key = new SessionKey(before + 1 + copy.Lineage, copy.Origin, copy.Id);
-            var session = sessions.NewSession(key, copy.Terms, lives.LastUseOf(copy, logTimeMs));
+            var session = sessions.NewSession(key, copy.Terms, lifetimes.LastUseOf(copy, logTimeMs));
             session.MoveMark(copy.Mark);
             foreach (var result in copy.Results)
             {

@@ -22,7 +22,7 @@ internal abstract class SlotPass
 /// <param name="digests">The digests to add to, by the slot's place; null if they are known.</param>
 /// <param name="sent">The slots to send; none for a pass that only compares.</param>
 /// <param name="done">Receives the number of records examined, and of those sent.</param>
-internal sealed class RecordScan(IRecordView view, SlotPlaces slots, UInt128[]? digests, SlotSet sent, Action<int, int> done) : SlotPass
+internal sealed class RecordScan(IRecordView view, SlotIndexes slots, UInt128[]? digests, SlotSet sent, Action<int, int> done) : SlotPass
 {
     private byte[] _from = [];
 
@@ -37,7 +37,7 @@ internal sealed class RecordScan(IRecordView view, SlotPlaces slots, UInt128[]? 
     }
 
     private struct Visitor(
-        SlotPlaces slots, UInt128[]? digests, SlotSet sent, EncodedWriter chunk, int chunkBytes, int looks) : IRecordVisitor
+        SlotIndexes slots, UInt128[]? digests, SlotSet sent, EncodedWriter chunk, int chunkBytes, int looks) : IRecordVisitor
     {
         public int Looks { get; private set; } = looks;
 
@@ -56,12 +56,12 @@ internal sealed class RecordScan(IRecordView view, SlotPlaces slots, UInt128[]? 
 
             Looks--;
             var slot = Slot.Of(key);
-            var place = slots.PlaceOf(slot);
-            if (place >= 0)
+            var index = slots.IndexOf(slot);
+            if (index >= 0)
             {
                 if (digests is not null)
                 {
-                    digests[place] += ItemDigest.OfRecord(key, value, version, expiresAtMs);
+                    digests[index] += ItemDigest.OfRecord(key, value, version, expiresAtMs);
                 }
 
                 if (sent.Contains(slot))
@@ -77,7 +77,7 @@ internal sealed class RecordScan(IRecordView view, SlotPlaces slots, UInt128[]? 
 }
 
 /// <summary>Sends the differences between two views, counts them, and updates the slots' digests.</summary>
-internal sealed class RecordChanges(IRecordView older, IRecordView newer, SlotPlaces slots, UInt128[] digests, Action<int> done) : SlotPass
+internal sealed class RecordChanges(IRecordView older, IRecordView newer, SlotIndexes slots, UInt128[] digests, Action<int> done) : SlotPass
 {
     private byte[] _from = [];
 
@@ -91,7 +91,7 @@ internal sealed class RecordChanges(IRecordView older, IRecordView newer, SlotPl
         return visitor.Next is null;
     }
 
-    private struct Visitor(SlotPlaces slots, UInt128[] digests, EncodedWriter chunk, int chunkBytes, int looks) : IChangeVisitor
+    private struct Visitor(SlotIndexes slots, UInt128[] digests, EncodedWriter chunk, int chunkBytes, int looks) : IChangeVisitor
     {
         public int Looks { get; private set; } = looks;
 
@@ -109,8 +109,8 @@ internal sealed class RecordChanges(IRecordView older, IRecordView newer, SlotPl
             }
 
             Looks--;
-            var place = slots.PlaceOf(Slot.Of(key.Span));
-            if (place < 0)
+            var index = slots.IndexOf(Slot.Of(key.Span));
+            if (index < 0)
             {
                 return true;
             }
@@ -118,12 +118,12 @@ internal sealed class RecordChanges(IRecordView older, IRecordView newer, SlotPl
             Sent++;
             if (older is { } old)
             {
-                digests[place] -= ItemDigest.OfRecord(key.Span, old.Value.Span, old.Version, old.ExpiresAtMs);
+                digests[index] -= ItemDigest.OfRecord(key.Span, old.Value.Span, old.Version, old.ExpiresAtMs);
             }
 
             if (newer is { } now)
             {
-                digests[place] += ItemDigest.OfRecord(key.Span, now.Value.Span, now.Version, now.ExpiresAtMs);
+                digests[index] += ItemDigest.OfRecord(key.Span, now.Value.Span, now.Version, now.ExpiresAtMs);
                 Chunk.Record(chunk, key.Span, now.Value.Span, now.Version, now.ExpiresAtMs);
             }
             else
@@ -137,7 +137,7 @@ internal sealed class RecordChanges(IRecordView older, IRecordView newer, SlotPl
 }
 
 /// <summary>Sends the idempotency keys of the move's slots that were added since an older image.</summary>
-internal sealed class KeyScan(KeyImage image, KeyImage? older, SlotPlaces slots) : SlotPass
+internal sealed class KeyScan(KeyImage image, KeyImage? older, SlotIndexes slots) : SlotPass
 {
     private readonly List<KeyImage.Run> _runs = [.. image.Since(older)];
     private int _run;
@@ -157,7 +157,7 @@ internal sealed class KeyScan(KeyImage image, KeyImage? older, SlotPlaces slots)
 
                 looks--;
                 var key = run.Page[run.From + _done];
-                if (slots.PlaceOf(key.Slot) >= 0)
+                if (slots.IndexOf(key.Slot) >= 0)
                 {
                     Chunk.Key(chunk, run.Lane, in key);
                 }
@@ -232,19 +232,19 @@ internal sealed class SessionScan(IReadOnlyList<CopiedSession> sessions) : SlotP
 }
 
 /// <summary>The place of each slot among those of a move; below 0 for other slots. Faster than counting.</summary>
-internal sealed class SlotPlaces
+internal sealed class SlotIndexes
 {
-    private readonly short[] _places = new short[Slot.Count];
+    private readonly short[] _indexes = new short[Slot.Count];
 
-    public SlotPlaces(SlotSet slots)
+    public SlotIndexes(SlotSet slots)
     {
-        _places.AsSpan().Fill(-1);
-        short place = 0;
+        _indexes.AsSpan().Fill(-1);
+        short index = 0;
         foreach (var slot in slots.Slots())
         {
-            _places[slot.Value] = place++;
+            _indexes[slot.Value] = index++;
         }
     }
 
-    public int PlaceOf(Slot slot) => _places[slot.Value];
+    public int IndexOf(Slot slot) => _indexes[slot.Value];
 }

@@ -10,7 +10,7 @@ namespace Flotilla.Shards.Moves;
 /// the shard does not own are invisible. Idempotency keys go into their table. So an Accept moves no data, however much
 /// was staged. Sessions wait in the move.
 /// </summary>
-internal sealed class Staging(IncomingMove move, IRecordStore store, ExpiryIndex expiry, Lives lives, long logTimeMs)
+internal sealed class Staging(IncomingMove move, IRecordStore store, ExpiryIndex expiry, Lifetimes lifetimes, long logTimeMs)
 {
     /// <summary>Whether all items belong to the move. Otherwise the chunk has no effect.</summary>
     public bool Fits(List<ChunkItem> items)
@@ -54,7 +54,7 @@ internal sealed class Staging(IncomingMove move, IRecordStore store, ExpiryIndex
                     Remove(item.Slot, item.Key.Span);
                     break;
                 case ChunkItemKind.Key:
-                    lives.Learn(item.Lane, item.KeyRecord, logTimeMs);
+                    lifetimes.Learn(item.Lane, item.KeyRecord, logTimeMs);
                     break;
                 case ChunkItemKind.SessionsAnew:
                     move.Sessions.Clear();
@@ -96,58 +96,58 @@ internal sealed class Staging(IncomingMove move, IRecordStore store, ExpiryIndex
     private void Put(in ChunkItem item)
     {
         var key = item.Key.Span;
-        var place = PlaceOf(item.Slot);
+        var index = IndexOf(item.Slot);
         if (store.TryGet(key, out var old))
         {
-            move.Digests[place] -= ItemDigest.OfRecord(key, old.Value.Span, old.Version, old.ExpiresAtMs);
+            move.Digests[index] -= ItemDigest.OfRecord(key, old.Value.Span, old.Version, old.ExpiresAtMs);
             expiry.Change(key, old.ExpiresAtMs, item.ExpiresAtMs);
         }
         else
         {
-            Note(move, place, key);
+            Note(move, index, key);
             expiry.Change(key, 0, item.ExpiresAtMs);
         }
 
         store.Put(key, item.Value.Span, item.Version, item.ExpiresAtMs);
-        move.Digests[place] += ItemDigest.OfRecord(key, item.Value.Span, item.Version, item.ExpiresAtMs);
+        move.Digests[index] += ItemDigest.OfRecord(key, item.Value.Span, item.Version, item.ExpiresAtMs);
     }
 
     private void Remove(Slot slot, ReadOnlySpan<byte> key)
     {
         if (store.TryGet(key, out var old))
         {
-            var place = PlaceOf(slot);
-            move.Digests[place] -= ItemDigest.OfRecord(key, old.Value.Span, old.Version, old.ExpiresAtMs);
+            var index = IndexOf(slot);
+            move.Digests[index] -= ItemDigest.OfRecord(key, old.Value.Span, old.Version, old.ExpiresAtMs);
             expiry.Change(key, old.ExpiresAtMs, 0);
             store.Remove(key);
             move.StagedRecords--;
-            move.StagedKeys[place]?.NoteGone(store);
+            move.StagedKeys[index]?.NoteGone(store);
         }
     }
 
     private void Reset(Slot slot)
     {
-        var place = PlaceOf(slot);
-        if (move.StagedKeys[place] is { } staged)
+        var index = IndexOf(slot);
+        if (move.StagedKeys[index] is { } staged)
         {
-            move.StagedKeys[place] = null;
+            move.StagedKeys[index] = null;
             foreach (var key in staged)
             {
                 Remove(slot, key);
             }
         }
 
-        if (move.Digests[place] != 0)
+        if (move.Digests[index] != 0)
         {
-            throw new InvalidOperationException($"Slot {slot} has nothing staged any more, and the digest {move.Digests[place]}.");
+            throw new InvalidOperationException($"Slot {slot} has nothing staged any more, and the digest {move.Digests[index]}.");
         }
     }
 
-    private int PlaceOf(Slot slot) => move.Slots.Slots.CountBelow(slot);
+    private int IndexOf(Slot slot) => move.Slots.Slots.CountBelow(slot);
 
-    private static void Note(IncomingMove move, int place, ReadOnlySpan<byte> key)
+    private static void Note(IncomingMove move, int index, ReadOnlySpan<byte> key)
     {
-        (move.StagedKeys[place] ??= new StagedKeys()).Add(key);
+        (move.StagedKeys[index] ??= new StagedKeys()).Add(key);
         move.StagedRecords++;
     }
 
@@ -158,9 +158,9 @@ internal sealed class Staging(IncomingMove move, IRecordStore store, ExpiryIndex
             var slot = Slot.Of(key);
             if (bySlot[slot.Value] is { } move)
             {
-                var place = move.Slots.Slots.CountBelow(slot);
-                Note(move, place, key);
-                move.Digests[place] += ItemDigest.OfRecord(key, value, version, expiresAtMs);
+                var index = move.Slots.Slots.CountBelow(slot);
+                Note(move, index, key);
+                move.Digests[index] += ItemDigest.OfRecord(key, value, version, expiresAtMs);
             }
 
             return true;

@@ -74,7 +74,7 @@ public sealed class DataCommand
 
     /// <summary>The error for a wrong number of arguments in the words of Redis, with its code; null if the number is right.</summary>
     /// <param name="arguments">All arguments, with the name.</param>
-    public string? Fault(IReadOnlyList<ReadOnlyMemory<byte>> arguments)
+    public string? Refusal(IReadOnlyList<ReadOnlyMemory<byte>> arguments)
     {
         ArgumentNullException.ThrowIfNull(arguments);
         return Takes(arguments.Count) ? null : WrongCount;

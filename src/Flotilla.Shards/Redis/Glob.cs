@@ -12,21 +12,21 @@ public static class Glob
     /// </summary>
     public static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text)
     {
-        var (at, place) = (0, 0);
+        var (at, offset) = (0, 0);
         var (afterStar, taken) = (-1, 0);
-        while (place < text.Length)
+        while (offset < text.Length)
         {
             if (at < pattern.Length && pattern[at] == '*')
             {
-                (afterStar, taken) = (++at, place);
+                (afterStar, taken) = (++at, offset);
             }
-            else if (at < pattern.Length && MatchesOne(pattern, ref at, text[place]))
+            else if (at < pattern.Length && MatchesOne(pattern, ref at, text[offset]))
             {
-                place++;
+                offset++;
             }
             else if (afterStar >= 0)
             {
-                (at, place) = (afterStar, ++taken);
+                (at, offset) = (afterStar, ++taken);
             }
             else
             {

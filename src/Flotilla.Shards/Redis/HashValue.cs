@@ -51,12 +51,12 @@ public sealed class HashValue
         var end = 0;
         for (var left = count; left > 0; left--)
         {
-            if (!TryPlace(bytes.Span, end, out var place))
+            if (!TryLocate(bytes.Span, end, out var offsets))
             {
                 return null;
             }
 
-            end = place.End;
+            end = offsets.End;
         }
 
         return end == bytes.Length ? new HashValue(bytes, count) : null;
@@ -73,7 +73,7 @@ public sealed class HashValue
             return list.Find(name);
         }
 
-        return TryFind(name.Span, out var place) ? _bytes[place.Value..place.End] : default(ReadOnlyMemory<byte>?);
+        return TryFind(name.Span, out var offsets) ? _bytes[offsets.Value..offsets.End] : default(ReadOnlyMemory<byte>?);
     }
 
     /// <summary>A hash without fields, which no record may have.</summary>
@@ -91,12 +91,12 @@ public sealed class HashValue
             return list.Set(name, value);
         }
 
-        var isThere = TryFind(name.Span, out var place);
-        var at = isThere ? place.Start : _bytes.Length;
+        var isThere = TryFind(name.Span, out var offsets);
+        var at = isThere ? offsets.Start : _bytes.Length;
         var changed = new byte[checked(Encoded.BytesSize(name.Length) + Encoded.BytesSize(value.Length))];
         Encoded.WriteBytes(changed, Encoded.WriteBytes(changed, 0, name.Span), value.Span);
         _count += isThere ? 0 : 1;
-        Replace(at, isThere ? place.End : at, changed);
+        Replace(at, isThere ? offsets.End : at, changed);
         return !isThere;
     }
 
@@ -108,11 +108,11 @@ public sealed class HashValue
             return list.Remove(name);
         }
 
-        var isThere = TryFind(name.Span, out var place);
+        var isThere = TryFind(name.Span, out var offsets);
         if (isThere)
         {
             _count--;
-            Replace(place.Start, place.End, []);
+            Replace(offsets.Start, offsets.End, []);
         }
 
         return isThere;
@@ -143,9 +143,9 @@ public sealed class HashValue
 
     private static int HeadBytes(int count) => RecordTypes.Mark.Length + 1 + Encoded.VarintSize((uint)count);
 
-    private static bool TryPlace(ReadOnlySpan<byte> bytes, int start, out Place place)
+    private static bool TryLocate(ReadOnlySpan<byte> bytes, int start, out FieldOffsets offsets)
     {
-        place = default;
+        offsets = default;
         var name = start;
         if (!TryLength(bytes, ref name, out var nameBytes))
         {
@@ -158,7 +158,7 @@ public sealed class HashValue
             return false;
         }
 
-        place = new Place(start, name, nameBytes, value, value + valueBytes);
+        offsets = new FieldOffsets(start, name, nameBytes, value, value + valueBytes);
         return true;
     }
 
@@ -181,18 +181,18 @@ public sealed class HashValue
 
     private IEnumerable<HashField> EncodedFields()
     {
-        for (var at = 0; TryPlace(_bytes.Span, at, out var place); at = place.End)
+        for (var at = 0; TryLocate(_bytes.Span, at, out var offsets); at = offsets.End)
         {
-            yield return new HashField(_bytes.Slice(place.Name, place.NameBytes), _bytes[place.Value..place.End]);
+            yield return new HashField(_bytes.Slice(offsets.Name, offsets.NameBytes), _bytes[offsets.Value..offsets.End]);
         }
     }
 
-    private bool TryFind(ReadOnlySpan<byte> name, out Place place)
+    private bool TryFind(ReadOnlySpan<byte> name, out FieldOffsets offsets)
     {
         var bytes = _bytes.Span;
-        for (var at = 0; TryPlace(bytes, at, out place); at = place.End)
+        for (var at = 0; TryLocate(bytes, at, out offsets); at = offsets.End)
         {
-            if (place.NameBytes == name.Length && bytes.Slice(place.Name, place.NameBytes).SequenceEqual(name))
+            if (offsets.NameBytes == name.Length && bytes.Slice(offsets.Name, offsets.NameBytes).SequenceEqual(name))
             {
                 return true;
             }
@@ -224,5 +224,5 @@ public sealed class HashValue
     private FieldList? ListAfterFewSearches() => _list ??= ++_searches > FewSearches ? new FieldList(EncodedFields(), _count) : null;
 
     // Where a field is in the bytes. Its value ends where the field does.
-    private readonly record struct Place(int Start, int Name, int NameBytes, int Value, int End);
+    private readonly record struct FieldOffsets(int Start, int Name, int NameBytes, int Value, int End);
 }

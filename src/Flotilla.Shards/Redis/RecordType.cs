@@ -12,8 +12,8 @@ public enum RecordType : byte
 
 /// <summary>Tells the types of values apart.</summary>
 /// <remarks>
-/// A value that is no string begins with <see cref="Mark"/> and the type's number. Only <see cref="RedisScript"/> makes such
-/// values. Other commands may only copy them, as a restore does: see <see cref="FaultOf"/>.
+/// A value that is no string begins with <see cref="Mark"/> and the type's number. Only <see cref="RedisBatch"/> makes such
+/// values. Other commands may only copy them, as a restore does: see <see cref="RefusalOf"/>.
 /// </remarks>
 public static class RecordTypes
 {
@@ -21,8 +21,8 @@ public static class RecordTypes
     internal static ReadOnlySpan<byte> Mark =>
         [0xFD, 0x5D, 0xF8, 0x0C, 0xB4, 0x73, 0x35, 0x92, 0xA7, 0x1E, 0x0B, 0xB9, 0x17, 0x51, 0x67, 0x57];
 
-    /// <summary>Why a command other than a script may not write a value; null if it may.</summary>
-    public static string? FaultOf(ReadOnlyMemory<byte> value) =>
+    /// <summary>Why a command other than a batch may not write a value; null if it may.</summary>
+    public static string? RefusalOf(ReadOnlyMemory<byte> value) =>
         HashValue.IsSound(value) ? null : "a value must not begin with the 16 bytes that mark a hash, unless it is a copy of one";
 
     /// <summary>The type of a value. A type of a later release has no name here.</summary>

@@ -76,7 +76,7 @@ public static class DescriptorCodec
     public static byte[] Encode(ShardDescriptor descriptor)
     {
         ArgumentNullException.ThrowIfNull(descriptor);
-        if (ProblemOf(descriptor) is { } problem)
+        if (RefusalOf(descriptor) is { } problem)
         {
             throw new ArgumentException($"The descriptor of shard {descriptor.Key} cannot be published: {problem}.", nameof(descriptor));
         }
@@ -138,7 +138,7 @@ public static class DescriptorCodec
         }
 
         var read = Seal.Read(bytes, Read, out problem);
-        problem ??= ProblemOf(read!);
+        problem ??= RefusalOf(read!);
         descriptor = problem is null ? read : null;
         return problem is null;
     }
@@ -254,7 +254,7 @@ public static class DescriptorCodec
     }
 
     // Rules for every descriptor, checked when it is written and when it is read.
-    private static string? ProblemOf(ShardDescriptor d) =>
+    private static string? RefusalOf(ShardDescriptor d) =>
         d.Key.Shard.Value is < 1 or > MaxShard ? "there is no such shard"
         : d.Key.Group == 0 ? "it has no group"
         : !Enum.IsDefined(d.State) ? "its state is unknown"

@@ -146,8 +146,8 @@ public sealed class GossipTable
         var taken = new List<GossipItem>();
         foreach (var item in items)
         {
-            var place = BucketOf(item.KeyHash, BucketBits);
-            var bucket = (buckets ?? _buckets)[place];
+            var index = BucketOf(item.KeyHash, BucketBits);
+            var bucket = (buckets ?? _buckets)[index];
             var old = bucket.Find(item);
             var isFull = item is ShardItem ? shardCount >= MaxShards : item is NodeItem && nodeCount >= MaxNodes;
             if (old is null ? isFull : item.CompareTo(old) <= 0)
@@ -156,7 +156,7 @@ public sealed class GossipTable
             }
 
             buckets ??= _buckets.AsSpan().ToArray();
-            buckets[place] = bucket.With(item, old);
+            buckets[index] = bucket.With(item, old);
             shardCount += old is null && item is ShardItem ? 1 : 0;
             nodeCount += old is null && item is NodeItem ? 1 : 0;
             count += old is null ? 1 : 0;

@@ -17,9 +17,9 @@ internal sealed class Claims
     {
         _claims = [.. shards.Select(static shard => (shard.Key, shard.Slots))];
         var areEqual = false;
-        for (var place = 0; place < _claims.Length; place++)
+        for (var index = 0; index < _claims.Length; index++)
         {
-            var claimed = _claims[place].Slots;
+            var claimed = _claims[index].Slots;
             var at = 0;
             foreach (var slot in claimed.Slots.Slots())
             {
@@ -36,7 +36,7 @@ internal sealed class Claims
                     }
                 }
 
-                owner = checked((ushort)(place + 1));
+                owner = checked((ushort)(index + 1));
             }
         }
 
@@ -54,7 +54,7 @@ internal sealed class Claims
     public IReadOnlyList<SlotConflict> Conflicts { get; }
 
     /// <summary>The owner's index among the shards; negative if the slot has no owner.</summary>
-    public int PlaceOf(Slot slot) => _owners[slot.Value] - 1;
+    public int IndexOf(Slot slot) => _owners[slot.Value] - 1;
 
     /// <summary>Whether these shards have the same claims.</summary>
     public bool AreOf(IReadOnlyList<ShardDescriptor> shards)
@@ -64,9 +64,9 @@ internal sealed class Claims
             return false;
         }
 
-        for (var place = 0; place < _claims.Length; place++)
+        for (var index = 0; index < _claims.Length; index++)
         {
-            if (shards[place].Key != _claims[place].Shard || !shards[place].Slots.Equals(_claims[place].Slots))
+            if (shards[index].Key != _claims[index].Shard || !shards[index].Slots.Equals(_claims[index].Slots))
             {
                 return false;
             }
@@ -78,12 +78,12 @@ internal sealed class Claims
     private SlotConflict[] FindConflicts()
     {
         var both = new SortedDictionary<(int Owner, int Other), List<Slot>>();
-        for (var place = 0; place < _claims.Length; place++)
+        for (var index = 0; index < _claims.Length; index++)
         {
-            foreach (var (slot, epoch) in _claims[place].Slots.Entries())
+            foreach (var (slot, epoch) in _claims[index].Slots.Entries())
             {
-                var pair = (PlaceOf(slot), place);
-                if (pair.Item1 != place && epoch == _claims[pair.Item1].Slots[slot])
+                var pair = (IndexOf(slot), index);
+                if (pair.Item1 != index && epoch == _claims[pair.Item1].Slots[slot])
                 {
                     if (!both.TryGetValue(pair, out var slots))
                     {

@@ -75,7 +75,7 @@ public sealed class OwnershipView
     }
 
     /// <summary>The owner of a slot: of all shards that claim it, the one with the highest slot epoch. Null if there is none.</summary>
-    public ShardDescriptor? OwnerOf(Slot slot) => _claims.PlaceOf(slot) is >= 0 and var place ? Shards[place] : null;
+    public ShardDescriptor? OwnerOf(Slot slot) => _claims.IndexOf(slot) is >= 0 and var index ? Shards[index] : null;
 
     /// <summary>The slots that a shard of this view owns.</summary>
     /// <param name="shard">One of <see cref="Shards"/>.</param>

@@ -39,7 +39,7 @@ internal static class Seal
     /// <returns>What was read; the default if the message is invalid.</returns>
     public static T? Read<T>(ReadOnlyMemory<byte> bytes, BodyReader<T> read, out string? problem)
     {
-        problem = ProblemOf(bytes.Span);
+        problem = RefusalOf(bytes.Span);
         if (problem is not null)
         {
             return default;
@@ -59,7 +59,7 @@ internal static class Seal
     }
 
     // What is to be expected of a damaged message, or one of another release, is found without an exception.
-    private static string? ProblemOf(ReadOnlySpan<byte> bytes) =>
+    private static string? RefusalOf(ReadOnlySpan<byte> bytes) =>
         bytes.Length < MinLength ? "it is too short"
         // The checksum comes first, because without it not even the format can be trusted.
         : Crc32C.Compute(0, bytes[..^ChecksumBytes]) != BinaryPrimitives.ReadUInt32LittleEndian(bytes[^ChecksumBytes..])

@@ -31,7 +31,7 @@ public sealed class ConnectionSecurity(Credentials? credentials = null, DateTime
         && made >= DateOfMaking.Of(own.TargetCertificate);
 
     /// <summary>Why the client's certificate is not trusted; null if it is, or if there is none.</summary>
-    public string? Objection
+    public string? Refusal
     {
         get => field ?? Revoked;
         init;
@@ -43,5 +43,5 @@ public sealed class ConnectionSecurity(Credentials? credentials = null, DateTime
     private string? Revoked => _named is { } named ? credentials?.Revocations?.Invoke(named, made) : null;
 
     internal static ConnectionSecurity Of(ServerHandshake handshake, Credentials credentials, IPAddress? from) =>
-        new(credentials, handshake.Made) { From = from, IsTls = true, Identity = handshake.Identity, Objection = handshake.Objection };
+        new(credentials, handshake.Made) { From = from, IsTls = true, Identity = handshake.Identity, Refusal = handshake.Refusal };
 }

@@ -32,7 +32,7 @@ internal static class CallCodec
             : request.Hops is < 0 or > MaxHops ? "was forwarded too often"
             : request.Kind switch
             {
-                CallKind.Command => CommandProto.FaultOf(request.Command),
+                CallKind.Command => CommandProto.RefusalOf(request.Command),
                 CallKind.Watch =>
                     request.Watch is not { MaxBytes: >= 1 and <= WatchCodec.MaxBytes } ? "asks for no events, or too many" : null,
                 CallKind.Change =>

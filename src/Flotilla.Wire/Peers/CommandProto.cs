@@ -11,13 +11,14 @@ namespace Flotilla.Wire.Peers;
 internal static class CommandProto
 {
     /// <summary>Why the receiver would refuse a command; null if it is valid.</summary>
-    public static string? FaultOf(in Command command)
+    public static string? RefusalOf(in Command command)
     {
         var sound = command.Kind switch
         {
             CommandKind.OpenSession => command is { Key.IsEmpty: true, WriteIdentity: WriteIdentity.Opening },
             CommandKind.CloseSession => command is { Key.IsEmpty: true, WriteIdentity: WriteIdentity.Closing { Session.Index.Value: > 0 } },
-            (>= CommandKind.Put and <= CommandKind.CompareAndDelete) or CommandKind.LearnKeys or CommandKind.Atomic or CommandKind.Run =>
+            (>= CommandKind.Put and <= CommandKind.CompareAndDelete) or CommandKind.LearnKeys or CommandKind.Atomic
+                or CommandKind.RedisBatch =>
                 !command.Key.IsEmpty
                     && command.TtlMs >= 0
                     && IsSound(command.WriteIdentity)
@@ -95,7 +96,7 @@ internal static class CommandProto
             default:
                 Check.That(
                     proto.Kind is (>= (uint)CommandKind.Put and <= (uint)CommandKind.CompareAndDelete)
-                        or (uint)CommandKind.LearnKeys or (uint)CommandKind.Atomic or (uint)CommandKind.Run,
+                        or (uint)CommandKind.LearnKeys or (uint)CommandKind.Atomic or (uint)CommandKind.RedisBatch,
                     "a command is of no kind that is known here");
                 var once = OnceOf(proto);
                 Check.That(
@@ -169,7 +170,7 @@ internal static class CommandProto
         return new RegisterName(version, Check.NonNegative(proto.ExpiresAtMs));
     }
 
-    private static Proto.Session Of(SessionId session) => new() { Index = session.Index.Value, Place = session.Place };
+    private static Proto.Session Of(SessionId session) => new() { Index = session.Index.Value, Place = session.Offset };
 
     private static SessionId Read(Proto.Session? proto)
     {

@@ -23,7 +23,7 @@ public sealed record Release(string Name, int Oldest, int Newest)
     /// <summary>
     /// Why a process of this release can't join a cluster at a format level, as a text to follow its name; null if it can.
     /// </summary>
-    public string? ObjectionAt(int level) =>
+    public string? RefusalAt(int level) =>
         Reads(level) ? null
         : level > Newest
             ? $"runs release {Name}, which reads format levels up to {Newest}; the cluster is at level {level}, "

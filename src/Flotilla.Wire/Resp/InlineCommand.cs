@@ -19,9 +19,9 @@ internal ref struct InlineCommand(Span<byte> line)
     public bool IsUnbalanced { get; private set; }
 
     /// <summary>Reads the next argument, and writes it over the part of the line that was read already.</summary>
-    public bool TryNext(out ArgumentPlace place)
+    public bool TryNext(out ArgumentRange range)
     {
-        place = default;
+        range = default;
         while (_at < _line.Length && IsBlank(_line[_at]))
         {
             _at++;
@@ -55,7 +55,7 @@ internal ref struct InlineCommand(Span<byte> line)
             _line[_written++] = next;
         }
 
-        place = new ArgumentPlace(start, _written - start);
+        range = new ArgumentRange(start, _written - start);
         return true;
     }
 

@@ -35,30 +35,30 @@ public readonly struct RespCommand
     }
 
     /// <summary>Copies the arguments, which are at these places in the bytes.</summary>
-    internal static RespCommand Copy(ReadOnlySpan<byte> from, ReadOnlySpan<ArgumentPlace> places)
+    internal static RespCommand Copy(ReadOnlySpan<byte> from, ReadOnlySpan<ArgumentRange> ranges)
     {
         var length = 0;
-        foreach (var place in places)
+        foreach (var range in ranges)
         {
-            length += place.Length;
+            length += range.Length;
         }
 
-        var bytes = GC.AllocateUninitializedArray<byte>(length + (places.Length * sizeof(int)));
+        var bytes = GC.AllocateUninitializedArray<byte>(length + (ranges.Length * sizeof(int)));
         var ends = bytes.AsSpan(length);
         var end = 0;
-        foreach (var place in places)
+        foreach (var range in ranges)
         {
-            from.Slice(place.Start, place.Length).CopyTo(bytes.AsSpan(end));
-            end += place.Length;
+            from.Slice(range.Start, range.Length).CopyTo(bytes.AsSpan(end));
+            end += range.Length;
             BinaryPrimitives.WriteInt32LittleEndian(ends, end);
             ends = ends[sizeof(int)..];
         }
 
-        return new RespCommand(bytes, places.Length);
+        return new RespCommand(bytes, ranges.Length);
     }
 
     private int End(int index) => BinaryPrimitives.ReadInt32LittleEndian(_bytes.AsSpan(_bytes!.Length - ((Count - index) * sizeof(int))));
 }
 
 /// <summary>Where an argument is, counted from the command's first byte.</summary>
-internal readonly record struct ArgumentPlace(int Start, int Length);
+internal readonly record struct ArgumentRange(int Start, int Length);

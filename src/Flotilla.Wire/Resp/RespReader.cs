@@ -14,7 +14,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     /// <summary>The most bytes of a typed command, and of a line with a length.</summary>
     public const int MaxLineBytes = 64 << 10;
 
-    private const int RetainedPlaces = 64;
+    private const int RetainedRanges = 64;
     private const string TooLongLine = "Protocol error: too big inline request";
     private const string InvalidCount = "Protocol error: invalid multibulk length";
     private const string InvalidLength = "Protocol error: invalid bulk length";
@@ -22,7 +22,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     private ByteQueue _received;
 
     // The command that is being read. All places count from its first byte, which is also the first in the queue.
-    private ArgumentPlace[] _places = [];
+    private ArgumentRange[] _ranges = [];
     private int _expected; // Arguments; 0 until their number is known.
     private int _read; // Arguments.
     private int _at;
@@ -59,10 +59,10 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     /// <summary>Takes the next command. False if it is not complete yet, or if there is an <see cref="Error"/>.</summary>
     public bool TryRead(out RespCommand command)
     {
-        while (_received.Length > 0 && TryReadPlaces(_received.Bytes))
+        while (_received.Length > 0 && TryReadRanges(_received.Bytes))
         {
-            var places = _places.AsSpan(0, _isDropping ? 0 : _read);
-            command = places.IsEmpty ? default : RespCommand.Copy(_received.Bytes, places);
+            var ranges = _ranges.AsSpan(0, _isDropping ? 0 : _read);
+            command = ranges.IsEmpty ? default : RespCommand.Copy(_received.Bytes, ranges);
             _received.Remove(_at);
             Restart();
             if (command.Count > 0)
@@ -75,9 +75,9 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         {
             RemoveDropped();
             _received.Trim();
-            if (_read == 0 && _places.Length > RetainedPlaces)
+            if (_read == 0 && _ranges.Length > RetainedRanges)
             {
-                _places = [];
+                _ranges = [];
             }
         }
         else
@@ -96,7 +96,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     /// <param name="name">The command without its other arguments.</param>
     public bool TryDrop(out RespCommand name)
     {
-        name = _read == 0 || _isDropping ? default : RespCommand.Copy(_received.Bytes, _places.AsSpan(0, 1));
+        name = _read == 0 || _isDropping ? default : RespCommand.Copy(_received.Bytes, _ranges.AsSpan(0, 1));
         (_isDropping, IsTooLong) = (_isDropping || name.Count > 0, false);
         RemoveDropped();
         _received.Trim();
@@ -107,7 +107,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     public void Dispose()
     {
         _received.Clear();
-        _places = [];
+        _ranges = [];
         Restart();
     }
 
@@ -117,7 +117,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         {
             var ofArgument = Math.Clamp(_length, 0, _received.Length - _at);
             _received.Remove(_at + ofArgument);
-            (_at, _length, _places) = (0, _length - ofArgument, []);
+            (_at, _length, _ranges) = (0, _length - ofArgument, []);
         }
     }
 
@@ -132,7 +132,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     }
 
     /// <summary>Finds the arguments of the next command. There are none if it is empty.</summary>
-    private bool TryReadPlaces(Span<byte> bytes)
+    private bool TryReadRanges(Span<byte> bytes)
     {
         if (Error is not null || IsTooLong)
         {
@@ -170,7 +170,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
                 return Fail(InvalidLength);
             }
 
-            AddPlace(new ArgumentPlace(_at, _length));
+            AddRange(new ArgumentRange(_at, _length));
             _at += _length + 2;
             _length = -1;
         }
@@ -305,14 +305,14 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         }
 
         var typed = new InlineCommand(bytes[..length]);
-        while (typed.TryNext(out var place))
+        while (typed.TryNext(out var range))
         {
-            if (place.Length > Limits.MaxArgumentBytes)
+            if (range.Length > Limits.MaxArgumentBytes)
             {
-                return FailLength(place.Length);
+                return FailLength(range.Length);
             }
 
-            AddPlace(place);
+            AddRange(range);
             if (_read > Limits.MaxArguments)
             {
                 return FailCount();
@@ -323,7 +323,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         return !typed.IsUnbalanced || Fail("Protocol error: unbalanced quotes in request");
     }
 
-    private void AddPlace(ArgumentPlace place)
+    private void AddRange(ArgumentRange range)
     {
         if (_isDropping)
         {
@@ -331,12 +331,12 @@ public sealed class RespReader(RespLimits limits) : IDisposable
             return;
         }
 
-        if (_read == _places.Length)
+        if (_read == _ranges.Length)
         {
-            Array.Resize(ref _places, Math.Max(8, _read * 2));
+            Array.Resize(ref _ranges, Math.Max(8, _read * 2));
         }
 
-        _places[_read++] = place;
+        _ranges[_read++] = range;
     }
 
     private bool FailLength(long length) =>

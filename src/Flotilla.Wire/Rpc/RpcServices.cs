@@ -24,7 +24,7 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
     /// Called with the path and the connection of each call before its handler. A status ends the call; null accepts it. If this
     /// is null (the default), all calls are accepted. Set it before serving.
     /// </summary>
-    public Func<string, ConnectionSecurity, RpcStatus?>? Objection { get; init; }
+    public Func<string, ConnectionSecurity, RpcStatus?>? Refusal { get; init; }
 
     /// <summary>
     /// Called for each call with a single request, with the request's length, before its bytes are read. A status ends the call;
@@ -92,7 +92,7 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
     /// <summary>Serves a stream that has its own connection. Never throws.</summary>
     internal async Task<RpcStatus> ServeAsync(string path, RpcDuplex stream)
     {
-        if (Objection?.Invoke(path, stream.Security) is { } refused)
+        if (Refusal?.Invoke(path, stream.Security) is { } refused)
         {
             return refused;
         }
@@ -121,8 +121,8 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
         }
     }
 
-    private RpcStatus? ObjectionTo(string path, HttpContext context) =>
-        Objection?.Invoke(path, context.Features.Get<ConnectionSecurity>() ?? new ConnectionSecurity());
+    private RpcStatus? RefusalOf(string path, HttpContext context) =>
+        Refusal?.Invoke(path, context.Features.Get<ConnectionSecurity>() ?? new ConnectionSecurity());
 
     /// <summary>Serves one request. This is the whole application of a <see cref="RpcListener"/>.</summary>
     public async Task InvokeAsync(HttpContext context)
@@ -153,8 +153,8 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
         if (!_methods.TryGetValue(path, out var method))
         {
             var unknown = RpcStatus.WithCode(RpcCode.Unimplemented, "not_implemented", $"there is no method {path}");
-            var objection = ObjectionTo(path, context);
-            if (objection is null && Later is { } later)
+            var refusal = RefusalOf(path, context);
+            if (refusal is null && Later is { } later)
             {
                 await ((Task)later).WaitAsync(context.RequestAborted).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 if (later.IsCompletedSuccessfully)
@@ -165,7 +165,7 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
                 return;
             }
 
-            Finish(context, objection ?? unknown);
+            Finish(context, refusal ?? unknown);
             return;
         }
 
@@ -182,7 +182,7 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
             return;
         }
 
-        if (ObjectionTo(path, context) is { } refused)
+        if (RefusalOf(path, context) is { } refused)
         {
             Finish(context, refused);
             return;

@@ -31,7 +31,7 @@ public sealed class DiskWatchTests
 
         // That the log can't grow counts meanwhile, too.
         watch.SpareTried(new IOException("no file is made"));
-        await Eventually.IsTrueAsync(() => watch.Objection!.Contains("no file is made", StringComparison.Ordinal), "the log can't grow");
+        await Eventually.IsTrueAsync(() => watch.Refusal!.Contains("no file is made", StringComparison.Ordinal), "the log can't grow");
         watch.SpareTried(null);
         Volatile.Write(ref free, 1000);
         Volatile.Write(ref fails, false);
@@ -68,12 +68,12 @@ public sealed class DiskWatchTests
     {
         var free = 99L;
         await using var watch = Watch(() => Volatile.Read(ref free));
-        Assert.Null(watch.Objection);
+        Assert.Null(watch.Refusal);
         Start(watch);
-        Assert.Contains("the disk of node n1 is nearly full", watch.Objection, StringComparison.Ordinal);
+        Assert.Contains("the disk of node n1 is nearly full", watch.Refusal, StringComparison.Ordinal);
         Volatile.Write(ref free, 126);
         await Eventually.IsTrueAsync(() => !watch.IsLow, "there is room again");
-        Assert.Null(watch.Objection);
+        Assert.Null(watch.Refusal);
         Assert.Empty(_failures);
     }
 
@@ -90,11 +90,11 @@ public sealed class DiskWatchTests
         Start(watch);
         Assert.Equal((true, false), (watch.IsLow, watch.IsFull));
         Assert.Equal((true, false), (watch.HasRoomFor(10), watch.HasRoomFor(11)));
-        Assert.DoesNotContain("keeps nothing", watch.Objection, StringComparison.Ordinal);
+        Assert.DoesNotContain("keeps nothing", watch.Refusal, StringComparison.Ordinal);
         Volatile.Write(ref free, 49);
         await Eventually.IsTrueAsync(() => watch.IsFull, "the disk is full");
-        Assert.Contains("the disk of node n1 is nearly full", watch.Objection, StringComparison.Ordinal);
-        Assert.Contains("keeps nothing that others write", watch.Objection, StringComparison.Ordinal);
+        Assert.Contains("the disk of node n1 is nearly full", watch.Refusal, StringComparison.Ordinal);
+        Assert.Contains("keeps nothing that others write", watch.Refusal, StringComparison.Ordinal);
 
         // At the limit, and within the margin above it, the state stays.
         Volatile.Write(ref free, 61);
@@ -104,7 +104,7 @@ public sealed class DiskWatchTests
         Volatile.Write(ref free, 62);
         await Eventually.IsTrueAsync(() => !watch.IsFull, "entries are kept again");
         Assert.True(watch.IsLow);
-        Assert.DoesNotContain("keeps nothing", watch.Objection, StringComparison.Ordinal);
+        Assert.DoesNotContain("keeps nothing", watch.Refusal, StringComparison.Ordinal);
         Volatile.Write(ref free, 126);
         await Eventually.IsTrueAsync(() => !watch.IsLow, "there is room again");
         Assert.Equal([2005, 2008, 2009, 2006], log.Lines.Select(l => l.Id.Id));
@@ -123,7 +123,7 @@ public sealed class DiskWatchTests
         Assert.False(watch.IsLow);
         Volatile.Write(ref isThere, false);
         await Eventually.IsTrueAsync(() => watch.IsFull, "the directory is missed");
-        Assert.Contains("the data directory of node n1 was deleted or replaced", watch.Objection, StringComparison.Ordinal);
+        Assert.Contains("the data directory of node n1 was deleted or replaced", watch.Refusal, StringComparison.Ordinal);
         Assert.Equal([2022], log.Lines.Select(l => l.Id.Id));
         Volatile.Write(ref isThere, true);
         await Eventually.IsTrueAsync(() => !watch.IsLow && !watch.IsFull, "it is back");

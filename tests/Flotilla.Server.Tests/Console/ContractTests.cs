@@ -39,7 +39,7 @@ public sealed partial class ContractTests
         Compare("Replica", typeof(ReplicaPart), "replicas");
         Compare("Numbers", typeof(NumbersSection), "numbers");
         Compare("Incident", typeof(IncidentPart), "timeline");
-        Compare("KeyPlace", typeof(KeyPlace), "key");
+        Compare("KeyLocation", typeof(KeyLocation), "key");
         Compare("Preview", typeof(PreviewPart), "preview");
         Compare("ModeChoice", typeof(ModeChoice), "modes");
         Assert.Empty(_wrong);

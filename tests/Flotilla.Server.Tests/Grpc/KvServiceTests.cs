@@ -298,12 +298,12 @@ public sealed class KvServiceTests
     public async Task Long_requests_held_at_once_are_bounded_by_bytes_whatever_they_ask_for()
     {
         var answer = new TaskCompletionSource<Answer>();
-        var options = new RequestLimits { UnderWay = new(100_000) };
+        var options = new RequestLimits { Memory = new(100_000) };
         await using var kv = await KvFixture.StartAsync(options);
         kv.Gateway.OnExecute = (_, _) => new(answer.Task);
         var first = kv.PutAsync(new PutRequest { Key = Bytes("a"), Value = ByteString.CopyFrom(new byte[60_000]) });
         await Until.TrueAsync(() => kv.Gateway.Writes.Count == 1, "the write has reached the gateway");
-        Assert.InRange(options.UnderWay.Held, 60_000, 60_100);
+        Assert.InRange(options.Memory.Held, 60_000, 60_100);
         Assert.Equal(
             "overloaded",
             (await FailsAsync(
@@ -315,7 +315,7 @@ public sealed class KvServiceTests
 
         answer.SetResult(FakeGateway.Answered(ResultCode.Ok));
         await first;
-        await Until.TrueAsync(() => options.UnderWay.Held == 0, "all bytes are given back");
+        await Until.TrueAsync(() => options.Memory.Held == 0, "all bytes are given back");
     }
 
     [Fact]

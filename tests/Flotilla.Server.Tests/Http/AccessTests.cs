@@ -231,7 +231,7 @@ public sealed class AccessTests : IDisposable
             (["NONSENSE a/1"], "a/1", ResultCode.BadRequest),
         })
         {
-            var script = RedisScript.Of(
+            var script = RedisBatch.Of(
                 [.. commands.Select(static line => line.Split(' ').Select(BytesOf).ToArray())], [(BytesOf(watched), default)]);
             Assert.Equal(code, (await gateway.ExecuteAsync(script, CallOptions.Default with { Caller = caller })).Result.Code);
         }
@@ -331,11 +331,11 @@ public sealed class AccessTests : IDisposable
         };
         foreach (var path in new[] { PeerCodec.StreamPath, JoinCodec.Path, JoinCodec.AdoptPath })
         {
-            Assert.Equal(may, PeerRules.Objection(path, connection, credentials) is null);
-            Assert.NotNull(PeerRules.Objection(path, new ConnectionSecurity(), credentials));
+            Assert.Equal(may, PeerRules.Refusal(path, connection, credentials) is null);
+            Assert.NotNull(PeerRules.Refusal(path, new ConnectionSecurity(), credentials));
         }
 
-        Assert.Null(PeerRules.Objection("/flotilla.v1.KV/Get", connection, credentials));
+        Assert.Null(PeerRules.Refusal("/flotilla.v1.KV/Get", connection, credentials));
     }
 
     private static (string, string)[] Bearer(string token) => [("Authorization", "Bearer " + token)];

@@ -145,7 +145,7 @@ public sealed class BatchTests
     [Fact]
     public async Task Keys_values_and_the_body_have_their_limits()
     {
-        await using var door = await HttpFixture.StartAsync(o => o with { MaxValueBytes = 100, UnderWay = new UnderWay(8000) });
+        await using var door = await HttpFixture.StartAsync(o => o with { MaxValueBytes = 100, Memory = new RequestMemory(8000) });
         var longKey = $$"""{"op":"increment","increment":1,"key":"{{new string('k', 4097)}}"}""";
         Assert.Contains("2000 bytes", (await BatchAsync(door, longKey)).IsProblem(413, "too_large"), StringComparison.Ordinal);
         await using var other = await HttpFixture.StartAsync(o => o with { MaxValueBytes = 100 });
@@ -160,7 +160,7 @@ public sealed class BatchTests
     [Fact]
     public async Task A_body_may_come_in_chunks_and_is_measured_as_it_comes()
     {
-        await using var door = await HttpFixture.StartAsync(o => o with { UnderWay = new UnderWay(80_000) });
+        await using var door = await HttpFixture.StartAsync(o => o with { Memory = new RequestMemory(80_000) });
         var body = $$"""{"commands":[{"op":"put","key":"a","value":"{{new string('v', 9000)}}"}]}""";
         Assert.Contains("HTTP/1.1 200", await ChunkedAsync(body), StringComparison.Ordinal);
         Assert.Equal(9000, door.Gateway.LastCommand.Value.Length);
@@ -174,21 +174,21 @@ public sealed class BatchTests
     [Fact]
     public async Task A_body_that_has_not_arrived_takes_no_memory()
     {
-        var underWay = new UnderWay(256 << 20);
-        await using var door = await HttpFixture.StartAsync(o => o with { UnderWay = underWay });
+        var memory = new RequestMemory(256 << 20);
+        await using var door = await HttpFixture.StartAsync(o => o with { Memory = memory });
         using var rented = new LargeRents();
         using var client = await door.ConnectAsync();
         await client.GetStream().WriteAsync(
             "POST /batch HTTP/1.1\r\nHost: localhost\r\nContent-Length: 16000000\r\n\r\n{"u8.ToArray(),
             TestContext.Current.CancellationToken);
-        await Until.TrueAsync(() => underWay.Held > 0, "the first byte has arrived");
+        await Until.TrueAsync(() => memory.Held > 0, "the first byte has arrived");
         Assert.Equal(0, rented.Count);
     }
 
     [Fact]
     public async Task Values_that_the_answer_has_no_room_for_are_to_be_read_again()
     {
-        await using var door = await HttpFixture.StartAsync(o => o with { UnderWay = new UnderWay(40_000) });
+        await using var door = await HttpFixture.StartAsync(o => o with { Memory = new RequestMemory(40_000) });
         await door.PutAsync("/kv/a", new string('a', 9000));
         await door.PutAsync("/kv/b", "b");
         var results =

@@ -94,7 +94,7 @@ public sealed class LimitTests
     {
         var answer = new TaskCompletionSource<Answer>();
         var gateway = new FakeGateway { OnExecute = (_, _) => new(answer.Task) };
-        await using var door = await HttpFixture.StartAsync(o => o with { UnderWay = new(2500) }, gateway);
+        await using var door = await HttpFixture.StartAsync(o => o with { Memory = new(2500) }, gateway);
         var first = door.SendAsync("PUT", "/kv/a", bytes: new byte[1000]);
         var second = door.SendAsync("PUT", "/kv/b", bytes: new byte[1000]);
         await Until.TrueAsync(() => gateway.Writes.Count == 2, "both writes have reached the gateway");
@@ -158,7 +158,7 @@ public sealed class LimitTests
             HoldsValue = true,
         };
         await using var door = await HttpFixture.StartAsync(
-            o => o with { UnderWay = new(200_000) }, new FakeGateway { OnGet = _ => new(answer) });
+            o => o with { Memory = new(200_000) }, new FakeGateway { OnGet = _ => new(answer) });
         (await door.GetAsync("/kv/a")).IsProblem(429, "overloaded");
         answer = answer with { HoldsValue = false };
         Assert.Equal(200, (await door.GetAsync("/kv/a")).Status);

@@ -62,7 +62,7 @@ public sealed class LongRequestTests
     [Fact]
     public void The_clients_that_have_waited_longest_give_up_their_memory_and_only_if_that_is_enough()
     {
-        var memory = new UnderWay(100, _access.Clock);
+        var memory = new RequestMemory(100, _access.Clock);
         List<string> closed = [];
         IDisposable Wait(string name, long bytes)
         {
@@ -91,7 +91,7 @@ public sealed class LongRequestTests
     [Fact]
     public void Clients_that_are_spared_keep_up_to_half_of_the_memory()
     {
-        var memory = new UnderWay(100, _access.Clock);
+        var memory = new RequestMemory(100, _access.Clock);
         List<string> closed = [];
         Assert.True(memory.TryTake(100));
         using var first = memory.AwaitClient(() => 40, () => closed.Add("first"), isSpared: true);

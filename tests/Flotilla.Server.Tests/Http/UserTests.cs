@@ -122,9 +122,9 @@ public sealed class UserTests
 
         Assert.Equal(ChangeCode.Done, (await Users.RevokeCertificatesAsync([node], Patience)).Code);
         Assert.Contains("revoked", gate.Check(gate.Renew(caller), RightKind.Admin, "users")!.Detail, StringComparison.Ordinal);
-        Assert.NotNull(PeerRules.Objection(PeerCodec.StreamPath, old, credentials));
-        Assert.Null(PeerRules.Objection(PeerCodec.StreamPath, other, credentials));
-        Assert.Null(PeerRules.Objection(PeerCodec.StreamPath, Of(node, now.AddSeconds(1)), credentials));
+        Assert.NotNull(PeerRules.Refusal(PeerCodec.StreamPath, old, credentials));
+        Assert.Null(PeerRules.Refusal(PeerCodec.StreamPath, other, credentials));
+        Assert.Null(PeerRules.Refusal(PeerCodec.StreamPath, Of(node, now.AddSeconds(1)), credentials));
 
         // The same for a user, whose tokens stay valid.
         var admin = gate.Identify(null, Of(user, now), null, null);

@@ -62,8 +62,8 @@ public sealed class WatchTests
     [Fact]
     public async Task A_hash_is_told_as_JSON_and_without_memory_for_it_the_stream_ends_before_its_cursor()
     {
-        var memory = new UnderWay(100_000);
-        await using var watches = await FakeWatches.StartAsync(o => o with { UnderWay = memory });
+        var memory = new RequestMemory(100_000);
+        await using var watches = await FakeWatches.StartAsync(o => o with { Memory = memory });
         using var reader = await watches.ReadAsync("/watch");
         await EventAsync(reader);
         foreach (var bytes in new[] { 1, 10_000, 1 })

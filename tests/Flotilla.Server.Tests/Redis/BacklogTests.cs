@@ -253,11 +253,11 @@ public sealed class BacklogTests : IAsyncDisposable
     private int Give(string text, Task<string?> release, string channel = "news") =>
         _server.Subscribers.Take(new ChannelMessage(Encoding.ASCII.GetBytes(channel), Encoding.ASCII.GetBytes(text)), release);
 
-    private async Task<UnderWay> StartAsync(int memoryMiB, bool hasUsers = false)
+    private async Task<RequestMemory> StartAsync(int memoryMiB, bool hasUsers = false)
     {
-        var memory = new UnderWay(memoryMiB * MiB, _access.Clock);
+        var memory = new RequestMemory(memoryMiB * MiB, _access.Clock);
         _server = await RedisServer.StartAsync(
-            new RedisServerOptions(new RequestLimits { UnderWay = memory }) { Listen = new HostPort("127.0.0.1", 0) },
+            new RedisServerOptions(new RequestLimits { Memory = memory }) { Listen = new HostPort("127.0.0.1", 0) },
             NullLoggerFactory.Instance,
             TestContext.Current.CancellationToken);
         _server.Serve(new Served(_store, hasUsers ? _access.Gate() : null));

@@ -19,7 +19,7 @@ public sealed class ConnectionTests : IAsyncDisposable
 
     private readonly TestCertificates _certificates = new();
     private readonly FakeGateway _store = new();
-    private readonly UnderWay _memory = new(128 << 20);
+    private readonly RequestMemory _memory = new(128 << 20);
     private RedisServer? _server;
 
     public async ValueTask DisposeAsync()
@@ -265,7 +265,7 @@ public sealed class ConnectionTests : IAsyncDisposable
     private async Task<int> StartAsync(bool isTls = false)
     {
         _server = await RedisServer.StartAsync(
-            new RedisServerOptions(new RequestLimits { UnderWay = _memory })
+            new RedisServerOptions(new RequestLimits { Memory = _memory })
             {
                 Listen = new HostPort("127.0.0.1", 0),
                 Credentials = isTls ? _certificates.NodeCredentials() : null,

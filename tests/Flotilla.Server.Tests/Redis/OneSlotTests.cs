@@ -40,7 +40,7 @@ public sealed class OneSlotTests : IAsyncLifetime
     {
         _store.OnExecute = static (_, _) => new(FakeGateway.Answered(ResultCode.Indeterminate));
         Assert.StartsWith("-UNCERTAIN ", await _client.AskAsync(command.Split(' ')), StringComparison.Ordinal);
-        Assert.Equal(CommandKind.Run, Assert.Single(_store.Writes).Command.Kind);
+        Assert.Equal(CommandKind.RedisBatch, Assert.Single(_store.Writes).Command.Kind);
     }
 
     [Fact]
@@ -61,7 +61,8 @@ public sealed class OneSlotTests : IAsyncLifetime
     [InlineData(ResultCode.TooLarge)]
     public async Task A_shard_that_refuses_the_whole_gets_the_keys_one_by_one(ResultCode code)
     {
-        _store.OnExecute = (command, _) => command.Kind == CommandKind.Run ? new ValueTask<Answer>(FakeGateway.Answered(code)) : null;
+        _store.OnExecute = (command, _) =>
+            command.Kind == CommandKind.RedisBatch ? new ValueTask<Answer>(FakeGateway.Answered(code)) : null;
         _store.OnScan = _ => new ScanAnswer(code, [], null, default, default, null, null);
         Assert.Equal("+OK", await _client.AskAsync("MSET", "{t}a", "1", "{t}b", "2"));
         Assert.Equal("*[$1 $2]", await _client.AskAsync("MGET", "{t}a", "{t}b"));

@@ -20,7 +20,7 @@ public abstract class RedisTest : IAsyncDisposable
 
     private protected FakeProbes Probes { get; } = new();
 
-    private protected UnderWay Memory { get; } = new(128 << 20);
+    private protected RequestMemory Memory { get; } = new(128 << 20);
 
     private protected RedisServer Server { get; private set; } = null!;
 
@@ -49,7 +49,7 @@ public abstract class RedisTest : IAsyncDisposable
     private protected async Task<RedisConnection> StartAsync(
         Func<RedisServerOptions, RedisServerOptions>? change = null, bool isLoading = false)
     {
-        var options = new RedisServerOptions(new RequestLimits { UnderWay = Memory }) { Listen = new HostPort("127.0.0.1", 0) };
+        var options = new RedisServerOptions(new RequestLimits { Memory = Memory }) { Listen = new HostPort("127.0.0.1", 0) };
         Server = await RedisServer.StartAsync(
             change?.Invoke(options) ?? options, NullLoggerFactory.Instance, TestContext.Current.CancellationToken);
         if (!isLoading)

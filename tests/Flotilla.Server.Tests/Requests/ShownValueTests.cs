@@ -60,7 +60,7 @@ public sealed class ShownValueTests
 
     [Theory]
     [InlineData(3)]
-    [InlineData(UnderWay.Small)]
+    [InlineData(RequestMemory.Small)]
     public async Task Every_read_of_HTTP_shows_the_JSON_and_the_type(int length)
     {
         await using var http = await HttpFixture.StartAsync();
@@ -86,7 +86,7 @@ public sealed class ShownValueTests
     [Fact]
     public async Task HTTP_counts_the_JSON_as_memory()
     {
-        await using var http = await HttpFixture.StartAsync(static options => options with { UnderWay = new UnderWay(160_000) });
+        await using var http = await HttpFixture.StartAsync(static options => options with { Memory = new RequestMemory(160_000) });
         await PutAsync(http.Gateway, Growing(30_000), "h");
         await PutAsync(http.Gateway, Growing(1), "short");
         await PutAsync(http.Gateway, new byte[30_000], "s");
@@ -130,7 +130,7 @@ public sealed class ShownValueTests
     [Fact]
     public async Task gRPC_counts_the_JSON_as_memory()
     {
-        await using var kv = await KvFixture.StartAsync(new RequestLimits { UnderWay = new UnderWay(160_000) });
+        await using var kv = await KvFixture.StartAsync(new RequestLimits { Memory = new RequestMemory(160_000) });
         await PutAsync(kv.Gateway, Growing(30_000), "h");
         var get = await Assert.ThrowsAsync<RpcException>(() => kv.GetAsync(Get("h").Get));
         var scan = await Assert.ThrowsAsync<RpcException>(() => kv.ScanAsync(new ScanRequest()));

@@ -1,6 +1,6 @@
 using Flotilla.Shards.Redis;
 using static Flotilla.Shards.Tests.Harness.Words;
-using static Flotilla.Shards.Tests.Redis.Scripts;
+using static Flotilla.Shards.Tests.Redis.Batches;
 using Record = Flotilla.Data.Record;
 using Version = Flotilla.Data.Version;
 
@@ -47,13 +47,13 @@ public sealed class DataCommandTests
         var records = Enumerable.Range(0, 20).Select(i => new Record(B($"{i}"), B($"v{i}"), version, 5000)).ToArray();
         foreach (var fetched in new[] { records[..3], records })
         {
-            Assert.Equal("*3\r\n$2\r\nv2\r\n_\r\n$2\r\nv0\r\n", Text(RedisScript.Read([B("mget"), B("2"), B("x"), B("0")], fetched, 0)));
+            Assert.Equal("*3\r\n$2\r\nv2\r\n_\r\n$2\r\nv0\r\n", Text(RedisBatch.Read([B("mget"), B("2"), B("x"), B("0")], fetched, 0)));
         }
 
         // The replica decides by its log time that a record is still there, even if the clock of this process is ahead.
-        Assert.Equal(":2000\r\n", Text(RedisScript.Read([B("PTTL"), B("1")], records, 3000)));
-        Assert.Equal(":0\r\n", Text(RedisScript.Read([B("PTTL"), B("1")], records, 6000)));
-        Assert.Throws<ArgumentException>(() => RedisScript.Read([B("DEL"), B("1")], records, 0));
+        Assert.Equal(":2000\r\n", Text(RedisBatch.Read([B("PTTL"), B("1")], records, 3000)));
+        Assert.Equal(":0\r\n", Text(RedisBatch.Read([B("PTTL"), B("1")], records, 6000)));
+        Assert.Throws<ArgumentException>(() => RedisBatch.Read([B("DEL"), B("1")], records, 0));
     }
 
     [Fact]
@@ -65,7 +65,7 @@ public sealed class DataCommandTests
         Assert.Equal("a", KeysOf("hset a b c"));
         Assert.Null(DataCommand.Find("nonsense"u8));
         Assert.Null(DataCommand.Find(new byte[100]));
-        Assert.Equal("ERR wrong number of arguments for 'get' command", DataCommand.Find("GET"u8)!.Fault([B("GET")]));
+        Assert.Equal("ERR wrong number of arguments for 'get' command", DataCommand.Find("GET"u8)!.Refusal([B("GET")]));
     }
 
     [Theory]

@@ -3,7 +3,7 @@ using Flotilla.Raft.Membership;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Watching;
 using static Flotilla.Shards.Tests.Harness.Words;
-using static Flotilla.Shards.Tests.Redis.Scripts;
+using static Flotilla.Shards.Tests.Redis.Batches;
 
 namespace Flotilla.Shards.Tests.Redis;
 
@@ -16,15 +16,15 @@ public sealed class PausedApplyTests
     private static readonly ReplicaOptions Options = new() { ApplyBytesPerFlush = 2000 };
 
     [Fact]
-    public void Pauses_change_no_result_and_show_nothing_of_an_unfinished_script()
+    public void Pauses_change_no_result_and_show_nothing_of_an_unfinished_batch()
     {
         var (whole, paused) = (new LogOf(FormatLevel.Newest), new LogOf(FormatLevel.Newest));
         var session = whole.Open(0);
         paused.Open(0);
         paused.Machine.KeepEvents(1 << 20);
-        var script = Script("INCR {a}1", "HSET {a}h f v", "INCR {a}2") with { Delta = 100 };
+        var batch = Batch("INCR {a}1", "HSET {a}h f v", "INCR {a}2") with { MaxValueBytes = 100 };
         var expected = whole.Apply(
-            5, Command.Put(B("k"), B("v")), script.In(session, 1), script.In(session, 1), script.Under("id"), script);
+            5, Command.Put(B("k"), B("v")), batch.In(session, 1), batch.In(session, 1), batch.Under("id"), batch);
 
         var (machine, results, seen) = (paused.Machine, new List<CommandResult>(), new List<string>());
         for (machine.Apply(whole.Entries[^1], results, work: 1); machine.IsPaused; machine.Resume(work: 1))
@@ -52,9 +52,9 @@ public sealed class PausedApplyTests
     {
         var fleet = Filled(3);
         var leader = fleet.Leader;
-        var heavy = Gather(fleet, Enumerable.Repeat(Script(command), 40));
+        var heavy = Gather(fleet, Enumerable.Repeat(Batch(command), 40));
         var behind = fleet.Execute(leader, Command.Put(B("{a}small"), B("v")));
-        var (put, get) = (fleet.Execute(leader, Script("HSET {b}hash f 1")), fleet.Get(leader, "{a}text"));
+        var (put, get) = (fleet.Execute(leader, Batch("HSET {b}hash f 1")), fleet.Get(leader, "{a}text"));
         var flushes = 0;
         fleet.Flushed = (node, _) => flushes += node == leader ? 1 : 0;
         Assert.Equal((ResultCode.Ok, ResultCode.Ok), (fleet.Result(put).Code, fleet.Result(get).Code));
@@ -71,8 +71,8 @@ public sealed class PausedApplyTests
     {
         var fleet = Filled(3);
         var leader = fleet.Leader;
-        var hasty = Gather(fleet, Enumerable.Repeat(Script("APPEND {a}text x"), 40), deadlineMs: 5);
-        var patient = Gather(fleet, Enumerable.Repeat(Script("APPEND {a}text y"), 40));
+        var hasty = Gather(fleet, Enumerable.Repeat(Batch("APPEND {a}text x"), 40), deadlineMs: 5);
+        var patient = Gather(fleet, Enumerable.Repeat(Batch("APPEND {a}text y"), 40));
         Fleet.Isolate(leader);
         Assert.Equal(ResultCode.Overloaded, fleet.Result(hasty[^1]).Code);
         Assert.Equal(ResultCode.Indeterminate, fleet.Result(hasty[0]).Code);
@@ -83,7 +83,7 @@ public sealed class PausedApplyTests
     public void They_leave_room_for_other_requests()
     {
         var fleet = Filled(1, Options with { MaxWaiting = 20 });
-        Assert.Equal(ResultCode.Overloaded, fleet.Code(Gather(fleet, Enumerable.Repeat(Script("APPEND {a}text x"), 40))[^1]));
+        Assert.Equal(ResultCode.Overloaded, fleet.Code(Gather(fleet, Enumerable.Repeat(Batch("APPEND {a}text x"), 40))[^1]));
         Assert.InRange(fleet.Leader.Replica!.Waiting, 10, 11);
     }
 
@@ -149,7 +149,7 @@ public sealed class PausedApplyTests
         var (busy, calm) = (Enumerable.Range(0, 4).Select(static _ => Filled(1)).ToArray(), Filled(1));
         List<Fleet> all = [.. busy, calm];
         all.ForEach(fleet => fleet.Leader.Replica!.Turns = turns);
-        var scripts = busy.Select(static fleet => Commit(fleet, Transaction(5))).ToArray();
+        var batches = busy.Select(static fleet => Commit(fleet, Transaction(5))).ToArray();
         var ends = new List<int>();
         for (var pass = 1; ends.Count < busy.Length; pass++)
         {
@@ -157,7 +157,7 @@ public sealed class PausedApplyTests
             turns.Begin(all, static fleet => fleet.Leader.Replica!);
             all.ForEach(static fleet => fleet.Step(fleet.Leader));
             Assert.True(put is null || calm.Code(put.Value) == ResultCode.Ok);
-            ends.AddRange(Enumerable.Repeat(pass, busy.Where((fleet, i) => fleet.Code(scripts[i]) is not null).Count() - ends.Count));
+            ends.AddRange(Enumerable.Repeat(pass, busy.Where((fleet, i) => fleet.Code(batches[i]) is not null).Count() - ends.Count));
         }
 
         Assert.Equal([14, 18, 19, 20], ends); // One command in each pass. The first shard had one before it was behind.
@@ -175,7 +175,7 @@ public sealed class PausedApplyTests
         }
     }
 
-    private static Command Transaction(int commands) => Script([.. Enumerable.Repeat("APPEND {a}text x", commands)]);
+    private static Command Transaction(int commands) => Batch([.. Enumerable.Repeat("APPEND {a}text x", commands)]);
 
     private static RequestId[] Gather(Fleet fleet, IEnumerable<Command> commands, double deadlineMs = 5000)
     {
@@ -194,7 +194,7 @@ public sealed class PausedApplyTests
     {
         var fleet = Fleet.Led(nodes, options ?? Options);
         fleet.Raise(FormatLevel.Newest);
-        fleet.Result(fleet.Execute(fleet.Leader, Script($"HSET {{a}}hash long {Long(Big)}", $"SET {{a}}text {Long(Big)}")));
+        fleet.Result(fleet.Execute(fleet.Leader, Batch($"HSET {{a}}hash long {Long(Big)}", $"SET {{a}}text {Long(Big)}")));
         fleet.Run(100);
         return fleet;
     }

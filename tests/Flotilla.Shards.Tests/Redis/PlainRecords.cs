@@ -19,9 +19,9 @@ internal sealed class PlainRecords : IDataRecords
     {
         var command = DataCommand.Find(arguments[0].Span) ?? throw new ArgumentException("There is no such command.", nameof(arguments));
         var reply = new ReplyWriter(int.MaxValue);
-        if (command.Fault(arguments) is { } fault)
+        if (command.Refusal(arguments) is { } refusal)
         {
-            reply.Error(fault);
+            reply.Error(refusal);
         }
         else
         {

@@ -4,7 +4,7 @@ using Flotilla.Shards.Redis;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;
 using static Flotilla.Shards.Tests.Harness.Words;
-using static Flotilla.Shards.Tests.Redis.Scripts;
+using static Flotilla.Shards.Tests.Redis.Batches;
 
 namespace Flotilla.Shards.Tests.Redis;
 
@@ -18,7 +18,7 @@ public sealed class WholeTransactionTests
     [Fact]
     public void Many_writes_to_one_large_hash_all_run()
     {
-        _log.One(0, Limited(Script($"HSET stock long {Long(100_000)}")));
+        _log.One(0, Limited(Batch($"HSET stock long {Long(100_000)}")));
         var replies = Replies(_log.One(0, Limited(Counting(200))));
         Assert.Equal(string.Join(' ', Enumerable.Range(1, 200).Select(static n => $":{n}")), replies);
     }
@@ -26,13 +26,13 @@ public sealed class WholeTransactionTests
     [Fact]
     public void One_that_would_write_too_much_writes_nothing_and_its_retry_hears_the_same()
     {
-        var script = Limited(Script([.. Enumerable.Range(0, 1000).Select(static i => $"SETRANGE {{a}}{i} {MiB - 1} x")])).Under("id");
-        var refused = _log.One(0, script);
+        var batch = Limited(Batch([.. Enumerable.Range(0, 1000).Select(static i => $"SETRANGE {{a}}{i} {MiB - 1} x")])).Under("id");
+        var refused = _log.One(0, batch);
         Assert.Equal((ResultCode.BadRequest, "it would write more than 16 MiB"), (refused.Code, Text(refused.Value)));
         Assert.Equal(0, _log.Machine.Records.Count);
 
         var (restored, results) = (Images.Restored(_log.Machine), new List<CommandResult>());
-        restored.Apply(new Entry(restored.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(0, [script])), results);
+        restored.Apply(new Entry(restored.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(0, [batch])), results);
         Assert.Equal(Printed(refused), Printed(results[0]));
     }
 
@@ -40,7 +40,7 @@ public sealed class WholeTransactionTests
     public void One_whose_replies_would_be_lost_writes_nothing_also_where_nobody_waits_for_them()
     {
         _log.One(0, Command.Put(B("k"), new byte[MiB]));
-        var refused = _log.One(0, Limited(Script([.. Enumerable.Repeat("GET k", 7), "GETDEL k"])));
+        var refused = _log.One(0, Limited(Batch([.. Enumerable.Repeat("GET k", 7), "GETDEL k"])));
         Assert.Equal((ResultCode.BadRequest, "its replies would have more than 8 MiB"), (refused.Code, Text(refused.Value)));
         Assert.Equal(1, _log.Machine.Records.Count);
 
@@ -60,7 +60,7 @@ public sealed class WholeTransactionTests
         Assert.EndsWith(":199 :200", Replies(in first), StringComparison.Ordinal);
 
         // The hash is still small when the transaction arrives.
-        fleet.Execute(leader, Script($"HSET stock long {Long(100_000)}"));
+        fleet.Execute(leader, Batch($"HSET stock long {Long(100_000)}"));
         Assert.Equal(ResultCode.NeedsUpgrade, fleet.Result(fleet.Execute(leader, Counting(200))).Code);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Counting(200).Under("id"))).Code);
         Assert.EndsWith(":349 :350", Replies(fleet.Result(fleet.Execute(leader, Counting(150)))), StringComparison.Ordinal);
@@ -83,14 +83,14 @@ public sealed class WholeTransactionTests
         foreach (var count in new[] { 17, 18 })
         {
             var log = new LogOf(FormatLevel.RedisCommands);
-            log.One(0, Limited(Script($"SET k {Long(1_000_000)}", $"HSET {{k}}h long {Long(1_000_000)}")));
-            var script = Limited(Script([.. Enumerable.Repeat(command, count)]));
-            var foreseen = ScriptCost.MayBeCut(ScriptCodec.Decode(script.Value), log.Machine.Records, 0);
-            Assert.Equal(Text(log.One(0, script).Value).Contains("was not executed", StringComparison.Ordinal), foreseen);
+            log.One(0, Limited(Batch($"SET k {Long(1_000_000)}", $"HSET {{k}}h long {Long(1_000_000)}")));
+            var batch = Limited(Batch([.. Enumerable.Repeat(command, count)]));
+            var foreseen = RedisBatchCost.MayBeCut(RedisBatchCodec.Decode(batch.Value), log.Machine.Records, 0);
+            Assert.Equal(Text(log.One(0, batch).Value).Contains("was not executed", StringComparison.Ordinal), foreseen);
         }
     }
 
-    private static Command Counting(int commands) => Script([.. Enumerable.Repeat("HINCRBY stock n 1", commands)]);
+    private static Command Counting(int commands) => Batch([.. Enumerable.Repeat("HINCRBY stock n 1", commands)]);
 
-    private static Command Limited(Command script) => script with { Delta = MiB };
+    private static Command Limited(Command batch) => batch with { MaxValueBytes = MiB };
 }

@@ -87,7 +87,7 @@ public sealed class GatewayProcess : ITargets
     public Target Choose(in Ask ask, NodeId hint, int attempt)
     {
         var target = _targets.Choose(in ask, hint, attempt);
-        return _first is null ? target : new Target(Place.There, target.Route, _first.Id) { AnyReplica = true, IsOpen = target.IsOpen };
+        return _first is null ? target : new Target(Location.There, target.Route, _first.Id) { AnyReplica = true, IsOpen = target.IsOpen };
     }
 
     private Instant Now => new(_world.Scheduler.NowUs);
@@ -168,7 +168,7 @@ public sealed class GatewayProcess : ITargets
     {
         var (target, ask) = (errand.Call.Target, errand.Call.Attempt);
         var number = ++errand.Attempts;
-        var isHere = target.Place == Place.Here;
+        var isHere = target.Location == Location.Here;
         var what =
             $"{ask.Command.Kind} {Keys.Text(ask.Command.Key)} {Keys.Short(Keys.Text(ask.Command.Value))} {ask.Command.WriteIdentity}";
         if (!isHere && ask.Command is { WriteIdentity: WriteIdentity.ByRegister { Name: null }, FitsRegisters: true })

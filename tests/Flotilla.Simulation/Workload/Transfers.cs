@@ -7,7 +7,7 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Simulation.Workload;
 
 /// <summary>
-/// Clients that transfer between the accounts of a ledger, each time in one atomic batch or one script of Redis commands, and read
+/// Clients that transfer between the accounts of a ledger, each time in one atomic batch or one Redis batch of Redis commands, and read
 /// the accounts. Some have a condition that is always false, and must have no effect. In the history each account is a separate counter.
 /// </summary>
 public sealed class Transfers(World world, Workload workload, Chance chance)
@@ -64,17 +64,17 @@ public sealed class Transfers(World world, Workload workload, Chance chance)
         var steps = chance.Hit(0.2) ? ManySteps : 1;
         var amount = 1 + chance.Below(9);
         var isDoomed = chance.Hit(0.25);
-        var isScript = _requests % 2 == 1 && world.Options.FirstLevel >= FormatLevel.RedisCommands;
+        var isRedisBatch = _requests % 2 == 1 && world.Options.FirstLevel >= FormatLevel.RedisCommands;
         var request = new ClientRequest(teller, OperationKind.Increment, from, null, 0, null, default, true, 0, world.Scheduler.NowUs)
         {
-            Batch = isScript ? Script(from, to, amount, steps, isDoomed) : Batch(from, to, amount, steps, isDoomed),
+            Batch = isRedisBatch ? Script(from, to, amount, steps, isDoomed) : Batch(from, to, amount, steps, isDoomed),
             Number = ++_requests,
             Naming = chance.Below(100) switch { < 45 => Naming.Session, < 80 => Naming.Key, _ => Naming.Plain },
         };
         workload.GatewayOf(teller).Carry(request, result =>
         {
             Check(request, result, isDoomed);
-            var sums = result is not { } answer ? [] : isScript ? SumsOf(in answer) : AtomicBatch.ResultsOf(in answer);
+            var sums = result is not { } answer ? [] : isRedisBatch ? SumsOf(in answer) : AtomicBatch.ResultsOf(in answer);
             var last = (2 * steps) - 1;
             foreach (var (account, delta, place) in new[] { (from, -amount * steps, last - 1), (to, amount * steps, last) })
             {
@@ -107,13 +107,13 @@ public sealed class Transfers(World world, Workload workload, Chance chance)
         var number = Keys.Bytes($"{amount}");
         ReadOnlyMemory<byte>[][] step = [[Keys.Bytes("DECRBY"), Keys.Bytes(from), number], [Keys.Bytes("INCRBY"), Keys.Bytes(to), number]];
         var commands = Enumerable.Repeat(step, steps).SelectMany(static both => both).ToArray();
-        return RedisScript.Of(commands, isDoomed ? [(Keys.Bytes(to), Version.Never)] : []);
+        return RedisBatch.Of(commands, isDoomed ? [(Keys.Bytes(to), Version.Never)] : []);
     }
 
     private static CommandResult[] SumsOf(in CommandResult answer)
     {
         var version = answer.Version;
-        return [.. RedisScript.RepliesOf(in answer).Select(reply => new CommandResult(ResultCode.Ok, version, reply[1..^2]))]; // :5\r\n
+        return [.. RedisBatch.RepliesOf(in answer).Select(reply => new CommandResult(ResultCode.Ok, version, reply[1..^2]))]; // :5\r\n
     }
 
     private void Check(ClientRequest request, CommandResult? result, bool isDoomed)

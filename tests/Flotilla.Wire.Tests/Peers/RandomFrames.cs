@@ -332,7 +332,7 @@ internal sealed class RandomFrames(int seed)
     private Command Write() => _random.Next(16) switch
     {
         0 or 1 => Shards.Command.Atomic([.. Many(5, Single), Shards.Command.Check(Bytes(1, 40), Version())]),
-        2 => RedisScript.Of([["append"u8.ToArray(), Bytes(1, 40), Bytes(0, 200)]], [(Bytes(1, 40), Version())]),
+        2 => RedisBatch.Of([["append"u8.ToArray(), Bytes(1, 40), Bytes(0, 200)]], [(Bytes(1, 40), Version())]),
         _ => Single(),
     };
 

@@ -185,7 +185,7 @@ public sealed class TlsTests : IDisposable
         var seen = new List<(string Path, bool IsTls, string? From)>();
         var services = new RpcServices
         {
-            Objection = (path, connection) =>
+            Refusal = (path, connection) =>
             {
                 lock (seen)
                 {
@@ -228,7 +228,7 @@ public sealed class TlsTests : IDisposable
             .Duplex(Echo, DuplexTests.EchoAsync)
             .Unary<GetRequest, GetResponse>(Who, GetRequest.Parser, static (_, call) => new(new GetResponse
             {
-                Value = ByteString.CopyFromUtf8($"{call.Security.IsTls} {call.Security.Identity} {call.Security.Objection}"),
+                Value = ByteString.CopyFromUtf8($"{call.Security.IsTls} {call.Security.Identity} {call.Security.Refusal}"),
             }));
         return RpcListener.StartAsync(new HostPort("127.0.0.1", 0), services, credentials: credentials);
     }

@@ -171,16 +171,16 @@ internal sealed class WatchStream : IWatchStream
 
     private void Stand(ShardId shard, EventPosition at)
     {
-        var place = _positions.FindIndex(position => position.Shard == shard);
-        if (place < 0)
+        var index = _positions.FindIndex(position => position.Shard == shard);
+        if (index < 0)
         {
             _positions.Add((shard, at));
             _positions.Sort(static (a, b) => a.Shard.CompareTo(b.Shard));
             _cursor = null;
         }
-        else if (_positions[place].At != at)
+        else if (_positions[index].At != at)
         {
-            _positions[place] = (shard, at);
+            _positions[index] = (shard, at);
             _cursor = null;
         }
     }

@@ -33,9 +33,9 @@ internal static class AccessChange
         Replica replica, ShardKey key, ShardChange change, KnownAccess known, Gossip gossip)
     {
         var present = replica.Ownership.AccessVersion;
-        if (Objection(replica, key, known, gossip) is { } objection)
+        if (Refusal(replica, key, known, gossip) is { } refusal)
         {
-            return objection;
+            return refusal;
         }
 
         if (replica.Raft.Level < FormatLevel.Access)
@@ -85,9 +85,9 @@ internal static class AccessChange
         var (term, round, index) = (Term.Zero, 0UL, LogIndex.Zero);
         var (reply, detail) = await ActAsync((replica, clock) =>
         {
-            if (Objection(replica, key, known, gossip) is { } objection)
+            if (Refusal(replica, key, known, gossip) is { } refusal)
             {
-                return objection;
+                return refusal;
             }
 
             (term, round, index) = (replica.Raft.Term, replica.Raft.BeginRound(clock.Now), replica.Raft.CommitIndex);
@@ -112,7 +112,7 @@ internal static class AccessChange
     private static ChangeReply Reply(ChangeCode code, ulong version) => new(code) { AccessVersion = version };
 
     /// <summary>Why this leader can't answer for the document, or not yet; null if it can. It first copies a newer version.</summary>
-    private static (ChangeReply Reply, string? Detail)? Objection(Replica replica, ShardKey key, KnownAccess known, Gossip gossip)
+    private static (ChangeReply Reply, string? Detail)? Refusal(Replica replica, ShardKey key, KnownAccess known, Gossip gossip)
     {
         if (replica.Raft.Role != Role.Leader)
         {

@@ -299,9 +299,9 @@ internal sealed class ChangeServer(
             return (new ChangeReply(ChangeCode.Busy, known), $"{id} is being removed from it: try again when that is done");
         }
 
-        if (address.Objection is { } objection)
+        if (address.Refusal is { } refusal)
         {
-            return (new ChangeReply(ChangeCode.WrongNode, known), objection);
+            return (new ChangeReply(ChangeCode.WrongNode, known), refusal);
         }
 
         if (node?.OnlyShard is { } only && only != local.Genesis.Shard)

@@ -338,7 +338,7 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
             // The leader's release may not even know this request.
             return (
                 new Asked(ChangeCode.Unreachable),
-                $"its leader {leader} {session.Remote.Release.ObjectionAt(change.Level)}");
+                $"its leader {leader} {session.Remote.Release.RefusalAt(change.Level)}");
         }
 
         if (change.Kind == ChangeKind.SetRing && !session.Remote.Release.Reads(FormatLevel.Ring))

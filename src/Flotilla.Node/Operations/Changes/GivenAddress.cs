@@ -9,9 +9,9 @@ namespace Flotilla.Node.Operations.Changes;
 /// Compares the address that an operator gave for a node with the one that the node reports. It compares ports, and hosts if both
 /// are IP addresses. It does not look names up, because a host may have many; then a note says that the hosts were not compared.
 /// </summary>
-/// <param name="Objection">Why the address belongs to another process, and what to do; null if it may be the same.</param>
+/// <param name="Refusal">Why the address belongs to another process, and what to do; null if it may be the same.</param>
 /// <param name="Note">A note about what was not compared, for the end of the answer; may be empty.</param>
-internal readonly record struct GivenAddress(string? Objection, string Note)
+internal readonly record struct GivenAddress(string? Refusal, string Note)
 {
     /// <summary>Compares the addresses.</summary>
     /// <param name="node">The node.</param>

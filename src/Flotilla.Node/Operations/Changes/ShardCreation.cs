@@ -79,10 +79,10 @@ internal sealed class ShardCreation(ClusterState cluster, PeerTransport transpor
         var node = address is { } at ? FindAt(at) : LeastBusy(table);
         if (node.IsNone && address is { } unknown)
         {
-            (node, var objection) = await AdoptAsync(shard, unknown);
-            if (objection is not null)
+            (node, var refusal) = await AdoptAsync(shard, unknown);
+            if (refusal is not null)
             {
-                return (default, objection);
+                return (default, refusal);
             }
         }
 
@@ -108,7 +108,7 @@ internal sealed class ShardCreation(ClusterState cluster, PeerTransport transpor
 
     /// <summary>Tells a process at an unknown address about this cluster, because it may wait to be added.</summary>
     /// <returns>The connected node; or no node and the reason; or neither, if no node answers there.</returns>
-    private async Task<(NodeId Node, ShardAnswer? Objection)> AdoptAsync(ShardId shard, HostPort address)
+    private async Task<(NodeId Node, ShardAnswer? Refusal)> AdoptAsync(ShardId shard, HostPort address)
     {
         var (visit, reason, isLate) = here is null ? default : await NodeProbe.ProbeAsync(address, transport.Credentials);
         if (visit is null)

@@ -83,9 +83,9 @@ public sealed class Invitee
     public static string? Doubt(JoinAnswer cluster)
     {
         ArgumentNullException.ThrowIfNull(cluster);
-        if (Release.Own.ObjectionAt(cluster.Level) is { } objection)
+        if (Release.Own.RefusalAt(cluster.Level) is { } refusal)
         {
-            return $"this node {objection}";
+            return $"this node {refusal}";
         }
 
         try

@@ -30,7 +30,7 @@ internal sealed class JoinResponder(NodeOptions options, NodeState state, Cluste
         try
         {
             var ask = JoinCodec.FromProto(request);
-            return Objection(ask) is { } reason ? new RpcStatus(RpcCode.FailedPrecondition, reason) : JoinCodec.ToProto(Introduction);
+            return Refusal(ask) is { } reason ? new RpcStatus(RpcCode.FailedPrecondition, reason) : JoinCodec.ToProto(Introduction);
         }
         catch (PeerFormatException e)
         {
@@ -38,10 +38,10 @@ internal sealed class JoinResponder(NodeOptions options, NodeState state, Cluste
         }
     }
 
-    private string? Objection(JoinAsk ask) =>
+    private string? Refusal(JoinAsk ask) =>
         ask.Version != PeerFrame.ProtocolVersion
             ? $"it speaks protocol version {PeerFrame.ProtocolVersion}, and this node {ask.Version}: run the same release on both"
-        : ask.Release.ObjectionAt(cluster.Level) is { } objection ? $"node {ask.Node} {objection}"
+        : ask.Release.RefusalAt(cluster.Level) is { } refusal ? $"node {ask.Node} {refusal}"
         : ask.Node == options.NodeId ? $"it calls itself {ask.Node} too: give this node another --node-id"
         : transport.LinkOf(ask.Node)?.Session is { } stands && stands.Remote.Incarnation != ask.Incarnation
             ? $"another process speaks as {ask.Node} already, from another data directory: stop it, or give this node another --node-id"

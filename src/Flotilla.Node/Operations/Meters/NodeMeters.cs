@@ -14,11 +14,11 @@ namespace Flotilla.Node.Operations.Meters;
 /// <param name="View">The cluster as this process knows it.</param>
 /// <param name="Replicas">The replicas here; none for a router.</param>
 /// <param name="Calls">The requests of its clients.</param>
-/// <param name="UnderWay">The number of requests without an answer.</param>
+/// <param name="InFlight">The number of requests without an answer.</param>
 /// <param name="QueuedBytes">Bytes that wait for other nodes.</param>
 /// <param name="Disk">The bytes of the data directory, and the free bytes.</param>
 internal sealed record MeterSources(
-    Func<ClusterView> View, Func<IReadOnlyCollection<HostedReplica>> Replicas, CallMeter Calls, Func<int> UnderWay,
+    Func<ClusterView> View, Func<IReadOnlyCollection<HostedReplica>> Replicas, CallMeter Calls, Func<int> InFlight,
     Func<long> QueuedBytes, Func<(long Used, long Free)> Disk)
 {
     /// <summary>What happened to the replicas since the last look. The meters take it out.</summary>
@@ -145,7 +145,7 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
     private NodeSample Sample(ClusterView view, long time, ReplicaSample[] replicas)
     {
         var (reads, writes, errors, refused, late) = sources.Calls.Take();
-        var underWay = sources.UnderWay();
+        var inFlight = sources.InFlight();
         return new NodeSample(time, 1)
         {
             Reads = reads,
@@ -153,9 +153,9 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
             ServedReads = replicas.Sum(static replica => replica.Reads),
             ServedWrites = replicas.Sum(static replica => replica.Writes),
             Errors = errors,
-            Excess = refused + (AllShardsServe(view) ? late + underWay : 0),
+            Excess = refused + (AllShardsServe(view) ? late + inFlight : 0),
             LongestSync = NodeMetrics.TakeLongestSync(),
-            UnderWay = underWay,
+            InFlight = inFlight,
             QueuedBytes = sources.QueuedBytes(),
             Keys = replicas.Sum(static replica => replica.Keys),
             Bytes = replicas.Sum(static replica => replica.Bytes),

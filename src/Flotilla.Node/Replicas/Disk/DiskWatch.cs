@@ -33,9 +33,9 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     private Action? _handOver;
     private Action? _prepareSpare;
     private Func<bool>? _logIsHalfWritten;
-    private volatile string? _refusal;
+    private volatile string? _noRoom;
     private Instant _triedAt;
-    private volatile string? _objection;
+    private volatile string? _refusal;
     private volatile bool _isFull;
     private volatile bool _refused;
     private bool _isGone;
@@ -47,7 +47,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     public Action<bool> Tell { get; init; } = static _ => { };
 
     /// <summary>The node accepts no new writes.</summary>
-    public bool IsLow => _objection is not null;
+    public bool IsLow => _refusal is not null;
 
     /// <summary>The node stores no new entries, not even those of other leaders.</summary>
     public bool IsFull => _isFull;
@@ -60,7 +60,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     public long FreeBytes { get; private set; } = long.MaxValue;
 
     /// <summary>Why the node accepts no new writes, for clients and operators; null while there is room.</summary>
-    public string? Objection => _objection;
+    public string? Refusal => _refusal;
 
     /// <summary>
     /// The reserve is four segments of the log, because the log takes space by segments. Two are for entries that arrive until
@@ -72,7 +72,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     private long Floor => reserve / 2;
 
     // The last check did not know yet whether the log can grow.
-    private bool IsNews => _refusal is not null != _refused;
+    private bool IsNews => _noRoom is not null != _refused;
 
     /// <summary>Starts to check the disk.</summary>
     /// <param name="handOver">Hands over leadership. Called at each check while the disk is low.</param>
@@ -92,7 +92,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     /// <summary>Reports that the log's next segment is ready (null), or that there was no room for it. Any thread.</summary>
     public void SpareTried(IOException? refusal)
     {
-        _refusal = refusal is null ? null : NoRoom.ReasonOf(refusal);
+        _noRoom = refusal is null ? null : NoRoom.ReasonOf(refusal);
         if (IsNews)
         {
             Wake();
@@ -110,7 +110,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     {
         if (IsGone())
         {
-            _objection = $"the data directory of node {node} was deleted or replaced while it runs, so it takes no writes, which would be "
+            _refusal = $"the data directory of node {node} was deleted or replaced while it runs, so it takes no writes, which would be "
                 + "lost. Nothing was written. If the other nodes have their data, remove this one and start it anew; if not, take a backup "
                 + "before you stop it";
             _isFull = true;
@@ -123,7 +123,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
         var free = FreeBytes;
 
         // The limits for leaving a state are higher, so that the state does not flap.
-        var (wasLow, wasFull, refusal) = (IsLow, _isFull, _refusal);
+        var (wasLow, wasFull, refusal) = (IsLow, _isFull, _noRoom);
         var isLow = refusal is not null || free < (wasLow ? reserve + (reserve / 4) : reserve);
         var isFull = (refusal is not null && _logIsHalfWritten?.Invoke() == true) || free < (wasFull ? Floor + (Floor / 4) : Floor);
         if (refusal is not null && !_refused)
@@ -157,7 +157,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
 
         // Set the text before the flag, because readers of IsFull use both.
         _refused = refusal is not null;
-        _objection = isLow ? Words(refusal, isFull) : null;
+        _refusal = isLow ? Words(refusal, isFull) : null;
         _isFull = isFull;
         Tell(isLow);
         NodeMetrics.SawDisk(free, reserve, isLow);

@@ -43,9 +43,9 @@ internal sealed class LocalAttempt(in Ask ask, NodeId leader = default) : Attemp
 
     /// <inheritdoc/>
     public override void Complete(in Outcome outcome) =>
-        _outcome.Set(outcome with { Leader = leader, Detail = outcome.Detail ?? WhyNot(outcome.Result.Code) });
+        _outcome.Set(outcome with { Leader = leader, Detail = outcome.Detail ?? Refusal(outcome.Result.Code) });
 
-    private string? WhyNot(ResultCode code) => code switch
+    private string? Refusal(ResultCode code) => code switch
     {
         ResultCode.Overloaded => "too many calls wait for this shard; nothing was written, try again a little later",
         ResultCode.Indeterminate when Ask.Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.SameWrite =>

@@ -29,10 +29,10 @@ internal sealed class CallTable
     /// <summary>Stores a request under a new id.</summary>
     public RequestId Add(Attempt call)
     {
-        int place;
+        int index;
         if (_freeCount > 0)
         {
-            place = _free[--_freeCount];
+            index = _free[--_freeCount];
         }
         else
         {
@@ -44,25 +44,25 @@ internal sealed class CallTable
                 Array.Resize(ref _free, room);
             }
 
-            place = _used++;
+            index = _used++;
         }
 
-        _calls[place] = call;
-        return new RequestId(((ulong)_generations[place] << 32) | (uint)place);
+        _calls[index] = call;
+        return new RequestId(((ulong)_generations[index] << 32) | (uint)index);
     }
 
     /// <summary>Removes and returns the request of an id; null if there is none.</summary>
     public Attempt? Remove(RequestId id)
     {
-        var place = (int)(uint)id.Value;
-        if (place >= _used || _generations[place] != (uint)(id.Value >> 32) || _calls[place] is not { } call)
+        var index = (int)(uint)id.Value;
+        if (index >= _used || _generations[index] != (uint)(id.Value >> 32) || _calls[index] is not { } call)
         {
             return null;
         }
 
-        _calls[place] = null;
-        _generations[place]++;
-        _free[_freeCount++] = place;
+        _calls[index] = null;
+        _generations[index]++;
+        _free[_freeCount++] = index;
         ref var answered = ref call.Kind == CallKind.Command ? ref _writes : ref _reads;
         Volatile.Write(ref answered, answered + 1);
         return call;
@@ -72,14 +72,14 @@ internal sealed class CallTable
     public List<Attempt> RemoveAll()
     {
         var all = new List<Attempt>(Count);
-        for (var place = 0; place < _used; place++)
+        for (var index = 0; index < _used; index++)
         {
-            if (_calls[place] is { } call)
+            if (_calls[index] is { } call)
             {
                 all.Add(call);
-                _calls[place] = null;
-                _generations[place]++;
-                _free[_freeCount++] = place;
+                _calls[index] = null;
+                _generations[index]++;
+                _free[_freeCount++] = index;
             }
         }
 

@@ -163,10 +163,10 @@ internal sealed partial class ShardLoop
     /// <summary>Refuses requests that the shard's log can't accept, or that this replica can't serve with new data.</summary>
     private bool FailsInLog(HostedReplica target, Attempt call, ClockReading clock)
     {
-        if (call.Kind == CallKind.Command && _services.Host.NoWritesBecause is { } objection)
+        if (call.Kind == CallKind.Command && _services.Host.NoWritesBecause is { } refusal)
         {
             // Nothing was written. If other nodes have room, this node no longer leads, and the gateway finds the new leader.
-            call.Fail(target.Replica.Raft.Role == Role.Leader ? ResultCode.Overloaded : ResultCode.NotLeader, objection);
+            call.Fail(target.Replica.Raft.Role == Role.Leader ? ResultCode.Overloaded : ResultCode.NotLeader, refusal);
             return true;
         }
 

@@ -58,18 +58,18 @@ internal sealed partial class ShardLoop
         // Other kinds of writes do not go to registers, or were begun earlier, perhaps here.
         var isNewWrite =
             call is { Kind: CallKind.Command, Ask.Command.WriteIdentity: null or WriteIdentity.ByRegister or WriteIdentity.NameWanted };
-        var objection = isNewWrite
+        var refusal = isNewWrite
             ? _services.Host.NoRegisterWritesBecause
             : call is { Kind: not CallKind.Command, Ask.Stale: false }
                 && target.Replica is { HasNoRoom: true, Ownership.Mode: ShardMode.Async }
                     ? "its disk is full"
                     : null;
-        if (objection is not null)
+        if (refusal is not null)
         {
-            call.Fail(ResultCode.NoRoom, objection);
+            call.Fail(ResultCode.NoRoom, refusal);
         }
 
-        return objection is not null;
+        return refusal is not null;
     }
 
     /// <summary>

@@ -23,7 +23,7 @@ public sealed record MemoryBudget(long HeapBytes)
     public long DataBytes => HeapBytes - Math.Max(HeapBytes / 4, Math.Min(LeastReserve, HeapBytes / 2));
 
     /// <summary>The limit for requests and answers under way with clients.</summary>
-    public long UnderWayBytes => AtMost(256L << 20, 8);
+    public long RequestBytes => AtMost(256L << 20, 8);
 
     /// <summary>
     /// The limit for messages that wait for one peer: twice the bytes that Raft has in flight to it. With less, the queue would

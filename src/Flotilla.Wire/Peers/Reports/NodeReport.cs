@@ -57,7 +57,7 @@ public sealed record NodeSample(long Time, int Seconds)
     public long LongestSync { get; init; }
 
     /// <summary>Requests under way at the end of the period.</summary>
-    public long UnderWay { get; init; }
+    public long InFlight { get; init; }
 
     /// <summary>Bytes that waited to be sent to other nodes at the end of the period.</summary>
     public long QueuedBytes { get; init; }

@@ -8,7 +8,7 @@ namespace Flotilla.Shards.Tests;
 
 /// <summary>What outages, jumps of clocks and idle times do to idempotency keys and sessions.</summary>
 [Trait("Hazard", "35")]
-public sealed class LivesTests
+public sealed class LifetimesTests
 {
     private const long Day = 86_400_000;
     private static readonly KeyTerms Terms = new(100_000, 1 << 20);

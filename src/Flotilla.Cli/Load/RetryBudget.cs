@@ -9,10 +9,10 @@ namespace Flotilla.Cli.Load;
 internal sealed record LoadFailure(string Message, int ExitCode);
 
 /// <summary>Shared by workers that put many records. Decides how long to retry, when to warn, and when to stop. Thread-safe.</summary>
-/// <param name="patience">The workers stop if nothing could be stored for this long.</param>
+/// <param name="giveUpAfter">The workers stop if nothing could be stored for this long.</param>
 /// <param name="warn">Prints a warning, at most every ten seconds.</param>
 /// <param name="verb">What the workers do, for the message when they stop.</param>
-internal sealed class Patience(TimeSpan patience, Action<string> warn, string verb = "stored")
+internal sealed class RetryBudget(TimeSpan giveUpAfter, Action<string> warn, string verb = "stored")
 {
     private const int SayEveryMs = 10_000;
     private readonly Lock _gate = new();
@@ -52,11 +52,11 @@ internal sealed class Patience(TimeSpan patience, Action<string> warn, string ve
         }
 
         Say(error);
-        if (Environment.TickCount64 - Volatile.Read(ref _lastSuccess) > patience.TotalMilliseconds)
+        if (Environment.TickCount64 - Volatile.Read(ref _lastSuccess) > giveUpAfter.TotalMilliseconds)
         {
             Fail(
                 new LoadFailure(
-                    $"nothing could be {verb} for {Readers.Show(patience)}: {error.Message} ({error.Code})", ExitCode.Unavailable));
+                    $"nothing could be {verb} for {Readers.Show(giveUpAfter)}: {error.Message} ({error.Code})", ExitCode.Unavailable));
         }
 
         return true;

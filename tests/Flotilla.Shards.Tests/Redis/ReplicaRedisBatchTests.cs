@@ -4,41 +4,41 @@ using Flotilla.Shards.Redis;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Shards.Tests.Harness.Words;
-using static Flotilla.Shards.Tests.Redis.Scripts;
+using static Flotilla.Shards.Tests.Redis.Batches;
 
 namespace Flotilla.Shards.Tests.Redis;
 
 /// <summary>Redis commands through whole replicas: some are refused before they reach a log, the others survive failures.</summary>
-public sealed class ReplicaScriptTests
+public sealed class ReplicaRedisBatchTests
 {
     private static readonly byte[] Hash = HashOf("f", "v");
 
     [Fact]
-    public void What_is_no_script_for_one_slot_is_refused_before_it_is_in_a_log()
+    public void What_is_no_batch_for_one_slot_is_refused_before_it_is_in_a_log()
     {
         var fleet = Raised();
         var leader = fleet.Leader;
         var end = leader.Replica!.Raft.Log.LastIndex;
-        foreach (var (script, code) in new[]
+        foreach (var (batch, code) in new[]
         {
-            (Script(), ResultCode.BadRequest),
-            (Script("FOO k"), ResultCode.BadRequest),
-            (Script("GET k", "GET"), ResultCode.BadRequest),
-            (Script("MSET {a}1 v {b}1 v"), ResultCode.CrossShard),
+            (Batch(), ResultCode.BadRequest),
+            (Batch("FOO k"), ResultCode.BadRequest),
+            (Batch("GET k", "GET"), ResultCode.BadRequest),
+            (Batch("MSET {a}1 v {b}1 v"), ResultCode.CrossShard),
             (Guarded([("{b}1", default)], "GET {a}1"), ResultCode.CrossShard),
-            (Script($"SET k {Long((1 << 20) + 1)}"), ResultCode.TooLarge),
-            (Script($"SET {Long((4 << 10) + 1)} v"), ResultCode.TooLarge),
-            (Script($"RENAME {{a}}1 {{a}}{Long(4 << 10)}"), ResultCode.TooLarge),
-            (Script([.. Enumerable.Repeat($"SET k {Long(1 << 20)}", 5)]), ResultCode.TooLarge),
+            (Batch($"SET k {Long((1 << 20) + 1)}"), ResultCode.TooLarge),
+            (Batch($"SET {Long((4 << 10) + 1)} v"), ResultCode.TooLarge),
+            (Batch($"RENAME {{a}}1 {{a}}{Long(4 << 10)}"), ResultCode.TooLarge),
+            (Batch([.. Enumerable.Repeat($"SET k {Long(1 << 20)}", 5)]), ResultCode.TooLarge),
         })
         {
-            Assert.Equal(code, fleet.Result(fleet.Execute(leader, script)).Code);
+            Assert.Equal(code, fleet.Result(fleet.Execute(leader, batch)).Code);
         }
 
         Assert.Equal(end, leader.Replica.Raft.Log.LastIndex);
-        Assert.Equal(":0", Replies(fleet.Result(fleet.Execute(leader, Script($"DEL {Long(10_000)}"))))); // As other deletes.
-        Assert.Equal("+OK", Replies(fleet.Result(fleet.Execute(leader, Script($"SET k {Long(1 << 20)}")))));
-        var grown = Replies(fleet.Result(fleet.Execute(leader, Script("APPEND k x"))));
+        Assert.Equal(":0", Replies(fleet.Result(fleet.Execute(leader, Batch($"DEL {Long(10_000)}"))))); // As other deletes.
+        Assert.Equal("+OK", Replies(fleet.Result(fleet.Execute(leader, Batch($"SET k {Long(1 << 20)}")))));
+        var grown = Replies(fleet.Result(fleet.Execute(leader, Batch("APPEND k x"))));
         Assert.StartsWith("-\"ERR string exceeds", grown, StringComparison.Ordinal);
     }
 
@@ -48,27 +48,27 @@ public sealed class ReplicaScriptTests
     {
         var fleet = Fleet.Led(3);
         fleet.Raise(FormatLevel.RedisCommands - 1);
-        Assert.Equal(ResultCode.NeedsUpgrade, fleet.Result(fleet.Execute(fleet.Leader, Script("INCR n"))).Code);
+        Assert.Equal(ResultCode.NeedsUpgrade, fleet.Result(fleet.Execute(fleet.Leader, Batch("INCR n"))).Code);
         fleet.Raise(FormatLevel.RedisCommands);
-        Assert.Equal(":1", Replies(fleet.Result(fleet.Execute(fleet.Leader, Script("INCR n")))));
+        Assert.Equal(":1", Replies(fleet.Result(fleet.Execute(fleet.Leader, Batch("INCR n")))));
     }
 
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
     [Trait("Hazard", "34")]
-    public void A_script_whose_answer_was_lost_with_its_leader_is_answered_by_the_next_one(bool bySession)
+    public void A_batch_whose_answer_was_lost_with_its_leader_is_answered_by_the_next_one(bool bySession)
     {
         var fleet = Raised();
         var old = fleet.Leader;
         var opened = fleet.Result(fleet.Execute(old, Command.OpenSession()));
-        var script = Script("APPEND {a}1 x", "INCR {a}2");
-        script = bySession ? script.In(SessionId.Of(in opened), 1) : script.Under("id");
-        var first = fleet.Result(fleet.Execute(old, script));
+        var batch = Batch("APPEND {a}1 x", "INCR {a}2");
+        batch = bySession ? batch.In(SessionId.Of(in opened), 1) : batch.Under("id");
+        var first = fleet.Result(fleet.Execute(old, batch));
         Fleet.Kill(old);
         fleet.Until(() => fleet.Nodes.Any(static n => n.Replica is { Raft.AcceptsProposals: true }));
-        Assert.Equal(":2", Replies(fleet.Result(fleet.Execute(fleet.Leader, Script("APPEND {a}1 y")))));
-        Assert.Equal(Printed(first), Printed(fleet.Result(fleet.Execute(fleet.Leader, script))));
+        Assert.Equal(":2", Replies(fleet.Result(fleet.Execute(fleet.Leader, Batch("APPEND {a}1 y")))));
+        Assert.Equal(Printed(first), Printed(fleet.Result(fleet.Execute(fleet.Leader, batch))));
         Assert.Equal("xy", Text(fleet.Result(fleet.Get(fleet.Leader, "{a}1")).Value));
     }
 
@@ -80,7 +80,7 @@ public sealed class ReplicaScriptTests
     {
         var fleet = Fleet.Led(3, mode: mode);
         fleet.Until(() => fleet.Nodes.All(static n => n.Replica!.ServesByRegisters));
-        Assert.Equal(ResultCode.UnsupportedInMode, fleet.Result(fleet.Execute(fleet.Nodes[0], Script("SET k v"))).Code);
+        Assert.Equal(ResultCode.UnsupportedInMode, fleet.Result(fleet.Execute(fleet.Nodes[0], Batch("SET k v"))).Code);
         Assert.Equal(ResultCode.NotFound, fleet.Result(fleet.Get(fleet.Nodes[0], "k")).Code);
     }
 
@@ -90,11 +90,11 @@ public sealed class ReplicaScriptTests
     {
         var fleet = Raised();
         var leader = fleet.Leader;
-        var known = Script("INCR {a}1", "HSET {a}h f v g w").Under("id");
+        var known = Batch("INCR {a}1", "HSET {a}h f v g w").Under("id");
         Assert.Equal(":1 :2", Replies(fleet.Result(fleet.Execute(leader, known))));
         leader.Replica!.Memory = MemoryLevels.None.After([(fleet.Nodes[0].Id, 99)]);
-        Assert.Equal(ResultCode.Overloaded, fleet.Result(fleet.Execute(leader, Script("DEL {a}1", "APPEND {a}1 x"))).Code);
-        Assert.Equal(":1 :1 :1", Replies(fleet.Result(fleet.Execute(leader, Script("HDEL {a}h f", "EXPIRE {a}h 10", "DEL {a}1")))));
+        Assert.Equal(ResultCode.Overloaded, fleet.Result(fleet.Execute(leader, Batch("DEL {a}1", "APPEND {a}1 x"))).Code);
+        Assert.Equal(":1 :1 :1", Replies(fleet.Result(fleet.Execute(leader, Batch("HDEL {a}h f", "EXPIRE {a}h 10", "DEL {a}1")))));
         Assert.Equal(":1 :2", Replies(fleet.Result(fleet.Execute(leader, known))));
     }
 
@@ -116,7 +116,7 @@ public sealed class ReplicaScriptTests
         }
 
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("k"), Hash))).Code);
-        Assert.Equal("+hash {\"f\" \"v\"}", Replies(fleet.Result(fleet.Execute(fleet.Leader, Script("TYPE k", "HGETALL k")))));
+        Assert.Equal("+hash {\"f\" \"v\"}", Replies(fleet.Result(fleet.Execute(fleet.Leader, Batch("TYPE k", "HGETALL k")))));
     }
 
     [Fact]

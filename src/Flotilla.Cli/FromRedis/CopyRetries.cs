@@ -6,7 +6,7 @@ namespace Flotilla.Cli.FromRedis;
 /// <summary>Repeats the calls of a copy while they may still succeed, and tells the user how it goes.</summary>
 /// <param name="shell">The command's shell.</param>
 /// <param name="giveUpAfter">How long to repeat a call.</param>
-internal sealed class Attendant(Shell shell, TimeSpan giveUpAfter)
+internal sealed class CopyRetries(Shell shell, TimeSpan giveUpAfter)
 {
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
     private ProgressLine _line = new(shell.Err, terminal: false, 0, 0);
@@ -17,8 +17,8 @@ internal sealed class Attendant(Shell shell, TimeSpan giveUpAfter)
     /// <summary>Prints a line. Thread-safe.</summary>
     public void Say(string message) => _line.Say($"flotilla copy-redis: {message}");
 
-    /// <summary>Patience that counts from now.</summary>
-    public Patience NewPatience(string verb) => new(giveUpAfter, Say, verb);
+    /// <summary>A retry budget that counts from now.</summary>
+    public RetryBudget NewBudget(string verb) => new(giveUpAfter, Say, verb);
 
     /// <summary>Shows the progress of some work until it ends.</summary>
     /// <param name="doing">Words for the work.</param>
@@ -43,7 +43,7 @@ internal sealed class Attendant(Shell shell, TimeSpan giveUpAfter)
     /// <exception cref="CopyException">The error is final, or has lasted too long.</exception>
     public async Task<T> RepeatAsync<T>(Func<Task<(T Result, CallOutcome Outcome, CallError? Error)>> call)
     {
-        var patience = NewPatience("read");
+        var budget = NewBudget("read");
         while (true)
         {
             var (result, outcome, error) = await call();
@@ -53,12 +53,12 @@ internal sealed class Attendant(Shell shell, TimeSpan giveUpAfter)
                 return result;
             }
 
-            if (!patience.Retries(outcome, error))
+            if (!budget.Retries(outcome, error))
             {
                 throw new CopyException($"Flotilla refuses: {error.Message} ({error.Code})");
             }
 
-            if (patience.Failure is { } failure)
+            if (budget.Failure is { } failure)
             {
                 throw new CopyException(failure.Message, failure.ExitCode);
             }

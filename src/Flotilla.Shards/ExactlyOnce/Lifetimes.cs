@@ -30,7 +30,7 @@ namespace Flotilla.Shards.ExactlyOnce;
 /// answers retries from there. Snapshots do not contain these.</item>
 /// </list>
 /// </remarks>
-internal sealed class Lives(SessionTable sessions, IdempotencyTable keys)
+internal sealed class Lifetimes(SessionTable sessions, IdempotencyTable keys)
 {
     private const long ShortestStepMs = 10_000;
     private const int StepsOfLongLife = 16;

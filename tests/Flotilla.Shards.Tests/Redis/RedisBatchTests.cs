@@ -4,13 +4,13 @@ using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;
 using Flotilla.Shards.Watching;
 using static Flotilla.Shards.Tests.Harness.Words;
-using static Flotilla.Shards.Tests.Redis.Scripts;
+using static Flotilla.Shards.Tests.Redis.Batches;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Tests.Redis;
 
 /// <summary>Redis commands that a state machine runs from its log.</summary>
-public sealed class ScriptTests
+public sealed class RedisBatchTests
 {
     private const int Limit = 100;
 
@@ -47,7 +47,7 @@ public sealed class ScriptTests
         var changed = RunGuarded([("{a}1", there)], "INCR {a}1");
         Assert.Equal((ResultCode.VersionMismatch, new Version(1, 0, 2, 0)), (changed.Code, changed.Version));
         Assert.Equal(ResultCode.VersionMismatch, RunGuarded([("{a}2", Version.None)], "INCR {a}1").Code);
-        Assert.Empty(RedisScript.RepliesOf(in changed));
+        Assert.Empty(RedisBatch.RepliesOf(in changed));
         Assert.Equal("2", _log.Get("{a}1"));
     }
 
@@ -55,11 +55,11 @@ public sealed class ScriptTests
     public void Entries_of_release_1_7_are_still_cut_where_it_cut_them()
     {
         var writes = Enumerable.Range(0, 1000).Select(static i => $"SETRANGE {{a}}{i} 1048575 x").ToArray();
-        var answer = _log.One(0, Script(writes) with { Delta = 1 << 20 });
+        var answer = _log.One(0, Batch(writes) with { MaxValueBytes = 1 << 20 });
         var replies = Replies(in answer);
         Assert.StartsWith(":1048576 :1048576 ", replies, StringComparison.Ordinal);
         Assert.EndsWith("this command was not executed\"", replies, StringComparison.Ordinal);
-        Assert.Equal((RedisScript.MaxWrittenBytes >> 20) + 1, _log.Machine.Records.Count);
+        Assert.Equal((RedisBatch.MaxWrittenBytes >> 20) + 1, _log.Machine.Records.Count);
     }
 
     [Fact]
@@ -77,13 +77,13 @@ public sealed class ScriptTests
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public void A_repeated_script_gets_its_replies_again_and_runs_once(bool bySession)
+    public void A_repeated_batch_gets_its_replies_again_and_runs_once(bool bySession)
     {
-        var script = Limited(Script("INCR n", "HSET h f v", "GET n"));
+        var batch = Limited(Batch("INCR n", "HSET h f v", "GET n"));
         var session = _log.Open(0);
-        script = bySession ? script.In(session, 1) : script.Under("key");
-        var first = _log.One(0, script);
-        var again = _log.One(0, script with { Delta = 2 * Limit }); // Another leader may have another limit.
+        batch = bySession ? batch.In(session, 1) : batch.Under("key");
+        var first = _log.One(0, batch);
+        var again = _log.One(0, batch with { MaxValueBytes = 2 * Limit }); // Another leader may have another limit.
         Assert.Equal(":1 :1 \"1\"", Replies(in first));
         Assert.Equal((Printed(first), "1"), (Printed(again), _log.Get("n")));
     }
@@ -91,19 +91,19 @@ public sealed class ScriptTests
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public void Of_replies_that_are_too_long_to_keep_a_repeated_script_hears_only_that_it_ran(bool bySession)
+    public void Of_replies_that_are_too_long_to_keep_a_repeated_batch_hears_only_that_it_ran(bool bySession)
     {
         var value = Long(200_000);
         _log.Apply(0, Command.Put(B("{a}1"), B(value)), Command.Put(B("{a}2"), B("short")));
         var session = _log.Open(0);
-        var script = Limited(Script("GETDEL {a}1", "GETDEL {a}2", "INCR {a}n"));
-        script = bySession ? script.In(session, 1) : script.Under("key");
-        var first = _log.One(0, script);
+        var batch = Limited(Batch("GETDEL {a}1", "GETDEL {a}2", "INCR {a}n"));
+        batch = bySession ? batch.In(session, 1) : batch.Under("key");
+        var first = _log.One(0, batch);
         Assert.Equal($"\"{value}\" \"short\" :1", Replies(in first));
         foreach (var machine in new[] { _log.Machine, Images.Restored(_log.Machine) })
         {
             var results = new List<CommandResult>();
-            machine.Apply(new Entry(machine.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(0, [script])), results);
+            machine.Apply(new Entry(machine.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(0, [batch])), results);
             var again = results[0];
             Assert.Equal((ResultCode.Ok, first.Version), (again.Code, again.Version));
             Assert.Equal("-\"ERR The command was executed, but its reply was too long to keep\" \"short\" :1", Replies(in again));
@@ -113,13 +113,13 @@ public sealed class ScriptTests
     }
 
     [Fact]
-    public void Every_result_of_the_longest_script_can_be_kept()
+    public void Every_result_of_the_longest_batch_can_be_kept()
     {
-        var commands = Enumerable.Repeat($"GETSET a {Long(90)}", RedisScript.MaxCommands).ToArray();
-        var answer = _log.One(0, Limited(Script(commands)).In(_log.Open(0), 1));
-        Assert.Equal(RedisScript.MaxCommands, RedisScript.RepliesOf(in answer).Count);
-        var kept = answer with { Value = RedisScript.Kept(in answer) };
-        Assert.Equal(RedisScript.MaxCommands, RedisScript.RepliesOf(in kept).Count);
+        var commands = Enumerable.Repeat($"GETSET a {Long(90)}", RedisBatch.MaxCommands).ToArray();
+        var answer = _log.One(0, Limited(Batch(commands)).In(_log.Open(0), 1));
+        Assert.Equal(RedisBatch.MaxCommands, RedisBatch.RepliesOf(in answer).Count);
+        var kept = answer with { Value = RedisBatch.Kept(in answer) };
+        Assert.Equal(RedisBatch.MaxCommands, RedisBatch.RepliesOf(in kept).Count);
     }
 
     [Fact]
@@ -159,9 +159,9 @@ public sealed class ScriptTests
 
     private const string WrongType = "-\"WRONGTYPE Operation against a key holding the wrong kind of value\"";
 
-    private static Command Limited(Command script) => script with { Delta = Limit };
+    private static Command Limited(Command batch) => batch with { MaxValueBytes = Limit };
 
-    private CommandResult Run(long stampMs, params string[] commands) => _log.One(stampMs, Limited(Script(commands)));
+    private CommandResult Run(long stampMs, params string[] commands) => _log.One(stampMs, Limited(Batch(commands)));
 
     private CommandResult RunGuarded((string Key, Version Version)[] watched, params string[] commands) =>
         _log.One(0, Limited(Guarded(watched, commands)));

@@ -5,14 +5,14 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Tests.Redis;
 
-/// <summary>Short ways to write scripts, and to read their replies.</summary>
-internal static class Scripts
+/// <summary>Short ways to write batches, and to read their replies.</summary>
+internal static class Batches
 {
-    /// <summary>A script of commands whose words have no spaces.</summary>
-    public static Command Script(params string[] commands) => Guarded([], commands);
+    /// <summary>A batch of commands whose words have no spaces.</summary>
+    public static Command Batch(params string[] commands) => Guarded([], commands);
 
     public static Command Guarded((string Key, Version Version)[] watched, params string[] commands) =>
-        RedisScript.Of(
+        RedisBatch.Of(
             [.. commands.Select(ArgumentsOf)],
             [.. watched.Select(static watch => ((ReadOnlyMemory<byte>)B(watch.Key), watch.Version))]);
 
@@ -21,7 +21,7 @@ internal static class Scripts
 
     /// <summary>All replies in the notation of the recordings.</summary>
     public static string Replies(in CommandResult result) =>
-        string.Join(' ', RedisScript.RepliesOf(in result).Select(static reply => RecordedLine.Shown(reply.Span, isResp3: true)));
+        string.Join(' ', RedisBatch.RepliesOf(in result).Select(static reply => RecordedLine.Shown(reply.Span, isResp3: true)));
 
     public static string Long(int bytes) => new StringBuilder().Insert(0, "x", bytes).ToString();
 }

@@ -3,8 +3,8 @@ using Flotilla.Data;
 
 namespace Flotilla.Shards.Redis;
 
-/// <summary>What a script will cost, as far as a leader can tell from its records before it proposes the script.</summary>
-internal static class ScriptCost
+/// <summary>What a batch will cost, as far as a leader can tell from its records before it proposes the batch.</summary>
+internal static class RedisBatchCost
 {
     private const int LengthBytes = 4;
     private const int HashHeadBytes = 24;
@@ -18,13 +18,13 @@ internal static class ScriptCost
         "incr", "decr", "incrby", "decrby", "incrbyfloat");
 
     /// <summary>An estimate of its <see cref="Work"/>, beside its bytes in the log.</summary>
-    public static long WorkOf(in DecodedScript script, IRecordView records)
+    public static long WorkOf(in DecodedBatch batch, IRecordView records)
     {
         // A command may work on a value that an earlier one has made.
         var (work, longest) = (0L, 0L);
-        for (var i = 0; i < script.Commands.Count; i++)
+        for (var i = 0; i < batch.Commands.Count; i++)
         {
-            var (command, arguments) = script.Commands[i];
+            var (command, arguments) = batch.Commands[i];
             longest = Math.Max(longest, OffsetOf(command, arguments));
             for (var at = 1; at < arguments.Count; at++)
             {
@@ -38,17 +38,17 @@ internal static class ScriptCost
     }
 
     /// <summary>
-    /// Whether a script may lose commands to <see cref="RedisScript.MaxWrittenBytes"/>, if its log is below
+    /// Whether a batch may lose commands to <see cref="RedisBatch.MaxWrittenBytes"/>, if its log is below
     /// <see cref="Raft.Membership.FormatLevel.WholeTransactions"/>. There every write counts with its whole value. False is certain.
     /// </summary>
-    /// <param name="script">The script.</param>
+    /// <param name="batch">The batch.</param>
     /// <param name="records">The records.</param>
-    /// <param name="unknownBytes">The longest value that a record may get before the script runs; 0 if none will change.</param>
-    public static bool MayBeCut(in DecodedScript script, IRecordView records, int unknownBytes)
+    /// <param name="unknownBytes">The longest value that a record may get before the batch runs; 0 if none will change.</param>
+    public static bool MayBeCut(in DecodedBatch batch, IRecordView records, int unknownBytes)
     {
         var sizes = new SortedDictionary<ReadOnlyMemory<byte>, long>(StateMachine.ByKey);
         var written = 0L;
-        foreach (var (command, arguments) in script.Commands.SkipLast(1).Where(static one => one.Command.IsWrite))
+        foreach (var (command, arguments) in batch.Commands.SkipLast(1).Where(static one => one.Command.IsWrite))
         {
             var number = command.Name.EndsWith("float", StringComparison.Ordinal) ? FractionBytes
                 : command.Name.Contains("incr", StringComparison.Ordinal) || command.Name.StartsWith("decr", StringComparison.Ordinal)
@@ -73,7 +73,7 @@ internal static class ScriptCost
             }
         }
 
-        return written > RedisScript.MaxWrittenBytes;
+        return written > RedisBatch.MaxWrittenBytes;
 
         long SizeOf(ReadOnlyMemory<byte> key) =>
             sizes.TryGetValue(key, out var size) ? size : Math.Max(unknownBytes, BytesOf(key, records));

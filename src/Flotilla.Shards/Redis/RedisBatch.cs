@@ -8,17 +8,17 @@ namespace Flotilla.Shards.Redis;
 /// </summary>
 /// <remarks>
 /// <para>Each command sees the effects of those before it, and has its own reply. An error in one undoes nothing. All records
-/// that a script writes get one version.</para>
-/// <para>A script that exceeds the limit for its writes or its replies fails as a whole. The result is then
+/// that a batch writes get one version.</para>
+/// <para>A batch that exceeds the limit for its writes or its replies fails as a whole. The result is then
 /// <see cref="ResultCode.BadRequest"/>, and its value names the limit in ASCII. Below
 /// <see cref="Raft.Membership.FormatLevel.WholeTransactions"/> it loses its later commands or its long replies instead.</para>
 /// <code>
-/// script   = watched:varint   watched × (key:bytes  version)   command …  (1 or more, to the end)
+/// batch    = watched:varint   watched × (key:bytes  version)   command …  (1 or more, to the end)
 /// command  = arguments:varint   arguments × bytes              the first is the name
 /// replies  = reply:bytes …                                     one for each command, to the end; empty if it was not kept
 /// </code>
 /// </remarks>
-public static class RedisScript
+public static class RedisBatch
 {
     /// <summary>The most commands.</summary>
     public const int MaxCommands = 1000;
@@ -33,7 +33,7 @@ public static class RedisScript
     internal const int MaxReplyBytes = 2 * ReplicaOptions.LongestValueBytes;
 
     /// <summary>
-    /// The most bytes of values that a script may have written before its last command. Small commands can write much, and all replicas
+    /// The most bytes of values that a batch may have written before its last command. Small commands can write much, and all replicas
     /// need the memory at once. Part of the format too.
     /// </summary>
     internal const long MaxWrittenBytes = 16 << 20;
@@ -46,7 +46,7 @@ public static class RedisScript
     /// <summary>A command for the log that runs Redis commands.</summary>
     /// <param name="commands">
     /// 1 to <see cref="MaxCommands"/> commands that <see cref="DataCommand"/> knows, each with its name as the first argument,
-    /// and without a <see cref="DataCommand.Fault"/>. All keys belong to one slot. The replica refuses others with
+    /// and without a <see cref="DataCommand.Refusal"/>. All keys belong to one slot. The replica refuses others with
     /// <see cref="ResultCode.BadRequest"/>, <see cref="ResultCode.TooLarge"/> or <see cref="ResultCode.CrossShard"/>.
     /// </param>
     /// <param name="watched">
@@ -60,12 +60,12 @@ public static class RedisScript
         ArgumentNullException.ThrowIfNull(watched);
         var first = commands.Count > 0 && commands[0].Count > 0 ? DataCommand.Find(commands[0][0].Span) : null;
         var key = first?.KeysOf(commands[0]).FirstOrDefault() ?? default;
-        return new Command(CommandKind.Run, key, ScriptCodec.Encode(commands, watched), default, 0, 0);
+        return new Command(CommandKind.RedisBatch, key, RedisBatchCodec.Encode(commands, watched), default, 0, 0);
     }
 
-    /// <summary>The reply to each command as RESP3, in order. Empty unless the script ran.</summary>
+    /// <summary>The reply to each command as RESP3, in order. Empty unless the batch ran.</summary>
     /// <remarks>
-    /// If the script was sent again because its first answer was lost, a long reply may be lost for good. An error then says that
+    /// If the batch was sent again because its first answer was lost, a long reply may be lost for good. An error then says that
     /// the command was executed.
     /// </remarks>
     public static IReadOnlyList<ReadOnlyMemory<byte>> RepliesOf(in CommandResult result)
@@ -87,7 +87,7 @@ public static class RedisScript
     }
 
     /// <summary>Runs a command that only reads in a server process.</summary>
-    /// <param name="command">A command without a <see cref="DataCommand.Fault"/>.</param>
+    /// <param name="command">A command without a <see cref="DataCommand.Refusal"/>.</param>
     /// <param name="records">The records under its keys; those that are missing are left out.</param>
     /// <param name="nowMs">The time in milliseconds since the Unix epoch, which decides how long a record has to live.</param>
     /// <returns>The reply as RESP3.</returns>
@@ -106,35 +106,35 @@ public static class RedisScript
         return reply.IsTooLong ? NotKept : reply.Written;
     }
 
-    /// <summary>The commands of a script with their arguments, in order. They share its memory.</summary>
-    /// <exception cref="MalformedPayloadException">The command is no valid script.</exception>
-    public static IReadOnlyList<(DataCommand Command, IReadOnlyList<ReadOnlyMemory<byte>> Arguments)> CommandsOf(in Command script) =>
-        ScriptCodec.Decode(script.Value).Commands;
+    /// <summary>The commands of a batch with their arguments, in order. They share its memory.</summary>
+    /// <exception cref="MalformedPayloadException">The command is no valid batch.</exception>
+    public static IReadOnlyList<(DataCommand Command, IReadOnlyList<ReadOnlyMemory<byte>> Arguments)> CommandsOf(in Command batch) =>
+        RedisBatchCodec.Decode(batch.Value).Commands;
 
-    /// <summary>The watched keys of a script with their versions.</summary>
-    /// <exception cref="MalformedPayloadException">The command is no valid script.</exception>
-    public static IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> WatchedOf(in Command script) =>
-        ScriptCodec.Decode(script.Value).Watched;
+    /// <summary>The watched keys of a batch with their versions.</summary>
+    /// <exception cref="MalformedPayloadException">The command is no valid batch.</exception>
+    public static IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> WatchedOf(in Command batch) =>
+        RedisBatchCodec.Decode(batch.Value).Watched;
 
-    /// <summary>Why this replica refuses a script before it goes into the log; null if it does not.</summary>
-    internal static ResultCode? Refusal(in Command script, ReplicaOptions options)
+    /// <summary>Why this replica refuses a batch before it goes into the log; null if it does not.</summary>
+    internal static ResultCode? Refusal(in Command batch, ReplicaOptions options)
     {
-        if (script.Value.Length > MaxBytes)
+        if (batch.Value.Length > MaxBytes)
         {
             return ResultCode.TooLarge;
         }
 
-        DecodedScript decoded;
+        DecodedBatch decoded;
         try
         {
-            decoded = ScriptCodec.Decode(script.Value);
+            decoded = RedisBatchCodec.Decode(batch.Value);
         }
         catch (MalformedPayloadException)
         {
             return ResultCode.BadRequest;
         }
 
-        var slot = Slot.Of(script.Key.Span);
+        var slot = Slot.Of(batch.Key.Span);
         var isOfOneSlot = true;
         foreach (var (key, _) in decoded.Watched)
         {
@@ -160,7 +160,7 @@ public static class RedisScript
     }
 
     /// <summary>
-    /// What is stored of the value in a result, for repeated attempts. Only that of a script can be too long. Its replies are kept
+    /// What is stored of the value in a result, for repeated attempts. Only that of a batch can be too long. Its replies are kept
     /// as long as there is room for them.
     /// </summary>
     internal static ReadOnlyMemory<byte> Kept(in CommandResult result)

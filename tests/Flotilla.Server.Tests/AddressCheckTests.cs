@@ -8,7 +8,7 @@ using Flotilla.Shards;
 namespace Flotilla.Server.Tests;
 
 /// <summary>Warnings of addresses at which nobody else finds a node.</summary>
-public sealed class ReachTests
+public sealed class AddressCheckTests
 {
     private static readonly Dictionary<string, string> Names = new(StringComparer.Ordinal)
     {
@@ -56,11 +56,11 @@ public sealed class ReachTests
             DataDir = "unused",
             InitialCluster = members,
         };
-        var told = Reach.IsAny(host) ? HostPort.Parse(members[0].Rpc) : options.Rpc;
-        var reach = new Reach(loggers.CreateLogger("Flotilla.Node"), static (name, _) => Names.TryGetValue(name, out var address)
+        var told = AddressCheck.IsAny(host) ? HostPort.Parse(members[0].Rpc) : options.Rpc;
+        var check = new AddressCheck(loggers.CreateLogger("Flotilla.Node"), static (name, _) => Names.TryGetValue(name, out var address)
             ? Task.FromResult<IPAddress[]>([IPAddress.Parse(address)])
             : throw new SocketException((int)SocketError.HostNotFound));
-        await reach.CheckAsync(options, told with { Port = 8001 }, told, TestContext.Current.CancellationToken);
+        await check.CheckAsync(options, told with { Port = 8001 }, told, TestContext.Current.CancellationToken);
         return output.ToString().Split('\n', StringSplitOptions.RemoveEmptyEntries);
     }
 }

@@ -2,12 +2,12 @@ using System.Text;
 using Flotilla.Raft;
 using Flotilla.Shards.Redis;
 using static Flotilla.Shards.Tests.Harness.Words;
-using static Flotilla.Shards.Tests.Redis.Scripts;
+using static Flotilla.Shards.Tests.Redis.Batches;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Tests.Redis;
 
-public sealed class ScriptCodecTests
+public sealed class RedisBatchCodecTests
 {
     [Fact]
     public void The_format_on_disk_never_changes() =>
@@ -15,7 +15,7 @@ public sealed class ScriptCodecTests
             "050000000000000000" + "01" + "0C" + "016B" + "8008" + "1A"
             + "01" + "0177" + "01000203" + "02" + "03676574" + "016B" + "03" + "06415050454E44" + "016B" + "0176",
             Convert.ToHexString(
-                CommandCodec.Encode(0, [Guarded([("w", new Version(1, 0, 2, 3))], "get k", "APPEND k v") with { Delta = 1024 }])));
+                CommandCodec.Encode(0, [Guarded([("w", new Version(1, 0, 2, 3))], "get k", "APPEND k v") with { MaxValueBytes = 1024 }])));
 
     [Fact]
     public void What_was_encoded_is_decoded_and_damage_is_noticed_or_harmless()
@@ -31,31 +31,31 @@ public sealed class ScriptCodecTests
                 watched[i] = (Bytes(ref random, 1), new Version(1, 0, (ulong)random.Below(300), 2));
             }
 
-            var script = RedisScript.Of(commands, watched);
-            Assert.Equal(Shown(commands), Shown(RedisScript.CommandsOf(in script).Select(static c => c.Arguments)));
-            Assert.Equal(watched.Select(Shown), RedisScript.WatchedOf(in script).Select(Shown), StringComparer.Ordinal);
+            var batch = RedisBatch.Of(commands, watched);
+            Assert.Equal(Shown(commands), Shown(RedisBatch.CommandsOf(in batch).Select(static c => c.Arguments)));
+            Assert.Equal(watched.Select(Shown), RedisBatch.WatchedOf(in batch).Select(Shown), StringComparer.Ordinal);
 
-            var damaged = script.Value.ToArray();
+            var damaged = batch.Value.ToArray();
             damaged[random.Below(damaged.Length)] ^= (byte)(1 + random.Below(255));
             refused += IsRefused(damaged) ? 1 : 0;
-            Assert.False(IsRefused(script.Value));
-            Assert.True(IsRefused(script.Value[..^1]));
+            Assert.False(IsRefused(batch.Value));
+            Assert.True(IsRefused(batch.Value[..^1]));
         }
 
         Assert.InRange(refused, 500, 1999);
     }
 
     [Fact]
-    public void What_is_no_script_is_refused()
+    public void What_is_no_batch_is_refused()
     {
-        foreach (var script in new[]
+        foreach (var batch in new[]
         {
-            Script(), Script("FOO k"), Script("GET"), Script("GET a b"), Script("GET k", "SET k"), Script("GET "), Script("MSET a 1 "),
-            Guarded([("", Version.None)], "GET k"), Script([.. Enumerable.Repeat("GET k", RedisScript.MaxCommands + 1)]),
-            Script("DEL " + string.Join(' ', Enumerable.Repeat("k", RedisScript.MaxArguments))),
+            Batch(), Batch("FOO k"), Batch("GET"), Batch("GET a b"), Batch("GET k", "SET k"), Batch("GET "), Batch("MSET a 1 "),
+            Guarded([("", Version.None)], "GET k"), Batch([.. Enumerable.Repeat("GET k", RedisBatch.MaxCommands + 1)]),
+            Batch("DEL " + string.Join(' ', Enumerable.Repeat("k", RedisBatch.MaxArguments))),
         })
         {
-            Assert.True(IsRefused(script.Value));
+            Assert.True(IsRefused(batch.Value));
         }
 
         // Counts that promise more than there is must not cost memory.
@@ -94,11 +94,11 @@ public sealed class ScriptCodecTests
     private static string Shown((ReadOnlyMemory<byte> Key, Version Version) watched) =>
         $"{Convert.ToHexString(watched.Key.Span)} {watched.Version}";
 
-    private static bool IsRefused(ReadOnlyMemory<byte> script)
+    private static bool IsRefused(ReadOnlyMemory<byte> batch)
     {
         try
         {
-            ScriptCodec.Check(script);
+            RedisBatchCodec.Check(batch);
             return false;
         }
         catch (MalformedPayloadException)

@@ -10,7 +10,7 @@ namespace Flotilla.Node.Replicas.Memory;
     "Design",
     "CA1001:Types that own disposable fields should be disposable",
     Justification = "It lives as long as its process, and nobody asks the semaphore for a handle.")]
-public sealed class UnderWay(long maxBytes, TimeProvider? clock = null)
+public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
 {
     /// <summary>Values and pages up to this many bytes are not counted, because the limit on requests also limits them.</summary>
     public const int Small = 32 << 10;
@@ -124,7 +124,7 @@ public sealed class UnderWay(long maxBytes, TimeProvider? clock = null)
         }
     }
 
-    private sealed class Unread(UnderWay memory, long since, Func<long> bytes, Action disconnect) : IDisposable
+    private sealed class Unread(RequestMemory memory, long since, Func<long> bytes, Action disconnect) : IDisposable
     {
         public LinkedListNode<Unread>? Node { get; set; }
 

@@ -2,17 +2,17 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Redis;
 
-/// <summary>A script that was read from its bytes.</summary>
-internal readonly record struct DecodedScript(
+/// <summary>A batch that was read from its bytes.</summary>
+internal readonly record struct DecodedBatch(
     IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> Watched,
     IReadOnlyList<(DataCommand Command, IReadOnlyList<ReadOnlyMemory<byte>> Arguments)> Commands);
 
-/// <summary>The bytes of a <see cref="RedisScript"/>, whose remarks describe them.</summary>
-internal static class ScriptCodec
+/// <summary>The bytes of a <see cref="RedisBatch"/>, whose remarks describe them.</summary>
+internal static class RedisBatchCodec
 {
     private const int MinWatchedBytes = 1 + 1 + 4; // a key of one byte, and four numbers
 
-    /// <summary>Encodes a script. It does not check it; <see cref="Decode"/> refuses an invalid one.</summary>
+    /// <summary>Encodes a batch. It does not check it; <see cref="Decode"/> refuses an invalid one.</summary>
     public static byte[] Encode(
         IReadOnlyList<IReadOnlyList<ReadOnlyMemory<byte>>> commands, IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> watched)
     {
@@ -46,25 +46,25 @@ internal static class ScriptCodec
         return bytes;
     }
 
-    /// <summary>Reads a script. Its parts are slices of <paramref name="script"/>.</summary>
-    /// <exception cref="MalformedPayloadException">The bytes are no script, or name a command that this release does not know.</exception>
-    public static DecodedScript Decode(ReadOnlyMemory<byte> script)
+    /// <summary>Reads a batch. Its parts are slices of <paramref name="batch"/>.</summary>
+    /// <exception cref="MalformedPayloadException">The bytes are no batch, or name a command that this release does not know.</exception>
+    public static DecodedBatch Decode(ReadOnlyMemory<byte> batch)
     {
         var commands = new List<(DataCommand, IReadOnlyList<ReadOnlyMemory<byte>>)>();
         var watched = new List<(ReadOnlyMemory<byte>, Version)>();
-        Read(script, watched, commands);
-        return new DecodedScript(watched, commands);
+        Read(batch, watched, commands);
+        return new DecodedBatch(watched, commands);
     }
 
-    /// <summary>Checks a script without keeping its parts.</summary>
+    /// <summary>Checks a batch without keeping its parts.</summary>
     /// <exception cref="MalformedPayloadException">As for <see cref="Decode"/>.</exception>
-    public static void Check(ReadOnlyMemory<byte> script) => Read(script, null, null);
+    public static void Check(ReadOnlyMemory<byte> batch) => Read(batch, null, null);
 
     private static void Read(
-        ReadOnlyMemory<byte> script, List<(ReadOnlyMemory<byte>, Version)>? watched,
+        ReadOnlyMemory<byte> batch, List<(ReadOnlyMemory<byte>, Version)>? watched,
         List<(DataCommand, IReadOnlyList<ReadOnlyMemory<byte>>)>? commands)
     {
-        var reader = new EncodedReader<MalformedPayloadException>(script);
+        var reader = new EncodedReader<MalformedPayloadException>(batch);
         for (var left = reader.Int32(0, reader.Remaining / MinWatchedBytes); left > 0; left--)
         {
             var key = reader.Bytes();
@@ -73,10 +73,10 @@ internal static class ScriptCodec
             watched?.Add((key, version));
         }
 
-        var (count, most) = (0, RedisScript.MaxArguments);
+        var (count, most) = (0, RedisBatch.MaxArguments);
         do
         {
-            reader.Require(++count <= RedisScript.MaxCommands, "there are too many commands");
+            reader.Require(++count <= RedisBatch.MaxCommands, "there are too many commands");
             var arguments = reader.Int32(1, Math.Min(most, reader.Remaining));
             most -= arguments;
             var into = commands is null ? null : new ReadOnlyMemory<byte>[arguments];

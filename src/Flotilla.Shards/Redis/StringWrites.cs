@@ -3,7 +3,7 @@ using Flotilla.Data;
 namespace Flotilla.Shards.Redis;
 
 /// <summary>SET and its relatives, which write a whole string or its expiry.</summary>
-internal static class SetCommands
+internal static class StringWrites
 {
     private enum Condition
     {

@@ -9,7 +9,7 @@ namespace Flotilla.Server;
 /// <summary>Warns of addresses that other machines can't reach. The process still runs, because this may be intended.</summary>
 /// <param name="log">Receives the warnings.</param>
 /// <param name="resolve">Resolves a name, as <see cref="Dns.GetHostAddressesAsync(string, CancellationToken)"/> does.</param>
-internal sealed class Reach(ILogger log, Func<string, CancellationToken, Task<IPAddress[]>> resolve)
+internal sealed class AddressCheck(ILogger log, Func<string, CancellationToken, Task<IPAddress[]>> resolve)
 {
     /// <summary>The time for a name server, so that a silent one does not delay the start.</summary>
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);

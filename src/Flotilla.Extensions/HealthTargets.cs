@@ -4,7 +4,7 @@ namespace Flotilla.Extensions;
 
 /// <summary>What an application uses its connection for, as the health check needs to know it. Thread-safe.</summary>
 /// <param name="connection">The connection string or its name.</param>
-internal sealed class Uses(string connection)
+internal sealed class HealthTargets(string connection)
 {
     public string Connection => connection;
 

@@ -21,7 +21,7 @@ internal sealed record SourceFile(string Path, string Text)
 internal static class Repository
 {
     private static readonly string[] SkippedFolders = [
-        ".git", ".vs", ".idea", "bin", "obj", "artifacts", "data", "logs", "node_modules", "TestResults", "BenchmarkDotNet.Artifacts"];
+        ".git", ".vs", ".idea", "bin", "obj", "artifacts", "data", "logs", "node_modules", "TestResults"];
 
     private static readonly string[] TextExtensions =
     [

@@ -2,8 +2,8 @@ namespace Flotilla.Data.Tree;
 
 /// <summary>The sizes of a tree's nodes. Tests use small ones to get deep trees.</summary>
 /// <remarks>
-/// The defaults were measured with <c>bench/Flotilla.Data.Bench</c>. Pages of 8 KiB would save 2 bytes per record and some time
-/// per read, but a write after a snapshot would copy twice as much.
+/// Pages of 8 KiB would save 2 bytes per record and some time per read, but a write after a snapshot would copy
+/// twice as much.
 /// </remarks>
 /// <param name="PageBytes">
 /// A leaf is split when its records and slots need more than this. A power of two from 64 to 16,384. A single record may need

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Text;
 using Flotilla.Data;
 using Flotilla.Registers;
@@ -6,10 +5,10 @@ using Flotilla.Registers.Epochs;
 using Flotilla.Shards.Epochs;
 using Flotilla.Topology;
 
-namespace Flotilla.Shards.Bench;
+namespace Flotilla.Bench;
 
 /// <summary>
-/// Three register replicas that exchange encoded messages without a network, on disks that cost nothing. Prints the processor
+/// Three register replicas that exchange encoded messages without a network, on disks that cost nothing. Measures the processor
 /// time of all three, including the garbage collector.
 /// </summary>
 internal static class RegisterBench
@@ -20,13 +19,13 @@ internal static class RegisterBench
     private static readonly SlotEpochs AllSlots =
         SlotEpochs.Of(SlotSet.Of([.. Enumerable.Range(0, Slot.Count).Select(i => new Slot((ushort)i))]), SlotEpoch.First);
 
-    public static void Run(RegisterKind kind, int keys, bool print)
+    public static string Run(RegisterKind kind, int keys)
     {
         var nodes = Enumerable.Range(0, Voters).Select(i => new Node(new Voter((ushort)i), kind)).ToArray();
         Pump(nodes);
         var value = new byte[100];
         var calls = 0UL;
-        var put = Measure(() =>
+        var put = Measure.Cpu(() =>
         {
             for (var i = 0; i < keys; i += InFlight)
             {
@@ -44,7 +43,7 @@ internal static class RegisterBench
                 Pump(nodes);
             }
         });
-        var get = Measure(() =>
+        var get = Measure.Cpu(() =>
         {
             for (var i = 0; i < keys; i += InFlight)
             {
@@ -58,7 +57,7 @@ internal static class RegisterBench
             }
         });
         var bytes = nodes.Sum(n => n.BytesSent);
-        var merge = Measure(() =>
+        var merge = Measure.Cpu(() =>
         {
             foreach (var node in nodes)
             {
@@ -78,23 +77,9 @@ internal static class RegisterBench
                 + $"{nodes.Sum(n => n.Answered)} answers.");
         }
 
-        if (print)
-        {
-            Console.WriteLine(
-                $"{kind}, {Voters} voters, {keys:N0} keys, processor time of all three: "
-                + $"put {put * 1000 / keys:F1} us, get {get * 1000 / keys:F1} us, ending the epoch {merge:F0} ms; "
-                + $"{bytes / (2.0 * keys):F0} bytes sent for each call");
-        }
-    }
-
-    private static double Measure(Action action)
-    {
-        GC.Collect();
-        using var process = Process.GetCurrentProcess();
-        var before = process.TotalProcessorTime;
-        action();
-        process.Refresh();
-        return (process.TotalProcessorTime - before).TotalMilliseconds;
+        return $"{kind}, {Voters} voters, {keys:N0} keys, processor time of all three: put {put.TotalMicroseconds / keys:F1} µs, "
+            + $"get {get.TotalMicroseconds / keys:F1} µs, ending the epoch {merge.TotalMilliseconds:F0} ms; "
+            + $"{bytes / (2.0 * keys):F0} bytes sent for each call";
     }
 
     private static void Pump(Node[] nodes)

@@ -76,17 +76,9 @@ internal sealed class TogetherRoute(IGateway gateway, RequestLimits limits)
         RecordAnswers.Name(exchange, AnswerWorth.Of(answer));
         var json = RecordAnswers.BeginItems(exchange, answer.Records, out var writer);
         writer.WriteStartArray("missing"u8);
-
-        // The records are in the order of the keys.
-        var next = 0;
-        foreach (var key in keys)
+        var found = new RecordsByKey(answer.Records);
+        foreach (var key in keys.Where(key => !found.TryFind(key, out _)))
         {
-            if (next < answer.Records.Count && answer.Records[next].Key.Span.SequenceEqual(key.Span))
-            {
-                next++;
-                continue;
-            }
-
             writer.WriteStartObject();
             RecordAnswers.WriteKey(writer, key.Span);
             writer.WriteEndObject();

@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using System.Globalization;
 using System.Text;
+using Flotilla.Shards.Redis;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
@@ -66,7 +67,7 @@ internal static class ClientCommands
         var isOn = Is(command[2], "on");
         if (!isOn && !Is(command[2], "off"))
         {
-            return client.Fail(RedisErrors.Syntax);
+            return client.Fail(DataErrors.Syntax);
         }
 
         client.Switches = Is(command[1], "no-evict") ? client.Switches with { NoEvict = isOn } : client.Switches with { NoTouch = isOn };
@@ -101,7 +102,7 @@ internal static class ClientCommands
 
         if (!Is(how, "off") && !Is(how, "skip"))
         {
-            return client.Fail(RedisErrors.Syntax);
+            return client.Fail(DataErrors.Syntax);
         }
 
         client.Silence = Is(how, "off") ? ReplySilence.All : client.Silence == ReplySilence.None ? ReplySilence.Next : client.Silence;
@@ -137,7 +138,7 @@ internal static class ClientCommands
         }
         else if (command.Count > 2)
         {
-            return client.Fail(RedisErrors.Syntax);
+            return client.Fail(DataErrors.Syntax);
         }
 
         return isMeant is null ? client.Fail(UnknownType(command[3]))
@@ -188,7 +189,7 @@ internal static class ClientCommands
             "id" => "ERR client-id should be greater than 0",
             "type" => UnknownType(value),
             "user" => $"ERR No such user '{text}'",
-            _ => RedisErrors.Syntax,
+            _ => DataErrors.Syntax,
         };
         return name switch
         {

@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using Flotilla.Shards.Redis;
 using Flotilla.Topology;
 using Flotilla.Wire.Resp;
 
@@ -156,13 +157,13 @@ internal static class ClusterCommands
     }
 
     private static ValueTask CountKeysAsync(RedisClient client, RespCommand command) =>
-        !RespInteger.TryParse(command[2].Span, out var slot) ? client.Fail(RedisErrors.NotInteger)
+        !RespInteger.TryParse(command[2].Span, out var slot) ? client.Fail(DataErrors.NotInteger)
         : slot is < 0 or >= Slot.Count ? client.Fail("ERR Invalid slot")
         : ListingCommands.CountAsync(client, ListingOf(client, slot));
 
     private static ValueTask GetKeysAsync(RedisClient client, RespCommand command) =>
         !RespInteger.TryParse(command[2].Span, out var slot) || !RespInteger.TryParse(command[3].Span, out var most)
-            ? client.Fail(RedisErrors.NotInteger)
+            ? client.Fail(DataErrors.NotInteger)
         : slot is < 0 or >= Slot.Count || most < 0 ? client.Fail("ERR Invalid slot or number of keys")
         : ListingCommands.KeysAsync(client, ListingOf(client, slot), Encoding.ASCII.GetBytes("*"), most);
 

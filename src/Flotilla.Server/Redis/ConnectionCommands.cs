@@ -1,6 +1,7 @@
 using System.Text;
 using Flotilla.Node;
 using Flotilla.Node.Access;
+using Flotilla.Shards.Redis;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
@@ -26,7 +27,7 @@ internal static class ConnectionCommands
     {
         if (command.Count > 2)
         {
-            return client.Fail(RedisErrors.WrongCount("ping"));
+            return client.Fail(DataErrors.WrongCount("ping"));
         }
 
         if (client.Protocol == 2 && client.Subscriptions.Count > 0)
@@ -64,12 +65,12 @@ internal static class ConnectionCommands
     }
 
     private static ValueTask Select(RedisClient client, RespCommand command) =>
-        !RespInteger.TryParse(command[1].Span, out var number) ? client.Fail(RedisErrors.NotInteger)
+        !RespInteger.TryParse(command[1].Span, out var number) ? client.Fail(DataErrors.NotInteger)
         : number == 0 ? client.SayOk()
         : client.Fail(client.Ends.IsCluster ? "ERR SELECT is not allowed in cluster mode" : "ERR DB index is out of range");
 
     private static ValueTask Auth(RedisClient client, RespCommand command) =>
-        command.Count > 3 ? client.Fail(RedisErrors.Syntax)
+        command.Count > 3 ? client.Fail(DataErrors.Syntax)
         : SignIn(client, command.Count == 3 ? command[1] : default, command[^1]) is { } refusal ? client.Fail(refusal)
         : client.SayOk();
 

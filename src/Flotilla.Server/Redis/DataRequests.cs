@@ -19,11 +19,7 @@ internal static class DataRequests
     {
         var data = DataCommand.Find(command[0].Span)!;
         var arguments = ArgumentsOf(command);
-        if (data.Refusal(arguments) is { } refusal)
-        {
-            client.Reply.WriteError(refusal);
-        }
-        else if (data.IsWrite)
+        if (data.IsWrite)
         {
             Reply(client, await client.Served.Gateway.ExecuteAsync(RedisBatch.Of([arguments], []), client.Options));
         }

@@ -52,7 +52,7 @@ internal static class Introspection
             : null;
         if (isMeant is null || command[^1].Length > ServerCommands.MaxPatternBytes)
         {
-            return client.Fail(isMeant is null ? RedisErrors.Syntax : ServerCommands.LongPattern);
+            return client.Fail(isMeant is null ? DataErrors.Syntax : ServerCommands.LongPattern);
         }
 
         var found = RedisCommand.WithParts.Where(isMeant).ToList();
@@ -101,7 +101,7 @@ internal static class Introspection
             return client.Fail("ERR The command has no key arguments");
         }
 
-        if (!entry.Takes(count))
+        if (!entry.Accepts(count))
         {
             return client.Fail("ERR Invalid number of arguments specified for command");
         }

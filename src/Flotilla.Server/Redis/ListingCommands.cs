@@ -42,7 +42,7 @@ internal static class ListingCommands
             var value = i + 1 < command.Count ? command[i + 1] : default;
             if (i + 1 == command.Count)
             {
-                reply.WriteError(RedisErrors.Syntax);
+                reply.WriteError(DataErrors.Syntax);
                 return;
             }
 
@@ -56,17 +56,17 @@ internal static class ListingCommands
             }
             else if (!ConnectionCommands.Is(command[i], "count"))
             {
-                reply.WriteError(RedisErrors.Syntax);
+                reply.WriteError(DataErrors.Syntax);
                 return;
             }
             else if (!RespInteger.TryParse(value.Span, out count))
             {
-                reply.WriteError(RedisErrors.NotInteger);
+                reply.WriteError(DataErrors.NotInteger);
                 return;
             }
             else if (count < 1)
             {
-                reply.WriteError(RedisErrors.Syntax);
+                reply.WriteError(DataErrors.Syntax);
                 return;
             }
         }
@@ -168,7 +168,7 @@ internal static class ListingCommands
             || (command.Count == 2 && (ConnectionCommands.Is(command[1], "async") || ConnectionCommands.Is(command[1], "sync")));
         if (!isKnown)
         {
-            client.Reply.WriteError(RedisErrors.Syntax);
+            client.Reply.WriteError(DataErrors.Syntax);
             return;
         }
 

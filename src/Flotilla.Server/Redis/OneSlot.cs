@@ -72,7 +72,7 @@ internal static class OneSlot
         client.Meter.CountLookups(page.Code == ResultCode.Ok ? keys.Length : 0, page.Records.Count);
         await (page.Code != ResultCode.Ok ? client.Fail(RedisErrors.Of(page.Code, page.Detail))
             : entry.Plain == PlainCommand.Exists ? client.Say(page.Records.Count)
-            : LongReplies.SendAsync(client, keys, AnswersOf(keys, page), isArray: true));
+            : LongReplies.SendAsync(client, keys, AnswersOf(keys, new RecordsByKey(page.Records)), isArray: true));
         return true;
     }
 
@@ -85,18 +85,7 @@ internal static class OneSlot
         return bytes <= RequestMemory.Small || client.TryHold(bytes) ? page : DataRequests.TooManyPages;
     }
 
-    // The page has the records in the order of the keys, without the missing ones.
-    private static Answer[] AnswersOf(ReadOnlyMemory<byte>[] keys, ScanAnswer page)
-    {
-        var (answers, next) = (new Answer[keys.Length], 0);
-        for (var i = 0; i < keys.Length; i++)
-        {
-            var result = next < page.Records.Count && page.Records[next].Key.Span.SequenceEqual(keys[i].Span)
-                ? new CommandResult(ResultCode.Ok, default, page.Records[next++].Value)
-                : CommandResult.Of(ResultCode.NotFound);
-            answers[i] = new Answer(result, default, default, null, null);
-        }
-
-        return answers;
-    }
+    private static Answer[] AnswersOf(ReadOnlyMemory<byte>[] keys, RecordsByKey records) => Array.ConvertAll(keys, key => new Answer(
+        records.TryFind(key, out var record) ? new(ResultCode.Ok, default, record.Value) : CommandResult.Of(ResultCode.NotFound),
+        default, default, null, null));
 }

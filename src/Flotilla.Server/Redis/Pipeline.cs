@@ -111,7 +111,7 @@ internal sealed class Pipeline(RedisClient client)
     {
         if (entry is not { Data.IsWrite: false, FirstKey: 1, LastKey: 1, Name: not ("ttl" or "pttl" or "expiretime" or "pexpiretime") }
             || entry.Name == "hscan" // Its pattern is not matched on the loop.
-            || !HasUsualSizes(entry, command) || entry.Data.Refusal(DataRequests.ArgumentsOf(command)) is not null)
+            || !HasUsualSizes(entry, command))
         {
             return false;
         }
@@ -227,10 +227,10 @@ internal sealed class Pipeline(RedisClient client)
     private async ValueTask<string> WhyNotAsync(Command increment)
     {
         var value = (await client.Served.Gateway.GetAsync(increment.Key, client.Options)).Result.Value;
-        return RecordTypes.Of(value.Span) != RecordType.String ? RedisErrors.WrongType
+        return RecordTypes.Of(value.Span) != RecordType.String ? DataErrors.WrongType
             : RespInteger.TryParse(value.Span, out var number) && (Int128)number + increment.Delta != unchecked(number + increment.Delta)
-                ? "ERR increment or decrement would overflow"
-            : RedisErrors.NotInteger;
+                ? DataErrors.Overflow
+            : DataErrors.NotInteger;
     }
 
     private bool HasUsualSizes(RedisCommand entry, RespCommand command)
@@ -360,7 +360,7 @@ internal sealed class Pipeline(RedisClient client)
         switch (form)
         {
             case Form.Value when code == ResultCode.Ok:
-                WriteValue(to, first.Result.Value, RedisErrors.WrongType);
+                WriteValue(to, first.Result.Value, DataErrors.WrongType);
                 break;
             case Form.Value when code == ResultCode.NotFound:
                 to.WriteNull();

@@ -39,7 +39,7 @@ internal static class PubSubCommand
             ("numpat", 2) => ListAsync(client, Topic.Patterns, "*"u8.ToArray()),
             ("numsub", _) => CountAsync(client, [.. Enumerable.Range(2, command.Count - 2).Select(i => command[i])]),
             ("channels", _) => client.Fail("ERR unknown subcommand or wrong number of arguments for 'CHANNELS'. Try PUBSUB HELP."),
-            ("numpat", _) => client.Fail(RedisErrors.WrongCount("pubsub|numpat")),
+            ("numpat", _) => client.Fail(DataErrors.WrongCount("pubsub|numpat")),
             _ => client.Fail(RedisErrors.UnknownPart("pubsub", command[1])),
         });
     }

@@ -1,4 +1,3 @@
-using System.Collections.Frozen;
 using System.Text;
 using Flotilla.Shards.Redis;
 using Flotilla.Wire.Resp;
@@ -41,8 +40,9 @@ internal enum CommandClass
 /// <param name="Flags">What <c>COMMAND</c> says about it.</param>
 /// <param name="Run">Carries it out, and writes the reply.</param>
 internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func<RedisClient, RespCommand, ValueTask> Run)
+    : CommandSpec(Name, Arity)
 {
-    private static readonly FrozenDictionary<string, RedisCommand>.AlternateLookup<ReadOnlySpan<char>> ByName;
+    private static readonly CommandTable<RedisCommand> Table;
 
     static RedisCommand()
     {
@@ -60,7 +60,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
             }),
         ];
         All = [.. all.OrderBy(static command => command.Name, StringComparer.Ordinal)];
-        ByName = all.ToFrozenDictionary(static command => command.Name, StringComparer.Ordinal).GetAlternateLookup<ReadOnlySpan<char>>();
+        Table = new(all);
         WithParts = [.. All.SelectMany(static command => command.Parts.Prepend(command))];
         foreach (var (number, command) in WithParts.Index())
         {
@@ -86,15 +86,6 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
 
     /// <summary>It is served while the node loads its data.</summary>
     public bool IsServedWhileLoading => Flags.Contains("loading");
-
-    /// <summary>The place of the first key among the arguments; 0 for none.</summary>
-    public int FirstKey { get; init; }
-
-    /// <summary>The place of the last key; negative: counted from the end.</summary>
-    public int LastKey { get; init; }
-
-    /// <summary>How far keys are apart.</summary>
-    public int KeyStep { get; init; }
 
     /// <summary>The commands that its second word chooses from; none if it has no such word.</summary>
     public IReadOnlyList<RedisCommand> Parts { get; init; } = [];
@@ -127,33 +118,20 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     public static RedisCommand? Find(RespCommand command, out string? refusal)
     {
         var found = Find(command[0].Span);
-        refusal = found is null ? RedisErrors.Unknown(command) : found.Takes(command.Count) ? null : RedisErrors.WrongCount(found.Name);
+        refusal = found is null ? RedisErrors.Unknown(command) : found.Accepts(command.Count) ? null : DataErrors.WrongCount(found.Name);
         if (refusal is null && found!.Parts.Count > 0 && command.Count > 1)
         {
             var whole = found;
             found = whole.Parts.FirstOrDefault(part => Ascii.EqualsIgnoreCase(command[1].Span, part.Name.AsSpan(whole.Name.Length + 1)));
             refusal = found is null ? RedisErrors.UnknownPart(whole.Name, command[1])
-                : found.Takes(command.Count) ? null : RedisErrors.WrongCount(found.Name);
+                : found.Accepts(command.Count) ? null : DataErrors.WrongCount(found.Name);
         }
 
         return refusal is null ? found : null;
     }
 
     /// <summary>Finds a command by its name in any case; null if there is none.</summary>
-    public static RedisCommand? Find(ReadOnlySpan<byte> name)
-    {
-        Span<char> small = stackalloc char[32];
-        return name.Length <= small.Length && Ascii.ToLower(name, small, out var length) == System.Buffers.OperationStatus.Done
-            && ByName.TryGetValue(small[..length], out var found)
-                ? found : null;
-    }
-
-    /// <summary>Whether it takes so many arguments, its name included.</summary>
-    public bool Takes(int count) => Arity >= 0 ? count == Arity : count >= -Arity;
-
-    /// <summary>Whether the argument at this place is a key.</summary>
-    public bool IsKey(int index, int count) =>
-        FirstKey > 0 && index >= FirstKey && index <= (LastKey < 0 ? count + LastKey : LastKey) && (index - FirstKey) % KeyStep == 0;
+    public static RedisCommand? Find(ReadOnlySpan<byte> name) => Table.Find(name);
 
     private static ValueTask Help(RedisClient client, string name, IReadOnlyList<RedisCommand> parts)
     {

@@ -12,9 +12,6 @@ namespace Flotilla.Server.Redis;
 /// </summary>
 internal static class RedisErrors
 {
-    public const string Syntax = "ERR syntax error";
-    public const string NotInteger = "ERR value is not an integer or out of range";
-    public const string WrongType = "WRONGTYPE Operation against a key holding the wrong kind of value";
     public const string CrossSlot = "CROSSSLOT Keys in request don't hash to the same slot";
     public const string Loading = "LOADING this node has not joined its cluster yet, or reads its data";
     public const string TooManyClients = "ERR max number of clients reached";
@@ -40,9 +37,6 @@ internal static class RedisErrors
     /// <summary>For an unknown second word.</summary>
     public static string UnknownPart(string command, ReadOnlyMemory<byte> part) =>
         $"ERR unknown subcommand '{Shown(part)}'. Try {command.ToUpperInvariant()} HELP.";
-
-    /// <summary>For too few or too many arguments.</summary>
-    public static string WrongCount(string command) => $"ERR wrong number of arguments for '{command}' command";
 
     /// <summary>For the answer to commands that run on the replicas.</summary>
     public static string OfRedisBatch(in Answer answer) => answer.Result.Code != ResultCode.BadRequest ? Of(in answer)

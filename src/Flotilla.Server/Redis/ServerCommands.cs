@@ -55,7 +55,7 @@ internal static class ServerCommands
     private static async ValueTask WaitAsync(RedisClient client, RespCommand command)
     {
         var timeoutMs = 0L;
-        var error = !RespInteger.TryParse(command[1].Span, out var wanted) ? RedisErrors.NotInteger
+        var error = !RespInteger.TryParse(command[1].Span, out var wanted) ? DataErrors.NotInteger
             : !RespInteger.TryParse(command[2].Span, out timeoutMs) ? "ERR timeout is not an integer or out of range"
             : timeoutMs < 0 ? "ERR timeout is negative"
             : null;

@@ -8,11 +8,7 @@ namespace Flotilla.Shards.Redis;
 internal sealed class DataRun(
     DataCommand command, IReadOnlyList<ReadOnlyMemory<byte>> arguments, IDataRecords records, ReplyWriter reply)
 {
-    public const string SyntaxError = "ERR syntax error";
-
-    private const string NoInteger = "ERR value is not an integer or out of range";
     private const string TooLong = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
-    private const string WrongType = "WRONGTYPE Operation against a key holding the wrong kind of value";
     private const int LongestWord = 16;
 
     public ReplyWriter Reply => reply;
@@ -36,19 +32,19 @@ internal sealed class DataRun(
     }
 
     /// <summary>The error of a command without enough arguments, or with some left over.</summary>
-    public bool FailForCount() => Fail(command.WrongCount);
+    public bool FailForCount() => Fail(DataErrors.WrongCount(command.Name));
 
     public bool FailForExpiry() => Fail($"ERR invalid expire time in '{command.Name}' command");
 
     /// <summary>Reads a number as Redis does: without spaces, a plus sign and leading zeros.</summary>
-    public bool TryInteger(ReadOnlyMemory<byte> text, out long number, string otherwise = NoInteger) =>
+    public bool TryInteger(ReadOnlyMemory<byte> text, out long number, string otherwise = DataErrors.NotInteger) =>
         StateMachine.TryParseInteger(text.Span, out number) || Fail(otherwise);
 
     /// <summary>Finds the record under an argument; null if there is none. It must be of a type.</summary>
     public bool TryFind(int at, RecordType type, out Record? record)
     {
         record = records.TryFind(arguments[at], out var found) ? found : null;
-        return record is null || RecordTypes.Of(found.Value.Span) == type || Fail(WrongType);
+        return record is null || RecordTypes.Of(found.Value.Span) == type || Fail(DataErrors.WrongType);
     }
 
     /// <summary>Finds a string; null if there is none.</summary>

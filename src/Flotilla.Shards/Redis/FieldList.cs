@@ -9,7 +9,7 @@ internal sealed class FieldList
     /// <summary>Of fields with one name the last counts.</summary>
     public FieldList(IEnumerable<HashField> fields, int expected = 0)
     {
-        (_fields, _indexes) = (new(expected), new(expected, SameName.Instance));
+        (_fields, _indexes) = (new(expected), new(expected, SameBytes.Instance));
         foreach (var (name, value) in fields)
         {
             Set(name, value);
@@ -57,20 +57,4 @@ internal sealed class FieldList
     }
 
     private static long SizeOf(in HashField field) => Encoded.BytesSize(field.Name.Length) + Encoded.BytesSize(field.Value.Length);
-
-    private sealed class SameName : IEqualityComparer<ReadOnlyMemory<byte>>
-    {
-        public static SameName Instance { get; } = new();
-
-        public bool Equals(ReadOnlyMemory<byte> x, ReadOnlyMemory<byte> y) => x.Span.SequenceEqual(y.Span);
-
-#pragma warning disable RS0030 // The index is never listed, so no result depends on the seed. Names must not be able to collide by design.
-        public int GetHashCode(ReadOnlyMemory<byte> name)
-        {
-            var hash = default(HashCode);
-            hash.AddBytes(name.Span);
-            return hash.ToHashCode();
-        }
-#pragma warning restore RS0030
-    }
 }

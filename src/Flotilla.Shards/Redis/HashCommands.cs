@@ -197,9 +197,9 @@ internal static class HashCommands
             }
             else if (option != "COUNT")
             {
-                return call.Fail(DataRun.SyntaxError);
+                return call.Fail(DataErrors.Syntax);
             }
-            else if (!call.TryInteger(call[at + 1], out var count) || !(count > 0 || call.Fail(DataRun.SyntaxError)))
+            else if (!call.TryInteger(call[at + 1], out var count) || !(count > 0 || call.Fail(DataErrors.Syntax)))
             {
                 return false;
             }

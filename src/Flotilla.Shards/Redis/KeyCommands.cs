@@ -72,7 +72,7 @@ internal static class KeyCommands
 
                     break;
                 default:
-                    _ = call.Fail(DataRun.SyntaxError);
+                    _ = call.Fail(DataErrors.Syntax);
                     return;
             }
         }

@@ -52,8 +52,7 @@ internal static class NumberCommands
 
     /// <summary>Adds to a number in decimal; none counts as 0.</summary>
     public static bool TrySum(
-        DataRun call, ReadOnlyMemory<byte>? text, long amount, out long sum,
-        string otherwise = "ERR value is not an integer or out of range")
+        DataRun call, ReadOnlyMemory<byte>? text, long amount, out long sum, string otherwise = DataErrors.NotInteger)
     {
         sum = amount;
         if (text is not { } digits)
@@ -67,7 +66,7 @@ internal static class NumberCommands
         }
 
         sum = unchecked(number + amount);
-        return ((number ^ sum) & (amount ^ sum)) >= 0 || call.Fail("ERR increment or decrement would overflow");
+        return ((number ^ sum) & (amount ^ sum)) >= 0 || call.Fail(DataErrors.Overflow);
     }
 
     public static byte[] TextOf(long number) => Encoding.ASCII.GetBytes(number.ToString(CultureInfo.InvariantCulture));

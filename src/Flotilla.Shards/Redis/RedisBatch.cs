@@ -46,7 +46,7 @@ public static class RedisBatch
     /// <summary>A command for the log that runs Redis commands.</summary>
     /// <param name="commands">
     /// 1 to <see cref="MaxCommands"/> commands that <see cref="DataCommand"/> knows, each with its name as the first argument,
-    /// and without a <see cref="DataCommand.Refusal"/>. All keys belong to one slot. The replica refuses others with
+    /// and a valid number of arguments. All keys belong to one slot. The replica refuses others with
     /// <see cref="ResultCode.BadRequest"/>, <see cref="ResultCode.TooLarge"/> or <see cref="ResultCode.CrossShard"/>.
     /// </param>
     /// <param name="watched">
@@ -87,7 +87,7 @@ public static class RedisBatch
     }
 
     /// <summary>Runs a command that only reads in a server process.</summary>
-    /// <param name="command">A command without a <see cref="DataCommand.Refusal"/>.</param>
+    /// <param name="command">A command with a valid number of arguments.</param>
     /// <param name="records">The records under its keys; those that are missing are left out.</param>
     /// <param name="nowMs">The time in milliseconds since the Unix epoch, which decides how long a record has to live.</param>
     /// <returns>The reply as RESP3.</returns>
@@ -97,12 +97,12 @@ public static class RedisBatch
         ArgumentNullException.ThrowIfNull(command);
         ArgumentNullException.ThrowIfNull(records);
         var reply = new ReplyWriter(LongestReadBytes);
-        if (command.Count == 0 || DataCommand.Find(command[0].Span) is not { IsWrite: false } known || !known.Takes(command.Count))
+        if (command.Count == 0 || DataCommand.Find(command[0].Span) is not { IsWrite: false } known || !known.Accepts(command.Count))
         {
             throw new ArgumentException("Only a valid command that reads can run outside of a log.", nameof(command));
         }
 
-        known.Run(new DataRun(known, command, new FetchedRecords(records, nowMs), reply));
+        known.Run(new DataRun(known, command, new FetchedRecords(new RecordsByKey(records), nowMs), reply));
         return reply.IsTooLong ? NotKept : reply.Written;
     }
 

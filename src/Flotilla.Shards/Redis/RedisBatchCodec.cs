@@ -91,7 +91,7 @@ internal static class RedisBatchCodec
         var name = reader.Bytes();
         var command = DataCommand.Find(name.Span);
         reader.Require(command is not null, "there is no such Redis command");
-        reader.Require(command!.Takes(count), "a Redis command has a wrong number of arguments");
+        reader.Require(command!.Accepts(count), "a Redis command has a wrong number of arguments");
         if (into is not null)
         {
             into[0] = name;

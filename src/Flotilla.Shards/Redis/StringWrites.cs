@@ -140,7 +140,7 @@ internal static class StringWrites
                     options.Time = call[++at];
                     break;
                 default:
-                    return call.Fail(DataRun.SyntaxError);
+                    return call.Fail(DataErrors.Syntax);
             }
         }
 

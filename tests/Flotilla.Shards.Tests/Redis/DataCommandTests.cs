@@ -65,7 +65,7 @@ public sealed class DataCommandTests
         Assert.Equal("a", KeysOf("hset a b c"));
         Assert.Null(DataCommand.Find("nonsense"u8));
         Assert.Null(DataCommand.Find(new byte[100]));
-        Assert.Equal("ERR wrong number of arguments for 'get' command", DataCommand.Find("GET"u8)!.Refusal([B("GET")]));
+        Assert.False(DataCommand.Find("GET"u8)!.Accepts(1));
     }
 
     [Theory]

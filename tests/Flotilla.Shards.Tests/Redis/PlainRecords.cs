@@ -19,9 +19,9 @@ internal sealed class PlainRecords : IDataRecords
     {
         var command = DataCommand.Find(arguments[0].Span) ?? throw new ArgumentException("There is no such command.", nameof(arguments));
         var reply = new ReplyWriter(int.MaxValue);
-        if (command.Refusal(arguments) is { } refusal)
+        if (!command.Accepts(arguments.Length))
         {
-            reply.Error(refusal);
+            reply.Error(DataErrors.WrongCount(command.Name));
         }
         else
         {

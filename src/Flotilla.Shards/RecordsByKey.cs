@@ -1,0 +1,51 @@
+using Flotilla.Data;
+
+namespace Flotilla.Shards;
+
+/// <summary>The answer to a read of several keys, by key.</summary>
+public readonly struct RecordsByKey(IReadOnlyList<Record> records)
+{
+    private const int FewRecords = 8;
+
+    // A key that was asked for twice is there twice, with the same record.
+    private readonly Dictionary<ReadOnlyMemory<byte>, Record>? _byKey = records.Count <= FewRecords ? null
+        : records.DistinctBy(static record => record.Key, SameBytes.Instance).ToDictionary(static record => record.Key, SameBytes.Instance);
+
+    /// <summary>Finds the record of a key; false if it is missing.</summary>
+    public bool TryFind(ReadOnlyMemory<byte> key, out Record record)
+    {
+        if (_byKey is not null)
+        {
+            return _byKey.TryGetValue(key, out record);
+        }
+
+        for (var i = 0; i < records.Count; i++)
+        {
+            record = records[i];
+            if (record.Key.Span.SequenceEqual(key.Span))
+            {
+                return true;
+            }
+        }
+
+        record = default;
+        return false;
+    }
+}
+
+/// <summary>Compares keys or names by their bytes.</summary>
+internal sealed class SameBytes : IEqualityComparer<ReadOnlyMemory<byte>>
+{
+    public static SameBytes Instance { get; } = new();
+
+    public bool Equals(ReadOnlyMemory<byte> x, ReadOnlyMemory<byte> y) => x.Span.SequenceEqual(y.Span);
+
+#pragma warning disable RS0030 // No table is listed, so no result depends on the seed. Clients must not be able to cause collisions.
+    public int GetHashCode(ReadOnlyMemory<byte> bytes)
+    {
+        var hash = default(HashCode);
+        hash.AddBytes(bytes.Span);
+        return hash.ToHashCode();
+    }
+#pragma warning restore RS0030
+}

@@ -3,6 +3,7 @@ using System.Text.Json;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
+using Flotilla.Server.Console;
 
 namespace Flotilla.Cli.Scaling;
 
@@ -33,7 +34,7 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
             try
             {
                 var report = await answer.Content.ReadAsByteArrayAsync(stop);
-                var look = JsonSerializer.Deserialize(report, ScalingJson.Default.ReportDocument)!.Look();
+                var look = new ReportReader(JsonSerializer.Deserialize(report, ConsoleJson.Default.ReportSection)!).Look();
                 _known = [.. look.Nodes.Select(AddressOf).OfType<HostPort>()];
                 return (look, null);
             }

@@ -1,4 +1,5 @@
 using Flotilla.Cli.Scaling;
+using Flotilla.Server.Console;
 
 namespace Flotilla.Cli.Tests.Scaling;
 
@@ -7,12 +8,14 @@ public sealed class Reading
 {
     private const long Now = 1_000_000;
 
-    private static readonly ReportDocument.NodePart[] Three = [Node("n1", 2), Node("n2", 2), Node("n3", 2)];
+    private static readonly NodePart[] Three = [Node("n1", 2), Node("n2", 2), Node("n3", 2)];
+
+    private readonly Dictionary<string, double?[]> _total = Series(1, 1);
 
     [Fact]
     public void A_dead_node_counts_only_if_it_has_replicas()
     {
-        var look = Report([.. Three, Node("n4", 0) with { Alive = false }, Node("n5", 1) with { Alive = false }]).Look();
+        var look = Look(Report([.. Three, Node("n4", 0) with { Alive = false }, Node("n5", 1) with { Alive = false }]));
         Assert.Equal(["n1", "n2", "n3", "n5"], look.Nodes.Select(static node => node.Name));
         Assert.False(look.Nodes[3].IsAlive);
         Assert.Equal((3, "127.0.0.1:50051"), (look.Replicas, look.JoinAddress.ToString()));
@@ -23,64 +26,71 @@ public sealed class Reading
     {
         var report = Report([.. Three, Node("n4", 0), Node("n5", 0)]) with
         {
-            Replicas = [new("n1", "removed"), new("n4", "removed")],
+            Replicas = [Removed("n1"), Removed("n4")],
         };
-        Assert.Equal(["n4"], report.Look().Nodes.Where(static node => node.IsDrained).Select(static node => node.Name));
+        Assert.Equal(["n4"], Look(report).Nodes.Where(static node => node.IsDrained).Select(static node => node.Name));
     }
 
     [Fact]
     public void What_came_and_what_went_are_told_apart()
     {
-        var calm = Report(Three).Look();
+        var calm = Look(Report(Three));
         Assert.Equal((0, 0, 0), (calm.LastCameMs, calm.LastWentMs, calm.LastChangeMs));
-        var look = (Report(Three) with
+        var look = Look(Report(Three) with
         {
             Timeline =
             [
-                new(100, "shard", 2, null), // This shard exists.
-                new(200, "shard", 3, null), // This shard does not exist.
-                new(300, "member", 1, "n4"), // This node does not exist.
-                new(400, "member", 1, "n2"), // This node got a replica.
-                new(500, "scale", null, null),
+                Incident(100, "shard", 2, null), // This shard exists.
+                Incident(200, "shard", 3, null), // This shard does not exist.
+                Incident(300, "member", 1, "n4"), // This node does not exist.
+                Incident(400, "member", 1, "n2"), // This node got a replica.
+                Incident(500, "scale", null, null),
             ],
-        }).Look();
+        });
         Assert.Equal((100, 300, 400), (look.LastCameMs, look.LastWentMs, look.LastChangeMs));
-        Assert.Equal(Now, Report([.. Three, Node("n9", 0)]).Look().LastCameMs); // The node has not reported anything yet.
-        Assert.Equal(990_000, Report([.. Three, Node("n4", 0)]).Look().LastCameMs);
+        Assert.Equal(Now, Look(Report([.. Three, Node("n9", 0)])).LastCameMs); // The node has not reported anything yet.
+        Assert.Equal(990_000, Look(Report([.. Three, Node("n4", 0)])).LastCameMs);
     }
 
     [Fact]
     public void Requests_that_the_load_keeps_from_an_answer_count_as_load()
     {
         var report = Report(Three);
-        Assert.Equal([2.0], report.Look().Load.Select(static load => load.Requests)); // Nodes of earlier releases count only answers.
-        report.Past.Total["excess"] = [450, null];
-        Assert.Equal([452.0], report.Look().Load.Select(static load => load.Requests));
+        Assert.Equal([2.0], Look(report).Load.Select(static load => load.Requests)); // Nodes of earlier releases count only answers.
+        _total["excess"] = [450, null];
+        Assert.Equal([452.0], Look(report).Load.Select(static load => load.Requests));
     }
 
     [Fact]
     public void An_unknown_number_of_records_is_not_0()
     {
         var report = Report(Three);
-        report.Past.Total["keys"] = [null, 1];
-        Assert.Null(Assert.Single(report.Look().Load).Keys);
+        _total["keys"] = [null, 1];
+        Assert.Null(Assert.Single(Look(report).Load).Keys);
     }
 
-    private static ReportDocument.NodePart Node(string name, int replicas) =>
-        new(name, null, $"127.0.0.1:5005{name[1..]}", Alive: true, Leads: 0, replicas);
+    private static ClusterLook Look(ReportSection report) => new ReportReader(report).Look();
 
-    private static ReportDocument Report(ReportDocument.NodePart[] nodes) => new(
+    private static ReplicaPart Removed(string node) => new(1, node, "removed", 0, 0, 0, 0, 0, 0, 0, 0, 0);
+
+    private static IncidentPart Incident(long time, string kind, int? shard, string? node) => new("", time, kind, "", "", shard, node, 0);
+
+    private static NodePart Node(string name, int replicas) =>
+        new(name, null, $"127.0.0.1:5005{name[1..]}", Alive: true, Release: null, Leads: 0, replicas);
+
+    private ReportSection Report(NodePart[] nodes) => new(
         Now,
-        new(nodes, [Shard(1), Shard(2)], []),
+        new(new("ok", ""), [], nodes, [Shard(1), Shard(2)], []),
         NextShard: 4,
         IsPaused: false,
+        new(Version: 1, []),
         Replicas: [],
-        new(new Dictionary<string, ReportDocument.SamplePart>(StringComparer.Ordinal)),
+        new(Now, Total: null!, new Dictionary<string, SamplePart>(StringComparer.Ordinal)),
         new(
             From: 980_000,
             Step: 10_000,
-            Series(1, 1),
-            new(StringComparer.Ordinal)
+            _total,
+            new Dictionary<string, IReadOnlyDictionary<string, double?[]>>(StringComparer.Ordinal)
             {
                 ["n1"] = Series(1, 1),
                 ["n2"] = Series(1, 1),
@@ -89,8 +99,8 @@ public sealed class Reading
             }),
         Timeline: []);
 
-    private static ReportDocument.ShardPart Shard(int number) =>
-        new(number, "active", "raft", IsOpen: false, "n1", ["n1", "n2", "n3"], []);
+    private static ShardPart Shard(int number) =>
+        new(number, "active", "raft", IsOpen: false, "n1", Term: 1, ["n1", "n2", "n3"], [], [], Slots: 0, Spare: 0);
 
     private static Dictionary<string, double?[]> Series(params double?[] values)
     {

@@ -1,5 +1,3 @@
-using System.Diagnostics;
-
 namespace Flotilla.Client;
 
 /// <summary>
@@ -22,14 +20,14 @@ internal sealed class AutoBatcher : IDisposable
     public AutoBatcher(FlotillaClient client, RequestSender sender, FlotillaClientOptions options)
     {
         (_client, _sender, _options) = (client, sender, options);
-        _reads = new WaitingCalls(options.LongestAutoBatchWait, Send);
-        _writes = new WaitingCalls(options.LongestAutoBatchWait, Send);
+        _reads = new WaitingCalls(options.TimeProvider, Send);
+        _writes = new WaitingCalls(options.TimeProvider, Send);
     }
 
     /// <summary>Sends one call, alone or in a batch.</summary>
     public async ValueTask<BatchResult> SendAsync(BatchCommand command, CancellationToken cancel)
     {
-        var started = Stopwatch.GetTimestamp();
+        var started = _options.TimeProvider.GetTimestamp();
         if (command.Key.Length + command.Value.Length > LongestCommand || _sender.MustAskForKey(command))
         {
             return await _client.SendAsync(command, stale: false, started, cancel);

@@ -1,5 +1,5 @@
-using System.Diagnostics;
 using System.Text;
+using Flotilla.Contracts;
 
 namespace Flotilla.Client;
 
@@ -32,8 +32,8 @@ internal sealed class BatchCall(
 
     private readonly BatchResult[] _results = new BatchResult[commands.Count];
 
-    /// <summary>When the call began, as a timestamp of <see cref="Stopwatch"/>.</summary>
-    public long Started { get; init; } = Stopwatch.GetTimestamp();
+    /// <summary>When the call began, as a timestamp of the client's clock.</summary>
+    public long Started { get; init; } = options.TimeProvider.GetTimestamp();
 
     /// <summary>
     /// Called once with the result of each command. Null means that the command had no effect and must be sent alone. If this is
@@ -55,7 +55,7 @@ internal sealed class BatchCall(
         return _results;
     }
 
-    private TimeSpan Left => options.Timeout - Stopwatch.GetElapsedTime(Started);
+    private TimeSpan Left => options.Timeout - options.TimeProvider.GetElapsedTime(Started);
 
     private async ValueTask<IEnumerable<int[]>> ByLeaderAsync(int[] all)
     {
@@ -280,13 +280,13 @@ internal sealed class BatchCall(
 
     private async Task<bool> PauseAsync(int round, TimeSpan leastForAttempt)
     {
-        var pause = TimeSpan.FromMilliseconds(Math.Min(200, 10 << Math.Min(round, 5)) * (0.5 + (Random.Shared.NextDouble() / 2)));
+        var pause = RequestCourse.Backoff(round, options.TimeProvider.Jitter());
         if (pause + leastForAttempt >= Left || cancel.IsCancellationRequested)
         {
             return false;
         }
 
-        await Task.Delay(pause, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await Task.Delay(pause, options.TimeProvider, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         return true;
     }
 }

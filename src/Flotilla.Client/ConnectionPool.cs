@@ -38,7 +38,7 @@ internal sealed class ConnectionPool(
     public string Name { get; } = endpoint.ToString();
 
     /// <summary>The endpoint failed recently, so others are preferred.</summary>
-    public bool IsSuspect => _health.IsSuspect(Environment.TickCount64);
+    public bool IsSuspect => _health.IsSuspect(NowMs);
 
     /// <summary>
     /// No connection to this learned address has ever succeeded. The client may reach the cluster only through a tunnel, a proxy
@@ -46,13 +46,15 @@ internal sealed class ConnectionPool(
     /// </summary>
     public bool IsBeyondReach => _isLearned && !Volatile.Read(ref _wasReached) && !IsPreferred();
 
+    private long NowMs => options.TimeProvider.MonotonicMs();
+
     /// <summary>
     /// False if others are preferred, because the endpoint failed. Begins a probe if one is due, so that the endpoint is used again once
     /// it answers.
     /// </summary>
     public bool IsPreferred()
     {
-        var now = Environment.TickCount64;
+        var now = NowMs;
         if (!_health.IsSuspect(now))
         {
             return true;
@@ -96,7 +98,7 @@ internal sealed class ConnectionPool(
             lock (_gate)
             {
                 ObjectDisposedException.ThrowIf(_disposed, this);
-                _ = _idle.TryTake(Environment.TickCount64, out idle, out mustAnswer);
+                _ = _idle.TryTake(NowMs, out idle, out mustAnswer);
             }
 
             if (idle is null)
@@ -132,7 +134,7 @@ internal sealed class ConnectionPool(
             {
                 if (!_disposed && !_isRetired && _idle.TryAdd(connection, connection.AnsweredAt))
                 {
-                    _closer ??= new GuardedTimer(() => Close(Environment.TickCount64 - IdleConnections<Http1Connection>.LongestMs));
+                    _closer ??= new GuardedTimer(() => Close(NowMs - IdleConnections<Http1Connection>.LongestMs), options.TimeProvider);
                     if (_idle.Count == 1)
                     {
                         _closer.Change(CloseEveryMs, CloseEveryMs);
@@ -166,7 +168,7 @@ internal sealed class ConnectionPool(
         Retire();
     }
 
-    private static long In(TimeSpan time) => Environment.TickCount64 + (long)time.TotalMilliseconds;
+    private long In(TimeSpan time) => NowMs + (long)time.TotalMilliseconds;
 
     /// <summary>Closes the idle connections that have not answered since this time.</summary>
     private void Close(long silentSince)
@@ -288,7 +290,7 @@ internal sealed class ConnectionPool(
             Suspect(timeout); // Only this caller waits for the first connection; the others use another endpoint.
         }
 
-        var connection = await Http1Connection.ConnectAsync(Endpoint, options.Credentials, timeout, cancel);
+        var connection = await Http1Connection.ConnectAsync(Endpoint, options, timeout, cancel);
         if (isFirst)
         {
             await CheckClusterAsync(connection, timeout, cancel);

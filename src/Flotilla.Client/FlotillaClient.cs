@@ -48,7 +48,7 @@ public sealed partial class FlotillaClient : IDisposable
             : WriteAsync(_batcher.SendAsync(BatchCommand.Put(key, value, options), cancel));
 
     /// <summary>
-    /// A put within a call that began at <paramref name="started"/> (a <see cref="System.Diagnostics.Stopwatch"/> timestamp); 0
+    /// A put within a call that began at <paramref name="started"/> (a timestamp of the client's clock); 0
     /// for now.
     /// </summary>
     internal ValueTask<WriteResult> PutAsync(

@@ -77,12 +77,6 @@ public sealed record FlotillaClientOptions
     public bool AutoBatch { get; init; }
 
     /// <summary>
-    /// The longest time that <see cref="AutoBatch"/> holds a call back. If a batch waits for a dead leader, the calls behind it
-    /// must not lose their time too.
-    /// </summary>
-    internal TimeSpan LongestAutoBatchWait { get; init; } = TimeSpan.FromMilliseconds(50);
-
-    /// <summary>
     /// How long a watch waits for the next event. Nodes send a heartbeat every 5 s, so three are missing after the default of 15 s.
     /// </summary>
     internal TimeSpan WatchSilence { get; init; } = TimeSpan.FromSeconds(15);
@@ -92,6 +86,12 @@ public sealed record FlotillaClientOptions
 
     /// <summary>Idle connections kept per endpoint. Each one is closed after a minute without a request. Default 256.</summary>
     public int MaxIdleConnections { get; init; } = 256;
+
+    /// <summary>
+    /// The clock of all timeouts, pauses and expiry times of this client, and of the locks and caches that use it. Default
+    /// <see cref="TimeProvider.System"/>. Another one is meant for tests.
+    /// </summary>
+    public TimeProvider TimeProvider { get; init; } = TimeProvider.System;
 
     private TimeSpan Attempt(int seconds) => TimeSpan.FromSeconds(Math.Min(seconds, 0.6 * Timeout.TotalSeconds));
 }

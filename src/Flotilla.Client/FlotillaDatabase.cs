@@ -6,7 +6,7 @@ using Flotilla.Contracts.Security;
 namespace Flotilla.Client;
 
 /// <summary>A connection to a Flotilla cluster. Thread-safe; create one for each cluster, and keep it.</summary>
-/// <param name="options">Addresses and behaviour. <see cref="Connect"/> makes them from a connection string.</param>
+/// <param name="options">Addresses and behaviour. <see cref="Connect(string)"/> makes them from a connection string.</param>
 public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaDatabase, IDisposable
 {
     /// <summary>The name of the <c>ActivitySource</c> and of the <c>Meter</c>.</summary>
@@ -25,10 +25,14 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     /// <param name="connectionString">Addresses and options, such as <c>127.0.0.1:8001,127.0.0.1:8002,timeout=5s</c>.</param>
     /// <exception cref="FormatException">The connection string is not valid.</exception>
     /// <exception cref="CredentialsException">A file that it names can't be used.</exception>
-    public static FlotillaDatabase Connect(string connectionString)
+    public static FlotillaDatabase Connect(string connectionString) => Connect(connectionString, TimeProvider.System);
+
+    /// <summary>As <see cref="Connect(string)"/>, with another clock: see <see cref="FlotillaClientOptions.TimeProvider"/>.</summary>
+    public static FlotillaDatabase Connect(string connectionString, TimeProvider timeProvider)
     {
         ArgumentNullException.ThrowIfNull(connectionString);
-        return new FlotillaDatabase(ConnectionString.Parse(connectionString));
+        ArgumentNullException.ThrowIfNull(timeProvider);
+        return new FlotillaDatabase(ConnectionString.Parse(connectionString) with { TimeProvider = timeProvider });
     }
 
     /// <inheritdoc/>
@@ -204,7 +208,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     private MeasuredCall? Begin(string operation)
     {
         ObjectDisposedException.ThrowIf(_closed.IsCancellationRequested, this);
-        return MeasuredCall.Begin(operation, Client.Options.Endpoints[0]);
+        return MeasuredCall.Begin(operation, Client.Options.Endpoints[0], Client.Options.TimeProvider);
     }
 
     private async ValueTask<bool> DeleteAsync(FlotillaBytes key, string? ifVersion, CancellationToken cancel)

@@ -1,4 +1,5 @@
 using System.Text.Json.Serialization.Metadata;
+using Flotilla.Contracts;
 
 namespace Flotilla.Client;
 
@@ -49,7 +50,8 @@ public static class FlotillaDatabaseExtensions
             }
 
             // Without a pause, all writers of a busy record would collide again, and each attempt is a synced write.
-            await Task.Delay(Random.Shared.Next(1 << Math.Min(conflicts, 7)), cancel).ConfigureAwait(false);
+            var time = (database as FlotillaDatabase)?.Client.Options.TimeProvider ?? TimeProvider.System;
+            await Task.Delay(TimeSpan.FromMilliseconds(time.Jitter() * (1 << Math.Min(conflicts, 7))), time, cancel).ConfigureAwait(false);
         }
     }
 }

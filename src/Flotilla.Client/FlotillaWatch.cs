@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Runtime.CompilerServices;
 using System.Text.Json;
 using Flotilla.Contracts;
@@ -42,15 +41,15 @@ public sealed class FlotillaWatch : IDisposable
     private readonly FlotillaClientOptions _options;
     private readonly string _query;
     private readonly HttpClient _http;
+    private readonly TimeProvider _time;
     private int _endpoint;
 
     private FlotillaWatch(FlotillaClientOptions options, string query, string? from)
     {
         ArgumentNullException.ThrowIfNull(options);
-        _options = options;
-        _query = query;
+        (_options, _time, _query) = (options, options.TimeProvider, query);
         Cursor = from;
-        _http = DirectHttp.Client(options.ConnectTimeout, Timeout.InfiniteTimeSpan, options.Credentials);
+        _http = DirectHttp.Client(options.ConnectTimeout, Timeout.InfiniteTimeSpan, options.Credentials, _time);
     }
 
     /// <summary>
@@ -101,7 +100,7 @@ public sealed class FlotillaWatch : IDisposable
     internal async IAsyncEnumerable<(WatchedChange? Change, bool IsLed)> ReadWithHeartbeatsAsync(
         [EnumeratorCancellation] CancellationToken cancel)
     {
-        var began = Stopwatch.GetTimestamp();
+        var began = _time.GetTimestamp();
         var course = new WatchCourse(_options);
         while (true)
         {
@@ -123,7 +122,7 @@ public sealed class FlotillaWatch : IDisposable
                     }
 
                     bool? isLed = told.Event == "heartbeat" ? told.Data.Contains("\"leaderless\":[]", StringComparison.Ordinal) : null;
-                    course.Heard(Stopwatch.GetElapsedTime(began), isLed);
+                    course.Heard(_time.GetElapsedTime(began), isLed);
                     if (isLed is not null)
                     {
                         yield return (null, isLed.Value);
@@ -135,7 +134,7 @@ public sealed class FlotillaWatch : IDisposable
                         break;
                     }
 
-                    if (search is not { IsCompleted: false } && course.TriesAnother(Stopwatch.GetElapsedTime(began)))
+                    if (search is not { IsCompleted: false } && course.TriesAnother(_time.GetElapsedTime(began)))
                     {
                         other += (other + 1 - _endpoint) % _options.Endpoints.Count == 0 ? 2 : 1;
                         search = ServesAsync(other, cancel);
@@ -143,13 +142,13 @@ public sealed class FlotillaWatch : IDisposable
                 }
             }
 
-            if (course.Lost(Stopwatch.GetElapsedTime(began), error ?? new CallError("broken_connection", "the watch broke", 0)) is { } over)
+            if (course.Lost(_time.GetElapsedTime(began), error ?? new CallError("broken_connection", "the watch broke", 0)) is { } over)
             {
                 throw over;
             }
 
             _endpoint++;
-            await Task.Delay(Pause, cancel);
+            await Task.Delay(Pause, _time, cancel);
         }
     }
 
@@ -190,8 +189,9 @@ public sealed class FlotillaWatch : IDisposable
     private async Task<(StreamReader? Reader, CallError? Error)> ConnectAsync(int index, CancellationToken cancel)
     {
         var endpoint = _options.Endpoints[index % _options.Endpoints.Count];
-        using var patience = CancellationTokenSource.CreateLinkedTokenSource(cancel);
-        patience.CancelAfter(_options.WriteAttemptTimeout); // As a write, the beginning of a watch needs the leaders.
+
+        // As a write, the beginning of a watch needs the leaders.
+        using var patience = new TimeLimit(_options.WriteAttemptTimeout, _time, cancel);
         try
         {
             var from = Cursor is { } cursor ? "&from=" + Uri.EscapeDataString(cursor) : "";
@@ -204,7 +204,7 @@ public sealed class FlotillaWatch : IDisposable
             if (answer.IsSuccessStatusCode)
             {
                 var events = await answer.Content.ReadAsStreamAsync(patience.Token);
-                return (new StreamReader(new PatientStream(events, _options.WatchSilence)), null);
+                return (new StreamReader(new PatientStream(events, _options.WatchSilence, _time)), null);
             }
 
             using (answer)

@@ -53,7 +53,7 @@ internal readonly record struct Http1Response(int Status, ReadOnlyMemory<byte> B
 
 /// <summary>
 /// One HTTP/1.1 connection with one request at a time. Unlike <see cref="HttpClient"/>, it tells whether a failed request can
-/// have reached the server. Not thread-safe, except for <see cref="AbortIfLate"/>.
+/// have reached the server. Not thread-safe.
 /// </summary>
 internal sealed class Http1Connection : IDisposable
 {
@@ -70,19 +70,23 @@ internal sealed class Http1Connection : IDisposable
     private readonly Socket _socket;
     private readonly SslStream? _tls;
     private readonly Http1ResponseParser _parser = new();
+    private readonly TimeProvider _time;
+    private readonly GuardedTimer _timer;
+    private readonly Lock _timerGate = new();
 
     /// <summary>
     /// The deadline of the request under way, or one of the three constants above. The thread that replaces the deadline decides
     /// whether the request ends or is aborted.
     /// </summary>
     private long _deadline = Idle;
+    private long _timerDue = Idle;
     private long _askedAt;
 
-    private Http1Connection(Socket socket, SslStream? tls, HostPort endpoint)
+    private Http1Connection(Socket socket, SslStream? tls, HostPort endpoint, TimeProvider time)
     {
-        (_socket, _tls) = (socket, tls);
-        Endpoint = endpoint;
-        DeadlineSweeper.Add(this);
+        (_socket, _tls, _time) = (socket, tls, time);
+        (Endpoint, AnsweredAt) = (endpoint, time.MonotonicMs());
+        _timer = new GuardedTimer(AbortIfLate, time);
     }
 
     /// <summary>The address of the server.</summary>
@@ -97,27 +101,25 @@ internal sealed class Http1Connection : IDisposable
     /// <summary>False after an error, or if the server closes the connection. Dispose the connection then.</summary>
     public bool IsReusable { get; private set; } = true;
 
-    /// <summary>When the last answer arrived, or the connection began, in the unit of <see cref="Environment.TickCount64"/>.</summary>
-    public long AnsweredAt { get; private set; } = Environment.TickCount64;
+    /// <summary>When the last answer arrived, or the connection began, in milliseconds of the client's clock.</summary>
+    public long AnsweredAt { get; private set; }
 
     /// <summary>When the request was sent that got no answer. Null if there is none, or if its caller did not wait for it.</summary>
     public long? UnansweredSince { get; private set; }
-
-    /// <summary>The index in <see cref="DeadlineSweeper"/>, which alone may change it; -1 if the connection is not there.</summary>
-    internal int SweeperIndex { get; set; } = -1;
 
     /// <summary>
     /// Connects, with TLS if there are credentials. Throws an <see cref="Http1Exception"/> with <see cref="Reached.NotSent"/>, or
     /// <see cref="OperationCanceledException"/> if <paramref name="cancel"/> was cancelled.
     /// </summary>
     public static async ValueTask<Http1Connection> ConnectAsync(
-        HostPort endpoint, Credentials? credentials, TimeSpan timeout, CancellationToken cancel)
+        HostPort endpoint, FlotillaClientOptions options, TimeSpan timeout, CancellationToken cancel)
     {
         try
         {
+            var (credentials, time) = (options.Credentials, options.TimeProvider);
             var certificates = credentials?.Set;
-            var (socket, tls) = await TlsDial.ConnectAsync(endpoint, credentials, SslApplicationProtocol.Http11, timeout, cancel);
-            return new Http1Connection(socket, tls, endpoint) { Certificates = certificates };
+            var (socket, tls) = await TlsDial.ConnectAsync(endpoint, credentials, SslApplicationProtocol.Http11, timeout, cancel, time);
+            return new Http1Connection(socket, tls, endpoint, time) { Certificates = certificates };
         }
         catch (HandshakeException failure)
         {
@@ -138,7 +140,7 @@ internal sealed class Http1Connection : IDisposable
     {
         try
         {
-            return IsReusable && (Environment.TickCount64 - AnsweredAt <= TrustedIdleMs || !_socket.Poll(0, SelectMode.SelectRead));
+            return IsReusable && (_time.MonotonicMs() - AnsweredAt <= TrustedIdleMs || !_socket.Poll(0, SelectMode.SelectRead));
         }
         catch (Exception failure) when (failure is SocketException or ObjectDisposedException)
         {
@@ -155,8 +157,10 @@ internal sealed class Http1Connection : IDisposable
     {
         cancel.ThrowIfCancellationRequested();
         IsReusable = false;
-        _askedAt = Environment.TickCount64;
-        Volatile.Write(ref _deadline, _askedAt + Math.Max(1, (long)timeout.TotalMilliseconds));
+        _askedAt = _time.MonotonicMs();
+        var deadline = _askedAt + Math.Max(1, (long)timeout.TotalMilliseconds);
+        Volatile.Write(ref _deadline, deadline);
+        CheckAt(deadline, _askedAt);
         var registration = cancel.CanBeCanceled
             ? cancel.UnsafeRegister(static connection => ((Http1Connection)connection!).Cancel(), this)
             : default;
@@ -182,7 +186,7 @@ internal sealed class Http1Connection : IDisposable
             }
 
             IsReusable = Interlocked.Exchange(ref _deadline, Idle) >= 0 && _parser.KeepAlive;
-            AnsweredAt = Environment.TickCount64;
+            AnsweredAt = _time.MonotonicMs();
             return new Http1Response(_parser.Status, _parser.Body, _parser.ETag, _parser.RetryAfter)
             {
                 IsRegisterMode = _parser.IsRegisterMode,
@@ -201,24 +205,11 @@ internal sealed class Http1Connection : IDisposable
         }
     }
 
-    /// <summary>
-    /// Aborts the request under way if its deadline has passed. Any thread may call this. A request that has just ended, or the
-    /// next one, is not affected.
-    /// </summary>
-    public void AbortIfLate(long now)
-    {
-        var deadline = Volatile.Read(ref _deadline);
-        if (now >= deadline && deadline >= 0 && Interlocked.CompareExchange(ref _deadline, TimedOut, deadline) == deadline)
-        {
-            _socket.Dispose();
-        }
-    }
-
     /// <inheritdoc/>
     public void Dispose()
     {
         IsReusable = false;
-        DeadlineSweeper.Remove(this);
+        _timer.Dispose();
         _tls?.Dispose();
         _socket.Dispose();
     }
@@ -226,6 +217,41 @@ internal sealed class Http1Connection : IDisposable
     private ValueTask<int> ReceiveAsync() => _tls is null
         ? _socket.ReceiveAsync(_parser.Space, SocketFlags.None, CancellationToken.None)
         : _tls.ReadAsync(_parser.Space, CancellationToken.None);
+
+    /// <summary>
+    /// Makes the timer fire at this deadline or earlier. It stays set when a request ends: setting and clearing it for each of thousands
+    /// of requests a second would cost more than the parsing.
+    /// </summary>
+    private void CheckAt(long deadline, long now)
+    {
+        lock (_timerGate)
+        {
+            if (deadline < _timerDue)
+            {
+                _timerDue = deadline;
+                _timer.Change((int)Math.Min(deadline - now, int.MaxValue), Timeout.Infinite);
+            }
+        }
+    }
+
+    /// <summary>Aborts the request under way if its deadline has passed. One that has just ended, or the next one, is spared.</summary>
+    private void AbortIfLate()
+    {
+        lock (_timerGate)
+        {
+            _timerDue = Idle; // A request whose deadline is not seen below sets the timer itself.
+        }
+
+        var (deadline, now) = (Volatile.Read(ref _deadline), _time.MonotonicMs());
+        if (deadline > now)
+        {
+            CheckAt(deadline, now);
+        }
+        else if (deadline >= 0 && Interlocked.CompareExchange(ref _deadline, TimedOut, deadline) == deadline)
+        {
+            _socket.Dispose();
+        }
+    }
 
     /// <summary>Aborts the request under way, if there is one.</summary>
     private void Cancel()

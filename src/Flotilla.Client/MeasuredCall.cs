@@ -19,13 +19,15 @@ internal sealed class MeasuredCall : IDisposable
         tags: null,
         new InstrumentAdvice<double> { HistogramBucketBoundaries = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10] });
 
-    private readonly long _started = Stopwatch.GetTimestamp();
+    private readonly TimeProvider _time;
+    private readonly long _started;
     private readonly Activity? _activity;
     private TagList _tags;
     private bool _hasEnded;
 
-    private MeasuredCall(string operation, HostPort server)
+    private MeasuredCall(string operation, HostPort server, TimeProvider time)
     {
+        (_time, _started) = (time, time.GetTimestamp());
         _tags = new TagList
         {
             { "db.system.name", "flotilla" },
@@ -37,8 +39,8 @@ internal sealed class MeasuredCall : IDisposable
     }
 
     /// <summary>Begins to measure; null if nobody listens.</summary>
-    public static MeasuredCall? Begin(string operation, HostPort server) =>
-        Source.HasListeners() || Durations.Enabled ? new MeasuredCall(operation, server) : null;
+    public static MeasuredCall? Begin(string operation, HostPort server, TimeProvider time) =>
+        Source.HasListeners() || Durations.Enabled ? new MeasuredCall(operation, server, time) : null;
 
     /// <summary>Takes the end of the call; <paramref name="failure"/> is null if it has a result.</summary>
     public void End(CallError? failure)
@@ -66,7 +68,7 @@ internal sealed class MeasuredCall : IDisposable
             End(new CallError("interrupted", "", 0));
         }
 
-        Durations.Record(Stopwatch.GetElapsedTime(_started).TotalSeconds, _tags);
+        Durations.Record(_time.GetElapsedTime(_started).TotalSeconds, _tags);
         _activity?.Dispose();
     }
 

@@ -18,7 +18,7 @@ namespace Flotilla.Client;
 /// another mode. If a write is in doubt when the shard enters or leaves such a mode, it starts anew if the shard says that it was
 /// not executed and never will be. If the shard can't say so, the outcome is unknown.</para>
 /// </remarks>
-internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaClientOptions options, Random chance)
+internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaClientOptions options, Func<double> jitter)
 {
     // Two nodes with stale routes may name each other as leader (hazard 54). So only a few hints are followed at once, and later
     // ones after a pause.
@@ -60,6 +60,10 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
     /// </summary>
     public static TimeSpan LeastForAnswer(FlotillaClientOptions options) =>
         TimeSpan.FromTicks(Math.Min(2 * TimeSpan.TicksPerSecond, options.Timeout.Ticks / 4));
+
+    /// <summary>The pause after an attempt: 10 ms, doubled up to 200 ms. A jitter from 0 to 1 chooses from half of it to all.</summary>
+    public static TimeSpan Backoff(int attempt, double jitter) =>
+        TimeSpan.FromMilliseconds(Math.Min(200, 10 << Math.Min(attempt, 5)) * (0.5 + (jitter / 2)));
 
     /// <summary>Asks whether another attempt may begin, this long after the call began. False if the time is over.</summary>
     public bool Begins(TimeSpan elapsed)
@@ -129,7 +133,7 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
                 break;
             case Verdict.Again when reply.Leader is { } leader && leader != by:
                 (Hint, _last) = (leader, reply.Error);
-                Pause = ++_hints > HintsFollowedAtOnce ? Backoff(_hints) : TimeSpan.Zero;
+                Pause = ++_hints > HintsFollowedAtOnce ? Backoff(_hints, jitter()) : TimeSpan.Zero;
                 return true;
             default:
                 break;
@@ -149,12 +153,9 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
         _anybody |= !reply.NobodyThere;
 
         // Another endpoint may work, so it is tried at once. The client pauses after it has tried all of them.
-        Pause = reply.RetryAfter ?? (Attempts < options.Endpoints.Count ? TimeSpan.Zero : Backoff(Attempts - 1));
+        Pause = reply.RetryAfter ?? (Attempts < options.Endpoints.Count ? TimeSpan.Zero : Backoff(Attempts - 1, jitter()));
         return (Pause <= options.Timeout - elapsed && (_anybody || elapsed <= options.RefusedPatience)) || GiveUp();
     }
-
-    private TimeSpan Backoff(int attempt) =>
-        TimeSpan.FromMilliseconds(Math.Min(200, 10 << Math.Min(attempt, 5)) * (0.5 + (chance.NextDouble() / 2)));
 
     /// <summary>No more is tried.</summary>
     private bool GiveUp() => Doubt is { } doubt ? Ends(CallOutcome.Unknown, Told(doubt)) : Ends(CallOutcome.Unavailable, _last);

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Text.Json;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
@@ -106,7 +105,7 @@ internal sealed partial class RequestSender
     /// </summary>
     private async Task RefreshAsync(bool force, CancellationToken cancel)
     {
-        if (!await _refreshGate.WaitAsync(force ? Timeout.InfiniteTimeSpan : TimeSpan.Zero, cancel))
+        if (!await _refreshGate.WaitAsync(force ? Timeout.Infinite : 0, cancel))
         {
             return;
         }
@@ -114,7 +113,7 @@ internal sealed partial class RequestSender
         try
         {
             // Another caller has just tried, so trying again would not help.
-            if ((force && !Routing.IsEmpty) || Stopwatch.GetElapsedTime(_refreshedAt) < RefreshPause)
+            if ((force && !Routing.IsEmpty) || _time.GetElapsedTime(_refreshedAt) < RefreshPause)
             {
                 return;
             }
@@ -139,7 +138,7 @@ internal sealed partial class RequestSender
                 }
             }
 
-            _refreshedAt = Stopwatch.GetTimestamp();
+            _refreshedAt = _time.GetTimestamp();
         }
         finally
         {

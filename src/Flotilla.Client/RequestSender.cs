@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using System.Diagnostics;
 using System.Globalization;
 using System.Runtime.CompilerServices;
 using System.Text.Json;
@@ -34,6 +33,8 @@ internal sealed partial class RequestSender : IDisposable
     private readonly ConnectionPool[] _endpoints;
     private readonly CancellationTokenSource _closed = new();
     private readonly WriteKeys _keys;
+    private readonly TimeProvider _time;
+    private readonly Func<double> _jitter;
     private uint _turn;
 
     public RequestSender(FlotillaClientOptions options)
@@ -43,7 +44,7 @@ internal sealed partial class RequestSender : IDisposable
             throw new ArgumentException("a client needs at least one endpoint", nameof(options));
         }
 
-        _options = options;
+        (_options, _time, _jitter) = (options, options.TimeProvider, options.TimeProvider.Jitter);
         _endpoints =
         [
             .. options.Endpoints.Select(
@@ -69,7 +70,7 @@ internal sealed partial class RequestSender : IDisposable
     /// <param name="read">Creates the result from a successful answer. It must not keep the answer's memory.</param>
     /// <param name="fail">Creates the result from a failure.</param>
     /// <param name="cancel">Cancels the call.</param>
-    /// <param name="started">When the call began, as a <see cref="Stopwatch"/> timestamp; 0 for now.</param>
+    /// <param name="started">When the call began, as a timestamp of the client's clock; 0 for now.</param>
     public async ValueTask<T> SendAsync<T>(
         KvRequest request,
         Func<Http1Response, T> read,
@@ -82,7 +83,7 @@ internal sealed partial class RequestSender : IDisposable
             return fail(CallOutcome.Failed, new CallError("bad_request", "a version is text as an answer gave it, like 1.0.42.3", 0), null);
         }
 
-        started = started == 0 ? Stopwatch.GetTimestamp() : started;
+        started = started == 0 ? _time.GetTimestamp() : started;
         var slot = _options.DirectRouting && (request.Path is null || !request.Key.IsEmpty) ? KeySlot.Of(request.Key.Span) : -1;
         if (slot >= 0)
         {
@@ -90,8 +91,8 @@ internal sealed partial class RequestSender : IDisposable
         }
 
         var turn = _options.Spread ? Interlocked.Increment(ref _turn) : 0;
-        var course = new RequestCourse(request, _keys, _options, Random.Shared);
-        while (Stopwatch.GetElapsedTime(started) is var elapsed && course.Begins(elapsed))
+        var course = new RequestCourse(request, _keys, _options, _jitter);
+        while (_time.GetElapsedTime(started) is var elapsed && course.Begins(elapsed))
         {
             if (cancel.IsCancellationRequested)
             {
@@ -118,7 +119,7 @@ internal sealed partial class RequestSender : IDisposable
                     continue;
                 }
 
-                _ = course.Answered(refusal, pool.Endpoint, Stopwatch.GetElapsedTime(started));
+                _ = course.Answered(refusal, pool.Endpoint, _time.GetElapsedTime(started));
             }
             else
             {
@@ -128,7 +129,7 @@ internal sealed partial class RequestSender : IDisposable
                     return value!;
                 }
 
-                var goesOn = course.Answered(reply, pool.Endpoint, Stopwatch.GetElapsedTime(started));
+                var goesOn = course.Answered(reply, pool.Endpoint, _time.GetElapsedTime(started));
                 if (goesOn && reply.Said == Said.Nothing && course.Doubt is not null && cancel.IsCancellationRequested)
                 {
                     return fail(CallOutcome.Unknown, reply.Error, null);
@@ -140,7 +141,7 @@ internal sealed partial class RequestSender : IDisposable
                 Learn(slot, leader);
             }
 
-            if (direct && (course.Hint is null || Stopwatch.GetElapsedTime(Volatile.Read(ref _refreshedAt)) > LeisurelyRefreshPause))
+            if (direct && (course.Hint is null || _time.GetElapsedTime(Volatile.Read(ref _refreshedAt)) > LeisurelyRefreshPause))
             {
                 _ = RefreshInBackgroundAsync();
             }
@@ -150,7 +151,8 @@ internal sealed partial class RequestSender : IDisposable
                 break;
             }
 
-            await DelayAsync(course.Pause, cancel);
+            // A cancellation only ends the pause. The next round handles it.
+            await Task.Delay(course.Pause, _time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
 
         var (outcome, error, version) = course.End!.Value;
@@ -178,11 +180,11 @@ internal sealed partial class RequestSender : IDisposable
         Http1Connection? connection = null;
         try
         {
-            var began = Stopwatch.GetTimestamp();
+            var began = _time.GetTimestamp();
             var patience = Min(request.IsWrite ? _options.WriteAttemptTimeout : _options.ReadAttemptTimeout, left);
             connection = await pool.RentAsync(Min(_options.ConnectTimeout, left), patience, cancel);
             connection.Request.ResetWrittenCount();
-            patience = Min(patience, left - Stopwatch.GetElapsedTime(began));
+            patience = Min(patience, left - _time.GetElapsedTime(began));
             if (patience <= TimeSpan.Zero)
             {
                 throw new Http1Exception(Reached.NotSent, timedOut: true, $"{pool.Endpoint} did not answer in time", cause: null);
@@ -270,7 +272,7 @@ internal sealed partial class RequestSender : IDisposable
         }
     }
 
-    private static Reply ReplyIn(KvRequest request, Http1Response response)
+    private Reply ReplyIn(KvRequest request, Http1Response response)
     {
         var problem = ProblemAnswer.Of(response); // Without one, the status alone decides.
         var reply = Reply.Of(request, ProblemAnswer.ErrorOf(response, problem), problem);
@@ -282,7 +284,7 @@ internal sealed partial class RequestSender : IDisposable
                 new Reply(Said.Refused, new CallError(problem?.Code ?? "bad_answer", problem?.Detail ?? NoRoute, 404)),
             (412, _) => reply with { Version = reply.Version ?? response.ETag },
             (503, "not_joined" or "no_quorum") => reply, // The node has already waited.
-            (429, _) => reply with { RetryAfter = response.RetryAfter ?? TimeSpan.FromMilliseconds(100 + Random.Shared.Next(100)) },
+            (429, _) => reply with { RetryAfter = response.RetryAfter ?? TimeSpan.FromMilliseconds(100 + (100 * _jitter())) },
             (503, _) => reply with { RetryAfter = response.RetryAfter },
             _ => reply,
         };
@@ -290,10 +292,6 @@ internal sealed partial class RequestSender : IDisposable
 
     private static CallError Interrupted(CallError doubt) =>
         new("interrupted", $"interrupted while the outcome of an earlier attempt was being asked for: {doubt.Message}", 0);
-
-    /// <summary>Waits. A cancellation only ends the wait; the caller's loop handles it.</summary>
-    private static async Task DelayAsync(TimeSpan time, CancellationToken cancel) =>
-        await Task.Delay(time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
 
     private ConnectionPool Choose(int slot, int attempt, uint turn, out bool direct)
     {

@@ -9,7 +9,7 @@ internal sealed class WaitingCall(BatchCommand command, long started)
 
     public BatchCommand Command { get; } = command;
 
-    /// <summary>When the call began, as a timestamp of <see cref="System.Diagnostics.Stopwatch"/>.</summary>
+    /// <summary>When the call began, as a timestamp of the client's clock.</summary>
     public long Started { get; } = started;
 
     public Task<BatchResult> Task => _end.Task;

@@ -9,28 +9,29 @@ internal sealed class WaitingCalls : IDisposable
     private const int MostTogether = 1000;
     private const int MostBytesTogether = 1 << 20;
 
+    // If a batch waits for a dead leader, the calls behind it must not lose their time too.
+    private const int LongestWaitMs = 50;
+
     private readonly Lock _gate = new();
     private readonly Queue<WaitingCall> _calls = new();
     private readonly Action<WaitingCalls, int, WaitingCall[]> _send;
-    private readonly TimeSpan _longestWait;
     private readonly GuardedTimer _clock;
     private bool _clockRuns;
     private bool _isBusy;
     private int _turn;
 
     /// <summary>Creates an empty queue.</summary>
-    /// <param name="longestWait">The longest time that a call waits.</param>
+    /// <param name="time">The clock.</param>
     /// <param name="send">Sends a batch of a turn, and ends the turn when the batch is answered.</param>
-    public WaitingCalls(TimeSpan longestWait, Action<WaitingCalls, int, WaitingCall[]> send)
+    public WaitingCalls(TimeProvider time, Action<WaitingCalls, int, WaitingCall[]> send)
     {
-        _longestWait = longestWait;
         _send = send;
-        _clock = new GuardedTimer(EndLateTurn);
+        _clock = new GuardedTimer(EndLateTurn, time);
     }
 
     /// <summary>Adds a call. Returns null if no other call is under way: the caller then sends this one at once.</summary>
     /// <param name="command">The command of the call.</param>
-    /// <param name="started">When the call began, as a timestamp of <see cref="System.Diagnostics.Stopwatch"/>.</param>
+    /// <param name="started">When the call began, as a timestamp of the client's clock.</param>
     /// <param name="turn">The turn to end when a call that is sent at once is answered.</param>
     public WaitingCall? Add(in BatchCommand command, long started, out int turn)
     {
@@ -112,7 +113,7 @@ internal sealed class WaitingCalls : IDisposable
         if (!_clockRuns)
         {
             _clockRuns = true;
-            _clock.Change((int)_longestWait.TotalMilliseconds, Timeout.Infinite);
+            _clock.Change(LongestWaitMs, Timeout.Infinite);
         }
     }
 }

@@ -1,6 +1,7 @@
 using System.Buffers.Text;
 using System.Globalization;
 using System.Security.Cryptography;
+using Flotilla.Contracts;
 
 namespace Flotilla.Client;
 
@@ -37,11 +38,11 @@ internal sealed class WriteKeys
     /// <summary>Creates the keys of one client.</summary>
     /// <param name="options">The timeout of calls, and whether writes have keys at all.</param>
     /// <param name="prefix">The beginning of every key, unique to this client; null for a random one.</param>
-    /// <param name="utcMs">The wall clock, in milliseconds since the Unix epoch; null for this machine's.</param>
+    /// <param name="utcMs">The wall clock, in milliseconds since the Unix epoch; null for that of the options.</param>
     public WriteKeys(FlotillaClientOptions options, string? prefix = null, Func<long>? utcMs = null)
     {
         _prefix = prefix ?? Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(9));
-        _utcMs = utcMs ?? (static () => DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
+        _utcMs = utcMs ?? options.TimeProvider.UtcMs;
         _isOn = options.ExactlyOnce;
         _hold = (options.Timeout < LongestHold ? options.Timeout : LongestHold) + LogTimeTolerance;
         _life = string.Create(CultureInfo.InvariantCulture, $";life={(long)Math.Ceiling((_hold + LogTimeTolerance).TotalSeconds)};until=");

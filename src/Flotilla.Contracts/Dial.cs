@@ -17,15 +17,16 @@ internal static class Dial
     /// <param name="to">Whom to reach.</param>
     /// <param name="patience">For all of it: resolving the name, and each address.</param>
     /// <param name="cancellation">Gives up.</param>
+    /// <param name="time">Measures the time limit; null for this machine's clock.</param>
     /// <exception cref="SocketException">
     /// Nobody was reached; the message says which addresses were tried, and what each said. The code is
     /// <see cref="SocketError.ConnectionRefused"/> only if every usable address refused, and <see cref="SocketError.TimedOut"/> if
     /// one was silent.
     /// </exception>
-    public static async ValueTask<Socket> ConnectAsync(HostPort to, TimeSpan patience, CancellationToken cancellation)
+    public static async ValueTask<Socket> ConnectAsync(
+        HostPort to, TimeSpan patience, CancellationToken cancellation, TimeProvider? time = null)
     {
-        using var life = CancellationTokenSource.CreateLinkedTokenSource(cancellation);
-        life.CancelAfter(patience);
+        using var life = new TimeLimit(patience, time ?? TimeProvider.System, cancellation);
         try
         {
             var addresses = IPAddress.TryParse(to.Host, out var literal)

@@ -9,13 +9,13 @@ internal static class DirectHttp
 {
     /// <summary>
     /// A client with time limits for connecting and for each answer. With credentials it uses TLS, although URLs begin with
-    /// <c>http://</c>, and sends the token with each request.
+    /// <c>http://</c>, and sends the token with each request. <paramref name="time"/> measures only the limit for connecting.
     /// </summary>
-    public static HttpClient Client(TimeSpan connect, TimeSpan answer, Credentials? credentials = null)
+    public static HttpClient Client(TimeSpan connect, TimeSpan answer, Credentials? credentials = null, TimeProvider? time = null)
     {
         var connections = new SocketsHttpHandler
         {
-            ConnectCallback = TlsDial.ForHttp(credentials, SslApplicationProtocol.Http11, connect),
+            ConnectCallback = TlsDial.ForHttp(credentials, SslApplicationProtocol.Http11, connect, time),
             UseProxy = false,
             AllowAutoRedirect = false,
 

@@ -6,7 +6,8 @@ namespace Flotilla.Contracts;
 /// </summary>
 /// <param name="from">The answer. It is disposed of with this stream.</param>
 /// <param name="patience">How long one read may wait.</param>
-internal sealed class PatientStream(Stream from, TimeSpan patience) : Stream
+/// <param name="time">The clock; null for this machine's.</param>
+internal sealed class PatientStream(Stream from, TimeSpan patience, TimeProvider? time = null) : Stream
 {
     /// <inheritdoc/>
     public override bool CanRead => true;
@@ -31,8 +32,7 @@ internal sealed class PatientStream(Stream from, TimeSpan patience) : Stream
     /// <exception cref="IOException">Nothing has arrived in time, or the connection broke.</exception>
     public override async ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
     {
-        using var life = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        life.CancelAfter(patience);
+        using var life = new TimeLimit(patience, time ?? TimeProvider.System, cancellationToken);
         try
         {
             return await from.ReadAsync(buffer, life.Token).ConfigureAwait(false);

@@ -3,18 +3,16 @@ using System.Text;
 namespace Flotilla.Client.Tests;
 
 /// <summary>Calls that are made at the same time, and share a request.</summary>
-public sealed class Auto_batches
+public sealed class Auto_batches : ClientTest
 {
-    private static readonly TimeSpan Poll = TimeSpan.FromMilliseconds(1);
-
-    private static CancellationToken Token => TestContext.Current.CancellationToken;
+    public Auto_batches() => Clock = new ManualClock();
 
     [Fact]
     public async Task Calls_that_come_while_one_is_under_way_go_together_and_each_has_its_own_end()
     {
         await using var server = await FakeServer.StartAsync();
         var release = Hold(server, "first");
-        using var client = Make(server, Patient);
+        using var client = Batching(server);
         var first = client.PutAsync(Bytes("first"), Bytes("1"), cancel: Token).AsTask();
         await SeenAsync(server, "first");
         var put = client.PutAsync(Bytes("a"), Bytes("2"), cancel: Token).AsTask();
@@ -40,7 +38,7 @@ public sealed class Auto_batches
         await using var server = await FakeServer.StartAsync();
         server.Set("b", "x"u8.ToArray());
         var release = Hold(server, "a");
-        using var client = Make(server);
+        using var client = Batching(server);
         var put = client.PutAsync(Bytes("a"), Bytes("1"), cancel: Token).AsTask();
         await SeenAsync(server, "a");
         Assert.Equal(CallOutcome.Ok, (await client.GetAsync(Bytes("b"), cancel: Token)).Outcome);
@@ -53,9 +51,10 @@ public sealed class Auto_batches
     {
         await using var server = await FakeServer.StartAsync();
         var isFull = true;
-        server.Script = seen => seen.Key == "grows" && Volatile.Read(ref isFull) ? new Twist.Refuse(429, "memory_full") : null;
+        server.Script = seen =>
+            seen.Key == "grows" && Volatile.Read(ref isFull) ? new Twist.Refuse(429, "memory_full", RetryAfter: "1") : null;
         var release = Hold(server, "first");
-        using var client = Make(server);
+        using var client = Batching(server);
         var first = client.PutAsync(Bytes("first"), Bytes("1"), cancel: Token).AsTask();
         await SeenAsync(server, "first");
         var grows = client.PutAsync(Bytes("grows"), Bytes("1"), cancel: Token).AsTask();
@@ -64,7 +63,9 @@ public sealed class Auto_batches
         Assert.Equal((CallOutcome.Ok, CallOutcome.Ok), ((await first).Outcome, (await company).Outcome));
         Assert.Equal(CallOutcome.Ok, (await client.DeleteAsync(Bytes("a"), cancel: Token)).Outcome);
         Assert.False(grows.IsCompleted);
+        await Clock.TimerAsync(Seconds(1));
         Volatile.Write(ref isFull, false);
+        Clock.Advance(Seconds(1));
         Assert.Equal(CallOutcome.Ok, (await grows).Outcome);
     }
 
@@ -75,7 +76,7 @@ public sealed class Auto_batches
     {
         await using var server = await FakeServer.StartAsync();
         var release = Hold(server, "first");
-        using var client = Make(server, Patient);
+        using var client = Batching(server);
         var first = client.PutAsync(Bytes("first"), Bytes("1"), cancel: Token).AsTask();
         await SeenAsync(server, "first");
         var key = code == "forbidden" ? Bytes(FakeServer.ForbiddenKey) : new byte[FakeServer.MaxKeyBytes + 1];
@@ -87,17 +88,20 @@ public sealed class Auto_batches
     }
 
     [Fact]
-    public async Task Calls_do_not_wait_for_one_that_is_never_answered()
+    public async Task Calls_wait_50_ms_for_one_that_is_never_answered()
     {
         await using var server = await FakeServer.StartAsync();
         server.Script = static seen => seen.Key == "hangs" ? new Twist.Hang(Apply: false) : null;
-        using var client = Make(
-            server,
-            static o => o with { Timeout = TimeSpan.FromMinutes(5), WriteAttemptTimeout = TimeSpan.FromMinutes(5) });
+        using var client = Batching(server);
         using var stop = new CancellationTokenSource();
         var hangs = client.PutAsync(Bytes("hangs"), Bytes("1"), cancel: stop.Token).AsTask();
         await SeenAsync(server, "hangs");
-        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Bytes("a"), Bytes("1"), cancel: Token)).Outcome);
+        var behind = client.PutAsync(Bytes("a"), Bytes("1"), cancel: Token).AsTask();
+        Clock.Advance(Seconds(0.049));
+        var last = client.PutAsync(Bytes("b"), Bytes("1"), cancel: Token).AsTask();
+        Clock.Advance(Seconds(0.001));
+        Assert.Equal((CallOutcome.Ok, CallOutcome.Ok), ((await behind).Outcome, (await last).Outcome));
+        Assert.Single(Writes(server).Skip(1).Select(BatchOf).Distinct(StringComparer.Ordinal));
         await stop.CancelAsync();
         Assert.Equal(CallOutcome.Unknown, (await hangs).Outcome);
     }
@@ -110,7 +114,7 @@ public sealed class Auto_batches
         var isRefused = false;
         server.Script = seen => seen.Key == "a" && !isRefused && (isRefused = true) ? new Twist.Refuse(504, "indeterminate") : null;
         var (first, second) = (Hold(server, "first"), Hold(server, "b"));
-        using var client = Make(server, Patient);
+        using var client = Make(server, static o => o with { AutoBatch = true, TimeProvider = new ManualClock(Pauses.Skipped) });
         using var stop = new CancellationTokenSource();
         var before = client.PutAsync(Bytes("first"), Bytes("1"), cancel: Token).AsTask();
         await SeenAsync(server, "first");
@@ -130,7 +134,7 @@ public sealed class Auto_batches
         value.AsSpan().Fill((byte)'-');
         second.SetResult();
         Assert.Equal((CallOutcome.Ok, CallOutcome.Ok), ((await before).Outcome, (await other).Outcome));
-        await UntilAsync(() => server.Get("a") is not null);
+        await Eventually.IsTrueAsync(() => server.Get("a") is not null, "the interrupted put is sent again");
         Assert.Equal(("original", null), (server.Get("a"), server.Get("never")));
     }
 
@@ -139,7 +143,7 @@ public sealed class Auto_batches
     {
         await using var server = await FakeServer.StartAsync();
         server.HasBatches = false;
-        using var client = Make(server);
+        using var client = Batching(server);
         var sums = await Task.WhenAll(Enumerable.Range(0, 20).Select(_ => client.IncrementAsync(Bytes("n"), cancel: Token).AsTask()));
         Assert.Equal(Enumerable.Range(1, 20).Select(static n => (long)n), sums.Select(static sum => sum.Value).Order());
     }
@@ -150,7 +154,7 @@ public sealed class Auto_batches
         await using var server = await FakeServer.StartAsync();
         server.Script = static seen => seen.Key == "b" ? new Twist.Refuse(504, "indeterminate") : null;
         var release = Hold(server, "first");
-        using var client = Make(server, static o => Patient(o) with { ExactlyOnce = false });
+        using var client = Make(server, static o => o with { AutoBatch = true, ExactlyOnce = false });
         var first = client.PutAsync(Bytes("first"), Bytes("1"), cancel: Token).AsTask();
         await SeenAsync(server, "first");
         var calls = new[] { "a", "b", "c" }.Select(key => client.PutAsync(Bytes(key), Bytes("1"), cancel: Token).AsTask()).ToArray();
@@ -167,7 +171,7 @@ public sealed class Auto_batches
     {
         await using var server = await FakeServer.StartAsync();
         server.Mode = mode;
-        using var client = Make(server);
+        using var client = Batching(server);
         await PutAllAsync();
         var seen = server.Requests.Count;
         await PutAllAsync();
@@ -189,31 +193,12 @@ public sealed class Auto_batches
         return release;
     }
 
-    private static Task SeenAsync(FakeServer server, string key) => UntilAsync(() => server.Requests.Any(seen => seen.Key == key));
-
-    private static async Task UntilAsync(Func<bool> isSo)
-    {
-        using var patience = CancellationTokenSource.CreateLinkedTokenSource(Token);
-        patience.CancelAfter(TimeSpan.FromMinutes(1));
-        while (!isSo())
-        {
-            await Task.Delay(Poll, patience.Token);
-        }
-    }
+    private static Task SeenAsync(FakeServer server, string key) =>
+        Eventually.IsTrueAsync(() => server.Requests.Any(seen => seen.Key == key), $"{key} has arrived");
 
     private static IEnumerable<Seen> Writes(FakeServer server) => server.Requests.Where(static seen => seen.Method != "GET");
 
     private static string BatchOf(Seen seen) => seen.Headers["Idempotency-Key"].ToString().Split('/')[0];
 
-    // The result must not depend on how busy the machine is, so calls wait for their batch without a limit.
-    private static FlotillaClientOptions Patient(FlotillaClientOptions options) =>
-        options with { LongestAutoBatchWait = Timeout.InfiniteTimeSpan };
-
-    private static FlotillaClient Make(FakeServer server, Func<FlotillaClientOptions, FlotillaClientOptions>? change = null)
-    {
-        var options = new FlotillaClientOptions { Endpoints = [server.Address], Timeout = TimeSpan.FromSeconds(20), AutoBatch = true };
-        return new FlotillaClient(change?.Invoke(options) ?? options);
-    }
-
-    private static ReadOnlyMemory<byte> Bytes(string text) => Encoding.UTF8.GetBytes(text);
+    private FlotillaClient Batching(FakeServer server) => Make(server, static o => o with { AutoBatch = true });
 }

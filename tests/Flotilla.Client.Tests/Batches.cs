@@ -1,14 +1,11 @@
-using System.Diagnostics;
 using System.Text;
 using Flotilla.Contracts.Http;
 
 namespace Flotilla.Client.Tests;
 
 /// <summary>Many commands in one call: which ones the client retries, and the result of each.</summary>
-public sealed class Batches
+public sealed class Batches : ClientTest
 {
-    private static CancellationToken Token => TestContext.Current.CancellationToken;
-
     [Fact]
     public async Task Each_command_ends_as_the_single_call_does()
     {
@@ -39,11 +36,13 @@ public sealed class Batches
     public async Task A_refused_write_is_not_sent_again_when_the_answer_could_come_too_late()
     {
         await using var server = await FakeServer.StartAsync();
-        using var client = Make(server, static o => o with { Timeout = TimeSpan.FromSeconds(8) });
-        var watch = Stopwatch.StartNew();
-        server.Script = _ => watch.Elapsed.TotalSeconds < 7.5 ? new Twist.Refuse(503, "no_quorum") : new Twist.Hang(Apply: false);
+        using var client = Make(server);
+        server.Script = static _ => new Twist.Refuse(503, "no_quorum");
         var results = await client.BatchAsync([Put("a", "1"), Put("b", "2")], cancel: Token);
         Assert.All(results, static result => Assert.Equal(CallOutcome.Unavailable, result.Outcome));
+
+        // The last attempt has 2 s of the 10 s left. The longest pause is 0.2 s.
+        Assert.InRange(Clock.Elapsed, Seconds(7.8), Seconds(8));
     }
 
     [Fact, Trait("Hazard", "34")]
@@ -80,7 +79,7 @@ public sealed class Batches
     {
         await using var server = await FakeServer.StartAsync();
         server.Script = static seen => seen.Key == "n1" ? new Twist.Refuse(504, "indeterminate") { Forgotten = true } : null;
-        using var client = Make(server, static o => o with { Timeout = TimeSpan.FromSeconds(5) });
+        using var client = Make(server);
         var results = await client.BatchAsync([BatchCommand.Increment(Bytes("n0")), BatchCommand.Increment(Bytes("n1"))], cancel: Token);
         Assert.Equal((CallOutcome.Ok, CallOutcome.Unknown), (results[0].Outcome, results[1].Outcome));
         Assert.Equal("n0 n1", string.Join(' ', server.Requests.Select(static r => r.Key)));
@@ -241,13 +240,5 @@ public sealed class Batches
         Assert.Contains("has no batches", whole.Error!.Message, StringComparison.Ordinal);
     }
 
-    private static FlotillaClient Make(FakeServer server, Func<FlotillaClientOptions, FlotillaClientOptions>? change = null)
-    {
-        var options = new FlotillaClientOptions { Endpoints = [server.Address], Timeout = TimeSpan.FromSeconds(20) };
-        return new FlotillaClient(change?.Invoke(options) ?? options);
-    }
-
     private static BatchCommand Put(string key, string value) => BatchCommand.Put(Bytes(key), Bytes(value));
-
-    private static ReadOnlyMemory<byte> Bytes(string text) => Encoding.UTF8.GetBytes(text);
 }

@@ -1,12 +1,13 @@
+using System.Net;
+using System.Net.Sockets;
+using Flotilla.Contracts;
+
 namespace Flotilla.Client.Tests;
 
 /// <summary>Idle connections that lead nowhere, and endpoints that do not answer.</summary>
-public sealed class Dead_connections
+public sealed class Dead_connections : ClientTest
 {
     private const int Many = 20;
-    private static readonly byte[] Key = "k"u8.ToArray();
-
-    private static CancellationToken Token => TestContext.Current.CancellationToken;
 
     [Fact]
     public void The_connection_that_answered_last_is_used_first_and_must_answer_again_after_a_second()
@@ -73,12 +74,7 @@ public sealed class Dead_connections
     {
         await using var server = await FakeServer.StartAsync();
         using var balancer = new Balancer(server.Address);
-        using var client = new FlotillaClient(new FlotillaClientOptions
-        {
-            Endpoints = [balancer.Address],
-            AutoBatch = autoBatch,
-            WriteAttemptTimeout = TimeSpan.FromSeconds(1),
-        });
+        using var client = Make([balancer.Address], o => o with { AutoBatch = autoBatch });
         var (begun, all) = (0, new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously));
         server.Script = _ =>
         {
@@ -91,30 +87,43 @@ public sealed class Dead_connections
         };
         await Task.WhenAll(Enumerable.Range(0, Many).Select(_ => client.GetAsync(Key, stale: true, Token).AsTask()));
         balancer.Forget();
-        var counted = await client.IncrementAsync(Key, 1, Token);
+        Clock.Advance(Seconds(0.001));
+        var counting = client.IncrementAsync(Key, 1, Token);
+        Clock.Advance(Seconds(6));
+        var counted = await counting;
         Assert.Equal((CallOutcome.Ok, 1L), (counted.Outcome, counted.Value));
         Assert.Single(server.Applied);
     }
 
     [Fact]
-    public async Task A_process_that_accepts_connections_and_does_not_answer_costs_one_short_wait()
+    public async Task A_process_that_accepts_connections_and_does_not_answer_costs_one_second_once()
     {
         await using var server = await FakeServer.StartAsync();
-        using var stopped = new Balancer(server.Address);
-        using var client = new FlotillaClient(new FlotillaClientOptions
-        {
-            Endpoints = [stopped.Address, server.Address],
-            ConnectTimeout = TimeSpan.FromSeconds(3),
-            Timeout = TimeSpan.FromSeconds(30),
-            ExactlyOnce = false, // A write that was sent to the stopped process would be in doubt.
-        });
-        stopped.Stop();
-        for (var i = 0; i < 3; i++)
-        {
-            Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Key, cancel: Token)).Outcome);
-        }
+        using var stopped = new TcpListener(IPAddress.Loopback, 0);
+        stopped.Start();
 
-        Assert.Equal(3, server.Applied.Count);
+        // A write without a key that was sent to the stopped process would be in doubt.
+        using var client = Make([HostPort.Parse($"{stopped.LocalEndpoint}"), server.Address], static o => o with { ExactlyOnce = false });
+        var first = client.PutAsync(Key, Key, cancel: Token);
+        using var asked = await stopped.AcceptSocketAsync(Token);
+        Assert.NotEqual(0, await asked.ReceiveAsync(new byte[1], Token));
+        Assert.Equal([Seconds(1)], Clock.Timers);
+        Clock.Advance(Seconds(1));
+        Assert.Equal(CallOutcome.Ok, (await first).Outcome);
+        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Key, cancel: Token)).Outcome);
+        Assert.Equal((2, Seconds(1)), (server.Applied.Count, Clock.Elapsed));
+    }
+
+    [Fact]
+    public async Task A_connection_is_closed_after_a_minute_without_a_request_and_leaves_no_timer()
+    {
+        await using var server = await FakeServer.StartAsync();
+        using var client = Make(server);
+        await client.GetAsync(Key, cancel: Token);
+        Clock.Advance(Seconds(60));
+        Assert.Equal([Seconds(10)], Clock.Timers);
+        Clock.Advance(Seconds(10));
+        Assert.Empty(Clock.Timers);
     }
 
     private static (string? Connection, bool MustAnswer) Take(IdleConnections<string> idle, long now) =>

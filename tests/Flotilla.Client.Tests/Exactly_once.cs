@@ -1,14 +1,8 @@
-using System.Diagnostics;
-
 namespace Flotilla.Client.Tests;
 
 /// <summary>Writes whose answers are lost are retried under their idempotency key, and executed once (hazard 34).</summary>
-public sealed class Exactly_once
+public sealed class Exactly_once : ClientTest
 {
-    private static readonly byte[] Key = "k"u8.ToArray();
-
-    private static CancellationToken Token => TestContext.Current.CancellationToken;
-
     public static TheoryData<Twist> Losses =>
     [
         new Twist.Break(Apply: true), new Twist.Break(Apply: false), new Twist.Hang(Apply: true), new Twist.Hang(Apply: false),
@@ -24,7 +18,8 @@ public sealed class Exactly_once
         await using var server = await FakeServer.StartAsync();
         var left = 2;
         server.Script = _ => Interlocked.Decrement(ref left) >= 0 ? loss : null;
-        using var client = Make(server, o => o with { WriteAttemptTimeout = TimeSpan.FromSeconds(3), Timeout = TimeSpan.FromSeconds(30) });
+        server.Hanging = () => Clock.Advance(Seconds(6));
+        using var client = Make(server, static o => o with { Timeout = Seconds(30) });
         var counted = await client.IncrementAsync(Key, 5, Token);
         Assert.Equal((CallOutcome.Ok, 5L), (counted.Outcome, counted.Value));
         Assert.Equal("5", server.Get("k"));
@@ -65,7 +60,7 @@ public sealed class Exactly_once
         var keys = server.Requests.Where(r => r.Method != "GET").Select(r => r.Headers["Idempotency-Key"].ToString()).ToArray();
         Assert.Equal(4, keys.Distinct().Count());
         Assert.All(keys, key => Assert.Contains(";life=30;until=", key, StringComparison.Ordinal));
-        Assert.All(keys, key => Assert.InRange(UntilOf(key) - DateTimeOffset.UtcNow.ToUnixTimeMilliseconds(), 10_000, 20_000));
+        Assert.All(keys, key => Assert.Equal(20_000, UntilOf(key) - Clock.GetUtcNow().ToUnixTimeMilliseconds()));
         Assert.All(server.Requests, r => Assert.Equal(r.Method == "GET", !r.Headers.ContainsKey("Idempotency-Key")));
     }
 
@@ -78,7 +73,7 @@ public sealed class Exactly_once
         await using var server = await FakeServer.StartAsync();
         server.Script = seen =>
         {
-            var now = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() + aheadMs;
+            var now = Clock.GetUtcNow().ToUnixTimeMilliseconds() + aheadMs;
             return UntilOf(seen.Headers["Idempotency-Key"].ToString()) - now is > 0 and <= 30_000
                 ? null
                 : new Twist.Refuse(409, "key_expired", LogTimeMs: now);
@@ -281,7 +276,7 @@ public sealed class Exactly_once
         var seen = 0;
         server.Script = _ =>
             ++seen == 1 ? new Twist.Break(Apply: true)
-            : seen <= 3 ? new Twist.Refuse(status, code, RetryAfter: status == 429 ? "0" : null)
+            : seen <= 3 ? new Twist.Refuse(status, code, RetryAfter: status == 429 ? "1" : null)
             : null;
         using var client = Make(server);
         var counted = await client.IncrementAsync(Key, 1, Token);
@@ -290,9 +285,8 @@ public sealed class Exactly_once
         seen = 0;
         server.Script = _ =>
             ++seen == 1 ? new Twist.Break(Apply: true)
-            : new Twist.Refuse(status, code, RetryAfter: status == 429 ? "0" : null);
-        using var hasty = Make(server, o => o with { Timeout = TimeSpan.FromSeconds(3) });
-        var unknown = await hasty.IncrementAsync(Key, 1, Token);
+            : new Twist.Refuse(status, code, RetryAfter: status == 429 ? "1" : null);
+        var unknown = await client.IncrementAsync(Key, 1, Token);
         Assert.Equal((CallOutcome.Unknown, "broken_connection"), (unknown.Outcome, unknown.Error!.Code));
     }
 
@@ -329,7 +323,7 @@ public sealed class Exactly_once
         await using var lost = await FakeServer.StartAsync();
         await using var other = await FakeServer.StartAsync();
         lost.Script = _ => new Twist.Break(Apply: false);
-        using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [lost.Address, other.Address] });
+        using var client = Make([lost.Address, other.Address]);
         Assert.Equal(CallOutcome.Ok, (await client.IncrementAsync(Key, 1, Token)).Outcome);
         Assert.Contains("forward=true", Assert.Single(other.Requests).Target, StringComparison.Ordinal);
     }
@@ -349,18 +343,11 @@ public sealed class Exactly_once
 
             return seen == 1 ? new Twist.Break(Apply: true) : new Twist.Refuse(503, "no_quorum");
         };
-        using var client = Make(server, o => o with { Timeout = TimeSpan.FromSeconds(60) });
-        var started = Stopwatch.GetTimestamp();
+        using var client = Make(server);
         var counted = await client.IncrementAsync(Key, 1, cancel.Token);
         Assert.Equal((CallOutcome.Unknown, "interrupted"), (counted.Outcome, counted.Error!.Code));
-        Assert.InRange(Stopwatch.GetElapsedTime(started).TotalSeconds, 0, 30);
+        Assert.Equal(3, server.Requests.Count);
     }
 
     private static long UntilOf(string key) => long.Parse(key.Split(";until=")[1], System.Globalization.CultureInfo.InvariantCulture);
-
-    private static FlotillaClient Make(FakeServer server, Func<FlotillaClientOptions, FlotillaClientOptions>? with = null)
-    {
-        var options = new FlotillaClientOptions { Endpoints = [server.Address] };
-        return new FlotillaClient(with is null ? options : with(options));
-    }
 }

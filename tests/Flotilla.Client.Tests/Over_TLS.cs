@@ -1,26 +1,14 @@
-using System.Diagnostics;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
-using Flotilla.Testing;
 using Flotilla.Wire.Connections;
 
 namespace Flotilla.Client.Tests;
 
 /// <summary>The client with TLS, certificates and tokens, and refusals that no retry can change.</summary>
-public sealed class Over_TLS : IDisposable
+public sealed class Over_TLS : ClientTest, IDisposable
 {
-    private static readonly byte[] Key = "k"u8.ToArray();
-    private static readonly byte[] Value = "v"u8.ToArray();
-    private static readonly TimeSpan BetweenReads = TimeSpan.FromMilliseconds(50);
-
-    // A refusal must come long before the client gives up.
-    private static readonly TimeSpan Timeout = TimeSpan.FromMinutes(2);
-    private static readonly TimeSpan Soon = TimeSpan.FromSeconds(30);
-
     private readonly TestCertificates _certificates = new();
-
-    private static CancellationToken Cancel => TestContext.Current.CancellationToken;
 
     private string TokenFile => Path.Combine(Path.GetDirectoryName(_certificates.AuthorityFile)!, "ann.token");
 
@@ -31,26 +19,22 @@ public sealed class Over_TLS : IDisposable
     {
         await using var server = await FakeServer.StartAsync(tls: _certificates.NodeCredentials());
         var token = TokenFile;
-        await File.WriteAllTextAsync(token, "ann.first\n", Cancel);
+        await File.WriteAllTextAsync(token, "ann.first\n", Token);
         _ = _certificates.Client();
         using var client = Make(Credentials.FromFiles(_certificates.AuthorityFile, _certificates.User("ann"), token), server);
         var value = new byte[300_000];
         new Random(7).NextBytes(value);
-        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, value, cancel: Cancel)).Outcome);
-        Assert.Equal(value, (await client.GetAsync(Key, cancel: Cancel)).Value.ToArray());
+        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, value, cancel: Token)).Outcome);
+        Assert.Equal(value, (await client.GetAsync(Key, cancel: Token)).Value.ToArray());
         Assert.All(server.Requests, static seen => Assert.Equal("Bearer ann.first", seen.Headers.Authorization));
         Assert.All(
             server.Requests,
             static seen => Assert.Equal((true, "user:ann"), (seen.Security!.IsTls, $"{seen.Security.Identity}")));
 
-        await File.WriteAllTextAsync(token, "ann.second", Cancel);
-        var began = Stopwatch.GetTimestamp();
-        while (server.Requests.Last().Headers.Authorization != "Bearer ann.second")
-        {
-            Assert.True(Stopwatch.GetElapsedTime(began) < Soon, "the new token does not count");
-            await Task.Delay(BetweenReads, Cancel);
-            Assert.Equal(CallOutcome.Ok, (await client.GetAsync(Key, cancel: Cancel)).Outcome);
-        }
+        await File.WriteAllTextAsync(token, "ann.second", Token);
+        await Eventually.IsTrueAsync(() => client.Options.Credentials!.Token == "ann.second", "the file is read again");
+        Assert.Equal(CallOutcome.Ok, (await client.GetAsync(Key, cancel: Token)).Outcome);
+        Assert.Equal("Bearer ann.second", server.Requests.Last().Headers.Authorization);
     }
 
     [Fact]
@@ -62,12 +46,12 @@ public sealed class Over_TLS : IDisposable
             [new("n1", asked.Address.ToString(), null, null, true), new("n2", leader.Address.ToString(), null, null, true)],
             [new ShardDocument(1, "active", "raft", "n2", 4, ["n1", "n2"], [], [], KeySlot.Count, [[0, KeySlot.Count - 1]], "4.1")]);
         using var client = Make(_certificates.Client("ann"), asked);
-        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Cancel)).Outcome);
+        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
         Assert.Equal([("k", "v")], leader.Applied);
 
         asked.Other = static _ => "id: c1\nevent: put\ndata: {\"key\":\"k\",\"value\":\"v\",\"version\":\"1.0.1.0\"}\n\n";
         using var watch = FlotillaWatch.Key(client.Options, Key);
-        await foreach (var change in watch.ReadAsync(Cancel))
+        await foreach (var change in watch.ReadAsync(Token))
         {
             Assert.Equal(("put", "v", "c1"), (change.Kind, change.Record.Value, change.Cursor));
             break;
@@ -82,19 +66,18 @@ public sealed class Over_TLS : IDisposable
         using var others = new TestCertificates();
         await using var wrong = await FakeServer.StartAsync(tls: hasTls ? others.NodeCredentials() : null);
         using var client = Make(_certificates.Client(), wrong);
-        var began = Stopwatch.GetTimestamp();
-        var put = await client.PutAsync(Key, Value, cancel: Cancel);
+        var put = await client.PutAsync(Key, Value, cancel: Token);
         Assert.Equal((CallOutcome.Failed, "tls_failed"), (put.Outcome, put.Error!.Code));
         Assert.Contains(reason, put.Error.Message, StringComparison.Ordinal);
         var ended = await WatchAsync(client.Options);
         Assert.Contains(reason, ended.Message, StringComparison.Ordinal);
-        Assert.True(Stopwatch.GetElapsedTime(began) < Soon);
+        Assert.Equal(TimeSpan.Zero, Clock.Elapsed);
         Assert.Empty(wrong.Requests);
 
         // Another endpoint may have a good certificate.
         await using var right = await FakeServer.StartAsync(tls: _certificates.NodeCredentials());
         using var second = Make(_certificates.Client(), wrong, right);
-        Assert.Equal(CallOutcome.Ok, (await second.PutAsync(Key, Value, cancel: Cancel)).Outcome);
+        Assert.Equal(CallOutcome.Ok, (await second.PutAsync(Key, Value, cancel: Token)).Outcome);
     }
 
     [Theory]
@@ -107,7 +90,7 @@ public sealed class Over_TLS : IDisposable
         await using var server = await FakeServer.StartAsync(tls: _certificates.NodeCredentials());
         _ = _certificates.Client();
         using var client = Make(Credentials.FromFiles(_certificates.AuthorityFile, certificate), server);
-        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Cancel)).Outcome);
+        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
         Assert.All(server.Requests, static seen => Assert.Null(seen.Security!.Identity));
         Assert.NotEmpty(server.Requests);
     }
@@ -120,11 +103,11 @@ public sealed class Over_TLS : IDisposable
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Refuse(status, code);
         using var client = Make(credentials: null, server);
-        var put = await client.PutAsync(Key, Value, cancel: Cancel);
+        var put = await client.PutAsync(Key, Value, cancel: Token);
         Assert.Equal((CallOutcome.Failed, code, status), (put.Outcome, put.Error!.Code, put.Error.Status));
         Assert.Single(server.Requests, static seen => seen.Method == "PUT");
-        Assert.Equal(CallOutcome.Failed, (await client.GetAsync(Key, cancel: Cancel)).Outcome);
-        var batch = await client.BatchAsync([BatchCommand.Put(Key, Value), BatchCommand.Get(Key)], cancel: Cancel);
+        Assert.Equal(CallOutcome.Failed, (await client.GetAsync(Key, cancel: Token)).Outcome);
+        var batch = await client.BatchAsync([BatchCommand.Put(Key, Value), BatchCommand.Get(Key)], cancel: Token);
         Assert.All(batch, result => Assert.Equal((CallOutcome.Failed, code), (result.Outcome, result.Error!.Code)));
         var ended = await WatchAsync(client.Options);
         Assert.Equal((CallOutcome.Failed, code), (ended.Outcome, ended.Error.Code));
@@ -137,7 +120,7 @@ public sealed class Over_TLS : IDisposable
     public async Task A_file_that_holds_no_token_is_refused_without_showing_it(string content)
     {
         var file = TokenFile;
-        await File.WriteAllTextAsync(file, content, Cancel);
+        await File.WriteAllTextAsync(file, content, Token);
         var refused = Assert.Throws<CredentialsException>(() => Credentials.FromFiles(null, null, file));
         Assert.Contains("should hold a token", refused.Message, StringComparison.Ordinal);
         Assert.DoesNotContain("secret", refused.Message, StringComparison.Ordinal);
@@ -146,15 +129,10 @@ public sealed class Over_TLS : IDisposable
     private static async Task<WatchEndedException> WatchAsync(FlotillaClientOptions options)
     {
         using var watch = FlotillaWatch.Key(options, Key);
-        await using var changes = watch.ReadAsync(Cancel).GetAsyncEnumerator(Cancel);
+        await using var changes = watch.ReadAsync(Token).GetAsyncEnumerator(Token);
         return await Assert.ThrowsAsync<WatchEndedException>(async () => await changes.MoveNextAsync());
     }
 
-    private static FlotillaClient Make(Credentials? credentials, params FakeServer[] servers) => new(new FlotillaClientOptions
-    {
-        Endpoints = [.. servers.Select(static server => server.Address)],
-        Credentials = credentials,
-        Timeout = Timeout,
-        DirectRouting = true,
-    });
+    private FlotillaClient Make(Credentials? credentials, params FakeServer[] servers) =>
+        Make([.. servers.Select(static server => server.Address)], o => o with { Credentials = credentials, DirectRouting = true });
 }

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
@@ -8,23 +7,20 @@ using Flotilla.Contracts.Http;
 namespace Flotilla.Client.Tests;
 
 /// <summary>Which requests the client retries, and which it never retries (hazard 34).</summary>
-public sealed class Retry_rules
+public sealed class Retry_rules : ClientTest
 {
-    private static readonly byte[] Key = "k"u8.ToArray();
-    private static readonly byte[] Value = "v"u8.ToArray();
-
     [Theory]
     [InlineData("1.0.1.0\"\r\nX-Injected: 1")]
     [InlineData("newest")]
     public async Task What_is_no_version_is_refused_before_it_is_sent(string version)
     {
         await using var server = await FakeServer.StartAsync();
-        using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [server.Address] });
+        using var client = Make(server);
         var put = await client.PutAsync(
             "a"u8.ToArray(),
             "1"u8.ToArray(),
             new PutOptions { IfVersion = version },
-            TestContext.Current.CancellationToken);
+            Token);
         Assert.Equal((CallOutcome.Failed, "bad_request", 0), (put.Outcome, put.Error!.Code, server.Requests.Count));
     }
 
@@ -33,15 +29,15 @@ public sealed class Retry_rules
     {
         await using var server = await FakeServer.StartAsync();
         using var client = Make(server);
-        var put = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
-        var get = await client.GetAsync(Key, cancel: TestContext.Current.CancellationToken);
+        var put = await client.PutAsync(Key, Value, cancel: Token);
+        var get = await client.GetAsync(Key, cancel: Token);
         Assert.Equal(CallOutcome.Ok, put.Outcome);
         Assert.Equal(CallOutcome.Ok, get.Outcome);
         Assert.Equal("v", Encoding.UTF8.GetString(get.Value.Span));
         Assert.Equal(put.Version, get.Version);
         Assert.Equal(
             CallOutcome.NotFound,
-            (await client.GetAsync("none"u8.ToArray(), cancel: TestContext.Current.CancellationToken)).Outcome);
+            (await client.GetAsync("none"u8.ToArray(), cancel: Token)).Outcome);
     }
 
     [Theory]
@@ -58,7 +54,7 @@ public sealed class Retry_rules
                 ? new Twist.Refuse(status, code, RetryAfter: status == 429 ? "0" : null)
                 : null;
         using var client = Make(server);
-        var put = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
+        var put = await client.PutAsync(Key, Value, cancel: Token);
         Assert.Equal(CallOutcome.Ok, put.Outcome);
         Assert.Equal(4, server.Requests.Count);
         Assert.Single(server.Applied);
@@ -71,15 +67,15 @@ public sealed class Retry_rules
         await using var server = await FakeServer.StartAsync();
         waiting.Script = _ => new Twist.Refuse(503, "not_joined", RetryAfter: "60");
         using var client = Make(server, o => o with { Endpoints = [waiting.Address, server.Address] });
-        var began = Stopwatch.GetTimestamp();
-        for (var i = 0; i < 3; i++)
-        {
-            Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken)).Outcome);
-        }
 
         // After this answer the client prefers other nodes for a second.
-        Assert.InRange(waiting.Requests.Count, 1, 1 + (int)Stopwatch.GetElapsedTime(began).TotalSeconds);
-        Assert.Equal(3, server.Requests.Count);
+        foreach (var (later, asked) in new[] { (0, 1), (0.999, 1), (0.001, 2) })
+        {
+            Clock.Advance(Seconds(later));
+            Assert.Equal((CallOutcome.Ok, asked), ((await client.PutAsync(Key, Value, cancel: Token)).Outcome, waiting.Requests.Count));
+        }
+
+        Assert.Equal((3, Seconds(1)), (server.Requests.Count, Clock.Elapsed));
     }
 
     [Theory]
@@ -93,16 +89,16 @@ public sealed class Retry_rules
             [Node("n1", leaving), Node("n2", server)],
             [new ShardDocument(1, "active", "raft", "n1", 4, ["n1", "n2"], [], [], KeySlot.Count, [[0, KeySlot.Count - 1]], "4.1")]);
         using var client = Make(leaving, o => o with { Endpoints = [leaving.Address, server.Address], DirectRouting = direct });
-        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken)).Outcome);
+        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
         Assert.Single(leaving.Applied);
 
         // The node still answers. Only the end of its connections says that it is leaving.
-        leaving.Script = _ => new Twist.Leave();
-        using var patience = CancellationTokenSource.CreateLinkedTokenSource(TestContext.Current.CancellationToken);
-        patience.CancelAfter(TimeSpan.FromMinutes(1));
-        while (server.Applied.IsEmpty)
+        leaving.Script = static seen => seen.Method == "PUT" ? new Twist.Leave() : null;
+        foreach (var (later, applied) in new[] { (0, (2, 0)), (0, (2, 1)), (1.499, (2, 2)), (0.001, (3, 2)) })
         {
-            Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: patience.Token)).Outcome);
+            Clock.Advance(Seconds(later));
+            Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
+            Assert.Equal(applied, (leaving.Applied.Count, server.Applied.Count));
         }
     }
 
@@ -117,10 +113,10 @@ public sealed class Retry_rules
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Refuse(status, code);
         using var client = Make(server, o => o with { ExactlyOnce = false });
-        var put = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
+        var put = await client.PutAsync(Key, Value, cancel: Token);
         Assert.Equal(CallOutcome.Unknown, put.Outcome);
         Assert.Equal(code, put.Error!.Code);
-        var delete = await client.DeleteAsync(Key, cancel: TestContext.Current.CancellationToken);
+        var delete = await client.DeleteAsync(Key, cancel: Token);
         Assert.Equal(CallOutcome.Unknown, delete.Outcome);
         Assert.Equal(2, server.Requests.Count);
     }
@@ -136,12 +132,12 @@ public sealed class Retry_rules
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => server.Requests.Count == 1 ? new Twist.Proxy(status) : null;
         using var plain = Make(server, o => o with { ExactlyOnce = false });
-        var unclear = await plain.IncrementAsync(Key, 1, TestContext.Current.CancellationToken);
+        var unclear = await plain.IncrementAsync(Key, 1, Token);
         Assert.Equal((CallOutcome.Unknown, $"http_{status}", 1), (unclear.Outcome, unclear.Error!.Code, server.Requests.Count));
 
         server.Script = _ => server.Requests.Count == 2 ? new Twist.Proxy(status) : null;
         using var client = Make(server);
-        var sum = await client.IncrementAsync(Key, 1, TestContext.Current.CancellationToken);
+        var sum = await client.IncrementAsync(Key, 1, Token);
         Assert.Equal((CallOutcome.Ok, 2, "2"), (sum.Outcome, sum.Value, server.Get("k")));
         Assert.Equal("true", server.Requests.Last().Headers["Idempotency-Retry"]);
     }
@@ -155,7 +151,7 @@ public sealed class Retry_rules
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Break(applied);
         using var client = Make(server, o => o with { ExactlyOnce = false });
-        var put = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
+        var put = await client.PutAsync(Key, Value, cancel: Token);
         Assert.Equal(CallOutcome.Unknown, put.Outcome);
         Assert.Equal("broken_connection", put.Error!.Code);
         Assert.Single(server.Requests);
@@ -167,20 +163,43 @@ public sealed class Retry_rules
     {
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Hang(Apply: true);
-        using var client = Make(server, o => o with { WriteAttemptTimeout = TimeSpan.FromSeconds(3), ExactlyOnce = false });
-        var put = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
+        server.Hanging = () => Clock.Advance(Seconds(6));
+        using var client = Make(server, o => o with { ExactlyOnce = false });
+        var put = await client.PutAsync(Key, Value, cancel: Token);
         Assert.Equal(CallOutcome.Unknown, put.Outcome);
         Assert.Equal("timeout", put.Error!.Code);
         Assert.Single(server.Requests);
+    }
+
+    [Theory]
+    [InlineData("PUT", 6)]
+    [InlineData("GET", 2)]
+    public async Task An_attempt_has_its_whole_time_and_no_more_however_long_the_one_before_it_took(string method, int seconds)
+    {
+        await using var server = await FakeServer.StartAsync();
+        server.Set("k", Value);
+        using var client = Make(server);
+        foreach (var (took, requests) in new[] { (0.5, 1), (seconds - 0.001, 1), (seconds - 0.001, 1), (seconds, 2) })
+        {
+            server.Requests.Clear();
+            server.Script = _ =>
+            {
+                Clock.Advance(Seconds(server.Requests.Count == 1 ? took : 0));
+                return null;
+            };
+            var outcome = method == "PUT"
+                ? (await client.PutAsync(Key, Value, cancel: Token)).Outcome
+                : (await client.GetAsync(Key, cancel: Token)).Outcome;
+            Assert.Equal((CallOutcome.Ok, requests), (outcome, server.Requests.Count));
+        }
     }
 
     [Fact]
     public async Task A_write_whose_connection_is_refused_goes_to_the_next_endpoint()
     {
         await using var server = await FakeServer.StartAsync();
-        using var client = new FlotillaClient(
-            new FlotillaClientOptions { Endpoints = [new HostPort("127.0.0.1", FakeServer.ClosedPort), server.Address] });
-        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken)).Outcome);
+        using var client = Make([Loopback.Closed, server.Address]);
+        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
     }
 
     [Fact]
@@ -189,6 +208,7 @@ public sealed class Retry_rules
         await using var bad = await FakeServer.StartAsync();
         await using var good = await FakeServer.StartAsync();
         good.Set("k", Value);
+        bad.Hanging = () => Clock.Advance(Seconds(2));
         foreach (var twist in new Twist[]
         {
             new Twist.Break(false),
@@ -199,9 +219,8 @@ public sealed class Retry_rules
         })
         {
             bad.Script = _ => twist;
-            using var client = new FlotillaClient(
-                new FlotillaClientOptions { Endpoints = [bad.Address, good.Address], ReadAttemptTimeout = TimeSpan.FromMilliseconds(100) });
-            var get = await client.GetAsync(Key, cancel: TestContext.Current.CancellationToken);
+            using var client = Make([bad.Address, good.Address]);
+            var get = await client.GetAsync(Key, cancel: Token);
             Assert.Equal(CallOutcome.Ok, get.Outcome);
         }
     }
@@ -216,7 +235,7 @@ public sealed class Retry_rules
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Refuse(status, code);
         using var client = Make(server);
-        var put = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
+        var put = await client.PutAsync(Key, Value, cancel: Token);
         Assert.Equal((expected, code), (put.Outcome, put.Error!.Code));
         Assert.Single(server.Requests);
     }
@@ -228,7 +247,7 @@ public sealed class Retry_rules
         await using var follower = await FakeServer.StartAsync();
         follower.Script = _ => new Twist.Refuse(409, "not_leader", leader.Address.ToString());
         using var client = Make(follower);
-        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken)).Outcome);
+        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
         Assert.Equal("v", leader.Get("k"));
     }
 
@@ -241,23 +260,19 @@ public sealed class Retry_rules
         a.Script = _ => new Twist.Refuse(409, "not_leader", b.Address.ToString());
         b.Script = _ => new Twist.Refuse(409, "not_leader", a.Address.ToString());
         using var client = Make(a, o => o with { Timeout = TimeSpan.FromSeconds(6) });
-        var put = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
+        var put = await client.PutAsync(Key, Value, cancel: Token);
         Assert.Equal((CallOutcome.Unavailable, "not_leader"), (put.Outcome, put.Error!.Code));
         Assert.InRange(a.Requests.Count + b.Requests.Count, 2, 60);
+        Assert.InRange(Clock.Elapsed, Seconds(4.5), Seconds(4.7)); // A quarter of the time is too little for another answer.
     }
 
     [Fact]
-    public async Task Nobody_there_is_unavailable_once_the_time_is_over()
+    public async Task Nobody_there_is_unavailable_at_the_first_attempt_after_2_s()
     {
-        var started = Stopwatch.GetTimestamp();
-        using var client = new FlotillaClient(new FlotillaClientOptions
-        {
-            Endpoints = [new HostPort("127.0.0.1", FakeServer.ClosedPort)],
-            Timeout = TimeSpan.FromSeconds(3),
-        });
-        var put = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
+        using var client = Make([Loopback.Closed]);
+        var put = await client.PutAsync(Key, Value, cancel: Token);
         Assert.Equal((CallOutcome.Unavailable, "unreachable"), (put.Outcome, put.Error!.Code));
-        Assert.InRange(Stopwatch.GetElapsedTime(started).TotalSeconds, 0, 7);
+        Assert.InRange(Clock.Elapsed, Seconds(2.001), Seconds(2.2));
     }
 
     [Fact]
@@ -265,11 +280,10 @@ public sealed class Retry_rules
     {
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Refuse(503, "no_quorum", Detail: "no answer from n2, n3");
-        HostPort gone = new("127.0.0.1", FakeServer.ClosedPort);
-        using var client = Make(server, o => o with { Endpoints = [server.Address, gone], Timeout = TimeSpan.FromSeconds(5) });
-        var put = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
+        using var client = Make([server.Address, Loopback.Closed]);
+        var put = await client.PutAsync(Key, Value, cancel: Token);
         Assert.Equal((CallOutcome.Unavailable, "no answer from n2, n3"), (put.Outcome, put.Error!.Message));
-        var get = await client.GetAsync(Key, cancel: TestContext.Current.CancellationToken);
+        var get = await client.GetAsync(Key, cancel: Token);
         Assert.Equal((CallOutcome.Unavailable, "no answer from n2, n3"), (get.Outcome, get.Error!.Message));
     }
 
@@ -280,8 +294,8 @@ public sealed class Retry_rules
         using var client = Make(
             server,
             o => o with { WriteAttemptTimeout = TimeSpan.FromSeconds(3), ReadAttemptTimeout = TimeSpan.FromSeconds(8) });
-        _ = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
-        _ = await client.GetAsync(Key, cancel: TestContext.Current.CancellationToken);
+        _ = await client.PutAsync(Key, Value, cancel: Token);
+        _ = await client.GetAsync(Key, cancel: Token);
         Assert.Equal(["2250m", "7000m"], server.Requests.Select(static seen => seen.Headers["Grpc-Timeout"].ToString()));
     }
 
@@ -291,7 +305,7 @@ public sealed class Retry_rules
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Refuse(429, "overloaded", RetryAfter: "3600");
         using var client = Make(server);
-        var put = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
+        var put = await client.PutAsync(Key, Value, cancel: Token);
         Assert.Equal((CallOutcome.Unavailable, "overloaded"), (put.Outcome, put.Error!.Code));
         Assert.Single(server.Requests);
     }
@@ -317,27 +331,26 @@ public sealed class Retry_rules
     {
         using var listener = new TcpListener(IPAddress.Loopback, 0);
         listener.Start();
-        var served = Task.Run(async () =>
+        using var client = Make([HostPort.Parse($"{listener.LocalEndpoint}")], static o => o with { ExactlyOnce = false });
+
+        // The first connection begins with a probe.
+        foreach (var requests in new[] { 2, 1 })
         {
-            for (var i = 0; i < 2; i++)
+            var put = client.PutAsync(Key, Value, cancel: Token);
+            using var peer = await listener.AcceptSocketAsync(Token);
+            for (var i = 0; i < requests; i++)
             {
-                using var peer = await listener.AcceptSocketAsync(TestContext.Current.CancellationToken);
-                var buffer = new byte[4096];
-                _ = await peer.ReceiveAsync(buffer);
-                _ = await peer.SendAsync("HTTP/1.1 200 OK\r\nETag: \"1.0.1.0\"\r\nContent-Length: 0\r\n\r\n"u8.ToArray());
+                _ = await peer.ReceiveAsync(new byte[4096], Token);
+                _ = await peer.SendAsync("HTTP/1.1 200 OK\r\nETag: \"1.0.1.0\"\r\nContent-Length: 0\r\n\r\n"u8.ToArray(), Token);
             }
-        }, TestContext.Current.CancellationToken);
-        using var client = new FlotillaClient(
-            new FlotillaClientOptions { Endpoints = [new HostPort("127.0.0.1", ((IPEndPoint)listener.LocalEndpoint).Port)] });
-        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken)).Outcome);
-        // The server closes the first connection right after its answer, and already waits for the next one.
-        WriteResult second;
-        do
-        {
-            second = await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken);
+
+            Assert.Equal(CallOutcome.Ok, (await put).Outcome);
+
+            // This returns when the client's system has acknowledged the end. The client trusts a connection for 50 ms.
+            peer.LingerState = new LingerOption(enable: true, seconds: 60);
+            peer.Close(timeout: 60);
+            Clock.Advance(Seconds(0.051));
         }
-        while (second.Outcome == CallOutcome.Unknown && !served.IsCompleted);
-        await served;
     }
 
     [Fact]
@@ -351,8 +364,8 @@ public sealed class Retry_rules
             [new ShardDocument(1, "active", "raft", "n2", 4, ["n1", "n2", "n3"], [], [], KeySlot.Count, [[0, KeySlot.Count - 1]], "4.1")]);
         n2.Script = _ => new Twist.Refuse(409, "not_leader", n3.Address.ToString());
         using var client = Make(n1, o => o with { DirectRouting = true });
-        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken)).Outcome);
-        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken)).Outcome);
+        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
+        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
         Assert.Contains("forward=false", Assert.Single(n2.Requests).Target, StringComparison.Ordinal);
         Assert.Equal(2, n3.Applied.Count);
     }
@@ -369,11 +382,11 @@ public sealed class Retry_rules
         // The slot has moved to a shard that n3 leads.
         n2.Script = request => n2.Requests.Count == 1 ? new Twist.Refuse(409, "not_leader", n3.Address.ToString()) : null;
         using var client = Make(n1, o => o with { DirectRouting = true });
-        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken)).Outcome);
+        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
         Assert.Equal(
             CallOutcome.Ok,
-            (await client.PutAsync("another"u8.ToArray(), Value, cancel: TestContext.Current.CancellationToken)).Outcome);
-        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken)).Outcome);
+            (await client.PutAsync("another"u8.ToArray(), Value, cancel: Token)).Outcome);
+        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
         Assert.Equal(2, n3.Applied.Count);
         Assert.Single(n2.Applied);
     }
@@ -382,12 +395,12 @@ public sealed class Retry_rules
     public async Task Direct_routing_goes_on_through_other_nodes_when_the_leader_is_gone()
     {
         await using var n1 = await FakeServer.StartAsync();
-        var gone = new HostPort("127.0.0.1", FakeServer.ClosedPort);
+        var gone = Loopback.Closed;
         n1.Config = new ConfigDocument(
             [Node("n1", n1), new NodeDocument("n2", gone.ToString(), null, null, true)],
             [new ShardDocument(1, "active", "raft", "n2", 4, ["n1", "n2"], [], [], KeySlot.Count, [[0, KeySlot.Count - 1]], "4.1")]);
         using var client = Make(n1, o => o with { DirectRouting = true });
-        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: TestContext.Current.CancellationToken)).Outcome);
+        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
         Assert.Equal("v", n1.Get("k"));
     }
 
@@ -413,7 +426,7 @@ public sealed class Retry_rules
         using var client = Make(server);
         Assert.Equal(
             CallOutcome.Ok,
-            (await client.PutAsync(Encoding.UTF8.GetBytes(key), Value, cancel: TestContext.Current.CancellationToken)).Outcome);
+            (await client.PutAsync(Encoding.UTF8.GetBytes(key), Value, cancel: Token)).Outcome);
         Assert.Equal("v", server.Get(key));
     }
 
@@ -429,17 +442,11 @@ public sealed class Retry_rules
                 (await client.PutAsync(
                     Key, value,
                     new PutOptions { TimeToLive = TimeSpan.FromSeconds(1.5) },
-                    TestContext.Current.CancellationToken)).Outcome);
+                    Token)).Outcome);
             Assert.Contains("\"ttlSeconds\":1.5", Encoding.UTF8.GetString(server.Requests.Last().Body), StringComparison.Ordinal);
-            Assert.Equal(value, (await client.GetAsync(Key, cancel: TestContext.Current.CancellationToken)).Value.ToArray());
+            Assert.Equal(value, (await client.GetAsync(Key, cancel: Token)).Value.ToArray());
         }
     }
 
     private static NodeDocument Node(string id, FakeServer server) => new(id, server.Address.ToString(), null, null, true);
-
-    private static FlotillaClient Make(FakeServer server, Func<FlotillaClientOptions, FlotillaClientOptions>? with = null)
-    {
-        var options = new FlotillaClientOptions { Endpoints = [server.Address] };
-        return new FlotillaClient(with is null ? options : with(options));
-    }
 }

@@ -1,13 +1,8 @@
 namespace Flotilla.Client.Tests;
 
 /// <summary>An endpoint that serves another protocol is named as such, and no write is in doubt because of it.</summary>
-public sealed class Wrong_ports
+public sealed class Wrong_ports : ClientTest
 {
-    private static readonly byte[] Key = "k"u8.ToArray();
-    private static readonly TimeSpan Long = TimeSpan.FromMinutes(2);
-
-    private static CancellationToken Token => TestContext.Current.CancellationToken;
-
     [Theory]
     [InlineData(null, "the protocol of Redis")]
     [InlineData("SSH-2.0-OpenSSH_9.2\r\n", "another protocol")]
@@ -16,15 +11,14 @@ public sealed class Wrong_ports
     public async Task Writes_reads_and_watches_fail_at_the_first_answer(string? answer, string protocol)
     {
         using var server = answer is null ? ForeignServer.Redis() : new ForeignServer(_ => answer);
-        var options = new FlotillaClientOptions { Endpoints = [server.Address], Timeout = Long, ConnectTimeout = Long };
-        using var client = new FlotillaClient(options);
+        using var client = Make([server.Address]);
         var put = await client.PutAsync(Key, Key, cancel: Token);
         Assert.Equal((CallOutcome.Failed, "wrong_port"), (put.Outcome, put.Error!.Code));
         Assert.StartsWith($"{server.Address} speaks {protocol}, not HTTP/1.1", put.Error.Message, StringComparison.Ordinal);
         Assert.Equal(put.Error, (await client.GetAsync(Key, cancel: Token)).Error);
         Assert.All(server.Received, static request => Assert.StartsWith("GET /livez ", request, StringComparison.Ordinal));
 
-        using var watch = FlotillaWatch.Key(options, Key);
+        using var watch = FlotillaWatch.Key(client.Options, Key);
         var end = await Assert.ThrowsAsync<WatchEndedException>(async () => await watch.ReadAsync(Token).FirstAsync(Token));
         Assert.Equal((CallOutcome.Failed, put.Error), (end.Outcome, end.Error));
     }
@@ -33,33 +27,15 @@ public sealed class Wrong_ports
     public async Task A_port_that_closes_without_a_word_gets_no_write()
     {
         using var server = new ForeignServer(static _ => "");
-        using var client = new FlotillaClient(
-            new FlotillaClientOptions { Endpoints = [server.Address], Timeout = TimeSpan.FromMilliseconds(300) });
+        using var client = Make([server.Address]);
         Assert.Equal(CallOutcome.Unavailable, (await client.PutAsync(Key, Key, cancel: Token)).Outcome);
-    }
-
-    [Fact]
-    public async Task A_wrong_port_among_the_endpoints_is_passed_over()
-    {
-        using var redis = ForeignServer.Redis();
-        await using var cluster = await RealCluster.StartAsync(nodes: 1, shards: 1);
-        var node = cluster.Nodes[0];
-        using var client = new FlotillaClient(new FlotillaClientOptions
-        {
-            Endpoints = [redis.Address, node.Rpc, node.Http],
-            ExactlyOnce = false,
-            Timeout = Long,
-            ConnectTimeout = Long,
-            WriteAttemptTimeout = Long,
-        });
-        Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Key, cancel: Token)).Outcome);
     }
 
     [Fact]
     public async Task A_proxy_that_closes_each_connection_is_the_right_port()
     {
         using var proxy = new ForeignServer(static _ => "HTTP/1.0 200 OK\r\n\r\n{\"key\":\"k\",\"version\":\"1.0.1.0\"}");
-        using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [proxy.Address], Timeout = Long });
+        using var client = Make([proxy.Address]);
         Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Key, cancel: Token)).Outcome);
         Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Key, cancel: Token)).Outcome);
         Assert.Equal(["GET", "PUT", "PUT"], proxy.Received.Select(static request => request[..3]), StringComparer.Ordinal);

@@ -199,7 +199,7 @@ public sealed class Measuring
     public async Task A_cluster_that_is_not_there_is_unavailable()
     {
         var result = await Terminal.RunAsync(
-            "bench", "--endpoint", $"127.0.0.1:{FakeServer.ClosedPort}", "--duration", "300ms", "--warm-up", "0s",
+            "bench", "--endpoint", $"{Loopback.Closed}", "--duration", "300ms", "--warm-up", "0s",
             "--timeout", "2s", "--clients", "2");
         Assert.Equal((5, ""), (result.Exit, result.Out));
         Assert.Contains("Is the cluster running?", result.Err, StringComparison.Ordinal);

@@ -165,7 +165,7 @@ public sealed class Certificates
     [InlineData("The token can't be read", "--token-file", "no-such-file")]
     public async Task Files_and_addresses_that_can_not_be_used_are_usage_errors(string said, string flag, string value)
     {
-        Env env = new() { ["FLOTILLA_ENDPOINT"] = $"127.0.0.1:{FakeServer.ClosedPort}" };
+        Env env = new() { ["FLOTILLA_ENDPOINT"] = $"{Loopback.Closed}" };
         var result = await Terminal.RunAsync(["get", "k", flag, value], env);
         Assert.Equal((2, ""), (result.Exit, result.Out));
         Assert.Contains(said, result.Err, StringComparison.Ordinal);

@@ -131,7 +131,7 @@ public sealed partial class Kv_commands
         await using var cluster = await RealCluster.StartAsync(1, shards: 1);
         var server = cluster.Nodes[0].Rpc.ToString();
         await LedAsync(server);
-        var free = $"localhost:{FakeServer.ClosedPort}";
+        var free = $"localhost:{Loopback.Closed.Port}";
         await FailsAsync(3, "not found: nokey", "--command=get", "--key=nokey", "--server", server);
         await FailsAsync(5, $"nobody listens at {free}. Nothing was done. Start the first node", "--command=get", "--server", free);
         await FailsAsync(5, $"nobody listens at {free}", "--command=set", "--server", free);

@@ -51,6 +51,21 @@ public sealed class One_endpoint
         Assert.Empty(stranger.Applied);
     }
 
+    [Fact]
+    public async Task Is_found_behind_ports_of_other_protocols()
+    {
+        using var redis = ForeignServer.Redis();
+        await using var cluster = await RealCluster.StartAsync(nodes: 1, shards: 1);
+        using var client = new FlotillaClient(new FlotillaClientOptions
+        {
+            Endpoints = [redis.Address, cluster.Nodes[0].Rpc, cluster.Nodes[0].Http],
+            ExactlyOnce = false,
+            TimeProvider = new ManualClock(Pauses.Slept),
+        });
+        var put = await client.PutAsync("k"u8.ToArray(), "v"u8.ToArray(), cancel: TestContext.Current.CancellationToken);
+        Assert.Equal(CallOutcome.Ok, put.Outcome);
+    }
+
     [Theory]
     [InlineData(false)]
     [InlineData(true)]

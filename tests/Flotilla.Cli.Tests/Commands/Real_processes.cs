@@ -125,7 +125,7 @@ public sealed class Real_processes
     {
         await using var server = await FakeServer.StartAsync();
         var (program, data) = (Path.Combine(AppContext.BaseDirectory, "flotilla.dll"), Terminal.TempDir());
-        var (http, rpc) = (FakeServer.FreePort(), FakeServer.FreePort());
+        var (http, rpc) = (Loopback.ReservePort(), Loopback.ReservePort());
         var node = $"node --node-id a --http 127.0.0.1:{http} --rpc 127.0.0.1:{rpc} --data-dir '{data}'";
         var refused = await ShellAsync(server, $"{string.Format(CultureInfo.InvariantCulture, under, data)} dotnet '{program}' {node}");
         Assert.Equal(1, refused.Exit);

@@ -71,7 +71,7 @@ public sealed class Records
         Assert.Contains("may or may not have happened", unknown.Err, StringComparison.Ordinal);
         server.Script = _ => new Twist.Refuse(413, "too_large");
         Assert.Equal(1, (await Terminal.RunAsync(["put", "k", "v"], env)).Exit);
-        env["FLOTILLA_ENDPOINT"] = $"127.0.0.1:{FakeServer.ClosedPort}";
+        env["FLOTILLA_ENDPOINT"] = $"{Loopback.Closed}";
         Assert.Equal(5, (await Terminal.RunAsync(["get", "k"], env)).Exit);
     }
 
@@ -161,7 +161,7 @@ public sealed class Records
     public async Task The_second_endpoint_serves_when_the_first_is_gone()
     {
         await using var server = await FakeServer.StartAsync();
-        var result = await Terminal.RunAsync("put", "k", "v", "--endpoint", $"127.0.0.1:{FakeServer.ClosedPort}", "--endpoint", server.Url);
+        var result = await Terminal.RunAsync("put", "k", "v", "--endpoint", $"{Loopback.Closed}", "--endpoint", server.Url);
         Assert.Equal(0, result.Exit);
     }
 

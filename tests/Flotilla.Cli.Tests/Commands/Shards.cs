@@ -68,7 +68,7 @@ public sealed class Shards
     public async Task Nobody_who_listens_is_exit_code_5()
     {
         var result = await Terminal.RunAsync(
-            "add-shard", "4", "--endpoint", $"http://127.0.0.1:{FakeServer.ClosedPort}", "--timeout", "2s");
+            "add-shard", "4", "--endpoint", $"http://{Loopback.Closed}", "--timeout", "2s");
         Assert.Equal(5, result.Exit);
         Assert.Contains("Is the cluster running?", result.Err, StringComparison.Ordinal);
     }

@@ -228,7 +228,7 @@ public sealed class Views
         Assert.Equal(
             5,
             (await Terminal.RunAsync(
-                "monitor", "--endpoint", $"127.0.0.1:{FakeServer.ClosedPort}",
+                "monitor", "--endpoint", $"{Loopback.Closed}",
                 "--count", "1", "--timeout", "100ms")).Exit);
 
     private static async Task<FakeServer> ClusterAsync()
@@ -240,7 +240,7 @@ public sealed class Views
             new(shard, role, term, null, commit, applied, commit + 1, 0, ["n1", "n2"], [], true, keys, keys * 100);
         server.Status = new StatusDocument("n1", false, "abc", [
             new NodeDocument("n1", server.Address.ToString(), "127.0.0.1:50051", null, true),
-            new NodeDocument("n2", $"127.0.0.1:{FakeServer.ClosedPort}", "127.0.0.1:50052", null, false),
+            new NodeDocument("n2", $"{Loopback.Closed}", "127.0.0.1:50052", null, false),
         ], [Shard(1, "n2", 6), Shard(2, null, 3)], 0, ["the disk of node n1 is nearly full"]);
         server.Raft = new RaftStatusDocument(
             "n1",

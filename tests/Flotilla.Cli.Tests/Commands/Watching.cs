@@ -85,7 +85,7 @@ public sealed class Watching
     [Fact]
     public async Task Nobody_there_is_unavailable()
     {
-        var result = await Terminal.RunAsync("watch", "--endpoint", $"127.0.0.1:{FakeServer.ClosedPort}", "--timeout", "300ms");
+        var result = await Terminal.RunAsync("watch", "--endpoint", $"{Loopback.Closed}", "--timeout", "300ms");
         Assert.Equal(5, result.Exit);
     }
 

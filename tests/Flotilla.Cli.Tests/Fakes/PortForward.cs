@@ -2,10 +2,8 @@ using System.Net;
 using Flotilla.Contracts;
 using Flotilla.Testing;
 using Microsoft.AspNetCore.Builder;
-using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
-using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Cli.Tests.Fakes;
 
@@ -29,10 +27,7 @@ internal sealed class PortForward : IAsyncDisposable
 
     public static async Task<PortForward> StartAsync(RealCluster cluster, TestCertificates? tls = null)
     {
-        var builder = WebApplication.CreateSlimBuilder();
-        builder.Logging.ClearProviders();
-        Loopback.Listen(builder, 0, tls?.NodeCredentials());
-        var forward = new PortForward(builder.Build(), cluster);
+        var forward = new PortForward(Loopback.Server(tls?.NodeCredentials()), cluster);
         forward._app.Run(context =>
         {
             var isKnown = tls is null || context.Request.Headers.Authorization == $"Bearer {Token}" || context.Request.Path == "/livez";

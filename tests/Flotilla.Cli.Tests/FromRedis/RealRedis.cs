@@ -67,11 +67,11 @@ internal sealed class RealRedis : IAsyncDisposable
     // Returns the log if the server has ended.
     private async Task<string?> TryStartAsync(string[] settings)
     {
-        (Port, OtherPort) = (FakeServer.FreePort(), FakeServer.FreePort());
+        (Port, OtherPort) = (Loopback.ReservePort(), Loopback.ReservePort());
         string[] arguments =
         [
             "--bind", "127.0.0.1", "--port", $"{Port}", "--dir", _folder, "--save", "",
-            .. settings.Select(word => word is "PORT" ? $"{OtherPort}" : word is "BUS" ? $"{FakeServer.FreePort()}" : word),
+            .. settings.Select(word => word is "PORT" ? $"{OtherPort}" : word is "BUS" ? $"{Loopback.ReservePort()}" : word),
         ];
         var start = new ProcessStartInfo("redis-server", arguments) { RedirectStandardOutput = true, UseShellExecute = false };
         _process = Process.Start(start)!;

@@ -37,7 +37,7 @@ internal sealed class LibraryClient(World world, Workload workload, Chance chanc
     public void Carry(ClientRequest request, Action<CommandResult?> done, SimulatedNode? first)
     {
         _keys ??= new WriteKeys(Options, $"c{number}-", WallMs);
-        var course = new RequestCourse(RequestOf(request), _keys, Options, _pauses);
+        var course = new RequestCourse(RequestOf(request), _keys, Options, _pauses.NextDouble);
         Send(new Call(request, course, new WriteStory(world, request), done), first);
     }
 

@@ -1,7 +1,5 @@
 using System.Collections.Concurrent;
 using System.Globalization;
-using System.Net;
-using System.Net.Sockets;
 using System.Text;
 using System.Text.Json;
 using Flotilla.Contracts;
@@ -11,7 +9,6 @@ using Flotilla.Wire.Connections;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
-using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Testing.Servers;
 
@@ -37,8 +34,8 @@ public abstract record Twist
     /// <summary>Closes the connection, with or without executing the request first.</summary>
     public sealed record Break(bool Apply) : Twist;
 
-    /// <summary>Executes the request or not, and sends no answer until the server ends.</summary>
-    public sealed record Hang(bool Apply) : Twist;
+    /// <summary>Executes the request or not, and sends no answer, or only its beginning.</summary>
+    public sealed record Hang(bool Apply, string? Begin = null) : Twist;
 
     /// <summary>Executes the request, but a proxy answers with a status and a page of its own.</summary>
     public sealed record Proxy(int Status) : Twist;
@@ -129,36 +126,16 @@ public sealed class FakeServer : IAsyncDisposable
     /// <summary>Answers routes that this server does not have, with the body as text; null for 404.</summary>
     public Func<Seen, string?> Other { get; set; } = static _ => null;
 
-    public static async Task<FakeServer> StartAsync(int port = 0, Credentials? tls = null)
+    /// <summary>Called when a request begins to hang. The client waits for it then, so a test can move the client's clock.</summary>
+    public Action Hanging { get; set; } = static () => { };
+
+    public static async Task<FakeServer> StartAsync(Credentials? tls = null)
     {
-        var builder = WebApplication.CreateSlimBuilder();
-        builder.Logging.ClearProviders();
-        Loopback.Listen(builder, port, tls);
-        var server = new FakeServer(builder.Build());
+        var server = new FakeServer(Loopback.Server(tls));
         server._app.Run(server.HandleAsync);
         await server._app.StartAsync();
         server.Address = new HostPort("127.0.0.1", new Uri(server._app.Urls.First()).Port);
         return server;
-    }
-
-    /// <summary>A loopback port that refuses connections. It stays bound, so no server of another test gets it.</summary>
-    public static int ClosedPort => ((IPEndPoint)Closed.LocalEndPoint!).Port;
-
-    private static Socket Closed { get; } = BindClosed();
-
-    /// <summary>A loopback port on which a server may listen.</summary>
-    public static int FreePort()
-    {
-        using var listener = new TcpListener(IPAddress.Loopback, 0);
-        listener.Start();
-        return ((IPEndPoint)listener.LocalEndpoint).Port;
-    }
-
-    private static Socket BindClosed()
-    {
-        var socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
-        socket.Bind(new IPEndPoint(IPAddress.Loopback, 0));
-        return socket;
     }
 
     public string? Get(string key)
@@ -180,8 +157,6 @@ public sealed class FakeServer : IAsyncDisposable
     public async ValueTask DisposeAsync()
     {
         await _stop.CancelAsync();
-        using var soon = new CancellationTokenSource(TimeSpan.FromMilliseconds(200));
-        await _app.StopAsync(soon.Token);
         await _app.DisposeAsync();
         _stop.Dispose();
     }
@@ -273,6 +248,12 @@ public sealed class FakeServer : IAsyncDisposable
                     _ = Execute(seen, context);
                 }
 
+                if (hang.Begin is { } begin)
+                {
+                    await context.Response.WriteAsync(begin);
+                }
+
+                Hanging();
                 await Task.WhenAny(Task.Delay(Timeout.Infinite, _stop.Token), Task.Delay(Timeout.Infinite, context.RequestAborted));
                 context.Abort();
                 return;

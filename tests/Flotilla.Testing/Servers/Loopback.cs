@@ -1,5 +1,8 @@
+using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Security;
+using System.Net.Sockets;
+using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
 using Flotilla.Wire.Connections;
 using Flotilla.Wire.Sockets;
@@ -12,19 +15,38 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Testing.Servers;
 
-/// <summary>The listeners of fake servers.</summary>
+/// <summary>Ports and listeners on loopback. The system chooses each port, so no two tests share one.</summary>
 internal static class Loopback
 {
-    /// <summary>Listens on loopback; with TLS as the nodes do it.</summary>
-    public static void Listen(WebApplicationBuilder builder, int port, Credentials? tls)
+    private static readonly ConcurrentBag<Socket> Reserved = [];
+
+    /// <summary>An address that refuses connections.</summary>
+    public static HostPort Closed { get; } = new("127.0.0.1", ReservePort());
+
+    /// <summary>
+    /// A port for a server that must know it before it starts. It stays bound without listening, so the system gives it to nobody else.
+    /// A server that names it can listen there, since both have <c>SO_REUSEADDR</c>.
+    /// </summary>
+    public static int ReservePort()
     {
+        var socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
+        Reserved.Add(socket);
+        socket.Bind(new IPEndPoint(IPAddress.Loopback, 0));
+        return ((IPEndPoint)socket.LocalEndPoint!).Port;
+    }
+
+    /// <summary>A server of HTTP that is not started yet; with TLS as the nodes do it.</summary>
+    public static WebApplication Server(Credentials? tls)
+    {
+        var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
+        builder.WebHost.UseKestrelCore();
         if (tls is not null)
         {
             var limit = new ConnectionLimit("http", 1, 1000, NullLogger.Instance);
             builder.Services.AddSingleton<IConnectionListenerFactory>(new LimitedTransport(limit, EventLoops.Shared) { HasTls = true });
         }
 
-        builder.WebHost.ConfigureKestrel(kestrel => kestrel.Listen(IPAddress.Loopback, port, listen =>
+        builder.WebHost.ConfigureKestrel(kestrel => kestrel.Listen(IPAddress.Loopback, 0, listen =>
         {
             if (tls is not null)
             {
@@ -32,5 +54,6 @@ internal static class Loopback
                 new TlsConnections(tls, SslApplicationProtocol.Http11, NullLogger.Instance).Use(listen);
             }
         }));
+        return builder.Build();
     }
 }

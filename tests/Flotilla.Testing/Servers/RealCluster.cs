@@ -1,6 +1,4 @@
 using System.Globalization;
-using System.Net;
-using System.Net.Sockets;
 using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Raft;
@@ -11,7 +9,7 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Testing.Servers;
 
-/// <summary>Runs real nodes in this process, on free loopback ports.</summary>
+/// <summary>Runs real nodes in this process, on loopback ports.</summary>
 internal sealed class RealCluster : IAsyncDisposable
 {
     private readonly string _root = Directory.CreateTempSubdirectory("flotilla-cluster-").FullName;
@@ -28,7 +26,7 @@ internal sealed class RealCluster : IAsyncDisposable
     public static async Task<RealCluster> StartAsync(int nodes, int shards, int replicas = 3, RealCluster? flagsOf = null)
     {
         var cluster = new RealCluster();
-        var ports = cluster._ports = flagsOf?._ports ?? FreePorts(nodes);
+        var ports = cluster._ports = flagsOf?._ports ?? [.. Enumerable.Range(0, nodes).Select(static _ => Loopback.ReservePort())];
         var members = ports.Select((port, i) => new ClusterMember(new NodeId($"n{i + 1}"), $"127.0.0.1:{port}")).ToArray();
         for (var i = 0; i < nodes; i++)
         {
@@ -59,27 +57,5 @@ internal sealed class RealCluster : IAsyncDisposable
         }
 
         Directory.Delete(_root, recursive: true);
-    }
-
-    // The ports are below those of other suites, and those that the system uses for outgoing connections.
-    private static int[] FreePorts(int count)
-    {
-        var ports = new HashSet<int>();
-        while (ports.Count < count)
-        {
-            var port = Random.Shared.Next(10_000, 17_000);
-            using var socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
-            try
-            {
-                socket.Bind(new IPEndPoint(IPAddress.Loopback, port));
-                ports.Add(port);
-            }
-            catch (SocketException)
-            {
-                // The port is in use, so another one is tried.
-            }
-        }
-
-        return [.. ports];
     }
 }

@@ -19,7 +19,7 @@ namespace Flotilla.Shards;
 /// results  = result …    one for each command, to the end, if all was done
 /// result   = 0: written, under the batch's version   1: done, without a version (a delete, a check)   2: nothing was there
 ///          | 3  number:zigzag varint: the record's new number
-/// place    = varint      of the command that failed, from 0
+/// index    = varint      of the command that failed, from 0
 /// </code>
 /// </remarks>
 public static class AtomicBatch
@@ -69,7 +69,7 @@ public static class AtomicBatch
     }
 
     /// <summary>
-    /// The place of the command that failed the batch, from 0. The code is then <see cref="ResultCode.VersionMismatch"/>, with
+    /// The index of the command that failed the batch, from 0. The code is then <see cref="ResultCode.VersionMismatch"/>, with
     /// the record's version, or <see cref="ResultCode.BadRequest"/>. Null if the batch took effect or was refused as a whole.
     /// </summary>
     /// <param name="result">The result of the batch.</param>
@@ -101,7 +101,7 @@ public static class AtomicBatch
         }
     }
 
-    /// <summary>The result of a batch that failed at the command in this place.</summary>
+    /// <summary>The result of a batch that failed at the command at this index.</summary>
     internal static CommandResult Failed(in CommandResult result, int index)
     {
         var value = new byte[Encoded.VarintSize((uint)index)];

@@ -29,7 +29,7 @@ namespace Flotilla.Shards;
 ///          | 0x40: idempotencyKey:bytes (1 to 255)  life:varint (ms)  maxBytes:varint
 ///   OpenSession          no key   idle:varint (ms)  window:varint  maxSessions:varint  maxResults:varint   all 1 or more
 ///   CloseSession         no key   session
-/// session  = index:varint  place:varint (below 2^32)
+/// session  = index:varint  offset:varint (below 2^32)
 ///
 /// Format 3 adds: 0x80 and 0x40 set together: in a session of another group; once then begins with that group:varint (1 or more)
 ///

@@ -122,7 +122,7 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
 
     // A Redis batch that has run only gets its stored result. The records of a slot that is still arriving may be incomplete.
     private static CommandResult? RefusalOf(Waiter waiter, in DecodedBatch batch, StateMachine machine) =>
-        machine.TurnsAway(waiter.Slot, stale: false)
+        machine.SlotRefusal(waiter.Slot, stale: false)
         ?? (!machine.TryRecall(waiter.Command, outlived: false, out _) && RedisBatchCost.MayBeCut(in batch, machine.Records, 0)
             ? CommandResult.Of(ResultCode.NeedsUpgrade) : null);
 

@@ -19,12 +19,12 @@ internal sealed class LogClock(Instant now)
     private Instant _seenAt = now;
 
     /// <summary>The stamp for an entry made now, in milliseconds since the Unix epoch.</summary>
-    public long Stamp(ClockReading clock) => Math.Max(clock.WallMs, Carried(clock.Now));
+    public long Stamp(ClockReading clock) => Math.Max(clock.WallMs, Extrapolated(clock.Now));
 
     /// <summary>The log contains this stamp, from this replica or another.</summary>
     public void Saw(long stampMs, Instant now)
     {
-        if (stampMs >= Carried(now))
+        if (stampMs >= Extrapolated(now))
         {
             _seenMs = stampMs;
             _seenAt = now;
@@ -38,9 +38,9 @@ internal sealed class LogClock(Instant now)
     public Instant When(long stampMs, ClockReading clock)
     {
         var byWall = stampMs - clock.WallMs;
-        var carried = (stampMs - Carried(clock.Now)) / Slew;
+        var carried = (stampMs - Extrapolated(clock.Now)) / Slew;
         return clock.Now.PlusMs(Math.Max(1, Math.Min(byWall, carried)));
     }
 
-    private long Carried(Instant now) => _seenMs + (long)(Math.Max(0, now.MsSince(_seenAt)) * Slew);
+    private long Extrapolated(Instant now) => _seenMs + (long)(Math.Max(0, now.MsSince(_seenAt)) * Slew);
 }

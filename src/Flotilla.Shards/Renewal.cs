@@ -50,7 +50,7 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
     private const int MsBits = 43;
     private const ulong LongestLog = 1UL << 40;
     private const int MarkBits = 16;
-    private const int RenamedShift = 32 + MarkBits; // above a place and its mark
+    private const int RenamedShift = 32 + MarkBits; // above an offset and its mark
 
     /// <summary>The shard was never renewed.</summary>
     public bool IsNone => Id == 0;
@@ -71,7 +71,7 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
         return new Renewal(Math.Max(least, seconds), id, Math.Max(events, EventsFrom + LongestLog));
     }
 
-    /// <summary>The last part of the version of the command at this place in its entry.</summary>
+    /// <summary>The last part of the version of the command at this offset in its entry.</summary>
     public ulong SubOf(uint offset) => IsNone ? offset : ((ulong)offset << MarkBits) | Mark;
 
     /// <summary>The new version of a record that a doubtful entry wrote. It keeps its order among the others.</summary>

@@ -146,7 +146,7 @@ public sealed partial class Replica
         {
             _output.Replies.Add((id, CommandResult.Of(ResultCode.NotLeader)));
         }
-        else if (TurnedAway(key.Span, stale) is { } refusal)
+        else if (KeyRefusal(key.Span, stale) is { } refusal)
         {
             _output.Replies.Add((id, refusal));
         }
@@ -260,7 +260,7 @@ public sealed partial class Replica
 
     private void Log(RequestId id, in Command command, Instant deadline, ClockReading clock)
     {
-        if (TurnedAway(command.Key.Span, stale: false) is { } refusal)
+        if (KeyRefusal(command.Key.Span, stale: false) is { } refusal)
         {
             _output.Replies.Add((id, refusal));
         }
@@ -315,13 +315,13 @@ public sealed partial class Replica
     private bool WaitsForMembers(Instant now) =>
         Way == CallWay.Log && Raft.Role == Role.Leader && Modes.InSyncGate.Holds(Ownership) && (_held.Count > 0 || IsInDoubt(now));
 
-    private bool MayMakeHeld(Instant now) =>
+    private bool MayRouteHeld(Instant now) =>
         _held.Count > 0 && WayOfHeld is var way && way != CallWay.Held && !(way == CallWay.Log && IsInDoubt(now));
 
     /// <summary>Sends held requests on their way, once it is known.</summary>
     private void RouteHeldCalls(ClockReading clock)
     {
-        if (!MayMakeHeld(clock.Now))
+        if (!MayRouteHeld(clock.Now))
         {
             return;
         }
@@ -435,8 +435,8 @@ public sealed partial class Replica
     // A leader answers at once if a slot is frozen or has moved away, so that such requests fill neither the log nor
     // the rounds. If the slot was never here, only the log can answer, because the slot may be arriving. The commands
     // that open and close sessions have no key.
-    private CommandResult? TurnedAway(ReadOnlySpan<byte> key, bool stale) =>
-        !stale && !key.IsEmpty && Raft.Role == Role.Leader && _machine.TurnsAway(Slot.Of(key), stale) is { Version.IsNone: false } away
+    private CommandResult? KeyRefusal(ReadOnlySpan<byte> key, bool stale) =>
+        !stale && !key.IsEmpty && Raft.Role == Role.Leader && _machine.SlotRefusal(Slot.Of(key), stale) is { Version.IsNone: false } away
             ? away : null;
 
     /// <summary>Refuses commands that the mode does not support.</summary>

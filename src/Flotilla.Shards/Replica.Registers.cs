@@ -220,7 +220,7 @@ public sealed partial class Replica
                     Answer(_registers.End(answered.Call), answered.Answer);
                     break;
                 case RegisterEffect.Merged merged:
-                    _epochs.Hand(merged);
+                    _epochs.ReceiveMerged(merged);
                     more |= _epochs.HasPart;
                     break;
                 default:
@@ -228,7 +228,7 @@ public sealed partial class Replica
             }
         }
 
-        _registersGoOn = more || MayMakeHeld(clock.Now);
+        _registersGoOn = more || MayRouteHeld(clock.Now);
         Note(clock.Now);
     }
 
@@ -261,7 +261,7 @@ public sealed partial class Replica
                 _output.Pages.Add((call.Id, new ScanPage(ResultCode.Ok, [.. records], page.More) { Slots = Ownership.Slots.Slots }));
                 break;
             case RegisterAnswer.NotOwner:
-                _output.Answer(call, _machine.TurnsAway(Slot.Of(call.Command.Key.Span), stale: false)
+                _output.Answer(call, _machine.SlotRefusal(Slot.Of(call.Command.Key.Span), stale: false)
                     ?? CommandResult.Of(ResultCode.NotOwner));
                 break;
             case RegisterAnswer.NoRoom { Full: var full }:

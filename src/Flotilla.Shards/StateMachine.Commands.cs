@@ -26,7 +26,7 @@ public sealed partial class StateMachine
         }
 
         var slot = Slot.Of(command.Key.Span);
-        if (TurnsAway(slot, stale: false) is { } refusal)
+        if (SlotRefusal(slot, stale: false) is { } refusal)
         {
             return refusal;
         }
@@ -146,7 +146,7 @@ public sealed partial class StateMachine
         }
         else
         {
-            value = Lasting(value);
+            value = Detached(value);
             _store.PutKept(key.Span, value, version, expiryMs);
             Events?.AddPut(key.Span, value, version);
         }
@@ -157,7 +157,7 @@ public sealed partial class StateMachine
 
     // The value is a slice of a payload or an item, which never change. A long value that is most of it is kept as it
     // is. Other values are copied, so that they don't keep their neighbours in memory.
-    private static ReadOnlyMemory<byte> Lasting(ReadOnlyMemory<byte> value) =>
+    private static ReadOnlyMemory<byte> Detached(ReadOnlyMemory<byte> value) =>
         MemoryMarshal.TryGetArray(value, out var within) && within.Array!.Length - value.Length <= value.Length / 8
             ? value : value.ToArray();
 

@@ -93,7 +93,7 @@ public sealed partial class StateMachine : IMergeTarget
             case WriteIdentity.InSession once
                 when _moves.SessionKeyOf(once, slot) is { } key && _sessions.TryRecall(key, once, slot, LogTimeMs, out var answer):
                 return answer;
-            case WriteIdentity.InSession or WriteIdentity.ByKey when TurnsAway(slot, stale: false) is { } away:
+            case WriteIdentity.InSession or WriteIdentity.ByKey when SlotRefusal(slot, stale: false) is { } away:
                 return away;
             case WriteIdentity.InSession once
                 when once.Session.Index.Value > Epochs.State.Origin.Value || (once.Origin != default && once.Origin != Ownership.Group):
@@ -126,7 +126,7 @@ public sealed partial class StateMachine : IMergeTarget
         }
 
         var slot = Slot.Of(command.Key.Span);
-        if (TurnsAway(slot, stale: false) is not null
+        if (SlotRefusal(slot, stale: false) is not null
             || stretch.CompareTo(StretchOf(slot)) >= 0
             || _keys.TryRecall(once, in command, slot, LogTimeMs, out _))
         {
@@ -149,7 +149,7 @@ public sealed partial class StateMachine : IMergeTarget
     internal bool? WasDone(Version attempt, ReadOnlySpan<byte> key)
     {
         var slot = Slot.Of(key);
-        if (TurnsAway(slot, stale: false) is not null || Ownership.EpochOf(slot) < attempt.SlotEpoch)
+        if (SlotRefusal(slot, stale: false) is not null || Ownership.EpochOf(slot) < attempt.SlotEpoch)
         {
             return null; // The slot has moved, or the attempt's slot epoch shows a later owner.
         }

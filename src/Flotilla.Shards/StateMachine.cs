@@ -198,7 +198,7 @@ public sealed partial class StateMachine
     internal CommandResult Get(ReadOnlyMemory<byte> key, bool stale, out long expiresAtMs)
     {
         expiresAtMs = 0;
-        if (TurnsAway(Slot.Of(key.Span), stale) is { } refusal)
+        if (SlotRefusal(Slot.Of(key.Span), stale) is { } refusal)
         {
             return refusal;
         }
@@ -228,7 +228,7 @@ public sealed partial class StateMachine
     /// Why the applied state refuses a request for a slot; null if it does not. If the slot has left or is frozen, this
     /// may be told before the request enters the log, as it certainly has no effect.
     /// </summary>
-    internal CommandResult? TurnsAway(Slot slot, bool stale) =>
+    internal CommandResult? SlotRefusal(Slot slot, bool stale) =>
         Ownership.EpochOf(slot) == 0 ? MovedHint.NotOwner(Ownership.DepartureOf(slot))
         : !stale && Ownership.Frozen.Contains(slot) ? MovedHint.Moving(Ownership.FrozenBy(slot), slot)
         : null;

@@ -36,7 +36,7 @@ internal sealed class WaitingReads(ReplicaOptions options)
     private Batch _late = new();
     private long _lateUntilMs;
     private ulong _lastId;
-    private bool _putOff;
+    private bool _isDeferred;
 
     /// <summary>Reads without an answer.</summary>
     public int Count { get; private set; }
@@ -47,7 +47,7 @@ internal sealed class WaitingReads(ReplicaOptions options)
     /// <summary>
     /// Whether the next flush has work even without new input: postponed reads, or a read index to request now that there is room.
     /// </summary>
-    public bool More => _putOff || (_gathered.Reads.Count > 0 && _requested.Count < MaxRequested);
+    public bool More => _isDeferred || (_gathered.Reads.Count > 0 && _requested.Count < MaxRequested);
 
     /// <summary>The earliest log time that a late read waits for; <see cref="long.MaxValue"/> if none does.</summary>
     public long AwaitedTimeMs => _late.Reads.Count > 0 ? _lateUntilMs : long.MaxValue;
@@ -164,7 +164,7 @@ internal sealed class WaitingReads(ReplicaOptions options)
         }
 
         _requested.RemoveRange(kept, _requested.Count - kept);
-        _putOff = (budget <= 0 && Count > 0) || _late.Reads.Count > late;
+        _isDeferred = (budget <= 0 && Count > 0) || _late.Reads.Count > late;
     }
 
     /// <summary>Answers reads whose deadline has passed.</summary>

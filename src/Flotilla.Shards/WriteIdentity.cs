@@ -80,10 +80,10 @@ public abstract record WriteIdentity
 }
 
 /// <summary>
-/// Identifies a session within its shard's group for ever, by the place in the log of the command that opened it. Ordered by age.
+/// Identifies a session within its shard's group for ever, by the position in the log of the command that opened it. Ordered by age.
 /// </summary>
 /// <param name="Index">The entry's index.</param>
-/// <param name="Offset">The command's place in the entry, from 0.</param>
+/// <param name="Offset">The command's offset in the entry, from 0.</param>
 public readonly record struct SessionId(LogIndex Index, uint Offset) : IComparable<SessionId>
 {
     /// <summary>

@@ -55,7 +55,7 @@ internal sealed class KvBatch(BatchRequest request, KvCommands reader)
     }
 
     /// <summary>The result of each command, in the order of the request.</summary>
-    /// <param name="answers">The answers, as <see cref="BatchRoom.Share"/> has left them.</param>
+    /// <param name="answers">The answers, as <see cref="BatchAnswerLimit.Share"/> has left them.</param>
     /// <param name="types">The types of their values, as it has returned them.</param>
     public BatchResponse ToResponse(Answer[] answers, string?[]? types)
     {

@@ -76,7 +76,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         }
 
         return answer.Result.Code == ResultCode.Ok
-            ? KvStatus.Done(KvCommands.Got(answer, value), AnswerWorth.Of(answer))
+            ? KvStatus.Done(KvCommands.Got(answer, value), Guarantees.Of(answer))
             : KvStatus.Of(answer);
     }
 
@@ -105,7 +105,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
 
         var answer = await _gateway.ExecuteAsync(command, how with { IsRetry = isRetry }).ConfigureAwait(false);
         return answer.Result.Code is ResultCode.Ok or ResultCode.NotFound
-            ? KvStatus.Done(done(request, answer), AnswerWorth.Of(answer))
+            ? KvStatus.Done(done(request, answer), Guarantees.Of(answer))
             : KvStatus.Of(answer);
     }
 
@@ -142,8 +142,8 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             answers = await _gateway.ExecuteManyAsync(batch.Commands, how).ConfigureAwait(false);
         }
 
-        var types = BatchRoom.Share(answers, MaxBatchValues, answer => TryHoldAnswer(call, answer.Result.Value.Length));
-        return KvStatus.Done(batch.ToResponse(answers, types), AnswerWorth.Of(answers));
+        var types = BatchAnswerLimit.Share(answers, MaxBatchValues, answer => TryHoldAnswer(call, answer.Result.Value.Length));
+        return KvStatus.Done(batch.ToResponse(answers, types), Guarantees.Of(answers));
     }
 
     private async ValueTask<RpcReply<ScanResponse>> ScanAsync(Contracts.Protos.ScanRequest request, RpcCall call)
@@ -175,7 +175,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         }
 
         var response = PageOf(answer, out var bytes);
-        return TryHoldAnswer(call, bytes) ? KvStatus.Done(response, AnswerWorth.Of(answer)) : TooMuch();
+        return TryHoldAnswer(call, bytes) ? KvStatus.Done(response, Guarantees.Of(answer)) : TooMuch();
     }
 
     /// <summary>The gateway has measured the stored values. A page ends earlier if JSON makes it too long for most clients.</summary>

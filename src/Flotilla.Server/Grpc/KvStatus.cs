@@ -28,13 +28,13 @@ internal static class KvStatus
     /// <summary>
     /// A successful answer. Mode and consistency are in the trailers, because an error has no message and needs them there too.
     /// </summary>
-    public static RpcReply<T> Done<T>(T message, AnswerWorth worth)
-        where T : class => new(message, RpcStatus.Ok with { Trailers = TrailersOf(worth) });
+    public static RpcReply<T> Done<T>(T message, Guarantees guarantees)
+        where T : class => new(message, RpcStatus.Ok with { Trailers = TrailersOf(guarantees) });
 
     /// <summary>The status of a result.</summary>
     public static RpcStatus Of(in Answer answer)
     {
-        var status = Of(answer.Result.Code, answer.Detail, answer.Result.Version, answer.Leader, answer.LeaderHttp, AnswerWorth.Of(answer));
+        var status = Of(answer.Result.Code, answer.Detail, answer.Result.Version, answer.Leader, answer.LeaderHttp, Guarantees.Of(answer));
         return AtomicBatch.FailedAt(answer.Result) is not { } index ? status : status with
         {
             Message = $"commands[{index}]: {status.Message}",
@@ -66,13 +66,13 @@ internal static class KvStatus
 
     /// <summary>The status of a scan.</summary>
     public static RpcStatus Of(ScanAnswer answer) =>
-        Of(answer.Code, answer.Detail, default, answer.Leader, answer.LeaderHttp, AnswerWorth.Of(answer));
+        Of(answer.Code, answer.Detail, default, answer.Leader, answer.LeaderHttp, Guarantees.Of(answer));
 
     private static RpcStatus Of(
-        ResultCode result, string? detail, Data.Version version, NodeId leader, string? leaderHttp, AnswerWorth worth)
+        ResultCode result, string? detail, Data.Version version, NodeId leader, string? leaderHttp, Guarantees guarantees)
     {
         var kind = Problems.Of(result);
-        List<KeyValuePair<string, string>> trailers = [new(RpcStatus.CodeTrailer, kind.Code), .. TrailersOf(worth)];
+        List<KeyValuePair<string, string>> trailers = [new(RpcStatus.CodeTrailer, kind.Code), .. TrailersOf(guarantees)];
         if (result == ResultCode.VersionMismatch && !version.IsNone)
         {
             trailers.Add(new("flotilla-version", version.ToString()));
@@ -96,17 +96,17 @@ internal static class KvStatus
         return new RpcStatus(kind.Rpc, (detail ?? kind.Detail) + clock, trailers);
     }
 
-    private static List<KeyValuePair<string, string>> TrailersOf(AnswerWorth worth)
+    private static List<KeyValuePair<string, string>> TrailersOf(Guarantees guarantees)
     {
         var trailers = new List<KeyValuePair<string, string>>(2);
-        if (worth.Mode is not null)
+        if (guarantees.Mode is not null)
         {
-            trailers.Add(new("flotilla-mode", worth.Mode));
+            trailers.Add(new("flotilla-mode", guarantees.Mode));
         }
 
-        if (worth.Consistency is not null)
+        if (guarantees.Consistency is not null)
         {
-            trailers.Add(new("flotilla-consistency", worth.Consistency));
+            trailers.Add(new("flotilla-consistency", guarantees.Consistency));
         }
 
         return trailers;

@@ -24,9 +24,9 @@ internal static class BatchAnswers
     /// <param name="answers">The result of each command.</param>
     public static async Task Send(HttpExchange exchange, int maxBytes, BatchBody batch, Answer[] answers)
     {
-        var types = BatchRoom.Share(answers, maxBytes, answer => !answer.HoldsValue
+        var types = BatchAnswerLimit.Share(answers, maxBytes, answer => !answer.HoldsValue
             || exchange.Permit.TryHold(exchange.Permit.Bytes + answer.Result.Value.Length));
-        RecordAnswers.Name(exchange, AnswerWorth.Of(answers));
+        RecordAnswers.Name(exchange, Guarantees.Of(answers));
         var output = await exchange.Begin(200, "application/json");
         using var unread = exchange.AwaitClient();
         try

@@ -231,7 +231,7 @@ internal sealed class HttpExchange
     /// <summary>Sends a problem (RFC 9457). A browser that waits for events gets it as an event.</summary>
     public Task Fail(ProblemKind kind, Problem document)
     {
-        if (Route == Route.Watch && kind.MayPass && WatchRoute.IsForEventSource(this))
+        if (Route == Route.Watch && kind.IsTransient && WatchRoute.IsForEventSource(this))
         {
             var sent = WatchRoute.Refuse(this, document);
             Status = kind.Status; // For the metrics. The browser gets 200.

@@ -84,7 +84,7 @@ internal sealed class ListRoute(IGateway gateway, RequestLimits limits)
             return RecordAnswers.Failed(exchange, answer);
         }
 
-        RecordAnswers.Name(exchange, AnswerWorth.Of(answer));
+        RecordAnswers.Name(exchange, Guarantees.Of(answer));
         var json = RecordAnswers.BeginItems(exchange, answer.Records, out var writer);
 
         // No key is empty, and a next key beyond the prefix means that this was the last page.

@@ -23,7 +23,7 @@ internal static class RecordAnswers
     public static Task Got(HttpExchange exchange, byte[] key, in Answer answer)
     {
         var result = answer.Result;
-        Name(exchange, AnswerWorth.Of(answer));
+        Name(exchange, Guarantees.Of(answer));
         if (result.Code != ResultCode.Ok)
         {
             return Failed(exchange, answer);
@@ -83,7 +83,7 @@ internal static class RecordAnswers
     public static Task Done(HttpExchange exchange, CommandKind kind, ReadOnlyMemory<byte> key, in Answer answer)
     {
         var result = answer.Result;
-        Name(exchange, AnswerWorth.Of(answer));
+        Name(exchange, Guarantees.Of(answer));
         var isDelete = kind is CommandKind.Delete or CommandKind.CompareAndDelete;
         if (result.Code != ResultCode.Ok && !(isDelete && result.Code == ResultCode.NotFound))
         {
@@ -116,7 +116,7 @@ internal static class RecordAnswers
     /// <summary>Answers a request for an idempotency key: <c>{"key","idempotencyKey"}</c>.</summary>
     public static Task Prepared(HttpExchange exchange, ReadOnlyMemory<byte> key, in Answer answer)
     {
-        Name(exchange, AnswerWorth.Of(answer));
+        Name(exchange, Guarantees.Of(answer));
         if (answer.Result.Code != ResultCode.Ok)
         {
             return Failed(exchange, answer);
@@ -183,7 +183,7 @@ internal static class RecordAnswers
     /// <summary>Answers a read that failed.</summary>
     public static Task Failed(HttpExchange exchange, ScanAnswer answer)
     {
-        Name(exchange, AnswerWorth.Of(answer));
+        Name(exchange, Guarantees.Of(answer));
         return Failed(exchange, new Answer(CommandResult.Of(answer.Code), answer.Shard, answer.Leader, answer.LeaderHttp, answer.Detail));
     }
 
@@ -210,16 +210,16 @@ internal static class RecordAnswers
             : exchange.Fail(Problems.Overloaded, TooManyAnswers);
 
     /// <summary>Sets the headers for mode and consistency.</summary>
-    public static void Name(HttpExchange exchange, AnswerWorth worth)
+    public static void Name(HttpExchange exchange, Guarantees guarantees)
     {
-        if (worth.Mode is not null)
+        if (guarantees.Mode is not null)
         {
-            exchange.ResponseHeaders["Flotilla-Mode"] = worth.Mode;
+            exchange.ResponseHeaders["Flotilla-Mode"] = guarantees.Mode;
         }
 
-        if (worth.Consistency is not null)
+        if (guarantees.Consistency is not null)
         {
-            exchange.ResponseHeaders["Flotilla-Consistency"] = worth.Consistency;
+            exchange.ResponseHeaders["Flotilla-Consistency"] = guarantees.Consistency;
         }
     }
 

@@ -73,7 +73,7 @@ internal sealed class TogetherRoute(IGateway gateway, RequestLimits limits)
             return RecordAnswers.Failed(exchange, answer);
         }
 
-        RecordAnswers.Name(exchange, AnswerWorth.Of(answer));
+        RecordAnswers.Name(exchange, Guarantees.Of(answer));
         var json = RecordAnswers.BeginItems(exchange, answer.Records, out var writer);
         writer.WriteStartArray("missing"u8);
         var found = new RecordsByKey(answer.Records);

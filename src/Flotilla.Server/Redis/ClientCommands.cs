@@ -20,11 +20,11 @@ internal static class ClientCommands
 
     public static RedisCommand Client { get; } = RedisCommand.Of(
         "client", [],
-        new("client|id", 2, Usual, static (client, _) => client.Say(client.Ends.Id)),
+        new("client|id", 2, Usual, static (client, _) => client.ReplyWith(client.Ends.Id)),
         new("client|getname", 2, Usual, GetName),
         new("client|setname", 3, Usual, SetName),
         new("client|setinfo", 4, Usual, SetInfo),
-        new("client|info", 2, Usual, static (client, _) => client.SayText(LineOf(client))),
+        new("client|info", 2, Usual, static (client, _) => client.ReplyVerbatim(LineOf(client))),
         new("client|list", -2, Admin, List),
         new("client|kill", -3, Admin, Kill),
         new("client|no-evict", 3, Admin, Switch),
@@ -59,7 +59,7 @@ internal static class ClientCommands
         }
 
         client.Name = name;
-        return client.SayOk();
+        return client.ReplyOk();
     }
 
     private static ValueTask Switch(RedisClient client, RespCommand command)
@@ -71,7 +71,7 @@ internal static class ClientCommands
         }
 
         client.Switches = Is(command[1], "no-evict") ? client.Switches with { NoEvict = isOn } : client.Switches with { NoTouch = isOn };
-        return client.SayOk();
+        return client.ReplyOk();
     }
 
     private static ValueTask SetInfo(RedisClient client, RespCommand command)
@@ -88,7 +88,7 @@ internal static class ClientCommands
         }
 
         client.Library = isName ? client.Library with { Name = text } : client.Library with { Version = text };
-        return client.SayOk();
+        return client.ReplyOk();
     }
 
     private static ValueTask SetReply(RedisClient client, RespCommand command)
@@ -97,7 +97,7 @@ internal static class ClientCommands
         if (Is(how, "on"))
         {
             client.Silence = ReplySilence.None;
-            return client.SayOk();
+            return client.ReplyOk();
         }
 
         if (!Is(how, "off") && !Is(how, "skip"))
@@ -142,7 +142,8 @@ internal static class ClientCommands
         }
 
         return isMeant is null ? client.Fail(UnknownType(command[3]))
-            : client.SayText(string.Concat(client.Server.Clients.Values.Where(isMeant).OrderBy(static one => one.Ends.Id).Select(LineOf)));
+            : client.ReplyVerbatim(
+                string.Concat(client.Server.Clients.Values.Where(isMeant).OrderBy(static one => one.Ends.Id).Select(LineOf)));
     }
 
     /// <summary>Either the old form, an address, or filters that must all match.</summary>
@@ -156,7 +157,7 @@ internal static class ClientCommands
         if (command.Count == 3)
         {
             var address = Encoding.UTF8.GetString(command[2].Span);
-            return End(client, other => $"{other.Ends.From}" == address) > 0 ? client.SayOk() : client.Fail("ERR No such client");
+            return End(client, other => $"{other.Ends.From}" == address) > 0 ? client.ReplyOk() : client.Fail("ERR No such client");
         }
 
         // As in Redis, the last filter of a kind counts.
@@ -178,7 +179,7 @@ internal static class ClientCommands
             }
         }
 
-        return client.Say(End(client, other => !(skipsSelf && other == client) && filters.Values.All(matches => matches(other))));
+        return client.ReplyWith(End(client, other => !(skipsSelf && other == client) && filters.Values.All(matches => matches(other))));
     }
 
     private static Func<RedisClient, bool>? FilterOf(RedisClient client, string name, ReadOnlyMemory<byte> value, out string error)

@@ -18,12 +18,12 @@ internal static class ClusterCommands
     [
         RedisCommand.Of(
             "cluster", [],
-            new("cluster|keyslot", 3, Usual, static (client, command) => client.Say(Slot.Of(command[2].Span).Value)),
+            new("cluster|keyslot", 3, Usual, static (client, command) => client.ReplyWith(Slot.Of(command[2].Span).Value)),
             Part("slots", 2, Slots),
             Part("shards", 2, Shards),
             Part("nodes", 2, Nodes),
             Part("info", 2, Info),
-            Part("myid", 2, static (client, _) => client.Say(client.Masters.Self.Id)),
+            Part("myid", 2, static (client, _) => client.ReplyWith(client.Masters.Self.Id)),
             Part("countkeysinslot", 3, CountKeysAsync) with { IsListing = true },
             Part("getkeysinslot", 4, GetKeysAsync) with { IsListing = true }),
         new("asking", 1, ["fast"], static (client, _) => Allow(client, client.Redirects with { IsAsking = true })),
@@ -61,7 +61,7 @@ internal static class ClusterCommands
     private static ValueTask Allow(RedisClient client, Redirects redirects)
     {
         client.Redirects = redirects;
-        return client.SayOk();
+        return client.ReplyOk();
     }
 
     private static ValueTask Slots(RedisClient client, RespCommand command)
@@ -132,7 +132,7 @@ internal static class ClusterCommands
 
         // Clients warn about a dead master without slots, or try to connect to it.
         var masters = client.Masters.All.Index().Where(static one => one.Item.IsAlive || one.Item.Ranges.Count > 0);
-        return client.SayText(string.Concat(masters.Select(one => Line(one.Item, epoch: one.Index + 1))));
+        return client.ReplyVerbatim(string.Concat(masters.Select(one => Line(one.Item, epoch: one.Index + 1))));
 
         string Line(Master master, int epoch) => string.Create(
             CultureInfo.InvariantCulture,
@@ -153,7 +153,7 @@ internal static class ClusterCommands
             ("size", map.All.Count(static master => master.Ranges.Count > 0)), ("current_epoch", map.All.Count),
             ("my_epoch", map.All.TakeWhile(static master => !master.IsSelf).Count() + 1),
         ];
-        return client.SayText(string.Concat(fields.Select(static field => $"cluster_{field.Name}:{field.Value}\r\n")));
+        return client.ReplyVerbatim(string.Concat(fields.Select(static field => $"cluster_{field.Name}:{field.Value}\r\n")));
     }
 
     private static ValueTask CountKeysAsync(RedisClient client, RespCommand command) =>

@@ -15,12 +15,12 @@ internal static class ConnectionCommands
     public static RedisCommand[] All { get; } =
     [
         new("ping", -1, ["fast"], Ping),
-        new("echo", 2, Usual, static (client, command) => client.Say(command[1])),
-        new("hello", -1, Open, Hello) { IsOpen = true },
-        new("auth", -2, Open, Auth) { IsOpen = true },
+        new("echo", 2, Usual, static (client, command) => client.ReplyWith(command[1])),
+        new("hello", -1, Open, Hello) { IsNoAuth = true },
+        new("auth", -2, Open, Auth) { IsNoAuth = true },
         new("select", 2, Usual, Select),
-        new("quit", -1, Open, Quit) { IsOpen = true, IsControl = true },
-        new("reset", 1, Open, Reset) { IsOpen = true, IsControl = true },
+        new("quit", -1, Open, Quit) { IsNoAuth = true, IsControl = true },
+        new("reset", 1, Open, Reset) { IsNoAuth = true, IsControl = true },
     ];
 
     private static ValueTask Ping(RedisClient client, RespCommand command)
@@ -34,7 +34,7 @@ internal static class ConnectionCommands
         {
             client.Reply.WriteArrayHeader(2);
             client.Reply.WriteBulkString("pong"u8);
-            return client.Say(command.Count == 2 ? command[1] : default);
+            return client.ReplyWith(command.Count == 2 ? command[1] : default);
         }
 
         if (client.Subscriptions.Count == 0 && client.Served.Probes is { CanServe: false })
@@ -44,7 +44,7 @@ internal static class ConnectionCommands
 
         if (command.Count == 2)
         {
-            return client.Say(command[1]);
+            return client.ReplyWith(command[1]);
         }
 
         client.Reply.WriteSimpleString("PONG"u8);
@@ -54,7 +54,7 @@ internal static class ConnectionCommands
     private static ValueTask Quit(RedisClient client, RespCommand command)
     {
         client.IsLeaving = true;
-        return client.SayOk();
+        return client.ReplyOk();
     }
 
     private static ValueTask Reset(RedisClient client, RespCommand command)
@@ -66,13 +66,13 @@ internal static class ConnectionCommands
 
     private static ValueTask Select(RedisClient client, RespCommand command) =>
         !RespInteger.TryParse(command[1].Span, out var number) ? client.Fail(DataErrors.NotInteger)
-        : number == 0 ? client.SayOk()
+        : number == 0 ? client.ReplyOk()
         : client.Fail(client.Ends.IsCluster ? "ERR SELECT is not allowed in cluster mode" : "ERR DB index is out of range");
 
     private static ValueTask Auth(RedisClient client, RespCommand command) =>
         command.Count > 3 ? client.Fail(DataErrors.Syntax)
         : SignIn(client, command.Count == 3 ? command[1] : default, command[^1]) is { } refusal ? client.Fail(refusal)
-        : client.SayOk();
+        : client.ReplyOk();
 
     /// <summary>
     /// A password is a token of a user, which names the user too. Where rights are not checked, any password of Redis's default user is

@@ -36,7 +36,7 @@ internal static class InfoCommand
             }
         }
 
-        await client.SayText(text.ToString());
+        await client.ReplyVerbatim(text.ToString());
 
         bool IsWanted(string section) =>
             Has(section) || Has("all") || Has("everything") || (section != "Commandstats" && (wanted.Length == 0 || Has("default")));
@@ -62,7 +62,7 @@ internal static class InfoCommand
             ("used_cpu_sys", Fixed(Environment.CpuUsage.PrivilegedTime.TotalSeconds, 6)),
             ("used_cpu_user", Fixed(Environment.CpuUsage.UserTime.TotalSeconds, 6)),
         ],
-        "Commandstats" => RedisCommand.WithParts.Select(entry => CallsOf(entry, client.Server.Metrics.CountsOf(entry))),
+        "Commandstats" => RedisCommand.WithSubcommands.Select(entry => CallsOf(entry, client.Server.Metrics.CountsOf(entry))),
         "Errorstats" => client.Server.Metrics.Errors.Select(static one => new Field($"errorstat_{one.Key}", $"count={one.Value}")),
         _ => [("cluster_enabled", client.Ends.IsCluster ? 1 : 0)],
     };

@@ -23,10 +23,10 @@ internal static class Introspection
 
     private static bool Is(ReadOnlyMemory<byte> text, string word) => ConnectionCommands.Is(text, word);
 
-    /// <summary>Also finds a part by its whole name, such as <c>client|list</c>.</summary>
+    /// <summary>Also finds a subcommand by its whole name, such as <c>client|list</c>.</summary>
     private static RedisCommand? Find(ReadOnlyMemory<byte> name) =>
         name.Span.IndexOf((byte)'|') is > 0 and var end
-            ? RedisCommand.Find(name.Span[..end])?.Parts.FirstOrDefault(part => Is(name, part.Name))
+            ? RedisCommand.Find(name.Span[..end])?.Subcommands.FirstOrDefault(sub => Is(name, sub.Name))
             : RedisCommand.Find(name.Span);
 
     private static ValueTask Count(RedisClient client, RespCommand command)
@@ -55,7 +55,7 @@ internal static class Introspection
             return client.Fail(isMeant is null ? DataErrors.Syntax : ServerCommands.LongPattern);
         }
 
-        var found = RedisCommand.WithParts.Where(isMeant).ToList();
+        var found = RedisCommand.WithSubcommands.Where(isMeant).ToList();
         client.Reply.WriteArrayHeader(found.Count);
         found.ForEach(entry => client.Reply.WriteBulkString(entry.Name));
         return default;
@@ -121,7 +121,7 @@ internal static class Introspection
     {
         var group = entry.Name.Split('|')[0] switch
         {
-            "client" when entry.Parts.Count > 0 => null,
+            "client" when entry.Subcommands.Count > 0 => null,
             "client" or "command" or "ping" or "echo" or "hello" or "auth" or "select" or "quit" or "reset" or "wait" or "asking"
                 or "readonly" or "readwrite" => "connection",
             "multi" or "exec" or "discard" or "watch" or "unwatch" => "transaction",
@@ -158,11 +158,11 @@ internal static class Introspection
         reply.WriteInteger(entry.KeyStep);
         WriteWords([.. CategoriesOf(entry).Select(static category => $"@{category}")]);
         WriteWords([]); // Hints.
-        WriteWords([]); // The places of keys once more.
-        reply.WriteArrayHeader(entry.Parts.Count);
-        foreach (var part in entry.Parts)
+        WriteWords([]); // The indexes of keys once more.
+        reply.WriteArrayHeader(entry.Subcommands.Count);
+        foreach (var sub in entry.Subcommands)
         {
-            WriteInfo(reply, part);
+            WriteInfo(reply, sub);
         }
 
         void WriteWords(string[] words)

@@ -137,7 +137,7 @@ internal static class ListingCommands
             count += records.Count;
             return default;
         });
-        await (problem is null ? client.Say(count) : client.Fail(problem));
+        await (problem is null ? client.ReplyWith(count) : client.Fail(problem));
     }
 
     /// <summary>Any record of the page behind a random place in the order of keys, or else of the first page.</summary>
@@ -153,7 +153,7 @@ internal static class ListingCommands
             return;
         }
 
-        await (problem is null ? client.Say(key) : client.Fail(problem));
+        await (problem is null ? client.ReplyWith(key) : client.Fail(problem));
 
         ValueTask<string?> Choose(IReadOnlyList<Record> records)
         {
@@ -181,7 +181,7 @@ internal static class ListingCommands
             var failed = Array.Find(answers, static answer => answer.Result.Code is not (ResultCode.Ok or ResultCode.NotFound));
             return failed.Result.Code == ResultCode.Ok ? null : RedisErrors.Of(in failed);
         });
-        await (problem is null ? client.SayOk()
+        await (problem is null ? client.ReplyOk()
             : client.Fail(hasDeleted ? $"UNCERTAIN only a part of the keys was deleted: {problem}" : problem));
     }
 

@@ -103,18 +103,18 @@ internal sealed class KnownMasters
     /// <summary>The age up to which a map lets a command run here, which is never wrong.</summary>
     public const int UsableMs = 500;
 
-    private volatile Made? _last;
+    private volatile CachedMap? _last;
 
     /// <summary>A map of at most this age.</summary>
     public MasterMap Get(IGateway gateway, int maxAgeMs)
     {
         if (_last is not { } last || Environment.TickCount64 - last.AtMs > maxAgeMs)
         {
-            _last = last = new Made(new MasterMap(gateway.View), Environment.TickCount64);
+            _last = last = new CachedMap(new MasterMap(gateway.View), Environment.TickCount64);
         }
 
         return last.Map;
     }
 
-    private sealed record Made(MasterMap Map, long AtMs);
+    private sealed record CachedMap(MasterMap Map, long AtMs);
 }

@@ -71,7 +71,7 @@ internal static class OneSlot
 
         client.Meter.CountLookups(page.Code == ResultCode.Ok ? keys.Length : 0, page.Records.Count);
         await (page.Code != ResultCode.Ok ? client.Fail(RedisErrors.Of(page.Code, page.Detail))
-            : entry.Plain == PlainCommand.Exists ? client.Say(page.Records.Count)
+            : entry.Plain == PlainCommand.Exists ? client.ReplyWith(page.Records.Count)
             : LongReplies.SendAsync(client, keys, AnswersOf(keys, new RecordsByKey(page.Records)), isArray: true));
         return true;
     }

@@ -30,7 +30,7 @@ internal sealed class Pipeline(RedisClient client)
 
     private readonly List<Command> _commands = [];
     private readonly List<Waiting> _waiting = [];
-    private readonly PipelineRoom _room = new(client);
+    private readonly PipelineMemory _memory = new(client);
     private bool _mayWait; // A command is for a shard that does not answer.
     private readonly Publishing _messages = new(client); // They came before all other commands that wait.
 
@@ -50,7 +50,7 @@ internal sealed class Pipeline(RedisClient client)
 
     /// <summary>False if no more commands should be carried out together.</summary>
     public bool TryMakeRoom() =>
-        _commands.Count == 0 ? _messages.HasRoom : _commands.Count < MaxTogether && _room.TryFit(_commands.Count + 1);
+        _commands.Count == 0 ? _messages.HasRoom : _commands.Count < MaxTogether && _memory.TryFit(_commands.Count + 1);
 
     /// <summary>
     /// Whether the commands so far should be finished first, because this one is the first for a shard that does not answer. Later ones
@@ -158,7 +158,7 @@ internal sealed class Pipeline(RedisClient client)
                 }
             }
 
-            _room.Keep(_commands, answers);
+            _memory.Keep(_commands, answers);
             await ReplyAsync(answers);
             client.Meter.End();
         }
@@ -185,7 +185,7 @@ internal sealed class Pipeline(RedisClient client)
 
             if (waiting.Form == Form.Number && its[0].Result.Code == ResultCode.BadRequest)
             {
-                client.Reply.WriteError(await WhyNotAsync(_commands[at - 1]));
+                client.Reply.WriteError(await GuessIncrementErrorAsync(_commands[at - 1]));
             }
             else if (waiting.Form == Form.PartOfValue)
             {
@@ -224,7 +224,7 @@ internal sealed class Pipeline(RedisClient client)
         _commands.Skip(answers.Offset).Select(static command => command.Key);
 
     /// <summary>Why a record was not increased, as far as its present value tells.</summary>
-    private async ValueTask<string> WhyNotAsync(Command increment)
+    private async ValueTask<string> GuessIncrementErrorAsync(Command increment)
     {
         var value = (await client.Served.Gateway.GetAsync(increment.Key, client.Options)).Result.Value;
         return RecordTypes.Of(value.Span) != RecordType.String ? DataErrors.WrongType

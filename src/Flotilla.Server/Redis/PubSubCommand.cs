@@ -31,16 +31,16 @@ internal static class PubSubCommand
     /// <summary>Carries out the command.</summary>
     public static async ValueTask RunAsync(RedisClient client, RespCommand command)
     {
-        var part = Encoding.UTF8.GetString(command[1].Span).ToLowerInvariant();
-        await ((part, command.Count) switch
+        var subcommand = Encoding.UTF8.GetString(command[1].Span).ToLowerInvariant();
+        await ((subcommand, command.Count) switch
         {
-            ("channels" or "numsub" or "numpat", _) when ConnectionCommands.Refuses(client, $"pubsub {part}", right: null) => default,
+            ("channels" or "numsub" or "numpat", _) when ConnectionCommands.Refuses(client, $"pubsub {subcommand}", right: null) => default,
             ("channels", 2 or 3) => ListAsync(client, Topic.Channels, command.Count == 3 ? command[2] : "*"u8.ToArray()),
             ("numpat", 2) => ListAsync(client, Topic.Patterns, "*"u8.ToArray()),
             ("numsub", _) => CountAsync(client, [.. Enumerable.Range(2, command.Count - 2).Select(i => command[i])]),
             ("channels", _) => client.Fail("ERR unknown subcommand or wrong number of arguments for 'CHANNELS'. Try PUBSUB HELP."),
             ("numpat", _) => client.Fail(DataErrors.WrongCount("pubsub|numpat")),
-            _ => client.Fail(RedisErrors.UnknownPart("pubsub", command[1])),
+            _ => client.Fail(RedisErrors.UnknownSubcommand("pubsub", command[1])),
         });
     }
 

@@ -167,7 +167,7 @@ internal sealed partial class RedisClient
     /// </summary>
     private bool NeedsNode(RedisCommand entry, RespCommand command) => _server.IsLoading
         ? entry.Name == "publish" || (AwaitsRights && entry.IsServedWhileLoading && entry.Name != "quit")
-        : entry.IsOpen && (entry.Name == "auth" || (entry.Name == "hello" && command.Count > 2)) && !_server.Options.KnowsUsers();
+        : entry.IsNoAuth && (entry.Name == "auth" || (entry.Name == "hello" && command.Count > 2)) && !_server.Options.KnowsUsers();
 
     /// <summary>Waits until the node serves and knows its users. False if it does not in time: then the connection ends.</summary>
     private async ValueTask<bool> AwaitNodeAsync()
@@ -196,7 +196,7 @@ internal sealed partial class RedisClient
 
     private string? SignInRefusal(RedisCommand entry)
     {
-        if (Served.Gate is not { } gate || entry.IsOpen || Caller!.Identity is not null)
+        if (Served.Gate is not { } gate || entry.IsNoAuth || Caller!.Identity is not null)
         {
             return null;
         }

@@ -61,8 +61,8 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
         ];
         All = [.. all.OrderBy(static command => command.Name, StringComparer.Ordinal)];
         Table = new(all);
-        WithParts = [.. All.SelectMany(static command => command.Parts.Prepend(command))];
-        foreach (var (number, command) in WithParts.Index())
+        WithSubcommands = [.. All.SelectMany(static command => command.Subcommands.Prepend(command))];
+        foreach (var (number, command) in WithSubcommands.Index())
         {
             command.Number = number;
         }
@@ -71,10 +71,10 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     /// <summary>All commands, by name.</summary>
     public static IReadOnlyList<RedisCommand> All { get; }
 
-    /// <summary>All commands, each followed by its parts.</summary>
-    public static IReadOnlyList<RedisCommand> WithParts { get; }
+    /// <summary>All commands, each followed by its subcommands.</summary>
+    public static IReadOnlyList<RedisCommand> WithSubcommands { get; }
 
-    /// <summary>Its place in <see cref="WithParts"/>.</summary>
+    /// <summary>Its index in <see cref="WithSubcommands"/>.</summary>
     public int Number { get; private set; }
 
     /// <summary>What it does with records.</summary>
@@ -88,7 +88,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     public bool IsServedWhileLoading => Flags.Contains("loading");
 
     /// <summary>The commands that its second word chooses from; none if it has no such word.</summary>
-    public IReadOnlyList<RedisCommand> Parts { get; init; } = [];
+    public IReadOnlyList<RedisCommand> Subcommands { get; init; } = [];
 
     /// <summary>What runs on the replicas; null for other commands.</summary>
     public DataCommand? Data { get; init; }
@@ -97,7 +97,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     public PlainCommand Plain { get; init; }
 
     /// <summary>It may come before the client has signed in.</summary>
-    public bool IsOpen { get; init; }
+    public bool IsNoAuth { get; init; }
 
     /// <summary>It is about all records, so it can't be a part of a transaction.</summary>
     public bool IsListing { get; init; }
@@ -106,10 +106,10 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     public bool IsControl { get; init; }
 
     /// <summary>A command whose second word says what to do.</summary>
-    public static RedisCommand Of(string name, string[] flags, params IReadOnlyList<RedisCommand> parts) =>
-        new(name, -2, flags, static (_, _) => throw new InvalidOperationException("Only its parts run."))
+    public static RedisCommand Of(string name, string[] flags, params IReadOnlyList<RedisCommand> subcommands) =>
+        new(name, -2, flags, static (_, _) => throw new InvalidOperationException("Only its subcommands run."))
         {
-            Parts = [.. parts, new($"{name}|help", 2, ["loading", "stale"], (client, _) => Help(client, name, parts))],
+            Subcommands = [.. subcommands, new($"{name}|help", 2, ["loading", "stale"], (client, _) => Help(client, name, subcommands))],
         };
 
     /// <summary>Finds what a client has sent. Null if there is no such command, or if it has too few or too many arguments.</summary>
@@ -119,11 +119,12 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     {
         var found = Find(command[0].Span);
         refusal = found is null ? RedisErrors.Unknown(command) : found.Accepts(command.Count) ? null : DataErrors.WrongCount(found.Name);
-        if (refusal is null && found!.Parts.Count > 0 && command.Count > 1)
+        if (refusal is null && found!.Subcommands.Count > 0 && command.Count > 1)
         {
             var whole = found;
-            found = whole.Parts.FirstOrDefault(part => Ascii.EqualsIgnoreCase(command[1].Span, part.Name.AsSpan(whole.Name.Length + 1)));
-            refusal = found is null ? RedisErrors.UnknownPart(whole.Name, command[1])
+            found = whole.Subcommands.FirstOrDefault(
+                sub => Ascii.EqualsIgnoreCase(command[1].Span, sub.Name.AsSpan(whole.Name.Length + 1)));
+            refusal = found is null ? RedisErrors.UnknownSubcommand(whole.Name, command[1])
                 : found.Accepts(command.Count) ? null : DataErrors.WrongCount(found.Name);
         }
 
@@ -133,13 +134,13 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     /// <summary>Finds a command by its name in any case; null if there is none.</summary>
     public static RedisCommand? Find(ReadOnlySpan<byte> name) => Table.Find(name);
 
-    private static ValueTask Help(RedisClient client, string name, IReadOnlyList<RedisCommand> parts)
+    private static ValueTask Help(RedisClient client, string name, IReadOnlyList<RedisCommand> subcommands)
     {
-        client.Reply.WriteArrayHeader(parts.Count + 1);
+        client.Reply.WriteArrayHeader(subcommands.Count + 1);
         client.Reply.WriteSimpleString(Encoding.ASCII.GetBytes($"{name.ToUpperInvariant()} <subcommand> [<arg> ...]. Subcommands are:"));
-        foreach (var part in parts)
+        foreach (var sub in subcommands)
         {
-            client.Reply.WriteSimpleString(Encoding.ASCII.GetBytes(part.Name[(name.Length + 1)..].ToUpperInvariant()));
+            client.Reply.WriteSimpleString(Encoding.ASCII.GetBytes(sub.Name[(name.Length + 1)..].ToUpperInvariant()));
         }
 
         return default;

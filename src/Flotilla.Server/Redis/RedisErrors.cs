@@ -35,8 +35,8 @@ internal static class RedisErrors
     }
 
     /// <summary>For an unknown second word.</summary>
-    public static string UnknownPart(string command, ReadOnlyMemory<byte> part) =>
-        $"ERR unknown subcommand '{Shown(part)}'. Try {command.ToUpperInvariant()} HELP.";
+    public static string UnknownSubcommand(string command, ReadOnlyMemory<byte> subcommand) =>
+        $"ERR unknown subcommand '{Shown(subcommand)}'. Try {command.ToUpperInvariant()} HELP.";
 
     /// <summary>For the answer to commands that run on the replicas.</summary>
     public static string OfRedisBatch(in Answer answer) => answer.Result.Code != ResultCode.BadRequest ? Of(in answer)
@@ -66,7 +66,7 @@ internal static class RedisErrors
     public static bool RepeatsPipeline(string word) => word is "TRYAGAIN" or "CLUSTERDOWN" or "NOREPLICAS";
 
     /// <summary>Whether an error with this code comes from the state of the cluster, so that the same command may succeed later.</summary>
-    public static bool MayPass(string word) =>
+    public static bool IsTransient(string word) =>
         RepeatsPipeline(word) || word is "UNAVAILABLE" or "UNCERTAIN" or "OOM" or "MISCONF" or "LOADING" or "MOVED";
 
     /// <summary>Whether a write with this result has taken effect, or may have.</summary>

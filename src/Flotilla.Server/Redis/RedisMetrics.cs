@@ -32,7 +32,7 @@ internal sealed class RedisMetrics : IDisposable
 
     private readonly Meter _meter;
     private readonly BatchHistogram[][] _seconds;
-    private readonly CommandCounts[] _commands = new CommandCounts[RedisCommand.WithParts.Count];
+    private readonly CommandCounts[] _commands = new CommandCounts[RedisCommand.WithSubcommands.Count];
     private readonly ConcurrentDictionary<(string Port, string Word), long> _errors = new();
     private volatile Sample _sample = new(Stopwatch.GetTimestamp(), 0, 0);
     private long _hits;
@@ -63,7 +63,7 @@ internal sealed class RedisMetrics : IDisposable
             "flotilla_redis_connections_limit", () => maxClients, "{connection}", "The most clients of both ports together.");
         _meter.CreateObservableCounter(
             "flotilla_redis_commands_total",
-            () => RedisCommand.WithParts.Where(entry => CountsOf(entry).Calls > 0 || entry.Name is "get" or "set")
+            () => RedisCommand.WithSubcommands.Where(entry => CountsOf(entry).Calls > 0 || entry.Name is "get" or "set")
                 .Select(entry => Of(CountsOf(entry).Calls, "command", entry.Name)),
             null, "Commands that were carried out, with or without success.");
         _meter.CreateObservableCounter(

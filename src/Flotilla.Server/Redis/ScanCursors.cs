@@ -21,8 +21,8 @@ internal sealed class ScanCursors
     private readonly Lock _gate = new();
 
     // A fast listing leaves many used cursors behind. They must not displace the cursor at which a slow listing waits.
-    private readonly Shelf _waiting = new();
-    private readonly Shelf _used = new();
+    private readonly CursorCache _waiting = new();
+    private readonly CursorCache _used = new();
     private TaskCompletionSource? _news;
 
     /// <summary>Makes a cursor for the key that the next page begins with.</summary>
@@ -88,7 +88,7 @@ internal sealed class ScanCursors
     }
 
     /// <summary>The newest cursors: 30,000 with short keys, 1,000 with the longest.</summary>
-    private sealed class Shelf
+    private sealed class CursorCache
     {
         private const int MaxBytes = 4 << 20;
         private const int Overhead = 120;

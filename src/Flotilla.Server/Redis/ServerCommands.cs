@@ -33,7 +33,8 @@ internal static class ServerCommands
             new("config|set", -4, Admin, static (client, _) => client.Fail("ERR Settings are flags of flotilla node"))),
         new("time", 1, ["loading", "stale", "fast"], Time),
         RedisCommand.Of(
-            "acl", [], new RedisCommand("acl|whoami", 2, ["noscript", "loading", "stale"], static (client, _) => client.Say(client.User))),
+            "acl", [],
+            new RedisCommand("acl|whoami", 2, ["noscript", "loading", "stale"], static (client, _) => client.ReplyWith(client.User))),
         new("wait", 3, ["noscript"], WaitAsync),
     ];
 

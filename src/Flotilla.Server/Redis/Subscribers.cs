@@ -19,10 +19,10 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     private static readonly TimeSpan ReviewInterval = TimeSpan.FromSeconds(1);
 
     private readonly Lock _gate = new(); // Loops wait for it, so no pattern is matched under it.
-    private readonly Dictionary<string, Audience> _channels = new(StringComparer.Ordinal);
-    private readonly Dictionary<string, Audience> _patterns = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, SubscriberSet> _channels = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, SubscriberSet> _patterns = new(StringComparer.Ordinal);
     private readonly HashSet<Subscriptions> _clients = []; // Also those that have unsubscribed, until their messages are sent.
-    private Audience[]? _allPatterns; // A copy; null after a change.
+    private SubscriberSet[]? _allPatterns; // A copy; null after a change.
     private long _waitingBytes;
     private long _lastNumber;
     private bool _isReviewing;
@@ -59,7 +59,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     {
         lock (_gate)
         {
-            return [.. (isPattern ? _patterns : _channels).Values.Select(static audience => audience.Name)];
+            return [.. (isPattern ? _patterns : _channels).Values.Select(static set => set.Name)];
         }
     }
 
@@ -68,7 +68,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     {
         lock (_gate)
         {
-            return _channels.TryGetValue(NameOf(channel), out var audience) ? audience.Clients.Count : 0;
+            return _channels.TryGetValue(NameOf(channel), out var set) ? set.Clients.Count : 0;
         }
     }
 
@@ -79,13 +79,13 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         {
             var all = isPattern ? _patterns : _channels;
             var key = NameOf(name);
-            if (!all.TryGetValue(key, out var audience))
+            if (!all.TryGetValue(key, out var set))
             {
-                all.Add(key, audience = new Audience(name.ToArray()));
+                all.Add(key, set = new SubscriberSet(name.ToArray()));
                 _allPatterns = isPattern ? null : _allPatterns;
             }
 
-            audience.Clients.Add(client);
+            set.Clients.Add(client);
             _clients.Add(client);
             if (!_isReviewing)
             {
@@ -101,7 +101,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         lock (_gate)
         {
             var all = isPattern ? _patterns : _channels;
-            if (all.TryGetValue(name, out var audience) && audience.Clients.Remove(client) && audience.Clients.Count == 0)
+            if (all.TryGetValue(name, out var set) && set.Clients.Remove(client) && set.Clients.Count == 0)
             {
                 all.Remove(name);
                 _allPatterns = isPattern ? null : _allPatterns;
@@ -132,7 +132,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         var count = 0;
         SharedMessage? shared = null;
         List<Subscriptions>? slow = null;
-        var matching = Array.FindAll(AllPatterns(), audience => Glob.Matches(audience.Name.Span, message.Channel.Span));
+        var matching = Array.FindAll(AllPatterns(), set => Glob.Matches(set.Name.Span, message.Channel.Span));
         lock (_gate)
         {
             if (_channels.TryGetValue(NameOf(message.Channel), out var direct))
@@ -140,9 +140,9 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
                 Give(direct, null);
             }
 
-            foreach (var audience in matching)
+            foreach (var set in matching)
             {
-                Give(audience, audience.Name);
+                Give(set, set.Name);
             }
         }
 
@@ -155,10 +155,10 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
 
         return count;
 
-        void Give(Audience audience, ReadOnlyMemory<byte>? pattern)
+        void Give(SubscriberSet set, ReadOnlyMemory<byte>? pattern)
         {
             var delivery = new Delivery(pattern, shared ??= new SharedMessage(message, release, ++_lastNumber));
-            foreach (var client in audience.Clients)
+            foreach (var client in set.Clients)
             {
                 if (client.TryAdd(delivery))
                 {
@@ -182,7 +182,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         lock (_gate)
         {
             all = [.. _channels.Values.Concat(_patterns.Values)
-                .Where(static audience => !IsForHints(audience.Name)).SelectMany(static audience => audience.Clients)
+                .Where(static set => !IsForHints(set.Name)).SelectMany(static set => set.Clients)
                 .Concat(_clients.Where(static client => client.Oldest is not null))
                 .Where(client => Stopwatch.GetElapsedTime(client.Since) >= age)];
         }
@@ -260,7 +260,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         }
     }
 
-    private Audience[] AllPatterns()
+    private SubscriberSet[] AllPatterns()
     {
         lock (_gate)
         {
@@ -281,7 +281,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     private static partial void SlowSubscribersAreClosed(ILogger logger, int count, long limit);
 
     /// <summary>A channel or pattern, and who has subscribed to it.</summary>
-    private sealed record Audience(ReadOnlyMemory<byte> Name)
+    private sealed record SubscriberSet(ReadOnlyMemory<byte> Name)
     {
         public HashSet<Subscriptions> Clients { get; } = [];
     }

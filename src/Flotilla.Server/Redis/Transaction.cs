@@ -21,7 +21,7 @@ internal sealed class Transaction
 {
     private readonly List<(RedisCommand Entry, RespCommand Command)> _commands = [];
     private readonly List<(ReadOnlyMemory<byte> Key, Version Version)> _watched = [];
-    private bool _isSpoilt; // A command was refused, so EXEC answers an error.
+    private bool _isAborted; // A command was refused, so EXEC answers an error.
     private bool _isUnguarded; // It is not known whether a watched record has changed, so EXEC answers as if one had.
     private BitArray? _movedSlots; // The same for these slots only. The client was sent elsewhere, but a slot can come back.
     private int _bytes;
@@ -66,7 +66,7 @@ internal sealed class Transaction
                 : $"ERR a transaction has at most {RedisBatch.MaxCommands} commands and {RedisBatch.MaxBytes} bytes");
         }
 
-        if (!_isSpoilt)
+        if (!_isAborted)
         {
             _commands.Add((entry, command));
         }
@@ -77,7 +77,7 @@ internal sealed class Transaction
     /// <summary>A command is refused, so <c>EXEC</c> will refuse all. Returns the error.</summary>
     public string Refuse(RespCommand command, string refusal)
     {
-        _isSpoilt |= IsOpen;
+        _isAborted |= IsOpen;
         if (!ConnectionCommands.Is(command[0], "exec"))
         {
             return refusal;
@@ -90,8 +90,8 @@ internal sealed class Transaction
     /// <summary>A command has got this error, which begins with this code.</summary>
     public void NoteError(RedisCommand? entry, string word, string error)
     {
-        var mayPass = RedisErrors.MayPass(word);
-        var breaksWatch = (!IsOpen && entry?.Name is "watch") || (_watched.Count > 0 && (mayPass || word is "NOPERM" or "NOAUTH"));
+        var isTransient = RedisErrors.IsTransient(word);
+        var breaksWatch = (!IsOpen && entry?.Name is "watch") || (_watched.Count > 0 && (isTransient || word is "NOPERM" or "NOAUTH"));
         if (breaksWatch && !IsOpen && word is "MOVED")
         {
             (_movedSlots ??= new BitArray(Slot.Count))[int.Parse(error.Split(' ')[1], CultureInfo.InvariantCulture)] = true;
@@ -99,8 +99,8 @@ internal sealed class Transaction
         else if (breaksWatch)
         {
             // Programs try again if a watched record has changed, which would never end if the error stays.
-            _isUnguarded |= mayPass;
-            _isSpoilt |= !mayPass;
+            _isUnguarded |= isTransient;
+            _isAborted |= !isTransient;
         }
     }
 
@@ -109,13 +109,13 @@ internal sealed class Transaction
     {
         var wasOpen = IsOpen;
         End();
-        (IsOpen, _isSpoilt) = (wasOpen, true);
+        (IsOpen, _isAborted) = (wasOpen, true);
     }
 
     /// <summary>Forgets everything.</summary>
     public void End()
     {
-        (IsOpen, _isSpoilt, _isUnguarded, _movedSlots, _bytes, _watchedBytes) = (false, false, false, null, 0, 0);
+        (IsOpen, _isAborted, _isUnguarded, _movedSlots, _bytes, _watchedBytes) = (false, false, false, null, 0, 0);
         _commands.Clear();
         _watched.Clear();
     }
@@ -199,7 +199,7 @@ internal sealed class Transaction
         }
 
         var (commands, watched) = (transaction._commands.ToArray(), transaction._watched.ToArray());
-        var (isSpoilt, isUnguarded, moved) = (transaction._isSpoilt, transaction._isUnguarded, transaction._movedSlots);
+        var (isSpoilt, isUnguarded, moved) = (transaction._isAborted, transaction._isUnguarded, transaction._movedSlots);
         transaction.End();
         if (isSpoilt)
         {

@@ -10,7 +10,7 @@ internal static class AtomicRequest
 {
     /// <summary>Combines the commands of a batch into one. Returns null, or the error for the client; then nothing was done.</summary>
     /// <param name="commands">The commands.</param>
-    /// <param name="count">Number of places in the batch. A place without a command is refused.</param>
+    /// <param name="count">The number of items in the batch. An item without a command is refused.</param>
     /// <param name="once">The idempotency key of the whole batch.</param>
     /// <param name="atomic">The combined command.</param>
     public static Answer? Refusal(IReadOnlyList<Command> commands, int count, WriteIdentity? once, out Command atomic)

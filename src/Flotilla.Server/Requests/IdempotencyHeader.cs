@@ -71,12 +71,12 @@ internal static class IdempotencyHeader
     }
 
     /// <summary>
-    /// Gives each write of a batch its own key: the batch's key, a slash, and the place of the write. So a single write can also
+    /// Gives each write of a batch its own key: the batch's key, a slash, and the index of the write. So a single write can also
     /// be repeated. Returns null, or the error for the client.
     /// </summary>
     /// <param name="once">The key from <see cref="TryParse"/>.</param>
     /// <param name="commands">The commands; gets need no key.</param>
-    /// <param name="indexes">The place of each command.</param>
+    /// <param name="indexes">The index of each command.</param>
     public static string? NameAll(WriteIdentity? once, Span<Command> commands, ReadOnlySpan<int> indexes)
     {
         if (once is not WriteIdentity.ByKey batch)
@@ -104,7 +104,7 @@ internal static class IdempotencyHeader
         return null;
     }
 
-    // Leave room for a slash and the highest place, 9999.
+    // Leave room for a slash and the highest index, 9999.
     private const int MaxBatchKeyBytes = WriteIdentity.ByKey.MaxKeyBytes - 5;
     private const long MaxLifeSeconds = 3_153_600_000;
     private const long MaxUntilMs = long.MaxValue / 2;

@@ -23,7 +23,7 @@ internal sealed record ProblemKind(
     public string Type { get; } = "urn:flotilla:problem:" + Code;
 
     /// <summary>True if the same request may succeed later, because leaders, modes and load change.</summary>
-    public bool MayPass { get; } = Status is 409 or 429 or 500 or 503;
+    public bool IsTransient { get; } = Status is 409 or 429 or 500 or 503;
 }
 
 /// <summary>All errors, the same in every protocol.</summary>

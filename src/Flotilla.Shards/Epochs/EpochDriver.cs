@@ -120,7 +120,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     }
 
     /// <summary>Receives a part of the merge from the registers.</summary>
-    public void Hand(RegisterEffect.Merged part)
+    public void ReceiveMerged(RegisterEffect.Merged part)
     {
         if (_leading?.Work is Work.Reading reading && part.Epoch == reading.Epoch)
         {

@@ -62,8 +62,8 @@ internal sealed class IdempotencyTable
         out (UInt128 Name, ulong Digest) identity, out CommandResult answer)
     {
         identity = (Digest128.OfKey(slot, once.Key.Span), (ulong)Digest128.Of(in command));
-        var index = _index.Find(identity.Name);
-        if (index >= 0 && _pages[index][KeyPages.OffsetOf(index)] is var there && there.DueMs > logTimeMs)
+        var location = _index.Find(identity.Name);
+        if (location >= 0 && _pages[location][KeyPages.OffsetOf(location)] is var there && there.DueMs > logTimeMs)
         {
             answer = there.Digest == identity.Digest ? AnswerOf(in there) : CommandResult.Of(ResultCode.KeyReused);
             return false;
@@ -83,8 +83,8 @@ internal sealed class IdempotencyTable
     /// <summary>Finds the stored result of a write that was executed under this key. Changes nothing. False if there is none.</summary>
     public bool TryRecall(WriteIdentity.ByKey once, in Command command, Slot slot, long logTimeMs, out CommandResult answer)
     {
-        var index = _index.Find(Digest128.OfKey(slot, once.Key.Span));
-        if (index >= 0 && _pages[index][KeyPages.OffsetOf(index)] is var there
+        var location = _index.Find(Digest128.OfKey(slot, once.Key.Span));
+        if (location >= 0 && _pages[location][KeyPages.OffsetOf(location)] is var there
             && there.DueMs > logTimeMs && there.Digest == (ulong)Digest128.Of(in command))
         {
             answer = AnswerOf(in there);
@@ -119,7 +119,7 @@ internal sealed class IdempotencyTable
     /// </summary>
     public void Add(int lane, in KeyRecord key)
     {
-        var index = LaneOf(lane).Add(in key, _pages);
+        var location = LaneOf(lane).Add(in key, _pages);
         Count++;
         _wideBytes += WideBytesOf(in key);
         var old = _index.Find(key.Name);
@@ -133,7 +133,7 @@ internal sealed class IdempotencyTable
             _index.Remove(key.Name, old);
         }
 
-        _index.Add(key.Name, index);
+        _index.Add(key.Name, location);
     }
 
     /// <summary>
@@ -144,8 +144,8 @@ internal sealed class IdempotencyTable
     /// <param name="bornMs">If above 0, the log time at which its life begins anew, so that it ends later if need be.</param>
     public void Learn(int lane, in KeyRecord key, long bornMs = 0)
     {
-        var index = _index.Find(key.Name);
-        var knownUntilMs = index < 0 ? 0 : _pages[index].DueOf(KeyPages.OffsetOf(index));
+        var location = _index.Find(key.Name);
+        var knownUntilMs = location < 0 ? 0 : _pages[location].DueOf(KeyPages.OffsetOf(location));
         if (knownUntilMs < key.DueMs || knownUntilMs <= bornMs)
         {
             var lifeMs = bornMs == 0 ? 0 : Math.Min(KeyLane.ShortestOf(lane), long.MaxValue - bornMs);
@@ -179,11 +179,11 @@ internal sealed class IdempotencyTable
             var first = _lanes[i].First;
             for (var page = _lanes[i].Head; page is not null; page = page.After)
             {
-                for (var index = first; index < page.Count && page.DueOf(index) <= toMs; index++)
+                for (var location = first; location < page.Count && page.DueOf(location) <= toMs; location++)
                 {
-                    if (page.DueOf(index) > toMs - skippedMs)
+                    if (page.DueOf(location) > toMs - skippedMs)
                     {
-                        into.Add(_lanes[i].Number, page[index] with { DueMs = page.DueOf(index) + skippedMs });
+                        into.Add(_lanes[i].Number, page[location] with { DueMs = page.DueOf(location) + skippedMs });
                     }
                 }
 
@@ -202,7 +202,7 @@ internal sealed class IdempotencyTable
             for (; left > 0 && !lane.IsEmpty && lane.DueMs <= logTimeMs; left--)
             {
                 var key = lane.Head![lane.First];
-                _index.Remove(key.Name, KeyPages.IndexOf(lane.Head.Id, lane.First));
+                _index.Remove(key.Name, KeyPages.LocationOf(lane.Head.Id, lane.First));
                 lane.RemoveFirst(_pages);
                 Count--;
                 _wideBytes -= WideBytesOf(in key);
@@ -242,10 +242,10 @@ internal sealed class IdempotencyTable
         hash.Add((ulong)Count);
         foreach (var run in Snapshot().Runs)
         {
-            for (var index = run.From; index < run.To; index++)
+            for (var location = run.From; location < run.To; location++)
             {
                 hash.Add((ulong)run.Lane);
-                run.Page[index].AddTo(ref hash);
+                run.Page[location].AddTo(ref hash);
             }
         }
     }

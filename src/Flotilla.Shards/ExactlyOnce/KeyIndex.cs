@@ -4,7 +4,7 @@ using System.Security.Cryptography;
 namespace Flotilla.Shards.ExactlyOnce;
 
 /// <summary>
-/// Finds a key's place by its name. The buckets are in 256 parts that grow and shrink separately, so no single write
+/// Finds a key's location by its name. The buckets are in 256 parts that grow and shrink separately, so no single write
 /// moves all keys. Chains of keys use the links in the pages. With many keys, a key takes 4 to 8 bytes besides its link.
 /// </summary>
 /// <remarks>
@@ -23,7 +23,7 @@ internal sealed class KeyIndex(KeyPages pages)
     // Empty until the first key, because a node may have many tables that are never used.
     private Buckets[] _parts = [];
 
-    /// <summary>The place of the key with this name; below 0 if there is none.</summary>
+    /// <summary>The location of the key with this name; below 0 if there is none.</summary>
     public int Find(UInt128 name)
     {
         var bucket = BucketOf(name);
@@ -32,17 +32,17 @@ internal sealed class KeyIndex(KeyPages pages)
             return -1;
         }
 
-        var index = part[In(part, bucket)] - 1;
-        while (index >= 0 && !pages[index].Is(KeyPages.OffsetOf(index), name))
+        var location = part[In(part, bucket)] - 1;
+        while (location >= 0 && !pages[location].Is(KeyPages.OffsetOf(location), name))
         {
-            index = pages[index].Links[KeyPages.OffsetOf(index)] - 1;
+            location = pages[location].Links[KeyPages.OffsetOf(location)] - 1;
         }
 
-        return index;
+        return location;
     }
 
     /// <summary>Adds a key whose name is not there.</summary>
-    public void Add(UInt128 name, int index)
+    public void Add(UInt128 name, int location)
     {
         if (_parts.Length == 0)
         {
@@ -57,12 +57,12 @@ internal sealed class KeyIndex(KeyPages pages)
             part.First = Moved(part.First, part.First.Length * 2);
         }
 
-        Link(part.First, bucket, index);
+        Link(part.First, bucket, location);
         part.Count++;
     }
 
-    /// <summary>Removes the key at a place, if it is the one that <see cref="Find"/> returns.</summary>
-    public void Remove(UInt128 name, int index)
+    /// <summary>Removes the key at a location, if it is the one that <see cref="Find"/> returns.</summary>
+    public void Remove(UInt128 name, int location)
     {
         if (_parts.Length == 0)
         {
@@ -81,7 +81,7 @@ internal sealed class KeyIndex(KeyPages pages)
         {
             var at = link - 1;
             ref var next = ref pages[at].Links[KeyPages.OffsetOf(at)];
-            if (at == index)
+            if (at == location)
             {
                 link = next;
                 part.Count--;
@@ -100,24 +100,24 @@ internal sealed class KeyIndex(KeyPages pages)
         var to = new int[length];
         foreach (var first in from)
         {
-            for (var index = first - 1; index >= 0;)
+            for (var location = first - 1; location >= 0;)
             {
-                var page = pages[index];
-                var offset = KeyPages.OffsetOf(index);
+                var page = pages[location];
+                var offset = KeyPages.OffsetOf(location);
                 var next = page.Links[offset] - 1;
-                Link(to, BucketOf(page.NameOf(offset)), index);
-                index = next;
+                Link(to, BucketOf(page.NameOf(offset)), location);
+                location = next;
             }
         }
 
         return to;
     }
 
-    private void Link(int[] part, ulong bucket, int index)
+    private void Link(int[] part, ulong bucket, int location)
     {
         ref var first = ref part[In(part, bucket)];
-        pages[index].Links[KeyPages.OffsetOf(index)] = first;
-        first = index + 1;
+        pages[location].Links[KeyPages.OffsetOf(location)] = first;
+        first = location + 1;
     }
 
     // Multiply-shift hashing with secret odd factors. The upper bits are mixed best.
@@ -131,7 +131,7 @@ internal sealed class KeyIndex(KeyPages pages)
 
     private struct Buckets
     {
-        /// <summary>For each bucket, the place of the first key plus 1; 0 for none.</summary>
+        /// <summary>For each bucket, the location of the first key plus 1; 0 for none.</summary>
         public int[]? First;
 
         /// <summary>The number of keys.</summary>

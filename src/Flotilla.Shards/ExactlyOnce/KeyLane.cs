@@ -30,7 +30,7 @@ internal sealed class KeyLane(int number)
     /// <summary>The first page, or null.</summary>
     public KeyPage? Head => _head;
 
-    /// <summary>The place of the first key in the first page.</summary>
+    /// <summary>The offset of the first key in the first page.</summary>
     public int First { get; private set; }
 
     /// <summary>When the first key expires. Only valid if there is one.</summary>
@@ -56,7 +56,7 @@ internal sealed class KeyLane(int number)
     /// <summary>The shortest life in a lane, in milliseconds.</summary>
     public static long ShortestOf(int number) => number < 8 ? number : (8L + (number & 7)) << ((number >> 3) - 1);
 
-    /// <summary>Adds a key at the end, and returns its place. Adds a page to <paramref name="pages"/> if needed.</summary>
+    /// <summary>Adds a key at the end, and returns its location. Adds a page to <paramref name="pages"/> if needed.</summary>
     public int Add(in KeyRecord key, KeyPages pages)
     {
         if (_tail is null || !_tail.TryAdd(in key))
@@ -77,7 +77,7 @@ internal sealed class KeyLane(int number)
             _tail = page;
         }
 
-        return KeyPages.IndexOf(_tail.Id, _tail.Count - 1);
+        return KeyPages.LocationOf(_tail.Id, _tail.Count - 1);
     }
 
     /// <summary>Lets all keys expire later.</summary>
@@ -120,7 +120,7 @@ internal sealed class KeyLane(int number)
     }
 }
 
-/// <summary>The pages of a table by number, so that a key's place takes 31 bits. Numbers of removed pages are reused.</summary>
+/// <summary>The pages of a table by number, so that a key's location takes 31 bits. Numbers of removed pages are reused.</summary>
 internal sealed class KeyPages
 {
     private readonly List<KeyPage?> _pages = [];
@@ -152,12 +152,12 @@ internal sealed class KeyPages
         _free.Push(page.Id);
     }
 
-    /// <summary>The page of a place.</summary>
-    public KeyPage this[int index] => _pages[index >> KeyPage.Shift]!;
+    /// <summary>The page of a location.</summary>
+    public KeyPage this[int location] => _pages[location >> KeyPage.Shift]!;
 
-    /// <summary>The place of a key.</summary>
-    public static int IndexOf(int page, int offset) => checked(page << KeyPage.Shift) | offset;
+    /// <summary>The location of a key.</summary>
+    public static int LocationOf(int page, int offset) => checked(page << KeyPage.Shift) | offset;
 
-    /// <summary>The position of a place within its page.</summary>
-    public static int OffsetOf(int index) => index & (KeyPage.MaxKeys - 1);
+    /// <summary>The offset of a location within its page.</summary>
+    public static int OffsetOf(int location) => location & (KeyPage.MaxKeys - 1);
 }

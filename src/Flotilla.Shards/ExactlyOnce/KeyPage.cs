@@ -50,7 +50,7 @@ internal sealed class KeyPage
     /// <summary>The most keys that fit.</summary>
     public int Capacity => _keys.Length;
 
-    /// <summary>For the index: by place, the next key in the same bucket.</summary>
+    /// <summary>For the index: by offset, the next key in the same bucket.</summary>
     public int[] Links { get; }
 
     /// <summary>Adds a key at the end. False if the page is full, or if the key expires too long before or after the first one.</summary>
@@ -114,7 +114,7 @@ internal sealed class KeyPage
     public KeyPage Postponed(long byMs) =>
         new(this, _baseMs > long.MaxValue - int.MaxValue - byMs ? _baseMs : _baseMs + byMs); // Some keys live without end.
 
-    /// <summary>Whether the key at a place has this name.</summary>
+    /// <summary>Whether the key at an offset has this name.</summary>
     public bool Is(int offset, UInt128 name)
     {
         ref readonly var there = ref _keys[offset].Name;
@@ -162,7 +162,7 @@ internal sealed class KeyPage
 
         public Half Name;
         public ulong Digest;
-        public ulong Counter; // or the place of the result among the wide ones
+        public ulong Counter; // or the offset of the result among the wide ones
         public uint SlotEpoch;
         public uint Sub;
         public int DueMs; // relative to the page's first key

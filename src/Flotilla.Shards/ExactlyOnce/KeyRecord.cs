@@ -14,7 +14,7 @@ namespace Flotilla.Shards.ExactlyOnce;
 internal readonly record struct KeyRecord(UInt128 Name, ulong Digest, Slot Slot, ResultCode Code, Version Version, long? Number, long DueMs)
 {
     /// <summary>
-    /// The results of an atomic batch, or the place of the command that failed it; the replies to Redis commands; null for other writes.
+    /// The results of an atomic batch, or the index of the command that failed it; the replies to Redis commands; null for other writes.
     /// </summary>
     public byte[]? Batch { get; init; }
 

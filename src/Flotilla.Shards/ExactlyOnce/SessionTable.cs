@@ -291,7 +291,7 @@ internal sealed class SessionTable
         return copy;
     }
 
-    // The place of the first session whose key is not lower. Most new sessions go to the end.
+    // The index of the first session whose key is not lower. Most new sessions go to the end.
     private int IndexOf(SessionKey key)
     {
         var low = 0;

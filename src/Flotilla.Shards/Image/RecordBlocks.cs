@@ -34,11 +34,11 @@ internal sealed class RecordBlocks(IRecordView view)
         }
 
         block.Span[at] = (byte)BlockKind.Records;
-        var filler = new Filler(block, at + 1);
-        view.Visit(_from, ref filler);
-        _isDone = filler.NoRoomFor is null;
-        _from = filler.NoRoomFor ?? [];
-        return filler.At > at + 1 ? filler.At
+        var writer = new BlockWriter(block, at + 1);
+        view.Visit(_from, ref writer);
+        _isDone = writer.NoRoomFor is null;
+        _from = writer.NoRoomFor ?? [];
+        return writer.At > at + 1 ? writer.At
             : _isDone ? 0
             : WriteLarge(block.Span, at);
     }
@@ -68,7 +68,7 @@ internal sealed class RecordBlocks(IRecordView view)
         return at + length;
     }
 
-    private struct Filler(Memory<byte> block, int at) : IRecordVisitor
+    private struct BlockWriter(Memory<byte> block, int at) : IRecordVisitor
     {
         public int At { get; private set; } = at;
 

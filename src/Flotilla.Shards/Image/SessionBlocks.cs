@@ -7,7 +7,7 @@ namespace Flotilla.Shards.Image;
 /// <summary>Encodes sessions, in the order of their keys. A session with many results continues in the next block.</summary>
 /// <remarks><code>
 /// session = lineage:varint (0: an own one)  origin:varint (a group; 0 for an own one)   (both since format 3)
-///           index:varint  place:varint  idle:varint (ms)  window:varint  maxSessions:varint  maxResults:varint
+///           index:varint  offset:varint  idle:varint (ms)  window:varint  maxSessions:varint  maxResults:varint
 ///           lastUsed:varint (ms)  mark:varint  count:varint   count × result, in the order of their sequences
 /// result  = sequence:varint (less the one before; the first: less the mark)  slot:varint  code:u8  version  value:bytes
 /// </code></remarks>

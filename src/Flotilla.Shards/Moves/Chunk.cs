@@ -66,7 +66,7 @@ internal readonly record struct ChunkItem(
 ///   Key           lane:varint  due:varint (ms)  slot:varint  name:16 × u8  digest:varint  code:u8  version
 ///                 more:u8 (0: nothing; 1: number:zigzag varint; 2, since format level 4: batch:bytes)
 ///   SessionsAnew  -
-///   Session       lineage:varint  origin:varint  index:varint  place:varint  idle:varint  window:varint  maxSessions:varint
+///   Session       lineage:varint  origin:varint  index:varint  offset:varint  idle:varint  window:varint  maxSessions:varint
 ///                 maxResults:varint  lastUsed:varint (ms)  mark:varint
 ///   Result        sequence:varint  slot:varint  code:u8  version  value:bytes
 /// </code></remarks>

@@ -5,7 +5,7 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Moves;
 
 /// <summary>A session that travels with slots, with the results of writes to these slots at or above its mark.</summary>
-/// <param name="Lineage">The lineage of the move that it serves: its place in <see cref="ShardLogEntry.Receive.Lineages"/>.</param>
+/// <param name="Lineage">The lineage of the move that it serves: its index in <see cref="ShardLogEntry.Receive.Lineages"/>.</param>
 /// <param name="Origin">The group that opened the session.</param>
 /// <param name="Id">The session's id in that group.</param>
 /// <param name="Terms">The session's terms.</param>

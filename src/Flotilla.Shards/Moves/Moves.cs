@@ -105,10 +105,10 @@ public sealed class IncomingMove
     /// <summary>The slots, split by the sessions that serve them; none once the move is decided.</summary>
     internal IReadOnlyList<SlotSet> Lineages { get; set; } = [];
 
-    /// <summary>The digest of each slot's staged data, by the slot's place. Computed from the records, so not in images.</summary>
+    /// <summary>The digest of each slot's staged data, by the slot's index. Computed from the records, so not in images.</summary>
     internal UInt128[] Digests { get; set; } = [];
 
-    /// <summary>The staged keys of each slot, by the slot's place, to find its records. Not in images either.</summary>
+    /// <summary>The staged keys of each slot, by the slot's index, to find its records. Not in images either.</summary>
     internal StagedKeys?[] StagedKeys { get; set; } = [];
 
     /// <summary>The staged sessions.</summary>

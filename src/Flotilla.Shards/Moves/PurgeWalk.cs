@@ -38,7 +38,7 @@ internal sealed class PurgeWalk
         Walk = step.Walk;
         Walking ??= Pending;
         At = step.To.ToArray();
-        var gone = new Finder(Walking, isLast ? null : At);
+        var gone = new KeyFinder(Walking, isLast ? null : At);
         store.Visit(step.From.Span, ref gone);
         foreach (var (key, expiresAtMs) in gone.Found)
         {
@@ -71,7 +71,7 @@ internal sealed class PurgeWalk
         return new ShardLogEntry.Purge(Walking is null ? Walk + 1 : Walk, from, keys.Key);
     }
 
-    private readonly struct Finder(SlotSet slots, byte[]? end) : IRecordVisitor
+    private readonly struct KeyFinder(SlotSet slots, byte[]? end) : IRecordVisitor
     {
         public List<(byte[] Key, long ExpiresAtMs)> Found { get; } = [];
 

@@ -19,7 +19,7 @@ internal abstract class SlotPass
 /// </summary>
 /// <param name="view">The records.</param>
 /// <param name="slots">The move's slots.</param>
-/// <param name="digests">The digests to add to, by the slot's place; null if they are known.</param>
+/// <param name="digests">The digests to add to, by the slot's index; null if they are known.</param>
 /// <param name="sent">The slots to send; none for a pass that only compares.</param>
 /// <param name="done">Receives the number of records examined, and of those sent.</param>
 internal sealed class RecordScan(IRecordView view, SlotIndexes slots, UInt128[]? digests, SlotSet sent, Action<int, int> done) : SlotPass
@@ -231,7 +231,7 @@ internal sealed class SessionScan(IReadOnlyList<CopiedSession> sessions) : SlotP
     }
 }
 
-/// <summary>The place of each slot among those of a move; below 0 for other slots. Faster than counting.</summary>
+/// <summary>The index of each slot among those of a move; below 0 for other slots. Faster than counting.</summary>
 internal sealed class SlotIndexes
 {
     private readonly short[] _indexes = new short[Slot.Count];

@@ -192,7 +192,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             return false;
         }
 
-        Say(move, () => new MoveMessage.GiveUp(id, shard), now, output);
+        TrySend(move, () => new MoveMessage.GiveUp(id, shard), now, output);
         return _state is Deciding;
     }
 
@@ -205,7 +205,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
                 _state = BeginCopy(staged, move, machine);
                 break;
             case Offering:
-                Say(
+                TrySend(
                     move,
                     () => new MoveMessage.Offer(
                         id, shard, _attempt, move.Slots, MoveRules.LineagesOf(machine.Ownership, move.Slots.Slots)),
@@ -231,7 +231,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
                 Propose(new ShardLogEntry.Freeze(id.Begin), now, output);
                 break;
             case Preparing:
-                Say(move, () => new MoveMessage.Ready(id, shard, _attempt), now, output);
+                TrySend(move, () => new MoveMessage.Ready(id, shard, _attempt), now, output);
                 break;
             case Freezing:
                 Propose(new ShardLogEntry.Freeze(id.Begin), now, output);
@@ -281,9 +281,9 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         _state = deciding;
         if (_answer is { State: TargetState.Staging } answer && answer.Attempt == _attempt)
         {
-            Say(move, () => new MoveMessage.Ready(id, shard, _attempt), now, output);
+            TrySend(move, () => new MoveMessage.Ready(id, shard, _attempt), now, output);
         }
-        else if (Say(
+        else if (TrySend(
             move,
             () => new MoveMessage.Decide(id, shard, _attempt, copy.Sent, copy.Content.Digest(move.FrozenTimeMs), move.FrozenTimeMs)
             {
@@ -368,12 +368,12 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
 
         if (floor >= id.Begin)
         {
-            Say(move, () => new MoveMessage.Over(id, shard, floor), now, output);
+            TrySend(move, () => new MoveMessage.Over(id, shard, floor), now, output);
         }
     }
 
     // True if the message was sent, and false if the last one is too recent.
-    private bool Say(OutgoingMove move, Func<MoveMessage> message, Instant now, MoveOutput output)
+    private bool TrySend(OutgoingMove move, Func<MoveMessage> message, Instant now, MoveOutput output)
     {
         if (_lastSaid != default && now.MsSince(_lastSaid) < _retryMs)
         {

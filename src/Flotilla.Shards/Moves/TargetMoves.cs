@@ -11,7 +11,7 @@ namespace Flotilla.Shards.Moves;
 internal sealed class TargetMoves(MoveOptions options, ShardId shard)
 {
     private readonly Queue<MoveMessage> _inbox = [];
-    private readonly SortedDictionary<MoveId, Asker> _askers = [];
+    private readonly SortedDictionary<MoveId, MoveSource> _sources = [];
 
     /// <summary>The slots that the ring assigns to this shard; it refuses others. All slots until this is set.</summary>
     public SlotSet Meant { get; set; } = SlotSet.All;
@@ -33,43 +33,43 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     {
         while (_inbox.TryDequeue(out var message))
         {
-            if (!_askers.TryGetValue(message.Id, out var asker))
+            if (!_sources.TryGetValue(message.Id, out var source))
             {
-                asker = new Asker();
-                _askers.Add(message.Id, asker);
+                source = new MoveSource();
+                _sources.Add(message.Id, source);
             }
 
-            asker.Shard = message.From;
-            asker.Owes |= !Takes(message, asker, machine.Ownership, now, output);
+            source.Shard = message.From;
+            source.Owes |= !LeadsToEntry(message, source, machine.Ownership, now, output);
         }
 
         Awaited = null;
-        foreach (var (id, asker) in _askers.ToArray())
+        foreach (var (id, source) in _sources.ToArray())
         {
             var (state, attempt, chunks) = StateOf(id, machine.Ownership);
-            if (state == TargetState.Accepted && !MayTell(asker, machine.LastApplied))
+            if (state == TargetState.Accepted && !MayTell(source, machine.LastApplied))
             {
-                asker.Owes = true;
+                source.Owes = true;
                 continue;
             }
 
-            if (state != asker.Told.State || attempt != asker.Told.Attempt || chunks != asker.Told.Chunks || asker.Owes)
+            if (state != source.Told.State || attempt != source.Told.Attempt || chunks != source.Told.Chunks || source.Owes)
             {
-                state = asker.Refusal is { } refusal && state == TargetState.Unknown ? refusal : state;
-                asker.Told = (state, attempt, chunks);
-                asker.Owes = false;
-                asker.Refusal = null;
+                state = source.Refusal is { } refusal && state == TargetState.Unknown ? refusal : state;
+                source.Told = (state, attempt, chunks);
+                source.Owes = false;
+                source.Refusal = null;
                 IReadOnlyList<UInt128>? digests = chunks == 0
                     && machine.Ownership.IncomingById.TryGetValue(id, out var move) && move.IsUndecided
                     ? [.. move.Digests]
                     : null;
-                output.Messages.Add((asker.Shard, id.Source, new MoveMessage.Answer(id, shard, state, attempt, chunks, digests)));
+                output.Messages.Add((source.Shard, id.Source, new MoveMessage.Answer(id, shard, state, attempt, chunks, digests)));
             }
 
             if (state is TargetState.Over or TargetState.NotMeant or TargetState.Busy
-                || (state == TargetState.Unknown && asker.Proposed is null))
+                || (state == TargetState.Unknown && source.Proposed is null))
             {
-                _askers.Remove(id);
+                _sources.Remove(id);
             }
         }
     }
@@ -77,51 +77,53 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     // The source purges its copies once it knows of the Accept. So all members that must hold a write must hold these
     // records first. The index of the Accept is not stored. It is not above the applied index when this leader first
     // finds it, and members that hold an entry hold all earlier ones.
-    private bool MayTell(Asker asker, LogIndex applied)
+    private bool MayTell(MoveSource source, LogIndex applied)
     {
-        asker.AcceptedBy ??= applied;
-        if (HeldByAll is null || HeldByAll >= asker.AcceptedBy)
+        source.AcceptedBy ??= applied;
+        if (HeldByAll is null || HeldByAll >= source.AcceptedBy)
         {
             return true;
         }
 
-        Awaited = Awaited is { } least ? LogIndex.Min(least, asker.AcceptedBy.Value) : asker.AcceptedBy;
+        Awaited = Awaited is { } least ? LogIndex.Min(least, source.AcceptedBy.Value) : source.AcceptedBy;
         return false;
     }
 
+    private static ShardLogEntry.Receive ReceiveOf(MoveMessage.Offer m) => new(m.Id, m.Attempt, m.From, m.Slots, m.Lineages);
+
     // False if the message leads to no entry, and is therefore answered at once.
-    private bool Takes(MoveMessage message, Asker asker, Ownership ownership, Instant now, MoveOutput output)
+    private bool LeadsToEntry(MoveMessage message, MoveSource source, Ownership ownership, Instant now, MoveOutput output)
     {
         ownership.IncomingById.TryGetValue(message.Id, out var move);
         var isFresh = message.Id.Begin > ownership.FloorOf(message.Id.Source);
         switch (message)
         {
             case MoveMessage.Offer m when move is null && isFresh:
-                asker.Refusal = m.Slots.Slots.IsSubsetOf(Meant)
+                source.Refusal = m.Slots.Slots.IsSubsetOf(Meant)
                     ? HasMemory && MayReceive(m, ownership) ? null : TargetState.Busy
                     : TargetState.NotMeant;
-                return asker.Refusal is null
-                    && Propose(new ShardLogEntry.Receive(m.Id, m.Attempt, m.From, m.Slots, m.Lineages), (0, m.Attempt), asker, now, output);
+                return source.Refusal is null
+                    && Propose(ReceiveOf(m), (0, m.Attempt), source, now, output);
             case MoveMessage.Offer m when move is { IsUndecided: true } && m.Attempt > move.Attempt:
-                return Propose(new ShardLogEntry.Receive(m.Id, m.Attempt, m.From, m.Slots, m.Lineages), (0, m.Attempt), asker, now, output);
+                return Propose(ReceiveOf(m), (0, m.Attempt), source, now, output);
             case MoveMessage.Data or MoveMessage.Ready when !HasMemory && move is { Phase: IncomingPhase.Staging }:
                 return false; // The source retries, and cancels the move if that takes too long, since nothing is frozen yet.
             case MoveMessage.Data m when move is { IsUndecided: true } && m.Attempt == move.Attempt && m.Number >= move.Chunks:
-                return Stage(m, move, asker, now, output);
+                return Stage(m, move, source, now, output);
             case MoveMessage.Ready m
                 when move is { Phase: IncomingPhase.Staging } && m.Attempt == move.Attempt
                     && ownership.State is ShardState.Joining or ShardState.Active:
-                return Propose(new ShardLogEntry.Prepare(m.Id, m.Attempt), (1, m.Attempt), asker, now, output);
+                return Propose(new ShardLogEntry.Prepare(m.Id, m.Attempt), (1, m.Attempt), source, now, output);
             case MoveMessage.Decide m
                 when move is { Phase: IncomingPhase.Prepared } && m.Attempt == move.Attempt
-                    && (m.Chunks == move.Chunks || (m.Attempt == asker.StagedOf && m.Chunks == asker.NextChunk)):
+                    && (m.Chunks == move.Chunks || (m.Attempt == source.StagedOf && m.Chunks == source.NextChunk)):
                 return Propose(
                     new ShardLogEntry.Accept(m.Id, m.Attempt, m.Chunks, m.Digest, m.LogTimeMs) { Renewal = m.Renewal },
-                    (2, m.Attempt), asker, now, output);
+                    (2, m.Attempt), source, now, output);
             case MoveMessage.GiveUp m when move is { IsUndecided: true } || (move is null && isFresh):
-                return Propose(new ShardLogEntry.Abort(m.Id), (3, default), asker, now, output);
+                return Propose(new ShardLogEntry.Abort(m.Id), (3, default), source, now, output);
             case MoveMessage.Over m when isFresh:
-                return Propose(new ShardLogEntry.Settle(m.Id.Source, m.Floor), (4, default), asker, now, output);
+                return Propose(new ShardLogEntry.Settle(m.Id.Source, m.Floor), (4, default), source, now, output);
             default:
                 return false;
         }
@@ -135,30 +137,30 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
         && !ownership.ToPurge.Overlaps(offer.Slots.Slots);
 
     // Chunks go into the log in order, several at a time. The next one must be well-formed.
-    private bool Stage(MoveMessage.Data data, IncomingMove move, Asker asker, Instant now, MoveOutput output)
+    private bool Stage(MoveMessage.Data data, IncomingMove move, MoveSource source, Instant now, MoveOutput output)
     {
-        if (asker.StagedOf != data.Attempt || asker.NextChunk < move.Chunks || now.MsSince(asker.StagedAt) >= options.RetryMs)
+        if (source.StagedOf != data.Attempt || source.NextChunk < move.Chunks || now.MsSince(source.StagedAt) >= options.RetryMs)
         {
-            asker.StagedOf = data.Attempt;
-            asker.NextChunk = move.Chunks; // Chunks proposed before are applied, or count as lost after so long.
+            source.StagedOf = data.Attempt;
+            source.NextChunk = move.Chunks; // Chunks proposed before are applied, or count as lost after so long.
         }
 
-        if (data.Number != asker.NextChunk || !IsSound(data.Items))
+        if (data.Number != source.NextChunk || !IsSound(data.Items))
         {
             return true; // The chunk is under way, or too early. The source sends it again.
         }
 
-        asker.StagedAt = now;
-        asker.NextChunk++;
+        source.StagedAt = now;
+        source.NextChunk++;
         output.Steps.Add(new ShardLogEntry.Stage(data.Id, data.Attempt, data.Number, data.Items));
         return true;
     }
 
-    private bool Propose(ShardLogEntry step, (int Kind, MoveAttempt Attempt) what, Asker asker, Instant now, MoveOutput output)
+    private bool Propose(ShardLogEntry step, (int Kind, MoveAttempt Attempt) what, MoveSource source, Instant now, MoveOutput output)
     {
-        if (asker.Proposed is not { } last || last.What != what || now.MsSince(last.At) >= options.RetryMs)
+        if (source.Proposed is not { } last || last.What != what || now.MsSince(last.At) >= options.RetryMs)
         {
-            asker.Proposed = (what, now);
+            source.Proposed = (what, now);
             output.Steps.Add(step);
         }
 
@@ -195,7 +197,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     }
 
     // The source of a move, the last report to it, and the step that is on its way into the log.
-    private sealed class Asker
+    private sealed class MoveSource
     {
         public ShardId Shard { get; set; }
 

@@ -43,8 +43,8 @@ public sealed class RedisClientTests
             .Select(static words => (Name: words[1], Part: words[2]))
             .Distinct()
             .Where(static sent => RedisCommand.Find(System.Text.Encoding.UTF8.GetBytes(sent.Name)) is not { } found
-                || (found.Parts.Count > 0 && sent.Part.Length > 0
-                    && !found.Parts.Any(part => part.Name.EndsWith($"|{sent.Part}", StringComparison.Ordinal))))
+                || (found.Subcommands.Count > 0 && sent.Part.Length > 0
+                    && !found.Subcommands.Any(part => part.Name.EndsWith($"|{sent.Part}", StringComparison.Ordinal))))
             .Select(static sent => $"{sent.Name} {sent.Part}");
         Assert.Empty(unknown.Except(Optional, StringComparer.Ordinal));
     }

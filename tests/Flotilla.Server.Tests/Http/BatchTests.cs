@@ -52,7 +52,7 @@ public sealed class BatchTests
         Answer[] answers = [.. new[] { 100, long.MinValue.ToString().Length }.Select(
             static length =>
                 FakeGateway.Answered(ResultCode.Ok) with { Result = new CommandResult(ResultCode.Ok, default, new byte[length]) })];
-        BatchRoom.Share(answers, maxBytes: 1, static _ => false);
+        BatchAnswerLimit.Share(answers, maxBytes: 1, static _ => false);
         Assert.Equal([ResultCode.Overloaded, ResultCode.Ok], answers.Select(static answer => answer.Result.Code));
     }
 

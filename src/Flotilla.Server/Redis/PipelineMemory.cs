@@ -8,7 +8,7 @@ namespace Flotilla.Server.Redis;
 /// The memory for the requests that a client's <see cref="Pipeline"/> carries out together, and for their values. It expects values as long
 /// as those of the last batch. Without free memory, batches get shorter.
 /// </summary>
-internal sealed class PipelineRoom(RedisClient client)
+internal sealed class PipelineMemory(RedisClient client)
 {
     /// <summary>The approximate bytes of a request that is under way, without its value.</summary>
     private const int RequestBytes = 1024;

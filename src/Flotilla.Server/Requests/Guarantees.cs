@@ -7,15 +7,15 @@ namespace Flotilla.Server.Requests;
 /// <summary>The mode and consistency of an answer, the same in HTTP and gRPC.</summary>
 /// <param name="Mode">The shard's mode, or the modes of several shards (<c>raft, async</c>); null if this process does not know it.</param>
 /// <param name="Consistency"><c>linearizable</c> or <c>stale</c>; null for an error, which has no data.</param>
-internal readonly record struct AnswerWorth(string? Mode, string? Consistency)
+internal readonly record struct Guarantees(string? Mode, string? Consistency)
 {
     /// <summary>For an answer about one record.</summary>
-    public static AnswerWorth Of(in Answer answer) => new(
+    public static Guarantees Of(in Answer answer) => new(
         answer.Mode is { } mode ? ShardModes.NameOf(mode) : null,
         answer.Result.Code is ResultCode.Ok or ResultCode.NotFound or ResultCode.VersionMismatch ? NameOf(answer.IsStale) : null);
 
     /// <summary>For the answers to a batch: all modes, and <c>stale</c> if one of them is.</summary>
-    public static AnswerWorth Of(Answer[] answers)
+    public static Guarantees Of(Answer[] answers)
     {
         var modes = 0;
         string? consistency = null;
@@ -30,11 +30,11 @@ internal readonly record struct AnswerWorth(string? Mode, string? Consistency)
 
         var names = Enumerable.Range(0, 32).Where(mode => (modes & (1 << mode)) != 0).Select(
             static mode => ShardModes.NameOf((ShardMode)mode));
-        return new AnswerWorth(modes == 0 ? null : string.Join(", ", names), consistency);
+        return new Guarantees(modes == 0 ? null : string.Join(", ", names), consistency);
     }
 
     /// <summary>For an answer about several records.</summary>
-    public static AnswerWorth Of(ScanAnswer answer) => new(
+    public static Guarantees Of(ScanAnswer answer) => new(
         answer.Modes.Count > 0 ? string.Join(", ", answer.Modes.Select(ShardModes.NameOf)) : null,
         answer.Code == ResultCode.Ok ? NameOf(answer.IsStale) : null);
 

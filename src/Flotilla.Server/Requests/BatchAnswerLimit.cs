@@ -5,7 +5,7 @@ using Flotilla.Shards.Redis;
 namespace Flotilla.Server.Requests;
 
 /// <summary>Decides which values fit into the answer to a batch. Used by HTTP and gRPC.</summary>
-internal static class BatchRoom
+internal static class BatchAnswerLimit
 {
     private const string None = "The value did not fit into the answer. Read it in a request of its own, or in another batch.";
 

@@ -1,7 +1,7 @@
 using System.Diagnostics;
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
 using Flotilla.Storage;
-using Flotilla.Storage.Disk;
 using Flotilla.Storage.Snapshots;
 
 namespace Flotilla.Bench;

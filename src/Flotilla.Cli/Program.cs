@@ -3,8 +3,8 @@ using System.Diagnostics;
 using System.Runtime.InteropServices;
 using Flotilla.Cli;
 using Flotilla.Cli.Flags;
+using Flotilla.Machines.Disk;
 using Flotilla.Server;
-using Flotilla.Storage.Disk;
 
 PrivateFiles.Begin();
 

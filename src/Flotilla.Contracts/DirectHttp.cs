@@ -11,9 +11,11 @@ internal static class DirectHttp
     /// A client with time limits for connecting and for each answer. With credentials it uses TLS, although URLs begin with
     /// <c>http://</c>, and sends the token with each request. <paramref name="time"/> measures only the limit for connecting.
     /// </summary>
-    public static HttpClient Client(TimeSpan connect, TimeSpan answer, Credentials? credentials = null, TimeProvider? time = null)
+    public static HttpClient Client(
+        TimeSpan connect, TimeSpan answer, Credentials? credentials = null, TimeProvider? time = null,
+        Func<SocketsHttpHandler, HttpMessageHandler>? through = null)
     {
-        var connections = new SocketsHttpHandler
+        var settings = new SocketsHttpHandler
         {
             ConnectCallback = TlsDial.ForHttp(credentials, SslApplicationProtocol.Http11, connect, time),
             UseProxy = false,
@@ -22,6 +24,7 @@ internal static class DirectHttp
             // These clients ask rarely. An old connection may lead nowhere, and a new one costs little.
             PooledConnectionIdleTimeout = TimeSpan.FromSeconds(5),
         };
+        var connections = through?.Invoke(settings) ?? settings;
         return new HttpClient(credentials is null ? connections : new SignedIn(credentials, connections)) { Timeout = answer };
     }
 

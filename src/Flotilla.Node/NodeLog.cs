@@ -83,12 +83,6 @@ internal static partial class NodeLog
     public static partial void MemoryTakesAgain(this ILogger log, int percent, long budget);
 
     [LoggerMessage(
-        EventId = 2013, Level = LogLevel.Warning,
-        Message = "--memory is {Memory} MiB, but the container or machine has only {There} MiB, so the node uses that. "
-            + "Raise the container's limit, or lower --memory.")]
-    public static partial void LessMemoryThere(this ILogger log, long memory, long there);
-
-    [LoggerMessage(
         EventId = 2022, Level = LogLevel.Error,
         Message = "The data directory was deleted or replaced while this node runs, so what it writes would be lost. It hands leadership "
             + "over, and stores nothing more. If the other nodes have their data: remove this node, and start it anew. If not, it still "

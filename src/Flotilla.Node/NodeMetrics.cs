@@ -33,7 +33,6 @@ internal static class NodeMetrics
         });
 
     private static double _longestSync;
-    private static long _longestLately;
 
     /// <summary>The longest of them since the start.</summary>
     public static readonly ObservableGauge<double> LongestSyncSeconds = Meter.CreateObservableGauge(
@@ -178,14 +177,10 @@ internal static class NodeMetrics
     {
         SyncSeconds.Record(took.TotalSeconds);
         Volatile.Write(ref _longestSync, Math.Max(_longestSync, took.TotalSeconds));
-        Volatile.Write(ref _longestLately, Math.Max(_longestLately, (long)took.TotalMicroseconds));
     }
 
     /// <summary>Sets <see cref="LatenessSeconds"/>.</summary>
     public static void IsLate(int ms) => _latenessMs = ms;
-
-    /// <summary>Returns the longest sync since the last call, in microseconds. It may miss a sync that ends at the same moment.</summary>
-    public static long TakeLongestSync() => Interlocked.Exchange(ref _longestLately, 0);
 
     /// <summary>Records how much space the disk has. Only <see cref="Replicas.Disk.DiskWatch"/> calls it.</summary>
     public static void SawDisk(long freeBytes, long reserveBytes, bool isLow) => _disk = new DiskRoom(freeBytes, reserveBytes, isLow);

@@ -33,7 +33,7 @@ public sealed record NodeOptions
     public bool RespIfFree { get; init; }
 
     /// <summary>How many loops step the replicas, and serve other nodes and Redis clients. Default one for four processors.</summary>
-    public int Loops { get; init; } = Wire.Sockets.EventLoops.UsualCount;
+    public int Loops { get; init; } = Machines.Sockets.EventLoops.UsualCount;
 
     /// <summary>The flag that sets <see cref="Http"/>, with its value, for messages. Default <c>--http HOST:PORT</c>.</summary>
     public string HttpFlag { get; init; } = "--http HOST:PORT";

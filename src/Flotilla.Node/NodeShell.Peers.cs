@@ -31,7 +31,7 @@ public sealed partial class NodeShell : IPeerEvents
         if (request.Change is { } change)
         {
             var asked = request;
-            _ = Task.Run(() => _operations.Changes.ServeAsync(session, asked, change)); // It may wait for a lock or a file.
+            _ = Machine.Current.Pool.Run(() => _operations.Changes.ServeAsync(session, asked, change)); // It may wait for a lock or a file.
         }
         else
         {

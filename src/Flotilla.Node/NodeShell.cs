@@ -1,5 +1,5 @@
-using System.Security.Cryptography;
 using Flotilla.Contracts;
+using Flotilla.Machines.Sockets;
 using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Earlier;
@@ -15,7 +15,6 @@ using Flotilla.Raft;
 using Flotilla.Topology.Gossip;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Rpc;
-using Flotilla.Wire.Sockets;
 using Microsoft.Extensions.Logging;
 using Addresses = Flotilla.Topology.Descriptors.NodeAddresses;
 
@@ -180,7 +179,7 @@ public sealed partial class NodeShell : IAsyncDisposable
                 IsRouter: false)
             {
                 OnlyShard = _options.Single?.Shard,
-                Process = BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(sizeof(ulong))) | 1,
+                Process = Machine.Current.UniqueNumber(),
                 FirstFlags = _state.Flags.ToLines(),
             },
             this,
@@ -229,10 +228,10 @@ public sealed partial class NodeShell : IAsyncDisposable
         if (Interlocked.Exchange(ref _ended, 1) == 0)
         {
             await _operations.DisposeAsync();
-            _replicas.StopLoops();
+            await _replicas.StopLoopsAsync();
             _gateway.Dispose();
             _operations.KeepAtEnd();
-            _replicas.StopLog();
+            await _replicas.StopLogAsync();
             await EndStreamsAsync();
             _log.NodeStopped(_options.NodeId);
         }
@@ -243,7 +242,7 @@ public sealed partial class NodeShell : IAsyncDisposable
     {
         if (Interlocked.Exchange(ref _ended, 1) == 0)
         {
-            _replicas.Abort();
+            await _replicas.AbortAsync();
             _gateway.Dispose();
             await _operations.DisposeAsync();
             await EndStreamsAsync();

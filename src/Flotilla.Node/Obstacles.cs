@@ -5,7 +5,7 @@ using System.Security.Authentication;
 using System.Security.Cryptography;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
-using Flotilla.Storage.Disk;
+using Flotilla.Machines.Disk;
 using Flotilla.Wire.Rpc;
 using Microsoft.Extensions.Logging;
 

@@ -29,7 +29,7 @@ internal abstract class PeriodicTask(string what) : IAsyncDisposable
     public void Start(Obstacles obstacles, Action<Exception>? fatal, bool here = false)
     {
         Obstacles = obstacles;
-        _looking = here ? RunAsync(obstacles, fatal) : Task.Run(() => RunAsync(obstacles, fatal));
+        _looking = here ? RunAsync(obstacles, fatal) : Machine.Current.Pool.Run(() => RunAsync(obstacles, fatal));
     }
 
     /// <inheritdoc/>
@@ -37,7 +37,7 @@ internal abstract class PeriodicTask(string what) : IAsyncDisposable
     {
         if (!_stop.IsCancellationRequested)
         {
-            await _stop.CancelAsync();
+            await Machine.Current.CancelAsync(_stop);
         }
 
         Wake();

@@ -28,6 +28,8 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
     private const int AskAgainMs = 250;
     private static readonly TimeSpan ClosePatience = TimeSpan.FromMilliseconds(500);
 
+    private static readonly TimeSpan AskPatience = TimeSpan.FromSeconds(2);
+
     private readonly RouterOptions _options;
     private readonly ILogger _log;
     private readonly NodeId _self;
@@ -55,7 +57,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         Obstacles = new Obstacles(_log);
 
         // Several routers may run on one machine, so each process needs a name of its own.
-        _self = new NodeId($"router-{options.Listen.Port}-{Random.Shared.Next(0x10000):x4}");
+        _self = new NodeId($"router-{options.Listen.Port}-{Machine.Current.Random.Next(0x10000):x4}");
         _transport = new PeerTransport(
             new TransportOptions
             {
@@ -229,7 +231,8 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         {
             try
             {
-                var status = await http.GetFromJsonAsync($"http://{node}/status", DocumentsJson.Default.StatusDocument, stop);
+                using var limit = new TimeLimit(AskPatience, Machine.Current, stop);
+                var status = await http.GetFromJsonAsync($"http://{node}/status", DocumentsJson.Default.StatusDocument, limit.Token);
                 reason = status is null ? "it says nothing" : Connect(status);
                 if (reason is null)
                 {
@@ -239,7 +242,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
             catch (Exception e) when (
                 e is HttpRequestException or OperationCanceledException or System.Text.Json.JsonException or NotSupportedException)
             {
-                reason = e.Message;
+                reason = e is OperationCanceledException ? "no answer in time" : e.Message;
             }
 
             reason = $"{node}: {reason}";
@@ -288,7 +291,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
                 return TimeSpan.FromMilliseconds(AskAgainMs);
             }
 
-            using var http = DirectHttp.Client(TimeSpan.FromSeconds(2), TimeSpan.FromSeconds(2), router._options.Credentials);
+            using var http = Machine.Current.HttpClient(AskPatience, router._options.Credentials);
             var reason = await router.AskAroundAsync(http, stop);
             if (reason is not null && _said != reason && !stop.IsCancellationRequested)
             {

@@ -1,10 +1,12 @@
+using System.Runtime.CompilerServices;
+
 namespace Flotilla.Node;
 
 /// <summary>
 /// The one timer for the periodic work of the process. Waking a thread costs more than most of that work. So long pauses end together at
 /// a tick, and one thread of the pool runs their tasks in turn. If one of them blocks, the others run at the next tick. Thread-safe.
 /// </summary>
-internal static class Wheel
+internal sealed class Wheel
 {
     /// <summary>The time between two ticks. Shorter pauses are exact.</summary>
     public const int TickMs = 250;
@@ -12,102 +14,83 @@ internal static class Wheel
     /// <summary>A pause may end this much too early. So a task that takes some time does not miss its next tick.</summary>
     public const int EarlyMs = 25;
 
-    private static readonly object Gate = new();
-    private static readonly Dictionary<AsyncSignal, (long AtMs, bool IsShared)> Alarms = [];
-    private static long _wakesAtMs = long.MaxValue;
+    private static readonly ConditionalWeakTable<Machine, Wheel> OfMachines = [];
 
-    static Wheel() => new Thread(Run) { IsBackground = true, Name = "wheel" }.Start();
+    private readonly Lock _gate = new();
+    private readonly Dictionary<AsyncSignal, (long AtMs, bool IsShared)> _alarms = [];
+    private readonly ITimer _timer;
+    private long _wakesAtMs = long.MaxValue;
 
-    private static long NowMs => NodeClock.Now.Microseconds / 1000;
+    private Wheel(Machine machine) => _timer = machine.After(Timeout.InfiniteTimeSpan, Tick);
 
     /// <summary>Waits for a pause to end, or until the signal is set.</summary>
     public static async ValueTask PauseAsync(TimeSpan pause, AsyncSignal signal)
     {
-        Set(signal, pause);
+        var wheel = OfMachines.GetValue(Machine.Current, static machine => new Wheel(machine));
+        wheel.Set(signal, pause);
         await signal.WaitAsync();
-        lock (Gate)
+        lock (wheel._gate)
         {
-            Alarms.Remove(signal);
-        }
-    }
-
-    private static void Set(AsyncSignal signal, TimeSpan pause)
-    {
-        var isShared = pause.TotalMilliseconds >= TickMs - EarlyMs;
-        var atMs = NowMs + (long)Math.Ceiling(pause.TotalMilliseconds);
-        atMs = isShared ? TickAfter(atMs - EarlyMs) : atMs + 1;
-        lock (Gate)
-        {
-            Alarms[signal] = (atMs, isShared);
-            if (atMs < _wakesAtMs)
-            {
-                _wakesAtMs = atMs;
-                Monitor.Pulse(Gate);
-            }
+            wheel._alarms.Remove(signal);
         }
     }
 
     private static long TickAfter(long ms) => ((ms / TickMs) + 1) * TickMs;
 
-    private static void Run()
+    private void Set(AsyncSignal signal, TimeSpan pause)
     {
-        lock (Gate)
+        var isShared = pause.TotalMilliseconds >= TickMs - EarlyMs;
+        var atMs = Machine.Current.NowMs + (long)Math.Ceiling(pause.TotalMilliseconds);
+        atMs = isShared ? TickAfter(atMs - EarlyMs) : atMs + 1;
+        lock (_gate)
         {
-            while (true)
-            {
-                _wakesAtMs = Ring(NowMs);
-                Monitor.Wait(Gate, (int)Math.Clamp(_wakesAtMs - NowMs, 0, int.MaxValue));
-            }
+            _alarms[signal] = (atMs, isShared);
+            WakeBy(atMs);
         }
     }
 
-    /// <summary>Wakes the tasks that are due, and returns when to look again.</summary>
-    private static long Ring(long nowMs)
+    private void WakeBy(long atMs)
     {
-        var (nextMs, hasShared) = (long.MaxValue, false);
-        foreach (var (signal, (atMs, isShared)) in Alarms)
+        if (atMs < _wakesAtMs)
         {
-            // A task that still waits from the last tick is behind one that blocks.
-            var runsAlone = !isShared || atMs + TickMs <= nowMs;
-            hasShared |= !runsAlone && atMs <= nowMs;
-            nextMs = Math.Min(nextMs, atMs > nowMs ? atMs : TickAfter(nowMs));
-            if (runsAlone && atMs <= nowMs)
-            {
-                Alarms.Remove(signal); // This does not disturb the enumeration of this type.
-                signal.Set();
-            }
+            _wakesAtMs = atMs;
+            _timer.Change(TimeSpan.FromMilliseconds(Math.Clamp(atMs - Machine.Current.NowMs, 0, int.MaxValue)), Timeout.InfiniteTimeSpan);
         }
-
-        if (hasShared)
-        {
-            ThreadPool.UnsafeQueueUserWorkItem(RunShared, nowMs, preferLocal: false);
-        }
-
-        return nextMs;
     }
 
-    private static void RunShared(long nowMs)
+    private void Tick()
     {
-        while (TakeShared(nowMs) is { } signal)
+        var nowMs = Machine.Current.NowMs;
+        lock (_gate)
+        {
+            var nextMs = _wakesAtMs = long.MaxValue;
+            foreach (var (signal, (atMs, isShared)) in _alarms)
+            {
+                nextMs = Math.Min(nextMs, atMs > nowMs ? atMs : TickAfter(nowMs));
+
+                // A task that still waits from the last tick is behind one that blocks.
+                if (atMs + (isShared ? TickMs : 0) <= nowMs)
+                {
+                    _alarms.Remove(signal); // This does not disturb the enumeration of this type.
+                    signal.Set();
+                }
+            }
+
+            WakeBy(nextMs);
+        }
+
+        while (TakeDue(nowMs) is { } signal)
         {
             signal.Set(here: true);
         }
     }
 
-    private static AsyncSignal? TakeShared(long nowMs)
+    private AsyncSignal? TakeDue(long nowMs)
     {
-        lock (Gate)
+        lock (_gate)
         {
-            foreach (var (signal, (atMs, isShared)) in Alarms)
-            {
-                if (isShared && atMs <= nowMs)
-                {
-                    Alarms.Remove(signal);
-                    return signal;
-                }
-            }
-
-            return null;
+            var due = _alarms.FirstOrDefault(alarm => alarm.Value.IsShared && alarm.Value.AtMs <= nowMs).Key;
+            return due is not null && _alarms.Remove(due) ? due : null;
         }
     }
 }

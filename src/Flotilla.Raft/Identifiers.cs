@@ -83,6 +83,18 @@ public readonly record struct NodeId(string Value) : IComparable<NodeId>
     /// <inheritdoc/>
     public int CompareTo(NodeId other) => string.CompareOrdinal(Value, other.Value);
 
+    /// <summary>The same in every process, unlike that of a string. So a seed of the simulator repeats the order of hash tables.</summary>
+    public override int GetHashCode()
+    {
+        var hash = 0;
+        foreach (var letter in Value.AsSpan())
+        {
+            hash = unchecked((hash * 31) + letter);
+        }
+
+        return hash;
+    }
+
     /// <inheritdoc/>
     public override string ToString() => Value ?? "-";
 }

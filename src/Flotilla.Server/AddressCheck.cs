@@ -96,8 +96,7 @@ internal sealed class AddressCheck(ILogger log, Func<string, CancellationToken, 
     /// <summary>The addresses of a host; none if it has none or the name server does not answer in time.</summary>
     private async Task<IPAddress[]> ResolveAsync(string host, CancellationToken cancellation)
     {
-        using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellation);
-        limit.CancelAfter(Patience);
+        using var limit = new TimeLimit(Patience, Machine.Current, cancellation);
         try
         {
             return IPAddress.TryParse(host, out var literal) ? [literal] : await resolve(host, limit.Token);

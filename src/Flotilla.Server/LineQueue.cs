@@ -1,7 +1,9 @@
 using System.Text;
-using Flotilla.Storage.Disk;
+using Flotilla.Machines.Disk;
 
 namespace Flotilla.Server;
+
+#pragma warning disable RS0030 // It serves the real process's terminal. The simulator has a logger of its own.
 
 /// <summary>
 /// Writes text without making the caller wait. The text goes into a bounded queue, and a thread writes it. So a paused terminal

@@ -1,6 +1,8 @@
 using System.Net;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
+using Flotilla.Machines.Connections;
+using Flotilla.Machines.Disk;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Node.Earlier;
@@ -14,11 +16,9 @@ using Flotilla.Server.Redis;
 using Flotilla.Shards;
 using Flotilla.Storage;
 using Flotilla.Storage.Checkpoints;
-using Flotilla.Storage.Disk;
 using Flotilla.Storage.Identity;
 using Flotilla.Storage.Snapshots;
 using Flotilla.Topology.Gossip;
-using Flotilla.Wire.Connections;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Protos;
 using Flotilla.Wire.Rpc;
@@ -106,7 +106,7 @@ public sealed partial class NodeHost
 
     private async Task<RpcStatus> AcceptPeerAsync(RpcDuplex stream)
     {
-        await _services.Task.WaitAsync(stream.Closed);
+        await _services.Task.Until(stream.Closed);
         return Audited(await Shell.AcceptPeerAsync(stream), PeerCodec.StreamPath, stream.Security);
     }
 
@@ -248,7 +248,7 @@ public sealed partial class NodeHost
     {
         _rpc = await Ports.ListenAsync(_options, services, _loops, _loggers, cancellation);
         Rpc = _options.Rpc with { Port = _rpc.Port };
-        var check = new AddressCheck(_loggers.CreateLogger("Flotilla.Node"), Dns.GetHostAddressesAsync);
+        var check = new AddressCheck(_loggers.CreateLogger("Flotilla.Node"), Machine.Current.ResolveAsync);
         await check.CheckAsync(_options, Reachable(Http), Reachable(Rpc), cancellation);
     }
 

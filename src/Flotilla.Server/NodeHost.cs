@@ -1,6 +1,8 @@
 using System.Net;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
+using Flotilla.Machines.Disk;
+using Flotilla.Machines.Sockets;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
@@ -16,14 +18,12 @@ using Flotilla.Server.Redis;
 using Flotilla.Shards;
 using Flotilla.Storage;
 using Flotilla.Storage.Checkpoints;
-using Flotilla.Storage.Disk;
 using Flotilla.Storage.Identity;
 using Flotilla.Storage.Snapshots;
 using Flotilla.Topology.Gossip;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Protos;
 using Flotilla.Wire.Rpc;
-using Flotilla.Wire.Sockets;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server;
@@ -104,8 +104,8 @@ public sealed partial class NodeHost : IAsyncDisposable
     /// after it has joined, and answers <c>not_joined</c> until then.
     /// </summary>
     /// <exception cref="NodeFailedException">The node can't start; the message says why and what to do.</exception>
-    public static Task<NodeHost> StartAsync(NodeOptions options, ILoggerFactory loggers, CancellationToken cancellation = default) =>
-        StartAsync(options, loggers, wrapDisk: null, cancellation);
+    public static async Task<NodeHost> StartAsync(NodeOptions options, ILoggerFactory loggers, CancellationToken cancellation = default) =>
+        await StartAsync(options, loggers, wrapDisk: null, cancellation);
 
     /// <summary>Starts a node with a wrapper around its disk.</summary>
     internal static async Task<NodeHost> StartAsync(
@@ -139,7 +139,7 @@ public sealed partial class NodeHost : IAsyncDisposable
         if (Interlocked.Exchange(ref _ended, 1) == 0)
         {
             await Shell.HandOverAsync();
-            using var farewell = new CancellationTokenSource(RequestGrace);
+            using var farewell = new TimeLimit(RequestGrace, Machine.Current, CancellationToken.None);
             var redisStopped = _redis?.StopAsync(farewell.Token) ?? Task.CompletedTask;
             if (_http is not null)
             {
@@ -149,11 +149,11 @@ public sealed partial class NodeHost : IAsyncDisposable
             await redisStopped;
 
             // From here on no new clients are accepted. Open streams continue until the shell closes them, or until the time is over.
-            using var grace = new CancellationTokenSource();
+            using var grace = new TimeLimit(Timeout.InfiniteTimeSpan, Machine.Current, CancellationToken.None);
             var rpcStopped = _rpc?.StopAsync(grace.Token) ?? Task.CompletedTask;
             await Shell.SettleAsync();
             await Shell.StopAsync();
-            grace.CancelAfter(RequestGrace);
+            grace.Restart(RequestGrace);
             await rpcStopped;
             await CloseListenersAsync();
             CloseFiles();
@@ -260,6 +260,7 @@ public sealed partial class NodeHost : IAsyncDisposable
                 Level = _directory.Identity.Level,
                 KeepLevel = _directory.ReachLevel,
                 IsInPlace = () => _directory.IsInPlace,
+                UsedBytes = () => _directory.UsedBytes,
                 Obstacles = _obstacles,
             },
             _loops,
@@ -278,8 +279,12 @@ public sealed partial class NodeHost : IAsyncDisposable
         _invitee ?? new Invitee(_options.NodeId, directory.Incarnation, directory.ClusterId);
 
     /// <summary>Reads much data on a thread of its own, so that the few threads of the pool answer probes meanwhile.</summary>
-    private static Task<T> AsideAsync<T>(Func<T> read) =>
-        Task.Factory.StartNew(read, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+    private static async Task<T> AsideAsync<T>(Func<T> read)
+    {
+        using var thread = Machine.Current.StartThread("start");
+        await thread;
+        return read();
+    }
 
     /// <summary>Opens the data directory. A node that joins does not know its cluster yet.</summary>
     private DataDirectory OpenDirectory()
@@ -385,12 +390,12 @@ public sealed partial class NodeHost : IAsyncDisposable
         var caller = default(NodeId);
         try
         {
-            caller = await invitee.Entered.WaitAsync(cancellation);
+            caller = await invitee.Entered.Until(cancellation);
         }
         finally
         {
-            await asked.CancelAsync();
-            await asking.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await Machine.Current.CancelAsync(asked);
+            await asking.Quietly();
         }
 
         if (caller.IsNone)

@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Flotilla.Machines.Linux;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
 
@@ -35,7 +36,7 @@ public sealed class NodeRunner : INodeRunner
         using var loggers = new TextLoggerFactory(log);
         using var lost = new LostWork(loggers.CreateLogger("Flotilla.Router"));
         await using var host = await RouterHost.StartAsync(options, loggers, CancellationToken.None);
-        await Task.Delay(Timeout.Infinite, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await Machine.Current.Delay(Timeout.Infinite, stop).Quietly();
         await host.StopAsync();
     }
 
@@ -57,7 +58,8 @@ public sealed class NodeRunner : INodeRunner
             var stopped = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
             using (stop.UnsafeRegister(static state => ((TaskCompletionSource)state!).TrySetResult(), stopped))
             {
-                if (await Task.WhenAny(stopped.Task, host.Failed) == host.Failed)
+                await Waits.Any(stopped.Task, host.Failed);
+                if (host.Failed.IsCompleted && !stopped.Task.IsCompleted)
                 {
                     await host.AbortAsync();
                     var reason = await host.Failed;

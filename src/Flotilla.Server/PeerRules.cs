@@ -1,5 +1,5 @@
 using Flotilla.Contracts.Security;
-using Flotilla.Wire.Connections;
+using Flotilla.Machines.Connections;
 using Flotilla.Wire.Rpc;
 
 namespace Flotilla.Server;

@@ -1,9 +1,8 @@
-using System.Net;
 using System.Net.Sockets;
 using Flotilla.Contracts;
+using Flotilla.Machines.Sockets;
 using Flotilla.Node;
 using Flotilla.Wire.Rpc;
-using Flotilla.Wire.Sockets;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.Extensions.Logging;
 
@@ -36,12 +35,6 @@ internal static class Ports
     {
         await using var rpc = await ListenAsync(options, new RpcServices(loggers), loops, loggers, cancellation);
     }
-
-    /// <summary>The addresses to listen on for a host, those of IPv4 first.</summary>
-    /// <exception cref="SocketException">The name has no address.</exception>
-    public static async Task<IPAddress[]> ResolveAsync(string host, CancellationToken cancellation) =>
-        IPAddress.TryParse(host, out var address) ? [address]
-            : [.. (await Dns.GetHostAddressesAsync(host, cancellation)).Distinct().OrderBy(static found => found.AddressFamily)];
 
     /// <summary>Why a listener has failed to open, and what to do with its flag.</summary>
     public static string DescribeFailure(HostPort listen, string flag, Exception failure) => CodeOf(failure) switch

@@ -92,7 +92,7 @@ public sealed class RouterHost : IAsyncDisposable
 
         if (!options.Listen.IsLoopback)
         {
-            var check = new AddressCheck(loggers.CreateLogger("Flotilla.Router"), Dns.GetHostAddressesAsync);
+            var check = new AddressCheck(loggers.CreateLogger("Flotilla.Router"), Machine.Current.ResolveAsync);
             await check.CheckAsync(options.ListenFlag, options.Listen, options.Nodes, cancellation);
         }
 

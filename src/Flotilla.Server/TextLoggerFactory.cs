@@ -68,7 +68,8 @@ public sealed class TextLoggerFactory(TextWriter output) : ILoggerFactory
             }
 
             var line = new StringBuilder(160);
-            line.Append(CultureInfo.InvariantCulture, $"{DateTime.UtcNow:yyyy-MM-ddTHH:mm:ss.fffZ} {Name(logLevel)} {eventId.Id} ");
+            var now = Machine.Current.GetUtcNow();
+            line.Append(CultureInfo.InvariantCulture, $"{now:yyyy-MM-ddTHH:mm:ss.fffZ} {Name(logLevel)} {eventId.Id} ");
             line.Append(Printable.Field(formatter(state, exception)));
             if (exception is not null)
             {

@@ -1,9 +1,8 @@
-using System.Globalization;
-using System.Security.Cryptography;
+using System.Text;
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Storage.Checkpoints;
-using Flotilla.Storage.Disk;
 using Flotilla.Storage.Identity;
 using Flotilla.Storage.Snapshots;
 
@@ -44,13 +43,13 @@ public sealed class DataDirectory : IDisposable
     private const string LockName = "lock";
     private const string PidName = "pid";
 
-    private readonly FileStream _lock;
-    private readonly IDisk _disk;
+    private readonly IDisposable _lock;
+    private readonly IDirectory _disk;
 
     private DataDirectory(
         string path,
-        FileStream locked,
-        IDisk disk,
+        IDisposable locked,
+        IDirectory disk,
         IDisk walDisk,
         IDisk snapshotDisk,
         NodeIdentity identity,
@@ -100,8 +99,10 @@ public sealed class DataDirectory : IDisposable
 
     /// <summary>The directory is where this process opened it. Not after it was deleted, or replaced by another one.</summary>
     /// <exception cref="IOException">That can't be found out.</exception>
-    /// <exception cref="UnauthorizedAccessException">Likewise.</exception>
-    public bool IsInPlace => LockedFile.IsInPlace(System.IO.Path.Combine(Path, LockName));
+    public bool IsInPlace => _disk.IsLocked(LockName);
+
+    /// <summary>The length of all its files.</summary>
+    public long UsedBytes => _disk.UsedBytes;
 
     /// <summary>The folder of the snapshots.</summary>
     public IDisk SnapshotDisk { get; }
@@ -113,18 +114,12 @@ public sealed class DataDirectory : IDisposable
     {
         ArgumentNullException.ThrowIfNull(options);
         var path = System.IO.Path.GetFullPath(options.Path);
-        var isNew = !Directory.Exists(path);
-        FileDisk disk;
-        FileStream locked;
+        IDirectory disk;
+        IDisposable locked;
         try
         {
-            disk = new FileDisk(path);
-            if (isNew && System.IO.Path.GetDirectoryName(path) is { Length: > 0 } parent)
-            {
-                FileDisk.SyncDirectory(parent);
-            }
-
-            locked = Lock(path, options.Node);
+            disk = Machine.Current.OpenDirectory(path);
+            locked = Lock(disk, path, options.Node);
         }
         catch (IOException e) when (e is not DataDirectoryException)
         {
@@ -133,9 +128,9 @@ public sealed class DataDirectory : IDisposable
 
         try
         {
-            var aside = RollbackFiles.MoveAside(disk, path, [WalFolder, SnapshotFolder]);
-            var walDisk = new FileDisk(disk.PathOf(WalFolder));
-            var snapshotDisk = new FileDisk(disk.PathOf(SnapshotFolder));
+            var aside = RollbackFiles.MoveAside(disk, [WalFolder, SnapshotFolder]);
+            var walDisk = disk.Folder(WalFolder);
+            var snapshotDisk = disk.Folder(SnapshotFolder);
             disk.SyncDirectory();
             var identity = IdentityOf(disk, walDisk, snapshotDisk, path, options, out var ignoredFlags);
             return new DataDirectory(path, locked, disk, walDisk, snapshotDisk, identity, ignoredFlags) { MovedAside = aside };
@@ -350,7 +345,7 @@ public sealed class DataDirectory : IDisposable
         {
             var genesis = options.Genesis ?? GenesisFlags.Unknown;
             genesis = genesis with { Members = [.. genesis.Members.OrderBy(static m => m.Node)] };
-            identity = new NodeIdentity(options.Node, new Incarnation(Draw()), options.ClusterId, 1, false, genesis)
+            identity = new NodeIdentity(options.Node, new Incarnation(Machine.Current.UniqueNumber()), options.ClusterId, 1, false, genesis)
             {
                 Level = genesis.Level,
             };
@@ -377,53 +372,30 @@ public sealed class DataDirectory : IDisposable
         }
     }
 
-    /// <summary>A new random number, never 0. With 64 bits it practically never repeats.</summary>
-    internal static ulong Draw()
+    private static IDisposable Lock(IDirectory disk, string path, NodeId node)
     {
-        ulong value;
-        do
-        {
-            value = BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(sizeof(ulong)));
-        }
-        while (value == 0);
-
-        return value;
-    }
-
-    private static FileStream Lock(string path, NodeId node)
-    {
-        var lockPath = System.IO.Path.Combine(path, LockName);
-        var pidPath = System.IO.Path.Combine(path, PidName);
-        FileStream locked;
+        var pid = new HintFile(disk, PidName);
+        var locked = disk.TryLock(LockName) ?? throw new DataDirectoryException(
+            $"{path} is in use by pid {Read(pid)}. Stop that process, or give node {node} another data directory.");
         try
         {
-            locked = LockedFile.TryOpen(lockPath, bufferBytes: 0) ?? throw new DataDirectoryException(
-                $"{path} is in use by pid {ReadPid(pidPath)}. Stop that process, or give node {node} another data directory.");
-        }
-        catch (UnauthorizedAccessException e)
-        {
-            throw new IOException(e.Message, e);
-        }
-
-        try
-        {
-            File.WriteAllText(pidPath, Environment.ProcessId.ToString(CultureInfo.InvariantCulture));
+            pid.Write(Encoding.ASCII.GetBytes($"{Machine.Current.Process.Id}"), isDurable: false);
             return locked;
         }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        catch (IOException)
         {
             locked.Dispose();
-            throw new IOException(e.Message, e);
+            throw;
         }
     }
 
-    private static string ReadPid(string pidPath)
+    private static string Read(HintFile pid)
     {
         try
         {
-            return File.ReadAllText(pidPath).Trim() is { Length: > 0 } pid ? pid : "?";
+            return Encoding.ASCII.GetString(pid.Read()).Trim() is { Length: > 0 } number ? number : "?";
         }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        catch (IOException)
         {
             return "?";
         }

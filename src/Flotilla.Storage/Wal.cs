@@ -1,6 +1,5 @@
-using System.Security.Cryptography;
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
-using Flotilla.Storage.Disk;
 using Flotilla.Storage.Segments;
 using Flotilla.Wire.Log;
 
@@ -30,19 +29,19 @@ public sealed partial class Wal : IDisposable
         _index = new GroupIndex(disk, recovered.Groups);
         _oldest = recovered.Oldest;
         _pool = new SegmentPool(disk, options.SegmentBytes, recovered.Free, recovered.LastNumber);
-        var seed = options.GenerationSeed ?? BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(sizeof(ulong)));
+        var seed = options.GenerationSeed ?? Machine.Current.UniqueNumber();
         var owner = recovered.End?.Segment.Header.Owner ?? options.Owner ?? new SplitMix64(~seed).Next();
         _chain = new SegmentChain(_pool, options.SegmentBytes, seed, owner, recovered.Segments, recovered.End);
         try
         {
-            if (recovered.MustBegin)
-            {
-                BeginSegment(0);
-            }
-            else
+            if (!recovered.MustBegin)
             {
                 _index.Begun(_chain.End.Segment.Sequence);
                 Retire();
+            }
+            else if (BeginSegment(0) is { } noRoom)
+            {
+                throw noRoom;
             }
         }
         catch (IOException)
@@ -72,17 +71,6 @@ public sealed partial class Wal : IDisposable
 
     /// <summary>Half of the current segment is written, so there should be a spare one. Thread-safe.</summary>
     public bool IsHalfWritten => _chain.IsHalfWritten;
-
-    /// <summary>
-    /// Called on the appending thread if <see cref="Sync"/> needs a segment and there is no space for one. True retries, and
-    /// false or null lets the sync fail. Waiting is safe, because no part of the batch has been written yet. Set it before the
-    /// first <see cref="Sync"/>.
-    /// </summary>
-    public Func<IOException, bool>? AwaitRoom
-    {
-        get => _chain.AwaitRoom;
-        set => _chain.AwaitRoom = value;
-    }
 
     /// <summary>
     /// Opens the log and recovers it. Drops an incomplete batch at the end. Throws <see cref="WalCorruptException"/> for damage,
@@ -152,15 +140,27 @@ public sealed partial class Wal : IDisposable
     /// </summary>
     public void Sync()
     {
+        if (TrySync() is { } noRoom)
+        {
+            throw _failure = noRoom;
+        }
+    }
+
+    /// <summary>
+    /// As <see cref="Sync"/>, but returns the reason if the batch needs a segment and the disk has no room for one. Nothing of the batch
+    /// is written then, and a later call may succeed.
+    /// </summary>
+    public IOException? TrySync()
+    {
         ThrowIfUnusable();
         if (_batch.IsEmpty && _dirty.Count == 0)
         {
-            return;
+            return null;
         }
 
         try
         {
-            WriteBatch();
+            return WriteBatch();
         }
         catch (Exception e)
         {
@@ -355,8 +355,9 @@ public sealed partial class Wal : IDisposable
         log.Pending.Changes++;
     }
 
-    private void WriteBatch()
+    private IOException? WriteBatch()
     {
+        var appended = _batch.End;
         foreach (var log in _dirty)
         {
             if (log.Pending.HardState is { } hardState)
@@ -372,9 +373,10 @@ public sealed partial class Wal : IDisposable
 
         // This includes space for one more record, which may have to name the oldest needed segment below.
         const int oldestRecordBytes = 24;
-        if (!_chain.Fits(_batch.Length + oldestRecordBytes))
+        if (!_chain.Fits(_batch.Length + oldestRecordBytes) && BeginSegment(_batch.Length + oldestRecordBytes) is { } noRoom)
         {
-            BeginSegment(_batch.Length + oldestRecordBytes);
+            _batch.End = appended;
+            return noRoom;
         }
 
         var oldest = _index.OldestLive(_chain.Segments) ?? _chain.End.Segment.Sequence;
@@ -393,17 +395,29 @@ public sealed partial class Wal : IDisposable
         _dirty.Clear();
         _vouched = false;
         MustSync = false;
+        return null;
     }
 
     // The first batch of the segment has only durable states, because a persist must become durable as a whole or not at all.
-    private void BeginSegment(int roomBytes)
+    private IOException? BeginSegment(int roomBytes)
     {
         var head = new BatchWriter();
         _index.AddSmallStates(head);
         var oldest = _index.OldestLive(_chain.Segments) ?? _chain.NextSequence;
         head.AddOldest(oldest);
-        _chain.Begin(head, roomBytes);
+        SegmentFile file;
+        try
+        {
+            file = _chain.TakeFile(head, roomBytes);
+        }
+        catch (IOException e) when (NoRoom.IsCauseOf(e))
+        {
+            return e; // Nothing of the log has been written yet, and a file after a failure is never used again.
+        }
+
+        _chain.Begin(head, roomBytes, file);
         Begun(oldest);
+        return null;
     }
 
     private void Begun(ulong oldest)

@@ -1,7 +1,7 @@
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
-using Flotilla.Wire.Connections;
+using Flotilla.Machines.Connections;
 
 namespace Flotilla.Client.Tests;
 

@@ -8,7 +8,7 @@ using Flotilla.Topology;
 using Flotilla.Topology.Access;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
-using static Flotilla.Node.Tests.Clusters.GatewayText;
+using static Flotilla.Simulation.WholeNodes.GatewayText;
 
 namespace Flotilla.Node.Tests;
 

@@ -1,8 +1,8 @@
-using Flotilla.Node.Tests.Clusters;
+using Flotilla.Machines.Disk;
 using Flotilla.Node.Operations.Joining;
+using Flotilla.Node.Tests.Clusters;
 using Flotilla.Shards;
 using Flotilla.Storage;
-using Flotilla.Storage.Disk;
 using Flotilla.Storage.Identity;
 using Flotilla.Topology;
 
@@ -88,7 +88,7 @@ public sealed class CleanStopTests
                 Interlocked.Decrement(ref writers);
             },
         };
-        using var loops = new Wire.Sockets.EventLoops(1);
+        using var loops = new Machines.Sockets.EventLoops(1);
         await using var shell = new NodeShell(
             options,
             new NodeState(

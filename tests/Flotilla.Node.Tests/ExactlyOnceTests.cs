@@ -5,7 +5,7 @@ using System.Net;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Shards;
 using Flotilla.Topology;
-using static Flotilla.Node.Tests.Clusters.GatewayText;
+using static Flotilla.Simulation.WholeNodes.GatewayText;
 
 namespace Flotilla.Node.Tests;
 

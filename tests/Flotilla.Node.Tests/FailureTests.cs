@@ -3,7 +3,7 @@ using Flotilla.Node.Tests.Clusters;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Topology;
-using static Flotilla.Node.Tests.Clusters.GatewayText;
+using static Flotilla.Simulation.WholeNodes.GatewayText;
 
 namespace Flotilla.Node.Tests;
 

@@ -7,7 +7,7 @@ using Flotilla.Shards;
 using Flotilla.Shards.Epochs;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
-using static Flotilla.Node.Tests.Clusters.GatewayText;
+using static Flotilla.Simulation.WholeNodes.GatewayText;
 
 namespace Flotilla.Node.Tests;
 

@@ -1,8 +1,8 @@
 using System.Globalization;
+using Flotilla.Machines.Disk;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Raft;
 using Flotilla.Storage;
-using Flotilla.Storage.Disk;
 using Flotilla.Storage.Identity;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;

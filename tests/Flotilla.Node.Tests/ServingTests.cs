@@ -7,7 +7,7 @@ using Flotilla.Raft;
 using Flotilla.Server;
 using Flotilla.Shards;
 using Flotilla.Topology;
-using static Flotilla.Node.Tests.Clusters.GatewayText;
+using static Flotilla.Simulation.WholeNodes.GatewayText;
 
 namespace Flotilla.Node.Tests;
 

@@ -5,7 +5,7 @@ using Flotilla.Server;
 using Flotilla.Shards;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
-using static Flotilla.Node.Tests.Clusters.GatewayText;
+using static Flotilla.Simulation.WholeNodes.GatewayText;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Node.Tests;

@@ -7,7 +7,7 @@ using Flotilla.Shards.Watching;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
-using static Flotilla.Node.Tests.Clusters.GatewayText;
+using static Flotilla.Simulation.WholeNodes.GatewayText;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Node.Tests;

@@ -1,4 +1,4 @@
-using Flotilla.Storage.Disk;
+using Flotilla.Machines.Disk;
 
 namespace Flotilla.Storage.Tests;
 

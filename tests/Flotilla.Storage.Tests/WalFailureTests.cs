@@ -199,6 +199,20 @@ public sealed class WalFailureTests
 
     [Fact]
     [Trait("Hazard", "16")]
+    public void A_new_log_without_room_for_its_first_segment_does_not_open_until_there_is_room()
+    {
+        var disk = new SimulatedDisk { CapacityBytes = 100 };
+        Assert.ThrowsAny<IOException>(() => Wal.Open(disk, Small));
+
+        disk.CapacityBytes = long.MaxValue;
+        using var wal = Wal.Open(disk, Small);
+        wal.Append(G, Workload.Persist(Workload.Entries(1, 1, 1, 300)));
+        wal.Sync();
+        Assert.Single(WalModel.ReadAll(wal, G));
+    }
+
+    [Fact]
+    [Trait("Hazard", "16")]
     public void A_spare_that_finds_no_room_fails_alone_and_gives_its_room_back()
     {
         var disk = new SimulatedDisk { CapacityBytes = 6 << 10 };

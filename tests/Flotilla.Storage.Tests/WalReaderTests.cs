@@ -1,6 +1,6 @@
 using System.Diagnostics;
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
-using Flotilla.Storage.Disk;
 using Flotilla.Testing;
 
 namespace Flotilla.Storage.Tests;

@@ -1,7 +1,9 @@
 using System.Net.Security;
-using System.Net.Sockets;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
+using Flotilla.Contracts;
+using Flotilla.Machines;
+using Flotilla.Machines.Sockets;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Testing;
@@ -11,18 +13,21 @@ public sealed class RedisConnection : IDisposable
 {
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
 
-    private readonly TcpClient _client = new();
     private readonly RespReplyReader _replies = new();
-    private Stream _stream = Stream.Null;
+    private readonly LoopSocket _socket;
+    private Stream _stream;
+
+    private RedisConnection(LoopSocket socket) => (_socket, _stream) = (socket, socket);
 
     /// <summary>Connects to a port of this machine.</summary>
     /// <param name="port">The port.</param>
     /// <param name="protocol">The version of the protocol, 2 or 3.</param>
-    public static async Task<RedisConnection> OpenAsync(int port, int protocol = 2)
+    public static Task<RedisConnection> OpenAsync(int port, int protocol = 2) => OpenAsync(new HostPort("127.0.0.1", port), protocol);
+
+    /// <summary>Connects to any address, also in the simulator.</summary>
+    public static async Task<RedisConnection> OpenAsync(HostPort address, int protocol = 2)
     {
-        var connection = new RedisConnection();
-        await connection._client.ConnectAsync("127.0.0.1", port);
-        connection._stream = connection._client.GetStream();
+        var connection = new RedisConnection(Machine.Current.SharedLoops.Next().Add(await Machine.Current.ConnectAsync(address, Patience)));
         if (protocol != 2)
         {
             _ = await connection.AskAsync("HELLO", $"{protocol}");
@@ -49,6 +54,7 @@ public sealed class RedisConnection : IDisposable
                 CustomTrustStore = { authority },
             },
         });
+        await Task.Yield();
         connection._stream = tls;
         return connection;
     }
@@ -65,26 +71,33 @@ public sealed class RedisConnection : IDisposable
     public Task SendAsync(params string[] command) => WriteAsync(Encode(command));
 
     /// <summary>Sends any text.</summary>
-    public async Task WriteAsync(string text) => await _stream.WriteAsync(Encoding.UTF8.GetBytes(text)).AsTask().WaitAsync(Patience);
+    public async Task WriteAsync(string text)
+    {
+        await _stream.WriteAsync(Encoding.UTF8.GetBytes(text)).AsTask().Within(Patience);
+        await Task.Yield(); // The caller must not continue on the loop.
+    }
 
     /// <summary>Tells the server that nothing more follows.</summary>
-    public void EndSending() => _client.Client.Shutdown(SocketShutdown.Send);
+    public void EndSending() => _socket.EndWriting();
 
     /// <summary>The next reply or message as <see cref="RespReply.ToString"/> writes it; null if the connection has ended.</summary>
     public async Task<string?> ReadAsync()
     {
-        using var limit = new CancellationTokenSource(Patience);
         RespReply? reply;
         while (!_replies.TryRead(out reply))
         {
             int count;
             try
             {
-                count = await _stream.ReadAsync(_replies.Room(16 << 10), limit.Token);
+                count = await _stream.ReadAsync(_replies.Room(16 << 10)).AsTask().Within(Patience);
             }
             catch (IOException)
             {
                 return null; // The other side has cut it.
+            }
+            finally
+            {
+                await Task.Yield();
             }
 
             if (count == 0)
@@ -118,7 +131,7 @@ public sealed class RedisConnection : IDisposable
     public void Dispose()
     {
         _stream.Dispose();
-        _client.Dispose();
+        _socket.Dispose();
         _replies.Dispose();
     }
 }

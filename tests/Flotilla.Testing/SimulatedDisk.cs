@@ -1,5 +1,5 @@
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
-using Flotilla.Storage.Disk;
 
 namespace Flotilla.Testing;
 
@@ -66,7 +66,8 @@ public sealed class SimulatedDisk : IDisk
         }
     }
 
-    private long UsedBytes => _names.Values.Sum(static f => (long)f.Length);
+    /// <summary>The length of all files.</summary>
+    public long UsedBytes => _names.Values.Sum(static f => (long)f.Length);
 
     /// <summary>
     /// Makes the next <paramref name="times"/> operations of a kind fail with an <see cref="IOException"/>. A failed sync also
@@ -357,7 +358,7 @@ public sealed class SimulatedDisk : IDisk
                     // A full disk stores what fits: the write is torn, not refused.
                     var fits = (int)Math.Max(0, bytes.Length - (grows - Math.Max(0, room)));
                     file.Write(offset, bytes[..fits]);
-                    throw new IOException($"No space left on device : '{name}'");
+                    throw new IOException($"No space left on device : '{name}'", hresult: 28);
                 }
 
                 var copy = bytes.ToArray();

@@ -12,14 +12,10 @@ public sealed partial class BackgroundWorkTests
     private static readonly string[] Threads =
     [
         "src/Flotilla.Cli/Commands/InputWatch.cs",
-        "src/Flotilla.Node/Replicas/Disk/WalWriter.Upkeep.cs",
-        "src/Flotilla.Node/Replicas/Disk/WalWriter.cs",
-        "src/Flotilla.Node/Replicas/Disk/WorkLane.cs",
-        "src/Flotilla.Node/Wheel.cs", // It only continues tasks.
+        "src/Flotilla.Machines/Linux/EpollLoop.cs", // It continues tasks, which keep their exceptions, and work that catches its own.
+        "src/Flotilla.Machines/Linux/LinuxMachine.cs", // Likewise.
+        "src/Flotilla.Machines/Linux/Watchdog.cs",
         "src/Flotilla.Server/LineQueue.cs",
-        "src/Flotilla.Wire/Sockets/EventLoop.Disk.cs",
-        "src/Flotilla.Wire/Sockets/EventLoop.cs", // It continues tasks, which keep their exceptions, and work that catches its own.
-        "src/Flotilla.Wire/Sockets/Watchdog.cs",
     ];
 
     [GeneratedRegex(@"\bnew (System\.Threading\.)?Timer\(|\bTimer\?? \w+ = new\(|\bSystem\.Timers\b|\basync void\b|\bFileSystemWatcher\b")]
@@ -33,7 +29,7 @@ public sealed partial class BackgroundWorkTests
         Findings.None(
             Repository.CSharp.Where(static file => file.IsUnder("src") && file.Path != "src/Flotilla/GuardedTimer.cs")
                 .SelectMany(static file => Repository.Matches(file, Unguarded())),
-            "Use PeriodicTask in a node or router, and GuardedTimer elsewhere:");
+            "Use PeriodicTask or Machine.After in a node or router, and GuardedTimer elsewhere:");
 
     [Fact]
     public void Threads_are_started_only_where_every_exception_is_caught() =>

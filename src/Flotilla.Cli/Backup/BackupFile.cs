@@ -1,5 +1,5 @@
 using System.Buffers;
-using Flotilla.Storage.Disk;
+using Flotilla.Machines.Disk;
 using Flotilla.Topology;
 using Flotilla.Wire.Backups;
 using Flotilla.Wire.Log;

@@ -8,6 +8,7 @@ using Flotilla.Cli.Scaling;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
+using Flotilla.Machines.Linux;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Storage.Identity;

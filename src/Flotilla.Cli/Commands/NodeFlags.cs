@@ -1,5 +1,6 @@
 using Flotilla.Cli.Flags;
 using Flotilla.Contracts;
+using Flotilla.Machines.Linux;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;

@@ -1,5 +1,5 @@
 using System.Globalization;
-using Flotilla.Storage.Disk;
+using Flotilla.Machines.Disk;
 using Flotilla.Storage.Identity;
 
 namespace Flotilla.Cli.Dev;

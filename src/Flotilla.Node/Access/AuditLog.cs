@@ -1,11 +1,12 @@
+using System.Collections.Concurrent;
 using System.Globalization;
 using System.Net;
 using System.Text;
 using System.Text.Encodings.Web;
 using System.Text.Json;
 using Flotilla.Contracts.Security;
-using Flotilla.Storage.Disk;
-using Flotilla.Wire.Sockets;
+using Flotilla.Machines.Disk;
+using Flotilla.Machines.Sockets;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Access;
@@ -31,15 +32,13 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
     private const int MaxText = 300;
     private const int MostWaiting = 1000;
 
-    private static readonly TimeSpan LastLinesPatience = TimeSpan.FromSeconds(1);
-
     private readonly Lock _gate = new();
     private readonly Lock _counting = new(); // Never held while the file is used.
     private readonly Dictionary<string, long> _leftOut = new(StringComparer.Ordinal); // By result.
-    private GuardedTimer? _endOfSecond;
-    private Task _later = Task.CompletedTask;
-    private int _waiting;
-    private FileStream? _file;
+    private readonly ConcurrentQueue<byte[]> _waiting = new();
+    private readonly ILogFile? _file = path is null ? null : Machine.Current.OpenLog(path, MaxBytes, Kept);
+    private ITimer? _endOfSecond;
+    private int _isStoringSoon;
     private string? _problem;
     private long _second;
     private long _refusals;
@@ -69,15 +68,14 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
     {
         lock (_counting)
         {
-            var (second, ms) = Math.DivRem(Environment.TickCount64, 1000);
+            var (second, ms) = Math.DivRem(Machine.Current.NowMs, 1000);
             _refusals = second == _second ? _refusals + 1 : 1;
             _second = second;
             if (_refusals > MostRefusals)
             {
                 if (_leftOut.Count == 0)
                 {
-                    _endOfSecond ??= new GuardedTimer(WriteLeftOut);
-                    _endOfSecond.Change(1000 - (int)ms, Timeout.Infinite);
+                    _endOfSecond = Machine.Current.After(TimeSpan.FromMilliseconds(1000 - ms), WriteLeftOut);
                 }
 
                 _leftOut[result] = _leftOut.GetValueOrDefault(result) + 1;
@@ -109,7 +107,7 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
         using (var json = new Utf8JsonWriter(line, new JsonWriterOptions { Encoder = JavaScriptEncoder.Default }))
         {
             json.WriteStartObject();
-            json.WriteString("time"u8, DateTime.UtcNow.ToString("yyyy-MM-ddTHH:mm:ss.fffZ", CultureInfo.InvariantCulture));
+            json.WriteString("time"u8, Machine.Current.GetUtcNow().ToString("yyyy-MM-ddTHH:mm:ss.fffZ", CultureInfo.InvariantCulture));
             json.WriteString("who"u8, who ?? "nobody");
             json.WriteString("from"u8, (from is { IsIPv4MappedToIPv6: true } ? from.MapToIPv4() : from)?.ToString());
             json.WriteString("what"u8, what);
@@ -142,10 +140,10 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
     {
         _endOfSecond?.Dispose();
         WriteLeftOut();
-        _ = Volatile.Read(ref _later).Wait(LastLinesPatience);
         lock (_gate)
         {
-            Close();
+            StoreWaiting();
+            _file?.Dispose();
         }
     }
 
@@ -186,22 +184,28 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
     /// <summary>A loop must not wait for the disk, so the thread pool stores its lines, in their order.</summary>
     private void StoreLater(byte[] words)
     {
-        if (Volatile.Read(ref _waiting) >= MostWaiting)
+        if (_waiting.Count >= MostWaiting)
         {
             Tell(words);
             return;
         }
 
-        lock (_counting)
+        _waiting.Enqueue(words);
+        if (Interlocked.Exchange(ref _isStoringSoon, 1) == 0)
         {
-            Interlocked.Increment(ref _waiting);
-            _later = _later.ContinueWith(
-                _ =>
-                {
-                    Interlocked.Decrement(ref _waiting);
-                    Store(words);
-                },
-                TaskScheduler.Default);
+            _ = Machine.Current.Pool.Run(StoreWaiting);
+        }
+    }
+
+    private void StoreWaiting()
+    {
+        lock (_gate)
+        {
+            _ = Interlocked.Exchange(ref _isStoringSoon, 0);
+            while (_waiting.TryDequeue(out var words))
+            {
+                Store(words);
+            }
         }
     }
 
@@ -217,13 +221,12 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
     {
         try
         {
-            Append(line);
+            _file!.Append(line);
             _problem = null;
             return true;
         }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        catch (IOException e)
         {
-            Close();
             var problem = NoRoom.ReasonOf(e);
             if (_problem != problem)
             {
@@ -233,50 +236,6 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
 
             return false;
         }
-    }
-
-    private void Append(byte[] line)
-    {
-        // Somebody may have moved, deleted or emptied the file.
-        if (_file is not null && !(new FileInfo(path!) is { Exists: true, Length: var length } && length == _file.Position))
-        {
-            Close();
-        }
-
-        _file ??= Open();
-        if (_file.Length >= MaxBytes)
-        {
-            Close();
-            for (var age = Kept; age > 0; age--)
-            {
-                var younger = age == 1 ? path! : $"{path}.{age - 1}";
-                if (File.Exists(younger))
-                {
-                    File.Move(younger, $"{path}.{age}", overwrite: true);
-                }
-            }
-
-            _file = Open();
-        }
-
-        var end = _file.Length;
-        try
-        {
-            _file.Write(line);
-        }
-        catch (IOException)
-        {
-            _file.SetLength(end); // A full disk may have taken a part of the line.
-            throw;
-        }
-    }
-
-    private FileStream Open() => new(path!, FileMode.Append, FileAccess.Write, FileShare.ReadWrite | FileShare.Delete, bufferSize: 0);
-
-    private void Close()
-    {
-        _file?.Dispose();
-        _file = null;
     }
 
     [LoggerMessage(3020, LogLevel.Information, "Audit: {Line}")]

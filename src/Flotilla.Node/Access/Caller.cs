@@ -1,6 +1,6 @@
 using System.Net;
 using Flotilla.Contracts.Security;
-using Flotilla.Wire.Connections;
+using Flotilla.Machines.Connections;
 
 namespace Flotilla.Node.Access;
 

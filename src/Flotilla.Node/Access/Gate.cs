@@ -1,6 +1,6 @@
 using System.Net;
 using Flotilla.Contracts.Security;
-using Flotilla.Wire.Connections;
+using Flotilla.Machines.Connections;
 
 namespace Flotilla.Node.Access;
 
@@ -32,7 +32,7 @@ public sealed record GateRefusal(GateCode Code, string Detail);
 /// <param name="clock">Tells when tokens end; null for that of this machine.</param>
 public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, TimeProvider? clock = null)
 {
-    private readonly TimeProvider _clock = clock ?? TimeProvider.System;
+    private readonly TimeProvider _clock = clock ?? Machine.Current;
 
     private DateTimeOffset Now => _clock.GetUtcNow();
 

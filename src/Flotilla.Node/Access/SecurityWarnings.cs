@@ -24,7 +24,7 @@ internal static class SecurityWarnings
                 + "start the nodes that are missing, or flotilla recover with a node's certificate");
         }
 
-        if (credentials?.Expires is { } end && end - DateTimeOffset.UtcNow is var left && left < Ahead)
+        if (credentials?.Expires is { } end && end - Machine.Current.GetUtcNow() is var left && left < Ahead)
         {
             yield return Warning(
                 $"its certificate {(left > TimeSpan.Zero ? "expires" : "expired")} on {end.UtcDateTime:yyyy-MM-dd HH:mm} UTC"

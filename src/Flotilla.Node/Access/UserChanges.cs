@@ -1,6 +1,5 @@
 using System.Buffers.Text;
 using System.Collections.Frozen;
-using System.Security.Cryptography;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
 using Flotilla.Raft;
@@ -46,7 +45,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         }
     }
 
-    private DateTimeOffset Now => (clock ?? TimeProvider.System).GetUtcNow();
+    private DateTimeOffset Now => (clock ?? Machine.Current).GetUtcNow();
 
     /// <summary>The tokens of a user that have not ended.</summary>
     public IEnumerable<StoredToken> ValidTokens(AccessUser user) => user.Tokens.Where(token => token.IsValidAt(Now));
@@ -69,7 +68,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     /// <param name="patience">How long to wait.</param>
     public async Task<UserChange> AddTokenAsync(string name, TimeSpan? life, TimeSpan patience)
     {
-        var token = $"{name}.{Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(SecretBytes))}";
+        var token = $"{name}.{Base64Url.EncodeToString(Machine.Current.Secret(SecretBytes))}";
         var now = Now;
         ChangeAnswer? refusal = null;
         var change = await ChangeAsync(name, patience, (edit, user) =>
@@ -133,7 +132,8 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         });
         if (answer.Code == ChangeCode.Done && until - Now is { Ticks: > 0 } left)
         {
-            await Task.Delay(left + TimeSpan.FromMilliseconds(1), clock ?? TimeProvider.System);
+            using var timer = new PeriodicTimer(left + TimeSpan.FromMilliseconds(1), clock ?? Machine.Current);
+            _ = await timer.WaitForNextTickAsync();
         }
 
         return answer;
@@ -215,7 +215,8 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     /// <summary>Makes a change after another one, and makes it again if another process was faster.</summary>
     private async Task<ChangeAnswer> ReplaceAsync(Task before, Instant deadline, Func<AccessEdit, ChangeAnswer?> make)
     {
-        await before.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ForceYielding); // out of the lock
+        await Task.Yield(); // Out of the lock.
+        await before.Quietly();
         while (true)
         {
             var state = access.State;

@@ -184,7 +184,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     /// <inheritdoc/>
     public ValueTask DisposeAsync() => _work.DisposeAsync();
 
-    private static ulong Draw() => (ulong)Random.Shared.NextInt64(long.MinValue, long.MaxValue);
+    private static ulong Draw() => (ulong)Machine.Current.Random.NextInt64(long.MinValue, long.MaxValue);
 
     private double Work()
     {

@@ -82,7 +82,7 @@ internal sealed class KnownAccess
         }
 
         // Whoever waits goes on in a thread of the pool, because this one publishes the routing table.
-        _ = before.Superseded.CancelAsync();
+        _ = Machine.Current.CancelAsync(before.Superseded);
     }
 
     private sealed record Known(AccessState State, CancellationTokenSource Superseded)

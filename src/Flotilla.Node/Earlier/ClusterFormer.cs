@@ -111,7 +111,7 @@ public static class ClusterFormer
                 await log.WriteLineAsync($"Waiting for the cluster that some workers have already: {string.Join("; ", reasons)}");
             }
 
-            await Task.Delay(RetryMs, stop);
+            await Machine.Current.Delay(RetryMs, stop);
         }
     }
 
@@ -155,7 +155,7 @@ public static class ClusterFormer
                 return found;
             }
 
-            await Task.Delay(RetryMs, stop);
+            await Machine.Current.Delay(RetryMs, stop);
         }
     }
 
@@ -175,7 +175,7 @@ public static class ClusterFormer
             NodeProbe? visit;
             while ((visit = (await NodeProbe.ProbeAsync(http)).Node) is null)
             {
-                await Task.Delay(RetryMs, stop);
+                await Machine.Current.Delay(RetryMs, stop);
             }
 
             if (visit.Waits)
@@ -215,7 +215,7 @@ public static class ClusterFormer
                             $"Telling worker {visit.Node} at {rpc} of the cluster, again and again: {adoption?.Detail ?? "no answer"}");
                     }
 
-                    await Task.Delay(RetryMs, stop);
+                    await Machine.Current.Delay(RetryMs, stop);
                     break;
             }
         }

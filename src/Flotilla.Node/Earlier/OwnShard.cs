@@ -82,7 +82,7 @@ internal sealed class OwnShard(
         }
         else if (isKnown && asked)
         {
-            var answer = await changes.AddNodeAsync(single.Name, rpc, ShardChoice.One(single.Shard), JoinPatience).WaitAsync(stop);
+            var answer = await changes.AddNodeAsync(single.Name, rpc, ShardChoice.One(single.Shard), JoinPatience).Until(stop);
             if (answer.Code is not (ChangeCode.Done or ChangeCode.UnderWay))
             {
                 Say(answer.Detail ?? answer.Code.ToString());

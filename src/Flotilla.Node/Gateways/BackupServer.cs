@@ -65,7 +65,7 @@ internal sealed class BackupServer(ClusterState cluster, TimeSpan timeout) : IBa
             try
             {
                 // If the loop ends meanwhile, the task never completes, so the wait has a limit.
-                var (image, leads) = await taken.Task.WaitAsync(TimeSpan.FromMilliseconds(Math.Max(1, deadline.MsSince(NodeClock.Now))));
+                var (image, leads) = await taken.Task.Within(TimeSpan.FromMilliseconds(Math.Max(1, deadline.MsSince(NodeClock.Now))));
                 if (image is not null)
                 {
                     return new BackupAnswer(ResultCode.Ok, table.ClusterId, image, route.Leader.Leader, null, null);
@@ -88,7 +88,7 @@ internal sealed class BackupServer(ClusterState cluster, TimeSpan timeout) : IBa
                     $"shard {shard} is open in a register mode, and not every voter answers, so that it can't be ended");
             }
 
-            await Task.Delay(EndingPauseMs);
+            await Machine.Current.Delay(EndingPauseMs);
         }
 
         BackupAnswer Refused(ResultCode code, string detail) => new(

@@ -114,7 +114,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         if (ms > 0 && !task.IsCompleted && !HasEnded)
         {
             var patience = TimeSpan.FromMilliseconds(Math.Ceiling(Math.Min(ms, int.MaxValue)));
-            await task.WaitAsync(patience, _ended.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await task.Within(patience, _ended.Token).Quietly();
         }
     }
 
@@ -203,7 +203,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     private ValueTask WaitAsync(ClientCall call, Task housekept)
     {
         var news = (Task)call.News!;
-        return UntilAsync(call.WaitsForSession ? Task.WhenAny(news, housekept) : news, call.WaitMs);
+        return UntilAsync(call.WaitsForSession ? Waits.Any(news, housekept) : news, call.WaitMs);
     }
 
     /// <summary>Opens and closes sessions that are due. Call it under the lock.</summary>
@@ -212,7 +212,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         List<Task>? begun = null;
         while (book.TakeDue() is { } call)
         {
-            (begun ??= []).Add(Task.Run(() => HousekeepAsync(call)));
+            (begun ??= []).Add(Machine.Current.Pool.Run(() => HousekeepAsync(call)));
         }
 
         return begun ?? [];

@@ -44,7 +44,7 @@ internal sealed class Gateway : IGateway, IDisposable
         _cluster = cluster;
         _defaultTimeout = defaultTimeout;
         _targets = new Targets(new KnownCluster(cluster, transport));
-        _book = new SessionBook(_targets, defaultTimeout.TotalMilliseconds, (ulong)Random.Shared.NextInt64());
+        _book = new SessionBook(_targets, defaultTimeout.TotalMilliseconds, (ulong)Machine.Current.Random.NextInt64());
         _runner = new CallRunner(_book, new ReachableReplicas(transport));
         Probes = new ShardProbes(cluster, transport, _targets, _runner, defaultTimeout);
     }

@@ -23,7 +23,7 @@ internal sealed class LongWrites(long maxBytes)
 
     /// <summary>The limit follows the processors of this machine, because those of the other node are not known.</summary>
     public LongWrites()
-        : this(Environment.ProcessorCount * BytesPerProcessor)
+        : this(Machine.Current.ProcessorCount * BytesPerProcessor)
     {
     }
 
@@ -70,8 +70,8 @@ internal sealed class LongWrites(long maxBytes)
     private static async ValueTask<bool> WaitAsync(TaskCompletionSource<bool> turn, Instant deadline)
     {
         var patience = TimeSpan.FromMilliseconds(Math.Clamp(Math.Ceiling(deadline.MsSince(NodeClock.Now)), 0, int.MaxValue));
-        await ((Task)turn.Task).WaitAsync(patience).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        return !turn.TrySetResult(false) && await turn.Task.ConfigureAwait(false);
+        await ((Task)turn.Task).Within(patience).Quietly();
+        return !turn.TrySetResult(false) && await turn.Task;
     }
 
     private bool HasRoom(int bytes) => _taken == 0 || _taken + bytes <= maxBytes;

@@ -116,7 +116,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
         for (var waitMs = patienceMs; ;)
         {
             var patience = TimeSpan.FromMilliseconds(Math.Ceiling(waitMs));
-            await ((Task)task).WaitAsync(patience).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await ((Task)task).Within(patience).Quietly();
             if (task.IsCompleted)
             {
                 return await task;

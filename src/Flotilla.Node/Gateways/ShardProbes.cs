@@ -64,9 +64,9 @@ internal sealed class ShardProbes : IShardProbes
         }
 
         var (ask, copies) = (AskOf(route, timeoutMs), 0);
-        await foreach (var answer in Task.WhenEach(route.Voters.Select(voter => HasAllAsync(route, voter, ask))))
+        await foreach (var answer in Waits.Each(route.Voters.Select(voter => HasAllAsync(route, voter, ask))))
         {
-            if (await answer && ++copies >= wanted)
+            if (answer && ++copies >= wanted)
             {
                 break;
             }

@@ -1,7 +1,7 @@
 using Flotilla.Calls;
+using Flotilla.Machines.Sockets;
 using Flotilla.Raft;
 using Flotilla.Wire.Peers;
-using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Node.Network;
 

@@ -1,5 +1,4 @@
 using System.Buffers.Binary;
-using System.Diagnostics;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Wire.Peers;
@@ -64,7 +63,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
             _publishers.Expect(nodes, NodeClock.Now);
             if (_publishers.ExpectsAny)
             {
-                _start = Task.WhenAny(_allMet.Task, patience ?? Task.Delay(TimeSpan.FromMilliseconds(OpenQuestions.SilenceMs)));
+                _start = Waits.Any(_allMet.Task, patience ?? Machine.Current.Delay(TimeSpan.FromMilliseconds(OpenQuestions.SilenceMs)));
             }
         }
     }
@@ -194,11 +193,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
     private static bool Answers(IPublicationStream stream) => stream.Remote.Release.Reads(FormatLevel.OrderedMessages);
 
     /// <summary>Subscribers may connect while the process still loads its data, long before this object exists.</summary>
-    private static Instant ProcessStart()
-    {
-        using var process = Process.GetCurrentProcess();
-        return NodeClock.Now.PlusMs(-Math.Max(0, (DateTime.UtcNow - process.StartTime.ToUniversalTime()).TotalMilliseconds));
-    }
+    private static Instant ProcessStart() => NodeClock.Now.PlusMs(-Machine.Current.Uptime.TotalMilliseconds);
 
     /// <summary>Gives messages to the streams and to the subscribers here. The question is null if no node is waited for.</summary>
     private int[] Send(IReadOnlyList<ChannelMessage> messages, bool isInOrder, out Question? question)

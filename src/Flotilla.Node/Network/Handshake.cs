@@ -1,7 +1,7 @@
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
+using Flotilla.Machines.Connections;
 using Flotilla.Raft;
-using Flotilla.Wire.Connections;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Rpc;
 

@@ -24,13 +24,14 @@ internal sealed record NodeProbe(NodeId Node, string Rpc, ShardId? OnlyShard)
     /// <returns>The node; or null and a reason, and whether a node may be there that starts or is too busy to answer.</returns>
     public static async Task<(NodeProbe? Node, string Reason, bool IsLate)> ProbeAsync(HostPort address, Credentials? credentials = null)
     {
-        using var http = DirectHttp.Client(Patience, Patience, credentials);
+        using var http = Machine.Current.HttpClient(Patience, credentials);
+        using var limit = new TimeLimit(Patience, Machine.Current, CancellationToken.None);
         try
         {
-            using var answer = await http.GetAsync($"http://{address}/status");
+            using var answer = await http.GetAsync($"http://{address}/status", limit.Token);
             if (answer.StatusCode == HttpStatusCode.ServiceUnavailable)
             {
-                var problem = await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.Problem);
+                var problem = await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.Problem, limit.Token);
                 return problem?.Node is { } waiting
                     ? (
                         new NodeProbe(new NodeId(waiting.Id), waiting.Rpc, waiting.Shard is { } shard ? new ShardId(shard) : null)
@@ -41,7 +42,8 @@ internal sealed record NodeProbe(NodeId Node, string Rpc, ShardId? OnlyShard)
                     : (null, problem?.Detail ?? "it serves nothing", true);
             }
 
-            var status = await answer.EnsureSuccessStatusCode().Content.ReadFromJsonAsync(DocumentsJson.Default.StatusDocument);
+            var status = await answer.EnsureSuccessStatusCode().Content
+                .ReadFromJsonAsync(DocumentsJson.Default.StatusDocument, limit.Token);
             var rpc = status?.Nodes.FirstOrDefault(node => string.Equals(node.Id, status.Node, StringComparison.Ordinal))?.Rpc;
             return rpc is { Length: > 0 }
                 ? (new NodeProbe(new NodeId(status!.Node), rpc, null), "", false)

@@ -1,5 +1,5 @@
+using Flotilla.Machines.Sockets;
 using Flotilla.Wire.Peers;
-using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Node.Network;
 

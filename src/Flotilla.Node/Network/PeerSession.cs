@@ -1,8 +1,8 @@
+using Flotilla.Machines.Sockets;
 using Flotilla.Raft;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Peers.Reports;
 using Flotilla.Wire.Rpc;
-using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Node.Network;
 
@@ -227,7 +227,7 @@ internal sealed partial class PeerSession : IPublicationStream
         }
 
         KickIfDirty();
-        await Task.WhenAny(answered, Ended, Task.Delay(patience));
+        await Waits.Any(answered, Ended, Machine.Current.Delay(patience));
         return answered.IsCompleted;
     }
 

@@ -29,7 +29,7 @@ internal sealed partial class PeerTransport
             if (link.Session is { } stands)
             {
                 // The other side has connected.
-                await stands.Ended.WaitAsync(_stop.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await stands.Ended.Until(_stop.Token).Quietly();
                 pauseMs = isMyPart ? _options.MinBackoffMs : _options.DialInsteadMs;
                 continue;
             }
@@ -154,8 +154,7 @@ internal sealed partial class PeerTransport
         var stream = await channel.OpenDuplexAsync(PeerCodec.StreamPath, _options.OpenTimeout, _stop.Token);
         try
         {
-            using var limit = CancellationTokenSource.CreateLinkedTokenSource(_stop.Token);
-            limit.CancelAfter(_options.OpenTimeout);
+            using var limit = new TimeLimit(_options.OpenTimeout, Machine.Current, _stop.Token);
             var remote = await Handshake.DialAsync(stream, self, limit.Token);
             if ((RefusalOfRelease(remote) ?? Handshake.Impostor(remote, stream.Security)) is { } reason)
             {
@@ -184,7 +183,7 @@ internal sealed partial class PeerTransport
     {
         var link = LinkTo(session.Remote.Node, isRouter: false);
         link.Address = address;
-        Own(Task.Run(async () =>
+        Own(Machine.Current.Pool.Run(async () =>
         {
             try
             {

@@ -33,7 +33,7 @@ internal sealed partial class PeerTransport
 
         var asking = AskAsync();
         Own(asking);
-        await ((Task)asking).WaitAsync(_options.AnswerPatience).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await ((Task)asking).Within(_options.AnswerPatience).Quietly();
         return !asking.IsCompleted || await asking;
 
         // A proxy without a process behind it closes every connection. A process that wakes up may close one.

@@ -75,7 +75,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
 
         foreach (var contact in _options.Contacts)
         {
-            Own(Task.Run(() => SearchAsync(contact, self)));
+            Own(Machine.Current.Pool.Run(() => SearchAsync(contact, self)));
         }
     }
 
@@ -96,7 +96,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
         link.Address = address ?? link.Address;
         if (!link.IsRouter && link.BeginDialling())
         {
-            Own(Task.Run(() => DialAsync(link, self)));
+            Own(Machine.Current.Pool.Run(() => DialAsync(link, self)));
             Own(self.IsRouter ? Task.CompletedTask : CallAsync(link));
         }
     }
@@ -178,9 +178,9 @@ internal sealed partial class PeerTransport : IAsyncDisposable
         Hello remote;
         try
         {
-            using var limit = CancellationTokenSource.CreateLinkedTokenSource(_stop.Token, stream.Closed);
-            limit.CancelAfter(_options.OpenTimeout);
-            self = await _started.Task.WaitAsync(limit.Token);
+            using var ends = CancellationTokenSource.CreateLinkedTokenSource(_stop.Token, stream.Closed);
+            using var limit = new TimeLimit(_options.OpenTimeout, Machine.Current, ends.Token);
+            self = await _started.Task.Until(limit.Token);
             remote = await Handshake.AcceptAsync(stream, self, hello => CheckAsync(self, hello, stream), limit.Token);
         }
         catch (HandshakeException e)
@@ -232,7 +232,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
     /// <inheritdoc/>
     public async ValueTask DisposeAsync()
     {
-        await _stop.CancelAsync();
+        await Machine.Current.CancelAsync(_stop);
         await _streams.DisposeAsync();
         await _certificates.DisposeAsync();
         foreach (var link in Links)
@@ -436,7 +436,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
                     return;
                 }
 
-                await Task.Delay(pauseMs, _stop.Token);
+                await Machine.Current.Delay(pauseMs, _stop.Token);
             }
         }
         catch (OperationCanceledException)

@@ -15,24 +15,9 @@ internal static class TcpProbe
     /// <summary>True if the host answered that nobody listens there.</summary>
     public static async Task<bool> IsRefusedAsync(string? address, CancellationToken cancellation)
     {
-        if (!HostPort.TryParse(address, out var target, out _))
-        {
-            return false;
-        }
-
-        try
-        {
-            using var socket = await Dial.ConnectAsync(target, Patience, cancellation);
-            return false;
-        }
-        catch (SocketException e)
-        {
-            return e.SocketErrorCode == SocketError.ConnectionRefused;
-        }
-        catch (OperationCanceledException)
-        {
-            return false;
-        }
+        var attempt = HostPort.TryParse(address, out var target, out _) ? ConnectAsync(target, Patience) : null;
+        await (attempt ?? Task.CompletedTask).Until(cancellation).Quietly();
+        return attempt is { IsCompleted: true } && await attempt == Presence.Absent;
     }
 
     /// <summary>
@@ -50,15 +35,13 @@ internal static class TcpProbe
         var attempts = new List<Task<Presence?>>();
         for (var left = Attempts; left > 0 && !attempts.Exists(static attempt => attempt.IsCompleted); left--)
         {
-            var limit = patience * left / Attempts;
-            attempts.Add(Task.Factory.StartNew(
-                () => Connect(target, limit), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default));
-            await Task.WhenAny([.. attempts, Task.Delay(patience / Attempts)]);
+            attempts.Add(ConnectAsync(target, patience * left / Attempts));
+            await Waits.Any([.. attempts, Machine.Current.Delay(patience / Attempts)]);
         }
 
-        await foreach (var attempt in Task.WhenEach(attempts))
+        await foreach (var attempt in Waits.Each(attempts))
         {
-            if (await attempt is { } presence)
+            if (attempt is { } presence)
             {
                 return presence;
             }
@@ -67,12 +50,12 @@ internal static class TcpProbe
         return Presence.Absent;
     }
 
-    /// <summary>Null for silence. A thread waits, since a timer could expire while the answer waits for a thread of the pool.</summary>
-    private static Presence? Connect(HostPort target, TimeSpan patience)
+    /// <summary>Null for silence.</summary>
+    private static async Task<Presence?> ConnectAsync(HostPort target, TimeSpan patience)
     {
         try
         {
-            Dial.Connect(target, patience).Dispose();
+            (await Machine.Current.ConnectAsync(target, patience)).Dispose();
             return Presence.Present;
         }
         catch (Exception e)

@@ -1,6 +1,6 @@
 using Flotilla.Contracts.Security;
+using Flotilla.Machines.Sockets;
 using Flotilla.Raft;
-using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Node.Network;
 

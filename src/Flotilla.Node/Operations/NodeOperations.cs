@@ -32,11 +32,12 @@ internal sealed class NodeOperations : IAsyncDisposable
         var access = new ClusterAccess(cluster, changes);
         (ClusterChanges, Access) = (changes, access);
         _rollback = new RollbackWatch(options.NodeId, state.Rollback, replicas.Host, transport, cluster, changes, gossip, log);
-        var directory = new DirectorySize(options.DataDir);
+        var directory = new DirectorySize(state.UsedBytes);
         var meters = new NodeMeters(new MeterSources(
             () => views.Now, () => replicas.Host.Replicas, gateway.Meter, () => gateway.InFlight, () => transport.QueuedBytes,
             () => (directory.Bytes, replicas.FreeDiskBytes))
         {
+            LongestSync = replicas.TakeLongestSync,
             Incidents = replicas.Incidents,
         });
         Reports = new Reports(options.NodeId, isRouter: false, meters, () => transport.Links);

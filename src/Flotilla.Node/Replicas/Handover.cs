@@ -58,8 +58,8 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
                 pending.ForEach(Ask);
             }
 
-            Task news = Task.WhenAny(pending.Select(route => route.Leader.Superseded));
-            await news.WaitAsync(TimeSpan.FromMilliseconds(PollMs)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            Task news = Waits.Any(pending.Select(route => route.Leader.Superseded));
+            await news.Within(TimeSpan.FromMilliseconds(PollMs)).Quietly();
         }
     }
 
@@ -82,13 +82,12 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
                 var counted = loop.CountWaitingAsync();
                 Task ready = counted;
                 await ready
-                    .WaitAsync(TimeSpan.FromMilliseconds(Math.Max(1, deadline.MsSince(NodeClock.Now))))
-                    .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                    .Within(TimeSpan.FromMilliseconds(Math.Max(1, deadline.MsSince(NodeClock.Now)))).Quietly();
                 waiting |= !counted.IsCompletedSuccessfully || await counted > 0;
             }
 
             quiet = waiting ? 0 : quiet + 1;
-            await Task.Delay(PollMs);
+            await Machine.Current.Delay(PollMs);
         }
     }
 

@@ -9,13 +9,13 @@ using Flotilla.Raft;
 using Flotilla.Raft.Identity;
 using Flotilla.Raft.Membership;
 using Flotilla.Raft.Quiet;
-using Flotilla.Shards.Moves;
 using Flotilla.Shards.Memory;
+using Flotilla.Shards.Moves;
 using Flotilla.Topology;
 using ShardKey = Flotilla.Topology.Descriptors.ShardKey;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Peers.Reports;
-using Flotilla.Wire.Sockets;
+using Flotilla.Machines.Sockets;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Replicas;
@@ -128,7 +128,6 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     {
         _disk.Start(Handover.Begin, _wal.PrepareSpare, () => _state.Wal.IsHalfWritten, _state.Obstacles, _fail);
         _wal.Start(_network.Send, new WalRelief(LetGo, Host.AskForCheckpoint, () => _snapshots.IsWriting, _snapshots.Write));
-        _snapshots.Start();
         foreach (var node in _cluster.Nodes.Keys)
         {
             NotePresence(node, Presence.Unknown); // No time counts against a node before the network has called it.
@@ -143,24 +142,27 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     }
 
     /// <summary>Ends the loops. Requests without an answer get indeterminate or not_leader.</summary>
-    public void StopLoops()
+    public async Task StopLoopsAsync()
     {
         foreach (var loop in Host.Loops)
         {
-            loop.Stop();
+            await loop.StopAsync();
         }
 
-        _snapshots.Dispose();
+        await _snapshots.DisposeAsync();
     }
 
-    /// <summary>Syncs and ends the log. Call it after <see cref="StopLoops"/>; the log may be closed afterwards.</summary>
-    public void StopLog() => _wal.Stop();
+    /// <summary>Syncs and ends the log. Call it after <see cref="StopLoopsAsync"/>; the log may be closed afterwards.</summary>
+    public Task StopLogAsync() => _wal.StopAsync();
+
+    /// <summary>See <see cref="WalWriter.TakeLongestSync"/>.</summary>
+    public long TakeLongestSync() => _wal.TakeLongestSync();
 
     /// <summary>Ends like a crash: nothing more is written.</summary>
-    public void Abort()
+    public async Task AbortAsync()
     {
-        _wal.Abort();
-        StopLoops();
+        await _wal.AbortAsync();
+        await StopLoopsAsync();
     }
 
     /// <summary>Ends the checks of disk and memory.</summary>

@@ -1,5 +1,5 @@
 using System.Collections.Concurrent;
-using System.Runtime.ExceptionServices;
+using Flotilla.Machines.Sockets;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
@@ -16,7 +16,6 @@ using Flotilla.Storage.Snapshots;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
-using Flotilla.Wire.Sockets;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Replicas;
@@ -119,10 +118,8 @@ internal sealed class ReplicaHost
             .ToHashSet();
 
         var loaded = Load(hosts);
-        var registers = SideBySide(() => hosts.AsParallel()
-            .Select(group => (Group: group, Registers: RegisterDisk.Recover(_state.Checkpoints, _state.Wal, group)))
-            .Where(static found => found.Registers is not null)
-            .ToDictionary(static found => found.Group, static found => found.Registers!));
+        var registers = Machine.Current.Map(hosts, group => (group, RegisterDisk.Recover(_state.Checkpoints, _state.Wal, group)))
+            .ToDictionary();
         var promises = _state.Rollback.ReadPromises();
         var clock = NodeClock.Read();
         var shards = new List<(ShardDescriptor Shard, IReadOnlyList<NodeId> First)>();
@@ -152,25 +149,9 @@ internal sealed class ReplicaHost
     }
 
     /// <summary>Loads all snapshots in parallel, because this is the longest part of a start.</summary>
-    private Dictionary<GroupId, LoadedSnapshot> Load(IEnumerable<GroupId> groups) => SideBySide(() => groups.AsParallel()
-        .Select(group => _state.Snapshots.Latest(group))
-        .OfType<SnapshotInfo>()
-        .Select(info => LoadedSnapshot.Read(_state.Snapshots, info))
-        .ToDictionary(snapshot => snapshot.Info.Group));
-
-    private static T SideBySide<T>(Func<T> load)
-    {
-        try
-        {
-            return load();
-        }
-        catch (AggregateException e)
-        {
-            // Callers distinguish damaged files by the type of the exception, so it must not be wrapped.
-            ExceptionDispatchInfo.Throw(e.InnerExceptions[0]);
-            throw;
-        }
-    }
+    private Dictionary<GroupId, LoadedSnapshot> Load(IEnumerable<GroupId> groups) => Machine.Current
+        .Map(groups.Select(_state.Snapshots.Latest).OfType<SnapshotInfo>(), info => LoadedSnapshot.Read(_state.Snapshots, info))
+        .ToDictionary(static snapshot => snapshot.Info.Group);
 
     /// <summary>The members that the replicas here know. Call it before the loops start.</summary>
     public IEnumerable<Member> KnownMembers() => _replicas.Values.SelectMany(static hosted => hosted.Replica.Raft.Configuration.Members);
@@ -258,7 +239,7 @@ internal sealed class ReplicaHost
             return;
         }
 
-        _ = Task.Run(() =>
+        _ = Machine.Current.Pool.Run(() =>
         {
             try
             {
@@ -448,7 +429,7 @@ internal sealed class ReplicaHost
                 _state.Incarnation,
                 OptionsFor(replicas),
                 recovered,
-                (ulong)Random.Shared.NextInt64(),
+                (ulong)Machine.Current.Random.NextInt64(),
                 clock,
                 restored: restored,
                 boot: _state.BootNumber,

@@ -82,7 +82,7 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
                     return;
                 }
 
-                await next.WaitAsync(ended.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await next.Until(ended.Token).Quietly();
             }
         }
         finally
@@ -94,7 +94,7 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
         }
     }
 
-    private static long Now => DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
+    private static long Now => Machine.Current.GetUtcNow().ToUnixTimeMilliseconds();
 
     private void Enter()
     {
@@ -124,7 +124,7 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
                 LogBroken(logger, e);
             }
 
-            await Task.Delay(pauseMs, stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await Machine.Current.Delay(pauseMs, stopping).Quietly();
             lock (_gate)
             {
                 if (_pages == 0)

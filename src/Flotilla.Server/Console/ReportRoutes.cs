@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Text;
 using Flotilla.Node;
 using Flotilla.Node.Operations.Meters;
@@ -24,14 +23,14 @@ internal sealed class ReportRoutes(IGateway gateway, IReports? reports)
             return;
         }
 
-        var asked = Stopwatch.GetTimestamp();
+        var asked = Machine.Current.GetTimestamp();
         told.Ask();
-        while (Stopwatch.GetElapsedTime(asked).TotalMilliseconds is < PatienceMs and var ms && !HaveAnswered(told.All, ms))
+        while (Machine.Current.GetElapsedTime(asked).TotalMilliseconds is < PatienceMs and var ms && !HaveAnswered(told.All, ms))
         {
-            await Task.Delay(LookMs);
+            await Machine.Current.Delay(LookMs);
         }
 
-        var (view, all, now) = (gateway.View, told.All, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
+        var (view, all, now) = (gateway.View, told.All, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds());
         exchange.ResponseHeaders.CacheControl = "no-store";
         var report = new ReportSection(
             now,
@@ -64,7 +63,7 @@ internal sealed class ReportRoutes(IGateway gateway, IReports? reports)
             return;
         }
 
-        var incident = new Incident(DateTimeOffset.UtcNow.ToUnixTimeMilliseconds(), IncidentKind.Scale, text);
+        var incident = new Incident(Machine.Current.GetUtcNow().ToUnixTimeMilliseconds(), IncidentKind.Scale, text);
         told.Tell(incident);
         await exchange.Send(200, ConsoleSections.Of(incident), ConsoleJson.Default.IncidentPart);
     }

@@ -34,12 +34,12 @@ internal sealed class ClusterMonitor(IGateway gateway, TimeProvider time)
             var next = ToProto(view);
             if (due || !Shape(next).Equals(sent))
             {
-                await writer.WriteAsync(next).ConfigureAwait(false);
+                await writer.WriteAsync(next);
                 sent = Shape(next);
                 sentAt = time.GetTimestamp();
             }
         }
-        while (await timer.WaitForNextTickAsync(cancellation).ConfigureAwait(false) && mayGoOn());
+        while (await timer.WaitForNextTickAsync(cancellation) && mayGoOn());
     }
 
     /// <summary>Converts the view to an event.</summary>

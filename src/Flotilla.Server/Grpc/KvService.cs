@@ -31,7 +31,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
     private static readonly TimeSpan MaxAddNodeTime = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan AnswerTime = TimeSpan.FromMilliseconds(200);
 
-    private readonly ClusterMonitor _monitor = new(served.Gateway, time ?? TimeProvider.System);
+    private readonly ClusterMonitor _monitor = new(served.Gateway, time ?? Machine.Current);
     private readonly KvCommands _commands = new(limits);
     private readonly Intake _intake = new(limits);
     private int _monitors;
@@ -67,8 +67,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             return TooMuch();
         }
 
-        var answer = await _gateway.GetAsync(request.Key.Memory, Options(call, request.HasForward, request.Forward, request.Stale))
-            .ConfigureAwait(false);
+        var answer = await _gateway.GetAsync(request.Key.Memory, Options(call, request.HasForward, request.Forward, request.Stale));
         var value = ShownValue.Of(answer.Result.Value);
         if (!TryHoldAnswer(call, value.Bytes.Length))
         {
@@ -103,7 +102,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             return TooMuch();
         }
 
-        var answer = await _gateway.ExecuteAsync(command, how with { IsRetry = isRetry }).ConfigureAwait(false);
+        var answer = await _gateway.ExecuteAsync(command, how with { IsRetry = isRetry });
         return answer.Result.Code is ResultCode.Ok or ResultCode.NotFound
             ? KvStatus.Done(done(request, answer), Guarantees.Of(answer))
             : KvStatus.Of(answer);
@@ -129,7 +128,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         Answer[] answers = [];
         if (request.Atomic)
         {
-            var answer = await _gateway.ExecuteAsync(batch.Atomic, how).ConfigureAwait(false);
+            var answer = await _gateway.ExecuteAsync(batch.Atomic, how);
             if (answer.Result.Code != ResultCode.Ok)
             {
                 return KvStatus.Of(answer);
@@ -139,7 +138,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         }
         else if (batch.Commands.Count > 0)
         {
-            answers = await _gateway.ExecuteManyAsync(batch.Commands, how).ConfigureAwait(false);
+            answers = await _gateway.ExecuteManyAsync(batch.Commands, how);
         }
 
         var types = BatchAnswerLimit.Share(answers, MaxBatchValues, answer => TryHoldAnswer(call, answer.Result.Value.Length));
@@ -161,14 +160,14 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             return TooMuch();
         }
 
-        using var turn = await limits.Memory.BeginPageAsync(call.Cancellation).ConfigureAwait(false);
+        using var turn = await limits.Memory.BeginPageAsync(call.Cancellation);
         if (turn is null)
         {
             return TooMuch();
         }
 
         var how = Options(call, request.HasForward, request.Forward, request.Stale);
-        var answer = await _gateway.ScanAsync(page, how).ConfigureAwait(false);
+        var answer = await _gateway.ScanAsync(page, how);
         if (answer.Code != ResultCode.Ok)
         {
             return KvStatus.Of(answer);
@@ -232,8 +231,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         // The change continues after the caller's deadline. Answer before it, so that the caller learns the state.
         var patience = call.Remaining is { } left && left - AnswerTime < MaxAddNodeTime ? left - AnswerTime : MaxAddNodeTime;
         var answer = await changes.AddNodeAsync(
-            new NodeId(request.Id), address, ShardChoice.Hosted, patience < TimeSpan.Zero ? TimeSpan.Zero : patience)
-            .ConfigureAwait(false);
+            new NodeId(request.Id), address, ShardChoice.Hosted, patience < TimeSpan.Zero ? TimeSpan.Zero : patience);
         served.Gate?.Note(CallerOf(call), $"{call.Path} {request.Id} at {address}", Problems.StatusOf(answer.Code));
         return answer.Code == ChangeCode.Done ? new AddNodeResponse() : KvStatus.Of(answer);
     }
@@ -260,8 +258,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         {
             await _monitor.StreamAsync(
                 TimeSpan.FromMilliseconds(request.IntervalMs == 0 ? 1000 : request.IntervalMs), writer,
-                () => served.Gate is not { Mode: AuthMode.On } || Refusal(call, right: null) is null, call.Cancellation)
-                .ConfigureAwait(false);
+                () => served.Gate is not { Mode: AuthMode.On } || Refusal(call, right: null) is null, call.Cancellation);
             return Refusal(call, right: null) ?? RpcStatus.Ok;
         }
         finally

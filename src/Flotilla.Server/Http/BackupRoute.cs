@@ -1,5 +1,4 @@
 using System.Buffers;
-using System.Diagnostics;
 using System.Globalization;
 using System.IO.Pipelines;
 using Flotilla.Contracts.Http;
@@ -113,7 +112,7 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
 
     private static async Task Send(HttpExchange exchange, PipeWriter output, ulong clusterId, ShardId shard, StateImage image)
     {
-        var started = Stopwatch.GetTimestamp();
+        var started = Machine.Current.GetTimestamp();
         var frames = new BackupFrameWriter();
         var blocks = new ImageWriter(image);
         var block = new ArrayBufferWriter<byte>(ImageWriter.MaxBlockBytes);
@@ -135,10 +134,10 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
                 return;
             }
 
-            var ahead = TimeSpan.FromMilliseconds(bytes / BytesPerMs) - Stopwatch.GetElapsedTime(started);
+            var ahead = TimeSpan.FromMilliseconds(bytes / BytesPerMs) - Machine.Current.GetElapsedTime(started);
             if (ahead > TimeSpan.FromMilliseconds(1))
             {
-                await Task.Delay(ahead);
+                await Machine.Current.Delay(ahead);
             }
         }
 

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using Flotilla.Node.Access;
 using Flotilla.Server.Console;
 using Flotilla.Server.Metrics;
@@ -44,7 +43,7 @@ internal sealed partial class HttpApplication(
             exchange = new HttpExchange();
         }
 
-        exchange.Begin(contextFeatures, intake.Enter(), Stopwatch.GetTimestamp());
+        exchange.Begin(contextFeatures, intake.Enter(), Machine.Current.GetTimestamp());
         return exchange;
     }
 
@@ -86,7 +85,7 @@ internal sealed partial class HttpApplication(
         context.Permit.Dispose();
         _answers!.End(context);
         context.Connection?.End();
-        metrics.Record(context.Route, context.Status, Stopwatch.GetElapsedTime(context.StartedAt));
+        metrics.Record(context.Route, context.Status, Machine.Current.GetElapsedTime(context.StartedAt));
     }
 
     private async Task FinishAsync(HttpExchange exchange, Task answered)

@@ -4,9 +4,9 @@ using System.Net;
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
 using Flotilla.Contracts.Http;
+using Flotilla.Machines.Connections;
 using Flotilla.Node;
 using Flotilla.Node.Access;
-using Flotilla.Wire.Connections;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
 
@@ -49,7 +49,7 @@ internal sealed class HttpExchange
     /// <summary>The method.</summary>
     public Verbs Verb { get; private set; }
 
-    /// <summary>When the request arrived, in the unit of <see cref="System.Diagnostics.Stopwatch"/>.</summary>
+    /// <summary>When the request arrived, in the unit of <see cref="Machine"/>.</summary>
     public long StartedAt { get; private set; }
 
     /// <summary>The status of the answer; 0 while there is none.</summary>

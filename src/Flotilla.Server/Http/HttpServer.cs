@@ -3,16 +3,13 @@ using System.Net.Security;
 using System.Net.Sockets;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
+using Flotilla.Machines.Connections;
 using Flotilla.Node;
 using Flotilla.Node.Operations.Meters;
 using Flotilla.Server.Metrics;
-using Flotilla.Wire.Connections;
-using Microsoft.AspNetCore.Connections;
-using Microsoft.AspNetCore.Hosting.Server.Features;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
-using Microsoft.Extensions.Options;
 
 namespace Flotilla.Server.Http;
 
@@ -33,8 +30,8 @@ public sealed class HttpServer : IAsyncDisposable
     private readonly CancellationTokenSource _disposed = new();
     private volatile Served? _served;
     private ClusterMetrics? _clusterMetrics;
-    private KestrelServer? _server;
-    private List<HostPort> _addresses = [];
+    private IHttpListener? _server;
+    private IReadOnlyList<HostPort> _addresses = [];
 
     private HttpServer(HttpServerOptions options, ILoggerFactory loggers)
     {
@@ -105,26 +102,23 @@ public sealed class HttpServer : IAsyncDisposable
     public async Task StartAsync(CancellationToken cancellationToken = default)
     {
         var listen = _options.Listen;
-        var isLocalhost = listen.Host.Equals("localhost", StringComparison.OrdinalIgnoreCase);
-        for (var attempt = 1; ; attempt++)
+        var port = new HttpPort(listen, _connections, _options.Loops ?? Machine.Current.SharedLoops, Limit, _loggers)
         {
-            // Both loopback addresses need the same port. Another process may take it in between, so try again.
-            var port = isLocalhost && listen.Port == 0 ? FreePort() : listen.Port;
-            try
-            {
-                await BindAsync(isLocalhost, port, cancellationToken);
-                return;
-            }
-            catch (Exception e) when (e is IOException or SocketException)
-            {
-                await DropServerAsync();
-                if (port != listen.Port && attempt < 5)
-                {
-                    continue;
-                }
-
-                throw new NodeFailedException(Explain(e), e);
-            }
+            Tls = _options.Credentials is { } credentials
+                ? new TlsConnections(credentials, SslApplicationProtocol.Http11, _loggers.CreateLogger<HttpServer>())
+                : null,
+            Leaving = _stopping.Token,
+        };
+        try
+        {
+            var isLoopback = listen.IsLoopback || (await Acceptor.ResolveAsync(listen.Host, cancellationToken)).All(IPAddress.IsLoopback);
+            _application.Browsers = new BrowserRules(isLoopback, listen.Host, _options.AllowedHosts, KnownAddresses);
+            _server = await Machine.Current.ServeAsync(port, _application, cancellationToken);
+            _addresses = _server.Addresses;
+        }
+        catch (Exception e) when (e is IOException or SocketException)
+        {
+            throw new NodeFailedException(Explain(e), e);
         }
     }
 
@@ -137,12 +131,11 @@ public sealed class HttpServer : IAsyncDisposable
     /// <param name="grace">The time for all steps before connections are cut.</param>
     public async Task StopAsync(TimeSpan grace)
     {
-        await _stopping.CancelAsync();
+        await Machine.Current.CancelAsync(_stopping);
         if (_server is { } server)
         {
-            using var patience = CancellationTokenSource.CreateLinkedTokenSource(_disposed.Token);
-            patience.CancelAfter(grace);
-            await Task.Delay(_options.Farewell, patience.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            using var patience = new TimeLimit(grace, Machine.Current, _disposed.Token);
+            await Machine.Current.Delay(_options.Farewell, patience.Token).Quietly();
             await server.StopAsync(patience.Token);
         }
     }
@@ -155,13 +148,13 @@ public sealed class HttpServer : IAsyncDisposable
             return;
         }
 
-        await _disposed.CancelAsync();
+        await Machine.Current.CancelAsync(_disposed);
         if (!_stopping.IsCancellationRequested)
         {
-            await _stopping.CancelAsync();
+            await Machine.Current.CancelAsync(_stopping);
         }
 
-        await DropServerAsync();
+        await (_server?.StopAsync(_disposed.Token) ?? Task.CompletedTask);
         _metrics.Dispose();
         _clusterMetrics?.Dispose();
         _exporter.Dispose();
@@ -170,44 +163,6 @@ public sealed class HttpServer : IAsyncDisposable
     }
 
     private IEnumerable<ConnectionLimit> Listeners() => [_connections, .. _options.OtherConnections().OfType<ConnectionLimit>()];
-
-    private async Task BindAsync(bool isLocalhost, int port, CancellationToken cancellationToken)
-    {
-        var kestrel = KestrelOptions();
-        var tls = _options.Credentials is { } credentials
-            ? new TlsConnections(credentials, SslApplicationProtocol.Http11, _loggers.CreateLogger<HttpServer>())
-            : null;
-        void Http1Only(ListenOptions listen)
-        {
-            listen.Protocols = HttpProtocols.Http1;
-            tls?.Use(listen);
-        }
-
-        var isLoopback = true;
-        if (isLocalhost)
-        {
-            kestrel.ListenLocalhost(port, Http1Only);
-        }
-        else
-        {
-            foreach (var address in await Ports.ResolveAsync(_options.Listen.Host, cancellationToken))
-            {
-                kestrel.Listen(address, port, Http1Only);
-                isLoopback &= IPAddress.IsLoopback(address);
-            }
-        }
-
-        _application.Browsers = new BrowserRules(isLoopback, _options.Listen.Host, _options.AllowedHosts, KnownAddresses);
-
-        var sockets = new LimitedTransport(_connections, _options.Loops ?? Wire.Sockets.EventLoops.Shared) { HasTls = tls is not null };
-        var transport = new LeavingTransport(sockets, _stopping.Token);
-        _server = new KestrelServer(Options.Create(kestrel), transport, _loggers);
-        await _server.StartAsync(_application, cancellationToken);
-        _addresses = _server.Features.Get<IServerAddressesFeature>()!.Addresses
-            .Select(url => new Uri(url))
-            .Select(uri => new HostPort(uri.Host.Trim('[', ']'), uri.Port))
-            .ToList();
-    }
 
     /// <summary>The addresses of this cluster's pages, as far as this process knows them.</summary>
     private IEnumerable<HostPort> KnownAddresses()
@@ -229,11 +184,8 @@ public sealed class HttpServer : IAsyncDisposable
         }
     }
 
-    private KestrelServerOptions KestrelOptions()
+    private void Limit(KestrelServerLimits limits)
     {
-        var kestrel = new KestrelServerOptions { AddServerHeader = false, AllowSynchronousIO = false };
-        var limits = kestrel.Limits;
-
         // Each route limits its body while it reads. The server discards the rest of a refused body for a few seconds, so that
         // the client can read the answer.
         limits.MaxRequestBodySize = null;
@@ -244,28 +196,8 @@ public sealed class HttpServer : IAsyncDisposable
         limits.MaxRequestLineSize = Math.Max(64 << 10, (3 * _options.MaxKeyBytes) + 4096);
         limits.MaxRequestBufferSize = Math.Max(128 << 10, 2 * limits.MaxRequestLineSize);
         limits.RequestHeadersTimeout = TimeSpan.FromSeconds(15);
-        return kestrel;
-    }
-
-    private static int FreePort()
-    {
-        using var probe = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
-        probe.Bind(new IPEndPoint(IPAddress.Loopback, 0));
-        return ((IPEndPoint)probe.LocalEndPoint!).Port;
     }
 
     private string Explain(Exception exception) =>
         $"HTTP can't listen on {_options.Listen}: {Ports.DescribeFailure(_options.Listen, _options.ListenFlag, exception)}";
-
-    private async Task DropServerAsync()
-    {
-        if (_server is { } server)
-        {
-            _server = null;
-            using var now = new CancellationTokenSource();
-            await now.CancelAsync();
-            await server.StopAsync(now.Token);
-            server.Dispose();
-        }
-    }
 }

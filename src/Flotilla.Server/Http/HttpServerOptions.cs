@@ -2,10 +2,10 @@ using System.Reflection;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
+using Flotilla.Machines.Connections;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Topology;
-using Flotilla.Wire.Connections;
 
 namespace Flotilla.Server.Http;
 
@@ -38,7 +38,7 @@ public sealed record HttpServerOptions : RequestLimits
     public AuditLog? Audit { get; init; }
 
     /// <summary>The loops that serve the sockets. Null, the default, for the shared ones.</summary>
-    public Wire.Sockets.EventLoops? Loops { get; init; }
+    public Machines.Sockets.EventLoops? Loops { get; init; }
 
     /// <summary>
     /// Further host names of this process for web browsers, for example behind a proxy. A port is that of the pages that may send

@@ -18,7 +18,7 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
     /// <summary>How long the node may send nothing, also in the middle of its answer.</summary>
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(10);
 
-    private readonly HttpClient _nodes = DirectHttp.Client(TimeSpan.FromSeconds(1), Timeout.InfiniteTimeSpan, credentials);
+    private readonly HttpClient _nodes = Machine.Current.HttpClient(TimeSpan.FromSeconds(1), credentials);
 
     /// <summary>Forwards the request if the query names another node. False if this process must answer.</summary>
     /// <param name="exchange">The request.</param>
@@ -47,14 +47,19 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
         return true;
     }
 
+    private static async Task<int> ReadAsync(Stream body, byte[] part, CancellationToken gone)
+    {
+        using var patience = new TimeLimit(Patience, Machine.Current, gone);
+        return await body.ReadAsync(part, patience.Token);
+    }
+
     private async Task PassOnAsync(HttpExchange exchange, string node, Uri target)
     {
-        using var patience = CancellationTokenSource.CreateLinkedTokenSource(exchange.Gone);
-        patience.CancelAfter(Patience);
+        using var patience = new TimeLimit(Patience, Machine.Current, exchange.Gone);
         try
         {
             using var answer = await _nodes.GetAsync(target, HttpCompletionOption.ResponseHeadersRead, patience.Token);
-            patience.CancelAfter(Timeout.InfiniteTimeSpan);
+            patience.Restart(Timeout.InfiniteTimeSpan);
             if (answer.Headers.RetryAfter is { } retryAfter)
             {
                 exchange.ResponseHeaders.RetryAfter = retryAfter.ToString();
@@ -64,9 +69,9 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
             var output = await exchange.Begin((int)answer.StatusCode, type);
             if (exchange.Verb != Verbs.Head)
             {
-                await using var body = new PatientStream(await answer.Content.ReadAsStreamAsync(exchange.Gone), Patience);
+                await using var body = await answer.Content.ReadAsStreamAsync(exchange.Gone);
                 var part = new byte[PartBytes];
-                while (await body.ReadAsync(part, exchange.Gone) is > 0 and var count)
+                while (await ReadAsync(body, part, exchange.Gone) is > 0 and var count)
                 {
                     // The other node knows only this one, not the client.
                     if (exchange.HasLostRights() || (await output.WriteAsync(part.AsMemory(0, count), exchange.Gone)).IsCompleted)

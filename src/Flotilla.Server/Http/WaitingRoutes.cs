@@ -54,7 +54,7 @@ internal sealed class WaitingRoutes(
 
     private async Task AnswerLaterAsync(HttpExchange exchange)
     {
-        var next = await _next.Task.WaitAsync(exchange.Gone);
+        var next = await _next.Task.Until(exchange.Gone);
         await next.Answer(exchange, RequestTarget.Parse(exchange.RawTarget));
     }
 }

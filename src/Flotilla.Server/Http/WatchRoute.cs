@@ -1,5 +1,4 @@
 using System.Buffers;
-using System.Diagnostics;
 using System.Globalization;
 using System.IO.Pipelines;
 using System.Text;
@@ -169,7 +168,7 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
     /// </returns>
     private static async Task<bool> Send(HttpExchange exchange, IWatchStream stream, Form form, PipeWriter output, CancellationToken ended)
     {
-        var beatAt = Stopwatch.GetTimestamp();
+        var beatAt = Machine.Current.GetTimestamp();
         Heartbeat(output, stream);
         while (!ended.IsCancellationRequested)
         {
@@ -193,9 +192,9 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
                 break;
             }
 
-            if (Stopwatch.GetElapsedTime(beatAt) >= form.Heartbeat)
+            if (Machine.Current.GetElapsedTime(beatAt) >= form.Heartbeat)
             {
-                beatAt = Stopwatch.GetTimestamp();
+                beatAt = Machine.Current.GetTimestamp();
                 Heartbeat(output, stream);
             }
 
@@ -205,7 +204,7 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
                 break;
             }
 
-            var patience = form.Heartbeat - Stopwatch.GetElapsedTime(beatAt);
+            var patience = form.Heartbeat - Machine.Current.GetElapsedTime(beatAt);
             if (patience > TimeSpan.Zero)
             {
                 await WaitAsync(stream, patience, ended);

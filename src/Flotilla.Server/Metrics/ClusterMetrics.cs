@@ -14,7 +14,7 @@ internal sealed class ClusterMetrics : IDisposable
 
     private readonly Meter _meter;
     private readonly IGateway _gateway;
-    private readonly long _startedAt = Environment.TickCount64;
+    private readonly long _startedAt = Machine.Current.NowMs;
 
     public ClusterMetrics(object scope, IGateway gateway, string version, Credentials? credentials)
     {
@@ -32,7 +32,7 @@ internal sealed class ClusterMetrics : IDisposable
         _meter.CreateObservableGauge(
             "flotilla_certificate_expires_seconds",
             () => credentials?.Expires is { } end
-                ? [new Measurement<double>((end - DateTimeOffset.UtcNow).TotalSeconds)]
+                ? [new Measurement<double>((end - Machine.Current.GetUtcNow()).TotalSeconds)]
                 : Array.Empty<Measurement<double>>(),
             "s", "Until the certificate of this process expires; only with TLS.");
         _meter.CreateObservableGauge(
@@ -58,12 +58,13 @@ internal sealed class ClusterMetrics : IDisposable
                 new KeyValuePair<string, object?>("runtime", Environment.Version)),
             null, "Always 1; the labels say what runs.");
         _meter.CreateObservableCounter(
-            "flotilla_process_cpu_seconds_total", () => Environment.CpuUsage.TotalTime.TotalSeconds, "s",
+            "flotilla_process_cpu_seconds_total",
+            () => Machine.Current.ProcessorTime is var (user, system) ? (user + system).TotalSeconds : 0, "s",
             "CPU time of the process, user and system.");
         _meter.CreateObservableGauge(
-            "flotilla_process_resident_memory_bytes", () => Environment.WorkingSet, "By", "Memory of the process that is in RAM.");
+            "flotilla_process_resident_memory_bytes", () => Machine.Current.ResidentBytes, "By", "Memory of the process that is in RAM.");
         _meter.CreateObservableGauge(
-            "flotilla_process_uptime_seconds", () => (Environment.TickCount64 - _startedAt) / 1000.0, "s", "Since the node was built.");
+            "flotilla_process_uptime_seconds", () => (Machine.Current.NowMs - _startedAt) / 1000.0, "s", "Since the node was built.");
         _meter.CreateObservableGauge(
             "flotilla_process_gc_heap_bytes", () => GC.GetTotalMemory(forceFullCollection: false), "By", "Managed memory in use.");
         _meter.CreateObservableCounter(
@@ -73,9 +74,10 @@ internal sealed class ClusterMetrics : IDisposable
             "Time that garbage collections stopped the process.");
         _meter.CreateObservableCounter("flotilla_process_gc_collections_total", Collections, null, "Garbage collections by generation.");
         _meter.CreateObservableGauge(
-            "flotilla_process_threadpool_threads", () => ThreadPool.ThreadCount, null, "Threads of the thread pool.");
+            "flotilla_process_threadpool_threads", () => Machine.Current.PoolLoad.Threads, null, "Threads of the thread pool.");
         _meter.CreateObservableGauge(
-            "flotilla_process_threadpool_queue", () => ThreadPool.PendingWorkItemCount, null, "Work that waits for a thread of the pool.");
+            "flotilla_process_threadpool_queue", () => Machine.Current.PoolLoad.Waiting, null,
+            "Work that waits for a thread of the pool.");
     }
 
     private void Replicas()

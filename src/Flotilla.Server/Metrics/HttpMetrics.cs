@@ -1,8 +1,8 @@
 using System.Diagnostics.Metrics;
 using System.Globalization;
 using System.Text.Json;
+using Flotilla.Machines.Connections;
 using Flotilla.Server.Http;
-using Flotilla.Wire.Connections;
 
 namespace Flotilla.Server.Metrics;
 

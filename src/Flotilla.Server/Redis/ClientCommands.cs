@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Globalization;
 using System.Text;
 using Flotilla.Shards.Redis;
@@ -233,8 +232,8 @@ internal static class ClientCommands
 
     private static string LineOf(RedisClient client)
     {
-        var age = (long)(TimeProvider.System.GetUtcNow() - client.Since).TotalSeconds;
-        var idle = (long)Stopwatch.GetElapsedTime(client.Meter.Arrived).TotalSeconds;
+        var age = (long)(Machine.Current.GetUtcNow() - client.Since).TotalSeconds;
+        var idle = (long)Machine.Current.GetElapsedTime(client.Meter.Arrived).TotalSeconds;
         var (transaction, subscriptions) = (client.Transaction, client.Subscriptions);
         var flags = (subscriptions.Count > 0 ? "P" : "") + (transaction.IsOpen ? "x" : "") + (client.Redirects.ReadsHere ? "r" : "")
             + (client.Switches.NoEvict ? "e" : "") + (client.Switches.NoTouch ? "T" : "");

@@ -3,9 +3,9 @@ using System.Net.Security;
 using System.Numerics;
 using System.Runtime.CompilerServices;
 using System.Text;
+using Flotilla.Machines.Sockets;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Wire.Resp;
-using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Server.Redis;
 
@@ -159,9 +159,14 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         try
         {
             using var unread = memory.AwaitClient(() => cost + _heldBytes + ReservedBytes(), Abort, IsSpared);
-            while (MayReceiveAhead(cost)
-                && await Task.WhenAny(sending, _aside ??= ReadAsideAsync()) != sending && _aside.IsCompletedSuccessfully)
+            while (MayReceiveAhead(cost))
             {
+                await Waits.Any(sending, _aside ??= ReadAsideAsync());
+                if (sending.IsCompleted || !_aside.IsCompletedSuccessfully)
+                {
+                    break;
+                }
+
                 TakeAside(await _aside);
             }
 

@@ -128,7 +128,7 @@ internal static class ClusterCommands
 
     private static ValueTask Nodes(RedisClient client, RespCommand command)
     {
-        var nowMs = TimeProvider.System.GetUtcNow().ToUnixTimeMilliseconds();
+        var nowMs = Machine.Current.GetUtcNow().ToUnixTimeMilliseconds();
 
         // Clients warn about a dead master without slots, or try to connect to it.
         var masters = client.Masters.All.Index().Where(static one => one.Item.IsAlive || one.Item.Ranges.Count > 0);

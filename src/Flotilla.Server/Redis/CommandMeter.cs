@@ -1,5 +1,3 @@
-using System.Diagnostics;
-
 namespace Flotilla.Server.Redis;
 
 /// <summary>
@@ -15,17 +13,17 @@ internal sealed class CommandMeter(RedisMetrics metrics, ClientEnds ends)
     private long _answered;
 
     /// <summary>The timestamp at which the last commands arrived. Any thread may read it.</summary>
-    public long Arrived { get; private set; } = Stopwatch.GetTimestamp();
+    public long Arrived { get; private set; } = Machine.Current.GetTimestamp();
 
     /// <summary>Commands have arrived.</summary>
-    public void Begin() => Arrived = Stopwatch.GetTimestamp();
+    public void Begin() => Arrived = Machine.Current.GetTimestamp();
 
     /// <summary>A command is answered.</summary>
     public void Count(RedisCommand entry)
     {
         if (_calls == 0)
         {
-            _answered = Stopwatch.GetTimestamp();
+            _answered = Machine.Current.GetTimestamp();
         }
         else if (!ReferenceEquals(entry, _entry))
         {

@@ -82,7 +82,7 @@ internal static class DataRequests
         if (answer.Code == ResultCode.Ok)
         {
             client.Meter.CountLookups(keys.Length, answer.Records.Count);
-            var nowMs = TimeProvider.System.GetUtcNow().ToUnixTimeMilliseconds();
+            var nowMs = Machine.Current.GetUtcNow().ToUnixTimeMilliseconds();
             client.Reply.WriteEncoded(RedisBatch.Read(arguments, answer.Records, nowMs).Span);
         }
         else

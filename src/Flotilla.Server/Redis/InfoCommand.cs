@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Globalization;
 using System.Security.Cryptography;
 using System.Text;
@@ -59,8 +58,8 @@ internal static class InfoCommand
         "Replication" => [("role", "master"), ("connected_slaves", 0)],
         "CPU" =>
         [
-            ("used_cpu_sys", Fixed(Environment.CpuUsage.PrivilegedTime.TotalSeconds, 6)),
-            ("used_cpu_user", Fixed(Environment.CpuUsage.UserTime.TotalSeconds, 6)),
+            ("used_cpu_sys", Fixed(Machine.Current.ProcessorTime.System.TotalSeconds, 6)),
+            ("used_cpu_user", Fixed(Machine.Current.ProcessorTime.User.TotalSeconds, 6)),
         ],
         "Commandstats" => RedisCommand.WithSubcommands.Select(entry => CallsOf(entry, client.Server.Metrics.CountsOf(entry))),
         "Errorstats" => client.Server.Metrics.Errors.Select(static one => new Field($"errorstat_{one.Key}", $"count={one.Value}")),
@@ -69,14 +68,14 @@ internal static class InfoCommand
 
     private static Field[] ServerOf(RedisClient client)
     {
-        var (now, started) = (TimeProvider.System.GetUtcNow(), client.Server.Started);
+        var (now, started) = (Machine.Current.GetUtcNow(), client.Server.Started);
 
         // Clients recognize a restart by it.
-        var runId = SHA256.HashData(Encoding.UTF8.GetBytes($"{Environment.MachineName} {Environment.ProcessId} {started:O}"));
+        var runId = SHA256.HashData(Encoding.UTF8.GetBytes($"{Machine.Current.Process} {started:O}"));
         return
         [
             ("redis_version", ServerCommands.RedisVersion), ("redis_mode", client.Mode), ("server_name", "flotilla"),
-            ("arch_bits", 8 * IntPtr.Size), ("process_id", Environment.ProcessId), ("run_id", Convert.ToHexStringLower(runId)[..40]),
+            ("arch_bits", 8 * IntPtr.Size), ("process_id", Machine.Current.Process.Id), ("run_id", Convert.ToHexStringLower(runId)[..40]),
             ("tcp_port", client.Ends.To.Port), ("server_time_usec", (now - DateTimeOffset.UnixEpoch).Ticks / TimeSpan.TicksPerMicrosecond),
             ("uptime_in_seconds", (long)(now - started).TotalSeconds), ("uptime_in_days", (now - started).Days),
         ];
@@ -86,7 +85,7 @@ internal static class InfoCommand
     private static Field[] MemoryOf(MemoryView? memory) =>
     [
         .. Bytes("used_memory", memory?.Used ?? GC.GetTotalMemory(forceFullCollection: false)),
-        .. Bytes("used_memory_rss", Environment.WorkingSet), .. memory is null ? [] : Bytes("maxmemory", memory.Budget),
+        .. Bytes("used_memory_rss", Machine.Current.ResidentBytes), .. memory is null ? [] : Bytes("maxmemory", memory.Budget),
         ("maxmemory_policy", "noeviction"),
     ];
 
@@ -102,7 +101,7 @@ internal static class InfoCommand
 
     private static Field CallsOf(RedisCommand entry, CommandCounts counts)
     {
-        var micros = Stopwatch.GetElapsedTime(0, counts.Ticks).TotalMicroseconds;
+        var micros = Machine.Current.GetElapsedTime(0, counts.Ticks).TotalMicroseconds;
         return ($"cmdstat_{entry.Name}", counts.Calls + counts.Rejected == 0 ? null
             : $"calls={counts.Calls},usec={(long)micros},usec_per_call={Fixed(micros / Math.Max(1, counts.Calls), 2)},"
                 + $"rejected_calls={counts.Rejected},failed_calls={counts.Failed}");
@@ -129,7 +128,7 @@ internal static class InfoCommand
                 await client.FlushAsync();
             }
 
-            await Task.Delay(looks == 0 ? 0 : ReportLookMs);
+            await Machine.Current.Delay(looks == 0 ? 0 : ReportLookMs);
             var told = reports.All;
             counts = [.. counts.Zip(shards, (known, shard) => known ?? CountOf(shard.Shard, told))];
         }

@@ -1,4 +1,3 @@
-using System.Security.Cryptography;
 using System.Text;
 using Flotilla.Data;
 using Flotilla.Shards;
@@ -145,7 +144,7 @@ internal static class ListingCommands
     {
         var listing = new Listing(client);
         ReadOnlyMemory<byte> key = default;
-        var problem = await listing.ForEachPageAsync(Choose, () => !key.IsEmpty, RandomNumberGenerator.GetBytes(8))
+        var problem = await listing.ForEachPageAsync(Choose, () => !key.IsEmpty, Machine.Current.Secret(8))
             ?? await listing.ForEachPageAsync(Choose, () => !key.IsEmpty);
         if (problem is null && key.IsEmpty)
         {
@@ -157,7 +156,7 @@ internal static class ListingCommands
 
         ValueTask<string?> Choose(IReadOnlyList<Record> records)
         {
-            key = records[RandomNumberGenerator.GetInt32(records.Count)].Key;
+            key = records[Machine.Current.Random.Next(records.Count)].Key;
             return default;
         }
     }

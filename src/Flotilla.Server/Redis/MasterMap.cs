@@ -108,9 +108,9 @@ internal sealed class KnownMasters
     /// <summary>A map of at most this age.</summary>
     public MasterMap Get(IGateway gateway, int maxAgeMs)
     {
-        if (_last is not { } last || Environment.TickCount64 - last.AtMs > maxAgeMs)
+        if (_last is not { } last || Machine.Current.NowMs - last.AtMs > maxAgeMs)
         {
-            _last = last = new CachedMap(new MasterMap(gateway.View), Environment.TickCount64);
+            _last = last = new CachedMap(new MasterMap(gateway.View), Machine.Current.NowMs);
         }
 
         return last.Map;

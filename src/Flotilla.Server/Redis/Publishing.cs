@@ -1,6 +1,6 @@
+using Flotilla.Machines.Sockets;
 using Flotilla.Node;
 using Flotilla.Wire.Resp;
-using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Server.Redis;
 

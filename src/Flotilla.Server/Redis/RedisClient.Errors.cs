@@ -182,7 +182,7 @@ internal sealed partial class RedisClient
                 return false;
             }
 
-            await Task.Delay(NodeLookMs);
+            await Machine.Current.Delay(NodeLookMs);
         }
 
         return true;

@@ -1,7 +1,7 @@
+using Flotilla.Machines.Connections;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Wire.Connections;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
@@ -58,7 +58,7 @@ internal sealed partial class RedisClient : IDisposable
     public string LastCommand { get; private set; } = "";
 
     /// <summary>When it connected.</summary>
-    public DateTimeOffset Since { get; } = TimeProvider.System.GetUtcNow();
+    public DateTimeOffset Since { get; } = Machine.Current.GetUtcNow();
 
     /// <summary>The listener.</summary>
     public RedisServer Server => _server;
@@ -229,7 +229,7 @@ internal sealed partial class RedisClient : IDisposable
     {
         for (var hasCommand = false; !hasCommand;)
         {
-            await Task.WhenAny(_stream.Arrival, Subscriptions.Arrival);
+            await Waits.Any(_stream.Arrival, Subscriptions.Arrival);
             hasCommand = _stream.Arrival.IsCompleted;
             await Subscriptions.SendAsync();
         }

@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using System.Diagnostics;
 using System.Diagnostics.Metrics;
 using Flotilla.Server.Metrics;
 
@@ -11,7 +10,7 @@ internal struct CommandCounts
     /// <summary>How often it was carried out.</summary>
     public long Calls;
 
-    /// <summary>The time from its arrival to its reply, of all calls, in ticks of <see cref="Stopwatch"/>.</summary>
+    /// <summary>The time from its arrival to its reply, of all calls, in ticks of <see cref="Machine"/>.</summary>
     public long Ticks;
 
     /// <summary>How often it was refused before it began.</summary>
@@ -34,7 +33,7 @@ internal sealed class RedisMetrics : IDisposable
     private readonly BatchHistogram[][] _seconds;
     private readonly CommandCounts[] _commands = new CommandCounts[RedisCommand.WithSubcommands.Count];
     private readonly ConcurrentDictionary<(string Port, string Word), long> _errors = new();
-    private volatile Sample _sample = new(Stopwatch.GetTimestamp(), 0, 0);
+    private volatile Sample _sample = new(Machine.Current.GetTimestamp(), 0, 0);
     private long _hits;
     private long _misses;
     private long _receivedBytes;
@@ -94,7 +93,7 @@ internal sealed class RedisMetrics : IDisposable
     public long Calls => _commands.Sum(static counts => counts.Calls);
 
     /// <summary>The commands of the last one or two seconds, a second.</summary>
-    public long CallsPerSecond => SampleAt(Stopwatch.GetTimestamp()).PerSecond;
+    public long CallsPerSecond => SampleAt(Machine.Current.GetTimestamp()).PerSecond;
 
     /// <summary>The errors that have occurred, by their first word.</summary>
     public IEnumerable<KeyValuePair<string, long>> Errors => _errors.Where(static one => one.Value > 0)
@@ -111,7 +110,7 @@ internal sealed class RedisMetrics : IDisposable
         ref var counts = ref _commands[entry.Number];
         Interlocked.Add(ref counts.Calls, calls);
         Interlocked.Add(ref counts.Ticks, calls * (answered - arrived));
-        _seconds[ends.IsCluster ? 1 : 0][(int)entry.Class].Record((double)(answered - arrived) / Stopwatch.Frequency, calls);
+        _seconds[ends.IsCluster ? 1 : 0][(int)entry.Class].Record((double)(answered - arrived) / Machine.Current.TimestampFrequency, calls);
     }
 
     /// <summary>Counts an error.</summary>
@@ -161,9 +160,9 @@ internal sealed class RedisMetrics : IDisposable
     private Sample SampleAt(long now)
     {
         var last = _sample;
-        if (now - last.At >= Stopwatch.Frequency)
+        if (now - last.At >= Machine.Current.TimestampFrequency)
         {
-            var (calls, seconds) = (Calls, Stopwatch.GetElapsedTime(last.At, now).TotalSeconds);
+            var (calls, seconds) = (Calls, Machine.Current.GetElapsedTime(last.At, now).TotalSeconds);
             _sample = last = new Sample(now, calls, seconds < 2 ? (long)((calls - last.Calls) / seconds) : 0);
         }
 

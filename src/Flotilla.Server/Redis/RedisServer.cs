@@ -3,9 +3,9 @@ using System.Net;
 using System.Net.Sockets;
 using System.Security.Authentication;
 using Flotilla.Contracts;
+using Flotilla.Machines.Connections;
+using Flotilla.Machines.Sockets;
 using Flotilla.Node;
-using Flotilla.Wire.Connections;
-using Flotilla.Wire.Sockets;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Redis;
@@ -21,7 +21,7 @@ public sealed partial class RedisServer : IAsyncDisposable
     private readonly TlsConnections? _tls;
     private readonly EventLoops _loops;
     private readonly List<(Acceptor Acceptor, Task Accepting)> _listeners = [];
-    private readonly ConcurrentDictionary<LoopSocket, Task> _open = new();
+    private readonly ConcurrentDictionary<long, (LoopSocket Socket, Task Ended)> _open = new();
     private volatile Served _served;
     private volatile bool _isLoading = true;
     private volatile bool _isStopping;
@@ -37,7 +37,7 @@ public sealed partial class RedisServer : IAsyncDisposable
         _served = new Served(new NoCluster(), loggers: loggers);
         Subscribers = new Subscribers(options.Memory.MaxBytes, _log);
         _tls = options.Credentials is { } credentials ? new TlsConnections(credentials, protocol: null, _log) : null;
-        _loops = options.Loops ?? EventLoops.Shared;
+        _loops = options.Loops ?? Machine.Current.SharedLoops;
     }
 
     /// <summary>The limit on its connections.</summary>
@@ -79,7 +79,7 @@ public sealed partial class RedisServer : IAsyncDisposable
     internal KnownMasters Masters { get; } = new();
 
     /// <summary>When it was started.</summary>
-    internal DateTimeOffset Started { get; } = TimeProvider.System.GetUtcNow();
+    internal DateTimeOffset Started { get; } = Machine.Current.GetUtcNow();
 
     /// <summary>Clients get the answers to what they have sent, and no more.</summary>
     internal bool IsStopping => _isStopping;
@@ -124,13 +124,13 @@ public sealed partial class RedisServer : IAsyncDisposable
             await accepting;
         }
 
-        foreach (var socket in _open.Keys)
+        foreach (var (socket, _) in _open.Values)
         {
             socket.EndReading();
         }
 
-        await Task.WhenAll(_open.Values).WaitAsync(cancellation).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        foreach (var socket in _open.Keys)
+        await Waits.All(_open.Values.Select(static open => open.Ended)).Until(cancellation).Quietly();
+        foreach (var (socket, _) in _open.Values)
         {
             socket.Abort();
         }
@@ -153,7 +153,7 @@ public sealed partial class RedisServer : IAsyncDisposable
         var opened = new List<Acceptor>();
         try
         {
-            foreach (var ip in await Ports.ResolveAsync(address.Host, cancellation))
+            foreach (var ip in await Acceptor.ResolveAsync(address.Host, cancellation))
             {
                 try
                 {
@@ -192,17 +192,17 @@ public sealed partial class RedisServer : IAsyncDisposable
         }
     }
 
-    private Task Begin(Socket accepted, bool isCluster)
+    private Task Begin(TcpSocket accepted, bool isCluster)
     {
         var id = Interlocked.Increment(ref _lastId);
-        var ends = new ClientEnds(id, (IPEndPoint)accepted.RemoteEndPoint!, (IPEndPoint)accepted.LocalEndPoint!, isCluster);
+        var ends = new ClientEnds(id, accepted.Remote, accepted.Local, isCluster);
         return ServeAsync(_loops.Next().Add(accepted), ends);
     }
 
     private async Task ServeAsync(LoopSocket socket, ClientEnds ends)
     {
         var ended = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-        _open[socket] = ended.Task;
+        _open[ends.Id] = (socket, ended.Task);
         using var closed = new CancellationTokenSource();
         try
         {
@@ -225,9 +225,9 @@ public sealed partial class RedisServer : IAsyncDisposable
         finally
         {
             _ = Clients.TryRemove(ends.Id, out _);
-            await closed.CancelAsync();
+            await Machine.Current.CancelAsync(closed);
             await socket.DisposeAsync();
-            _ = _open.TryRemove(socket, out _);
+            _ = _open.TryRemove(ends.Id, out _);
             ended.SetResult();
         }
     }

@@ -1,7 +1,7 @@
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
+using Flotilla.Machines.Sockets;
 using Flotilla.Node.Access;
-using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Server.Redis;
 

@@ -1,5 +1,4 @@
 using System.Buffers.Binary;
-using System.Security.Cryptography;
 using Flotilla.Node;
 
 namespace Flotilla.Server.Redis;
@@ -31,7 +30,7 @@ internal sealed class ScanCursors
     /// <param name="others">Tells the other nodes; null if there are none.</param>
     public long Add(ReadOnlyMemory<byte> key, long before, IBroadcast? others)
     {
-        var cursor = Math.Max(1, BitConverter.ToInt64(RandomNumberGenerator.GetBytes(sizeof(long))) & Highest);
+        var cursor = Math.Max(1, (long)Machine.Current.UniqueNumber() & Highest);
         var note = new byte[HeadBytes + key.Length];
         BinaryPrimitives.WriteInt64LittleEndian(note, cursor);
         BinaryPrimitives.WriteInt64LittleEndian(note.AsSpan(sizeof(long)), before);
@@ -80,7 +79,8 @@ internal sealed class ScanCursors
                 news = (_news ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
             }
 
-            if (await Task.WhenAny(late ??= Task.Delay(Patience), news) == late)
+            await Waits.Any(late ??= Machine.Current.Delay(Patience), news);
+            if (late.IsCompleted)
             {
                 return null;
             }

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Globalization;
 using System.Text;
 using Flotilla.Node;
@@ -44,7 +43,7 @@ internal static class ServerCommands
 
     private static ValueTask Time(RedisClient client, RespCommand command)
     {
-        var now = TimeProvider.System.GetUtcNow();
+        var now = Machine.Current.GetUtcNow();
         var micros = (now - DateTimeOffset.UnixEpoch).Ticks / TimeSpan.TicksPerMicrosecond;
         client.Reply.WriteArrayHeader(2);
         client.Reply.WriteBulkString((micros / 1_000_000).ToString(CultureInfo.InvariantCulture));
@@ -69,7 +68,7 @@ internal static class ServerCommands
         // The modes quorum and async never confirm more than they promise, so waiting for more would be in vain.
         var mayWait = !client.Transaction.IsRunning
             && !client.Served.Gateway.View.Shards.Any(shard => shard.IsOpen && wanted > PromisedBy(shard));
-        var (began, replicas) = (Stopwatch.GetTimestamp(), 0);
+        var (began, replicas) = (Machine.Current.GetTimestamp(), 0);
         client.IsBlocked = true;
         while (client.Served.Probes is { } probes)
         {
@@ -80,7 +79,7 @@ internal static class ServerCommands
                 break;
             }
 
-            await Task.Delay(Math.Min(LeftMs(), WaitPauseMs));
+            await Machine.Current.Delay(Math.Min(LeftMs(), WaitPauseMs));
         }
 
         client.IsBlocked = false;
@@ -89,7 +88,7 @@ internal static class ServerCommands
         static int PromisedBy(ShardView shard) => shard.Mode == "async" ? 0 : shard.Voters.Count / 2;
 
         int LeftMs() => !mayWait ? 0 : timeoutMs == 0 ? int.MaxValue
-            : (int)Math.Clamp(timeoutMs - (long)Stopwatch.GetElapsedTime(began).TotalMilliseconds, 0, int.MaxValue);
+            : (int)Math.Clamp(timeoutMs - (long)Machine.Current.GetElapsedTime(began).TotalMilliseconds, 0, int.MaxValue);
     }
 
     private static ValueTask GetSettings(RedisClient client, RespCommand command)

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Text;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
@@ -184,7 +183,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
             all = [.. _channels.Values.Concat(_patterns.Values)
                 .Where(static set => !IsForHints(set.Name)).SelectMany(static set => set.Clients)
                 .Concat(_clients.Where(static client => client.Oldest is not null))
-                .Where(client => Stopwatch.GetElapsedTime(client.Since) >= age)];
+                .Where(client => Machine.Current.GetElapsedTime(client.Since) >= age)];
         }
 
         if (all.Count > 0)
@@ -239,7 +238,8 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     {
         while (true)
         {
-            await Task.Delay(ReviewInterval).ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+            await Task.Yield();
+            await Machine.Current.Delay(ReviewInterval);
             Array.ForEach(AllClients(), static client => client.ReviewRights());
             lock (_gate)
             {

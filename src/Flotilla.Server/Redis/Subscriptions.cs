@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Node.Replicas.Memory;
@@ -306,7 +305,7 @@ internal sealed class Subscriptions(RedisClient client)
                     return client.Fail("OOM this node has no memory for more subscriptions; those that were confirmed stay");
                 }
 
-                own.Since = own.Count == 0 ? Stopwatch.GetTimestamp() : own.Since;
+                own.Since = own.Count == 0 ? Machine.Current.GetTimestamp() : own.Since;
                 own.Names(isPattern).Add(name);
                 client.Server.Subscribers.Add(own, command[i], isPattern);
             }

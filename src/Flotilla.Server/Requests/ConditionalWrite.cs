@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using Flotilla.Node;
 using Flotilla.Shards;
 using Version = Flotilla.Data.Version;
@@ -35,7 +34,7 @@ internal static class ConditionalWrite
     /// <param name="call">How to carry it out. The time is for all attempts together.</param>
     public static async ValueTask<Answer> ExecuteAsync(IGateway gateway, Command command, Func<Version, bool> holds, CallOptions call)
     {
-        var began = Stopwatch.GetTimestamp();
+        var began = Machine.Current.GetTimestamp();
         var patienceMs = call.TimeoutMs > 0 ? call.TimeoutMs : DefaultMs;
         while (true)
         {
@@ -63,7 +62,7 @@ internal static class ConditionalWrite
                 return answer;
             }
 
-            if (Stopwatch.GetElapsedTime(began).TotalMilliseconds >= patienceMs)
+            if (Machine.Current.GetElapsedTime(began).TotalMilliseconds >= patienceMs)
             {
                 return answer with { Result = CommandResult.Of(ResultCode.Overloaded), Detail = TooBusy };
             }

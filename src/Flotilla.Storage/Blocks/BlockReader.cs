@@ -1,6 +1,6 @@
 using System.Buffers;
 using System.Buffers.Binary;
-using Flotilla.Storage.Disk;
+using Flotilla.Machines.Disk;
 
 namespace Flotilla.Storage.Blocks;
 

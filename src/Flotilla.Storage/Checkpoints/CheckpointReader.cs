@@ -1,5 +1,5 @@
+using Flotilla.Machines.Disk;
 using Flotilla.Storage.Blocks;
-using Flotilla.Storage.Disk;
 
 namespace Flotilla.Storage.Checkpoints;
 

@@ -1,7 +1,6 @@
-using System.Security.Cryptography;
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
 using Flotilla.Storage.Blocks;
-using Flotilla.Storage.Disk;
 
 namespace Flotilla.Storage.Checkpoints;
 
@@ -72,7 +71,7 @@ public sealed class CheckpointStore
     public static CheckpointStore Open(IDisk disk, ulong? idSeed = null, IReadOnlySet<GroupId>? retired = null)
     {
         ArgumentNullException.ThrowIfNull(disk);
-        var store = new CheckpointStore(disk, idSeed ?? BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(sizeof(ulong))));
+        var store = new CheckpointStore(disk, idSeed ?? Machine.Current.UniqueNumber());
         var found = new List<GroupId>();
         foreach (var name in disk.List())
         {

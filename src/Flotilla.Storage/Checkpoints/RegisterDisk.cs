@@ -51,18 +51,14 @@ public static class RegisterDisk
     /// </param>
     /// <param name="checkpoint">The replica's state.</param>
     /// <param name="pace">
-    /// Called before each block with the bytes written so far and the size of the block. It may wait, or cancel the checkpoint by
-    /// throwing.
+    /// Awaited before each block with the bytes written so far and the size of the block. It may cancel the checkpoint by throwing.
+    /// Without it, the checkpoint is written before this method returns.
     /// </param>
     /// <exception cref="IOException">
     /// The disk failed, or <paramref name="pace"/> cancelled. The previous checkpoint stays, and nothing may be released.
     /// </exception>
-    public static CheckpointInfo Write(
-        CheckpointStore checkpoints,
-        GroupId group,
-        ulong through,
-        RegisterCheckpoint checkpoint,
-        Action<long, int>? pace = null)
+    public static async Task<CheckpointInfo> WriteAsync(
+        CheckpointStore checkpoints, GroupId group, ulong through, RegisterCheckpoint checkpoint, Func<long, int, Task>? pace = null)
     {
         ArgumentNullException.ThrowIfNull(checkpoints);
         ArgumentNullException.ThrowIfNull(checkpoint);
@@ -70,7 +66,7 @@ public static class RegisterDisk
         var blocks = new RegisterCheckpointWriter(checkpoint);
         while (blocks.TryWrite(out var block))
         {
-            pace?.Invoke(writer.Bytes, block.Length);
+            await (pace?.Invoke(writer.Bytes, block.Length) ?? Task.CompletedTask);
             writer.Append(block.Span);
         }
 

@@ -43,7 +43,7 @@ public sealed record GenesisFlags(IReadOnlyList<ClusterMember> Members, int Shar
     /// <paramref name="token"/>, if they have one.
     /// </summary>
     public GenesisFlags Begin(string? token = null) =>
-        Members.Count == 1 ? this with { Nonce = DataDirectory.Draw() }
+        Members.Count == 1 ? this with { Nonce = Machine.Current.UniqueNumber() }
         : token is not null ? this with { Nonce = Genesis.NonceOf(token) }
         : this;
 

@@ -1,9 +1,9 @@
 using System.Buffers.Binary;
 using System.Globalization;
 using System.Text;
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
 using Flotilla.Raft.Identity;
-using Flotilla.Storage.Disk;
 using Flotilla.Topology;
 using Flotilla.Wire.Log;
 
@@ -135,10 +135,9 @@ public sealed class RollbackFiles
     /// Nothing is deleted.
     /// </summary>
     /// <param name="disk">The data directory.</param>
-    /// <param name="path">Its path.</param>
     /// <param name="folders">The folders to move.</param>
     /// <returns>The folder with the old data; null if there was nothing to do.</returns>
-    internal static string? MoveAside(FileDisk disk, string path, IReadOnlyList<string> folders)
+    internal static string? MoveAside(IDirectory disk, IReadOnlyList<string> folders)
     {
         if (!IdentityFile.Exists(disk))
         {
@@ -152,20 +151,19 @@ public sealed class RollbackFiles
             return null;
         }
 
-        var aside = Path.Combine(path, $"{AsideName}-{mark.Incarnation}");
+        var aside = $"{AsideName}-{mark.Incarnation}";
         if (files.IsOwnMark)
         {
-            Directory.CreateDirectory(aside);
-            foreach (var folder in folders.Where(folder =>
-                Directory.Exists(Path.Combine(path, folder)) && !Directory.Exists(Path.Combine(aside, folder))))
+            var kept = disk.Folder(aside);
+            foreach (var folder in folders)
             {
-                Directory.Move(Path.Combine(path, folder), Path.Combine(aside, folder));
+                disk.MoveFolder(folder, aside);
             }
 
-            IdentityFile.Write(new FileDisk(aside), identity);
+            IdentityFile.Write(kept, identity);
             disk.SyncDirectory();
             var genesis = identity.Genesis;
-            var incarnation = new Incarnation(DataDirectory.Draw());
+            var incarnation = new Incarnation(Machine.Current.UniqueNumber());
             IdentityFile.Write(disk, new NodeIdentity(identity.Node, incarnation, identity.ClusterId, 0, false, genesis)
             {
                 Known = identity.Known,
@@ -176,7 +174,7 @@ public sealed class RollbackFiles
 
         files._promises.Delete();
         files._mark.Delete();
-        return aside;
+        return disk.PathOf(aside);
     }
 
     private bool IsOwnMark => Mark.Incarnation == Incarnation.Value.ToString("x16", CultureInfo.InvariantCulture);

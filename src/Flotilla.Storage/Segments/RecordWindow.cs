@@ -1,5 +1,5 @@
 using System.Buffers;
-using Flotilla.Storage.Disk;
+using Flotilla.Machines.Disk;
 
 namespace Flotilla.Storage.Segments;
 

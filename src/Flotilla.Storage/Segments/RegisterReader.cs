@@ -1,5 +1,5 @@
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
-using Flotilla.Storage.Disk;
 using Flotilla.Wire.Log;
 
 namespace Flotilla.Storage.Segments;

@@ -1,5 +1,5 @@
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
-using Flotilla.Storage.Disk;
 using Flotilla.Wire.Log;
 
 namespace Flotilla.Storage.Segments;
@@ -47,11 +47,6 @@ internal sealed class SegmentChain : IDisposable
     /// <summary>The sequence number of the next segment.</summary>
     public ulong NextSequence => _end is { } end ? end.Segment.Sequence + 1 : 1;
 
-    /// <summary>
-    /// Called on the appending thread if there is no space for a new segment. True retries, and false lets the write fail.
-    /// </summary>
-    public Func<IOException, bool>? AwaitRoom { get; set; }
-
     /// <summary>Half of the current segment is written. Thread-safe.</summary>
     public bool IsHalfWritten => Volatile.Read(ref _isHalfWritten);
 
@@ -83,9 +78,7 @@ internal sealed class SegmentChain : IDisposable
     public void Begin(BatchWriter head, int roomBytes, SegmentFile? prepared = null)
     {
         var predecessor = _end;
-        var needed = SegmentHeader.Bytes + (long)head.Length + roomBytes + SealBytes;
-        var bytes = needed <= _segmentBytes ? _segmentBytes : (needed + 4095) / 4096 * 4096;
-        var file = prepared ?? TakeFile(bytes);
+        var file = prepared ?? TakeFile(head, roomBytes);
         var sequence = NextSequence;
         var header = new SegmentHeader(
             GenerationOf(sequence), sequence, (ulong)file.File.Length,
@@ -126,20 +119,11 @@ internal sealed class SegmentChain : IDisposable
         _end = end with { Offset = end.Offset + copy.BatchBytes, Checksum = head.Checksum };
     }
 
-    // Retrying is safe. Nothing of the log has been written yet, and a file after a failure is never used again.
-    private SegmentFile TakeFile(long bytes)
+    /// <summary>A file from the pool for a segment with this first batch, and with space for one of this size in bytes.</summary>
+    public SegmentFile TakeFile(BatchWriter head, int roomBytes)
     {
-        while (true)
-        {
-            try
-            {
-                return _pool.Take(bytes);
-            }
-            catch (IOException e) when (NoRoom.IsCauseOf(e) && AwaitRoom?.Invoke(e) == true)
-            {
-                // There may be space now.
-            }
-        }
+        var needed = SegmentHeader.Bytes + (long)head.Length + roomBytes + SealBytes;
+        return _pool.Take(needed <= _segmentBytes ? _segmentBytes : (needed + 4095) / 4096 * 4096);
     }
 
     /// <summary>

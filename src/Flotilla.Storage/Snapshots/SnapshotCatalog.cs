@@ -1,6 +1,6 @@
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
 using Flotilla.Storage.Blocks;
-using Flotilla.Storage.Disk;
 
 namespace Flotilla.Storage.Snapshots;
 

@@ -1,5 +1,5 @@
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
-using Flotilla.Storage.Disk;
 
 namespace Flotilla.Storage.Snapshots;
 

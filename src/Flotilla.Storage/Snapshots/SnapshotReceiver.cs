@@ -1,5 +1,5 @@
+using Flotilla.Machines.Disk;
 using Flotilla.Storage.Blocks;
-using Flotilla.Storage.Disk;
 using Flotilla.Topology;
 using Flotilla.Wire.Log;
 

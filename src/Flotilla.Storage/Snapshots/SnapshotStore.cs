@@ -1,7 +1,6 @@
-using System.Security.Cryptography;
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
 using Flotilla.Storage.Blocks;
-using Flotilla.Storage.Disk;
 
 namespace Flotilla.Storage.Snapshots;
 
@@ -73,7 +72,7 @@ public sealed class SnapshotStore
     public static SnapshotStore Open(IDisk disk, SnapshotOptions? options = null)
     {
         ArgumentNullException.ThrowIfNull(disk);
-        var seed = options?.IdSeed ?? BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(sizeof(ulong)));
+        var seed = options?.IdSeed ?? Machine.Current.UniqueNumber();
         var store = new SnapshotStore(disk, seed);
         SnapshotCatalog.Load(disk, store._files, options?.Retired ?? new HashSet<GroupId>());
         return store;

@@ -27,6 +27,13 @@ public sealed class BatchWriter
     /// <summary>True if no record was added.</summary>
     public bool IsEmpty => _records == 0;
 
+    /// <summary>Where the batch ends. Setting an earlier value drops the records that were added since.</summary>
+    public (int Length, uint Records) End
+    {
+        get => (Length, _records);
+        set => (Length, _records) = value;
+    }
+
     /// <summary>Starts over with an empty batch.</summary>
     public void Clear()
     {

@@ -1,5 +1,5 @@
 using Flotilla.Contracts;
-using Flotilla.Wire.Connections;
+using Flotilla.Machines.Connections;
 
 namespace Flotilla.Wire.Rpc;
 
@@ -40,7 +40,7 @@ internal sealed class ProtocolCheck
 
         private async ValueTask<int> ReadFirstAsync(Memory<byte> buffer, CancellationToken cancellation)
         {
-            var count = await connection.ReadAsync(buffer, cancellation).ConfigureAwait(false);
+            var count = await connection.ReadAsync(buffer, cancellation);
 
             // A frame begins with three bytes of length, and the first one is shorter than 64 KiB (RFC 9113, section 4.2).
             if (count > 0 && buffer.Span[0] != 0)

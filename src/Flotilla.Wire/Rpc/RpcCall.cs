@@ -1,5 +1,5 @@
-using System.Diagnostics;
-using Flotilla.Wire.Connections;
+using Flotilla.Contracts;
+using Flotilla.Machines.Connections;
 using Microsoft.AspNetCore.Http;
 
 namespace Flotilla.Wire.Rpc;
@@ -18,7 +18,7 @@ public sealed class RpcCall : IDisposable
 
         // A timer takes at most about 49 days.
         _deadline = timeout is { } time
-            ? Stopwatch.GetTimestamp() + (long)(Math.Min(time.TotalSeconds, int.MaxValue / 1000) * Stopwatch.Frequency)
+            ? Machine.Current.GetTimestamp() + (long)(Math.Min(time.TotalSeconds, int.MaxValue / 1000) * 1e9)
             : long.MaxValue;
     }
 
@@ -32,7 +32,7 @@ public sealed class RpcCall : IDisposable
     public TimeSpan? Remaining =>
         _deadline == long.MaxValue
             ? null
-            : TimeSpan.FromTicks(Math.Max(0, Stopwatch.GetElapsedTime(Stopwatch.GetTimestamp(), _deadline).Ticks));
+            : TimeSpan.FromTicks(Math.Max(0, -Machine.Current.GetElapsedTime(_deadline).Ticks));
 
     /// <summary>The deadline has passed. The timer decides this, not the clock, because a timer may fire a little early.</summary>
     public bool IsPastDeadline => _source is { IsCancellationRequested: true } && !_context.RequestAborted.IsCancellationRequested;
@@ -77,8 +77,7 @@ public sealed class RpcCall : IDisposable
             return _context.RequestAborted;
         }
 
-        _source = CancellationTokenSource.CreateLinkedTokenSource(_context.RequestAborted);
-        _source.CancelAfter(time);
+        _source = new TimeLimit(time, Machine.Current, _context.RequestAborted);
         return _source.Token;
     }
 }

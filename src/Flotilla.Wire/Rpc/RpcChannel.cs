@@ -29,7 +29,7 @@ public sealed class RpcChannel : IDisposable
         Address = address;
         _options = options ?? new RpcChannelOptions();
         _base = $"http://{address}";
-        _calls = Dialler();
+        _calls = new HttpMessageInvoker(Machine.Current.HttpHandler(Settings(), _options.ConnectTimeout));
     }
 
     /// <summary>The server's address.</summary>
@@ -68,16 +68,16 @@ public sealed class RpcChannel : IDisposable
         using var life = Life(timeout, cancellation);
         try
         {
-            using var response = await SendAsync(_calls, path, Body(request), metadata, timeout, life.Token).ConfigureAwait(false);
-            var reader = Reader(await response.Content.ReadAsStreamAsync(life.Token).ConfigureAwait(false));
-            if (!await reader.WaitAsync(life.Token).ConfigureAwait(false) || !reader.TryRead(out var bytes))
+            using var response = await SendAsync(_calls, path, Body(request), metadata, timeout, life.Token);
+            var reader = Reader(await response.Content.ReadAsStreamAsync(life.Token));
+            if (!await reader.WaitAsync(life.Token) || !reader.TryRead(out var bytes))
             {
                 ThrowUnlessOk(StatusOf(response));
                 throw RpcException.Protocol(RpcCode.Internal, "the answer has no message");
             }
 
             var message = RpcMessageReader.Parse(parser, bytes);
-            if (await reader.WaitAsync(life.Token).ConfigureAwait(false))
+            if (await reader.WaitAsync(life.Token))
             {
                 throw RpcException.Protocol(RpcCode.Internal, "the answer has more than one message");
             }
@@ -115,11 +115,11 @@ public sealed class RpcChannel : IDisposable
                 {
                     if (reader is null)
                     {
-                        response = await SendAsync(_calls, path, Body(request), [], timeout, life.Token).ConfigureAwait(false);
-                        reader = Reader(await response.Content.ReadAsStreamAsync(life.Token).ConfigureAwait(false));
+                        response = await SendAsync(_calls, path, Body(request), [], timeout, life.Token);
+                        reader = Reader(await response.Content.ReadAsStreamAsync(life.Token));
                     }
 
-                    more = await reader.WaitAsync(life.Token).ConfigureAwait(false);
+                    more = await reader.WaitAsync(life.Token);
                 }
                 catch (Exception e) when (e is not RpcException && RpcException.IsTransport(e))
                 {
@@ -176,16 +176,8 @@ public sealed class RpcChannel : IDisposable
         }
     }
 
-    private static CancellationTokenSource Life(TimeSpan? timeout, CancellationToken cancellation)
-    {
-        var life = CancellationTokenSource.CreateLinkedTokenSource(cancellation);
-        if (timeout is { } time)
-        {
-            life.CancelAfter(time);
-        }
-
-        return life;
-    }
+    private static TimeLimit Life(TimeSpan? timeout, CancellationToken cancellation) =>
+        new(timeout ?? Timeout.InfiniteTimeSpan, Machine.Current, cancellation);
 
     private static ByteArrayContent Body(IMessage request)
     {
@@ -239,7 +231,7 @@ public sealed class RpcChannel : IDisposable
             request.Headers.TryAddWithoutValidation("authorization", $"Bearer {token}");
         }
 
-        var response = await invoker.SendAsync(request, cancellation).ConfigureAwait(false);
+        var response = await invoker.SendAsync(request, cancellation);
         if (response.StatusCode != HttpStatusCode.OK)
         {
             var code = response.StatusCode;
@@ -252,7 +244,7 @@ public sealed class RpcChannel : IDisposable
         return response;
     }
 
-    private HttpMessageInvoker Dialler() => new(new SocketsHttpHandler
+    private SocketsHttpHandler Settings() => new()
     {
         UseProxy = false,
         UseCookies = false,
@@ -268,5 +260,5 @@ public sealed class RpcChannel : IDisposable
         KeepAlivePingPolicy = HttpKeepAlivePingPolicy.Always,
         ConnectCallback = TlsDial.ForHttp(_options.Credentials, SslApplicationProtocol.Http2, _options.ConnectTimeout),
         PlaintextStreamFilter = (context, _) => new(_protocol.Watch(context.PlaintextStream)),
-    });
+    };
 }

@@ -1,5 +1,5 @@
 using Flotilla.Contracts.Security;
-using Flotilla.Wire.Sockets;
+using Flotilla.Machines.Sockets;
 
 namespace Flotilla.Wire.Rpc;
 

@@ -1,6 +1,6 @@
 using System.Buffers;
 using System.IO.Pipelines;
-using Flotilla.Wire.Connections;
+using Flotilla.Machines.Connections;
 using Google.Protobuf;
 
 namespace Flotilla.Wire.Rpc;
@@ -72,7 +72,7 @@ public sealed class RpcDuplex : IAsyncDisposable
         FlushResult result;
         try
         {
-            result = await _output.FlushAsync(cancellation).ConfigureAwait(false);
+            result = await _output.FlushAsync(cancellation);
         }
         catch (Exception e) when (e is not RpcException && RpcException.IsTransport(e) && !cancellation.IsCancellationRequested)
         {
@@ -96,7 +96,7 @@ public sealed class RpcDuplex : IAsyncDisposable
     {
         try
         {
-            if (await _reader.WaitAsync(cancellation).ConfigureAwait(false))
+            if (await _reader.WaitAsync(cancellation))
             {
                 return true;
             }
@@ -135,10 +135,10 @@ public sealed class RpcDuplex : IAsyncDisposable
         {
             if (UnflushedBytes > 0)
             {
-                await FlushAsync(cancellation).ConfigureAwait(false);
+                await FlushAsync(cancellation);
             }
 
-            await _end.CompleteWritingAsync().ConfigureAwait(false);
+            await _end.CompleteWritingAsync();
         }
     }
 

@@ -1,6 +1,4 @@
-using System.Net;
-using Flotilla.Contracts;
-using Flotilla.Wire.Connections;
+using Flotilla.Machines.Connections;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
 
 namespace Flotilla.Wire.Rpc;
@@ -25,7 +23,7 @@ public static class RpcKestrel
     public const int MaxStreamsPerConnection = 256;
 
     /// <summary>
-    /// How many connections one listener may have, if this process may open enough files (<see cref="Connections.ConnectionLimit"/>).
+    /// How many connections one listener may have, if this process may open enough files (<see cref="ConnectionLimit"/>).
     /// </summary>
     public const int MaxConnections = 10_000;
 
@@ -43,50 +41,5 @@ public static class RpcKestrel
 
         // Slow readers stay connected, for example a stopped process or a monitor in the background. Pings find dead ones.
         limits.MinResponseDataRate = null;
-    }
-
-    /// <summary>
-    /// Listens for HTTP/2, without TLS with prior knowledge (RFC 9113, section 3.3). <c>localhost</c> means both loopback
-    /// addresses, and any other name all addresses to which it resolves.
-    /// </summary>
-    /// <param name="options">Receives the addresses.</param>
-    /// <param name="address">The address.</param>
-    /// <param name="tls">Serves TLS; null for none.</param>
-    /// <param name="cancellation">Stops the resolving of the name.</param>
-    /// <exception cref="System.Net.Sockets.SocketException">The name is unknown.</exception>
-    public static async Task ListenAsync(
-        KestrelServerOptions options, HostPort address, TlsConnections? tls = null, CancellationToken cancellation = default)
-    {
-        ArgumentNullException.ThrowIfNull(options);
-        void Http2(ListenOptions listen)
-        {
-            listen.Protocols = HttpProtocols.Http2;
-            tls?.Use(listen);
-        }
-
-        if (string.Equals(address.Host, "localhost", StringComparison.OrdinalIgnoreCase))
-        {
-            // The system can choose a free port for one socket only. With a given port, Kestrel accepts that one of the two
-            // addresses is missing.
-            if (address.Port == 0)
-            {
-                options.Listen(IPAddress.Loopback, 0, Http2);
-            }
-            else
-            {
-                options.ListenLocalhost(address.Port, Http2);
-            }
-        }
-        else if (IPAddress.TryParse(address.Host, out var ip))
-        {
-            options.Listen(ip, address.Port, Http2);
-        }
-        else
-        {
-            foreach (var found in await Dns.GetHostAddressesAsync(address.Host, cancellation).ConfigureAwait(false))
-            {
-                options.Listen(found, address.Port, Http2);
-            }
-        }
     }
 }

@@ -1,18 +1,15 @@
 using System.Net.Security;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
-using Flotilla.Wire.Connections;
+using Flotilla.Machines.Connections;
+using Flotilla.Machines.Sockets;
 using Flotilla.Wire.Rpc.Streams;
-using Flotilla.Wire.Sockets;
 using Microsoft.AspNetCore.Hosting.Server;
 using Microsoft.AspNetCore.Hosting.Server.Abstractions;
-using Microsoft.AspNetCore.Hosting.Server.Features;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
-using Microsoft.AspNetCore.Server.Kestrel.Core;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
-using Microsoft.Extensions.Options;
 
 namespace Flotilla.Wire.Rpc;
 
@@ -22,11 +19,11 @@ namespace Flotilla.Wire.Rpc;
 /// </summary>
 public sealed class RpcListener : IAsyncDisposable
 {
-    private readonly KestrelServer _server;
+    private readonly IHttpListener _server;
     private readonly Application _application;
     private readonly StreamListener _streams;
 
-    private RpcListener(KestrelServer server, Application application, StreamListener streams, ConnectionLimit connections)
+    private RpcListener(IHttpListener server, Application application, StreamListener streams, ConnectionLimit connections)
     {
         _server = server;
         _application = application;
@@ -38,7 +35,7 @@ public sealed class RpcListener : IAsyncDisposable
     public ConnectionLimit Connections { get; }
 
     /// <summary>The port; if 0 was requested, the one that the system chose.</summary>
-    public int Port { get; private set; }
+    public int Port => _server.Addresses[0].Port;
 
     /// <summary>Starts a server.</summary>
     /// <param name="address">The address. <c>localhost</c> means both loopback addresses; port 0 means any free port.</param>
@@ -62,39 +59,19 @@ public sealed class RpcListener : IAsyncDisposable
     {
         ArgumentNullException.ThrowIfNull(services);
         loggers ??= NullLoggerFactory.Instance;
-        loops ??= EventLoops.Shared;
-
-        // Clients of this program name the scheme http within TLS too.
-        var options = new KestrelServerOptions { AddServerHeader = false, AllowAlternateSchemes = true };
-        RpcKestrel.Configure(options.Limits);
+        loops ??= Machine.Current.SharedLoops;
         var log = loggers.CreateLogger<RpcListener>();
-        var tls = credentials is null ? null : new TlsConnections(credentials, SslApplicationProtocol.Http2, log);
-        await RpcKestrel.ListenAsync(options, address, tls, cancellation).ConfigureAwait(false);
-
         var limit = new ConnectionLimit("rpc", 1, maxConnections, log);
         var application = new Application { Services = services };
         var streams = new StreamListener((path, stream) => application.Services.ServeAsync(path, stream), credentials, loops, log);
-        var strays = new StrayRequests(services.Http1Answer);
-        var server = new KestrelServer(
-            Options.Create(options),
-            new LimitedTransport(limit, loops, accepted => streams.TryTake(accepted) || strays.TryTake(accepted))
-            {
-                HasTls = tls is not null,
-                IsShared = true,
-            },
-            loggers);
-        try
+        var strays = new StrayRequests(services.Http1Answer, loops);
+        var port = new HttpPort(address, limit, loops, RpcKestrel.Configure, loggers)
         {
-            await server.StartAsync(application, cancellation).ConfigureAwait(false);
-        }
-        catch
-        {
-            server.Dispose();
-            throw;
-        }
-
-        var bound = BindingAddress.Parse(server.Features.Get<IServerAddressesFeature>()!.Addresses.First());
-        return new RpcListener(server, application, streams, limit) { Port = bound.Port };
+            IsHttp2 = true,
+            Tls = credentials is null ? null : new TlsConnections(credentials, SslApplicationProtocol.Http2, log),
+            Take = accepted => streams.TryTake(accepted) || strays.TryTake(accepted),
+        };
+        return new RpcListener(await Machine.Current.ServeAsync(port, application, cancellation), application, streams, limit);
     }
 
     /// <summary>Serves these services instead, from the next call on.</summary>
@@ -107,11 +84,7 @@ public sealed class RpcListener : IAsyncDisposable
         Task.WhenAll(_server.StopAsync(cancellation), _streams.StopAsync(cancellation));
 
     /// <summary>Stops at once and closes all connections.</summary>
-    public async ValueTask DisposeAsync()
-    {
-        await StopAsync(new CancellationToken(canceled: true)).ConfigureAwait(false);
-        _server.Dispose();
-    }
+    public async ValueTask DisposeAsync() => await StopAsync(new CancellationToken(canceled: true));
 
     /// <summary>Passes each request to the services. Each stream keeps its context, because Kestrel reuses streams.</summary>
     private sealed class Application : IHttpApplication<DefaultHttpContext>

@@ -36,7 +36,7 @@ internal sealed class RpcMessageReader(PipeReader input, int maxMessageBytes, st
     /// Waits for the length of the next message, which need not be complete yet. Null: the other side has ended the stream cleanly.
     /// </summary>
     public async ValueTask<int?> WaitForLengthAsync(CancellationToken cancellation) =>
-        await FillAsync(isWhole: false, cancellation).ConfigureAwait(false) && RpcFraming.TryPeek(_buffer, maxMessageBytes, out var length)
+        await FillAsync(isWhole: false, cancellation) && RpcFraming.TryPeek(_buffer, maxMessageBytes, out var length)
             ? length
             : null;
 
@@ -69,7 +69,7 @@ internal sealed class RpcMessageReader(PipeReader input, int maxMessageBytes, st
                     return false;
                 }
 
-                var result = await input.ReadAsync(cancellation).ConfigureAwait(false);
+                var result = await input.ReadAsync(cancellation);
                 if (result.IsCanceled)
                 {
                     throw new OperationCanceledException(cancellation);
@@ -102,13 +102,13 @@ internal sealed class RpcMessageReader(PipeReader input, int maxMessageBytes, st
     public async ValueTask<T> ReadSingleAsync<T>(MessageParser<T> parser, CancellationToken cancellation)
         where T : class, IMessage<T>
     {
-        if (!await WaitAsync(cancellation).ConfigureAwait(false) || !TryRead(out var bytes))
+        if (!await WaitAsync(cancellation) || !TryRead(out var bytes))
         {
             throw RpcException.Protocol(RpcCode.Internal, "the message of the call is missing");
         }
 
         var message = Parse(parser, bytes);
-        return await WaitAsync(cancellation).ConfigureAwait(false)
+        return await WaitAsync(cancellation)
             ? throw RpcException.Protocol(RpcCode.Internal, "the call takes one message and has more")
             : message;
     }

@@ -1,5 +1,5 @@
 using System.IO.Pipelines;
-using Flotilla.Wire.Connections;
+using Flotilla.Machines.Connections;
 using Google.Protobuf;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
@@ -23,10 +23,10 @@ internal abstract class RpcMethod
         var reader = new RpcMessageReader(context.Request.BodyReader, maxBytes, "the caller");
         var cancellation = reader.HasAll() ? CancellationToken.None : call.Cancellation;
         return call.Admission is { } admission
-            && await reader.WaitForLengthAsync(cancellation).ConfigureAwait(false) is { } length
+            && await reader.WaitForLengthAsync(cancellation) is { } length
             && admission(call, length) is { } refusal
             ? (null, refusal)
-            : (await reader.ReadSingleAsync(parser, cancellation).ConfigureAwait(false), default);
+            : (await reader.ReadSingleAsync(parser, cancellation), default);
     }
 }
 
@@ -40,13 +40,13 @@ internal sealed class RpcUnaryMethod<TRequest, TResponse>(
 
     public override async Task<RpcStatus> InvokeAsync(HttpContext context, RpcCall call)
     {
-        var (request, refusal) = await ReadAsync(context, call, parser, maxRequestBytes).ConfigureAwait(false);
+        var (request, refusal) = await ReadAsync(context, call, parser, maxRequestBytes);
         if (request is null)
         {
             return refusal;
         }
 
-        var reply = await handler(request, call).ConfigureAwait(false);
+        var reply = await handler(request, call);
         if (!reply.Status.IsOk)
         {
             return reply.Status;
@@ -56,7 +56,7 @@ internal sealed class RpcUnaryMethod<TRequest, TResponse>(
         var message = reply.Message ?? throw new InvalidOperationException($"the handler of {call.Path} answered Ok without a message");
         if (RpcFraming.Write(context.Response.BodyWriter, message) > FlushAbove)
         {
-            await context.Response.BodyWriter.FlushAsync(call.Cancellation).ConfigureAwait(false);
+            await context.Response.BodyWriter.FlushAsync(call.Cancellation);
         }
 
         return reply.Status;
@@ -73,11 +73,10 @@ internal sealed class RpcServerStreamingMethod<TRequest, TResponse>(
 {
     public override async Task<RpcStatus> InvokeAsync(HttpContext context, RpcCall call)
     {
-        var (request, refusal) = await ReadAsync(context, call, parser, maxRequestBytes).ConfigureAwait(false);
+        var (request, refusal) = await ReadAsync(context, call, parser, maxRequestBytes);
         return request is null
             ? refusal
-            : await handler(request, new RpcStreamWriter<TResponse>(context.Response.BodyWriter, call.Cancellation), call)
-                .ConfigureAwait(false);
+            : await handler(request, new RpcStreamWriter<TResponse>(context.Response.BodyWriter, call.Cancellation), call);
     }
 }
 
@@ -102,7 +101,7 @@ public sealed class RpcStreamWriter<T>
     {
         _cancellation.ThrowIfCancellationRequested();
         RpcFraming.Write(_output, message);
-        var result = await _output.FlushAsync(_cancellation).ConfigureAwait(false);
+        var result = await _output.FlushAsync(_cancellation);
         if (result.IsCompleted)
         {
             // The caller is gone. The token may learn that a moment later.
@@ -134,11 +133,11 @@ internal sealed class RpcDuplexMethod(Func<RpcDuplex, Task<RpcStatus>> handler, 
         }
 
         // Sends the headers at once, because the dialling end waits for them.
-        await context.Response.StartAsync(call.Cancellation).ConfigureAwait(false);
-        await context.Response.BodyWriter.FlushAsync(call.Cancellation).ConfigureAwait(false);
+        await context.Response.StartAsync(call.Cancellation);
+        await context.Response.BodyWriter.FlushAsync(call.Cancellation);
         await using var duplex = new RpcDuplex(
             context.Request.BodyReader, context.Response.BodyWriter, new ServerEnd(context, call), maxFrameBytes);
-        return await handler(duplex).ConfigureAwait(false);
+        return await handler(duplex);
     }
 
     private sealed class ServerEnd(HttpContext context, RpcCall call) : RpcDuplexEnd

@@ -1,4 +1,4 @@
-using Flotilla.Wire.Connections;
+using Flotilla.Machines.Connections;
 using Google.Protobuf;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
@@ -104,7 +104,7 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
 
         try
         {
-            return await duplex.Handler(stream).ConfigureAwait(false);
+            return await duplex.Handler(stream);
         }
         catch (RpcException e)
         {
@@ -136,7 +136,7 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
             context.Response.ContentType = "text/plain";
             await context.Response.WriteAsync(
                 "This is a gRPC listener: POST /package.Service/Method over HTTP/2 with content-type application/grpc.\n",
-                context.RequestAborted).ConfigureAwait(false);
+                context.RequestAborted);
             return;
         }
 
@@ -156,10 +156,10 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
             var refusal = RefusalOf(path, context);
             if (refusal is null && Later is { } later)
             {
-                await ((Task)later).WaitAsync(context.RequestAborted).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await ((Task)later).Until(context.RequestAborted).Quietly();
                 if (later.IsCompletedSuccessfully)
                 {
-                    await (await later.ConfigureAwait(false)).InvokeAsync(context).ConfigureAwait(false);
+                    await (await later).InvokeAsync(context);
                 }
 
                 return;
@@ -200,7 +200,7 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
             timeout = time;
         }
 
-        await InvokeAsync(context, method, timeout).ConfigureAwait(false);
+        await InvokeAsync(context, method, timeout);
     }
 
     /// <summary>Adds a route for each method to an ASP.NET Core router. The router answers calls of unknown methods.</summary>
@@ -239,7 +239,7 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
         using var call = new RpcCall(context, timeout) { Admission = Admission };
         try
         {
-            status = await method.InvokeAsync(context, call).ConfigureAwait(false);
+            status = await method.InvokeAsync(context, call);
         }
         catch (RpcException e)
         {

@@ -1,3 +1,5 @@
+using Flotilla.Machines.Disk;
+using Flotilla.Machines.Sockets;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
@@ -5,10 +7,8 @@ using Flotilla.Shards;
 using Flotilla.Shards.Memory;
 using Flotilla.Storage;
 using Flotilla.Storage.Checkpoints;
-using Flotilla.Storage.Disk;
 using Flotilla.Storage.Snapshots;
 using Flotilla.Topology;
-using Flotilla.Wire.Sockets;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Node.Tests.Clusters;
@@ -70,7 +70,6 @@ internal sealed class LoneLoop : IDisposable
     public void Start()
     {
         _writer.Start(static _ => { }, WalRelief.None);
-        _snapshots.Start();
         Loop.Start();
     }
 
@@ -100,9 +99,9 @@ internal sealed class LoneLoop : IDisposable
 
     public void Dispose()
     {
-        Loop.Stop();
-        _snapshots.Dispose();
-        _writer.Stop();
+        Loop.StopAsync().Wait();
+        _snapshots.DisposeAsync().AsTask().Wait();
+        _writer.StopAsync().Wait();
         _loops.Dispose();
         _wal.Dispose();
         Directory.Delete(_root, recursive: true);

@@ -1,3 +1,4 @@
+using Flotilla.Machines.Sockets;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
@@ -10,7 +11,6 @@ using Flotilla.Storage.Snapshots;
 using Flotilla.Testing;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
-using Flotilla.Wire.Sockets;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Node.Tests.Clusters;
@@ -62,7 +62,6 @@ internal sealed class RegisterLoop : IDisposable
                 static (_, _, _) => { },
                 _ => Loop.Inbox.Post(LoopInput.ForAct(Hosted, (_, _) => Hosted.WantCheckpoint())),
                 () => _snapshots.IsWriting, WriteCheckpoint));
-        _snapshots.Start();
         Loop.Start();
     }
 
@@ -114,9 +113,9 @@ internal sealed class RegisterLoop : IDisposable
     /// <summary>Stops it in good order.</summary>
     public void Dispose()
     {
-        Loop.Stop();
-        _snapshots.Dispose();
-        _writer.Stop();
+        Loop.StopAsync().Wait();
+        _snapshots.DisposeAsync().AsTask().Wait();
+        _writer.StopAsync().Wait();
         _loops.Dispose();
         Wal.Dispose();
     }
@@ -124,9 +123,9 @@ internal sealed class RegisterLoop : IDisposable
     /// <summary>Stops it at once, without writing anything more.</summary>
     public void Abort()
     {
-        _writer.Abort();
-        Loop.Stop();
-        _snapshots.Dispose();
+        _writer.AbortAsync().Wait();
+        Loop.StopAsync().Wait();
+        _snapshots.DisposeAsync().AsTask().Wait();
         _loops.Dispose();
     }
 

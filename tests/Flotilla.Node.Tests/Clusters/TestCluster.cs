@@ -1,13 +1,13 @@
 using System.Net;
 using System.Net.Sockets;
-using System.Text;
 using Flotilla.Contracts;
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
 using Flotilla.Server;
 using Flotilla.Shards;
 using Flotilla.Storage;
-using Flotilla.Storage.Disk;
 using Flotilla.Topology;
+using static Flotilla.Simulation.WholeNodes.GatewayText;
 
 namespace Flotilla.Node.Tests.Clusters;
 
@@ -272,26 +272,8 @@ internal sealed class TestCluster : IAsyncDisposable
 }
 
 /// <summary>Calls a gateway with text.</summary>
-internal static class GatewayText
+internal static class PatientCalls
 {
-    public static ReadOnlyMemory<byte> Bytes(string text) => Encoding.UTF8.GetBytes(text);
-
-    public static string Text(ReadOnlyMemory<byte> bytes) => Encoding.UTF8.GetString(bytes.Span);
-
-    public static ValueTask<Answer> PutAsync(this IGateway gateway, string key, string value, CallOptions? options = null) =>
-        gateway.ExecuteAsync(Command.Put(Bytes(key), Bytes(value)), options ?? CallOptions.Default);
-
-    public static async Task<string?> ReadAsync(this IGateway gateway, string key, CallOptions? options = null)
-    {
-        var answer = await gateway.GetAsync(Bytes(key), options ?? CallOptions.Default);
-        return answer.Result.Code switch
-        {
-            ResultCode.Ok => Text(answer.Result.Value),
-            ResultCode.NotFound => null,
-            _ => throw new InvalidOperationException($"get {key}: {answer.Result.Code} {answer.Detail}"),
-        };
-    }
-
     /// <summary>Reads until there is an answer: a shard may have no leader for a moment, and longer on a busy machine.</summary>
     public static async Task<string?> ReadSurelyAsync(this IGateway gateway, string key)
     {

@@ -1,5 +1,5 @@
 using Flotilla.Shards.Watching;
-using static Flotilla.Node.Tests.Clusters.GatewayText;
+using static Flotilla.Simulation.WholeNodes.GatewayText;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Node.Tests.Clusters;

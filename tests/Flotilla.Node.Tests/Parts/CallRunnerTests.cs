@@ -3,7 +3,7 @@ using System.Globalization;
 using Flotilla.Calls;
 using Flotilla.Shards;
 using Flotilla.Testing;
-using static Flotilla.Node.Tests.Clusters.GatewayText;
+using static Flotilla.Simulation.WholeNodes.GatewayText;
 
 namespace Flotilla.Node.Tests.Parts;
 

@@ -1,3 +1,4 @@
+using Flotilla.Machines.Linux;
 using Flotilla.Node.Replicas.Memory;
 
 namespace Flotilla.Node.Tests.Parts;

@@ -1,4 +1,5 @@
 using Flotilla.Contracts;
+using Flotilla.Machines.Linux;
 using Flotilla.Node.Operations.Leading;
 using Flotilla.Raft;
 using Flotilla.Topology.Gossip;

@@ -1,7 +1,7 @@
 using System.Globalization;
 using Flotilla.Shards;
 using Flotilla.Testing;
-using static Flotilla.Node.Tests.Clusters.GatewayText;
+using static Flotilla.Simulation.WholeNodes.GatewayText;
 
 namespace Flotilla.Node.Tests.Parts;
 

@@ -7,7 +7,7 @@ using Flotilla.Shards.Watching;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 using Microsoft.Extensions.Logging.Abstractions;
-using static Flotilla.Node.Tests.Clusters.GatewayText;
+using static Flotilla.Simulation.WholeNodes.GatewayText;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Node.Tests.Parts;

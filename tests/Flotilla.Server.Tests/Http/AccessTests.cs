@@ -2,6 +2,8 @@ using System.Buffers.Text;
 using System.Text;
 using System.Text.Json;
 using Flotilla.Contracts.Security;
+using Flotilla.Machines;
+using Flotilla.Machines.Connections;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Server.Http;
@@ -9,7 +11,6 @@ using Flotilla.Server.Tests.Fakes;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
 using Flotilla.Testing;
-using Flotilla.Wire.Connections;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Server.Tests.Http;
@@ -266,7 +267,7 @@ public sealed class AccessTests : IDisposable
     {
         var written = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         using var log = new AuditLog(AuditFile, Microsoft.Extensions.Logging.Abstractions.NullLogger.Instance);
-        Wire.Sockets.EventLoops.Shared.Next().Post(() =>
+        Machine.Current.SharedLoops.Next().Post(() =>
         {
             Enumerable.Range(0, 20).ToList().ForEach(i => log.Write(null, null, $"line {i}", null, "done"));
             written.SetResult();

@@ -1,8 +1,8 @@
 using Flotilla.Contracts.Security;
+using Flotilla.Machines.Connections;
 using Flotilla.Node.Access;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Testing;
-using Flotilla.Wire.Connections;
 
 namespace Flotilla.Server.Tests.Http;
 

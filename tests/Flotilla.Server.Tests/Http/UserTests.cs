@@ -1,9 +1,9 @@
 using Flotilla.Contracts.Security;
+using Flotilla.Machines.Connections;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Topology.Access;
-using Flotilla.Wire.Connections;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Server.Tests.Http;

@@ -130,7 +130,7 @@ public sealed partial class SimulatedNode
 
         try
         {
-            RegisterDisk.Write(_checkpoints!, hosted.Genesis.Group, through, checkpoint);
+            RegisterDisk.WriteAsync(_checkpoints!, hosted.Genesis.Group, through, checkpoint).GetAwaiter().GetResult();
             _world.Count("checkpoint");
             hosted.Registers.Forgot();
             _registersToRelease.Add((hosted, through)); // With the next batch.

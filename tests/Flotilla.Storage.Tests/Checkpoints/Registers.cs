@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
 using Flotilla.Storage.Checkpoints;
-using Flotilla.Storage.Disk;
 
 namespace Flotilla.Storage.Tests.Checkpoints;
 

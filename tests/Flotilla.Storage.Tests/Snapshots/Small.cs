@@ -1,5 +1,5 @@
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
-using Flotilla.Storage.Disk;
 using Flotilla.Storage.Snapshots;
 using Flotilla.Topology;
 using Flotilla.Wire.Log;

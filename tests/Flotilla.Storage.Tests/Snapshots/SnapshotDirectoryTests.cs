@@ -1,3 +1,4 @@
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
 using Flotilla.Storage.Identity;
 using Flotilla.Storage.Snapshots;

@@ -130,7 +130,7 @@ public sealed class SnapshotFailureTests
     }
 
     /// <summary>The second sync of a file fails. A long file is synced in parts, so this happens in its middle.</summary>
-    private sealed class SinkThatFails : Storage.Disk.IDisk
+    private sealed class SinkThatFails : Machines.Disk.IDisk
     {
         private readonly SinkDisk _sink = new();
 
@@ -140,7 +140,7 @@ public sealed class SnapshotFailureTests
 
         public IReadOnlyList<string> List() => _sink.List();
 
-        public Storage.Disk.IDiskFile Open(string name) => new File(_sink.Open(name));
+        public Machines.Disk.IDiskFile Open(string name) => new File(_sink.Open(name));
 
         public void Rename(string from, string to) => _sink.Rename(from, to);
 
@@ -148,7 +148,7 @@ public sealed class SnapshotFailureTests
 
         public void SyncDirectory() => _sink.SyncDirectory();
 
-        private sealed class File(Storage.Disk.IDiskFile file) : Storage.Disk.IDiskFile
+        private sealed class File(Machines.Disk.IDiskFile file) : Machines.Disk.IDiskFile
         {
             private int _syncs;
 

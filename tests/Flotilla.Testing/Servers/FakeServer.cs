@@ -5,7 +5,7 @@ using System.Text.Json;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
-using Flotilla.Wire.Connections;
+using Flotilla.Machines.Connections;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;

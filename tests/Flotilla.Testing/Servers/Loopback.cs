@@ -4,8 +4,10 @@ using System.Net.Security;
 using System.Net.Sockets;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
-using Flotilla.Wire.Connections;
-using Flotilla.Wire.Sockets;
+using Flotilla.Machines;
+using Flotilla.Machines.Connections;
+using Flotilla.Machines.Linux;
+using Flotilla.Machines.Sockets;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Hosting;
@@ -43,7 +45,8 @@ internal static class Loopback
         if (tls is not null)
         {
             var limit = new ConnectionLimit("http", 1, 1000, NullLogger.Instance);
-            builder.Services.AddSingleton<IConnectionListenerFactory>(new LimitedTransport(limit, EventLoops.Shared) { HasTls = true });
+            builder.Services.AddSingleton<IConnectionListenerFactory>(
+                new LimitedTransport(limit, Machine.Current.SharedLoops) { HasTls = true });
         }
 
         builder.WebHost.ConfigureKestrel(kestrel => kestrel.Listen(IPAddress.Loopback, 0, listen =>

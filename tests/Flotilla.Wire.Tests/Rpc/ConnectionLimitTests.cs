@@ -1,7 +1,8 @@
 using System.Net.Sockets;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Protos;
-using Flotilla.Wire.Connections;
+using Flotilla.Machines.Connections;
+using Flotilla.Machines.Linux;
 using Flotilla.Wire.Rpc;
 
 namespace Flotilla.Wire.Tests.Rpc;

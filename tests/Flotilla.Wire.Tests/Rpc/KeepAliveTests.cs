@@ -1,8 +1,8 @@
 using System.Net;
 using System.Net.Sockets;
 using Flotilla.Contracts;
-using Flotilla.Wire.Connections;
-using Microsoft.AspNetCore.Connections.Features;
+using Flotilla.Machines.Connections;
+using Flotilla.Machines.Linux;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Wire.Tests.Rpc;
@@ -17,13 +17,9 @@ public sealed class KeepAliveTests
     public async Task A_connection_whose_other_end_is_gone_ends_at_both_sides()
     {
         var token = TestContext.Current.CancellationToken;
-        var limit = new ConnectionLimit("http", 2, 10, NullLogger.Instance);
-        await using var listener =
-            await new LimitedTransport(limit, Wire.Sockets.EventLoops.Shared).BindAsync(new IPEndPoint(IPAddress.Loopback, 0), token);
-        using var client = await Dial.ConnectAsync(
-            new HostPort("127.0.0.1", ((IPEndPoint)listener.EndPoint).Port), TimeSpan.FromSeconds(30), token);
-        await using var accepted = await listener.AcceptAsync(token);
-        var server = accepted!.Features.Get<IConnectionSocketFeature>()!.Socket;
+        using var acceptor = new Acceptor(new IPEndPoint(IPAddress.Loopback, 0), new ConnectionLimit("http", 2, 10, NullLogger.Instance));
+        using var client = await Dial.ConnectAsync(new HostPort("127.0.0.1", acceptor.Address.Port), TimeSpan.FromSeconds(30), token);
+        using var server = (await acceptor.AcceptAsync(static accepted => ((LinuxSocket)accepted).Socket, token))!;
         foreach (var socket in new[] { client, server })
         {
             Assert.Equal(1, socket.GetSocketOption(SocketOptionLevel.Socket, SocketOptionName.KeepAlive));

@@ -1,7 +1,8 @@
 using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
-using Flotilla.Wire.Sockets;
+using Flotilla.Machines.Linux;
+using Flotilla.Machines.Sockets;
 
 namespace Flotilla.Wire.Tests.Sockets;
 
@@ -227,7 +228,7 @@ public sealed class EventLoopTests : IAsyncDisposable
         listener.Start();
         var client = new Socket(SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
         client.Connect(listener.LocalEndpoint);
-        var server = Loop.Add(listener.AcceptSocket(), isUrgent);
+        var server = Loop.Add(LinuxSocket.Of(listener.AcceptSocket()), isUrgent);
         _open.AddRange([server, client]);
         return (server, client);
     }

@@ -1,8 +1,10 @@
 using System.Buffers;
 using System.Net;
 using System.Net.Sockets;
-using Flotilla.Wire.Connections;
-using Flotilla.Wire.Sockets;
+using Flotilla.Machines;
+using Flotilla.Machines.Connections;
+using Flotilla.Machines.Linux;
+using Flotilla.Machines.Sockets;
 using Microsoft.AspNetCore.Connections;
 
 namespace Flotilla.Wire.Tests.Sockets;
@@ -17,7 +19,7 @@ public sealed class LoopConnectionTests : IAsyncDisposable
         using var listener = new TcpListener(IPAddress.Loopback, 0);
         listener.Start();
         _client.Connect(listener.LocalEndpoint);
-        _connection = new LoopConnection(listener.AcceptSocket(), EventLoops.Shared.Next(), isShared: false);
+        _connection = new LoopConnection(LinuxSocket.Of(listener.AcceptSocket()), Machine.Current.SharedLoops.Next(), isShared: false);
         _connection.Begin(_connection.Socket);
     }
 

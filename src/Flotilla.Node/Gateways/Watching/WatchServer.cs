@@ -136,7 +136,7 @@ internal sealed class WatchServer
 
         try
         {
-            if (!await asked.Task.WaitAsync(TimeSpan.FromMilliseconds(Math.Max(1, deadline.MsSince(NodeClock.Now)))))
+            if (!await asked.Task.Within(TimeSpan.FromMilliseconds(Math.Max(1, deadline.MsSince(NodeClock.Now)))))
             {
                 return WatchReply.Of(PullCode.Behind);
             }

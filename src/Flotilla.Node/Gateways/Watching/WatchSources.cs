@@ -100,8 +100,7 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
             }
 
             await route.Leader.Superseded
-                .WaitAsync(TimeSpan.FromMilliseconds(Math.Ceiling(Math.Min(pauseMs, leftMs))), cancellation)
-                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                .Within(TimeSpan.FromMilliseconds(Math.Ceiling(Math.Min(pauseMs, leftMs))), cancellation).Quietly();
             pauseMs = Math.Min(2 * pauseMs, MaxPauseMs);
         }
     }

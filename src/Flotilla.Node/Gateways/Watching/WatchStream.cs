@@ -1,4 +1,5 @@
 using System.Threading.Channels;
+using Flotilla.Contracts;
 using Flotilla.Node.Cluster;
 using Flotilla.Raft;
 using Flotilla.Shards.Watching;
@@ -84,7 +85,7 @@ internal sealed class WatchStream : IWatchStream
             Begin(route, at);
         }
 
-        _opening = Task.Run(FollowTableAsync);
+        _opening = Machine.Current.Pool.Run(FollowTableAsync);
     }
 
     /// <inheritdoc/>
@@ -143,8 +144,7 @@ internal sealed class WatchStream : IWatchStream
             return true;
         }
 
-        using var patient = CancellationTokenSource.CreateLinkedTokenSource(cancellation);
-        patient.CancelAfter(patience);
+        using var patient = new TimeLimit(patience, Machine.Current, cancellation);
         try
         {
             return !await _queue.Reader.WaitToReadAsync(patient.Token) || true;
@@ -160,7 +160,7 @@ internal sealed class WatchStream : IWatchStream
     {
         if (Interlocked.Exchange(ref _disposed, 1) == 0)
         {
-            await _stop.CancelAsync();
+            await Machine.Current.CancelAsync(_stop);
             await _opening;
             await Task.WhenAll(Tasks.Values.Select(static task => task.Running));
             _stop.Dispose();
@@ -202,7 +202,7 @@ internal sealed class WatchStream : IWatchStream
                 return;
             }
 
-            await changed.WaitAsync(_stop.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await changed.Until(_stop.Token).Quietly();
         }
     }
 
@@ -229,7 +229,7 @@ internal sealed class WatchStream : IWatchStream
         {
             var task = new ShardTask(route, at);
             Volatile.Write(ref _tasks, new Dictionary<ShardId, ShardTask>(_tasks) { [route.Shard] = task });
-            task.Running = Task.Run(() => RunAsync(task));
+            task.Running = Machine.Current.Pool.Run(() => RunAsync(task));
         }
     }
 
@@ -345,7 +345,7 @@ internal sealed class WatchStream : IWatchStream
                 return;
             }
 
-            await Task.Delay(FreezePauseMs, _stop.Token);
+            await Machine.Current.Delay(FreezePauseMs, _stop.Token);
         }
     }
 

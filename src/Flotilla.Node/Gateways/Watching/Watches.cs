@@ -101,9 +101,9 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             var changed = cluster.TableChanged;
             table = cluster.Table;
             await changed
-                .WaitAsync(
-                    TimeSpan.FromMilliseconds(Math.Min(UnheardPauseMs, Math.Max(1, patience.MsSince(NodeClock.Now)))), cancellation)
-                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                .Within(
+                    TimeSpan.FromMilliseconds(Math.Min(UnheardPauseMs, Math.Max(1, patience.MsSince(NodeClock.Now)))),
+                    cancellation).Quietly();
             cancellation.ThrowIfCancellationRequested();
         }
 
@@ -162,8 +162,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             }
 
             await changed
-                .WaitAsync(TimeSpan.FromMilliseconds(Math.Ceiling(leftMs)), cancellation)
-                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                .Within(TimeSpan.FromMilliseconds(Math.Ceiling(leftMs)), cancellation).Quietly();
             cancellation.ThrowIfCancellationRequested();
         }
     }

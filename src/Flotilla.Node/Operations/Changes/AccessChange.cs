@@ -95,7 +95,7 @@ internal static class AccessChange
         });
         while (reply.Code == ChangeCode.UnderWay && NodeClock.Now < deadline)
         {
-            await Task.Delay(PollMs);
+            await Machine.Current.Delay(PollMs);
             (reply, detail) = await ActAsync((replica, _) =>
                 replica.Raft.Role != Role.Leader || replica.Raft.Term != term ? (Reply(ChangeCode.NotLeader, 0), null)
                 : replica.LastApplied >= index && replica.Raft.IsConfirmed(round)

@@ -118,7 +118,7 @@ internal sealed class ChangeServer(
     private async Task<Act> RemoveAsync(HostedReplica local, ShardChange change, TimeSpan patience)
     {
         var round = await ActAsync(local, static (replica, clock) => replica.Raft.BeginRound(clock.Now), ulong.MaxValue, patience);
-        await Task.Delay(HeartbeatPatience);
+        await Machine.Current.Delay(HeartbeatPatience);
         return (replica, clock) => Remove(replica, change, round, clock);
     }
 
@@ -150,7 +150,7 @@ internal sealed class ChangeServer(
         {
             // If the loop ends meanwhile, the task never completes, so the wait has a limit.
             Task ready = answered.Task;
-            await ready.WaitAsync(patience).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await ready.Within(patience).Quietly();
         }
 
         return answered.Task.IsCompletedSuccessfully ? await answered.Task : otherwise;
@@ -181,7 +181,7 @@ internal sealed class ChangeServer(
                 return (ChangeCode.Unreachable, adoption.Detail);
             }
 
-            await Task.Delay(PollMs);
+            await Machine.Current.Delay(PollMs);
         }
     }
 

@@ -89,14 +89,14 @@ internal sealed class ClusterAccess(ClusterState cluster, ClusterChanges changes
                 return new ChangeAnswer(mayBeWritten ? ChangeCode.UnderWay : asked.Code, [], detail);
             }
 
-            await Task.Delay(TimeSpan.FromMilliseconds(pollMs));
+            await Machine.Current.Delay(TimeSpan.FromMilliseconds(pollMs));
         }
     }
 
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
     {
-        await _wanted.Task.WaitAsync(stop);
+        await _wanted.Task.Until(stop);
         var began = NodeClock.Now;
         if (!await ConfirmAsync(began.PlusMs(PeriodMs)))
         {
@@ -146,7 +146,7 @@ internal sealed class ClusterAccess(ClusterState cluster, ClusterChanges changes
                 return false;
             }
 
-            await Task.Delay(TimeSpan.FromMilliseconds(leftMs), state.Superseded).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await Machine.Current.Delay(TimeSpan.FromMilliseconds(leftMs), state.Superseded).Quietly();
         }
 
         return true;

@@ -47,7 +47,7 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
         var upgrade = views.Now.Upgrade;
         while (upgrade is { IsFinished: false, InTheWay.Count: > 0 } && NodeClock.Now < waitUntil)
         {
-            await PauseAsync(Task.Delay(Timeout.Infinite), PollMs, waitUntil);
+            await PauseAsync(Machine.Current.Delay(Timeout.Infinite), PollMs, waitUntil);
             upgrade = views.Now.Upgrade;
         }
 
@@ -189,7 +189,7 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
     public Task<ChangeAnswer> RenewVersionsAsync(uint above, TimeSpan patience)
     {
         // Each shard gets an id of its own, since a shard adopts the renewal of another one with slots from there.
-        var id = (ulong)Random.Shared.NextInt64(1, long.MaxValue);
+        var id = (ulong)Machine.Current.Random.NextInt64(1, long.MaxValue);
         return ForEachAsync(ShardChoice.All, patience, (route, deadline) => FollowAsync(
             route,
             new ShardChange(ChangeKind.RenewVersions, default, Index: new LogIndex(id + (uint)route.Shard.Value)) { Above = above },
@@ -244,14 +244,15 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
 
         var deadline = NodeClock.Now.PlusMs(patience.TotalMilliseconds);
         var progress = new ShardProgress[routes.Length];
-        await Parallel.ForEachAsync(
-            Enumerable.Range(0, routes.Length),
-            new ParallelOptions { MaxDegreeOfParallelism = AtOnce },
-            async (i, _) =>
+        var taken = -1;
+        await Task.WhenAll(Enumerable.Range(0, AtOnce).Select(_ => Machine.Current.Pool.Run(async () =>
+        {
+            for (int i; (i = Interlocked.Increment(ref taken)) < routes.Length;)
             {
                 var (asked, detail) = await what(routes[i], deadline);
                 progress[i] = new ShardProgress(routes[i].Shard, asked.Code, detail) { Plan = asked.Plan };
-            });
+            }
+        })));
 
         if (choice.Only is null && progress.Any(static p => p.Code != ChangeCode.OtherShard))
         {
@@ -304,7 +305,8 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
             }
 
             // A new leader is asked at once. Otherwise the pauses become longer.
-            await PauseAsync(asked.Code == ChangeCode.NotLeader ? info.Superseded : Task.Delay(Timeout.Infinite), pollMs, deadline);
+            var news = asked.Code == ChangeCode.NotLeader ? info.Superseded : Machine.Current.Delay(Timeout.Infinite);
+            await PauseAsync(news, pollMs, deadline);
             pollMs = Math.Min(pollMs * 1.5, change.Kind == ChangeKind.SetMode ? SwitchPollMs : MaxPollMs);
         }
     }
@@ -383,8 +385,7 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
         if (remaining > 0)
         {
             await news
-                .WaitAsync(TimeSpan.FromMilliseconds(Math.Ceiling(remaining)))
-                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                .Within(TimeSpan.FromMilliseconds(Math.Ceiling(remaining))).Quietly();
         }
     }
 

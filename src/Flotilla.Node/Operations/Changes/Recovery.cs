@@ -31,7 +31,7 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
         while (SilentMember(route, found) is not null && !found.Exists(HasLeader) && NodeClock.Now < deadline)
         {
             // A node that has just died still looks connected.
-            await Task.Delay(TimeSpan.FromMilliseconds(PollMs));
+            await Machine.Current.Delay(TimeSpan.FromMilliseconds(PollMs));
             found = await SurveyAsync(route);
         }
 
@@ -108,7 +108,7 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
         var (reply, detail) = await AskAsync(route, best.Node, new ShardChange(ChangeKind.Recover, best.Node));
         while (reply.Code == ChangeCode.UnderWay && route.Leader.Leader != best.Node && NodeClock.Now < deadline)
         {
-            await Task.Delay(TimeSpan.FromMilliseconds(PollMs));
+            await Machine.Current.Delay(TimeSpan.FromMilliseconds(PollMs));
         }
 
         return reply.Code != ChangeCode.UnderWay ? new ShardProgress(route.Shard, reply.Code, detail)

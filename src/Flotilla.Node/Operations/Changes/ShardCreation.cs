@@ -42,7 +42,7 @@ internal sealed class ShardCreation(ClusterState cluster, PeerTransport transpor
                 return answer;
             }
 
-            await Task.Delay(PollMs);
+            await Machine.Current.Delay(PollMs);
         }
     }
 

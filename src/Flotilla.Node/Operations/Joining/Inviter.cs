@@ -34,8 +34,9 @@ internal sealed class Inviter(NodeId self, Func<JoinAnswer> cluster, Credentials
     public async Task<InvitationResult?> TellAsync(NodeId node, string address, TimeSpan patience)
     {
         var key = (node, address);
-        var call = _calls.GetOrAdd(key, static (key, inviter) => Task.Run(() => inviter.CallAsync(key.Node, key.Address)), this);
-        await ((Task)call).WaitAsync(patience).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        var call = _calls.GetOrAdd(
+            key, static (key, inviter) => Machine.Current.Pool.Run(() => inviter.CallAsync(key.Node, key.Address)), this);
+        await ((Task)call).Within(patience).Quietly();
         if (!call.IsCompleted)
         {
             return null;

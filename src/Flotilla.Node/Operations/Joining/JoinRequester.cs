@@ -93,7 +93,7 @@ public sealed class JoinRequester
                 log.CannotJoin(self, Names, said, Flag);
             }
 
-            await Task.Delay(pauseMs, cancellation);
+            await Machine.Current.Delay(pauseMs, cancellation);
             pauseMs = Math.Min(pauseMs * 2, MaxPauseMs);
         }
     }
@@ -120,7 +120,7 @@ public sealed class JoinRequester
                 return attempt.Cluster;
             }
 
-            await Task.Delay(MinPauseMs, cancellation);
+            await Machine.Current.Delay(MinPauseMs, cancellation);
         }
     }
 
@@ -186,10 +186,11 @@ public sealed class JoinRequester
     /// <summary>The RPC address of the node at an HTTP address, if that node belongs to a cluster.</summary>
     private async Task<(HostPort? Rpc, string Reason, bool IsCertain)> FindAsync(HostPort peer, NodeId self, CancellationToken cancellation)
     {
-        using var http = DirectHttp.Client(Patience, Patience, _credentials);
+        using var http = Machine.Current.HttpClient(Patience, _credentials);
+        using var limit = new TimeLimit(Patience, Machine.Current, cancellation);
         try
         {
-            using var answer = await http.GetAsync($"http://{peer}/status", cancellation);
+            using var answer = await http.GetAsync($"http://{peer}/status", limit.Token);
             if (answer.StatusCode == HttpStatusCode.ServiceUnavailable)
             {
                 // Only a node that waits for a cluster names itself. One that still reads its log may have a cluster. This

@@ -21,6 +21,9 @@ internal sealed record MeterSources(
     Func<ClusterView> View, Func<IReadOnlyCollection<HostedReplica>> Replicas, CallMeter Calls, Func<int> InFlight,
     Func<long> QueuedBytes, Func<(long Used, long Free)> Disk)
 {
+    /// <summary>Returns the longest sync since the last look, in microseconds.</summary>
+    public Func<long> LongestSync { get; init; } = static () => 0;
+
     /// <summary>What happened to the replicas since the last look. The meters take it out.</summary>
     public ConcurrentQueue<Incident> Incidents { get; init; } = new();
 }
@@ -154,12 +157,12 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
             ServedWrites = replicas.Sum(static replica => replica.Writes),
             Errors = errors,
             Excess = refused + (AllShardsServe(view) ? late + inFlight : 0),
-            LongestSync = NodeMetrics.TakeLongestSync(),
+            LongestSync = sources.LongestSync(),
             InFlight = inFlight,
             QueuedBytes = sources.QueuedBytes(),
             Keys = replicas.Sum(static replica => replica.Keys),
             Bytes = replicas.Sum(static replica => replica.Bytes),
-            MemoryResident = Environment.WorkingSet,
+            MemoryResident = Machine.Current.ResidentBytes,
             MemoryUsed = view.Memory?.Used ?? 0,
             MemoryBudget = view.Memory?.Budget ?? 0,
             DiskUsed = sources.Disk().Used,

@@ -35,7 +35,7 @@ internal sealed class ShardController(
 
     private static readonly MoveLimits Limits = new();
 
-    private readonly MovePace _pace = new(Environment.ProcessorCount);
+    private readonly MovePace _pace = new(Machine.Current.ProcessorCount);
     private readonly Dictionary<ShardKey, Instant> _overruledSince = [];
     private readonly SurplusShards _seconds = new();
     private Ring? _ring;

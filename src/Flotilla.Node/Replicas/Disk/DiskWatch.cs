@@ -1,6 +1,6 @@
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
 using Flotilla.Storage;
-using Flotilla.Storage.Disk;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Replicas.Disk;

@@ -1,11 +1,10 @@
 using System.Buffers;
-using System.Diagnostics;
+using Flotilla.Machines.Disk;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
 using Flotilla.Registers;
 using Flotilla.Shards.Image;
 using Flotilla.Storage.Checkpoints;
-using Flotilla.Storage.Disk;
 using Flotilla.Storage.Snapshots;
 using Flotilla.Topology;
 using Flotilla.Wire.Log;
@@ -19,7 +18,7 @@ namespace Flotilla.Node.Replicas.Disk;
 /// snapshots. It also writes checkpoints of registers to their own files. It has two threads, so that transfers never wait for
 /// images. Each result goes to the replica's loop as an input. If the disk fails here, only a snapshot is lost.
 /// </summary>
-internal sealed class SnapshotWorker : IDisposable
+internal sealed class SnapshotWorker : IAsyncDisposable
 {
     /// <summary>
     /// The highest speed for writing images: 32 MiB a second. On a small machine, clients need the processor and the disk.
@@ -76,23 +75,16 @@ internal sealed class SnapshotWorker : IDisposable
     /// <summary>An image or a checkpoint is being written, or waits to be. Any thread.</summary>
     public bool IsWriting => _images.IsBusy;
 
-    /// <summary>Starts the threads.</summary>
-    public void Start()
-    {
-        _images.Start();
-        _transfers.Start();
-    }
-
     /// <summary>Writes an image to a durable file.</summary>
-    public void Write(HostedReplica hosted, StateImage image) => _images.Add(() =>
+    public void Write(HostedReplica hosted, StateImage image) => _images.Add(async () =>
     {
-        var start = Stopwatch.GetTimestamp();
+        var start = Machine.Current.GetTimestamp();
         SnapshotMeta? taken = null;
         try
         {
-            var info = WriteImage(hosted.Genesis.Group, image, start);
+            var info = await WriteImageAsync(hosted.Genesis.Group, image, start);
             taken = info.Meta;
-            var took = Stopwatch.GetElapsedTime(start);
+            var took = Machine.Current.GetElapsedTime(start);
             NodeMetrics.SnapshotSeconds.Record(took.TotalSeconds);
             _log.SnapshotTaken(hosted.Genesis.Shard, info.Index.Value, info.Bytes, took);
         }
@@ -108,7 +100,7 @@ internal sealed class SnapshotWorker : IDisposable
     /// Writes a checkpoint of registers to a durable file. Its contents are already durable in the log, up to the register record
     /// <paramref name="through"/>.
     /// </summary>
-    public void Write(HostedReplica hosted, RegisterCheckpoint checkpoint, ulong through) => _images.Add(() =>
+    public void Write(HostedReplica hosted, RegisterCheckpoint checkpoint, ulong through) => _images.Add(async () =>
     {
         if (hosted.IsGone)
         {
@@ -119,13 +111,13 @@ internal sealed class SnapshotWorker : IDisposable
         var failed = false;
         try
         {
-            ended = through > 0 ? WriteCheckpoint(hosted, checkpoint, through) : 0;
+            ended = through > 0 ? await WriteCheckpointAsync(hosted, checkpoint, through) : 0;
         }
         catch (IOException e)
         {
             failed = true;
             _log.CheckpointFailed(hosted.Genesis.Shard, e.Message);
-            _images.Pause(PauseAfterFailure);
+            await _images.PauseAsync(PauseAfterFailure);
         }
 
         _checkpointEnded(hosted, ended);
@@ -156,7 +148,7 @@ internal sealed class SnapshotWorker : IDisposable
     });
 
     /// <summary>Stores a received piece. After the last one, the snapshot is verified, made durable and loaded.</summary>
-    public void Store(HostedReplica hosted, Effect.StoreSnapshot store) => _transfers.Add(() =>
+    public void Store(HostedReplica hosted, Effect.StoreSnapshot store) => _transfers.Add(async () =>
     {
         var id = store.Snapshot.Id;
         try
@@ -167,14 +159,14 @@ internal sealed class SnapshotWorker : IDisposable
             Tell(hosted, (replica, clock) => replica.SnapshotStored(id, next, clock));
             if (receiver.IsWhole)
             {
-                Install(hosted, receiver);
+                await InstallAsync(hosted, receiver);
             }
         }
         catch (IOException e)
         {
             _log.SnapshotNotStored(hosted.Genesis.Shard, e.Message);
             _underWay.Forget(hosted.Genesis.Group)?.Dispose();
-            _transfers.Pause(PauseAfterFailure);
+            await _transfers.PauseAsync(PauseAfterFailure);
             Tell(hosted, (replica, clock) => replica.SnapshotStored(id, 0, clock));
         }
     });
@@ -191,14 +183,14 @@ internal sealed class SnapshotWorker : IDisposable
     });
 
     /// <summary>Ends the threads. Images and transfers under way are cancelled.</summary>
-    public void Dispose()
+    public async ValueTask DisposeAsync()
     {
-        _images.Dispose();
-        _transfers.Dispose();
+        await _images.DisposeAsync();
+        await _transfers.DisposeAsync();
         _underWay.GiveUp();
     }
 
-    private SnapshotInfo WriteImage(GroupId group, StateImage image, long start)
+    private async Task<SnapshotInfo> WriteImageAsync(GroupId group, StateImage image, long start)
     {
         // The file's approximate size. A snapshot should free space for the log, so it must not fill the disk.
         RequireRoom(image.Records.Bytes + (image.Records.Count * ImageWriter.BytesBesideRecord));
@@ -211,29 +203,29 @@ internal sealed class SnapshotWorker : IDisposable
             RequireRoom(buffer.WrittenCount);
             writer.Append(buffer.WrittenSpan);
             buffer.ResetWrittenCount();
-            Pace(writer.Bytes, start);
+            await PaceAsync(writer.Bytes, start);
         }
 
         return writer.Complete();
     }
 
-    private ulong WriteCheckpoint(HostedReplica hosted, RegisterCheckpoint checkpoint, ulong through)
+    private async Task<ulong> WriteCheckpointAsync(HostedReplica hosted, RegisterCheckpoint checkpoint, ulong through)
     {
-        var start = Stopwatch.GetTimestamp();
+        var start = Machine.Current.GetTimestamp();
         RequireRoom(checkpoint.Items.Bytes + (checkpoint.Items.Count * ImageWriter.BytesBesideRecord));
-        var info = RegisterDisk.Write(_checkpoints, hosted.Genesis.Group, through, checkpoint, (written, block) =>
+        var info = await RegisterDisk.WriteAsync(_checkpoints, hosted.Genesis.Group, through, checkpoint, (written, block) =>
         {
             _images.Stopping.ThrowIfCancellationRequested();
             RequireRoom(block);
-            Pace(written, start);
+            return PaceAsync(written, start);
         });
-        var took = Stopwatch.GetElapsedTime(start);
+        var took = Machine.Current.GetElapsedTime(start);
         _log.CheckpointWritten(hosted.Genesis.Shard, checkpoint.Items.Count, info.Bytes, took);
         return info.Through;
     }
 
-    private void Pace(long written, long start) => _images.Pause(TimeSpan.FromMilliseconds(
-        (written / (WriteBytesPerMs * Haste())) - Stopwatch.GetElapsedTime(start).TotalMilliseconds));
+    private Task PaceAsync(long written, long start) => _images.PauseAsync(TimeSpan.FromMilliseconds(
+        (written / (WriteBytesPerMs * Haste())) - Machine.Current.GetElapsedTime(start).TotalMilliseconds));
 
     private void RequireRoom(long bytes)
     {
@@ -243,11 +235,11 @@ internal sealed class SnapshotWorker : IDisposable
         }
     }
 
-    private void Install(HostedReplica hosted, SnapshotReceiver receiver)
+    private async Task InstallAsync(HostedReplica hosted, SnapshotReceiver receiver)
     {
         var info = receiver.Complete();
         _underWay.Forget(hosted.Genesis.Group)?.Dispose();
-        if (MakesWay(hosted, info.Meta) is not { } makesWay)
+        if (await MakesWayAsync(hosted, info.Meta) is not { } makesWay)
         {
             return; // The node is stopping. It finds the file at its next start.
         }
@@ -258,7 +250,7 @@ internal sealed class SnapshotWorker : IDisposable
             return;
         }
 
-        var loaded = Load(info);
+        var loaded = await LoadAsync(info);
         _log.SnapshotReceived(hosted.Genesis.Shard, info.Index.Value, info.Bytes);
         Tell(hosted, (replica, clock) => replica.SnapshotInstalled(info.Meta, loaded.State, loaded.Configuration, clock));
     }
@@ -267,7 +259,7 @@ internal sealed class SnapshotWorker : IDisposable
     /// Makes the replica drop its state, so that memory need not hold two. Returns false if the replica is already beyond the
     /// snapshot, and null if its loop has ended.
     /// </summary>
-    private bool? MakesWay(HostedReplica hosted, SnapshotMeta snapshot)
+    private async Task<bool?> MakesWayAsync(HostedReplica hosted, SnapshotMeta snapshot)
     {
         var done = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
 
@@ -277,12 +269,12 @@ internal sealed class SnapshotWorker : IDisposable
             return null;
         }
 
-        done.Task.Wait(_transfers.Stopping);
-        return done.Task.Result;
+        await _transfers.WaitAsync(done.Task);
+        return await done.Task;
     }
 
     /// <summary>Loads the snapshot. The replica has dropped its state, so the node can't continue without this file.</summary>
-    private LoadedSnapshot Load(SnapshotInfo info)
+    private async Task<LoadedSnapshot> LoadAsync(SnapshotInfo info)
     {
         try
         {
@@ -298,8 +290,7 @@ internal sealed class SnapshotWorker : IDisposable
                 {
                     // The file is intact, but this process may not open it now.
                     Obstacles.Note(Loading, e);
-                    _transfers.Pause(PauseAfterFailure);
-                    _transfers.Stopping.ThrowIfCancellationRequested();
+                    await _transfers.PauseAsync(PauseAfterFailure);
                 }
             }
         }

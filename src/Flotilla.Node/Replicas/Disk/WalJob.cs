@@ -1,9 +1,9 @@
+using Flotilla.Machines.Sockets;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
 using Flotilla.Registers;
 using Flotilla.Storage.Segments;
-using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Node.Replicas.Disk;
 

@@ -53,8 +53,7 @@ internal sealed partial class WalWriter
             if (_wal.Keep(pin.Group) is { } kept)
             {
                 _isReadingAgain = true;
-                ThreadPool.UnsafeQueueUserWorkItem(
-                    static state => state.Writer.ReadAgain(state.Kept), (Writer: this, Kept: kept), preferLocal: false);
+                Machine.Current.Pool.Post(() => ReadAgain(kept));
             }
 
             return;

@@ -1,11 +1,10 @@
-using System.Diagnostics;
+using Flotilla.Machines.Disk;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
 using Flotilla.Registers;
 using Flotilla.Shards.Epochs;
 using Flotilla.Storage;
-using Flotilla.Storage.Disk;
 
 namespace Flotilla.Node.Replicas.Disk;
 
@@ -21,12 +20,13 @@ internal sealed partial class WalWriter
     private const int PauseWithoutRoomMs = 100;
     private const int HangsAfterMs = 250;
 
-    private readonly object _gate = new();
+    private readonly Lock _gate = new();
     private readonly Wal _wal;
     private readonly Action<Exception> _fatal;
     private readonly Func<bool> _mayPrepare;
     private readonly LogUpkeep _upkeep;
-    private readonly Thread _thread;
+    private readonly Executor _thread = Machine.Current.StartThread("wal-writer");
+    private readonly TaskCompletionSource _stopped = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly Action _write;
     private readonly SyncPace _pace = new();
     private readonly List<HostedReplica> _due = [];
@@ -38,14 +38,18 @@ internal sealed partial class WalWriter
     private List<WalJob> _waiting = [];
     private List<WalJob> _taken = [];
     private Writer _writer;
-    private bool _stopping;
+    private bool _mustSync;
+    private bool _awaitsRoom;
+    private volatile bool _stopping;
     private volatile bool _failed;
     private int _preparing;
+    private long _began;
     private long _countedBytes;
     private long _writesSinceUs;
+    private long _longestSyncUs;
 
     /// <summary>Creates a writer for an open log.</summary>
-    /// <param name="wal">The log. Only the writer may use it until <see cref="Stop"/> has returned.</param>
+    /// <param name="wal">The log. Only the writer may use it until <see cref="StopAsync"/> has ended.</param>
     /// <param name="fatal">Called once, when the disk fails.</param>
     /// <param name="mayPrepare">Whether the disk has room for a segment in advance. If not, the segment is created when it is
     /// needed.</param>
@@ -57,8 +61,6 @@ internal sealed partial class WalWriter
         _mayPrepare = mayPrepare;
         _fatal = fatal;
         _write = WriteWaiting;
-        _thread = new Thread(Run) { IsBackground = true, Name = "wal-writer" };
-        wal.AwaitRoom = AwaitRoom;
     }
 
     private enum Writer
@@ -66,12 +68,13 @@ internal sealed partial class WalWriter
         Nobody,
         Loop,
         OwnThread,
+        Ended,
     }
 
     /// <summary>Called after each attempt to prepare the next segment, with null or the reason why there was no room. Any thread.</summary>
     public Action<IOException?> SpareTried { get; set; } = static _ => { };
 
-    /// <summary>Starts the thread.</summary>
+    /// <summary>Prepares for the first batch.</summary>
     /// <param name="send">Sends the messages that waited for the disk.</param>
     /// <param name="relief">Frees segments of the log.</param>
     public void Start(Action<List<OutboundMessage>> send, WalRelief relief)
@@ -79,7 +82,6 @@ internal sealed partial class WalWriter
         _send = send;
         _relief = relief;
         PrepareSpare();
-        _thread.Start();
     }
 
     /// <summary>Adds a batch. Never blocks. Raft's limits on uncommitted and in-flight bytes also limit the waiting batches.</summary>
@@ -95,78 +97,61 @@ internal sealed partial class WalWriter
         }
     }
 
-    /// <summary>Whether the present write has waited long for the disk. Any thread.</summary>
+    /// <summary>Whether the present batch has waited long, for its thread or the disk. Any thread.</summary>
     public bool Hangs(Instant now) => Volatile.Read(ref _writesSinceUs) is > 0 and var since && now.MsSince(new(since)) > HangsAfterMs;
 
     /// <summary>Reads old entries on the thread pool. The replica's loop gets them as an input.</summary>
-    public void Fetch(HostedReplica hosted, Effect.Fetch fetch) =>
-        ThreadPool.UnsafeQueueUserWorkItem(
-            static state => state.Writer.ReadBack(state.Hosted, state.Fetch),
-            (Writer: this, Hosted: hosted, Fetch: fetch),
-            preferLocal: false);
+    public void Fetch(HostedReplica hosted, Effect.Fetch fetch) => Machine.Current.Pool.Post(() => ReadBack(hosted, fetch));
+
+    /// <summary>Returns the longest sync since the last call, in microseconds. It may miss a sync that ends at the same moment.</summary>
+    public long TakeLongestSync() => Interlocked.Exchange(ref _longestSyncUs, 0);
 
     /// <summary>Writes the waiting batches, syncs, and ends the thread. The log may be closed afterwards.</summary>
-    public void Stop()
+    public Task StopAsync()
     {
         lock (_gate)
         {
             _stopping = true;
-            Monitor.PulseAll(_gate);
+            if (_writer == Writer.Nobody)
+            {
+                ChooseWriter();
+            }
         }
 
-        if (!_thread.ThreadState.HasFlag(System.Threading.ThreadState.Unstarted) && Thread.CurrentThread != _thread)
-        {
-            _thread.Join();
-        }
+        return _stopped.Task;
     }
 
     /// <summary>Ends the thread without writing the waiting batches, like a crash.</summary>
-    public void Abort()
+    public Task AbortAsync()
     {
         _failed = true;
-        Stop();
+        return StopAsync();
     }
 
     /// <summary>Finds a thread for the waiting batches. Call it under the lock, while nobody writes.</summary>
     private void ChooseWriter()
     {
-        _writer = _waiting.Count == 0 || _failed ? Writer.Nobody
+        var isIdle = _waiting.Count == 0 || _failed;
+        Volatile.Write(ref _writesSinceUs, isIdle ? 0 : NodeClock.Now.Microseconds);
+        _writer = isIdle ? (_stopping ? Writer.Ended : Writer.Nobody)
             : _pace.IsQuick && _waiting.TrueForAll(static job => job.Loop is not null) && _waiting[0].Loop!.TryAfterPass(_write)
                 ? Writer.Loop
             : Writer.OwnThread;
-        if (_writer == Writer.OwnThread || _stopping)
+        if (_writer is Writer.OwnThread or Writer.Ended)
         {
-            Monitor.PulseAll(_gate);
+            _thread.Post(_writer == Writer.Ended ? End : _write);
         }
     }
 
-    private void Run()
+    private void End()
     {
-        while (AwaitTurn())
-        {
-            WriteWaiting();
-        }
-
         if (_due.Count > 0)
         {
             Guarded(static writer => writer._wal.Sync());
         }
-    }
 
-    /// <summary>Returns false once the writer should stop and nobody writes. Nobody does afterwards.</summary>
-    private bool AwaitTurn()
-    {
-        lock (_gate)
-        {
-            while (_writer == Writer.Loop || (_writer == Writer.Nobody && !_stopping))
-            {
-                Monitor.Wait(_gate);
-            }
-
-            var hasTurn = _writer == Writer.OwnThread;
-            _writer = Writer.OwnThread;
-            return hasTurn;
-        }
+        _thread.Dispose();
+        _stopped.SetResult();
     }
 
     private void WriteWaiting()
@@ -176,14 +161,34 @@ internal sealed partial class WalWriter
             (_waiting, _taken) = (_taken, _waiting);
         }
 
-        Volatile.Write(ref _writesSinceUs, NodeClock.Now.Microseconds);
-        Guarded(static writer => writer.Write());
-        Volatile.Write(ref _writesSinceUs, 0);
+        _began = Machine.Current.GetTimestamp();
+        Guarded(static writer => writer.Append());
+        Finish();
+    }
+
+    /// <summary>Syncs what was appended. If the disk has no room for the next segment, the batch waits: nothing of it is written.</summary>
+    private void Finish()
+    {
+        _awaitsRoom = false;
+        Guarded(static writer => writer.Commit());
+        if (_awaitsRoom)
+        {
+            _ = FinishLaterAsync();
+            return;
+        }
+
         _taken.Clear();
         lock (_gate)
         {
             ChooseWriter();
         }
+    }
+
+    private async Task FinishLaterAsync()
+    {
+        await Machine.Current.Delay(PauseWithoutRoomMs);
+        await _thread;
+        Finish();
     }
 
     private void Guarded(Action<WalWriter> write)
@@ -206,9 +211,9 @@ internal sealed partial class WalWriter
         }
     }
 
-    private void Write()
+    private void Append()
     {
-        var (began, mustSync) = (Stopwatch.GetTimestamp(), false);
+        _mustSync = false;
         foreach (var job in _taken)
         {
             foreach (var (hosted, persist) in job.Persists)
@@ -231,18 +236,34 @@ internal sealed partial class WalWriter
                 _wal.Forget(group);
             }
 
-            mustSync |= job.MustSync || job.Forgets.Count > 0;
+            _mustSync |= job.MustSync || job.Forgets.Count > 0;
         }
+    }
 
-        if (mustSync)
+    private void Commit()
+    {
+        if (_mustSync)
         {
-            var start = Stopwatch.GetTimestamp();
-            _wal.Sync();
-            NodeMetrics.Synced(Stopwatch.GetElapsedTime(start));
+            var start = Machine.Current.GetTimestamp();
+            if (_wal.TrySync() is { } noRoom)
+            {
+                SpareTried(noRoom);
+                if (_stopping)
+                {
+                    throw noRoom;
+                }
+
+                _awaitsRoom = true;
+                return;
+            }
+
+            var took = Machine.Current.GetElapsedTime(start);
+            NodeMetrics.Synced(took);
+            Volatile.Write(ref _longestSyncUs, Math.Max(_longestSyncUs, (long)took.TotalMicroseconds));
             NodeMetrics.WalBytes.Add(_wal.WrittenBytes - _countedBytes);
             _countedBytes = _wal.WrittenBytes;
             PrepareSpare();
-            _pace.Note(Stopwatch.GetElapsedTime(began));
+            _pace.Note(Machine.Current.GetElapsedTime(_began));
         }
 
         if (_failed)
@@ -263,7 +284,7 @@ internal sealed partial class WalWriter
             job.Return();
         }
 
-        if (mustSync)
+        if (_mustSync)
         {
             Report();
             Relieve();
@@ -313,20 +334,7 @@ internal sealed partial class WalWriter
         }
         else if (Interlocked.Exchange(ref _preparing, 1) == 0)
         {
-            ThreadPool.UnsafeQueueUserWorkItem(static writer => writer.FillSpare(), this, preferLocal: false);
-        }
-    }
-
-    /// <summary>
-    /// The disk has no room for the log's next segment. The batch waits, because nothing of it is written yet. Returns false if the
-    /// writer should end.
-    /// </summary>
-    private bool AwaitRoom(IOException reason)
-    {
-        SpareTried(reason);
-        lock (_gate)
-        {
-            return !_stopping && (!Monitor.Wait(_gate, PauseWithoutRoomMs) || !_stopping);
+            Machine.Current.Pool.Post(FillSpare);
         }
     }
 

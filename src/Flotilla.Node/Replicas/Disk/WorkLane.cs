@@ -1,100 +1,76 @@
-using System.Collections.Concurrent;
-
 namespace Flotilla.Node.Replicas.Disk;
 
 /// <summary>
-/// A thread that executes work items in order, for work that may block on the disk. Items that wait at the end are dropped.
+/// Executes work items in order on a thread of its own, for work that may block on the disk. Items that wait at the end are dropped.
+/// Thread-safe.
 /// </summary>
-internal sealed class WorkLane : IDisposable
+/// <param name="name">The thread's name.</param>
+/// <param name="failed">Called with an exception that a work item did not catch. The lane continues.</param>
+internal sealed class WorkLane(string name, Action<Exception> failed) : IAsyncDisposable
 {
-    private readonly BlockingCollection<Action> _work = [];
+    private readonly Lock _gate = new();
     private readonly CancellationTokenSource _stop = new();
-    private readonly Thread _thread;
-    private readonly Action<Exception> _failed;
-    private int _pieces;
+    private readonly Executor _thread = Machine.Current.StartThread(name);
+    private Task _last = Task.CompletedTask;
 
-    /// <param name="name">The thread's name.</param>
-    /// <param name="failed">Called with an exception that a work item did not catch. The thread continues.</param>
-    public WorkLane(string name, Action<Exception> failed)
-    {
-        _failed = failed;
-        _thread = new Thread(Run) { IsBackground = true, Name = name };
-    }
-
-    /// <summary>Starts the thread.</summary>
-    public void Start() => _thread.Start();
-
-    /// <summary>Cancelled when the thread should end. Long work items check it.</summary>
+    /// <summary>Cancelled when the lane should end. Long work items check it.</summary>
     public CancellationToken Stopping => _stop.Token;
 
-    /// <summary>A work item runs or waits. Any thread.</summary>
-    public bool IsBusy => Volatile.Read(ref _pieces) > 0;
+    /// <summary>A work item runs or waits.</summary>
+    public bool IsBusy => !Volatile.Read(ref _last).IsCompleted;
 
-    /// <summary>Adds a work item, or drops it if the thread has ended. Any thread.</summary>
-    public void Add(Action work)
+    /// <summary>Adds a work item, or drops it if the lane has ended.</summary>
+    public void Add(Action work) => Add(() =>
     {
-        Interlocked.Increment(ref _pieces);
+        work();
+        return Task.CompletedTask;
+    });
+
+    /// <summary>The same for an item that waits in between, with <see cref="WaitAsync"/> or <see cref="PauseAsync"/>.</summary>
+    public void Add(Func<Task> work)
+    {
+        lock (_gate)
+        {
+            _last = RunAsync(_last, work);
+        }
+    }
+
+    /// <summary>Waits for a task, and continues on the lane's thread.</summary>
+    /// <exception cref="OperationCanceledException">The lane should end.</exception>
+    public async Task WaitAsync(Task task)
+    {
+        await task.Until(Stopping);
+        await _thread;
+        Stopping.ThrowIfCancellationRequested();
+    }
+
+    /// <summary>The same for a time, if it is above zero.</summary>
+    public Task PauseAsync(TimeSpan time) => time > TimeSpan.Zero ? WaitAsync(Machine.Current.Delay(time)) : Task.CompletedTask;
+
+    /// <summary>Ends the lane after the present work item.</summary>
+    public async ValueTask DisposeAsync()
+    {
+        await Machine.Current.CancelAsync(_stop);
+        await Volatile.Read(ref _last);
+        _thread.Dispose();
+    }
+
+    private async Task RunAsync(Task before, Func<Task> work)
+    {
         try
         {
-            _work.Add(work);
+            await before;
+            await _thread; // Not WaitAsync: it could end before this method awaits it, and the work would run on the caller's thread.
+            Stopping.ThrowIfCancellationRequested();
+            await work();
         }
-        catch (InvalidOperationException)
+        catch (OperationCanceledException) when (_stop.IsCancellationRequested)
         {
-            // The thread has ended because the node is stopping, so the result is not needed.
+            // The node is stopping, so the result is not needed.
         }
-    }
-
-    /// <summary>Waits, but not longer than until the thread should end.</summary>
-    public void Pause(TimeSpan time)
-    {
-        if (time > TimeSpan.Zero)
+        catch (Exception e)
         {
-            _stop.Token.WaitHandle.WaitOne(time);
-        }
-    }
-
-    /// <summary>Ends the thread after the present work item.</summary>
-    public void Dispose()
-    {
-        if (!_work.IsAddingCompleted)
-        {
-            _work.CompleteAdding();
-            _stop.Cancel();
-            if (!_thread.ThreadState.HasFlag(ThreadState.Unstarted))
-            {
-                _thread.Join();
-            }
-
-            _work.Dispose();
-            _stop.Dispose();
-        }
-    }
-
-    private void Run()
-    {
-        foreach (var work in _work.GetConsumingEnumerable())
-        {
-            if (_stop.IsCancellationRequested)
-            {
-                return;
-            }
-
-            try
-            {
-                work();
-            }
-            catch (OperationCanceledException) when (_stop.IsCancellationRequested)
-            {
-                return;
-            }
-            catch (Exception e)
-            {
-                _failed(e);
-            }
-            finally
-            {
-                Interlocked.Decrement(ref _pieces);
-            }
+            failed(e);
         }
     }
 }

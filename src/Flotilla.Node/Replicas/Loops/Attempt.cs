@@ -1,8 +1,8 @@
 using Flotilla.Calls;
+using Flotilla.Machines.Sockets;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Wire.Peers;
-using Flotilla.Wire.Sockets;
 
 namespace Flotilla.Node.Replicas.Loops;
 

@@ -1,10 +1,10 @@
+using Flotilla.Machines.Sockets;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Raft;
 using Flotilla.Shards;
-using Flotilla.Shards.Moves;
 using Flotilla.Shards.Memory;
-using Flotilla.Wire.Sockets;
+using Flotilla.Shards.Moves;
 
 namespace Flotilla.Node.Replicas.Loops;
 
@@ -127,21 +127,15 @@ internal sealed partial class ShardLoop : ILoopWork
     /// <summary>
     /// Ends the loop after the present pass, and answers the remaining requests. Writes that may be in a log get indeterminate.
     /// </summary>
-    public void Stop()
+    public Task StopAsync()
     {
-        if (EventLoop.Current == _loop)
-        {
-            AbandonAll();
-            return;
-        }
-
-        var stopped = new TaskCompletionSource();
+        var stopped = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         _loop.Post(() =>
         {
             AbandonAll();
             stopped.SetResult();
         });
-        stopped.Task.Wait();
+        return stopped.Task;
     }
 
     /// <inheritdoc/>

@@ -74,8 +74,7 @@ internal sealed class WatchFeed
             if (_shown.Applied == applied)
             {
                 await news
-                    .WaitAsync(TimeSpan.FromMilliseconds(Math.Max(1, ms)), cancellation)
-                    .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                    .Within(TimeSpan.FromMilliseconds(Math.Max(1, ms)), cancellation).Quietly();
             }
         }
         finally

@@ -17,7 +17,7 @@ public sealed record MemoryBudget(long HeapBytes)
     private const int BytesPerResult = 64;
 
     /// <summary>The budget for the process's present limit.</summary>
-    public static MemoryBudget OfProcess => new(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes);
+    public static MemoryBudget OfProcess => new(Machine.Current.HeapBytes);
 
     /// <summary>The limit for live data. The rest is for garbage, requests under way, snapshots and the next start.</summary>
     public long DataBytes => HeapBytes - Math.Max(HeapBytes / 4, Math.Min(LeastReserve, HeapBytes / 2));

@@ -19,7 +19,7 @@ internal sealed class MemoryWatch : PeriodicTask
     private readonly long _budget;
     private readonly Func<int>? _given;
     private readonly Func<IReadOnlyCollection<HostedReplica>> _replicas;
-    private readonly LiveMemory _live;
+    private readonly IMemoryMeter _live;
     private readonly PeerTransport _transport;
     private readonly ILogger _log;
     private volatile MemoryLevels _levels = MemoryLevels.None;
@@ -44,7 +44,7 @@ internal sealed class MemoryWatch : PeriodicTask
         _budget = budget.DataBytes;
         _given = options.MemoryPercent;
         _replicas = replicas;
-        _live = new LiveMemory(() => RecordBytes(replicas()));
+        _live = Machine.Current.MeasureMemory(() => RecordBytes(replicas()));
         _transport = transport;
         _log = log;
     }
@@ -138,7 +138,7 @@ internal sealed class MemoryWatch : PeriodicTask
         var bytes = _live.Read();
         if (PercentOf(bytes) >= MemoryLevels.RoomPercent)
         {
-            _live.Collect(now);
+            _live.Collect();
             bytes = _live.Read();
         }
 

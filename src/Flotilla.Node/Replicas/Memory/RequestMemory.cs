@@ -26,7 +26,7 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
     /// <summary>Likewise, rather than another client disconnected.</summary>
     private static readonly TimeSpan StalledForDisconnect = TimeSpan.FromMilliseconds(250);
 
-    private readonly TimeProvider _clock = clock ?? TimeProvider.System;
+    private readonly TimeProvider _clock = clock ?? Machine.Current;
     private readonly Lock _gate = new();
     private readonly LinkedList<Unread> _unread = []; // The oldest first.
     private readonly SemaphoreSlim _pages = new((int)Math.Clamp(maxBytes / PageBytes, 1, 64));
@@ -42,8 +42,26 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
     /// Waits until a page of records may be read. Only some are read at once, and waiting ones need no memory. Dispose the result when
     /// the page is copied into the answer. Null after 5 s: refuse the request.
     /// </summary>
-    public async ValueTask<IDisposable?> BeginPageAsync(CancellationToken cancellation = default) =>
-        await _pages.WaitAsync(Patience, cancellation).ConfigureAwait(false) ? new Page(_pages) : null;
+    public async ValueTask<IDisposable?> BeginPageAsync(CancellationToken cancellation = default)
+    {
+        // The semaphore's own wait with a time limit would leave the machine, and so would one with a token.
+        var turn = _pages.WaitAsync(CancellationToken.None);
+        await turn.Within(Patience, cancellation).Quietly();
+        if (turn.IsCompleted)
+        {
+            return new Page(_pages);
+        }
+
+        _ = PassOnAsync();
+        cancellation.ThrowIfCancellationRequested();
+        return null;
+
+        async Task PassOnAsync()
+        {
+            await turn;
+            _pages.Release();
+        }
+    }
 
     /// <summary>Reserves bytes, which the caller must return. Returns false, and changes nothing, if the limit is reached.</summary>
     public bool TryTake(long bytes) => TryTake(bytes, maxBytes);

@@ -1,7 +1,6 @@
 using System.Net;
-using System.Net.Sockets;
-using Flotilla.Wire.Connections;
-using Flotilla.Wire.Sockets;
+using Flotilla.Machines.Connections;
+using Flotilla.Machines.Sockets;
 
 namespace Flotilla.Wire.Rpc.Streams;
 
@@ -15,14 +14,16 @@ internal sealed class AcceptedStream : StreamConnection
 
     private readonly Func<string, RpcDuplex, Task<RpcStatus>> _serve;
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly GuardedTimer _patience;
+    private readonly ITimer _patience;
     private byte[]? _trailers;
 
     private AcceptedStream(string target, EventLoop loop, Func<string, RpcDuplex, Task<RpcStatus>> serve)
         : base(target, RpcFraming.DefaultMaxFrameBytes, loop)
     {
         _serve = serve;
-        _patience = new GuardedTimer(Abort);
+
+        // Whoever connects and then says nothing must not keep its place.
+        _patience = Machine.Current.After(TimeSpan.FromMilliseconds(HandshakeMs), Abort);
     }
 
     /// <summary>Completes when the connection has ended.</summary>
@@ -40,16 +41,16 @@ internal sealed class AcceptedStream : StreamConnection
     /// <param name="loop">Serves the connection.</param>
     /// <param name="serve">Called with the path and the open stream; returns the status that ends the stream.</param>
     public static AcceptedStream? TryBegin(
-        Socket socket, TlsConnections? tls, EventLoop loop, Func<string, RpcDuplex, Task<RpcStatus>> serve)
+        TcpSocket socket, TlsConnections? tls, EventLoop loop, Func<string, RpcDuplex, Task<RpcStatus>> serve)
     {
-        var from = socket.RemoteEndPoint as IPEndPoint;
-        var stream = new AcceptedStream(from?.ToString() ?? "?", loop, serve);
+        var from = socket.Remote;
+        var stream = new AcceptedStream(from.ToString(), loop, serve);
         if (!stream.Take(socket))
         {
             return null;
         }
 
-        _ = Task.Run(() => stream.RunAsync(tls, from)); // It may read the files of certificates.
+        _ = Machine.Current.Pool.Run(() => stream.RunAsync(tls, from)); // It may read the files of certificates.
         return stream;
     }
 
@@ -61,25 +62,23 @@ internal sealed class AcceptedStream : StreamConnection
     /// <inheritdoc/>
     protected override void OnHeaders(List<KeyValuePair<string, string>> headers, bool endStream)
     {
-        _patience.Change(Timeout.Infinite, Timeout.Infinite);
+        _patience.Dispose();
         Open([], FirstSettings(), Headers);
         _ = ServeAsync(headers.Find(static header => header.Key == ":path").Value ?? "");
     }
 
     private async Task RunAsync(TlsConnections? tls, IPEndPoint? from)
     {
-        // Whoever connects and then says nothing must not keep its place.
-        _patience.Change(HandshakeMs, Timeout.Infinite);
         try
         {
             if (tls is not null)
             {
-                await EncryptAsync(stream => tls.ShakeHandsAsync(stream, from, Abort, Closed)).ConfigureAwait(false);
+                await EncryptAsync(stream => tls.ShakeHandsAsync(stream, from, Abort, Closed));
             }
 
-            if (await SkipAsync(Preface.Length).ConfigureAwait(false))
+            if (await SkipAsync(Preface.Length))
             {
-                await ReadAsync().ConfigureAwait(false);
+                await ReadAsync();
             }
         }
         catch (Exception)
@@ -88,19 +87,19 @@ internal sealed class AcceptedStream : StreamConnection
         }
 
         Close();
-        _patience.Dispose();
+        await _patience.DisposeAsync();
         _ended.TrySetResult();
     }
 
     private async Task ServeAsync(string path)
     {
         await Task.Yield(); // A handler may wait for a lock or a file before it reads.
-        var status = await _serve(path, Duplex).ConfigureAwait(false);
+        var status = await _serve(path, Duplex);
         _trailers = HeaderBlock.Write(status.ToHeaders());
-        await CompleteWritingAsync().ConfigureAwait(false);
+        await CompleteWritingAsync();
 
         // The other side closes the connection after reading the status. If this side closed it, the status might be lost.
-        await Task.WhenAny(Ended, Task.Delay(LastWordsMs)).ConfigureAwait(false);
+        await Waits.Any(Ended, Machine.Current.Delay(LastWordsMs));
         Abort();
     }
 }

@@ -4,8 +4,8 @@ using System.Security.Authentication;
 using System.Security.Cryptography.X509Certificates;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
-using Flotilla.Wire.Connections;
-using Flotilla.Wire.Sockets;
+using Flotilla.Machines.Connections;
+using Flotilla.Machines.Sockets;
 
 namespace Flotilla.Wire.Rpc.Streams;
 
@@ -25,7 +25,7 @@ internal sealed class DialledStream : StreamConnection
     private RpcStatus _status = new(RpcCode.Unknown, "the call ended without a status");
 
     private DialledStream(HostPort address, string path, RpcChannelOptions options)
-        : base(address.ToString(), options.MaxFrameBytes, (options.Loops ?? EventLoops.Shared).Next())
+        : base(address.ToString(), options.MaxFrameBytes, (options.Loops ?? Machine.Current.SharedLoops).Next())
     {
         _address = address;
         _options = options;
@@ -58,7 +58,7 @@ internal sealed class DialledStream : StreamConnection
         _ = stream.RunAsync();
         try
         {
-            await stream._opened.Task.WaitAsync(timeout, cancellation).ConfigureAwait(false);
+            await stream._opened.Task.Within(timeout, cancellation);
             return stream.Duplex;
         }
         catch (Exception e)
@@ -109,7 +109,7 @@ internal sealed class DialledStream : StreamConnection
     {
         try
         {
-            if (!await ConnectAsync().ConfigureAwait(false))
+            if (!await ConnectAsync())
             {
                 return;
             }
@@ -125,13 +125,13 @@ internal sealed class DialledStream : StreamConnection
             return;
         }
 
-        await ReadAsync().ConfigureAwait(false);
+        await ReadAsync();
     }
 
     /// <summary>Connects, with TLS if there are credentials. False: the stream was aborted before.</summary>
     private async Task<bool> ConnectAsync()
     {
-        if (!Take(await DialAsync().ConfigureAwait(false)))
+        if (!Take(await DialAsync()))
         {
             return false;
         }
@@ -147,25 +147,22 @@ internal sealed class DialledStream : StreamConnection
         {
             await EncryptAsync(async tls =>
             {
-                await tls.AuthenticateAsClientAsync(handshake.Options, CancellationToken.None).ConfigureAwait(false);
+                await tls.AuthenticateAsClientAsync(handshake.Options, CancellationToken.None);
                 var shown = tls.RemoteCertificate as X509Certificate2;
                 _ = TrustWatch.FollowAsync(credentials, set, shown?.RawData, Abort, Closed);
                 return shown is null ? new ConnectionSecurity { IsTls = true }
                     : new ConnectionSecurity(credentials, DateOfMaking.Of(shown)) { IsTls = true, Identity = Identity.Of(shown) };
-            }).ConfigureAwait(false);
+            });
             return true;
         }
         catch (Exception e) when (e is IOException or SocketException or AuthenticationException)
         {
             Forget();
             return credentials.AlsoPlain && handshake.MayBePlain
-                ? Take(await DialAsync().ConfigureAwait(false))
+                ? Take(await DialAsync())
                 : throw handshake.Explain(e);
         }
     }
 
-    // A thread waits for the connection. After an awaited connect, .NET's own thread for sockets would wake for each message too.
-    private Task<Socket> DialAsync() => Task.Factory.StartNew(
-        () => Dial.Connect(_address, _options.ConnectTimeout), CancellationToken.None, TaskCreationOptions.LongRunning,
-        TaskScheduler.Default);
+    private Task<TcpSocket> DialAsync() => Machine.Current.ConnectAsync(_address, _options.ConnectTimeout);
 }

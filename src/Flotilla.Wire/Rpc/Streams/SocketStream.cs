@@ -1,5 +1,5 @@
-using Flotilla.Wire.Connections;
-using Flotilla.Wire.Sockets;
+using Flotilla.Machines.Connections;
+using Flotilla.Machines.Sockets;
 
 namespace Flotilla.Wire.Rpc.Streams;
 

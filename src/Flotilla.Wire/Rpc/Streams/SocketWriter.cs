@@ -1,6 +1,6 @@
 using System.Buffers;
 using System.Net.Security;
-using Flotilla.Wire.Sockets;
+using Flotilla.Machines.Sockets;
 
 namespace Flotilla.Wire.Rpc.Streams;
 
@@ -104,7 +104,7 @@ internal sealed class SocketWriter(LoopSocket socket)
     {
         while (true)
         {
-            _ = await socket.WaitForRoomAsync().ConfigureAwait(false);
+            _ = await socket.WaitForRoomAsync();
             lock (_gate)
             {
                 if (TrySend())

@@ -1,11 +1,9 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using System.IO.Pipelines;
-using System.Net;
 using System.Net.Security;
-using System.Net.Sockets;
-using Flotilla.Wire.Connections;
-using Flotilla.Wire.Sockets;
+using Flotilla.Machines.Connections;
+using Flotilla.Machines.Sockets;
 
 namespace Flotilla.Wire.Rpc.Streams;
 
@@ -39,17 +37,16 @@ internal abstract class StreamConnection : RpcDuplexEnd
     private const ushort PushSetting = 2;
     private const ushort WindowSetting = 4;
 
-    // Both pipes run their reader on the thread that writes. The window limits the received bytes, and the writer those to send.
-    private static readonly PipeOptions ToRead = new(
-        readerScheduler: PipeScheduler.Inline, pauseWriterThreshold: 0, useSynchronizationContext: false);
-
-    private static readonly PipeOptions ToSend = new(
-        readerScheduler: PipeScheduler.Inline, pauseWriterThreshold: 1 << 20, resumeWriterThreshold: 1 << 19,
-        useSynchronizationContext: false);
-
     private readonly Lock _gate = new();
-    private readonly Pipe _received = new(ToRead);
-    private readonly Pipe _toSend = new(ToSend);
+
+    // Both pipes run their reader on the thread that writes. The window limits the received bytes, and the writer those to send.
+    private readonly Pipe _received = new(new PipeOptions(
+        readerScheduler: PipeScheduler.Inline, pauseWriterThreshold: 0, useSynchronizationContext: false));
+
+    private readonly Pipe _toSend = new(new PipeOptions(
+        readerScheduler: PipeScheduler.Inline, writerScheduler: Machine.Current.Pool, pauseWriterThreshold: 1 << 20,
+        resumeWriterThreshold: 1 << 19, useSynchronizationContext: false));
+
     private readonly CancellationTokenSource _closed = new();
     private readonly SemaphoreSlim _windowOpened = new(0);
     private readonly int _maxMessageBytes;
@@ -108,12 +105,12 @@ internal abstract class StreamConnection : RpcDuplexEnd
     private int WindowBytes => _maxMessageBytes + RpcFraming.PrefixBytes + SpareBytes;
 
     /// <summary>Takes over a connected socket. False: the stream was aborted before, and the socket is closed.</summary>
-    protected bool Take(Socket connected)
+    protected bool Take(TcpSocket connected)
     {
         LoopSocket socket;
         try
         {
-            _security = new ConnectionSecurity { From = (connected.RemoteEndPoint as IPEndPoint)?.Address };
+            _security = new ConnectionSecurity { From = connected.Remote.Address };
             socket = _loop.Add(connected, isUrgent: true);
         }
         catch
@@ -145,7 +142,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
     {
         var tls = new SslStream(new SocketStream(_socket!, _out));
         _socket!.IsAside = true;
-        _security = await handshake(tls).ConfigureAwait(false);
+        _security = await handshake(tls);
         _socket.IsAside = false;
         _in = tls;
         _out.Encrypt(tls);
@@ -153,7 +150,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
 
     /// <summary>Reads exactly these many bytes before the first frame. False if the connection has ended.</summary>
     protected async Task<bool> SkipAsync(int bytes) =>
-        await _in.ReadAtLeastAsync(new byte[bytes], bytes, throwOnEndOfStream: false).ConfigureAwait(false) == bytes;
+        await _in.ReadAtLeastAsync(new byte[bytes], bytes, throwOnEndOfStream: false) == bytes;
 
     /// <summary>Sends the settings and the headers that open this direction. Data may follow.</summary>
     protected void Open(ReadOnlySpan<byte> preface, byte[] settings, byte[] headers)
@@ -171,7 +168,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
         Exception? cause = null;
         try
         {
-            await ReadFramesAsync().ConfigureAwait(false);
+            await ReadFramesAsync();
         }
         catch (Exception e)
         {
@@ -286,7 +283,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
             {
                 // Runs the waiting reader on this thread. The pipe has no limit, so this never waits.
                 _hasFresh = false;
-                if ((await _received.Writer.FlushAsync(CancellationToken.None).ConfigureAwait(false)).IsCompleted)
+                if ((await _received.Writer.FlushAsync(CancellationToken.None)).IsCompleted)
                 {
                     return;
                 }
@@ -294,7 +291,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
 
             buffer.AsSpan(start, end - start).CopyTo(buffer);
             (start, end) = (0, end - start);
-            var count = await _in.ReadAsync(buffer.AsMemory(end), CancellationToken.None).ConfigureAwait(false);
+            var count = await _in.ReadAsync(buffer.AsMemory(end), CancellationToken.None);
             if (count == 0)
             {
                 return;
@@ -423,7 +420,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
         {
             while (true)
             {
-                var result = await from.ReadAsync().ConfigureAwait(false);
+                var result = await from.ReadAsync();
                 if (_isAborted)
                 {
                     break;
@@ -434,7 +431,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
                     var room = TakeWindow(rest.Length);
                     if (room == 0)
                     {
-                        await _windowOpened.WaitAsync().ConfigureAwait(false);
+                        await _windowOpened.WaitAsync();
                         if (_isAborted)
                         {
                             return;
@@ -447,7 +444,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
                     rest = rest.Slice(room);
                     if (_out.Write(new FrameHead(room, FrameType.Data, 0, StreamNumber), frame, more: !rest.IsEmpty) is { } drained)
                     {
-                        await drained.ConfigureAwait(false);
+                        await drained;
                     }
                 }
 
@@ -465,7 +462,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
         }
         finally
         {
-            await from.CompleteAsync().ConfigureAwait(false);
+            await from.CompleteAsync();
         }
     }
 }

@@ -1,7 +1,6 @@
-using System.Net.Sockets;
 using Flotilla.Contracts.Security;
-using Flotilla.Wire.Connections;
-using Flotilla.Wire.Sockets;
+using Flotilla.Machines.Connections;
+using Flotilla.Machines.Sockets;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Wire.Rpc.Streams;
@@ -20,16 +19,16 @@ internal sealed class StreamListener(
     private const int MostPeeked = 4 << 10;
 
     private readonly TlsConnections? _tls = credentials is null ? null : new(credentials, StreamConnection.Protocol, log);
-    private readonly HashSet<AcceptedStream> _open = [];
+    private readonly List<AcceptedStream> _open = [];
     private bool _stopped;
 
     /// <summary>
     /// Takes over a connection that was just accepted, if it begins like a <see cref="DialledStream"/>. If not, nothing of it is read.
     /// </summary>
-    public bool TryTake(Socket accepted)
+    public bool TryTake(TcpSocket accepted)
     {
-        Span<byte> begin = stackalloc byte[Math.Min(accepted.Available, MostPeeked)];
-        begin = begin[..(begin.IsEmpty ? 0 : accepted.Receive(begin, SocketFlags.Peek))];
+        Span<byte> begin = stackalloc byte[MostPeeked];
+        begin = begin[..Math.Max(0, accepted.Receive(begin, peeks: true, out _))];
         var isTls = _tls is not null && DialledStream.BeginsTls(begin);
         if (!isTls && !begin.StartsWith(DialledStream.Sign))
         {
@@ -63,19 +62,19 @@ internal sealed class StreamListener(
             open = [.. _open];
         }
 
-        var ended = Task.WhenAll(open.Select(static stream => stream.Ended));
-        await ended.WaitAsync(cancellation).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        var ended = Waits.All(open.Select(static stream => stream.Ended));
+        await ended.Until(cancellation).Quietly();
         foreach (var stream in open)
         {
             stream.Abort();
         }
 
-        await ended.ConfigureAwait(false);
+        await ended;
     }
 
     private async Task ForgetAsync(AcceptedStream stream)
     {
-        await stream.Ended.ConfigureAwait(false);
+        await stream.Ended;
         lock (_open)
         {
             _open.Remove(stream);

@@ -1,0 +1,90 @@
+using System.Net;
+using System.Net.Sockets;
+using Flotilla.Machines.Sockets;
+
+namespace Flotilla.Machines.Connections;
+
+/// <summary>
+/// Accepts the connections of one address under a <see cref="ConnectionLimit"/>. A connection over the limit is closed before the next
+/// one is accepted, so a flood never holds more than one extra descriptor. If no descriptor is left, it waits a moment. Kestrel's own
+/// transport would try again at once and use a whole core.
+/// </summary>
+/// <param name="address">The address. The constructor throws <see cref="SocketException"/> if it can't be used.</param>
+/// <param name="limit">Counts the connections of all addresses of one server.</param>
+/// <param name="take">Called first with each connection and its first bytes; returns true to take the connection over.</param>
+public sealed class Acceptor(IPEndPoint address, ConnectionLimit limit, Func<TcpSocket, bool>? take = null) : IDisposable
+{
+    private static readonly TimeSpan PauseWithoutFiles = TimeSpan.FromMilliseconds(100);
+
+    private readonly ListeningSocket _listening = Machine.Current.Listen(address, awaitsBytes: take is not null);
+
+    /// <summary>The address; for port 0 with the port that the system chose.</summary>
+    public IPEndPoint Address => _listening.Address;
+
+    /// <summary>The addresses to listen on for a host, those of IPv4 first.</summary>
+    /// <exception cref="SocketException">The name has no address.</exception>
+    public static async Task<IPAddress[]> ResolveAsync(string host, CancellationToken cancellation) =>
+        IPAddress.TryParse(host, out var literal) ? [literal]
+            : [.. (await Machine.Current.ResolveAsync(host, cancellation)).Distinct().OrderBy(static found => found.AddressFamily)];
+
+    /// <summary>Waits for the next connection that has a place. Returns null once it listens no more.</summary>
+    /// <param name="begin">Begins to serve it, and adds it to the limit. If it throws, the connection is closed.</param>
+    /// <param name="cancellation">Ends the wait.</param>
+    public async ValueTask<T?> AcceptAsync<T>(Func<TcpSocket, T> begin, CancellationToken cancellation = default)
+        where T : class
+    {
+        ArgumentNullException.ThrowIfNull(begin);
+        while (true)
+        {
+            try
+            {
+                if (await _listening.AcceptAsync(cancellation) is not { } accepted)
+                {
+                    return null;
+                }
+
+                if (Use(accepted, begin) is { } connection)
+                {
+                    return connection;
+                }
+            }
+            catch (SocketException e) when (e.SocketErrorCode is SocketError.TooManyOpenSockets or SocketError.NoBufferSpaceAvailable)
+            {
+                limit.CannotTake(e.Message);
+                await Machine.Current.Delay(PauseWithoutFiles, cancellation);
+            }
+            catch (SocketException)
+            {
+                // The client closed the connection before it was accepted.
+            }
+        }
+    }
+
+    /// <summary>Listens no more.</summary>
+    public void Dispose() => _listening.Close();
+
+    /// <summary>Null if the connection is not for the caller. Never throws: no more connections would be accepted.</summary>
+    private T? Use<T>(TcpSocket accepted, Func<TcpSocket, T> begin)
+        where T : class
+    {
+        try
+        {
+            if (take?.Invoke(accepted) == true)
+            {
+                return null;
+            }
+
+            if (limit.TryMakeRoom())
+            {
+                return begin(accepted);
+            }
+        }
+        catch (Exception e)
+        {
+            limit.CannotTake(e.Message); // Such as a limit on threads.
+        }
+
+        accepted.Dispose();
+        return null;
+    }
+}

@@ -1,0 +1,204 @@
+using Flotilla.Machines.Linux;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Machines.Connections;
+
+/// <summary>
+/// Limits the connections of one listener. When the listener is full, a new connection replaces an idle one. If all connections
+/// are busy, a few more are accepted to answer why they are refused. The rest are closed at once. Thread-safe.
+/// </summary>
+public sealed partial class ConnectionLimit
+{
+    /// <summary>After this time without a request, a connection may be closed to make room for a new one.</summary>
+    internal const int IdleMs = 1000;
+
+    // How many connections are checked for each new one, which bounds the cost of a flood. The next check continues behind the last one.
+    private const int MaxLooks = 64;
+    private const int LogPeriodMs = 60_000;
+    private const int FailureMs = 10_000;
+    private const string Raise =
+        "Raise the limits on open files and threads, of this process (ulimit -n and -u) or of the machine (sysctl fs.file-max)";
+
+    // Extra connections: for clients that only get a refusal, and for other nodes.
+    private const int MaxExtra = 32;
+
+    private readonly Lock _gate = new();
+    private readonly LinkedList<OpenConnection> _connections = new();
+    private readonly ILogger _log;
+    private readonly int _most;
+    private readonly int _extra;
+    private readonly string _effect;
+    private readonly string _remedy;
+    private Failure? _failure;
+    private long _refused;
+    private long _replaced;
+    private long _saidAtMs = Machine.Current.NowMs - LogPeriodMs;
+
+    /// <summary>A limit for one listener.</summary>
+    /// <param name="listener">The listener's name in metrics and the log: <c>http</c>, <c>rpc</c> or <c>redis</c>.</param>
+    /// <param name="quarters">Its share of the files that this process may open (<see cref="OpenFiles.ForClients"/>).</param>
+    /// <param name="atMost">The highest number of connections, even if more files may be opened.</param>
+    /// <param name="log">Gets a warning, at most once a minute, when the listener is full.</param>
+    /// <param name="keepsIdle">
+    /// The listener marks its clients as busy for as long as they are connected, and promises them <paramref name="atMost"/> connections.
+    /// </param>
+    public ConnectionLimit(string listener, int quarters, int atMost, ILogger log, bool keepsIdle = false)
+    {
+        Listener = listener;
+        _log = log;
+        var files = OpenFiles.ForClients(quarters, Machine.Current.MaxOpenFiles);
+        var all = (int)Math.Min(files, atMost);
+        _extra = Math.Clamp(all / 8, 1, MaxExtra);
+        _most = keepsIdle ? (int)Math.Min(files - _extra, atMost) : all - _extra;
+        _effect = keepsIdle ? "New ones are refused" : "Idle ones are closed for new ones; if all are busy, new ones are refused";
+        _remedy = files < atMost
+            ? $"This is its part of the {Machine.Current.MaxOpenFiles} files that the process may open: raise that limit "
+                + "(ulimit -n, LimitNOFILE= in a systemd unit, --ulimit nofile= for a container)."
+            : "Spread the clients over more nodes or routers, or let them share connections.";
+    }
+
+    /// <summary>The listener's name.</summary>
+    public string Listener { get; }
+
+    /// <summary>The most connections that are served.</summary>
+    public int Most => _most;
+
+    /// <summary>Connections that are open.</summary>
+    public int Open
+    {
+        get
+        {
+            lock (_gate)
+            {
+                return _connections.Count;
+            }
+        }
+    }
+
+    /// <summary>Connections that were closed at once, because the listener was full and all other connections were busy.</summary>
+    public long Refused => Interlocked.Read(ref _refused);
+
+    /// <summary>Idle connections closed to make room for new ones.</summary>
+    public long Replaced => Interlocked.Read(ref _replaced);
+
+    /// <summary>The listener has more connections than its limit.</summary>
+    internal bool IsFull => Open > _most;
+
+    /// <summary>Makes room for a new connection. False if there is none: the caller closes the connection.</summary>
+    internal bool TryMakeRoom()
+    {
+        lock (_gate)
+        {
+            if (_connections.Count < _most)
+            {
+                return true;
+            }
+
+            if (IsTimeToSay())
+            {
+                IsAtLimit(Listener, _most, _effect, _remedy);
+            }
+
+            if (CloseIdle(MaxLooks, 1) > 0 || _connections.Count < _most + _extra)
+            {
+                return true;
+            }
+        }
+
+        Interlocked.Increment(ref _refused);
+        return false;
+    }
+
+    /// <summary>Counts an extra connection that is closed at once, behind an error.</summary>
+    public void NoteRefusal() => Interlocked.Increment(ref _refused);
+
+    /// <summary>Counts a connection until it is closed.</summary>
+    /// <param name="close">Closes it, when it is idle and another one needs its place. It must not block.</param>
+    /// <param name="closed">Cancelled when it is closed.</param>
+    public OpenConnection Add(Action close, CancellationToken closed)
+    {
+        LinkedListNode<OpenConnection> node;
+        lock (_gate)
+        {
+            node = _connections.AddLast(new OpenConnection(this, close, isExtra: _connections.Count >= _most));
+        }
+
+        closed.UnsafeRegister(_ => Remove(node), null);
+        return node.Value;
+    }
+
+    /// <summary>
+    /// Why the listener could not take a connection within the last seconds, with the remedy; null if there was no such failure.
+    /// </summary>
+    public string? Problem => Volatile.Read(ref _failure) is { } failure && Machine.Current.NowMs - failure.AtMs < FailureMs
+        ? $"{failure.Reason}. {Raise}"
+        : null;
+
+    /// <summary>
+    /// The process can't open a file or start a thread for a connection, even below the limit: closes some idle connections.
+    /// </summary>
+    internal void CannotTake(string reason)
+    {
+        Volatile.Write(ref _failure, new Failure(reason, Machine.Current.NowMs));
+        lock (_gate)
+        {
+            if (IsTimeToSay())
+            {
+                NotTaken(Listener, reason, Raise);
+            }
+
+            _ = CloseIdle(_connections.Count, MaxLooks);
+        }
+    }
+
+    private int CloseIdle(int looks, int wanted)
+    {
+        var closed = 0;
+        for (looks = Math.Min(looks, _connections.Count); looks > 0 && closed < wanted; looks--)
+        {
+            var next = _connections.First!;
+            _connections.RemoveFirst();
+            if (next.Value.CloseIfIdle(IdleMs))
+            {
+                closed++;
+            }
+            else
+            {
+                _connections.AddLast(next);
+            }
+        }
+
+        Interlocked.Add(ref _replaced, closed);
+        return closed;
+    }
+
+    private void Remove(LinkedListNode<OpenConnection> node)
+    {
+        lock (_gate)
+        {
+            // A connection that was replaced is no longer in the list.
+            if (node.List is not null)
+            {
+                _connections.Remove(node);
+            }
+        }
+    }
+
+    private bool IsTimeToSay()
+    {
+        var now = Machine.Current.NowMs;
+        var isTime = now - _saidAtMs >= LogPeriodMs;
+        _saidAtMs = isTime ? now : _saidAtMs;
+        return isTime;
+    }
+
+    [LoggerMessage(EventId = 5010, Level = LogLevel.Warning, Message =
+        "The {Listener} listener has {Most} connections, which is its limit. {Effect}. {Remedy}")]
+    private partial void IsAtLimit(string listener, int most, string effect, string remedy);
+
+    [LoggerMessage(EventId = 5011, Level = LogLevel.Warning, Message =
+        "The {Listener} listener can't take a connection now: {Reason}. It tries again. {Remedy}.")]
+    private partial void NotTaken(string listener, string reason, string remedy);
+
+    private sealed record Failure(string Reason, long AtMs);
+}

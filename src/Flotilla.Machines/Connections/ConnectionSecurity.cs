@@ -1,0 +1,47 @@
+using System.Net;
+using Flotilla.Contracts.Security;
+
+namespace Flotilla.Machines.Connections;
+
+/// <summary>How a connection is secured: a feature of each of its requests.</summary>
+/// <param name="credentials">Tells which certificates are revoked; null for none.</param>
+/// <param name="made">When the other side's certificate was made.</param>
+public sealed class ConnectionSecurity(Credentials? credentials = null, DateTimeOffset made = default)
+{
+    private readonly Identity? _named;
+
+    /// <summary>The other side's address; null if unknown.</summary>
+    public IPAddress? From { get; init; }
+
+    /// <summary>It is encrypted.</summary>
+    public bool IsTls { get; init; }
+
+    /// <summary>
+    /// Whom the other side's certificate names; null without one, and once it is revoked. The cluster's CA has signed it.
+    /// </summary>
+    public Identity? Identity
+    {
+        get => Revoked is null ? _named : null;
+        init => _named = value;
+    }
+
+    /// <summary>The other side has shown the certificate of this very process, or a newer one of the same name.</summary>
+    public bool IsOwn =>
+        credentials?.Recent is { Own: { } own } set && Identity is { } named && named == set.Identity
+        && made >= DateOfMaking.Of(own.TargetCertificate);
+
+    /// <summary>Why the client's certificate is not trusted; null if it is, or if there is none.</summary>
+    public string? Refusal
+    {
+        get => field ?? Revoked;
+        init;
+    }
+
+    /// <summary>What the application has found out about the client, for the next request. Any thread may replace it.</summary>
+    public object? Client { get; set; }
+
+    private string? Revoked => _named is { } named ? credentials?.Revocations?.Invoke(named, made) : null;
+
+    internal static ConnectionSecurity Of(ServerHandshake handshake, Credentials credentials, IPAddress? from) =>
+        new(credentials, handshake.Made) { From = from, IsTls = true, Identity = handshake.Identity, Refusal = handshake.Refusal };
+}

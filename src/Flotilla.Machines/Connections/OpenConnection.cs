@@ -1,0 +1,63 @@
+namespace Flotilla.Machines.Connections;
+
+/// <summary>
+/// One connection of a <see cref="ConnectionLimit"/>, and a feature of each of its requests. It counts requests under way, so
+/// that an idle connection can be closed for a new one. Thread-safe.
+/// </summary>
+public sealed class OpenConnection
+{
+    private const int Closed = int.MinValue / 2;
+
+    private readonly ConnectionLimit _limit;
+    private readonly Action _close;
+
+    // Requests under way; far below 0 once the connection is closed to make room.
+    private int _requests;
+    private long _idleSinceMs = Machine.Current.NowMs;
+    private volatile bool _isExtra;
+    private volatile bool _givesWay;
+
+    internal OpenConnection(ConnectionLimit limit, Action close, bool isExtra)
+    {
+        _limit = limit;
+        _close = close;
+        _isExtra = isExtra;
+    }
+
+    /// <summary>
+    /// The connection was accepted over the listener's limit, and the listener is still full. Clients then only get an answer
+    /// that says so. Other nodes are served.
+    /// </summary>
+    public bool IsExtra => _isExtra && (_isExtra = _limit.IsFull);
+
+    /// <summary>
+    /// The client was refused: a new connection may replace this one at once, even if the client keeps sending requests.
+    /// </summary>
+    public void GiveWay() => _givesWay = true;
+
+    /// <summary>
+    /// Begins a request. False: the connection has just been closed. The request must not be executed, since nobody would get the answer.
+    /// </summary>
+    public bool TryBegin() => Interlocked.Increment(ref _requests) > 0;
+
+    /// <summary>Ends a request. Also called if <see cref="TryBegin"/> returned false.</summary>
+    public void End()
+    {
+        Volatile.Write(ref _idleSinceMs, Machine.Current.NowMs);
+        Interlocked.Decrement(ref _requests);
+    }
+
+    /// <summary>Closes the connection if it had no request during this time.</summary>
+    internal bool CloseIfIdle(long idleMs)
+    {
+        if (Volatile.Read(ref _requests) != 0
+            || (!_givesWay && Machine.Current.NowMs - Volatile.Read(ref _idleSinceMs) < idleMs)
+            || Interlocked.CompareExchange(ref _requests, Closed, 0) != 0)
+        {
+            return false;
+        }
+
+        _close();
+        return true;
+    }
+}

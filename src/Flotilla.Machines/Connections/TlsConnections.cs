@@ -1,0 +1,143 @@
+using System.Net;
+using System.Net.Security;
+using System.Security.Authentication;
+using Flotilla.Contracts.Security;
+using Flotilla.Machines.Linux;
+using Flotilla.Machines.Sockets;
+using Microsoft.AspNetCore.Connections;
+using Microsoft.AspNetCore.Connections.Features;
+using Microsoft.AspNetCore.Server.Kestrel.Core;
+using Microsoft.AspNetCore.Server.Kestrel.Core.Features;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Machines.Connections;
+
+/// <summary>
+/// Lets one port of a listener take connections with and without TLS. It tells them apart by their first byte, and gives each a
+/// <see cref="ConnectionSecurity"/>. The application refuses plain ones where TLS is required, and can say so.
+/// </summary>
+/// <remarks>Kestrel's own TLS can't be used without its host, and takes no plain connections on the same port.</remarks>
+/// <param name="credentials">What the listener shows and trusts.</param>
+/// <param name="protocol">The protocol that it speaks; null for one without a name in TLS.</param>
+/// <param name="log">Gets the reasons of failed handshakes.</param>
+public sealed partial class TlsConnections(Credentials credentials, SslApplicationProtocol? protocol, ILogger log)
+{
+    /// <summary>The first byte of a TLS connection: a record with a handshake (RFC 8446, section 5.1).</summary>
+    internal const byte FirstByte = 22;
+
+    private static readonly TimeSpan HandshakePatience = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan Farewell = TimeSpan.FromSeconds(1);
+
+    /// <summary>Adds this to an address of a <see cref="LimitedTransport"/>.</summary>
+    public void Use(ListenOptions listen)
+    {
+        ArgumentNullException.ThrowIfNull(listen);
+        listen.Use(next => context => ServeAsync(context, next));
+    }
+
+    /// <summary>Begins TLS on a loop's socket, if its client does. Returns the stream to use until the connection is closed.</summary>
+    /// <param name="socket">The connection.</param>
+    /// <param name="from">The client's address.</param>
+    /// <param name="endAsUntrusted">Ends the connection when its certificate is no longer trusted.</param>
+    /// <param name="closed">Cancelled when the connection has ended.</param>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    /// <exception cref="AuthenticationException">The handshake has failed, which is logged.</exception>
+    public async Task<(Stream Stream, ConnectionSecurity Security)> AcceptAsync(
+        LoopSocket socket, IPEndPoint? from, Action endAsUntrusted, CancellationToken closed)
+    {
+        ArgumentNullException.ThrowIfNull(socket);
+        socket.IsAside = true;
+        try
+        {
+            if (await socket.PeekAsync() != FirstByte)
+            {
+                return (socket, new ConnectionSecurity { From = from?.Address });
+            }
+
+            using var patience = socket.AbortAfter((int)HandshakePatience.TotalMilliseconds);
+            var tls = new SslStream(socket);
+            _ = closed.UnsafeRegister(_ => tls.Dispose(), null);
+            return (tls, await ShakeHandsAsync(tls, from, endAsUntrusted, closed));
+        }
+        finally
+        {
+            socket.IsAside = false;
+        }
+    }
+
+    private async Task ServeAsync(ConnectionContext context, ConnectionDelegate next)
+    {
+        var connection = (LoopConnection)context;
+        var lifetime = context.Features.Get<IConnectionLifetimeNotificationFeature>();
+        try
+        {
+            // A client may open a connection before it needs it.
+            await using var stopping = lifetime?.ConnectionClosedRequested.UnsafeRegister(_ => connection.Socket.Abort(), null) ?? default;
+            var (stream, security) = await AcceptAsync(
+                connection.Socket, context.RemoteEndPoint as IPEndPoint, EndAsUntrusted, context.ConnectionClosed);
+            context.Features.Set(security);
+            context.Features.Set<ITlsApplicationProtocolFeature>(stream is SslStream tls ? new Negotiated(tls) : null);
+            connection.Begin(stream);
+        }
+        catch (Exception e) when (e is AuthenticationException or IOException or ObjectDisposedException)
+        {
+            return; // The client is gone or was refused, or the listener stops.
+        }
+
+        await next(context);
+
+        void EndAsUntrusted()
+        {
+            lifetime?.RequestClose();
+
+            // The request under way may be that of a client whose files are new, too. A watch would never end.
+            _ = Task.Delay(Farewell, context.ConnectionClosed).ContinueWith(
+                _ => context.Abort(new ConnectionAbortedException("The client's certificate is no longer trusted.")),
+                TaskScheduler.Default);
+        }
+    }
+
+    /// <summary>Begins TLS as the server. Calls <paramref name="end"/> when the client's certificate is no longer trusted.</summary>
+    /// <exception cref="AuthenticationException">The handshake has failed, which is logged.</exception>
+    internal async Task<ConnectionSecurity> ShakeHandsAsync(SslStream tls, IPEndPoint? from, Action end, CancellationToken closed)
+    {
+        var set = credentials.Set;
+        var handshake = new ServerHandshake(set, protocol is { } name ? [name] : []);
+        try
+        {
+            await tls.AuthenticateAsServerAsync(handshake.Options, CancellationToken.None);
+        }
+        catch (AuthenticationException e)
+        {
+            var reason = e.GetBaseException().Message;
+            HandshakeFailed(log, from, reason);
+            credentials.Refused?.Invoke(null, from?.Address, "TLS handshake", reason);
+            throw;
+        }
+
+        _ = TrustWatch.FollowAsync(credentials, set, handshake.Trusted, EndAsUntrusted, closed);
+        return ConnectionSecurity.Of(handshake, credentials, from?.Address);
+
+        void EndAsUntrusted()
+        {
+            TrustHasEnded(log, from);
+            credentials.Refused?.Invoke(
+                handshake.Identity, from?.Address, "TLS connection", "Its certificate is not from a CA that is trusted now.");
+            end();
+        }
+    }
+
+    [LoggerMessage(
+        EventId = 5013, Level = LogLevel.Information,
+        Message = "The connection of {Client} was closed: its certificate is not from a CA that is trusted now")]
+    private static partial void TrustHasEnded(ILogger log, object? client);
+
+    [LoggerMessage(
+        EventId = 5012, Level = LogLevel.Information, Message = "The TLS handshake with {Client} failed, and nothing was done: {Reason}")]
+    private static partial void HandshakeFailed(ILogger log, object? client, string reason);
+
+    private sealed class Negotiated(SslStream tls) : ITlsApplicationProtocolFeature
+    {
+        public ReadOnlyMemory<byte> ApplicationProtocol => tls.NegotiatedApplicationProtocol.Protocol;
+    }
+}

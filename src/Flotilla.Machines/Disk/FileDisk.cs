@@ -1,0 +1,182 @@
+using System.IO.Enumeration;
+using Microsoft.Win32.SafeHandles;
+
+namespace Flotilla.Machines.Disk;
+
+/// <summary>
+/// A real directory. On Linux a sync is <c>fdatasync</c>. Elsewhere it is .NET's own flush, and directories are not synced,
+/// because only Linux needs that. Thread-safe; its files allow several readers and one writer.
+/// </summary>
+public sealed class FileDisk : IDirectory
+{
+    private static readonly EnumerationOptions Everything = new() { RecurseSubdirectories = true, AttributesToSkip = FileAttributes.None };
+
+    private readonly string _root;
+
+    /// <summary>Opens the directory at <paramref name="path"/>, or creates it. Throws <see cref="IOException"/>.</summary>
+    public FileDisk(string path)
+    {
+        _root = Path.GetFullPath(path);
+        _ = Guarded(_root, static root => System.IO.Directory.CreateDirectory(root));
+    }
+
+    /// <inheritdoc/>
+    public long FreeBytes => Guarded(_root, static root => new DriveInfo(root).AvailableFreeSpace);
+
+    /// <inheritdoc/>
+    public long UsedBytes => Directory.Exists(_root)
+        ? new FileSystemEnumerable<long>(_root, static (ref entry) => entry.IsDirectory ? 0 : entry.Length, Everything).Sum()
+        : 0;
+
+    /// <inheritdoc/>
+    public IDirectory Folder(string name) => new FileDisk(PathOf(name));
+
+    /// <inheritdoc/>
+    public void MoveFolder(string name, string into) => Guarded((From: PathOf(name), To: Path.Combine(_root, into, name)), static paths =>
+    {
+        if (Directory.Exists(paths.From) && !Directory.Exists(paths.To))
+        {
+            Directory.Move(paths.From, paths.To);
+        }
+
+        return true;
+    });
+
+    /// <inheritdoc/>
+    public IDisposable? TryLock(string name) => Guarded(PathOf(name), static path => LockedFile.TryOpen(path, bufferBytes: 0));
+
+    /// <inheritdoc/>
+    public bool IsLocked(string name) => Guarded(PathOf(name), LockedFile.IsInPlace);
+
+    /// <inheritdoc/>
+    public IReadOnlyList<string> List()
+    {
+        var names = Guarded(_root, static root => System.IO.Directory.GetFiles(root).Select(path => Path.GetFileName(path)).ToArray());
+        Array.Sort(names, StringComparer.Ordinal);
+        return names;
+    }
+
+    /// <inheritdoc/>
+    public IDiskFile Open(string name) => new FileDiskFile(PathOf(name));
+
+    /// <inheritdoc/>
+    public void Rename(string from, string to) => Guarded((From: PathOf(from), To: PathOf(to)), static paths =>
+    {
+        File.Move(paths.From, paths.To, overwrite: true);
+        return true;
+    });
+
+    /// <inheritdoc/>
+    public void Delete(string name) => Guarded(PathOf(name), static path =>
+    {
+        File.Delete(path);
+        return true;
+    });
+
+    /// <inheritdoc/>
+    public void SyncDirectory() => SyncDirectory(_root);
+
+    /// <inheritdoc/>
+    public string PathOf(string name) => Path.Combine(_root, name);
+
+    /// <summary>Makes the file names in a directory durable.</summary>
+    internal static void SyncDirectory(string path)
+    {
+        if (OperatingSystem.IsLinux())
+        {
+            NativeMethods.SyncDirectory(path);
+        }
+    }
+
+    // .NET reports missing permissions with another exception type, but callers expect only IOException.
+    internal static TResult Guarded<TArgument, TResult>(TArgument argument, Func<TArgument, TResult> action)
+    {
+        try
+        {
+            return action(argument);
+        }
+        catch (UnauthorizedAccessException e)
+        {
+            throw new IOException(e.Message, e);
+        }
+    }
+}
+
+/// <summary>One file of a <see cref="FileDisk"/>. It caches its length, because only this handle changes it.</summary>
+internal sealed class FileDiskFile : IDiskFile
+{
+    private readonly SafeFileHandle _handle;
+    private readonly string _path;
+    private long _length;
+
+    internal FileDiskFile(string path)
+    {
+        _path = path;
+        _handle = FileDisk.Guarded(
+            path,
+            static p => File.OpenHandle(p, FileMode.OpenOrCreate, FileAccess.ReadWrite, FileShare.ReadWrite | FileShare.Delete));
+        _length = RandomAccess.GetLength(_handle);
+    }
+
+    public long Length => Volatile.Read(ref _length);
+
+    public int Read(long offset, Span<byte> into)
+    {
+        var read = 0;
+        while (read < into.Length)
+        {
+            var count = RandomAccess.Read(_handle, into[read..], offset + read);
+            if (count == 0)
+            {
+                break;
+            }
+
+            read += count;
+        }
+
+        return read;
+    }
+
+    public void Write(long offset, ReadOnlySpan<byte> bytes)
+    {
+        try
+        {
+            RandomAccess.Write(_handle, bytes, offset);
+        }
+        catch (ArgumentOutOfRangeException e)
+        {
+            throw new IOException(
+                $"{_path} may not grow to {offset + bytes.Length} bytes: "
+                + "this process or its file system has a limit on the size of files (ulimit -f).",
+                NoRoom.FileTooLarge)
+            { Data = { ["cause"] = e.Message } };
+        }
+
+        if (offset + bytes.Length > _length)
+        {
+            Volatile.Write(ref _length, offset + bytes.Length);
+        }
+    }
+
+    public void Preallocate(long bytes)
+    {
+        if (OperatingSystem.IsLinux() && bytes > _length)
+        {
+            NativeMethods.Allocate(_handle, bytes, _path);
+        }
+    }
+
+    public void Sync()
+    {
+        if (OperatingSystem.IsLinux())
+        {
+            NativeMethods.SyncData(_handle, _path);
+        }
+        else
+        {
+            RandomAccess.FlushToDisk(_handle);
+        }
+    }
+
+    public void Dispose() => _handle.Dispose();
+}

@@ -1,0 +1,28 @@
+namespace Flotilla.Machines.Disk;
+
+/// <summary>A directory with folders and locks, such as a node's data directory. Every failure is an <see cref="IOException"/>.</summary>
+public interface IDirectory : IDisk
+{
+    /// <summary>The length of all files in it and below it; 0 if it is gone.</summary>
+    long UsedBytes { get; }
+
+    /// <summary>Opens a folder, or creates it. A new one is durable after <see cref="IDisk.SyncDirectory"/>.</summary>
+    IDirectory Folder(string name);
+
+    /// <summary>Moves a folder into another one. Does nothing if it is missing here, or already there.</summary>
+    void MoveFolder(string name, string into);
+
+    /// <summary>Locks a file for this process, until the result is disposed or the process ends. Null if it is locked already.</summary>
+    IDisposable? TryLock(string name);
+
+    /// <summary>Whether the name leads to a locked file. Not if that was deleted, also if there is another one.</summary>
+    bool IsLocked(string name);
+}
+
+/// <summary>A file to which lines are appended, and which others may move, delete or empty. One thread at a time.</summary>
+public interface ILogFile : IDisposable
+{
+    /// <summary>Appends all of the bytes or none.</summary>
+    /// <exception cref="IOException">The file can't be written. The next call opens it again.</exception>
+    void Append(ReadOnlySpan<byte> line);
+}

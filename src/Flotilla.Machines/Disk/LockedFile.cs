@@ -1,0 +1,71 @@
+namespace Flotilla.Machines.Disk;
+
+/// <summary>A file that only one process can open at a time.</summary>
+/// <remarks>
+/// The framework's own locks are not enough: they do nothing on a file system without locks, or if
+/// <c>DOTNET_SYSTEM_IO_DISABLEFILELOCKING</c> is set.
+/// </remarks>
+public static class LockedFile
+{
+    // EWOULDBLOCK of Linux.
+    internal const int WouldBlock = 11;
+
+    /// <summary>
+    /// Opens a file for reading and writing, or creates it, and locks it (<c>flock</c>). The lock belongs to the open file, so it
+    /// ends with the process in any case. Null if another process has the lock. Thread-safe.
+    /// </summary>
+    /// <param name="path">The file.</param>
+    /// <param name="bufferBytes">The buffer of the stream, in bytes; 0 for none.</param>
+    /// <exception cref="IOException">The file can't be opened, or its file system can't lock it.</exception>
+    /// <exception cref="UnauthorizedAccessException">The process may not write the file.</exception>
+    public static FileStream? TryOpen(string path, int bufferBytes)
+    {
+        FileStream file;
+        try
+        {
+            file = new FileStream(path, FileMode.OpenOrCreate, FileAccess.ReadWrite, FileShare.None, bufferBytes);
+        }
+        catch (IOException e) when (e.HResult == WouldBlock)
+        {
+            return null;
+        }
+
+        try
+        {
+            if (NativeMethods.TryLock(file.SafeFileHandle, path))
+            {
+                return file;
+            }
+        }
+        catch
+        {
+            file.Dispose();
+            throw;
+        }
+
+        file.Dispose();
+        return null;
+    }
+
+    /// <summary>
+    /// Whether a path still leads to the file that this process has opened and locked. Not if it was deleted, also if there is another one.
+    /// </summary>
+    /// <exception cref="IOException">The file can't be opened.</exception>
+    /// <exception cref="UnauthorizedAccessException">Likewise.</exception>
+    public static bool IsInPlace(string path)
+    {
+        try
+        {
+            using var same = File.OpenHandle(path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite | FileShare.Delete);
+            return !NativeMethods.TryLock(same, path);
+        }
+        catch (Exception e) when (e is FileNotFoundException or DirectoryNotFoundException)
+        {
+            return false;
+        }
+        catch (IOException e) when (e.HResult == WouldBlock)
+        {
+            return true;
+        }
+    }
+}

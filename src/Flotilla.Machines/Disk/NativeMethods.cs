@@ -1,0 +1,102 @@
+using System.Runtime.InteropServices;
+using Microsoft.Win32.SafeHandles;
+
+namespace Flotilla.Machines.Disk;
+
+/// <summary>
+/// Linux calls that the framework does not offer: <c>fdatasync</c> (the framework calls <c>fsync</c>, which also writes the
+/// file's times), the sync of a directory, allocation in advance, and locks that report errors.
+/// </summary>
+internal static partial class NativeMethods
+{
+    // O_RDONLY | O_CLOEXEC of Linux, which are the same on x64 and arm64.
+    private const int ReadOnlyCloseOnExec = 0x80000;
+
+    /// <summary>Makes a file's bytes durable, and only the metadata that is needed to read them.</summary>
+    public static void SyncData(SafeFileHandle handle, string path)
+    {
+        if (FDataSync(handle) != 0)
+        {
+            throw Failure("fdatasync", path);
+        }
+    }
+
+    /// <summary>Makes the names in a directory durable.</summary>
+    public static void SyncDirectory(string path)
+    {
+        using var handle = Open(path, ReadOnlyCloseOnExec);
+        if (handle.IsInvalid)
+        {
+            throw Failure("open", path);
+        }
+
+        if (FSync(handle) != 0)
+        {
+            throw Failure("fsync", path);
+        }
+    }
+
+    /// <summary>
+    /// Reserves disk space for the first <paramref name="bytes"/> bytes of a file, without changing its length. Does nothing on a
+    /// file system that can't do this.
+    /// </summary>
+    public static void Allocate(SafeFileHandle handle, long bytes, string path)
+    {
+        const int keepSize = 1;
+        const int operationNotSupported = 95;
+        const int notImplemented = 38;
+        if (FAllocate(handle, keepSize, 0, bytes) != 0 && Marshal.GetLastPInvokeError() is not (operationNotSupported or notImplemented))
+        {
+            throw Failure("fallocate", path);
+        }
+    }
+
+    /// <summary>Locks an open file for this process. False if another process has the lock.</summary>
+    public static bool TryLock(SafeFileHandle handle, string path)
+    {
+        const int exclusiveAtOnce = 2 | 4;
+        const int unlock = 8;
+
+        // The framework may have locked this handle already, and Linux's SMB client refuses a second lock.
+        _ = FLock(handle, unlock);
+        if (FLock(handle, exclusiveAtOnce) == 0)
+        {
+            return true;
+        }
+
+        return Marshal.GetLastPInvokeError() == LockedFile.WouldBlock ? false : throw new IOException(
+            $"{Failure("flock", path).Message} Without a lock two processes could write there at once, "
+            + "so its file system must have locks, as local disks do.");
+    }
+
+    private static IOException Failure(string call, string path)
+    {
+        var errno = Marshal.GetLastPInvokeError();
+        return new IOException($"{call} of {path} failed: {Marshal.GetPInvokeErrorMessage(errno)} (errno {errno}).", errno);
+    }
+
+    /// <summary>Sets the permissions that new files and folders of this process never get (umask). Returns the previous ones.</summary>
+    [LibraryImport("libc", EntryPoint = "umask")]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    internal static partial uint SetFileModeMask(uint mask);
+
+    [LibraryImport("libc", EntryPoint = "fdatasync", SetLastError = true)]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static partial int FDataSync(SafeFileHandle handle);
+
+    [LibraryImport("libc", EntryPoint = "fsync", SetLastError = true)]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static partial int FSync(SafeFileHandle handle);
+
+    [LibraryImport("libc", EntryPoint = "flock", SetLastError = true)]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static partial int FLock(SafeFileHandle handle, int operation);
+
+    [LibraryImport("libc", EntryPoint = "fallocate", SetLastError = true)]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static partial int FAllocate(SafeFileHandle handle, int mode, long offset, long length);
+
+    [LibraryImport("libc", EntryPoint = "open", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static partial SafeFileHandle Open(string path, int flags);
+}

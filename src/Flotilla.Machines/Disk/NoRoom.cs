@@ -1,0 +1,48 @@
+namespace Flotilla.Machines.Disk;
+
+/// <summary>Distinguishes a disk that stores nothing new at present, which can recover, from a broken one.</summary>
+public static class NoRoom
+{
+    // Linux error numbers, which .NET passes on.
+    private const int PermissionDenied = 13;
+    private const int TooManyOpenFilesOfAll = 23;
+    private const int TooManyOpenFiles = 24;
+    private const int DiskFull = 28;
+    private const int QuotaExceeded = 122;
+
+    /// <summary>
+    /// The file would exceed this process's limit (<c>ulimit -f</c>). .NET does not report it as an <see cref="IOException"/>.
+    /// </summary>
+    internal const int FileTooLarge = 27;
+
+    /// <summary>
+    /// True for a full disk, a quota, missing permissions, and the limits on the size of files and the number of open files. The
+    /// write failed completely or partly. Other files are not affected.
+    /// </summary>
+    public static bool IsCauseOf(IOException failure)
+    {
+        ArgumentNullException.ThrowIfNull(failure);
+        return KnownReasonOf(failure) is not null;
+    }
+
+    /// <summary>A description of the cause, and how to check or change it.</summary>
+    public static string ReasonOf(Exception failure)
+    {
+        ArgumentNullException.ThrowIfNull(failure);
+        return KnownReasonOf(failure) ?? failure.Message;
+    }
+
+    private static string? KnownReasonOf(Exception failure) => failure.HResult switch
+    {
+        // .NET has its own exception for missing permissions, which FileDisk wraps.
+        _ when failure is UnauthorizedAccessException || failure.InnerException is UnauthorizedAccessException =>
+            $"{failure.Message.TrimEnd('.')} (check the owner and the permissions of the file and its folders)",
+        PermissionDenied => $"{failure.Message.TrimEnd('.')} (check the owner and the permissions of the file and its folders)",
+        TooManyOpenFilesOfAll => "the machine may open no more files (sysctl fs.file-max)",
+        TooManyOpenFiles => "the process may open no more files (ulimit -n)",
+        FileTooLarge => "the process may make no file that large (ulimit -f)",
+        DiskFull => "the file system has no space or no inodes left (df, df -i)",
+        QuotaExceeded => "a disk quota is used up (quota)",
+        _ => null,
+    };
+}

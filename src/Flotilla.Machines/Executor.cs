@@ -1,0 +1,58 @@
+using System.IO.Pipelines;
+using System.Runtime.CompilerServices;
+
+namespace Flotilla.Machines;
+
+/// <summary>Runs work later: the thread pool, or one thread. A task that awaits the executor continues there. Thread-safe.</summary>
+public abstract class Executor : PipeScheduler, INotifyCompletion, IDisposable
+{
+    /// <summary>For <c>await</c>, which always waits for its turn.</summary>
+    public bool IsCompleted => false;
+
+    /// <summary>Runs an action that must not throw.</summary>
+    public void Post(Action action) => Schedule(static action => ((Action)action!)(), action);
+
+    /// <summary>Runs an action.</summary>
+    public async Task Run(Action work)
+    {
+        await this;
+        work();
+    }
+
+    /// <summary>Begins a task.</summary>
+    public async Task Run(Func<Task> work)
+    {
+        await this;
+        await work();
+    }
+
+    /// <summary>Begins a task with a result.</summary>
+    public async Task<T> Run<T>(Func<Task<T>> work)
+    {
+        await this;
+        return await work();
+    }
+
+    /// <summary>For <c>await</c>.</summary>
+    public Executor GetAwaiter() => this;
+
+    /// <summary>For <c>await</c>.</summary>
+    public void GetResult()
+    {
+    }
+
+    /// <inheritdoc/>
+    public void OnCompleted(Action continuation) => Post(continuation);
+
+    /// <summary>Ends its thread after the work that waits. Later work runs on the thread pool.</summary>
+    public void Dispose()
+    {
+        End();
+        GC.SuppressFinalize(this);
+    }
+
+    /// <summary>See <see cref="Dispose"/>.</summary>
+    protected virtual void End()
+    {
+    }
+}

@@ -1,0 +1,109 @@
+using System.ComponentModel;
+using System.Runtime.InteropServices;
+using Flotilla.Machines.Sockets;
+using Microsoft.Win32.SafeHandles;
+
+namespace Flotilla.Machines.Linux;
+
+/// <summary>
+/// Linux's <c>epoll</c>: one thread waits for many sockets. It reports changes (edge-triggered), so a socket that has bytes is reported
+/// again only when more arrive. One thread waits; any thread may call the other members.
+/// </summary>
+internal sealed partial class Epoll : IDisposable
+{
+    /// <summary>The name under which <see cref="Wake"/> is reported.</summary>
+    public const long Woken = 0;
+
+    // A stream to another node is found in the same pass among this many clients.
+    private const int MostEvents = 4096;
+
+    private const int CloseOnExec = 0x80000;
+    private const int Add = 1;
+    private const int Delete = 2;
+    private const int Interrupted = 4;
+    private const uint EdgeTriggered = 1u << 31;
+
+    // An event has 4 bytes of flags and 8 of a name. Only x64 has no gap between them.
+    private static readonly int NameAt = RuntimeInformation.ProcessArchitecture == Architecture.X64 ? 4 : 8;
+    private static readonly int EventBytes = NameAt + sizeof(long);
+
+    private readonly SafeFileHandle _epoll = Opened(Create(CloseOnExec));
+    private readonly SafeFileHandle _bell = Opened(CreateEvent(0, CloseOnExec));
+    private readonly byte[] _events = new byte[MostEvents * EventBytes];
+
+    // Each write to the bell is a change, so nobody needs to read it.
+    public Epoll() => Change(Add, _bell, SocketEvents.Readable, Woken);
+
+    /// <summary>Reports the events of a socket under a name from now on.</summary>
+    /// <exception cref="Win32Exception">The system has no room for it.</exception>
+    public void Watch(SafeHandle socket, long name) =>
+        Change(Add, socket, SocketEvents.Readable | SocketEvents.Writable | SocketEvents.Ended, name);
+
+    /// <summary>Reports no more events of a socket. Those that <see cref="Wait"/> has returned may still name it.</summary>
+    public void Forget(SafeHandle socket) => Change(Delete, socket, default, default);
+
+    /// <summary>Ends the present or the next wait, if there is one.</summary>
+    public void Wake()
+    {
+        try
+        {
+            _ = Write(_bell, 1, sizeof(long));
+        }
+        catch (ObjectDisposedException)
+        {
+            // Something else has ended the last wait meanwhile.
+        }
+    }
+
+    /// <summary>Waits for events, and returns how many there are.</summary>
+    /// <param name="timeoutMs">The longest wait; -1 for no limit.</param>
+    public int Wait(int timeoutMs)
+    {
+        var count = WaitFor(_epoll, _events, MostEvents, timeoutMs);
+        return count >= 0 ? count : Marshal.GetLastPInvokeError() == Interrupted ? 0 : throw new Win32Exception();
+    }
+
+    /// <summary>An event of the last wait.</summary>
+    public (long Name, SocketEvents Events) this[int index] =>
+        (BitConverter.ToInt64(_events, (index * EventBytes) + NameAt), (SocketEvents)BitConverter.ToInt32(_events, index * EventBytes));
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        _bell.Dispose();
+        _epoll.Dispose();
+    }
+
+    private void Change(int operation, SafeHandle file, SocketEvents events, long name)
+    {
+        Span<byte> wanted = stackalloc byte[EventBytes];
+        _ = BitConverter.TryWriteBytes(wanted, (uint)events | EdgeTriggered);
+        _ = BitConverter.TryWriteBytes(wanted[NameAt..], name);
+        if (Control(_epoll, operation, file, wanted) != 0)
+        {
+            throw new Win32Exception();
+        }
+    }
+
+    private static SafeFileHandle Opened(int file) => file >= 0 ? new SafeFileHandle(file, ownsHandle: true) : throw new Win32Exception();
+
+    [LibraryImport("libc", EntryPoint = "epoll_create1", SetLastError = true)]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static partial int Create(int flags);
+
+    [LibraryImport("libc", EntryPoint = "epoll_ctl", SetLastError = true)]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static partial int Control(SafeHandle epoll, int operation, SafeHandle file, ReadOnlySpan<byte> wanted);
+
+    [LibraryImport("libc", EntryPoint = "epoll_wait", SetLastError = true)]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static partial int WaitFor(SafeHandle epoll, Span<byte> events, int most, int timeoutMs);
+
+    [LibraryImport("libc", EntryPoint = "eventfd", SetLastError = true)]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static partial int CreateEvent(uint first, int flags);
+
+    [LibraryImport("libc", EntryPoint = "write")]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static partial nint Write(SafeHandle file, in long number, nint bytes);
+}

@@ -1,0 +1,142 @@
+using System.Collections.Concurrent;
+using Flotilla.Machines.Sockets;
+
+namespace Flotilla.Machines.Linux;
+
+/// <summary>
+/// A thread that makes the passes of a loop, and waits for its sockets in between. There it also waits for the disk, since waking another
+/// thread would cost more than a quick sync. If that wait turns out to be long, a new thread continues the loop, and the old one ends
+/// when the disk has answered.
+/// <list type="number">
+/// <item>While a thread waits for the disk, it is not the loop's thread: <see cref="EventLoop.Current"/> is null there, and it uses the
+/// loop as any other thread does.</item>
+/// <item>Each wait has a number, which stands in <see cref="_wait"/> while no thread runs the loop. The thread that removes the number
+/// runs the loop from then on. So exactly one does, and it sees all that the one before has written.</item>
+/// </list>
+/// </summary>
+internal sealed class EpollLoop : EventLoop
+{
+    private const int Working = 0;
+    private const int Sleeping = 1;
+    private const int Wanted = 2;
+
+    private readonly Epoll _epoll = new();
+    private readonly ConcurrentDictionary<long, LoopSocket> _sockets = new();
+    private readonly TaskCompletionSource _ended = new();
+    private readonly string _name;
+    private readonly Watchdog _watchdog;
+    private int _state;
+    private long _wait;
+    private long _waits;
+
+    public EpollLoop(string name, Watchdog watchdog)
+    {
+        (_name, _watchdog) = (name, watchdog);
+        new Thread(Run) { IsBackground = true, Name = name }.Start();
+    }
+
+    /// <summary>The number of the present wait for the disk; 0 while there is none.</summary>
+    public long Wait => Volatile.Read(ref _wait);
+
+    /// <summary>The number of waits for the disk so far.</summary>
+    public long Waits => Volatile.Read(ref _waits);
+
+    /// <summary>Continues the loop on a new thread, unless this wait has ended by then.</summary>
+    public void Rescue(long wait) =>
+        new Thread(() =>
+        {
+            if (TryResume(wait))
+            {
+                Run();
+            }
+        })
+        { IsBackground = true, Name = _name }.Start();
+
+    protected override void Watch(TcpSocket socket, LoopSocket reader)
+    {
+        _sockets[reader.Number] = reader;
+        try
+        {
+            _epoll.Watch(((LinuxSocket)socket).Socket.SafeHandle, reader.Number);
+        }
+        catch
+        {
+            _sockets.TryRemove(reader.Number, out _);
+            throw;
+        }
+    }
+
+    protected override void Forget(TcpSocket socket, LoopSocket reader)
+    {
+        if (_sockets.TryRemove(reader.Number, out _))
+        {
+            _epoll.Forget(((LinuxSocket)socket).Socket.SafeHandle);
+        }
+    }
+
+    protected override void Interrupt()
+    {
+        if (Interlocked.Exchange(ref _state, Wanted) == Sleeping)
+        {
+            _epoll.Wake();
+        }
+    }
+
+    protected override void AwaitEnd() => _ended.Task.Wait();
+
+    private void Run()
+    {
+        for (var isLast = false; !isLast;)
+        {
+            Enter();
+            Notice(Sleep());
+            isLast = !Pass();
+            if (Leave() is { } diskWork && !WaitForDisk(diskWork))
+            {
+                return;
+            }
+        }
+
+        End();
+        _epoll.Dispose();
+        _watchdog.Release();
+        _ended.SetResult();
+    }
+
+    /// <summary>Waits until there is something to do, and returns the number of events.</summary>
+    private int Sleep()
+    {
+        var waitMs = WaitMs();
+        var maySleep = waitMs != 0 && Interlocked.CompareExchange(ref _state, Sleeping, Working) == Working;
+        var events = _epoll.Wait(maySleep ? waitMs : 0);
+
+        // Whatever was added before a wake up to here is taken in this pass. A later wake begins another one.
+        _ = Interlocked.Exchange(ref _state, Working);
+        return events;
+    }
+
+    /// <summary>Gives a turn to each task whose socket is ready.</summary>
+    private void Notice(int events)
+    {
+        for (var i = 0; i < events; i++)
+        {
+            var (name, happened) = _epoll[i];
+            if (_sockets.TryGetValue(name, out var socket))
+            {
+                socket.Notice(happened);
+            }
+        }
+    }
+
+    /// <summary>Returns false if another thread runs the loop by now.</summary>
+    private bool WaitForDisk(Action work)
+    {
+        var wait = ++_waits;
+        _ = Interlocked.Exchange(ref _wait, wait);
+        _watchdog.Watch();
+        work();
+        return TryResume(wait);
+    }
+
+    private bool TryResume(long wait) => Interlocked.CompareExchange(ref _wait, 0, wait) == wait;
+}

@@ -1,0 +1,79 @@
+using System.Net;
+using Microsoft.AspNetCore.Connections;
+
+namespace Flotilla.Machines.Linux;
+
+/// <summary>
+/// A transport that stops without losing a first request. While the listener leaves, each answer closes its connection, so a busy
+/// client connects again for each request. When the server stops, it closes connections that have had no request yet, although
+/// one may be on its way. So this transport first accepts no more connections, and then waits until those that came during the
+/// leave are closed.
+/// </summary>
+/// <param name="inner">The transport that opens the listeners.</param>
+/// <param name="leaving">Cancelled when the listener begins to leave.</param>
+internal sealed class LeavingTransport(IConnectionListenerFactory inner, CancellationToken leaving) : IConnectionListenerFactory
+{
+    /// <inheritdoc/>
+    public async ValueTask<IConnectionListener> BindAsync(EndPoint endpoint, CancellationToken cancellationToken = default) =>
+        new Listener(await inner.BindAsync(endpoint, cancellationToken), leaving);
+
+    private sealed class Listener(IConnectionListener inner, CancellationToken leaving) : IConnectionListener
+    {
+        private readonly TaskCompletionSource _allAreGone = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        // Connections that were accepted while leaving and are still open, plus one for the listener itself while it may accept more.
+        private int _late = 1;
+        private int _closed;
+
+        public EndPoint EndPoint => inner.EndPoint;
+
+        public async ValueTask<ConnectionContext?> AcceptAsync(CancellationToken cancellationToken = default)
+        {
+            try
+            {
+                var connection = await inner.AcceptAsync(cancellationToken);
+                if (connection is null)
+                {
+                    Close();
+                }
+                else if (leaving.IsCancellationRequested)
+                {
+                    Interlocked.Increment(ref _late);
+                    connection.ConnectionClosed.UnsafeRegister(static listener => ((Listener)listener!).Gone(), this);
+                }
+
+                return connection;
+            }
+            catch
+            {
+                Close();
+                throw;
+            }
+        }
+
+        public async ValueTask UnbindAsync(CancellationToken cancellationToken = default)
+        {
+            await inner.UnbindAsync(cancellationToken);
+            await _allAreGone.Task.WaitAsync(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+
+        public ValueTask DisposeAsync() => inner.DisposeAsync();
+
+        // Called once: the listener itself accepts no more connections.
+        private void Close()
+        {
+            if (Interlocked.Exchange(ref _closed, 1) == 0)
+            {
+                Gone();
+            }
+        }
+
+        private void Gone()
+        {
+            if (Interlocked.Decrement(ref _late) == 0)
+            {
+                _allAreGone.TrySetResult();
+            }
+        }
+    }
+}

@@ -1,0 +1,203 @@
+using System.Diagnostics;
+using System.Net;
+using System.Runtime.ExceptionServices;
+using System.Security.Cryptography;
+using Flotilla.Contracts;
+using Flotilla.Machines.Connections;
+using Flotilla.Machines.Disk;
+using Flotilla.Machines.Sockets;
+using Microsoft.AspNetCore.Hosting.Server;
+
+namespace Flotilla.Machines.Linux;
+
+/// <summary>The machine that this process runs on.</summary>
+internal sealed class LinuxMachine : Machine
+{
+    private static readonly double NsPerTick = 1e9 / Stopwatch.Frequency;
+
+    // Counting from here keeps the numbers small, and so the doubles exact.
+    private readonly long _origin = Stopwatch.GetTimestamp();
+
+    public static LinuxMachine Instance { get; } = new();
+
+    public override TimeSpan Uptime
+    {
+        get
+        {
+            using var process = global::System.Diagnostics.Process.GetCurrentProcess();
+            return TimeSpan.FromTicks(Math.Max(0, (DateTime.UtcNow - process.StartTime.ToUniversalTime()).Ticks));
+        }
+    }
+
+    public override Random Random => Random.Shared;
+
+    public override Executor Pool { get; } = new SystemPool();
+
+    /// <inheritdoc/>
+    public override (int Threads, long Waiting) PoolLoad => (ThreadPool.ThreadCount, ThreadPool.PendingWorkItemCount);
+
+    public override (string Host, int Id) Process => (Environment.MachineName, Environment.ProcessId);
+
+    public override double Processors => Math.Min(ProcessorCount, ProcessorQuota.Read("/") ?? double.MaxValue);
+
+    public override int ProcessorCount => Environment.ProcessorCount;
+
+    public override (TimeSpan User, TimeSpan System) ProcessorTime =>
+        Environment.CpuUsage is var usage ? (usage.UserTime, usage.PrivilegedTime) : default;
+
+    public override long HeapBytes => GC.GetGCMemoryInfo().TotalAvailableMemoryBytes;
+
+    public override long ResidentBytes => Environment.WorkingSet;
+
+    public override long MaxOpenFiles => OpenFiles.Limit;
+
+    public override long GetTimestamp() => (long)((Stopwatch.GetTimestamp() - _origin) * NsPerTick);
+
+    public override ITimer After(TimeSpan time, Action action) => CreateTimer(Guarded, action, time, Timeout.InfiniteTimeSpan);
+
+    public override byte[] Secret(int bytes) => RandomNumberGenerator.GetBytes(bytes);
+
+    public override Executor StartThread(string name) => new OwnThread(name);
+
+    public override TResult[] Map<T, TResult>(IEnumerable<T> items, Func<T, TResult> map)
+    {
+        try
+        {
+            return [.. items.AsParallel().AsOrdered().Select(map)];
+        }
+        catch (AggregateException e)
+        {
+            ExceptionDispatchInfo.Throw(e.InnerExceptions[0]);
+            throw;
+        }
+    }
+
+    public override Task CancelAsync(CancellationTokenSource source) => source.CancelAsync();
+
+    public override Task<IPAddress[]> ResolveAsync(string host, CancellationToken cancellation) =>
+        Dns.GetHostAddressesAsync(host, cancellation);
+
+    // A thread waits for the connection. After an awaited connect, .NET's own thread for sockets would wake for each message too.
+    public override Task<TcpSocket> ConnectAsync(HostPort to, TimeSpan patience) => Task.Factory.StartNew(
+        TcpSocket () => LinuxSocket.Of(Dial.Connect(to, patience)),
+        CancellationToken.None,
+        TaskCreationOptions.LongRunning,
+        TaskScheduler.Default);
+
+    public override ListeningSocket Listen(IPEndPoint address, bool awaitsBytes) => new LinuxListener(address, awaitsBytes);
+
+    public override Task<IHttpListener> ServeAsync<T>(HttpPort port, IHttpApplication<T> application, CancellationToken cancellation) =>
+        KestrelListener.StartAsync(port, application, cancellation);
+
+    public override HttpMessageHandler HttpHandler(SocketsHttpHandler settings, TimeSpan patience) => settings;
+
+    public override IDirectory OpenDirectory(string path)
+    {
+        var (full, isNew) = (Path.GetFullPath(path), !Directory.Exists(path));
+        var directory = new FileDisk(full);
+        if (isNew && Path.GetDirectoryName(full) is { Length: > 0 } parent)
+        {
+            FileDisk.SyncDirectory(parent);
+        }
+
+        return directory;
+    }
+
+    public override ILogFile OpenLog(string path, long maxBytes, int kept) => new RotatingFile(path, maxBytes, kept);
+
+    public override IMemoryMeter MeasureMemory(Func<long> records) => new LiveMemory(records);
+
+    protected internal override EventLoop[] StartLoops(int count)
+    {
+        var loops = new EpollLoop[count];
+        var watchdog = new Watchdog(loops);
+        for (var i = 0; i < count; i++)
+        {
+            loops[i] = new EpollLoop($"loop-{i}", watchdog);
+        }
+
+        watchdog.Start();
+        return [.. loops];
+    }
+
+    protected internal override Task Follow(Task task) => task;
+
+    // .NET ends a process when an exception leaves the callback of a timer.
+    private static void Guarded(object? action)
+    {
+        try
+        {
+            ((Action)action!)();
+        }
+        catch (Exception)
+        {
+            // Whoever waits for the timer's work has a deadline of its own, and reports that.
+        }
+    }
+
+    private sealed class SystemPool : Executor
+    {
+        public override void Schedule(Action<object?> action, object? state) =>
+            global::System.Threading.ThreadPool.UnsafeQueueUserWorkItem(action, state, preferLocal: true);
+    }
+
+    private sealed class OwnThread : Executor
+    {
+        private readonly Queue<(Action<object?> Run, object? State)> _work = new();
+        private bool _isEnding;
+
+        public OwnThread(string name) => new Thread(RunAll) { IsBackground = true, Name = name }.Start();
+
+        public override void Schedule(Action<object?> action, object? state)
+        {
+            lock (_work)
+            {
+                if (!_isEnding)
+                {
+                    _work.Enqueue((action, state));
+                    Monitor.Pulse(_work);
+                    return;
+                }
+            }
+
+            Instance.Pool.Schedule(action, state);
+        }
+
+        protected override void End()
+        {
+            lock (_work)
+            {
+                _isEnding = true;
+                Monitor.Pulse(_work);
+            }
+        }
+
+        private void RunAll()
+        {
+            while (RunNext())
+            {
+            }
+        }
+
+        // A method of its own, so that a thread that waits holds no state of its last work.
+        private bool RunNext()
+        {
+            (Action<object?> Run, object? State) next;
+            lock (_work)
+            {
+                while (!_work.TryDequeue(out next))
+                {
+                    if (_isEnding)
+                    {
+                        return false;
+                    }
+
+                    Monitor.Wait(_work);
+                }
+            }
+
+            next.Run(next.State);
+            return true;
+        }
+    }
+}

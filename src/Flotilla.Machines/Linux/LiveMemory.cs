@@ -1,0 +1,61 @@
+namespace Flotilla.Machines.Linux;
+
+/// <summary>
+/// Measures the memory in use, without garbage. It is what the last full collection found alive, plus the growth of the records
+/// since then. So it includes everything in the heap, and a write or a delete shows at once. One thread at a time.
+/// </summary>
+/// <param name="records">Returns the approximate bytes of all replicas' records.</param>
+internal sealed class LiveMemory(Func<long> records) : IMemoryMeter
+{
+    private const double FirstPauseMs = 1000;
+    private const double LongestPauseMs = 10_000;
+
+    private long _collection = -1;
+    private long _alive;
+    private long _recordsThen;
+    private long _aliveThen = long.MaxValue;
+    private long _askedAtMs;
+    private double _pauseMs = FirstPauseMs;
+
+    /// <summary>Bytes in use. Before the first full collection they include garbage.</summary>
+    public long Read()
+    {
+        var grown = records();
+        var last = LastFull();
+        if (last.Index != _collection)
+        {
+            (_collection, _alive, _recordsThen) = (last.Index, last.PromotedBytes, grown);
+        }
+
+        return last.Index == 0 ? GC.GetTotalMemory(forceFullCollection: false) : Math.Max(0, _alive + grown - _recordsThen);
+    }
+
+    /// <summary>
+    /// Starts a garbage collection if it may reduce the result of <see cref="Read"/>. Freed memory other than records shows only
+    /// after a collection, which may never come while writes are refused. It runs in the background, because a node that stops for
+    /// longer than an election timeout loses its leaderships. Each time that it frees nothing, the pause before the next one
+    /// doubles.
+    /// </summary>
+    public void Collect()
+    {
+        var nowMs = LinuxMachine.Instance.NowMs;
+        if (nowMs - _askedAtMs < _pauseMs)
+        {
+            return;
+        }
+
+        var alive = Read();
+        _pauseMs = alive < _aliveThen - (alive / 64) ? FirstPauseMs : Math.Min(_pauseMs * 2, LongestPauseMs);
+        (_askedAtMs, _aliveThen) = (nowMs, alive);
+
+        // The first collection blocks, because until then garbage counts as memory in use.
+        GC.Collect(GC.MaxGeneration, GCCollectionMode.Forced, blocking: _collection <= 0);
+    }
+
+    private static GCMemoryInfo LastFull()
+    {
+        var blocking = GC.GetGCMemoryInfo(GCKind.FullBlocking);
+        var background = GC.GetGCMemoryInfo(GCKind.Background);
+        return background.Index > blocking.Index ? background : blocking;
+    }
+}

@@ -1,0 +1,51 @@
+using System.Globalization;
+
+namespace Flotilla.Machines.Linux;
+
+/// <summary>
+/// Reads how many processors the control groups of this process allow. <see cref="Environment.ProcessorCount"/> rounds that up, so a
+/// container with half a processor would never seem busy.
+/// </summary>
+internal static class ProcessorQuota
+{
+    /// <summary>The lowest quota of the process's group and the groups above it, in processors; null if there is none.</summary>
+    /// <param name="root">The directory that contains <c>proc</c> and <c>sys</c>.</param>
+    public static double? Read(string root) => Text(root, "proc/self/cgroup").Split('\n')
+        .Select(static line => line.Split(':', 3))
+        .SelectMany(fields => fields switch
+        {
+            // Version 2 has one line without controllers, and version 1 a line for each controller.
+            [_, "", var group] => Upwards(root, "sys/fs/cgroup", group).Select(static folder => Text(folder, "cpu.max")),
+            [_, var controllers, var group] when controllers.Split(',').Contains("cpu") => Upwards(root, "sys/fs/cgroup/cpu", group)
+                .Select(static folder => $"{Text(folder, "cpu.cfs_quota_us")} {Text(folder, "cpu.cfs_period_us")}"),
+            _ => [],
+        })
+        .Min(Processors);
+
+    /// <summary>The folders of a group and of all above it. A container may see only the top one, which is then its own group.</summary>
+    private static IEnumerable<string> Upwards(string root, string mount, string group)
+    {
+        var names = group.Split('/', StringSplitOptions.RemoveEmptyEntries);
+        return Enumerable.Range(0, names.Length + 1).Select(depth => Path.Join([root, mount, .. names[..depth]]));
+    }
+
+    /// <summary>Divides the quota by its period. Without a limit the quota is <c>max</c> or -1.</summary>
+    private static double? Processors(string text) =>
+        text.Split(' ') is [var quota, var period] && Positive(quota) is { } allowed ? allowed / Positive(period) : null;
+
+    private static double? Positive(string text) =>
+        long.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out var number) && number > 0 ? number : null;
+
+    private static string Text(string folder, string file)
+    {
+        try
+        {
+            var path = Path.Join(folder, file);
+            return File.Exists(path) ? File.ReadAllText(path).Trim() : "";
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            return "";
+        }
+    }
+}

@@ -1,0 +1,106 @@
+namespace Flotilla.Machines.Linux;
+
+/// <summary>
+/// A thread that notices when a loop waits long for the disk, and has another thread continue that loop. It never uses the disk itself,
+/// and sleeps while no loop does. Thread-safe.
+/// </summary>
+/// <param name="loops">The loops.</param>
+internal sealed class Watchdog(IReadOnlyList<EpollLoop> loops)
+{
+    /// <summary>A wait that is seen at two looks in a row is too long. So a disk stops a loop for twice this time at most.</summary>
+    private const int PeriodMs = 10;
+
+    private readonly object _gate = new();
+    private int _isWatching;
+    private int _running = loops.Count;
+
+    /// <summary>A loop has begun to wait for the disk.</summary>
+    public void Watch()
+    {
+        if (Volatile.Read(ref _isWatching) == 0 && Interlocked.Exchange(ref _isWatching, 1) == 0)
+        {
+            lock (_gate)
+            {
+                Monitor.Pulse(_gate);
+            }
+        }
+    }
+
+    /// <summary>Starts the thread.</summary>
+    public void Start() => new Thread(Run) { IsBackground = true, Name = "watchdog" }.Start();
+
+    /// <summary>A loop has ended. The thread ends with the last one.</summary>
+    public void Release()
+    {
+        lock (_gate)
+        {
+            _running--;
+            Monitor.Pulse(_gate);
+        }
+    }
+
+    private void Run()
+    {
+        var seen = new long[loops.Count];
+        while (SleepUntilNeeded())
+        {
+            if (!Look(seen))
+            {
+                // A loop that begins to wait after this line wakes the thread again, and one that began before is found by the next.
+                _ = Interlocked.Exchange(ref _isWatching, 0);
+                if (loops.Any(static loop => loop.Wait != 0))
+                {
+                    Watch();
+                }
+
+                continue;
+            }
+
+            Thread.Sleep(PeriodMs);
+        }
+    }
+
+    private bool SleepUntilNeeded()
+    {
+        lock (_gate)
+        {
+            while (Volatile.Read(ref _isWatching) == 0 && _running > 0)
+            {
+                Monitor.Wait(_gate);
+            }
+
+            return _running > 0;
+        }
+    }
+
+    /// <summary>Rescues the loops that still wait as at the last look. Returns whether any loop has waited since then.</summary>
+    private bool Look(long[] seen)
+    {
+        var isNeeded = false;
+        for (var i = 0; i < seen.Length; i++)
+        {
+            var (wait, waits) = (loops[i].Wait, loops[i].Waits);
+            if (wait != 0 && wait == seen[i])
+            {
+                Rescue(loops[i], wait);
+            }
+
+            isNeeded |= wait != 0 || waits != seen[i];
+            seen[i] = waits;
+        }
+
+        return isNeeded;
+    }
+
+    private static void Rescue(EpollLoop loop, long wait)
+    {
+        try
+        {
+            loop.Rescue(wait);
+        }
+        catch (Exception e) when (e is OutOfMemoryException or ThreadStartException)
+        {
+            // The process may have no more threads now. The next look tries again.
+        }
+    }
+}

@@ -1,0 +1,168 @@
+using System.Net;
+using System.Net.Sockets;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Security;
+using Flotilla.Machines.Connections;
+using Flotilla.Machines.Disk;
+using Flotilla.Machines.Linux;
+using Flotilla.Machines.Sockets;
+using Microsoft.AspNetCore.Hosting.Server;
+
+namespace Flotilla.Machines;
+
+/// <summary>
+/// All that a process takes from its machine: time, chance, threads, connections, disk, memory and load. The program runs on
+/// <see cref="LinuxMachine"/>. The simulator gives each of its processes a machine of its own, and runs them all on one thread
+/// (docs/simulator.md). An analyzer bans every other way to these things from the node (<c>BannedSymbols.Machine.txt</c>).
+/// Thread-safe.
+/// </summary>
+/// <remarks>Timestamps are nanoseconds since about the start of the process.</remarks>
+public abstract class Machine : TimeProvider
+{
+    [ThreadStatic]
+    private static Machine? _current;
+
+    private EventLoops? _sharedLoops;
+    private object? _sharedGate;
+
+    /// <summary>The machine of the code that runs on this thread.</summary>
+    public static Machine Current => _current ?? LinuxMachine.Instance;
+
+    /// <inheritdoc/>
+    public sealed override long TimestampFrequency => 1_000_000_000;
+
+    /// <summary>The timestamp in milliseconds.</summary>
+    public long NowMs => GetTimestamp() / 1_000_000;
+
+    /// <summary>The time since the process was started, including the start of the runtime.</summary>
+    public abstract TimeSpan Uptime { get; }
+
+    /// <summary>Random numbers that need not be secret.</summary>
+    public abstract Random Random { get; }
+
+    /// <summary>The thread pool.</summary>
+    public abstract Executor Pool { get; }
+
+    /// <summary>The threads of <see cref="Pool"/>, and the pieces of work that wait for one.</summary>
+    public abstract (int Threads, long Waiting) PoolLoad { get; }
+
+    /// <summary>The loops for connections that belong to no node, such as those of a router. They run until the process ends.</summary>
+    public EventLoops SharedLoops =>
+        LazyInitializer.EnsureInitialized(ref _sharedLoops, ref _sharedGate, static () => new EventLoops(EventLoops.UsualCount));
+
+    /// <summary>The machine's name, and the number of the process on it.</summary>
+    public abstract (string Host, int Id) Process { get; }
+
+    /// <summary>How many processors the process may use. In a container that can be a fraction.</summary>
+    public abstract double Processors { get; }
+
+    /// <summary><see cref="Processors"/>, rounded up.</summary>
+    public abstract int ProcessorCount { get; }
+
+    /// <summary>The processor time of the process so far.</summary>
+    public abstract (TimeSpan User, TimeSpan System) ProcessorTime { get; }
+
+    /// <summary>The limit of the heap, in bytes.</summary>
+    public abstract long HeapBytes { get; }
+
+    /// <summary>The bytes of the process that are in RAM.</summary>
+    public abstract long ResidentBytes { get; }
+
+    /// <summary>How many files and sockets the process may open.</summary>
+    public abstract long MaxOpenFiles { get; }
+
+    /// <summary>Completes after a time, rounded up to milliseconds.</summary>
+    public Task Delay(TimeSpan time, CancellationToken cancellation = default) => Task.Delay(RoundedUp(time), this, cancellation);
+
+    /// <summary>Completes after a number of milliseconds.</summary>
+    public Task Delay(int ms, CancellationToken cancellation = default) => Delay(TimeSpan.FromMilliseconds(ms), cancellation);
+
+    /// <summary>Calls an action on the thread pool after a time, unless the timer is changed or disposed before.</summary>
+    public abstract ITimer After(TimeSpan time, Action action);
+
+    /// <summary>Random bytes that nobody can guess.</summary>
+    public abstract byte[] Secret(int bytes);
+
+    /// <summary>A random number that practically never repeats, on any machine. Never 0.</summary>
+    public ulong UniqueNumber() => BitConverter.ToUInt64(Secret(sizeof(ulong))) is not 0 and var number ? number : UniqueNumber();
+
+    /// <summary>Starts a thread for work that waits for the disk. Once it is disposed, it ends after the work that waits.</summary>
+    public abstract Executor StartThread(string name);
+
+    /// <summary>Calls a function for all items on all processors, and waits. Throws the first exception as it is.</summary>
+    public abstract TResult[] Map<T, TResult>(IEnumerable<T> items, Func<T, TResult> map);
+
+    /// <summary>Cancels at once, and continues no task inside this call.</summary>
+    public abstract Task CancelAsync(CancellationTokenSource source);
+
+    /// <summary>The addresses of a name.</summary>
+    /// <exception cref="SocketException">It has none.</exception>
+    public abstract Task<IPAddress[]> ResolveAsync(string host, CancellationToken cancellation);
+
+    /// <summary>Connects. The time limit holds also while the thread pool is overloaded.</summary>
+    /// <exception cref="SocketException">Nobody was reached: the code says whether the host refused or was silent.</exception>
+    public abstract Task<TcpSocket> ConnectAsync(HostPort to, TimeSpan patience);
+
+    /// <summary>Begins to listen.</summary>
+    /// <param name="address">The address; port 0 for any free one.</param>
+    /// <param name="awaitsBytes">A connection is accepted when its first bytes have arrived, or after about a second.</param>
+    /// <exception cref="SocketException">The address can't be used.</exception>
+    public abstract ListeningSocket Listen(IPEndPoint address, bool awaitsBytes);
+
+    /// <summary>Begins to serve HTTP.</summary>
+    /// <exception cref="IOException">The port is in use.</exception>
+    /// <exception cref="SocketException">The address can't be used.</exception>
+    public abstract Task<IHttpListener> ServeAsync<T>(HttpPort port, IHttpApplication<T> application, CancellationToken cancellation)
+        where T : notnull;
+
+    /// <summary>What sends HTTP requests.</summary>
+    /// <param name="settings">How it makes and keeps connections. The result owns it.</param>
+    /// <param name="patience">The time for a connection.</param>
+    public abstract HttpMessageHandler HttpHandler(SocketsHttpHandler settings, TimeSpan patience);
+
+    /// <summary>A client for other nodes. Each request needs a <see cref="TimeLimit"/>.</summary>
+    /// <param name="patience">The time for a connection.</param>
+    /// <param name="credentials">What it shows and trusts; null for no TLS.</param>
+    public HttpClient HttpClient(TimeSpan patience, Credentials? credentials) =>
+        DirectHttp.Client(patience, Timeout.InfiniteTimeSpan, credentials, this, settings => HttpHandler(settings, patience));
+
+    /// <summary>Opens a directory, or creates it durably.</summary>
+    /// <exception cref="IOException">It can't be used.</exception>
+    public abstract IDirectory OpenDirectory(string path);
+
+    /// <summary>A file for lines, which is opened at the first one.</summary>
+    /// <param name="path">The file.</param>
+    /// <param name="maxBytes">At this length it is full, and is renamed.</param>
+    /// <param name="kept">How many full files are kept.</param>
+    public abstract ILogFile OpenLog(string path, long maxBytes, int kept);
+
+    /// <summary>Begins to measure the heap.</summary>
+    /// <param name="records">Returns the approximate bytes of all records.</param>
+    public abstract IMemoryMeter MeasureMemory(Func<long> records);
+
+    /// <summary>The framework drops fractions of a millisecond, so a loop that waits for a deadline would spin at its end.</summary>
+    internal static TimeSpan RoundedUp(TimeSpan time) => TimeSpan.FromMilliseconds(Math.Ceiling(time.TotalMilliseconds));
+
+    /// <summary>Starts loops.</summary>
+    protected internal abstract EventLoop[] StartLoops(int count);
+
+    /// <summary>A task with the same end, whose continuations all stay on this machine: see <see cref="Waits"/>.</summary>
+    protected internal abstract Task Follow(Task task);
+
+    /// <summary>Makes a machine the one of this thread; null for the real one. Returns the one before.</summary>
+    protected static Machine? Switch(Machine? machine)
+    {
+        (var before, _current) = (_current, machine);
+        return before;
+    }
+}
+
+/// <summary>Measures the memory in use, without garbage. One thread at a time.</summary>
+public interface IMemoryMeter
+{
+    /// <summary>The bytes in use.</summary>
+    long Read();
+
+    /// <summary>Starts a garbage collection, if it may reduce the result of <see cref="Read"/>.</summary>
+    void Collect();
+}

@@ -1,0 +1,47 @@
+using System.Threading.Tasks.Sources;
+
+namespace Flotilla.Machines.Sockets;
+
+/// <summary>
+/// A result that any thread sets once, and one task awaits. The task continues on the <see cref="EventLoop"/> where it began to wait, or
+/// else on the thread pool; never in the call that sets the result.
+/// </summary>
+public class Completion<T> : IValueTaskSource<T>
+{
+    private static readonly Action<object?> IsSet = static _ => { };
+
+    private Action<object?>? _waiter;
+    private object? _state;
+    private EventLoop? _loop;
+    private T _result = default!;
+
+    /// <summary>The result; await it once.</summary>
+    public ValueTask<T> Result => new(this, 0);
+
+    /// <summary>Sets the result.</summary>
+    public void Set(in T result)
+    {
+        _result = result;
+        if (Interlocked.Exchange(ref _waiter, IsSet) is { } waiter)
+        {
+            EventLoop.Continue(_loop, new(waiter, _state));
+        }
+    }
+
+    /// <inheritdoc/>
+    public T GetResult(short token) => _result;
+
+    /// <inheritdoc/>
+    public ValueTaskSourceStatus GetStatus(short token) =>
+        ReferenceEquals(Volatile.Read(ref _waiter), IsSet) ? ValueTaskSourceStatus.Succeeded : ValueTaskSourceStatus.Pending;
+
+    /// <inheritdoc/>
+    public void OnCompleted(Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags)
+    {
+        (_state, _loop) = (state, EventLoop.Current);
+        if (Interlocked.CompareExchange(ref _waiter, continuation, null) is not null)
+        {
+            EventLoop.Continue(_loop, new(continuation, state));
+        }
+    }
+}

@@ -1,0 +1,272 @@
+namespace Flotilla.Machines.Sockets;
+
+/// <summary>
+/// One thread that waits for many sockets, runs the tasks that await them, and steps its <see cref="ILoopWork"/>. All that arrives during
+/// one pass is handled together in the next: one step, one frame for each node, one sync. Code that runs here must not block
+/// (docs/loop.md). Thread-safe.
+/// </summary>
+/// <remarks>
+/// A task stays on the loop while it awaits a <see cref="LoopSocket"/> or a <see cref="Completion{T}"/>. Anything else continues it on the
+/// thread pool, where slow work belongs, until it next waits for its socket. The machine's loop calls <see cref="Enter"/>,
+/// <see cref="Pass"/> and <see cref="Leave"/> again and again, and waits for <see cref="WaitMs"/> in between.
+/// </remarks>
+public abstract class EventLoop : IDisposable
+{
+    /// <summary>Clients get 5 ms at a time. The rest keep their places, so a crowd of them delays no heartbeat.</summary>
+    private const long ClientNs = 5_000_000;
+
+    [ThreadStatic]
+    private static EventLoop? _current;
+
+    private readonly Lock _gate = new();
+    private readonly Machine _machine = Machine.Current;
+
+    // Only the loop uses these three. Other threads add to the fourth, under the lock.
+    private readonly Queue<Turn> _urgent = new();
+    private readonly Queue<Turn> _clients = new();
+    private readonly List<Action> _sends = [];
+    private readonly List<Turn> _posted = [];
+
+    private Action? _diskWork;
+    private long _lastSocket;
+    private long _workedNs;
+    private bool _isSending;
+    private bool _isClosed;
+
+    /// <summary>The loop whose thread this is, or null.</summary>
+    public static EventLoop? Current => _current;
+
+    /// <summary>What the loop steps in each pass; null for nothing. Only for the loop's thread: see <see cref="Post"/>.</summary>
+    public ILoopWork? Work { get; set; }
+
+    /// <summary>The time of all passes so far, without waits for the disk.</summary>
+    public TimeSpan Worked => _machine.GetElapsedTime(0, Volatile.Read(ref _workedNs));
+
+    /// <summary>
+    /// On a loop's thread: has <paramref name="send"/> called once after the step of this pass, however often it is asked for. Returns
+    /// false on other threads, and during that call: the caller then sends at once.
+    /// </summary>
+    public static bool TryPutOff(Action send)
+    {
+        if (_current is not { _isSending: false } loop)
+        {
+            return false;
+        }
+
+        foreach (var known in loop._sends)
+        {
+            if (ReferenceEquals(known, send))
+            {
+                return true;
+            }
+        }
+
+        loop._sends.Add(send);
+        return true;
+    }
+
+    /// <summary>Takes over a connected socket. Dispose the result before the loop.</summary>
+    /// <param name="socket">The connection.</param>
+    /// <param name="isUrgent">It leads to another node, and is served before all clients.</param>
+    /// <exception cref="System.ComponentModel.Win32Exception">The system has no room for it; the socket stays the caller's.</exception>
+    public LoopSocket Add(TcpSocket socket, bool isUrgent = false)
+    {
+        var added = new LoopSocket(this, socket, Interlocked.Increment(ref _lastSocket), isUrgent);
+        Watch(socket, added);
+        return added;
+    }
+
+    /// <summary>Runs an action in the next pass, before the step; on the thread pool if the loop has ended. It must not throw.</summary>
+    public void Post(Action action) => Continue(this, new Turn(static action => ((Action)action!)(), action, IsUrgent: true));
+
+    /// <summary>
+    /// Begins another pass, because the work has new input. The loop's own thread need not say so: it asks the work before it sleeps.
+    /// </summary>
+    public void Wake()
+    {
+        if (_current != this)
+        {
+            Interrupt();
+        }
+    }
+
+    /// <summary>
+    /// Runs <paramref name="work"/> after the present or the next pass. It may wait for the disk, and must not throw. Returns false if the
+    /// loop has ended, or other such work has not begun yet.
+    /// </summary>
+    public bool TryAfterPass(Action work)
+    {
+        lock (_gate)
+        {
+            if (_isClosed || Interlocked.CompareExchange(ref _diskWork, work, null) is not null)
+            {
+                return false;
+            }
+        }
+
+        Wake();
+        return true;
+    }
+
+    /// <summary>Ends the thread. Tasks that continue later run on the thread pool.</summary>
+    public void Dispose()
+    {
+        lock (_gate)
+        {
+            _isClosed = true;
+        }
+
+        Wake();
+        if (_current != this)
+        {
+            AwaitEnd();
+        }
+
+        GC.SuppressFinalize(this);
+    }
+
+    /// <summary>Continues a task on a loop, or on the thread pool if there is no loop.</summary>
+    internal static void Continue(EventLoop? loop, Turn turn)
+    {
+        if (loop is not null && loop == _current)
+        {
+            loop.Enqueue(turn);
+        }
+        else if (loop?.TryPost(turn) != true)
+        {
+            Machine.Current.Pool.Schedule(turn.Run, turn.State);
+        }
+    }
+
+    internal void Remove(TcpSocket socket, LoopSocket reader)
+    {
+        lock (_gate)
+        {
+            if (!_isClosed)
+            {
+                Forget(socket, reader);
+            }
+        }
+    }
+
+    /// <summary>From now on, calls <see cref="LoopSocket.Notice"/> whenever the socket's state changes.</summary>
+    protected abstract void Watch(TcpSocket socket, LoopSocket reader);
+
+    /// <summary>Ends <see cref="Watch"/>, unless it has ended.</summary>
+    protected abstract void Forget(TcpSocket socket, LoopSocket reader);
+
+    /// <summary>Has another pass begin soon. Called on other threads than the loop's.</summary>
+    protected abstract void Interrupt();
+
+    /// <summary>Waits until the loop has made its last pass.</summary>
+    protected abstract void AwaitEnd();
+
+    /// <summary>Makes this thread the loop's.</summary>
+    protected void Enter() => _current = this;
+
+    /// <summary>The milliseconds until the next pass at the latest; -1 for no limit.</summary>
+    protected int WaitMs()
+    {
+        var waitMs = Work?.WaitMs() ?? Timeout.Infinite;
+        return _urgent.Count + _clients.Count > 0 || Volatile.Read(ref _isClosed) ? 0 : waitMs;
+    }
+
+    /// <summary>Makes a pass. Returns false if it was the last one; <see cref="End"/> must follow.</summary>
+    protected bool Pass()
+    {
+        var began = _machine.GetTimestamp();
+        var isLast = TakePosted();
+        Run(_urgent, long.MaxValue); // The frames of other nodes.
+        Run(_clients, began + ClientNs); // Requests.
+        Work?.Step();
+        Send(); // One frame for each node.
+        Run(_clients, _machine.GetTimestamp() + ClientNs); // Answers, which should not wait for the disk.
+        Send();
+        Volatile.Write(ref _workedNs, _workedNs + _machine.GetTimestamp() - began);
+        return !isLast;
+    }
+
+    /// <summary>Makes this thread no longer the loop's. The caller must run the returned work of <see cref="TryAfterPass"/>.</summary>
+    protected Action? Leave()
+    {
+        _current = null;
+        return Volatile.Read(ref _diskWork) is null ? null : Interlocked.Exchange(ref _diskWork, null);
+    }
+
+    /// <summary>Hands the remaining turns to the thread pool.</summary>
+    protected void End()
+    {
+        foreach (var turn in _urgent.Concat(_clients))
+        {
+            Continue(null, turn);
+        }
+    }
+
+    private void Enqueue(Turn turn) => (turn.IsUrgent ? _urgent : _clients).Enqueue(turn);
+
+    private bool TryPost(Turn turn)
+    {
+        lock (_gate)
+        {
+            if (_isClosed)
+            {
+                return false;
+            }
+
+            _posted.Add(turn);
+        }
+
+        Wake(); // Not under the lock, which the woken thread needs first.
+        return true;
+    }
+
+    /// <summary>Takes the turns from other threads. Returns true if no more can come.</summary>
+    private bool TakePosted()
+    {
+        lock (_gate)
+        {
+            foreach (var turn in _posted)
+            {
+                Enqueue(turn);
+            }
+
+            _posted.Clear();
+            return _isClosed;
+        }
+    }
+
+    /// <summary>Runs the turns that wait now, until a time, but one at least.</summary>
+    private void Run(Queue<Turn> turns, long until)
+    {
+        for (var left = turns.Count; left > 0; left = _machine.GetTimestamp() < until ? left - 1 : 0)
+        {
+            var turn = turns.Dequeue();
+            turn.Run(turn.State);
+        }
+    }
+
+    private void Send()
+    {
+        _isSending = true;
+        foreach (var send in _sends)
+        {
+            send();
+        }
+
+        _sends.Clear();
+        _isSending = false;
+    }
+
+    /// <summary>A task that can continue.</summary>
+    internal readonly record struct Turn(Action<object?> Run, object? State, bool IsUrgent = false);
+}
+
+/// <summary>What an <see cref="EventLoop"/> does besides serving sockets. Only its thread calls it; it must not throw.</summary>
+public interface ILoopWork
+{
+    /// <summary>Handles the inputs that wait, and what is due. Called in each pass, after the sockets were read.</summary>
+    void Step();
+
+    /// <summary>The milliseconds until the next step at the latest; 0 if inputs wait. Called before each pass.</summary>
+    int WaitMs();
+}

@@ -1,0 +1,21 @@
+namespace Flotilla.Machines.Sockets;
+
+/// <summary>The loops of one node, which start at once. Thread-safe.</summary>
+/// <param name="count">How many.</param>
+public sealed class EventLoops(int count) : IDisposable
+{
+    private readonly EventLoop[] _loops = Machine.Current.StartLoops(count);
+    private uint _last = uint.MaxValue;
+
+    /// <summary>One for four processors. The others are for HTTP and gRPC, snapshots, and the kernel.</summary>
+    public static int UsualCount => Math.Max(1, Machine.Current.ProcessorCount / 4);
+
+    /// <summary>The loops.</summary>
+    public IReadOnlyList<EventLoop> All => _loops;
+
+    /// <summary>The loop for a new connection: each in turn.</summary>
+    public EventLoop Next() => _loops[Interlocked.Increment(ref _last) % _loops.Length];
+
+    /// <summary>Ends the loops. Close their sockets before.</summary>
+    public void Dispose() => Array.ForEach(_loops, static loop => loop.Dispose());
+}

@@ -1,0 +1,237 @@
+using System.Net.Sockets;
+using System.Runtime.CompilerServices;
+using System.Threading.Tasks.Sources;
+using Flotilla.Machines.Connections;
+
+namespace Flotilla.Machines.Sockets;
+
+/// <summary>
+/// A connection of an <see cref="EventLoop"/>. Each read waits for a pass of the loop, so a client that sends without a pause delays no
+/// other. A read into an empty buffer only waits. A write sends on the calling thread. One read and one write may be under way at a time;
+/// they take no cancellation, but end with <see cref="Abort"/>.
+/// </summary>
+public sealed class LoopSocket : ConnectionStream
+{
+    /// <summary>A stream to another node reads this much in one pass, so that long entries need no sync for each of their parts.</summary>
+    private const int UrgentBytes = 1 << 20;
+
+    private readonly EventLoop _loop;
+    private readonly TcpSocket _socket;
+    private readonly bool _isUrgent;
+    private readonly Signal _readable;
+    private readonly Signal _writable;
+    private int _mayRead; // Bytes until the reader waits for the next pass. A client reads once in each.
+    private volatile bool _hasEnded; // No event will follow, so reads must not wait for one.
+    private volatile bool _isAborted;
+
+    internal LoopSocket(EventLoop loop, TcpSocket socket, long number, bool isUrgent)
+    {
+        (_loop, _socket, Number, _isUrgent) = (loop, socket, number, isUrgent);
+        (_readable, _writable) = (new Signal(this), new Signal(this));
+    }
+
+    /// <summary>Its number on its loop, from 1 on.</summary>
+    public long Number { get; }
+
+    /// <summary>Tasks continue on the thread pool instead of the loop, as a slow handshake should.</summary>
+    public bool IsAside { get; set; }
+
+    /// <summary>No more bytes will arrive. Some may still wait to be read. Any thread.</summary>
+    public bool HasEnded => _hasEnded;
+
+    /// <summary>Waits for the next byte, and leaves it to be read. Null if the connection has ended.</summary>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public async ValueTask<byte?> PeekAsync()
+    {
+        var first = new byte[1];
+        return await ReceiveAsync(first, peeks: true) == 0 ? null : first[0];
+    }
+
+    /// <inheritdoc/>
+    public override ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default) =>
+        buffer.IsEmpty ? (_mayRead > 0 ? default : new ValueTask<int>(_readable, 0))
+        : TryReceive(buffer.Span, peeks: false) is { } count ? new ValueTask<int>(count)
+        : ReceiveAsync(buffer, peeks: false);
+
+    /// <inheritdoc/>
+    public override ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default) =>
+        Send(buffer.Span) is var sent && sent == buffer.Length ? default : WriteRestAsync(buffer[sent..]);
+
+    /// <summary>Sends as many bytes as the system takes at once, and returns their number. That may be 0.</summary>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public int Send(ReadOnlySpan<byte> bytes)
+    {
+        var sent = _socket.Send(bytes, out var error);
+        return WouldBlock(error) ? 0 : sent;
+    }
+
+    /// <summary>After <see cref="Send"/> has returned 0: waits until it is worth another try. The result is 0.</summary>
+    public ValueTask<int> WaitForRoomAsync() => new(_writable, 0);
+
+    /// <summary>From now on reads return what has arrived, and then the end. Any thread.</summary>
+    public void EndReading()
+    {
+        _hasEnded = true;
+        _readable.Set();
+    }
+
+    /// <summary>Tells the other side that no more bytes follow. Reads go on.</summary>
+    public void EndWriting() => _socket.Shutdown(SocketShutdown.Send);
+
+    /// <summary>Cuts the connection: reads and writes fail, also those that wait. Any thread.</summary>
+    public void Abort()
+    {
+        _isAborted = true;
+        _socket.Shutdown(SocketShutdown.Both);
+        EndReading();
+        _writable.Set();
+    }
+
+    /// <summary>
+    /// As <see cref="Abort"/>, but drops unsent bytes and closes the socket. The other side gets an error, so it can't take a part of an
+    /// answer for the whole. Any thread.
+    /// </summary>
+    public void Reset()
+    {
+        _isAborted = true;
+        _loop.Remove(_socket, this);
+        _socket.Close(resets: true);
+        Abort();
+    }
+
+    /// <summary>Calls <see cref="Abort"/> after this many milliseconds, unless the result is disposed before.</summary>
+    public IDisposable AbortAfter(int ms) => Machine.Current.After(TimeSpan.FromMilliseconds(ms), Abort);
+
+    /// <summary>Gives a turn to the tasks that wait for these events. Only for the loop.</summary>
+    public void Notice(SocketEvents events)
+    {
+        if ((events & SocketEvents.Ended) != SocketEvents.None)
+        {
+            _hasEnded = true;
+        }
+
+        if ((events & (SocketEvents.Writable | SocketEvents.Ended)) != SocketEvents.None)
+        {
+            _writable.Set();
+        }
+
+        if ((events & (SocketEvents.Readable | SocketEvents.Ended)) != SocketEvents.None)
+        {
+            _readable.Set();
+        }
+    }
+
+    /// <inheritdoc/>
+    protected override void Dispose(bool disposing)
+    {
+        Abort();
+        _loop.Remove(_socket, this);
+        _socket.Dispose();
+        base.Dispose(disposing);
+    }
+
+    private async ValueTask WriteRestAsync(ReadOnlyMemory<byte> rest)
+    {
+        while (!rest.IsEmpty)
+        {
+            var sent = Send(rest.Span);
+            rest = rest[sent..];
+            if (sent == 0)
+            {
+                _ = await WaitForRoomAsync();
+            }
+        }
+    }
+
+    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
+    private async ValueTask<int> ReceiveAsync(Memory<byte> buffer, bool peeks)
+    {
+        while (true)
+        {
+            _ = await ReadAsync(Memory<byte>.Empty, CancellationToken.None);
+            if (TryReceive(buffer.Span, peeks) is { } count)
+            {
+                return count;
+            }
+        }
+    }
+
+    /// <summary>Null if the reader must wait for its next turn.</summary>
+    private int? TryReceive(Span<byte> buffer, bool peeks)
+    {
+        if (_mayRead <= 0)
+        {
+            return null;
+        }
+
+        // A short read has taken all bytes, so the next ones bring an event. This saves a call that would find nothing.
+        var hasEnded = _hasEnded;
+        var count = _socket.Receive(buffer, peeks, out var error);
+        var mayHaveMore = count == buffer.Length || hasEnded;
+        _mayRead = mayHaveMore ? _mayRead - count : 0;
+        if (mayHaveMore && _mayRead <= 0)
+        {
+            _readable.Set();
+        }
+
+        return !WouldBlock(error) ? count : hasEnded ? 0 : null;
+    }
+
+    private bool WouldBlock(SocketError error) => (_isAborted ? SocketError.ConnectionAborted : error) switch
+    {
+        SocketError.Success => false,
+        SocketError.WouldBlock => true,
+        var other => throw new IOException("The connection is broken.", new SocketException((int)other)),
+    };
+
+    /// <summary>Wakes one task, again and again. A set without a waiter is kept for the next wait; several count as one.</summary>
+    private sealed class Signal(LoopSocket socket) : IValueTaskSource<int>
+    {
+        private static readonly Action<object?> IsSet = static _ => { };
+
+        private Action<object?>? _waiter;
+        private object? _state;
+
+        public void Set()
+        {
+            while (Volatile.Read(ref _waiter) is var waiter && !ReferenceEquals(waiter, IsSet))
+            {
+                if (ReferenceEquals(Interlocked.CompareExchange(ref _waiter, waiter is null ? IsSet : null, waiter), waiter))
+                {
+                    if (waiter is not null)
+                    {
+                        Continue(waiter);
+                    }
+
+                    return;
+                }
+            }
+        }
+
+        public ValueTaskSourceStatus GetStatus(short token) => ValueTaskSourceStatus.Pending;
+
+        public void OnCompleted(Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags)
+        {
+            _state = state;
+            if (Interlocked.CompareExchange(ref _waiter, continuation, null) is not null)
+            {
+                Volatile.Write(ref _waiter, null);
+                Continue(continuation);
+            }
+        }
+
+        public int GetResult(short token)
+        {
+            _state = null;
+            if (this == socket._readable)
+            {
+                socket._mayRead = socket._isUrgent ? UrgentBytes : 1;
+            }
+
+            return 0;
+        }
+
+        private void Continue(Action<object?> waiter) =>
+            EventLoop.Continue(socket.IsAside ? null : socket._loop, new(waiter, _state, socket._isUrgent));
+    }
+}

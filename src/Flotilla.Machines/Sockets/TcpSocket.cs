@@ -1,0 +1,74 @@
+using System.Net;
+using System.Net.Sockets;
+
+namespace Flotilla.Machines.Sockets;
+
+/// <summary>One end of a connection, as the system has it. No call waits: an <see cref="EventLoop"/> says when to try again.</summary>
+public abstract class TcpSocket : IDisposable
+{
+    /// <summary>The address of this end.</summary>
+    public abstract IPEndPoint Local { get; }
+
+    /// <summary>The address of the other end.</summary>
+    public abstract IPEndPoint Remote { get; }
+
+    /// <summary>Takes bytes that have arrived, or only copies them. Returns 0 without an error at the end.</summary>
+    public abstract int Receive(Span<byte> buffer, bool peeks, out SocketError failure);
+
+    /// <summary>Sends as many bytes as the system takes at once.</summary>
+    public abstract int Send(ReadOnlySpan<byte> bytes, out SocketError failure);
+
+    /// <summary>Ends one direction or both. Does nothing once the socket is closed.</summary>
+    public abstract void Shutdown(SocketShutdown how);
+
+    /// <summary>Closes the socket, unless it is closed.</summary>
+    /// <param name="resets">Drops unsent bytes, and gives the other side an error.</param>
+    public abstract void Close(bool resets);
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        Close(resets: false);
+        GC.SuppressFinalize(this);
+    }
+}
+
+/// <summary>A socket that listens.</summary>
+public abstract class ListeningSocket
+{
+    /// <summary>The address; for port 0 with the port that the system chose.</summary>
+    public abstract IPEndPoint Address { get; }
+
+    /// <summary>Waits for the next connection. Returns null once the socket is closed.</summary>
+    /// <exception cref="SocketException">This connection has failed, or there is no room for it.</exception>
+    public abstract ValueTask<TcpSocket?> AcceptAsync(CancellationToken cancellation);
+
+    /// <summary>Listens no more.</summary>
+    public abstract void Close();
+}
+
+/// <summary>What has happened to a socket, in the numbers of Linux.</summary>
+[Flags]
+public enum SocketEvents
+{
+    /// <summary>Nothing.</summary>
+    None = 0,
+
+    /// <summary>Bytes have arrived.</summary>
+    Readable = 0x1,
+
+    /// <summary>There is room for bytes to send.</summary>
+    Writable = 0x4,
+
+    /// <summary>The connection has failed.</summary>
+    Failed = 0x8,
+
+    /// <summary>Both directions are closed.</summary>
+    Closed = 0x10,
+
+    /// <summary>The other side sends no more.</summary>
+    HalfClosed = 0x2000,
+
+    /// <summary>No more bytes will arrive.</summary>
+    Ended = Failed | Closed | HalfClosed,
+}

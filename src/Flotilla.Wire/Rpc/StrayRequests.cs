@@ -1,0 +1,70 @@
+using System.Text;
+using System.Text.Json;
+using Flotilla.Contracts.Http;
+using Flotilla.Machines.Sockets;
+
+namespace Flotilla.Wire.Rpc;
+
+/// <summary>Answers HTTP/1.1 requests on a port for HTTP/2, and names the right address. Thread-safe.</summary>
+/// <param name="answer">Returns the text of the answer; null sends none.</param>
+/// <param name="loops">Serve the sockets.</param>
+internal sealed class StrayRequests(Func<string>? answer, EventLoops loops)
+{
+    /// <summary>How many are answered here at once. Others go to the server, whose answer is less helpful.</summary>
+    private const int Most = 64;
+
+    private const int BeginBytes = 4;
+    private const int PatienceMs = 2000;
+
+    private int _open;
+
+    /// <summary>
+    /// Takes over a connection that was just accepted, if it begins with an HTTP/1.1 request. If not, nothing of it is read.
+    /// </summary>
+    public bool TryTake(TcpSocket accepted)
+    {
+        Span<byte> begin = stackalloc byte[BeginBytes];
+        if (answer is null || Volatile.Read(ref _open) >= Most || accepted.Receive(begin, peeks: true, out _) < BeginBytes
+            || !IsMethod(begin))
+        {
+            return false;
+        }
+
+        _ = AnswerAsync(loops.Next().Add(accepted), answer());
+        return true;
+    }
+
+    private static bool IsMethod(ReadOnlySpan<byte> begin) =>
+        begin.SequenceEqual("GET "u8) || begin.SequenceEqual("PUT "u8) || begin.SequenceEqual("POST"u8) || begin.SequenceEqual("DELE"u8)
+        || begin.SequenceEqual("HEAD"u8) || begin.SequenceEqual("OPTI"u8);
+
+    private async Task AnswerAsync(LoopSocket socket, string detail)
+    {
+        Interlocked.Increment(ref _open);
+        try
+        {
+            var problem = new Problem("urn:flotilla:problem:bad_request", "This port does not serve HTTP/1.1", 400, detail, "bad_request");
+            var body = JsonSerializer.SerializeToUtf8Bytes(problem, DocumentsJson.Default.Problem);
+            var head = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n"
+                + $"Content-Type: application/problem+json\r\nContent-Length: {body.Length}\r\n\r\n";
+            using var patience = socket.AbortAfter(PatienceMs);
+            await socket.WriteAsync((byte[])[.. Encoding.ASCII.GetBytes(head), .. body]);
+            socket.EndWriting();
+
+            // Reads the rest: closing a socket with unread bytes resets the connection, and the answer would be lost.
+            var rest = new byte[4 << 10];
+            while (await socket.ReadAsync(rest) > 0)
+            {
+            }
+        }
+        catch (IOException)
+        {
+            // The client has disconnected, or never stops sending.
+        }
+        finally
+        {
+            await socket.DisposeAsync();
+            Interlocked.Decrement(ref _open);
+        }
+    }
+}

@@ -20,7 +20,7 @@ internal sealed class WatchLog : IAsyncDisposable
     private WatchLog(IWatchStream stream)
     {
         _stream = stream;
-        _reading = Task.Run(ReadAsync);
+        _reading = Machine.Current.Pool.Run(ReadAsync);
     }
 
     /// <summary>All events so far.</summary>
@@ -42,21 +42,15 @@ internal sealed class WatchLog : IAsyncDisposable
 
     public static async Task<IWatchStream> OpenAsync(IWatches watches, string prefix = "", string? from = null)
     {
-        // On a busy machine a shard may have no leader for longer than one attempt takes.
-        var opening = default(WatchOpening)!;
-        await Eventually.IsTrueAsync(
-            async () => (opening = await watches.OpenAsync(
-                new WatchRequest(new EventFilter(Bytes(prefix), IsKey: false), from), TestContext.Current.CancellationToken)).Outcome
-                != WatchOutcome.NoQuorum,
-            "the watch is opened", seconds: 60);
+        var opening = await watches.OpenAsync(new WatchRequest(new EventFilter(Bytes(prefix), IsKey: false), from), CancellationToken.None);
         Assert.True(opening.Outcome == WatchOutcome.Open, $"{opening.Outcome}: {opening.Detail}");
-        return opening.Stream!;
+        return WholeNode.Beside(watches, opening.Stream!);
     }
 
     /// <summary>Ends the watch. Returns the cursor to continue from.</summary>
     public async Task<string> StopAsync()
     {
-        await _stop.CancelAsync();
+        await Machine.Current.CancelAsync(_stop);
         await _reading;
         var cursor = _stream.Cursor;
         await _stream.DisposeAsync();
@@ -65,7 +59,7 @@ internal sealed class WatchLog : IAsyncDisposable
 
     public async ValueTask DisposeAsync()
     {
-        await _stop.CancelAsync();
+        await Machine.Current.CancelAsync(_stop);
         await _reading;
         await _stream.DisposeAsync();
         _stop.Dispose();

@@ -1,41 +1,49 @@
 using System.Collections.Concurrent;
-using System.Diagnostics;
 using System.Globalization;
 using Flotilla.Shards;
+using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Node.Tests.Clusters;
 
 /// <summary>Clients that write all the time, each to keys of its own, and remember which writes succeeded.</summary>
 internal sealed class Writers : IAsyncDisposable
 {
-    // The cluster runs on the same machine: writers without pauses would only starve it.
-    private static readonly TimeSpan BetweenWrites = TimeSpan.FromMilliseconds(1);
+    private const int Clients = 8;
 
+    private readonly Machine _machine = Machine.Current;
     private readonly CancellationTokenSource _stop = new();
     private readonly ConcurrentDictionary<string, string> _promised = new(StringComparer.Ordinal);
     private readonly ConcurrentBag<(TimeSpan At, ResultCode Code, string? Detail)> _failures = [];
-    private readonly long _began = Stopwatch.GetTimestamp();
+    private readonly ConcurrentQueue<(string Key, Version Version)> _acknowledged = [];
+    private readonly long _began = Machine.Current.GetTimestamp();
     private readonly Task[] _clients;
-    private int _writes;
 
     /// <param name="gateways">The gateways that the clients use in turn.</param>
     public Writers(params IGateway[] gateways) =>
-        _clients = [.. Enumerable.Range(0, 8).Select(i => Task.Run(() => WriteAsync(i, gateways[i % gateways.Length])))];
+        _clients = [.. Enumerable.Range(0, Clients).Select(i => _machine.Pool.Run(() => WriteAsync(i, gateways[i % gateways.Length])))];
 
-    /// <summary>Writes that succeeded.</summary>
-    public int Count => Volatile.Read(ref _writes);
+    /// <summary>How long each client waits between two writes. At first all together make nearly 400 writes a second.</summary>
+    public TimeSpan Pause { get; set; } = TimeSpan.FromMilliseconds(20);
+
+    /// <summary>The writes that succeeded.</summary>
+    public IReadOnlyCollection<(string Key, Version Version)> Acknowledged => _acknowledged;
+
+    /// <summary>How many they are.</summary>
+    public int Count => _acknowledged.Count;
 
     /// <summary>How long they have been writing.</summary>
-    public TimeSpan Elapsed => Stopwatch.GetElapsedTime(_began);
+    public TimeSpan Elapsed => _machine.GetElapsedTime(_began);
 
     /// <summary>Writes that failed or have an unknown outcome, and when.</summary>
     public IReadOnlyCollection<(TimeSpan At, ResultCode Code, string? Detail)> Failures => _failures;
 
-    /// <summary>Waits until this many more writes have succeeded.</summary>
-    public Task MoreAsync(int writes)
+    /// <summary>This many more writes succeed, at half their pace at least, after a stall of so many seconds at most.</summary>
+    public Task MoreAsync(int writes, double stall = 0)
     {
         var until = Count + writes;
-        return Eventually.IsTrueAsync(() => Count >= until, "writes go on");
+        return _machine is SimulatedProcess
+            ? Claim.WithinAsync(stall + (2 * Pause.TotalSeconds * (writes + Clients) / Clients), () => Count >= until, "writes go on")
+            : Eventually.IsTrueAsync(() => Count >= until, "writes go on");
     }
 
     /// <summary>Stops the clients, and checks that no successful write is lost.</summary>
@@ -58,10 +66,11 @@ internal sealed class Writers : IAsyncDisposable
         _stop.Dispose();
     }
 
-    private async Task StopAsync()
+    /// <summary>Stops the clients, and waits for their last answers.</summary>
+    public async Task StopAsync()
     {
-        await _stop.CancelAsync();
-        await Task.WhenAll(_clients);
+        await _machine.CancelAsync(_stop);
+        await Waits.All(_clients);
     }
 
     private async Task WriteAsync(int client, IGateway gateway)
@@ -75,14 +84,14 @@ internal sealed class Writers : IAsyncDisposable
             if (answer.Result.Code == ResultCode.Ok)
             {
                 _promised[key] = value;
-                Interlocked.Increment(ref _writes);
+                _acknowledged.Enqueue((key, answer.Result.Version));
             }
             else
             {
                 _failures.Add((at, answer.Result.Code, answer.Detail));
             }
 
-            await Task.Delay(BetweenWrites);
+            await _machine.Delay(Pause);
         }
     }
 }

@@ -64,6 +64,10 @@ public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLo
         return proxy;
     }
 
+    /// <summary>An interface whose calls run where those of another one do: for what that has returned, such as a stream.</summary>
+    public static T Beside<T>(object other, T target)
+        where T : class => other is Caller caller ? In(caller.To.Process, target) : target;
+
     /// <summary>Starts a process. Completes when the node serves, which may be never for one that waits to be added.</summary>
     /// <exception cref="NodeFailedException">The node can't start.</exception>
     /// <exception cref="OperationCanceledException">It was killed before.</exception>

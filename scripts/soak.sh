@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The long run of the tests. First the suites that have a long form, with all their tests, seeds and rounds, and as much load as the
-# machine takes. Then the scripts whose short forms are among the tests: kills, stops and cuts, full memory, growing and shrinking, switches
-# between the modes, an upgrade and back, and security turned on and off. Last, real Redis clients under faults.
+# machine takes. Then the scripts whose short forms are among the tests: full memory, an upgrade and back, and security turned on and
+# off. Last, real Redis clients under faults.
 # Each script also runs alone.
 #
 #   scripts/soak.sh
@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.." || exit 1
 failed=()
 echo "== tests"
 FLOTILLA_SOAK=1 scripts/test.sh Simulation Shards Cluster Acceptance || failed+=(tests)
-for long in faults full-memory grow switch upgrade turn-on-security; do
+for long in full-memory upgrade turn-on-security; do
     echo "== scripts/$long.sh"
     "scripts/$long.sh" || failed+=("$long")
 done

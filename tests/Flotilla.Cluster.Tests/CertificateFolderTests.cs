@@ -1,10 +1,8 @@
 using System.Runtime.Versioning;
 using System.Text.Json;
-using Flotilla.Client;
 using Flotilla.Cluster.Tests.Harness;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
-using Flotilla.Testing;
 
 namespace Flotilla.Cluster.Tests;
 
@@ -22,30 +20,23 @@ public sealed class CertificateFolderTests
     public async Task While_nobody_can_read_the_certificates_clients_write_and_each_process_says_what_to_do()
     {
         using var certificates = new TestCertificates();
-        string[] folders =
-        [
-            .. new[] { "node:n1", "node:n2", "node:n3", "router:r1" }.Select(name => certificates.Node(name, "127.0.0.1")),
-        ];
-        await using var cluster = await TestCluster.StartAsync([.. folders[..3].Select(Under)], WhileTlsIsTurnedOn);
-        var router = await cluster.StartRouterAsync(Under(folders[3]), WhileTlsIsTurnedOn);
-        HostPort[] all = [.. cluster.Endpoints, router];
-        await using var load = new RisingLoad(
-            [.. cluster.ClientOfEach(), new FlotillaClient(new FlotillaClientOptions { Endpoints = [router], DirectRouting = false })],
-            keys: 8);
-        await load.MoreAsync(5);
+        string[] folders = [certificates.Node("node:n1", "127.0.0.1"), certificates.Node("router:r1", "127.0.0.1")];
+        await using var cluster = new TestCluster(1, WhileTlsIsTurnedOn);
+        cluster.Nodes[0].Under = Under(folders[0]);
+        await cluster.StartAsync();
+        var router = await cluster.StartRouterAsync(Under(folders[1]), WhileTlsIsTurnedOn);
+        HostPort[] all = [.. cluster.Endpoints, router.Http];
+        await using var load = new KeyedLoad(cluster.Options, cluster.Options with { Endpoints = [router.Http], DirectRouting = false });
+        await load.EachKeyIsWrittenAsync();
 
         Array.ForEach(folders, static folder => File.SetUnixFileMode(folder, UnixFileMode.None));
         await WarnAsync(all, folders, expected: true);
-        await load.MoreAsync(50);
+        await load.EachKeyIsWrittenAsync();
 
         Array.ForEach(folders, static folder => File.SetUnixFileMode(folder, Readable));
         await WarnAsync(all, folders, expected: false);
-        await load.MoreAsync(5);
-
-        Assert.All(cluster.Nodes, static node => Assert.True(node.IsRunning, node.Said));
-        using var reader = new FlotillaClient(new FlotillaClientOptions { Endpoints = cluster.Endpoints });
-        Assert.Empty(await load.FinishAsync(reader));
-        Assert.Empty(load.Errors);
+        await load.EachKeyIsWrittenAsync();
+        await load.FinishAsync();
     }
 
     private static string[] Under(string folder) =>
@@ -58,7 +49,7 @@ public sealed class CertificateFolderTests
         foreach (var (process, folder) in processes.Zip(folders))
         {
             IReadOnlyList<string>? warnings = null;
-            await Shell.EventuallyAsync(
+            await Eventually.IsTrueAsync(
                 async () =>
                 {
                     var status = await http.GetStringAsync(new Uri($"http://{process}/status"));

@@ -6,7 +6,6 @@ using Flotilla.Client;
 using Flotilla.Cluster.Tests.Harness;
 using Flotilla.Contracts.Http;
 using Flotilla.Linearizability;
-using Flotilla.Testing;
 
 namespace Flotilla.Cluster.Tests;
 
@@ -31,11 +30,12 @@ public sealed class FullMemoryTests(ITestOutputHelper output)
     [MemberData(nameof(Modes))]
     public async Task Nodes_are_filled_to_the_brim_emptied_restarted_and_filled_again_and_lose_nothing(string mode)
     {
-        await using var cluster = await TestCluster.StartAsync([MemoryMiB, MemoryMiB, MemoryMiB], "--mode", mode);
-        await cluster.OpenAsync();
+        await using var cluster = new TestCluster(3, "--mode", mode);
+        await StartAsync(cluster, MemoryMiB, MemoryMiB, MemoryMiB);
         using var load = new Bench(cluster);
         var stored = new ConcurrentDictionary<string, int>(StringComparer.Ordinal);
         await FillAsync(cluster, stored, 1);
+        Tell(cluster, "full");
         await EverythingIsThereAsync(cluster, stored);
 
         // A full node restarts while the others are full too.
@@ -53,8 +53,8 @@ public sealed class FullMemoryTests(ITestOutputHelper output)
     [MemberData(nameof(Modes))]
     public async Task A_node_with_half_the_memory_of_the_others_is_named_and_lives(string mode)
     {
-        await using var cluster = await TestCluster.StartAsync([MemoryMiB * 2, MemoryMiB * 2, MemoryMiB], "--mode", mode);
-        await cluster.OpenAsync();
+        await using var cluster = new TestCluster(3, "--mode", mode);
+        await StartAsync(cluster, MemoryMiB * 2, MemoryMiB * 2, MemoryMiB);
         using var load = new Bench(cluster);
         var stored = new ConcurrentDictionary<string, int>(StringComparer.Ordinal);
         var refusal = await FillAsync(cluster, stored, 1);
@@ -66,22 +66,21 @@ public sealed class FullMemoryTests(ITestOutputHelper output)
     [Fact(SkipType = typeof(Soak), SkipUnless = nameof(Soak.IsOn), Skip = Soak.Why)]
     public async Task A_node_that_comes_back_with_too_little_memory_for_what_the_others_hold_says_so_and_lives()
     {
-        await using var cluster = await TestCluster.StartAsync([256, 256, 256]);
+        await using var cluster = new TestCluster(3);
+        await StartAsync(cluster, 256, 256, 256);
         var small = cluster.Nodes[2];
         await small.StopAsync();
-        small.Process = null;
         var stored = new ConcurrentDictionary<string, int>(StringComparer.Ordinal);
         await FillAsync(cluster, stored, 1);
         small.Under = ["env", "FLOTILLA_MEMORY=128MiB"];
         cluster.Start(small);
-        await Shell.EventuallyAsync(
+        await Eventually.IsTrueAsync(
             async () =>
-                (await TestCluster.StatusAsync(small))?.Warnings?
+                (await small.StatusAsync())?.Warnings?
                     .Any(static warning =>
                         warning.Contains("has no memory: its replica here stays behind", StringComparison.Ordinal))
                     == true,
-            () => $"it says what it lacks memory for\n{small.Said}",
-            TimeSpan.FromSeconds(60));
+            () => $"it says what it lacks memory for\n{small.Said}");
         await EverythingIsThereAsync(cluster, stored);
         Tell(cluster, "behind");
         await small.StopAsync();
@@ -89,6 +88,17 @@ public sealed class FullMemoryTests(ITestOutputHelper output)
         cluster.Start(small);
         await cluster.ConvergedAsync();
         await EverythingIsThereAsync(cluster, stored);
+    }
+
+    private static async Task StartAsync(TestCluster cluster, params int[] memoryMiB)
+    {
+        foreach (var (node, mebibytes) in cluster.Nodes.Zip(memoryMiB))
+        {
+            node.Under = ["env", $"FLOTILLA_MEMORY={mebibytes}MiB"];
+        }
+
+        await cluster.StartAsync();
+        await cluster.OpenAsync();
     }
 
     private async Task EndAsync(TestCluster cluster, Bench load, ConcurrentDictionary<string, int> stored)
@@ -132,7 +142,6 @@ public sealed class FullMemoryTests(ITestOutputHelper output)
             }
         });
         output.WriteLine($"full with {stored.Count} records after {watch.Elapsed.TotalSeconds:F0} s: {refusal}");
-        Tell(cluster, "full");
         return refusal;
     }
 
@@ -159,12 +168,7 @@ public sealed class FullMemoryTests(ITestOutputHelper output)
     {
         Assert.All(cluster.Nodes, node => Assert.True(node.IsRunning, node.Said));
         await Task.WhenAll(nodes.Select(static node => node.KillAsync()));
-        foreach (var node in nodes)
-        {
-            cluster.Start(node);
-        }
-
-        await Task.WhenAll(nodes.Select(TestCluster.ReadyAsync));
+        await cluster.StartAsync(nodes);
         Tell(cluster, $"{string.Join(", ", nodes.Select(static node => node.Id))} restarted");
     }
 
@@ -189,7 +193,7 @@ public sealed class FullMemoryTests(ITestOutputHelper output)
     /// <summary>Prints the memory that the processes use, as the kernel reports it.</summary>
     private void Tell(TestCluster cluster, string when)
     {
-        foreach (var node in cluster.Nodes.Where(static node => node.Process is not null))
+        foreach (var node in cluster.Nodes)
         {
             Assert.True(node.IsRunning, node.Said);
             var status = File.ReadLines($"/proc/{node.Process!.Id}/status")

@@ -11,11 +11,12 @@ public sealed class ManyReadersTests
     [Fact]
     public async Task A_full_node_answers_many_readers_of_long_values_and_lives()
     {
-        await using var cluster = await TestCluster.StartAsync(1, "--memory", "256MiB");
+        await using var cluster = new TestCluster(1, "--memory", "256MiB");
+        await cluster.StartAsync();
         var node = cluster.Nodes[0];
         using var client = new HttpClient
         {
-            BaseAddress = new Uri($"http://127.0.0.1:{node.HttpPort}"),
+            BaseAddress = new Uri($"http://{node.Http}"),
             Timeout = TimeSpan.FromSeconds(60),
         };
         var value = new byte[ValueBytes];

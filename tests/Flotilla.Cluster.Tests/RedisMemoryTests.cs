@@ -3,7 +3,6 @@ using System.Net;
 using System.Net.Sockets;
 using System.Text;
 using Flotilla.Cluster.Tests.Harness;
-using Flotilla.Testing;
 
 namespace Flotilla.Cluster.Tests;
 
@@ -89,8 +88,9 @@ public sealed class RedisMemoryTests(ITestOutputHelper output)
 
     private async Task BearAsync(int clients, string sent, bool isAnswered = true, int nodes = 1)
     {
-        var (started, ports) = await RedisPorts.StartAsync(nodes, "--memory", $"{MemoryMiB}MiB", "--shards", "1", "--replicas", "1");
-        await using var cluster = started;
+        await using var cluster = new TestCluster(nodes, "--memory", $"{MemoryMiB}MiB", "--shards", "1", "--replicas", "1");
+        var ports = RedisPorts.GiveTo(cluster);
+        await cluster.StartAsync();
         var voters = (await cluster.ConfigAsync()).Shards.Single().Voters;
         var port = cluster.Nodes.Zip(ports)
             .First(one => nodes == 1 || !voters.Contains(one.First.Id, StringComparer.Ordinal)).Second.Plain;
@@ -112,8 +112,8 @@ public sealed class RedisMemoryTests(ITestOutputHelper output)
                 sockets.Add(await SendAsync(port, bytes));
             }
 
-            await Shell.EventuallyAsync(
-                () => Task.FromResult(!isAnswered || sockets.TrueForAll(static socket => socket.Poll(0, SelectMode.SelectRead))),
+            await Eventually.IsTrueAsync(
+                () => !isAnswered || sockets.TrueForAll(static socket => socket.Poll(0, SelectMode.SelectRead)),
                 "each client has a reply to read, or is disconnected");
 
             // The node gives every client a turn for each of these, so afterwards it has taken all that it will.
@@ -123,7 +123,7 @@ public sealed class RedisMemoryTests(ITestOutputHelper output)
             }
 
             sockets.ForEach(static socket => socket.Dispose());
-            await Shell.EventuallyAsync(async () => await other.AskAsync("GETEX", "long") == $"${Long}", "long values are served again");
+            await Eventually.IsTrueAsync(async () => await other.AskAsync("GETEX", "long") == $"${Long}", "long values are served again");
             Assert.All(cluster.Nodes, static node => Assert.DoesNotContain("OutOfMemory", node.Said, StringComparison.Ordinal));
             output.WriteLine($"the most memory of each node: {string.Join(", ", cluster.Nodes.Select(PeakMiB))} MiB");
             Assert.All(cluster.Nodes, static node => Assert.InRange(PeakMiB(node), 1, MemoryMiB));

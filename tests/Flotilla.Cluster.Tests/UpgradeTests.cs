@@ -1,6 +1,4 @@
-using Flotilla.Client;
 using Flotilla.Cluster.Tests.Harness;
-using Flotilla.Linearizability;
 
 namespace Flotilla.Cluster.Tests;
 
@@ -18,9 +16,15 @@ public sealed class UpgradeTests(ITestOutputHelper output)
     {
         Assert.SkipWhen(From is null && EarlierRelease.HashOf(EarlierRelease.First) is null, EarlierRelease.Missing(EarlierRelease.First));
         var earlier = EarlierRelease.Of(From ?? EarlierRelease.First);
-        await using var cluster = await TestCluster.StartAsync(earlier);
-        await using var load = new KeyedLoad(ClientsOf(cluster), keys: 24, others: 4);
-        await load.MoreWritesAsync(500);
+        await using var cluster = new TestCluster(3);
+        foreach (var node in cluster.Nodes)
+        {
+            node.Program = earlier;
+        }
+
+        await cluster.StartAsync();
+        await using var load = new KeyedLoad(cluster.Options, cluster.Options with { DirectRouting = true });
+        await load.EachKeyIsWrittenAsync();
         if (From is null)
         {
             // The whole upgrade takes minutes, so only scripts/upgrade.sh runs it.
@@ -33,7 +37,7 @@ public sealed class UpgradeTests(ITestOutputHelper output)
             await GoTheWholeWayAsync(cluster, earlier, load);
         }
 
-        await FinishAsync(load);
+        output.WriteLine(await load.FinishAsync());
     }
 
     private async Task GoTheWholeWayAsync(TestCluster cluster, string earlier, KeyedLoad load)
@@ -57,10 +61,9 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         var finished = cluster.Flotilla("upgrade", "finish");
         output.WriteLine(finished.Output + finished.Error);
         Assert.True(finished.ExitCode == 0, finished.Error);
-        await load.MoreWritesAsync(500);
-        await Shell.EventuallyAsync(
-            () => Task.FromResult(
-                cluster.Nodes.All(static node => node.Said.Contains("has format level", StringComparison.Ordinal))),
+        await load.EachKeyIsWrittenAsync();
+        await Eventually.IsTrueAsync(
+            () => cluster.Nodes.All(static node => node.Said.Contains("has format level", StringComparison.Ordinal)),
             "every data directory says which level it has reached");
 
         await UpgradeRingAsync(cluster, load);
@@ -74,8 +77,8 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         Assert.Contains("Nothing was changed. Start the node with the ", back.Said, StringComparison.Ordinal);
         await ReplaceAsync(back, Shell.Cli, cluster, load, isStopped: true);
         var joining = cluster.Join(cluster.Nodes[1], earlier);
-        await Shell.EventuallyAsync(
-            () => Task.FromResult(joining.Said.Contains("runs release", StringComparison.Ordinal)),
+        await Eventually.IsTrueAsync(
+            () => joining.Said.Contains("runs release", StringComparison.Ordinal),
             "an earlier release that wants to join is told why it can't");
         output.WriteLine(joining.Said);
     }
@@ -85,13 +88,9 @@ public sealed class UpgradeTests(ITestOutputHelper output)
     /// </summary>
     private async Task UpgradeRingAsync(TestCluster cluster, KeyedLoad load)
     {
-        var from = load.NowUs;
         var upgraded = cluster.Flotilla("ring", "upgrade", "--yes");
         output.WriteLine(upgraded.Output + upgraded.Error);
         Assert.True(upgraded.ExitCode == 0, upgraded.Error);
-        var (ms, key, _) = load.Pauses(from, load.NowUs)[0];
-        output.WriteLine(
-            $"while the ring was upgraded the client of {key} waited {ms:F0} ms at most; {load.Errors.Count} errors");
         foreach (var node in cluster.Nodes)
         {
             await ReplaceAsync(node, Shell.Cli, cluster, load);
@@ -102,45 +101,15 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         Assert.Contains("3\tactive\t2\t6007\t", shown, StringComparison.Ordinal);
     }
 
-    private async Task ReplaceAsync(TestNode node, string program, TestCluster cluster, KeyedLoad load, bool isStopped = false)
+    private static async Task ReplaceAsync(TestNode node, string program, TestCluster cluster, KeyedLoad load, bool isStopped = false)
     {
-        var from = load.NowUs;
         if (!isStopped)
         {
             await node.StopAsync();
         }
 
         node.Program = program;
-        cluster.Start(node);
-        await TestCluster.ReadyAsync(node);
-        await load.MoreWritesAsync(500);
-        var (ms, key, _) = load.Pauses(from, load.NowUs)[0];
-        output.WriteLine(
-            $"{node.Id} runs {(program == Shell.Cli ? "this release" : "the earlier one")}; "
-                + $"the client of {key} waited {ms:F0} ms, "
-                + $"which is the longest; {load.Errors.Count} errors");
+        await cluster.StartAsync(node);
+        await load.EachKeyIsWrittenAsync();
     }
-
-    private async Task FinishAsync(KeyedLoad load)
-    {
-        await load.FinishAsync();
-        var check = LinearizabilityChecker.Check(load.History);
-        output.WriteLine(
-            $"{load.History.Count} operations, {load.Writes} acknowledged writes, "
-                + $"{load.Errors.Count} errors; {check.Verdict}");
-        foreach (var error in load.Errors.Take(10))
-        {
-            output.WriteLine(error);
-        }
-
-        Assert.True(check.Ok, check.Explanation);
-        Assert.Empty(load.Errors);
-        Assert.Empty(load.VersionsThatGoBack());
-    }
-
-    private static FlotillaClient[] ClientsOf(TestCluster cluster) =>
-        [
-            new(new() { Endpoints = cluster.Endpoints, Timeout = TimeSpan.FromSeconds(60), Spread = true }),
-            new(new() { Endpoints = cluster.Endpoints, Timeout = TimeSpan.FromSeconds(60), Spread = true, DirectRouting = true }),
-        ];
 }

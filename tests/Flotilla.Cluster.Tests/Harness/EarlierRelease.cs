@@ -8,21 +8,21 @@ internal static class EarlierRelease
 
     /// <summary>The full hash of a commit, or null if this clone does not have it, for example a shallow clone.</summary>
     public static string? HashOf(string commit) =>
-        Shell.Run("git", ["-C", Shell.Root, "rev-parse", "--verify", "--quiet", $"{commit}^{{commit}}"])
+        Shell.Run("git", ["-C", WorkTree.Root, "rev-parse", "--verify", "--quiet", $"{commit}^{{commit}}"])
             is (0, var hash, _)
                 ? hash.Trim()
                 : null;
 
     /// <summary>The message when a commit is missing.</summary>
     public static string Missing(string commit) =>
-        $"{Shell.Root} has no commit {commit}, whose program an upgrade begins with. A clone needs its history: git fetch --unshallow";
+        $"{WorkTree.Root} has no commit {commit}, whose program an upgrade begins with. A clone needs its history: git fetch --unshallow";
 
     /// <summary>The assembly of the command line at a commit. Builds it first, which takes about ten seconds.</summary>
     /// <exception cref="InvalidOperationException">There is no such commit here, or it can't be built.</exception>
     public static string Of(string commit)
     {
         var hash = HashOf(commit) ?? throw new InvalidOperationException(Missing(commit));
-        var folder = Path.Combine(Shell.Root, "artifacts", "releases", hash);
+        var folder = Path.Combine(WorkTree.Root, "artifacts", "releases", hash);
         var program = Path.Combine(folder, "src", "Flotilla.Cli", "bin", "Release", "net10.0", "flotilla.dll");
         var complete = Path.Combine(folder, "complete");
         if (!File.Exists(complete))
@@ -43,7 +43,7 @@ internal static class EarlierRelease
                 """;
             var (built, said, error) = Shell.Run(
                 "bash",
-                ["-c", $"cd \"$3\"\n{Build}", "build", folder, hash, Shell.Root],
+                ["-c", $"cd \"$3\"\n{Build}", "build", folder, hash, WorkTree.Root],
                 timeout: TimeSpan.FromMinutes(5));
             if (built != 0)
             {

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using System.Diagnostics;
 using System.Globalization;
 using System.Text;
 using Flotilla.Client;
@@ -8,89 +9,77 @@ namespace Flotilla.Cluster.Tests.Harness;
 
 /// <summary>
 /// Clients with one key each, which send requests in a closed loop with a short pause, and other clients that use all these keys.
-/// Records the history for the checker, all errors, the versions that were seen, and how long each key's own client waited. Some
-/// writes are conditional on the value read before. A shard may refuse them in modes without conditions, and that is not an error.
+/// Some writes are conditional on the value read before. Records the history, all errors, and the versions that were seen.
 /// </summary>
-internal sealed class KeyedLoad : Load
+internal sealed class KeyedLoad : IAsyncDisposable
 {
-    private readonly bool _deletesTell;
+    private const int Others = 4;
+
+    private static readonly string[] Keys = [.. Enumerable.Range(0, 12).Select(static key => $"key-{key}")];
+
     private readonly ConcurrentQueue<Operation> _history = new();
+    private readonly ConcurrentQueue<string> _errors = new();
     private readonly ConcurrentQueue<(string Key, long StartUs, long EndUs, string Version)> _versions = new();
-    private readonly List<(long FromUs, long ToUs)>[] _gaps;
-    private readonly long[] _answeredAt;
-    private readonly Seen?[] _seen;
-    private readonly Random[] _random;
-    private readonly FlotillaClient _last;
+    private readonly ConcurrentDictionary<string, long> _lastWriteUs = new(StringComparer.Ordinal);
+    private readonly Stopwatch _clock = Stopwatch.StartNew();
+    private readonly Seen?[] _seen = new Seen?[Keys.Length];
+    private readonly Random[] _random = [.. Enumerable.Range(0, Others).Select(static other => new Random(other))];
+    private readonly FlotillaClient[] _clients;
+    private readonly Task _loops;
+    private volatile bool _isOver;
 
-    /// <summary>Starts the clients.</summary>
-    /// <param name="clients">Used in turn. This object disposes of them.</param>
-    /// <param name="keys">The number of keys, each with its own client.</param>
-    /// <param name="others">The number of further clients, which use all keys.</param>
-    /// <param name="deletesTell">Whether a delete reports if there was a record. Registers can't report it
-    /// (docs/registers.md).</param>
-    public KeyedLoad(FlotillaClient[] clients, int keys, int others, bool deletesTell = true)
-        : base(clients, "key", keys, Pace.Of(keys + others, TimeSpan.FromMilliseconds(10)))
+    /// <summary>Starts the clients, which use these options in turn.</summary>
+    public KeyedLoad(params FlotillaClientOptions[] options)
     {
-        _deletesTell = deletesTell;
-        _last = clients[0];
-        _gaps = [.. Enumerable.Range(0, keys).Select(static _ => new List<(long, long)>())];
-        _answeredAt = new long[keys];
-        _seen = new Seen?[keys];
-        _random = [.. Enumerable.Range(0, others).Select(static other => new Random(other))];
-        Start(keys, OwnAsync);
-        Start(others, AnyAsync);
-    }
-
-    /// <summary>All operations so far.</summary>
-    public IReadOnlyCollection<Operation> History => _history;
-
-    /// <summary>Conditional writes that succeeded, because no other client had written in between.</summary>
-    public int Swaps => _history.Count(static o => o is { Kind: OperationKind.CompareAndSwap, Outcome: Outcome.Ok, Found: true });
-
-    /// <summary>
-    /// For each key, the longest time in milliseconds between two answers to its own client that overlaps [from, to], with its
-    /// beginning.
-    /// </summary>
-    public IReadOnlyList<(double Ms, string Key, long AtUs)> Pauses(long fromUs, long toUs)
-    {
-        var all = new List<(double, string, long)>();
-        for (var key = 0; key < Keys.Count; key++)
+        _clients = [.. options.Select(static one => new FlotillaClient(one))];
+        _loops = Task.WhenAll(Enumerable.Range(0, Keys.Length + Others).Select(loop => Task.Run(async () =>
         {
-            lock (_gaps[key])
+            var client = _clients[loop % _clients.Length];
+            for (var i = 0; !_isOver; i++)
             {
-                var now = NowUs;
-                var longest = _gaps[key]
-                    .Append((FromUs: Volatile.Read(ref _answeredAt[key]), ToUs: now))
-                    .Where(g => g.ToUs > fromUs && g.FromUs < toUs)
-                    .DefaultIfEmpty((FromUs: toUs, ToUs: toUs))
-                    .MaxBy(g => g.ToUs - g.FromUs);
-                all.Add(((longest.ToUs - longest.FromUs) / 1000.0, Keys[key], longest.FromUs));
+                await (loop < Keys.Length ? OwnAsync(loop, client, i) : AnyAsync(loop - Keys.Length, client, i));
+                await Task.Delay(Pace.Of(Keys.Length + Others));
             }
-        }
+        })));
+    }
 
-        return [.. all.OrderByDescending(static p => p.Item1)];
+    private long NowUs => (long)_clock.Elapsed.TotalMicroseconds;
+
+    /// <summary>Waits until each key has had a write that began after this call. So all their shards have had a leader.</summary>
+    public Task EachKeyIsWrittenAsync()
+    {
+        var fromUs = NowUs;
+        return Eventually.IsTrueAsync(() => Array.TrueForAll(Keys, key => _lastWriteUs.GetValueOrDefault(key) > fromUs), "writes go on");
     }
 
     /// <summary>
-    /// Of the operations that ended in [from, to]: the number per second, and the median, 99th percentile and maximum latency in
-    /// milliseconds.
+    /// Stops the clients, and reads every key once more to detect lost writes. Asserts that the history is linearizable and has no
+    /// error, and returns its size in words.
     /// </summary>
-    public (double PerSecond, double P50, double P99, double Max) Latency(long fromUs, long toUs)
+    public async Task<string> FinishAsync()
     {
-        var took = _history
-            .Where(o => o.EndUs > fromUs && o.EndUs <= toUs)
-            .Select(static o => (o.EndUs - o.StartUs) / 1000.0)
-            .Order().ToArray();
-        return took.Length == 0
-            ? default
-            : (took.Length * 1e6 / (toUs - fromUs), took[took.Length / 2], took[(int)(took.Length * 0.99)], took[^1]);
+        _isOver = true;
+        await _loops;
+        await Task.WhenAll(Keys.Select(key => GetAsync(_clients[0], "last", key)));
+        var check = LinearizabilityChecker.Check(_history);
+        Assert.True(check.Ok, check.Explanation);
+        Assert.True(_errors.IsEmpty, string.Join('\n', _errors.Take(10)));
+        Assert.Empty(VersionsThatGoBack());
+        return $"{_history.Count} operations";
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        _isOver = true;
+        await _loops.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        Array.ForEach(_clients, static client => client.Dispose());
     }
 
     /// <summary>
     /// Finds versions of a key that decrease although one request began after the other's answer. Two owners of a slot would cause
     /// that.
     /// </summary>
-    public IReadOnlyList<string> VersionsThatGoBack()
+    private List<string> VersionsThatGoBack()
     {
         var wrong = new List<string>();
         foreach (var key in _versions.GroupBy(static v => v.Key, StringComparer.Ordinal))
@@ -120,16 +109,6 @@ internal sealed class KeyedLoad : Load
         return wrong;
     }
 
-    /// <summary>Stops the clients, then reads every key once more to detect lost writes.</summary>
-    public async Task FinishAsync()
-    {
-        await StopAsync();
-        await Parallel.ForEachAsync(
-            Keys,
-            new ParallelOptions { MaxDegreeOfParallelism = 8 },
-            async (key, _) => await GetAsync(_last, "last", key));
-    }
-
     private static (ulong, ulong, ulong, ulong) Parse(string version)
     {
         var parts = Array.ConvertAll(version.Split('.'), static part => ulong.Parse(part, CultureInfo.InvariantCulture));
@@ -145,20 +124,11 @@ internal sealed class KeyedLoad : Load
             3 => await PutAsync(client, name, text, $"{name}-{i}", _seen[key]),
             _ => await PutAsync(client, name, text, $"{name}-{i}"),
         };
-        var (before, now) = (Volatile.Read(ref _answeredAt[key]), NowUs);
-        Volatile.Write(ref _answeredAt[key], now);
-        if (now - before > 30_000)
-        {
-            lock (_gaps[key])
-            {
-                _gaps[key].Add((before, now));
-            }
-        }
     }
 
     private async Task AnyAsync(int other, FlotillaClient client, int i)
     {
-        var (name, key) = ($"any-{other}", Keys[_random[other].Next(Keys.Count)]);
+        var (name, key) = ($"any-{other}", Keys[_random[other].Next(Keys.Length)]);
         switch (_random[other].Next(8))
         {
             case < 2:
@@ -187,22 +157,19 @@ internal sealed class KeyedLoad : Load
             : new PutOptions { IfVersion = only.Version };
         var result = await client.PutAsync(Encoding.UTF8.GetBytes(key), Encoding.UTF8.GetBytes(value), condition);
         var isMismatch = only is not null && result.Outcome == CallOutcome.VersionMismatch;
-        var isUnsupported = only is not null && result is { Outcome: CallOutcome.Failed, Error.Code: "unsupported_in_mode" };
         var outcome = isMismatch ? Outcome.Ok : OutcomeOf(result.Outcome);
         _history.Enqueue(only is null
             ? new Operation(name, OperationKind.Put, key, value, null, start, NowUs, outcome, null, null)
             : new Operation(
                 name, OperationKind.CompareAndSwap, key, value, only.Value, start, NowUs, outcome, null,
                 outcome == Outcome.Ok ? !isMismatch : null));
-        Note(
-            outcome == Outcome.Ok || isUnsupported, only is null ? "put" : "swap", key, start,
-            isMismatch ? null : result.Version, result.Error);
+        Note(outcome == Outcome.Ok, only is null ? "put" : "swap", key, start, isMismatch ? null : result.Version, result.Error);
         if (outcome != Outcome.Ok || isMismatch)
         {
             return null;
         }
 
-        Wrote();
+        _lastWriteUs.AddOrUpdate(key, start, (_, last) => Math.Max(last, start));
         return new Seen(value, result.Version);
     }
 
@@ -213,9 +180,7 @@ internal sealed class KeyedLoad : Load
         var found = result.Outcome == CallOutcome.Ok;
         var outcome = result.Outcome == CallOutcome.NotFound ? Outcome.Ok : OutcomeOf(result.Outcome);
         _history.Enqueue(
-            new Operation(
-                name, OperationKind.Delete, key, null, null, start, NowUs, outcome, null,
-                outcome == Outcome.Ok && _deletesTell ? found : null));
+            new Operation(name, OperationKind.Delete, key, null, null, start, NowUs, outcome, null, outcome == Outcome.Ok ? found : null));
         Note(outcome == Outcome.Ok, "delete", key, start, null, result.Error);
     }
 
@@ -242,7 +207,7 @@ internal sealed class KeyedLoad : Load
     {
         if (!isFine)
         {
-            Failed($"{what} {key}", startUs, error);
+            _errors.Enqueue($"{what} {key}, from {startUs / 1000} to {NowUs / 1000} ms: {error}");
         }
         else if (version is not null)
         {

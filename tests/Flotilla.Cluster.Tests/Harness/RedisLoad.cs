@@ -3,7 +3,6 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Net.Sockets;
 using Flotilla.Linearizability;
-using Flotilla.Testing;
 
 namespace Flotilla.Cluster.Tests.Harness;
 
@@ -48,7 +47,7 @@ internal sealed class RedisLoad : IAsyncDisposable
     public async Task EachKeyIsWrittenAsync()
     {
         var fromUs = NowUs;
-        await Shell.EventuallyAsync(
+        await Eventually.IsTrueAsync(
             async () =>
             {
                 await Task.WhenAll(_clients.Where(static client => client.IsFaulted));
@@ -122,7 +121,6 @@ internal sealed class RedisLoad : IAsyncDisposable
             catch (SocketException)
             {
                 masters.Remove(key); // No connection was made, so nothing was sent.
-                await Pause.ShortAsync();
             }
 
             string Value() => $"{client}-{values++}";

@@ -5,12 +5,14 @@ namespace Flotilla.Cluster.Tests.Harness;
 /// <param name="Cluster">The port that speaks Redis Cluster.</param>
 internal sealed record RedisPorts(int Plain, int Cluster)
 {
-    /// <summary>Starts a cluster whose nodes have such ports. They are in the order of the nodes.</summary>
-    public static async Task<(TestCluster Cluster, RedisPorts[] Ports)> StartAsync(int nodes, params string[] extra)
-    {
-        RedisPorts[] ports = [.. Enumerable.Range(0, nodes).Select(static _ => new RedisPorts(Ports.Next(), Ports.Next()))];
-        string[][] under = [.. ports.Select(static one =>
-            (string[])["env", $"FLOTILLA_RESP=127.0.0.1:{one.Plain}", $"FLOTILLA_RESP_CLUSTER=127.0.0.1:{one.Cluster}"])];
-        return (await TestCluster.StartAsync(under, extra), ports);
-    }
+    /// <summary>Gives such ports to the nodes of a cluster that has not started yet. They are in the order of the nodes.</summary>
+    public static RedisPorts[] GiveTo(TestCluster cluster) =>
+    [
+        .. cluster.Nodes.Select(static node =>
+        {
+            var ports = new RedisPorts(TestPorts.Next(), TestPorts.Next());
+            node.Under = ["env", $"FLOTILLA_RESP=127.0.0.1:{ports.Plain}", $"FLOTILLA_RESP_CLUSTER=127.0.0.1:{ports.Cluster}"];
+            return ports;
+        }),
+    ];
 }

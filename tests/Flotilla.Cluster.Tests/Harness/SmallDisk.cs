@@ -34,10 +34,10 @@ internal sealed class SmallDisk : IDisposable
     }
 
     /// <summary>The command prefix that runs a program which sees the disk.</summary>
-    public string[] Under => ["nsenter", "--target", $"{_holder.Id}", "--user", "--mount", "--preserve-credentials", $"--wd={Shell.Root}"];
+    public string[] Under =>
+        ["nsenter", "--target", $"{_holder.Id}", "--user", "--mount", "--preserve-credentials", $"--wd={WorkTree.Root}"];
 
-    /// <summary>The free space in MiB.</summary>
-    public int FreeMiB => (int)(new DriveInfo(_seenFromOutside).AvailableFreeSpace >> 20);
+    private int FreeMiB => (int)(new DriveInfo(_seenFromOutside).AvailableFreeSpace >> 20);
 
     /// <summary>Fills the disk with a file until this many MiB are left.</summary>
     public void Fill(int leaveMiB)

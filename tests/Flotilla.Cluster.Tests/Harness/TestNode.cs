@@ -1,18 +1,21 @@
 using System.Diagnostics;
 using System.Text;
+using Flotilla.Client;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
 
 namespace Flotilla.Cluster.Tests.Harness;
 
 /// <summary>One node of a test cluster: its addresses, its process if it runs, and its output.</summary>
-internal sealed class TestNode(string id, int httpPort, int rpcPort)
+internal sealed class TestNode(string id)
 {
     private readonly StringBuilder _said = new();
 
     public string Id { get; } = id;
 
-    public int HttpPort { get; } = httpPort;
+    public HostPort Http { get; } = new("127.0.0.1", TestPorts.Next());
 
-    public int RpcPort { get; } = rpcPort;
+    public HostPort Rpc { get; } = new("127.0.0.1", TestPorts.Next());
 
     /// <summary>The program that the node runs from its next start on.</summary>
     public string Program { get; set; } = Shell.Cli;
@@ -20,7 +23,7 @@ internal sealed class TestNode(string id, int httpPort, int rpcPort)
     /// <summary>The command prefix under which the node runs from its next start on: a program and its arguments.</summary>
     public string[] Under { get; set; } = [];
 
-    public Process? Process { get; set; }
+    public Process? Process { get; private set; }
 
     public bool IsRunning => Process is { HasExited: false };
 
@@ -35,12 +38,30 @@ internal sealed class TestNode(string id, int httpPort, int rpcPort)
         }
     }
 
-    public void Say(string? line)
+    /// <summary>Starts the program with these arguments.</summary>
+    public void Start(string[] arguments)
     {
-        lock (_said)
-        {
-            _said.Append(line).Append('\n');
-        }
+        string[] command = [.. Under, "dotnet", Program, .. arguments];
+        Process = Shell.Start(command[0], command[1..]);
+        Process.OutputDataReceived += Hear;
+        Process.ErrorDataReceived += Hear;
+        Process.BeginOutputReadLine();
+        Process.BeginErrorReadLine();
+    }
+
+    public async Task ReadyAsync()
+    {
+        using var client = Client();
+        await Eventually.IsTrueAsync(
+            async () => !IsRunning || await client.IsReadyAsync(), () => $"{Id} is ready; it said:\n{Said}", seconds: 180);
+        Assert.True(IsRunning, Said);
+    }
+
+    /// <summary>The node's report on its replicas, or null if it does not answer.</summary>
+    public async Task<RaftStatusDocument?> StatusAsync()
+    {
+        using var client = Client();
+        return (await client.RaftStatusAsync()).Document;
     }
 
     /// <summary>Sends SIGKILL, and waits until the process is gone.</summary>
@@ -66,4 +87,14 @@ internal sealed class TestNode(string id, int httpPort, int rpcPort)
     public void Pause() => Shell.Signal(Process!, "STOP");
 
     public void Continue() => Shell.Signal(Process!, "CONT");
+
+    private FlotillaClient Client() => new(new FlotillaClientOptions { Endpoints = [Http], Timeout = TimeSpan.FromSeconds(2) });
+
+    private void Hear(object sender, DataReceivedEventArgs line)
+    {
+        lock (_said)
+        {
+            _said.Append(line.Data).Append('\n');
+        }
+    }
 }

@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Runtime.CompilerServices;
 
 namespace Flotilla.Testing.Waiting;
@@ -5,26 +6,26 @@ namespace Flotilla.Testing.Waiting;
 /// <summary>Waits for conditions. The deadline is generous, as a machine may be busy: it only ends waits that never succeed.</summary>
 internal static class Eventually
 {
-    public static async Task IsTrueAsync(
-        Func<bool> condition, string what, int seconds = 90, [CallerArgumentExpression(nameof(condition))] string expression = "")
-    {
-        using var timer = new PeriodicTimer(TimeSpan.FromMilliseconds(5));
-        var deadline = DateTime.UtcNow.AddSeconds(seconds);
-        while (!condition())
-        {
-            Assert.True(DateTime.UtcNow < deadline, $"not within {seconds} s: {what} ({expression})");
-            await timer.WaitForNextTickAsync(TestContext.Current.CancellationToken);
-        }
-    }
+    public static Task IsTrueAsync(
+        Func<bool> condition, string what, int seconds = 90, [CallerArgumentExpression(nameof(condition))] string expression = "") =>
+        IsTrueAsync(() => Task.FromResult(condition()), $"{what} ({expression})", seconds);
 
-    public static async Task IsTrueAsync(Func<Task<bool>> condition, string what, int seconds = 90)
+    public static Task IsTrueAsync(Func<Task<bool>> condition, string what, int seconds = 90) =>
+        IsTrueAsync(condition, () => what, seconds);
+
+    /// <summary>Describes what is missing only after the deadline.</summary>
+    public static async Task IsTrueAsync(Func<Task<bool>> condition, Func<string> what, int seconds = 90)
     {
-        using var timer = new PeriodicTimer(TimeSpan.FromMilliseconds(5));
-        var deadline = DateTime.UtcNow.AddSeconds(seconds);
+        var waited = Stopwatch.StartNew();
         while (!await condition())
         {
-            Assert.True(DateTime.UtcNow < deadline, $"not within {seconds} s: {what}");
-            await timer.WaitForNextTickAsync(TestContext.Current.CancellationToken);
+            if (waited.Elapsed.TotalSeconds > seconds)
+            {
+                Assert.Fail($"not within {seconds} s: {what()}");
+            }
+
+            // The pause grows, so that a long wait leaves the processors to what it waits for.
+            await Task.Delay((int)Math.Clamp(waited.ElapsedMilliseconds / 10, 5, 100), TestContext.Current.CancellationToken);
         }
     }
 }

@@ -1,14 +1,16 @@
 #!/usr/bin/env bash
 # Builds the console's page from console/ into src/Flotilla.Server/Console/page, where it is committed. Needs Node.js 20.
 #   --check   fails if the sources break a rule of console/biome.json, or if the committed files are not what they give
-#   --test    runs the browser tests against a cluster of its own; needs Chromium, and ./flotilla built
+#   --test    runs the browser tests against clusters in a network of their own; needs Chromium
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../console"
+. ../scripts/shared/apart.sh
 page=../src/Flotilla.Server/Console/page
 
 [ -d node_modules ] && [ node_modules -nt package-lock.json ] || { npm ci --silent && touch node_modules; }
 case "${1:-}" in
-    --test) exec npm test --silent ;;
+    --test) ../flotilla --version > /dev/null && apart ../scripts/console.sh ;;
+    --inside) npm test --silent ;;
     --check)
         built=$(mktemp -d)
         trap 'rm -rf "$built"' EXIT

@@ -1,17 +1,46 @@
-// A cluster of three nodes as `flotilla dev` starts it, on ports of its own, with data that goes when it ends.
+// A browser, and a cluster of three nodes as `flotilla dev` starts it, with data that goes when it ends.
 import { spawn } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
+import { chromium } from "playwright-core";
 
-const root = new URL("../../", import.meta.url).pathname;
+export const root = new URL("../../", import.meta.url).pathname;
 const httpBase = 32000;
 
 export const address = node => `http://127.0.0.1:${httpBase + Number(node.slice(1))}`;
 
-export async function startCluster() {
+export const startBrowser = () =>
+    chromium.launch({
+        executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
+        args: ["--disable-gpu", "--host-resolver-rules=MAP *.example 127.0.0.1"],
+    });
+
+/** A page without animations, which take much processor time. Its deadline only ends waits that never succeed. */
+export async function newPage(browser, options = {}) {
+    const page = await browser.newPage({ reducedMotion: "reduce", ...options });
+    page.setDefaultTimeout(60_000);
+    return page;
+}
+
+export const show = (view, page) => page.evaluate(to => void (location.hash = `#/${to}`), view);
+
+/** What breaks WCAG 2.2 AA. The checker adds styles of its own, so the page needs the option `bypassCSP`. */
+export async function violations(page) {
+    if (await page.evaluate(() => !window.axe)) {
+        await page.evaluate(readFileSync(`${root}console/node_modules/axe-core/axe.min.js`, "utf8"));
+    }
+
+    return page.evaluate(async () => {
+        const found = await axe.run(document, { resultTypes: ["violations"] });
+        return found.violations.map(v => `${v.id}: ${v.nodes.map(node => node.target).join(", ")}`);
+    });
+}
+
+export async function startCluster(...more) {
     const folder = mkdtempSync(`${tmpdir()}/flotilla-console-`);
     const flags = ["--data-dir", folder, "--http-base", httpBase, "--rpc-base", 32050, "--router-port", 32040];
     flags.push("--leaders", "spread"); // So any node that is killed leads a shard.
+    flags.push("--resp-base", "off", ...more);
     const dev = spawn(`${root}flotilla`, ["dev", ...flags.map(String)], { stdio: ["ignore", "pipe", "pipe"] });
     let said = "";
     const ready = new Promise((resolve, reject) => {
@@ -27,6 +56,7 @@ export async function startCluster() {
     });
     await ready;
     return {
+        folder,
         /** Ends a node as a power failure would. */
         kill: node => process.kill(pidOf(dev.pid, node), "SIGKILL"),
         stop: async () => {

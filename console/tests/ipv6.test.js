@@ -1,12 +1,12 @@
 // The page of a cluster with IPv6 addresses goes on with another node when its own dies.
 import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { after, before, test } from "node:test";
-import { chromium } from "playwright-core";
+import { newPage, root, startBrowser } from "./cluster.js";
 
-const root = new URL("../../", import.meta.url).pathname;
-const ids = [1, 2, 3];
+const ids = [1, 2];
 const http = id => `[::1]:${32080 + id}`;
 const rpc = id => `[::1]:${32090 + id}`;
 const folder = mkdtempSync(`${tmpdir()}/flotilla-console-`);
@@ -31,25 +31,20 @@ before(async () => {
         }
     }
 
-    browser = await chromium.launch({
-        executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
-        args: process.getuid() === 0 ? ["--no-sandbox"] : [],
-    });
+    browser = await startBrowser();
 });
 
 after(async () => {
     await browser?.close();
-    for (const node of nodes) {
-        node.kill("SIGKILL");
-    }
-
+    const running = nodes.filter(node => node.kill("SIGKILL"));
+    await Promise.all(running.map(node => once(node, "exit")));
     rmSync(folder, { recursive: true, force: true });
 });
 
-test("The page survives its node", { timeout: 60_000 }, async () => {
-    const page = await browser.newPage();
+test("The page survives its node", async () => {
+    const page = await newPage(browser);
     await page.goto(`http://${http(1)}/`);
     await page.getByText("Live from node n1").waitFor();
     nodes[0].kill("SIGKILL");
-    await page.getByText(/live from node n[23]/i).waitFor();
+    await page.getByText(/live from node n2/i).waitFor();
 });

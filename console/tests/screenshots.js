@@ -1,10 +1,8 @@
 // Photographs every view of a cluster at work, dark and light, wide and narrow: node screenshots.js FOLDER
 import { spawn } from "node:child_process";
-import { chromium } from "playwright-core";
-import { address, call, startCluster } from "./cluster.js";
+import { address, call, root, startBrowser, startCluster } from "./cluster.js";
 
 const folder = process.argv[2];
-const root = new URL("../../", import.meta.url).pathname;
 const formats = ["dark", "light"].flatMap(colorScheme => [
     { name: colorScheme, colorScheme, viewport: { width: 1440, height: 900 } },
     { name: `${colorScheme}-phone`, colorScheme, viewport: { width: 390, height: 844 }, deviceScaleFactor: 2 },
@@ -16,10 +14,7 @@ const valueOf = i =>
     JSON.stringify({ customer: `user/${(i * 7919) % 9973}`, items: 1 + (i % 7), total: (i * 37) % 20_000 });
 
 const cluster = await startCluster();
-const browser = await chromium.launch({
-    executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
-    args: process.getuid() === 0 ? ["--no-sandbox"] : [],
-});
+const browser = await startBrowser();
 let isOver = false;
 const clients = [];
 try {

@@ -127,7 +127,10 @@ function KeyFinder(props: { place: KeyLocation | null; onPlace: (place: KeyLocat
 
         let isOver = false;
         const timer = setTimeout(async () => {
-            const answer = await send<KeyLocation>({ method: "GET", path: `/console/key?key=${encodeURIComponent(key)}` });
+            const answer = await send<KeyLocation>({
+                method: "GET",
+                path: `/console/key?key=${encodeURIComponent(key)}`,
+            });
             if (!isOver) {
                 onPlace(answer.ok ? answer.body : null);
                 setProblem(answer.problem);

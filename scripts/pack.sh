@@ -10,7 +10,6 @@ export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1
 
 released=5dd1c70c
 baseline=$PWD/artifacts/released/$released
-projects=(Cli Contracts Client Extensions Orleans Local Aspire)
 
 # The fourth number counts the seconds since 2026.
 version=$(sed -nE 's|.*<Version>(.*)</Version>.*|\1|p' Directory.Build.props).$(($(date +%s) - 1767225600))
@@ -20,19 +19,23 @@ if [ ! -e "$baseline/done" ] && git cat-file -e "$released" 2> /dev/null; then
     source=$(mktemp -d)
     trap 'rm -rf "$source"' EXIT
     git archive "$released" -- src/Flotilla src/Flotilla.{Client,Contracts} '*.props' global.json | tar -x -C "$source"
-    for project in Contracts Client; do
-        dotnet pack "$source/src/Flotilla.$project" -v quiet -o "$baseline" -p:RunAnalyzers=false -p:PackageVersion=0.0.0 -nodeReuse:false
-    done
+    echo '<Solution><Project Path="src/Flotilla.Contracts/Flotilla.Contracts.csproj" />
+        <Project Path="src/Flotilla.Client/Flotilla.Client.csproj" /></Solution>' > "$source/released.slnx"
+    dotnet pack "$source/released.slnx" -v quiet -p:PackageOutputPath="$baseline" \
+        -p:RunAnalyzers=false -p:PackageVersion=0.0.0 -nodeReuse:false
     touch "$baseline/done"
 fi
 [ -e "$baseline/done" ] || echo "pack.sh: this checkout lacks the commit $released, so nothing is compared with that release" >&2
 git remote get-url origin > /dev/null 2>&1 || echo "pack.sh: git has no origin, so the packages name no repository" >&2
 
 rm -rf artifacts/packages
-for i in "${!projects[@]}"; do
-    echo "[$((i + 1))/${#projects[@]}] ${projects[i]}"
-    dotnet pack "src/Flotilla.${projects[i]}" -c Release -v quiet -o artifacts/packages -p:PackageVersion="$version" \
-        -p:ReleasedPackages="$baseline" "$@"
-done
+mkdir -p artifacts
+
+# One run of dotnet for all projects reads what they share only once.
+projects=$(for name in Cli Contracts Client Extensions Orleans Local Aspire; do echo "\"src/Flotilla.$name/Flotilla.$name.csproj\""; done)
+echo "{\"solution\":{\"path\":\"../Flotilla.slnx\",\"projects\":[${projects//$'\n'/,}]}}" > artifacts/packages.slnf
+echo "packing"
+dotnet pack artifacts/packages.slnf -c Release -v quiet \
+    -p:PackageOutputPath="$PWD/artifacts/packages" -p:PackageVersion="$version" -p:ReleasedPackages="$baseline" -nodeReuse:false "$@"
 echo "version $version in artifacts/packages:"
 ls artifacts/packages

@@ -67,7 +67,7 @@ until_true() {
     until "$@"; do
         running master > /dev/null || fail "the master has ended"
         [ "$SECONDS" -lt "$until" ] || fail "not within $patience_s s: $what"
-        sleep 0.1
+        sleep 0.2
     done
 }
 

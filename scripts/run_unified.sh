@@ -88,7 +88,7 @@ until_true() {
             running "$name" > /dev/null || fail "$name has ended" "$(log_of "$name")"
         done
         [ "$SECONDS" -lt "$until" ] || fail "not within $patience_s s: $what" "$log"
-        sleep 0.1
+        sleep 0.3
     done
 }
 

@@ -10,10 +10,9 @@ logs="data/dev/logs/*.log dev.log samples/*/log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
 
 install() {
-    local root packages version known
-    root=$(readlink -f -- "$(dirname -- "${BASH_SOURCE[0]}")/../..")
+    local packages version known
     "$root/flotilla" --version > /dev/null
-    "$root/scripts/pack.sh" --no-build
+    in_turn "$root/scripts/pack.sh" --no-build
     packages=$root/artifacts/packages
     python3 "$root/tests/acceptance/shared/portable.py" "$packages"/*.nupkg
 

@@ -11,26 +11,27 @@ patience_s=60
 logs="node*.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
 
-start_three() {
+start_servers() {
     start node1.log "./kvserver --address=localhost:10001 --id=node1 --bs=true"
     start node2.log "./kvserver --address=localhost:10002 --id=node2 "
-    start node3.log "./kvserver --address=localhost:10003 --id=node3"
+    [ "$1" -eq 2 ] || start node3.log "./kvserver --address=localhost:10003 --id=node3"
     until_true "node1 is ready" answers localhost:9000/readyz 200
-    until_true "node2 listens" answers localhost:9002/livez 200
-    until_true "node3 listens" answers localhost:9003/livez 200
 }
 
 time='[0-9]{4}/[0-9]{2}/[0-9]{2} [0-9]{2}:[0-9]{2}:[0-9]{2}'
 voters='"voters":\["node1","node2","node3"\],"learners":\[\]'
 all_vote() { curl -s localhost:9003/raft/status | grep -q "$voters"; }
 
+# The README adds both servers by the web routes, and again by the RPC client. Here each way is the first for one of them.
 web() {
-    start_three
+    start_servers 3
     for port in 9002 9003; do
+        until_true "port $port listens" answers "localhost:$port/livez" 200
         answers "localhost:$port/Get/key1" 503 && grep -q '"code":"not_joined"' answer || fail "a server that waits answered $(cat answer)"
     done
     step "curl -s localhost:9000/AddVoter/localhost:10002/node2"
     says '\{"node":"node2","done":true,.*'
+    add_by_rpc 3
     step "curl -s localhost:9000/AddVoter/localhost:10003/node3"
     says '\{"node":"node3","done":true,.*'
     step "curl -s localhost:9000/Get/key1"
@@ -39,8 +40,10 @@ web() {
     says '\{"key":"key1","version":"[^"]+"\}'
     step "curl -s localhost:9000/Get/key1"
     says '\{"key":"key1","value":"value1","version":"[^"]+"\}'
+}
 
-    # What the README promises by being about Raft: all three vote, any of them answers, and one of them may die.
+# What the README promises by being about Raft: all three vote, any of them answers, and one of them may die.
+raft() {
     until_true "node3 knows that all vote" all_vote
     step "curl -s localhost:9003/raft/status"
     says ".*$voters.*"
@@ -54,11 +57,18 @@ web() {
     stop TERM
 
     # Started anew by the same lines they are the same cluster.
-    start_three
-    until_true "node3 is ready" answers localhost:9003/readyz 200
+    start_servers 2
     step "curl -s localhost:9000/Get/key2"
     says '\{"key":"key2","value":"value2",.*'
     stop TERM
+    code=0
+    said=$(./kvclient --command=get --key=key1 2>&1) || code=$?
+    [ "$code" -eq 5 ] && [[ $said == *"nobody listens at localhost:10001"* ]] || fail "no server is exit code $code: $said"
+}
+
+add_by_rpc() {
+    step "./kvclient --command=addnode --address=localhost:1000$1 --id=node$1"
+    says 'Connecting to RPC Server addnode' "$time Response from RPC Server for AddNode : 1 Success"
 }
 
 usage='Usage of ./kvclient:
@@ -79,18 +89,12 @@ rpc() {
     while IFS= read -r line; do
         grep -qxF -- "$line" <<< "$said" || fail "the usage lacks '$line'"
     done <<< "$usage"
-    start_three
-    step "./kvclient --command=addnode --address=localhost:10002 --id=node2"
-    says 'Connecting to RPC Server addnode' "$time Response from RPC Server for AddNode : 1 Success"
-    step "./kvclient --command=addnode --address=localhost:10003 --id=node3"
-    says 'Connecting to RPC Server addnode' "$time Response from RPC Server for AddNode : 1 Success"
+    add_by_rpc 2
+    step "curl -s -X DELETE localhost:9000/kv/key1"
     step "./kvclient --command=set --key=key1 --val=value1                 "
     says 'Connecting to RPC Server set' 'Storing in DB via rpc key:"key1" val:"value1" ' "$time Response from RPC Server for Store Data : 1 Success"
     step "./kvclient --command=get --key=key1             "
     says 'Connecting to RPC Server get' 'Retrieving data from DB via rpc key:"key1" ' 'Retrieved from DB via rpc key1 value1'
-    until_true "node3 knows that all vote" all_vote
-    step "curl -s localhost:9003/raft/status"
-    says ".*$voters.*"
 
     # The fourth service, and how failures look.
     step "./kvclient --command=monitor --count=1"
@@ -101,10 +105,6 @@ rpc() {
     [ "$code" -eq 3 ] || fail "no such key is exit code $code"
     step "./kvclient --command=sett"
     [ "$code" -eq 2 ] || fail "no such command is exit code $code"
-    stop TERM
-    code=0
-    said=$(./kvclient --command=get --key=key1 2>&1) || code=$?
-    [ "$code" -eq 5 ] && [[ $said == *"nobody listens at localhost:10001"* ]] || fail "no server is exit code $code: $said"
 }
 
 # Instead of compiling the same sources again, the checkout's build takes the program that ./flotilla has built in the work tree.
@@ -120,7 +120,6 @@ reuse_build() {
 }
 
 if [ "${1:-}" != --inside ]; then
-    root=$(readlink -f -- "$(dirname -- "${BASH_SOURCE[0]}")/../..")
     checkout=$(mktemp -d -t flotilla-kv-XXXXXX)
     trap 'rm -rf -- "$checkout"' EXIT
     echo "% git checkout"
@@ -138,6 +137,6 @@ fi
 
 trap 'stop KILL' EXIT
 web
-rm -rf data node*.log
 rpc
+raft
 echo accepted

@@ -15,7 +15,6 @@ if [ "${1:-}" != --inside ]; then
     exit
 fi
 
-root=$(readlink -f -- "$(dirname -- "${BASH_SOURCE[0]}")/../..")
 export machines=$PWD/machines machines_functions=$root/tests/acceptance/shared/machines/functions.sh
 PATH=$(dirname "$machines_functions"):$PATH
 . "$machines_functions"
@@ -28,15 +27,18 @@ if [ "$(awk '{ print $3 }' /proc/self/uid_map)" = 1 ]; then
     PATH=$PWD/one-user:$PATH
 fi
 
-# The program is built already.
-dotnet() { (cd "$root" && command dotnet "${@/flotilla-bin/$OLDPWD/flotilla-bin}" --no-build -v quiet -nodeReuse:false); }
+# The program is built already. The nodes get its machine code, without which each start takes several times as long. installed.sh runs
+# the program without it.
+dotnet() {
+    (cd "$root" && in_turn dotnet "${@/flotilla-bin/$OLDPWD/flotilla-bin}" --no-build -v quiet -nodeReuse:false) &&
+        find flotilla-bin -maxdepth 1 -name '*.dll' -exec sh -c 'cp "$0/${1##*/}" "$1"' "$root/src/Flotilla.Cli/bin/Release/net10.0" {} \;
+}
 
 # What must happen before the commands under a heading, so that they make sense. Each of these headings must be there.
 declare -A before=(
     ["docs/membership.md Replace a dead node"]="end_machine 10.0.0.3"
     ["docs/membership.md A node that lost its disk"]="ssh root@10.0.0.2 'systemctl stop flotilla; rm -rf /var/lib/flotilla'"
 )
-
 
 wrong=()
 
@@ -98,7 +100,8 @@ shows_new_certificate() {
         "$(openssl x509 -noout -serial -in certs/n1/node.crt)" ]
 }
 
-has_no_warnings() { ./flotilla status 2> said > /dev/null && [ ! -s said ]; }
+# The command costs half a second of processor time, so it is not repeated at once.
+has_no_warnings() { ./flotilla status 2> said > /dev/null && [ ! -s said ] || ! sleep 1; }
 
 # The probes of the pods succeed, also of one that is added, and a pod serves while Kubernetes waits for its preStop.
 runs_in_pods() {
@@ -141,11 +144,9 @@ until_true "flotilla status shows no warnings" has_no_warnings
 runs_in_pods
 follow docs/security.md
 until_true "the renewed certificate counts" shows_new_certificate
-./flotilla bench --duration 20s --clients 4 --exactly-once "${steady[@]}" > bench.log 2>&1 &
-load=$!
+begin_load --clients 4 --exactly-once
 follow docs/membership.md
-wait "$load" && ! grep -qE 'errors ([1-9]|\()' bench.log ||
-    fail "clients met errors while nodes came and went: $(grep -v 'errors 0' bench.log)"
+end_load
 until_true "flotilla status shows no warnings after nodes came and went" has_no_warnings
 : > heard
 follow docs/backup.md

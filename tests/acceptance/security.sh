@@ -36,6 +36,7 @@ as() {
 refused() {
     local words=$1
     shift
+    echo "% $*"
     if said=$("$@" 2>&1) && [ "$1" != curl ] && [ "$1" != ann ]; then
         fail "not refused: $* ($said)"
     fi
@@ -55,16 +56,17 @@ done
 step "./flotilla cert user admin"
 export FLOTILLA_CA=certs/ca.crt FLOTILLA_CERT=certs/admin.crt FLOTILLA_ENDPOINT=127.0.0.1:8001,127.0.0.1:8002,127.0.0.1:8003
 for i in 1 2 3; do
-    node "$i" --certs "certs/n$i" --rights-max-age 3s
+    node "$i" --certs "certs/n$i"
 done
-until_true "the administrator writes" ./flotilla put a/1 one
+for i in 1 2 3; do
+    until_true "/readyz answers without TLS" curl -sf "http://127.0.0.1:800$i/readyz"
+done
+step "./flotilla put a/1 one"
 step "./flotilla put b/1 two"
 
 echo "== a stranger"
 refused 'HTTPS only' curl -s http://127.0.0.1:8001/kv/a/1
-for probe in livez readyz; do
-    until_true "/$probe answers without TLS" curl -sf "http://127.0.0.1:8001/$probe"
-done
+answers http://127.0.0.1:8001/livez || fail "/livez needs TLS"
 refused 'unauthenticated' curl -s --cacert certs/ca.crt https://127.0.0.1:8001/kv/a/1
 refused 'TLS' env -u FLOTILLA_CA -u FLOTILLA_CERT ./flotilla kvclient --command get --key a/1 --server 127.0.0.1:50051
 (mkdir elsewhere && cd elsewhere && ../flotilla cert ca && ../flotilla cert node n9 localhost && ../flotilla cert user admin) > /dev/null
@@ -74,6 +76,7 @@ start stranger.log "./flotilla node --node-id n9 --http 127.0.0.1:8009 --rpc 127
 until_true "the strange node is refused" grep -q 'certificate' stranger.log
 until_true "the audit log has the stranger" grep -q '"who":"nobody".*refused' data/n1/audit.log
 ! ./flotilla status | grep -q n9 || fail "the strange node is known"
+kill -KILL "${pids[-1]}"
 
 echo "== a token for a/"
 step "./flotilla user set ann read=a/"
@@ -102,17 +105,13 @@ refused '"code":"forbidden"' ann https://127.0.0.1:8002/batch --data '{"commands
 
 echo "== certificates are replaced under load"
 before=$(serial 8001)
-./flotilla bench --duration 12s --clients 8 "${steady[@]}" > bench.log 2>&1 &
-load=$!
-pids+=("$load")
-sleep 2
+begin_load --clients 8
 for i in 1 2 3; do
     step "./flotilla cert node n$i localhost 127.0.0.1"
 done
 renewed() { [ "$(serial 8001)" != "$before" ]; }
 until_true "a new connection gets the new certificate" renewed
-wait "$load" || fail "the load met errors: $(tail -n 5 bench.log)"
-! grep -qE 'errors ([1-9]|\()' bench.log || fail "the load met errors: $(tail -n 5 bench.log)"
+load_goes_on
 for pid in "${pids[@]:0:3}"; do
     kill -0 "$pid" || fail "a node has ended"
 done
@@ -126,25 +125,22 @@ thief -X POST https://127.0.0.1:8001/users/mole/token | sed 's/.*"token":"\([^"]
 until_true "the thief has a token" as mole get a/1
 thief -N https://127.0.0.1:8001/watch > watched &
 watching=$!
-sleep 60 | openssl s_client -quiet -connect 127.0.0.1:50052 -alpn h2 -cert stolen/node.crt -key stolen/node.key > idle.log 2>&1 &
+openssl s_client -quiet -connect 127.0.0.1:50052 -alpn h2 -cert stolen/node.crt -key stolen/node.key < /dev/null > idle.log 2>&1 &
 idle=$!
 pids+=("$watching" "$idle")
 until_true "the thief watches" test -s watched
-./flotilla bench --duration 25s --clients 8 "${steady[@]}" > bench.log 2>&1 &
-load=$!
-pids+=("$load")
 step "./flotilla cert ca --certs new"
 cp new/ca.crt new.crt
 cat certs/ca.crt new.crt > new/ca.crt
 for folder in certs certs/n1 certs/n2 certs/n3; do cp new/ca.crt "$folder/ca.crt"; done
-sleep 2
+load_goes_on # Each process reads its files again after a second.
 for i in 1 2 3; do
     step "./flotilla cert node n$i localhost 127.0.0.1 --certs new"
     cp new/n$i/* "certs/n$i/"
 done
 step "./flotilla cert user admin --certs new"
 cp new/admin.key new/admin.crt certs/
-sleep 4
+load_goes_on
 kill -0 "$watching" || fail "the thief's watch has ended too early for this test"
 cp new.crt new/ca.crt
 for folder in certs certs/n1 certs/n2 certs/n3; do cp new/ca.crt "$folder/ca.crt"; done
@@ -152,11 +148,11 @@ ended() { ! kill -0 "$1"; }
 until_true "the thief's watch ends" ended "$watching"
 until_true "the thief's idle connection ends" ended "$idle"
 refused 'unauthenticated' curl -sk --cert stolen/node.crt --key stolen/node.key https://127.0.0.1:8002/kv/a/1
-step "./flotilla user revoke mole"
-is_revoked() { ! said=$(as mole get a/1 2>&1) && [[ $said == *revoked* ]]; }
-until_true "the thief's token ends" is_revoked
-wait "$load" || fail "the load met errors: $(tail -n 5 bench.log)"
-! grep -qE 'errors ([1-9]|\()' bench.log || fail "the load met errors: $(tail -n 5 bench.log)"
+
+# The node that answers knows the change. RevokedTokenTests shows how soon the others do.
+step "./flotilla user revoke mole --endpoint 127.0.0.1:8002"
+refused 'revoked' as mole get a/1 --endpoint 127.0.0.1:8002
+end_load
 
 echo "== a node shows a join token"
 step "./flotilla user set ops operate"
@@ -164,38 +160,38 @@ step "./flotilla user token ops --out ops.token"
 step "./flotilla cert node n4 127.0.0.1 --certs new"
 echo ops.wrong > join.token
 start n4.log "./flotilla node --node-id n4 --http 127.0.0.1:8004 --rpc 127.0.0.1:50054 --data-dir data/n4 --join 127.0.0.1:50051 \
-    --certs new/n4 --join-token-file join.token"
+    --certs new/n4 --join-token-file join.token --rights-max-age 3s"
 until_true "the node says what is wrong with the token" grep -q 'token is not valid' n4.log
 until_true "so does the audit log, with the address" grep -q '"from":"127.0.0.1","what":"join of node n4","result":"refused"' data/n1/audit.log
 cp ops.token join.token
 until_true "the node joins with the right token" grep -q '"what":"join of node n4","result":"done"' data/n1/audit.log
-kill -KILL "${pids[-1]}"
 
-echo "== a revoked token, also at a node that is cut off"
-step "./flotilla user token ann --out ann.token"
-until_true "ann reads" says_one
-kill -STOP "${pids[0]}" "${pids[1]}"
-alone() { ann --max-time 2 https://127.0.0.1:8003/status; }
-until_true "the last node refuses users after 3 s" eval 'alone | grep -q "has confirmed"'
-refused 'certificate' ./flotilla status --endpoint 127.0.0.1:8003
-step "./flotilla status --endpoint 127.0.0.1:8003 --cert certs/n3/node.crt"
+echo "== a node that is cut off refuses users, and a revoked token ends everywhere"
+ann_reads() { ann --max-time 2 "https://127.0.0.1:$1/kv/a/1" | grep -q "$2"; }
+until_true "ann reads at n4" ann_reads 8004 '"value":"one"'
+kill -STOP "${pids[@]:0:3}"
+until_true "n4 refuses users" ann_reads 8004 'has confirmed'
+refused 'certificate' ./flotilla status --endpoint 127.0.0.1:8004
+step "./flotilla status --endpoint 127.0.0.1:8004 --cert new/n4/node.crt"
 [[ $said =~ "refuses users" ]] || fail "status does not say that users are refused"
-kill -CONT "${pids[0]}" "${pids[1]}"
-until_true "ann reads again" says_one
+kill -CONT "${pids[@]:0:3}"
+until_true "ann reads again" ann_reads 8004 '"value":"one"'
 step "./flotilla user revoke ann"
-sleep 2
-for i in 1 2 3; do
-    refused '"code":"unauthenticated"' ann "https://127.0.0.1:800$i/kv/a/1"
+for port in 8001 8002 8003 8004; do
+    until_true "the token ends at port $port" ann_reads "$port" '"code":"unauthenticated"'
 done
+kill -KILL "${pids[-1]}"
 
 echo "== the loss of a node, and of all but one replica of a shard, closes nobody out"
 kill -KILL "${pids[0]}"
 until_true "the administrator still changes users" ./flotilla user set bob read=
 step "./flotilla user token bob --out bob.token"
-sleep 1
-kill -KILL "${pids[1]}" "${pids[2]}"
-node 3 --certs certs/n3
 bob() { ask -H "Authorization: Bearer $(cat bob.token)" "$@"; }
 knows_bob() { bob https://127.0.0.1:8003/status | grep -q '"node":"n3"'; }
+until_true "n3 knows bob" knows_bob
+kill -TERM "${pids[2]}"
+wait "${pids[2]}" || fail "n3 did not end well"
+kill -KILL "${pids[1]}"
+node 3 --certs certs/n3
 until_true "the last node, started again, knows bob" knows_bob
 echo accepted

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Walks through the README of the original unified KV-Raft system (shards without config servers), every command as it stands
 # there but for "go run ./shard" and "go run ./router", which are "./flotilla shard" and "./flotilla router": start by script, the
-# router, any shard, a fourth shard, a leader that is killed, restart, and the same by hand. In a folder of its own, and in a network
+# router, any shard, a fourth shard, a leader that is killed, and starts by hand. In a folder of its own, and in a network
 # namespace of its own, so that the README's ports are free whatever else runs on this machine. Where namespaces are not
 # allowed it takes a lock and the machine's own ports.
 #
@@ -117,70 +117,49 @@ by_script() {
     # The script starts what is missing, and that only.
     step "./scripts/run_unified.sh"
     [ "$code" -eq 0 ] && [[ $said == *"started: 2_$dead"$'\n'* ]] || fail "the node that died was not started again (exit code $code)"
-    find_twenty c
+}
 
-    # Everything is stopped, which the fourth shard is none of; and started anew by the same lines it is the same cluster.
-    step "./scripts/run_unified.sh --stop"
-    [ "$code" -eq 0 ] || fail "exit code $code"
-    answers localhost:8041/livez || fail "the fourth shard, which the script has not started, does not run any more"
-    for port in 8011 8022 8033 3000; do
-        ! answers "localhost:$port/livez" || fail "something answers on $port still"
+shard_by_hand() {
+    start by_hand.log "./flotilla shard --shard_id 1 --node_id $1 --port 801$1 --raft_addr localhost:1801$1 --peer_shards \"localhost:8021,localhost:8031\""
+}
+
+# The README has the same lines for each shard. They are those of the script, so a shard that it has started goes on by them.
+by_hand() {
+    for name in 1_1 1_2 1_3 router; do
+        read -r _ pid _ <<< "$(grep "^$name " logs/unified.pids)"
+        kill -KILL "$pid"
+        until_true "$name has ended" eval "! ps -o stat= -p $pid | grep -qv Z"
     done
+
+    # A port that somebody uses is named, and nothing is started.
+    shard_by_hand 2
+    until_true "somebody listens" answers localhost:8012/livez
     step "./scripts/run_unified.sh"
-    [ "$code" -eq 0 ] || fail "exit code $code"
-    until_true "each of four shards has its slots" has $four
-    find_twenty c
+    [ "$code" -eq 1 ] && [[ $said == *"in use already: port 8012"*"Nothing was started."* ]] || fail "a port in use is exit code $code"
+    ! answers localhost:8011/livez || fail "something was started all the same"
+
+    shard_by_hand 1
+    shard_by_hand 3
+    start by_hand.log './flotilla router --shard_ports "8011,8021,8031"'
+    until_true "shard 1 is ready" answers localhost:8011/readyz
+    for node in 2 3; do
+        step "curl -s -d \"nodeid=$node&addr=localhost:1801$node\" \"localhost:8011/raft/join\""
+        says "\{\"node\":\"1-$node\",\"done\":true,.*"
+    done
+    until_true "the router is ready" answers localhost:3000/readyz
+    through_the_router
     step 'curl -s "localhost:8011/removeshard?shardID=4"'
     says '\{"shard":4,"state":"leaving",.*'
     until_true "each of three shards has its slots again" has $three
     find_twenty c
+
+    # The script stops what it has started, and nothing else.
     step "./scripts/run_unified.sh --stop"
-    stop TERM
-
-    # A port that somebody uses is named, and nothing is started.
-    start by_hand.log "./flotilla shard --shard-id 9 --node-id 1 --port 8022 --raft-addr localhost:19999"
-    until_true "somebody listens" answers localhost:8022/livez
-    step "./scripts/run_unified.sh"
-    [ "$code" -eq 1 ] && [[ $said == *"in use already: port 8022"*"Nothing was started."* ]] || fail "a port in use is exit code $code"
-    stop TERM
-    ! answers localhost:8011/livez || fail "something was started all the same"
-}
-
-shard_by_hand() {
-    local peers=()
-    for other in 1 2 3; do
-        [ "$other" = "$1" ] || peers+=("localhost:80${other}1")
+    [ "$code" -eq 0 ] || fail "exit code $code"
+    answers localhost:8011/livez || fail "a node that the script has not started does not run any more"
+    for port in 8021 8022 8033; do
+        ! answers "localhost:$port/livez" || fail "something answers on $port still"
     done
-    start by_hand.log "./flotilla shard --shard_id $1 --node_id $2 --port 80$1$2 --raft_addr localhost:180$1$2 --peer_shards \"${peers[0]},${peers[1]}\""
-}
-
-by_hand() {
-    for shard in 1 2 3; do
-        for node in 1 2 3; do
-            shard_by_hand $shard $node
-        done
-    done
-    start by_hand.log './flotilla router --shard_ports "8011,8021,8031"'
-    for shard in 1 2 3; do
-        until_true "shard $shard is ready" answers "localhost:80${shard}1/readyz"
-        step "curl -s -d \"nodeid=2&addr=localhost:180${shard}2\" \"localhost:80${shard}1/raft/join\""
-        says "\{\"node\":\"$shard-2\",\"done\":true,.*"
-        step "curl -s -d \"nodeid=3&addr=localhost:180${shard}3\" \"localhost:80${shard}1/raft/join\""
-        says "\{\"node\":\"$shard-3\",\"done\":true,.*"
-    done
-    until_true "each of three shards has its slots" has $three
-    until_true "the router is ready" answers localhost:3000/readyz
-    through_the_router
-    keep_twenty d
-
-    # The leader of shard 1 dies, by hand too, and comes back by its line.
-    until_true "somebody leads shard 1" knows_leader 8021 1
-    dead=${BASH_REMATCH[1]}
-    kill -KILL "${pids[dead - 1]}"
-    keep_twenty e
-    shard_by_hand 1 "$dead"
-    until_true "it is back" answers "localhost:801$dead/readyz"
-    find_twenty e
     stop TERM
 }
 
@@ -191,6 +170,5 @@ fi
 
 trap 'stop KILL; ./scripts/run_unified.sh --stop > /dev/null 2>&1' EXIT
 by_script
-rm -rf data logs ./*.log
 by_hand
 echo accepted

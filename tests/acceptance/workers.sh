@@ -41,15 +41,22 @@ by_hand() {
     stop TERM
 }
 
+# Nodes in virtual time show what each mode does. The demos of all modes take minutes, so only the long run (scripts/soak.sh) has them.
 demo() {
+    local modes=(chain) mode
+    [ -z "${FLOTILLA_SOAK:-}" ] || modes=(raft sync quorum async chain)
+
     # Not as a step, which asks again where something is refused for now: that it is refused is what the demo shows.
-    echo "% ./scripts/run_demo.sh"
+    echo "% ./scripts/test_all_modes.sh ${modes[*]}"
     code=0
-    said=$(./scripts/run_demo.sh 2>&1) || code=$?
+    said=$(./scripts/test_all_modes.sh "${modes[@]}" 2>&1) || code=$?
     printf '%s\n' "$said"
     [ "$code" -eq 0 ] || fail "exit code $code"
+    for mode in "${modes[@]}"; do
+        grep -Eq "^$mode +ok +[^ ]" <<< "$said" || fail "its table has no line for $mode"
+    done
     for pattern in '"value":"bar"' '"value":"after"' 'worker w800[1-5] dies' 'all processes have ended'; do
-        grep -Eq -- "$pattern" <<< "$said" || fail "it does not say $pattern"
+        grep -Eq -- "$pattern" logs/demo_chain.log || fail "run_demo.sh does not say $pattern"
     done
     for name in w1 w2 w3 w4 w5 master; do
         [ -s "logs/$name.log" ] || fail "there is no logs/$name.log"

@@ -3,10 +3,8 @@
 #   logs          patterns of the files whose ends tell why something failed
 pids=()
 
-# Flags of flotilla bench for a steady load beside a change. The long run (scripts/soak.sh) takes all that the machine gives.
-# It waits for answers as long as other clients do: by default it counts a pause of 0.5 s as errors, and a busy machine has those.
-steady=(--op-timeout 5s)
-[ -n "${FLOTILLA_SOAK:-}" ] || steady+=(--rate 500)
+root=$(readlink -f -- "$(dirname -- "${BASH_SOURCE[0]}")/../../..")
+. "$root/scripts/shared/apart.sh"
 
 fail() {
     local log
@@ -20,10 +18,11 @@ fail() {
 # until_true WHAT COMMAND…: waits for a condition, not for a time.
 until_true() {
     local what=$1 until=$((SECONDS + patience_s))
+    echo "… $what"
     shift
     until "$@" > /dev/null 2>&1; do
         [ "$SECONDS" -lt "$until" ] || fail "not within $patience_s s: $what"
-        sleep 0.1
+        sleep 0.25
     done
 }
 
@@ -74,30 +73,44 @@ stop() {
     pids=()
 }
 
+# begin_load FLAG…: starts clients beside a change. In the long run (scripts/soak.sh) they take all that the machine gives.
+# They wait for answers as long as other clients do: by default a pause of 0.5 s counts as errors, and a busy machine has those.
+begin_load() {
+    local rate=(--rate 100)
+    [ -z "${FLOTILLA_SOAK:-}" ] || rate=()
+    : > bench.log
+    ./flotilla bench --duration 1h --warm-up 0s --keys 100 --op-timeout 5s "${rate[@]}" "$@" >> bench.log 2>&1 &
+    load=$!
+    pids+=("$load")
+    load_goes_on
+}
+
+# load_goes_on: waits until the clients have reported on a whole second that began after now.
+load_goes_on() {
+    local goal=$(($(load_reports) + 2))
+    until_true "the clients go on" eval '[ "$(load_reports)" -ge "$goal" ]'
+}
+
+load_reports() { grep -cE '^ *[0-9.]+ s' bench.log || true; }
+
+# end_load: stops the clients, which must not have met an error.
+end_load() {
+    load_goes_on
+    kill -TERM "$load"
+    wait "$load" && ! grep -qE 'errors ([1-9]|\()' bench.log || fail "clients met errors: $(grep -v 'errors 0' bench.log)"
+}
+
+# in_turn COMMAND…: packing and publishing write into the same folders of the checkout, so scripts take turns.
+in_turn() { flock -o "$root/artifacts/launcher/publish.lock" "$@"; }
+
 # answers URL [STATUS]: what it says is in the file "answer".
 answers() {
     [ "$(curl -s -o answer -w '%{http_code}' "$1")" = "${2:-200}" ]
 }
 
-# apart SCRIPT: runs a script with --inside in a network namespace of its own, or where that is not allowed with this machine's ports.
-apart() {
-    # A process namespace as well: whatever ends this script ends what it has started.
-    local apart=(unshare -npf --mount-proc --kill-child)
-    "${apart[@]}" true 2> /dev/null || apart+=(-r)
-    "${apart[@]}" true 2> /dev/null || apart=(unshare -rn)
-    if "${apart[@]}" ip link set lo up 2> /dev/null; then
-        "${apart[@]}" bash -c 'ip link set lo up && exec bash "$0" --inside' "$1"
-    else
-        echo "no network namespace: taking this machine's ports, one run at a time" >&2
-        flock "${TMPDIR:-/tmp}/flotilla-$(basename "$1" .sh).lock" bash "$1" --inside
-    fi
-}
-
 # apart_in_folder NAME VARIABLE: has this script's other half run apart, in a new folder that is removed afterwards. The folder has the launcher and
 # the scripts, and VARIABLE tells those where to keep data and logs.
 apart_in_folder() {
-    local root
-    root=$(readlink -f -- "$(dirname -- "${BASH_SOURCE[0]}")/../../..")
     "$root/flotilla" --version > /dev/null
     folder=$(mktemp -d -t "flotilla-$1-XXXXXX")
     trap 'rm -rf -- "$folder"' EXIT

@@ -1,7 +1,11 @@
 #!/usr/bin/env bash
-# Holds the shell scripts against shellcheck: .shellcheckrc says what it leaves out.
+# The linters beside the build's analyzers: the layout of the C# source, shellcheck (.shellcheckrc has its exceptions), and the console.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+# As a folder, since loading the projects takes longer than the check.
+DOTNET_TieredPGO=0 dotnet format whitespace --folder --verify-no-changes --exclude artifacts console '**/obj' '**/bin' < /dev/null ||
+    { echo "lint.sh: mend the layout with: dotnet format whitespace Flotilla.slnx" >&2; exit 1; }
 
 git ls-files -z | while IFS= read -r -d '' file; do
     [ ! -f "$file" ] || ! head -c 40 "$file" | grep -qaE '^#!.*sh$' || printf '%s\0' "$file"
@@ -12,4 +16,5 @@ done | xargs -0 shellcheck
 sourced() { git grep -zLE '^#!.*sh$' -- "$@"; }
 sourced '*.sh' ':!tests/acceptance' | xargs -0 shellcheck --shell=bash
 sourced 'tests/acceptance/*.sh' | xargs -0 shellcheck --shell=bash --exclude=SC2034,SC2145,SC2164,SC2199
-echo "lint.sh: the scripts are fine"
+scripts/console.sh --check < /dev/null
+echo "lint.sh: all is fine"

@@ -1,18 +1,26 @@
 #!/usr/bin/env bash
-# Installs what the tests need, builds the solution once, and runs every test project. Two lists of suites
-# run side by side where one alone would leave a core idle. The suite of whole clusters runs alone.
-# The last line is always "N passed, N failed" over all suites; a suite that crashes or runs no test counts as a failure.
+# Installs what the tests need, builds the solution once, and runs the suites, several at a time. Prints the wall time and the processor
+# time of each. The last line is always "N passed, N failed" over all suites; a suite that crashes or runs no test counts as a failure.
 #
 #   scripts/test.sh                     everything
 #   scripts/test.sh Raft Storage        only tests/Flotilla.Raft.Tests and tests/Flotilla.Storage.Tests
 #   scripts/test.sh Console             only the console's page, in a browser
+#   scripts/test.sh Acceptance          only the scripts in tests/acceptance, or one of them by its name, such as manual
+#   scripts/test.sh --analyzers …       the build also runs the analyzers, as in .ci/run and scripts/check.sh
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_SKIP_FIRST_TIME_EXPERIENCE=1 MSBUILDDISABLENODEREUSE=1 NO_COLOR=1
-suite_limit_s=900
-[ -z "${FLOTILLA_SOAK:-}" ] || suite_limit_s=3600
-picks=("$@")
+export suite_limit_s=900 logs=artifacts/tests
+analyzers=false
+[ "${1:-}" != --analyzers ] || { analyzers=true; shift; }
 passed=0 failed=0
+
+# Suites also wait, so one more runs than there are cores. In the long run (scripts/soak.sh) each test takes the whole machine.
+at_once=$(($(nproc) + 1))
+[ -z "${FLOTILLA_SOAK:-}" ] || suite_limit_s=3600 at_once=1
+
+# These begin first, so that short suites keep all cores busy at the end.
+longest=(installed Simulation manual Node Cluster security Console unified)
 
 finish() {
     echo "$passed passed, $failed failed"
@@ -35,7 +43,6 @@ needs=(
     "command -v ip|iproute2"
     "command -v unshare|util-linux"
     "command -v curl|curl"
-    "command -v nft|nftables"
     "command -v make|make"
     "command -v npm|npm"
     "command -v chromium|chromium"
@@ -63,68 +70,53 @@ install_needs() {
     fi
 }
 
+# start_suite NAME: runs its tests.
+start_suite() {
+    local limited=(timeout --kill-after=10 "$suite_limit_s")
+
+    # Instrumented code pays only in processes that run for long.
+    [ "$1" = Simulation ] || [ -n "${FLOTILLA_SOAK:-}" ] || export DOTNET_TieredPGO=0
+    case $1 in
+        Console) "${limited[@]}" scripts/console.sh --test ;;
+        [a-z]*) "${limited[@]}" "tests/acceptance/$1.sh" ;;
+        *) "${limited[@]}" dotnet exec "tests/Flotilla.$1.Tests/bin/Release/net10.0/Flotilla.$1.Tests.dll" ${FLOTILLA_SOAK:+-maxThreads 1} ;;
+    esac
+}
+
+# run_suite NAME: prints a line about it, and adds one to the file of results.
 run_suite() {
-    local name=$1 dll=$2 log=$3 started=$SECONDS code ran total bad
-    echo "== $name"
-    # In the long run (scripts/soak.sh) each test takes the whole machine.
-    timeout --kill-after=10 "$suite_limit_s" dotnet exec "$dll" ${FLOTILLA_SOAK:+-maxThreads 1} </dev/null 2>&1 | tee "$log"
-    code=${PIPESTATUS[0]}
-    # Both summaries that xunit.v3 can print: "Total: 5, Errors: 0, Failed: 0, …" and Microsoft.Testing.Platform's lines.
-    total=$(sed -nE 's/^.*Total: ([0-9]+), Errors: ([0-9]+), Failed: ([0-9]+), Skipped: ([0-9]+).*$/\1 \2 \3 \4/p; s/^ *total: ([0-9]+).*$/\1/p' "$log" | tail -n 1)
-    if [[ "$total" == *' '* ]]; then
-        read -r total errors bad skipped <<<"$total"
-        bad=$((bad + errors))
-    else
-        bad=$(sed -nE 's/^ *failed: ([0-9]+).*$/\1/p' "$log" | tail -n 1)
-        skipped=$(sed -nE 's/^ *skipped: ([0-9]+).*$/\1/p' "$log" | tail -n 1)
-    fi
-    total=${total:-0} bad=${bad:-0} skipped=${skipped:-0}
-    ran=$((total - skipped))
+    local name=$1 log=$logs/$1.log code=0 good bad times TIMEFORMAT='%R %U %S'
+    times=$({ time start_suite "$name" < /dev/null > "$log" 2>&1; } 2>&1) || code=$?
+
+    # The summaries of xunit, of Node.js and of an acceptance script.
+    read -r good bad < <(awk '
+        /Total: [0-9]+, Errors: / { sub(/.*Total: /, ""); split($0, n, /[^0-9]+/); good = n[1] - n[3] - n[4]; bad = n[2] + n[3] }
+        /^ℹ pass / { good = $3 }
+        /^ℹ (fail|cancelled) / { bad += $3 }
+        /^accepted$/ { good = 1 }
+        /^not accepted: / { bad = 1 }
+        END { print good + 0, bad + 0 }' "$log")
     if [ "$code" -eq 124 ] || [ "$code" -eq 137 ]; then
         echo "test.sh: $name did not end within $suite_limit_s s" >&2
         bad=$((bad + 1))
-    elif [ "$ran" -le 0 ]; then
-        echo "test.sh: $name ran no test (exit code $code): a suite without tests proves nothing" >&2
-        bad=$((bad + 1))
-    elif [ "$code" -ne 0 ] && [ "$bad" -eq 0 ]; then
-        echo "test.sh: $name crashed with exit code $code" >&2
+    elif [ "$bad" -eq 0 ] && { [ "$code" -ne 0 ] || [ "$good" -eq 0 ]; }; then
+        echo "test.sh: $name crashed or ran no test (exit code $code)" >&2
         bad=1
     fi
-    echo "$((ran > bad ? ran - bad : 0)) $bad $name" >>"$results"
-    echo "-- $name: $((SECONDS - started)) s"
+    echo "$good $bad $name" >> "$logs/results"
+    read -ra times <<< "${times//,/.}"
+    row "$name" "${times[0]}" "${times[1]} + ${times[2]}" "$good passed$([ "$bad" -eq 0 ] || echo ", $bad FAILED")"
 }
 
-# The console, in a browser, against a cluster of its own.
-run_console() {
-    local log=artifacts/tests/console.log started=$SECONDS ran wrong bad=0
-    echo "== console"
-    timeout --kill-after=10 "$suite_limit_s" scripts/console.sh --test </dev/null 2>&1 | tee "$log"
-    ran=$(sed -nE 's/^ℹ pass ([0-9]+)$/\1/p' "$log" | tail -n 1)
-    wrong=$(sed -nE 's/^ℹ (fail|cancelled) ([0-9]+)$/\2/p' "$log" | paste -sd+)
-    bad=$((bad + ${wrong:-1}))
-    echo "${ran:-0} $bad console" >>"$results"
-    echo "-- console: $((SECONDS - started)) s"
-}
+# row NAME WALL PROCESSOR [RESULT]: a line of the table. The times are expressions of awk, in seconds.
+row() { awk "BEGIN { printf \"%-20s %5.0f s %7.0f s   %s\\n\", \"$1\", $2, $3, \"${4:-}\" }"; }
 
-is_wanted() {
-    [ ${#picks[@]} -eq 0 ] || [[ " ${picks[*]} " == *" $1 "* ]]
-}
-
-run_suites() {
-    local pick name
-    for pick in "$@"; do
-        is_wanted "$pick" || continue
-        name=Flotilla.$pick.Tests
-        if [ "$pick" = Console ]; then
-            run_console
-        else
-            run_suite "$name" "tests/$name/bin/Release/net10.0/$name.dll" "artifacts/tests/$name.log"
-        fi
-    done
-}
+# The seconds that all processors have worked. The compiler's server is no child of the build, so `time` would miss it.
+busy_s() { awk -v ticks="$(getconf CLK_TCK)" '$1 == "cpu" { print int(($2 + $3 + $4 + $7 + $8) / ticks) }' /proc/stat; }
 
 # What the failed tests of a log said: the first and the last lines of each, since scripts say at the end why they failed.
 failures() {
+    grep -q '\[FAIL\]' "$1" || { tail -n 60 "$1" | cut -c1-300; return; }
     awk '
         function tell(   i) {
             for (i = 1; i <= n; i++) if (i <= 12 || i > n - 30) print lines[i]; else if (i == 13) print "      …"
@@ -136,46 +128,49 @@ failures() {
         END { tell() }' "$1" | cut -c1-300 | head -n 200
 }
 
-# Runs two lists of suites at the same time. What the second one prints comes at the end. Its processes ignore interrupts, as all
-# background jobs of a script do, so suites that send them belong in the first list.
-side_by_side() {
-    [ ${#picks[@]} -eq 0 ] || { run_suites $1 $2; return; }
-    run_suites $2 >artifacts/tests/beside.log 2>&1 &
-    run_suites $1
-    wait
-    cat artifacts/tests/beside.log
-}
+mapfile -t scripts < <(basename -a -s .sh tests/acceptance/*.sh)
+mapfile -t all < <(basename -a -s .Tests.csproj tests/*.Tests/*.csproj | sed 's/^Flotilla\.//'; printf '%s\n' Console "${scripts[@]}")
+picks=()
+for pick in "${@:-${all[@]}}"; do
+    if [ "$pick" = Acceptance ]; then
+        picks+=("${scripts[@]}")
+    elif [[ " ${all[*]} " == *" $pick "* ]]; then
+        picks+=("$pick")
+    else
+        give_up "there is no suite $pick, only ${all[*]}"
+    fi
+done
 
-mkdir -p artifacts/tests
+mkdir -p "$logs" artifacts/launcher
 command -v dotnet >/dev/null || give_up "the .NET 10 SDK is missing: https://dotnet.microsoft.com/download/dotnet/10.0"
 dotnet --version >/dev/null 2>&1 || give_up "no .NET SDK that global.json accepts: $(dotnet --list-sdks | tr '\n' ' ')"
 install_needs
 
-echo "building Flotilla.slnx"
-started=$SECONDS
+printf '%-20s %7s %9s\n' "" wall processor
+began=$SECONDS busy=$(busy_s)
+sources=$(. ./flotilla && fingerprint)
 # Without instrumented code a new compiler server takes a third less time, and with a plain garbage collector a sixth less.
 if ! DOTNET_TieredPGO=0 DOTNET_gcServer=0 DOTNET_gcConcurrent=0 DOTNET_GCgen0size=4000000 \
-    dotnet build Flotilla.slnx -c Release -nologo -v quiet </dev/null >artifacts/build.log 2>&1; then
+    dotnet build Flotilla.slnx -c Release -nologo -v quiet -p:RunAnalyzers=$analyzers </dev/null >artifacts/build.log 2>&1; then
     grep -E 'error|Error' artifacts/build.log | sort -u | head -n 40 >&2
     give_up "the build failed (artifacts/build.log)"
 fi
-echo "built in $((SECONDS - started)) s"
+echo "$sources" > artifacts/launcher/built # Or ./flotilla would build again while tests run the program.
+row build "$SECONDS - $began" "$(busy_s) - $busy"
 
-results=artifacts/tests/results
-: >"$results"
-others=$(basename -a -s .Tests.csproj tests/*.Tests/*.csproj | sed 's/^Flotilla\.//' |
-    grep -vxE 'Acceptance|Cli|Cluster|Extensions|Node|Orleans|Wire')
-side_by_side "Acceptance Cli Node" "$others Console Wire"
-side_by_side Extensions Orleans
-run_suites Cluster
+: > "$logs/results"
+export -f run_suite start_suite row
+printf '%s\n' "${longest[@]}" "${all[@]}" | grep -xFf <(printf '%s\n' "${picks[@]}") | awk '!seen[$0]++' |
+    xargs -P "$at_once" -n 1 bash -c 'run_suite "$0"' || give_up "not all suites have run"
+row "all, with the build" "$SECONDS - $began" "$(busy_s) - $busy"
 
 broken=()
-while read -r ran bad name; do
-    passed=$((passed + ran)) failed=$((failed + bad))
+while read -r good bad name; do
+    passed=$((passed + good)) failed=$((failed + bad))
     [ "$bad" -eq 0 ] && continue
     broken+=("$name")
-    failures "artifacts/tests/$name.log" >&2
-done <"$results"
-[ ${#broken[@]} -eq 0 ] || echo "failed suites: ${broken[*]} (logs in artifacts/tests/)" >&2
-[ $((passed + failed)) -gt 0 ] || give_up "no suite matches: ${picks[*]}"
+    echo "== $name" >&2
+    failures "$logs/$name.log" >&2
+done < "$logs/results"
+[ ${#broken[@]} -eq 0 ] || echo "failed suites: ${broken[*]} (logs in $logs/)" >&2
 finish

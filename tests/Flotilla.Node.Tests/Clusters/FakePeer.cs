@@ -18,6 +18,7 @@ internal sealed class FakePeer : IAsyncDisposable
 {
     private readonly NodeOptions _options;
     private readonly Genesis _genesis;
+    private readonly Machine _machine;
     private readonly Channel<CallRequest> _requests = Channel.CreateUnbounded<CallRequest>();
     private readonly CancellationTokenSource _stop = new();
     private readonly ConcurrentQueue<CallReply> _replies = new();
@@ -31,6 +32,7 @@ internal sealed class FakePeer : IAsyncDisposable
     private FakePeer(NodeOptions options)
     {
         _options = options;
+        _machine = (Machine.Current as SimulatedProcess)?.World.Find(options.Rpc.Host)!.Start() ?? Machine.Current;
         _genesis = Genesis.Compute(options.InitialCluster, options.Shards, options.Replicas, ring: options.Ring, level: options.Level);
     }
 
@@ -57,7 +59,7 @@ internal sealed class FakePeer : IAsyncDisposable
     {
         var peer = new FakePeer(options) { _release = release ?? Release.Own };
         var services = new RpcServices().Duplex(PeerCodec.StreamPath, peer.ServeAsync);
-        peer._listener = await RpcListener.StartAsync(options.Rpc, services, cancellation: TestContext.Current.CancellationToken);
+        peer._listener = await peer._machine.Pool.Run(() => RpcListener.StartAsync(options.Rpc, services));
         return peer;
     }
 
@@ -83,8 +85,8 @@ internal sealed class FakePeer : IAsyncDisposable
 
     public async ValueTask DisposeAsync()
     {
-        await _stop.CancelAsync();
-        await _listener!.DisposeAsync();
+        await _machine.CancelAsync(_stop);
+        await _machine.Pool.Run(() => _listener!.DisposeAsync().AsTask());
         _stop.Dispose();
     }
 
@@ -173,7 +175,7 @@ internal sealed class FakePeer : IAsyncDisposable
                 }
 
                 await SayAsync(stream, frame);
-                await news.WaitAsync(TimeSpan.FromMilliseconds(200), _stop.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await news.Within(TimeSpan.FromMilliseconds(200), _stop.Token).Quietly();
             }
         }
         catch (RpcException)

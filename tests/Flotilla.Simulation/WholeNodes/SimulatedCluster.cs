@@ -1,3 +1,4 @@
+using System.Net;
 using System.Text;
 using Flotilla.Contracts;
 using Flotilla.Machines;
@@ -98,10 +99,10 @@ public sealed class SimulatedCluster
         return Count - 1;
     }
 
-    /// <summary>Gives the host of a node that does not run a new address. The flags of other nodes stay.</summary>
-    public void Move(int node)
+    /// <summary>Gives the host of a node that does not run a new address, or this one. The flags of other nodes stay.</summary>
+    public void Move(int node, IPAddress? to = null)
     {
-        this[node].Host.Address = World.NewAddress();
+        this[node].Host.Address = to ?? World.NewAddress();
         Change(node, options => At(this[node].Host, options));
     }
 

@@ -91,11 +91,17 @@ public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLo
         }
     }
 
-    /// <summary>Stops it as SIGTERM does.</summary>
+    /// <summary>Stops it as SIGTERM does. A start that is under way is only cancelled: await that start.</summary>
     public async Task StopAsync()
     {
         var (process, start) = (Process, _start);
         host.World.Say($"{host} is told to stop");
+        if (start is { IsCompleted: false })
+        {
+            await process.CancelAsync(_cancelStart);
+            return;
+        }
+
         await process.Pool.Run(Running.StopAsync).Quietly();
         process.Kill();
         _start = _start == start ? null : _start;

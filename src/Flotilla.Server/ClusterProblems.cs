@@ -43,7 +43,9 @@ internal static class ClusterProblems
         var served = status.Shards.Where(shard => HasMajority(shard, silent)).ToHashSet();
         var removable = silent.Where(node => served.Count > 0 && status.Shards.All(shard => served.Contains(shard) || !Has(shard, node)))
             .ToArray();
-        foreach (var node in removable)
+
+        // A node without replicas leaves nothing to mend, and remove-node would change nothing.
+        foreach (var node in removable.Where(node => status.Shards.Any(shard => Has(shard, node))))
         {
             var isAsync = status.Shards.Any(shard => shard.Mode == "async" && Has(shard, node));
             yield return new(

@@ -12,6 +12,7 @@ public sealed class ClusterProblemsTests
     // The node that is asked is n1. Each problem: its level, text and command.
     [Theory]
     [InlineData("n1 n2 n3", "raft n1:n1n2n3")]
+    [InlineData("n1 n2 n3 -n4", "raft n1:n1n2n3")]
     [InlineData(
         "n1 n2 -n3", "raft n1:n1n2n3",
         "bad: n3 does not answer. Start it again. If it is lost for good, remove it, so that other nodes get its replicas."

@@ -237,7 +237,7 @@ public sealed class SimulationTests
         Assert.Equal(0, result.Counts["unknown"]);
         Assert.Equal(0, result.Counts["fail"]);
         Assert.True(result.Counts["ok"] > 500);
-        Assert.Equal(result.Options.Shards, result.Counts["elections"]);
+        Assert.Equal(SimulationOptions.For(2).Shards, result.Counts["elections"]);
     }
 
     [Theory]
@@ -253,7 +253,7 @@ public sealed class SimulationTests
         Assert.Null(result.Failure);
     }
 
-    private static SortedDictionary<string, long> RunFrom(ulong first, ulong count) =>
+    internal static SortedDictionary<string, long> RunFrom(ulong first, ulong count) =>
         RunAll(first, first + ((ulong)Rounds * count) - 1);
 
     private static SortedDictionary<string, long> RunAll(ulong first, ulong last)

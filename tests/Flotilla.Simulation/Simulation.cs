@@ -2,6 +2,7 @@ using Flotilla.Linearizability;
 using Flotilla.Raft.Membership;
 using Flotilla.Simulation.Faults;
 using Flotilla.Simulation.Moves;
+using Flotilla.Simulation.WholeNodes.Runs;
 
 namespace Flotilla.Simulation;
 
@@ -14,7 +15,7 @@ namespace Flotilla.Simulation;
 public sealed record SimulationResult(
     ulong Seed,
     string? Failure,
-    SimulationOptions Options,
+    string Options,
     IReadOnlyDictionary<string, int> Counts,
     IReadOnlyList<Operation> History)
 {
@@ -31,6 +32,11 @@ public static class Simulation
     /// <param name="change">Changes the settings that the seed gives.</param>
     public static SimulationResult Run(ulong seed, TextWriter? transcript = null, Func<SimulationOptions, SimulationOptions>? change = null)
     {
+        if (seed >= WholeRun.FirstSeed)
+        {
+            return WholeRun.Run(seed, transcript);
+        }
+
         var options = SimulationOptions.For(seed);
         options = change?.Invoke(options) ?? options;
         var world = new World(seed, options, transcript);
@@ -71,7 +77,7 @@ public static class Simulation
         world.Counts["ok"] = workload.History.CountOf(Outcome.Ok);
         world.Counts["fail"] = workload.History.CountOf(Outcome.Fail);
         world.Counts["unknown"] = workload.History.CountOf(Outcome.Unknown);
-        return new SimulationResult(seed, failure, options, world.Counts, workload.History.Operations);
+        return new SimulationResult(seed, failure, options.ToString(), world.Counts, workload.History.Operations);
     }
 
     private static void Live(World world, Workload.Workload workload)

@@ -11,23 +11,24 @@ namespace Flotilla.Testing;
 /// <summary>A client that sends Redis commands on one connection, and reads whatever comes.</summary>
 public sealed class RedisConnection : IDisposable
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
-
     private readonly RespReplyReader _replies = new();
     private readonly LoopSocket _socket;
+    private readonly TimeSpan _patience;
     private Stream _stream;
 
-    private RedisConnection(LoopSocket socket) => (_socket, _stream) = (socket, socket);
+    private RedisConnection(LoopSocket socket, TimeSpan patience) => (_socket, _stream, _patience) = (socket, socket, patience);
 
     /// <summary>Connects to a port of this machine.</summary>
     /// <param name="port">The port.</param>
     /// <param name="protocol">The version of the protocol, 2 or 3.</param>
     public static Task<RedisConnection> OpenAsync(int port, int protocol = 2) => OpenAsync(new HostPort("127.0.0.1", port), protocol);
 
-    /// <summary>Connects to any address, also in the simulator.</summary>
-    public static async Task<RedisConnection> OpenAsync(HostPort address, int protocol = 2)
+    /// <summary>Connects to any address, also in the simulator. Each wait ends after <paramref name="patience"/>, or a minute.</summary>
+    public static async Task<RedisConnection> OpenAsync(HostPort address, int protocol = 2, TimeSpan? patience = null)
     {
-        var connection = new RedisConnection(Machine.Current.SharedLoops.Next().Add(await Machine.Current.ConnectAsync(address, Patience)));
+        var limit = patience ?? TimeSpan.FromMinutes(1);
+        var socket = await Machine.Current.ConnectAsync(address, limit);
+        var connection = new RedisConnection(Machine.Current.SharedLoops.Next().Add(socket), limit);
         if (protocol != 2)
         {
             _ = await connection.AskAsync("HELLO", $"{protocol}");
@@ -73,7 +74,7 @@ public sealed class RedisConnection : IDisposable
     /// <summary>Sends any text.</summary>
     public async Task WriteAsync(string text)
     {
-        await _stream.WriteAsync(Encoding.UTF8.GetBytes(text)).AsTask().Within(Patience);
+        await _stream.WriteAsync(Encoding.UTF8.GetBytes(text)).AsTask().Within(_patience);
         await Task.Yield(); // The caller must not continue on the loop.
     }
 
@@ -89,7 +90,7 @@ public sealed class RedisConnection : IDisposable
             int count;
             try
             {
-                count = await _stream.ReadAsync(_replies.Room(16 << 10)).AsTask().Within(Patience);
+                count = await _stream.ReadAsync(_replies.Room(16 << 10)).AsTask().Within(_patience);
             }
             catch (IOException)
             {

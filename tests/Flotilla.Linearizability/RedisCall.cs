@@ -1,13 +1,11 @@
-using Flotilla.Linearizability;
-
-namespace Flotilla.Cluster.Tests.Harness;
+namespace Flotilla.Linearizability;
 
 /// <summary>A Redis command, and what it is in the model of the checker.</summary>
 /// <param name="Words">The command; the second word is its key.</param>
 /// <param name="Kind">What it does if it takes effect and its reply is lost.</param>
 /// <param name="Value">The value that it writes or adds.</param>
 /// <param name="Expected">The value that it replaces, if it is a compare-and-swap.</param>
-internal sealed record RedisCall(string[] Words, OperationKind Kind, string? Value = null, string? Expected = null)
+public sealed record RedisCall(string[] Words, OperationKind Kind, string? Value = null, string? Expected = null)
 {
     private const string Null = "_";
 
@@ -15,7 +13,7 @@ internal sealed record RedisCall(string[] Words, OperationKind Kind, string? Val
 
     public static RedisCall Get(string key) => new(["GET", key], OperationKind.Get);
 
-    /// <summary>A command for a key with unique values. GETSET and GETDEL run as scripts in the log.</summary>
+    /// <summary>A command for a key with unique values. GETSET and GETDEL run at the replicas.</summary>
     public static RedisCall ForRegister(string key, string value, Random random) => random.Next(9) switch
     {
         0 or 1 => new(["SET", key, value], OperationKind.Put, value),
@@ -25,7 +23,7 @@ internal sealed record RedisCall(string[] Words, OperationKind Kind, string? Val
         _ => Get(key),
     };
 
-    /// <summary>A command for a counter. INCRBYFLOAT runs as a script in the log.</summary>
+    /// <summary>A command for a counter. INCRBYFLOAT runs at the replicas.</summary>
     public static RedisCall ForCounter(string key, Random random) => random.Next(3) switch
     {
         0 => new(["INCR", key], OperationKind.Increment),
@@ -46,6 +44,7 @@ internal sealed record RedisCall(string[] Words, OperationKind Kind, string? Val
     {
         null or "-UNCERTAIN" => Outcome.Unknown,
         "-TRYAGAIN" or "-CLUSTERDOWN" or "-UNAVAILABLE" or "-OOM" or "-MOVED" or "-LOADING" or "-EXECABORT" => Outcome.Fail,
+        "-NOREPLICAS" or "-MISCONF" => Outcome.Fail,
         ['-', ..] => throw new InvalidOperationException($"An unexpected error: {reply}"),
         _ => Outcome.Ok,
     };

@@ -1,0 +1,44 @@
+using System.Diagnostics;
+using Flotilla.Simulation.WholeNodes.Runs;
+
+namespace Flotilla.Simulation.Tests;
+
+/// <summary>Seeds on whole nodes, with clients of HTTP and Redis, watches, joins and removals.</summary>
+public sealed class WholeRunTests
+{
+    [Fact]
+    [Trait("Hazard", "2")]
+    [Trait("Hazard", "12")]
+    [Trait("Hazard", "23")]
+    [Trait("Hazard", "31")]
+    [Trait("Hazard", "34")]
+    [Trait("Hazard", "41")]
+    [Trait("Hazard", "52")]
+    public void Whole_nodes_under_faults_keep_what_they_promise_their_clients_and_heal()
+    {
+        var totals = SimulationTests.RunFrom(WholeRun.FirstSeed, 8);
+        string[] events =
+        [
+            "add node", "remove node", "add shard", "remove shard", "kill", "power loss", "clean stop", "freeze", "cut off", "full disk",
+            "answered after a retry", "transaction", "balances read", "listing", "read after an expiry", "watch event", "watch broken",
+            "message", "subscriber disconnected", "unknown",
+        ];
+        Assert.All(events, what => Assert.True(totals.GetValueOrDefault(what) >= 1, $"{what} never happened"));
+    }
+
+    /// <summary>The other process has other hash seeds and addresses, and has run nothing before.</summary>
+    [Fact]
+    public async Task The_same_seed_gives_the_same_frames_and_log_lines_in_another_process()
+    {
+        const ulong Seed = WholeRun.FirstSeed + 8;
+        string[] arguments = ["exec", typeof(WholeRun).Assembly.Location, $"{Seed}"];
+        using var other = Process.Start(new ProcessStartInfo("dotnet", arguments) { RedirectStandardOutput = true })!;
+        var there = other.StandardOutput.ReadToEndAsync(TestContext.Current.CancellationToken);
+        await using var here = new StringWriter();
+        Assert.Null(Simulation.Run(Seed, here).Failure);
+
+        var lines = here.ToString().TrimEnd().Split('\n');
+        Assert.StartsWith("digest of all frames", lines[^1], StringComparison.Ordinal);
+        Assert.Equal(lines, (await there).Split('\n').Take(lines.Length));
+    }
+}

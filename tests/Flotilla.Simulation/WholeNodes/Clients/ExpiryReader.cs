@@ -1,0 +1,48 @@
+using Flotilla.Linearizability;
+using Flotilla.Simulation.WholeNodes.Runs;
+using Flotilla.Testing.Machines;
+
+namespace Flotilla.Simulation.WholeNodes.Clients;
+
+/// <summary>
+/// Puts records that live for a second. Until then a linearizable read must find one. Afterwards no read of any kind may, however far its
+/// replica is behind. Both times are uncertain by the errors of two clocks.
+/// </summary>
+internal sealed class ExpiryReader(WholeRun run)
+{
+    private static readonly TimeSpan Life = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan Margin = (2 * RunSettings.ClockError) + TimeSpan.FromMilliseconds(5);
+
+    public async Task RunAsync()
+    {
+        for (var i = 0; !run.IsOver; i++)
+        {
+            _ = run.BeginAsync(LiveAsync($"lease-{i}-"));
+            await run.PauseAsync(1.5);
+        }
+    }
+
+    private async Task LiveAsync(string key)
+    {
+        var sent = run.World.Now;
+        if ((await HttpCall.SendAsync(run.AnyHttp(), HttpMethod.Put, $"/kv/{key}", """{"value":"held","ttlSeconds":1}""")).Outcome != Outcome.Ok)
+        {
+            return;
+        }
+
+        var expired = Claim.PassAsync((Life + Margin).TotalSeconds);
+        await run.PauseAsync(0.7);
+        var early = await HttpCall.GetAsync(run.AnyHttp(), $"/kv/{key}");
+        WholeRun.Require(early.Status != 404 || run.World.Now > sent + Life - Margin, $"Expiry: {key} has ended early");
+
+        await expired;
+        string[] paths = [$"/kv/{key}", $"/kv/{key}?consistency=stale", $"/kv?prefix={key}", $"/kv?prefix={key}&consistency=stale"];
+        await Task.WhenAll(run.Supervisor.Nodes.ToList().Select(async node =>
+        {
+            var path = run.Pick(paths);
+            var late = await HttpCall.GetAsync(node.Http, path);
+            run.Count("read after an expiry");
+            WholeRun.Require(!late.Body.Contains("\"held\"", StringComparison.Ordinal), $"Expiry: {node.Host} answers {path} with {late}");
+        }));
+    }
+}

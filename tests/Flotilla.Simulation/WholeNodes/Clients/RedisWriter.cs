@@ -1,0 +1,64 @@
+using Flotilla.Linearizability;
+using Flotilla.Simulation.WholeNodes.Runs;
+
+namespace Flotilla.Simulation.WholeNodes.Clients;
+
+/// <summary>Sends Redis commands for the shared keys alone, in pipelines and in transactions, and records the history.</summary>
+internal sealed class RedisWriter(WholeRun run, string name)
+{
+    private int _values;
+
+    public async Task RunAsync()
+    {
+        using var session = new RedisSession(run, isCluster: run.Random.Next(3) == 0);
+        for (; !run.IsOver; await run.PauseAsync(0.15))
+        {
+            if (await session.OpenAsync())
+            {
+                await (run.Random.Next(4) switch
+                {
+                    0 => SwapAsync(session, run.Pick(SharedKeys.Watched)),
+                    1 => SendAsync(session, [AnyCall()]),
+                    2 => SendAsync(session, [.. SharedKeys.All.Where(_ => run.Random.Next(2) == 0).Select(RedisCall.Get), AnyGet()]),
+                    _ => SendAsync(session, [AnyCall(), AnyCall(), AnyCall()]),
+                });
+            }
+        }
+    }
+
+    private string NewValue() => $"{name}-{_values++}";
+
+    private RedisCall AnyGet() => RedisCall.Get(run.Pick(SharedKeys.All));
+
+    private RedisCall AnyCall() => run.Random.Next(3) == 0
+        ? RedisCall.ForCounter(run.Pick(SharedKeys.Counters), run.Random)
+        : RedisCall.ForRegister(run.Pick(SharedKeys.Registers), NewValue(), run.Random);
+
+    private async Task<string?[]> SendAsync(RedisSession session, RedisCall[] calls)
+    {
+        var startUs = run.World.NowUs;
+        var replies = await session.AskAsync([.. calls.Select(static call => call.Words)]);
+        foreach (var (call, reply) in calls.Zip(replies))
+        {
+            run.History.AddRange(call.Tell(name, startUs, run.World.NowUs, reply));
+        }
+
+        return replies;
+    }
+
+    /// <summary>As some libraries do, it goes on after a <c>WATCH</c> that has failed. Then the transaction must do nothing.</summary>
+    private async Task SwapAsync(RedisSession session, string key)
+    {
+        var watched = (await session.AskAsync(["UNWATCH"], ["WATCH", key]))[1];
+        if (!session.IsOpen || (await SendAsync(session, [RedisCall.Get(key)]))[0] is not [not '-', ..] read)
+        {
+            return;
+        }
+
+        run.Count(watched == "+OK" ? "transaction" : "transaction after a failed WATCH");
+        await run.PauseAsync(watched == "+OK" ? 0.1 : 1);
+        var (call, startUs) = (RedisCall.ForWatched(key, RedisCall.TextOf(read), NewValue()), run.World.NowUs);
+        var replies = await session.AskAsync(["MULTI"], call.Words, ["EXEC"]);
+        run.History.AddRange(call.TellTransaction(name, startUs, run.World.NowUs, replies[^1]));
+    }
+}

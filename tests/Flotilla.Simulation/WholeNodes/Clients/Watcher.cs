@@ -1,0 +1,118 @@
+using System.Text.Json.Nodes;
+using Flotilla.Contracts;
+using Flotilla.Linearizability;
+using Flotilla.Machines;
+using Flotilla.Simulation.WholeNodes.Runs;
+using Flotilla.Testing.Machines;
+
+namespace Flotilla.Simulation.WholeNodes.Clients;
+
+/// <summary>
+/// Watches the registers by HTTP, and continues at another node with its cursor when the stream ends, falls silent, or at a whim. Checks
+/// the guarantees of docs/watch.md against the history of the writers. After a 410 it begins a new watch.
+/// </summary>
+internal sealed class Watcher(WholeRun run)
+{
+    private static readonly TimeSpan Silence = TimeSpan.FromSeconds(1.5);
+
+    private readonly List<Watch> _watches = [];
+    private string? _cursor;
+
+    public async Task RunAsync()
+    {
+        for (; ; await run.PauseAsync(0.3))
+        {
+            try
+            {
+                await ReadAsync(run.AnyHttp());
+            }
+            catch (Exception e) when (e is HttpRequestException or IOException or OperationCanceledException)
+            {
+                run.Count("watch broken");
+            }
+        }
+    }
+
+    /// <summary>Call it when the writers have ended.</summary>
+    public async Task CheckAsync()
+    {
+        var puts = run.History.Where(static one => one.Value is not null && SharedKeys.Registers.Contains(one.Key, StringComparer.Ordinal))
+            .ToDictionary(static put => put.Value!, StringComparer.Ordinal);
+        foreach (var put in _watches.SelectMany(static watch => watch.Seen).Select(value => puts[value]))
+        {
+            WholeRun.Require(put is { Outcome: not Outcome.Fail, Found: not false }, $"Watch: an event for a write without effect: {put}");
+        }
+
+        // After mode quorum a watch gets only the latest state of a key.
+        var due = puts.Values.Where(put => !run.Settings.UsesQuorum && put is { Outcome: Outcome.Ok, Found: not false }).ToList();
+        await Claim.WithinAsync(3, () => _cursor is not null && !Missed(_watches[^1]).Any(), "Watch: the last events have come");
+        foreach (var watch in _watches)
+        {
+            var skipped = Missed(watch)
+                .FirstOrDefault(put => watch.Seen.Select(value => puts[value]).Any(seen => seen.Key == put.Key && seen.StartUs > put.EndUs));
+            WholeRun.Require(skipped is null, $"Watch: a later event has come, but none for {skipped}");
+        }
+
+        IEnumerable<Operation> Missed(Watch watch) => due.Where(put => put.StartUs > watch.BeganUs && !watch.Seen.Contains(put.Value!));
+    }
+
+    private async Task ReadAsync(HostPort address)
+    {
+        using var http = SimulatedCluster.HttpTo(address);
+        using var limit = new CancellationTokenSource(Silence, Machine.Current);
+        var from = _cursor is null ? "" : $"&from={Uri.EscapeDataString(_cursor)}";
+        using var response = await http.GetAsync(
+            $"/watch?prefix={SharedKeys.RegisterPrefix}&heartbeatSeconds=1{from}", HttpCompletionOption.ResponseHeadersRead, limit.Token);
+        if (!response.IsSuccessStatusCode)
+        {
+            var status = (int)response.StatusCode;
+            WholeRun.Require(status is 409 or 410 or 429 or 503, $"Watch: {address} answers {status}");
+            run.Count($"watch refused with {status}");
+            _cursor = status == 410 ? null : _cursor;
+            return;
+        }
+
+        using var lines = new StreamReader(await response.Content.ReadAsStreamAsync(limit.Token));
+        var fields = new Dictionary<string, string>(StringComparer.Ordinal);
+        while (await lines.ReadLineAsync(limit.Token) is { } line && (run.IsHealed || run.Random.Next(300) > 0))
+        {
+            limit.CancelAfter(Silence);
+            if (line.Split(": ", 2) is [var name, var value])
+            {
+                fields[name] = value;
+            }
+            else if (fields.Remove("id", out var id))
+            {
+                Take(fields["event"], JsonNode.Parse(fields["data"])!, id);
+            }
+        }
+    }
+
+    private void Take(string kind, JsonNode data, string cursor)
+    {
+        if (_cursor is null)
+        {
+            _watches.Add(new Watch(run.World.NowUs));
+        }
+
+        _cursor = cursor;
+        if (kind == "put")
+        {
+            var (watch, key, version) = (_watches[^1], (string)data["key"]!, (string)data["version"]!);
+            var numbers = version.Split('.').Select(ulong.Parse).ToArray();
+            run.Count("watch event");
+            WholeRun.Require(watch.Seen.Add((string)data["value"]!), $"Watch: twice {data.ToJsonString()}");
+            WholeRun.Require(
+                numbers.AsSpan().SequenceCompareTo(watch.Versions.GetValueOrDefault(key)) > 0, $"Watch: out of order {data.ToJsonString()}");
+            watch.Versions[key] = numbers;
+        }
+    }
+
+    /// <summary>All streams that continue one another.</summary>
+    private sealed record Watch(long BeganUs)
+    {
+        public HashSet<string> Seen { get; } = new(StringComparer.Ordinal);
+
+        public Dictionary<string, ulong[]> Versions { get; } = new(StringComparer.Ordinal);
+    }
+}

@@ -1,0 +1,91 @@
+using Flotilla.Simulation.WholeNodes.Clients;
+
+namespace Flotilla.Simulation.WholeNodes.Runs;
+
+/// <summary>Changes the cluster by HTTP, as the manual says: one change at a time, repeated at any node until it is done.</summary>
+internal sealed class ClusterOperator(WholeRun run)
+{
+    private readonly List<int> _shards = [.. Enumerable.Range(1, run.Settings.Shards)];
+    private int _lastShard = run.Settings.Shards;
+
+    private List<WholeNode> Nodes => run.Supervisor.Nodes;
+
+    public async Task RunAsync()
+    {
+        for (; !run.FaultsAreOver; await run.PauseAsync(3))
+        {
+            await (run.Random.Next(7) switch
+            {
+                0 or 1 => Nodes.Count > 3 && run.Random.Next(Nodes.Count - 2) > 0 ? RemoveNodeAsync() : AddNodeAsync(),
+                2 or 3 => _shards.Count > 1 && run.Random.Next(_shards.Count) > 0 ? RemoveShardAsync() : AddShardAsync(),
+                4 => SwitchAsync(run.Pick(run.Settings.Modes).ToString().ToLowerInvariant()),
+                5 => TryAsync("transfer", $"/raft/transfer?shard={run.Pick(_shards)}&nodeid={run.Pick(Nodes).Options.NodeId}"),
+                _ => TryAsync("snapshot", "/raft/snapshot?shard=all"),
+            });
+        }
+
+        if (run.Settings.UsesQuorum)
+        {
+            await SwitchAsync("raft");
+        }
+    }
+
+    private async Task AddNodeAsync()
+    {
+        var contact = run.Random.Next(2) == 0 ? run.Pick(Nodes).Rpc : (Contracts.HostPort?)null;
+        var node = run.Cluster[run.Cluster.Add(contact: null, options => run.Settings.Apply(options) with { Join = contact })];
+        Nodes.Add(node);
+        await RepeatAsync("add node", HttpMethod.Post, $"/raft/join?nodeid={node.Options.NodeId}&addr={node.Rpc}&shard=all&waitSeconds=1");
+    }
+
+    private async Task RemoveNodeAsync()
+    {
+        var node = run.Pick(Nodes);
+        await RepeatAsync("remove node", HttpMethod.Post, $"/raft/leave?nodeid={node.Options.NodeId}&waitSeconds=1");
+        Nodes.Remove(node);
+        await node.KillAsync(losesPower: true);
+    }
+
+    private Task AddShardAsync()
+    {
+        _shards.Add(++_lastShard);
+        return RepeatAsync("add shard", HttpMethod.Post, $"/addshard?shardID={_lastShard}");
+    }
+
+    private Task RemoveShardAsync()
+    {
+        var shard = run.Pick(_shards);
+        _shards.Remove(shard);
+        return RepeatAsync("remove shard", HttpMethod.Post, $"/removeshard?shardID={shard}");
+    }
+
+    private Task SwitchAsync(string mode) =>
+        RepeatAsync($"switch to {mode}", HttpMethod.Put, "/config/mode?waitSeconds=1", $$"""{"mode":"{{mode}}"}""");
+
+    private async Task TryAsync(string change, string path)
+    {
+        if ((await AskAsync(HttpMethod.Post, $"{path}&waitSeconds=1", body: null)).Status == 200)
+        {
+            run.Count(change);
+        }
+    }
+
+    private async Task RepeatAsync(string change, HttpMethod method, string path, string? body = null)
+    {
+        while ((await AskAsync(method, path, body)).Status != 200)
+        {
+            await run.PauseAsync(1);
+        }
+
+        run.Count(change);
+    }
+
+    private async Task<HttpReply> AskAsync(HttpMethod method, string path, string? body)
+    {
+        var address = run.AnyHttp();
+        run.World.Say($"OPERATOR asks {address}: {path} {body}");
+        var reply = await HttpCall.SendAsync(address, method, path, body);
+        run.World.Say($"OPERATOR gets {reply}");
+        return reply;
+    }
+}

@@ -1,0 +1,60 @@
+using Flotilla.Simulation.WholeNodes.Clients;
+using Flotilla.Testing.Machines;
+
+namespace Flotilla.Simulation.WholeNodes.Runs;
+
+/// <summary>What a cluster must do by itself once the faults are over.</summary>
+internal static class Healing
+{
+    private const int Seconds = 30;
+
+    /// <summary>The operator's last change ends, all slots arrive, all nodes are ready, and none reports a problem.</summary>
+    public static async Task AwaitAsync(WholeRun run, Task changes)
+    {
+        var end = run.World.Now + TimeSpan.FromSeconds(Seconds);
+        while ((changes.IsCompleted ? await TroubleAsync(run) : "the operator's change has not ended") is { } trouble)
+        {
+            WholeRun.Require(run.World.Now < end, $"Healing: {Seconds} s after the last fault, {trouble}");
+            await Claim.PassAsync(0.25);
+        }
+
+        run.World.Say("the cluster has healed");
+    }
+
+    /// <summary>Without writes, the replicas of each shard come to the same place in the log, with as many records.</summary>
+    public static Task CheckReplicasAsync(WholeRun run) => Claim.WithinAsync(
+        5,
+        () => run.Supervisor.Nodes.SelectMany(static node => node.Gateway.View.Local)
+            .Where(static replica => replica.Standing != Node.Standing.Removed && replica.Slots > 0)
+            .GroupBy(static replica => replica.Shard, static replica => (replica.LastApplied, replica.Keys, replica.Bytes))
+            .All(static shard => shard.Distinct().Count() == 1),
+        "Healing: the replicas are equal");
+
+    private static async Task<string?> TroubleAsync(WholeRun run)
+    {
+        foreach (var node in run.Supervisor.Nodes)
+        {
+            if (!node.Runs || node.Failed.IsCompleted)
+            {
+                return $"{node.Host} does not run";
+            }
+
+            var view = node.Gateway.View;
+            if (view.Shards.FirstOrDefault(static shard => shard.State is "joining" or "leaving" || shard.Moves is [_, ..]) is { } moving)
+            {
+                return $"{node.Host} says that slots of shard {moving.Shard} move";
+            }
+        }
+
+        foreach (var address in run.Supervisor.Nodes.Select(static node => node.Http).Append(run.Router).ToList())
+        {
+            var (ready, status) = (await HttpCall.GetAsync(address, "/readyz?verbose"), await HttpCall.GetAsync(address, "/status"));
+            if (ready.Status != 200 || status.Status != 200 || status.Json["problems"]?.AsArray().Count > 0)
+            {
+                return $"{address} says: {(ready.Status != 200 ? ready : status.Json["problems"] ?? (object)status)}";
+            }
+        }
+
+        return null;
+    }
+}

@@ -1,0 +1,106 @@
+using Flotilla.Machines;
+using Flotilla.Testing;
+using Flotilla.Testing.Machines;
+using Flotilla.Topology;
+
+namespace Flotilla.Simulation.WholeNodes.Runs;
+
+/// <summary>Faults of processes, hosts and links, one or two at a time. Each fault ends by itself, and leaves nothing broken.</summary>
+internal sealed class HostFaults(WholeRun run)
+{
+    private static readonly TimeSpan LongestStop = TimeSpan.FromSeconds(15);
+
+    private readonly HashSet<WholeNode> _struck = [];
+
+    private SimulatedTcp Network => run.World.Network;
+
+    private (string Name, Func<WholeNode, Task> Strike)[] All =>
+    [
+        ("kill", node => KeepDownAsync([node], static one => one.KillAsync())),
+        ("power loss", node => KeepDownAsync([node], static one => one.KillAsync(losesPower: true))),
+        ("power loss everywhere", _ => KeepDownAsync([.. run.Supervisor.Nodes], static one => one.KillAsync(losesPower: true))),
+        ("clean stop", node => KeepDownAsync([node], StopAsync)),
+        ("freeze", node => node.Process is var process ? WhileAsync(on => process.IsFrozen = on && !process.IsDead) : Task.CompletedTask),
+        ("cut off", node => LinksAsync(node, run.Supervisor.Nodes, Network.Cut)),
+        ("cut link", node => LinksAsync(node, [run.Pick(run.Supervisor.Nodes)], Network.Cut)),
+        ("mute", node => LinksAsync(node, run.Supervisor.Nodes, Network.Hold)),
+        ("deaf", node => LinksAsync(node, run.Supervisor.Nodes, (host, other) => Network.Hold(other, host))),
+        ("reset", ResetAsync),
+        ("hung disk", node => WhileAsync(on => node.Host.DiskHangs = on)),
+        ("slow disk", node => WhileAsync(on => node.Host.DiskTime = TimeSpan.FromMilliseconds(on ? 100 : 1))),
+        ("full disk", node => WhileAsync(on => node.Host.Disk.CapacityBytes = on ? node.Host.Disk.UsedBytes : 100L << 30)),
+        ("failed sync", FailSyncAsync),
+        ("overload", node => WhileAsync(on => node.Host.Lateness = TimeSpan.FromMilliseconds(on ? 30 : 0.05))),
+        ("clock jump", node => WhileAsync(on => node.Host.ClockOffset = RunSettings.ClockError * (on ? run.Random.Next(-1, 2) : 0))),
+    ];
+
+    public async Task RunAsync()
+    {
+        for (; !run.FaultsAreOver; await run.PauseAsync(1))
+        {
+            await Task.WhenAll(Enumerable.Range(0, 1 + run.Random.Next(2)).Select(_ => StrikeAsync()));
+        }
+    }
+
+    private static Task StopAsync(WholeNode node) => node.Runs ? node.StopAsync().Within(LongestStop) : node.KillAsync();
+
+    private async Task StrikeAsync()
+    {
+        await run.PauseAsync(0.5);
+
+        // Leaders have more to lose.
+        var leader = run.Cluster.LeaderOf(new ShardId(1));
+        var node = leader >= 0 && run.Random.Next(2) == 0 ? run.Cluster[leader] : run.Pick(run.Supervisor.Nodes);
+        if (node.HasProcess && _struck.Add(node))
+        {
+            var (name, strike) = run.Pick(All);
+            run.Count(name);
+            run.World.Say($"FAULT {name}: {node.Host}");
+            await strike(node);
+            run.World.Say($"FAULT {name} ends: {node.Host}");
+            _struck.Remove(node);
+        }
+    }
+
+    /// <summary>Most faults last about as long as an election. Some outlast the time limit of a request.</summary>
+    private Task LastAsync() => run.PauseAsync(run.Pick([0.3, 1.5, 1.5, 7]));
+
+    private async Task WhileAsync(Action<bool> set)
+    {
+        set(true);
+        await LastAsync();
+        set(false);
+    }
+
+    private async Task KeepDownAsync(WholeNode[] nodes, Func<WholeNode, Task> end)
+    {
+        nodes = [.. nodes.Where(run.Supervisor.Held.Add)];
+        await Task.WhenAll(nodes.Select(async node =>
+        {
+            await end(node);
+            await LastAsync();
+            run.Supervisor.Held.Remove(node);
+        }));
+    }
+
+    private Task LinksAsync(WholeNode node, List<WholeNode> others, Action<SimulatedHost, SimulatedHost> damage)
+    {
+        var hosts = others.Where(other => other != node).Select(static other => other.Host).ToList();
+        return WhileAsync(on => hosts.ForEach(host => (on ? damage : Network.Mend)(node.Host, host)));
+    }
+
+    private async Task ResetAsync(WholeNode node)
+    {
+        for (var i = 0; i < 10; i++)
+        {
+            Network.Reset(node.Host, run.Random.Next(4) == 0 ? run.World.Client : run.Pick(run.Supervisor.Nodes).Host);
+            await run.PauseAsync(0.2);
+        }
+    }
+
+    private Task FailSyncAsync(WholeNode node)
+    {
+        run.Supervisor.MayFail.Add(node);
+        return WhileAsync(on => node.Host.Disk.Fail(DiskOperation.Sync, times: on ? 1 : 0));
+    }
+}

@@ -1,0 +1,178 @@
+using Flotilla.Contracts;
+using Flotilla.Linearizability;
+using Flotilla.Machines;
+using Flotilla.Node;
+using Flotilla.Simulation.WholeNodes.Clients;
+using Flotilla.Testing.Machines;
+using Flotilla.Topology.Descriptors;
+
+namespace Flotilla.Simulation.WholeNodes.Runs;
+
+/// <summary>
+/// One seed on whole nodes. Clients of HTTP and Redis work while faults strike and an operator changes the cluster. Then the faults end,
+/// the cluster must heal by itself, and each client checks what it has seen. All that is checked is what a user can see.
+/// </summary>
+public sealed class WholeRun
+{
+    /// <summary>Seeds from this one on run whole nodes.</summary>
+    public const ulong FirstSeed = 5_000_001;
+
+    private const double FaultSeconds = 15;
+
+    private readonly SortedDictionary<string, int> _counts = new(StringComparer.Ordinal);
+    private readonly TaskCompletionSource _failed = new();
+
+    private WholeRun(ulong seed)
+    {
+        World = new SimulatedWorld(checked((int)seed));
+        Settings = RunSettings.Draw(Random);
+    }
+
+    internal SimulatedWorld World { get; }
+
+    internal RunSettings Settings { get; }
+
+    internal Random Random => World.Random;
+
+    internal SimulatedCluster Cluster { get; private set; } = null!;
+
+    internal Supervisor Supervisor { get; private set; } = null!;
+
+    internal HostPort Router { get; private set; }
+
+    /// <summary>What the clients have asked and got, for the checker.</summary>
+    internal List<Operation> History { get; } = [];
+
+    /// <summary>No fault strikes any more, and the operator begins nothing new.</summary>
+    internal bool FaultsAreOver { get; private set; }
+
+    /// <summary>The cluster has healed: from now on every request must succeed.</summary>
+    internal bool IsHealed { get; private set; }
+
+    /// <summary>The clients write no more.</summary>
+    internal bool IsOver { get; private set; }
+
+    /// <summary>Runs a seed.</summary>
+    /// <param name="seed">Decides everything in the run.</param>
+    /// <param name="transcript">Gets the faults and the logs of all nodes; may be null.</param>
+    public static SimulationResult Run(ulong seed, TextWriter? transcript = null)
+    {
+        var run = new WholeRun(seed);
+        string? failure = null;
+        try
+        {
+            run.World.Run(async () =>
+            {
+                var life = run.LiveAsync();
+                await await Task.WhenAny(run._failed.Task, life);
+            });
+            var verdict = LinearizabilityChecker.Check(run.History);
+            failure = verdict.Ok ? null : $"{verdict.Verdict}: {verdict.Explanation}";
+        }
+        catch (Exception e)
+        {
+            failure = e is ClaimException ? e.Message : e.ToString();
+        }
+
+        run.World.Transcript.ForEach(line => transcript?.WriteLine(line));
+        transcript?.WriteLine($"digest of all frames and lines: {run.World.Digest:x16}");
+        run._counts["events"] = (int)run.World.Events;
+        run.History.ForEach(operation => run.Count(operation.Outcome.ToString().ToLowerInvariant()));
+        return new SimulationResult(seed, failure, run.Settings.ToString(), run._counts, run.History);
+    }
+
+    /// <summary>Fails the run unless a condition holds.</summary>
+    internal static void Require(bool holds, string otherwise)
+    {
+        if (!holds)
+        {
+            throw new ClaimException(otherwise);
+        }
+    }
+
+    internal void Count(string what) => _counts[what] = _counts.GetValueOrDefault(what) + 1;
+
+    internal T Pick<T>(IReadOnlyList<T> list) => list[Random.Next(list.Count)];
+
+    /// <summary>Lets a random time pass, in seconds.</summary>
+    internal Task PauseAsync(double longest) => Claim.PassAsync(longest * Random.NextDouble());
+
+    /// <summary>The HTTP address of any node that is not shut down for good, or of the router.</summary>
+    internal HostPort AnyHttp() => Random.Next(5) == 0 ? Router : Pick(Supervisor.Nodes).Http;
+
+    /// <summary>Lets work go on by itself. Its failure ends the run at once.</summary>
+    internal async Task BeginAsync(Task work)
+    {
+        await work.Quietly();
+        if (!work.IsCompletedSuccessfully)
+        {
+            _failed.TrySetFromTask(work);
+        }
+    }
+
+    private async Task LiveAsync()
+    {
+        World.Network.Latency = Settings.Latency;
+        Cluster = await SimulatedCluster.StartAsync(Settings.Nodes, Settings.Shards, change: Settings.Apply);
+        Router = new HostPort($"{(await Cluster.StartRouterAsync()).Process.Host.Address}", 3000);
+        Supervisor = new Supervisor(this);
+        _ = BeginAsync(Supervisor.RunAsync());
+
+        var scanner = await Scanner.LoadAsync(this);
+        Watcher[] watchers = [new(this), new(this)];
+        var channel = new ChannelClients(this);
+        Task[] clients =
+        [
+            .. Enumerable.Range(0, 3).Select(i => new HttpWriter(this, $"http{i}").RunAsync()),
+            .. Enumerable.Range(0, 3).Select(i => new RedisWriter(this, $"redis{i}").RunAsync()),
+            new Banker(this).RunAsync(), new ExpiryReader(this).RunAsync(), scanner.RunAsync(), channel.PublishAsync(),
+        ];
+        clients = [.. clients.Select(BeginAsync)];
+        Array.ForEach([.. watchers.Select(static one => one.RunAsync()), channel.SubscribeAsync()], work => _ = BeginAsync(work));
+
+        var faults = BeginAsync(new HostFaults(this).RunAsync());
+        var changes = BeginAsync(new ClusterOperator(this).RunAsync());
+        await Claim.PassAsync(FaultSeconds);
+        FaultsAreOver = true;
+        await faults;
+        World.Say("the faults are over");
+        await Healing.AwaitAsync(this, changes);
+        IsHealed = true;
+        await Claim.PassAsync(1);
+        IsOver = true;
+        await Claim.WithinAsync(10, () => Array.TrueForAll(clients, static one => one.IsCompleted), "all requests have ended");
+
+        await new HttpWriter(this, "last").ReadAllAsync();
+        await Task.WhenAll([.. watchers.Select(static one => one.CheckAsync()), channel.CheckAsync(), Healing.CheckReplicasAsync(this)]);
+    }
+}
+
+/// <summary>What a seed chooses before the run.</summary>
+/// <param name="Nodes">The number of first nodes.</param>
+/// <param name="Shards">The number of first shards.</param>
+/// <param name="Latency">The longest time of a packet.</param>
+/// <param name="SpreadsLeaders">As <see cref="NodeOptions.SpreadsLeaders"/>.</param>
+/// <param name="SnapshotLogBytes">The log between two snapshots. If it is short, nodes that return need a snapshot.</param>
+/// <param name="UsesQuorum">The operator also switches to mode quorum, in which many commands are refused.</param>
+internal sealed record RunSettings(int Nodes, int Shards, TimeSpan Latency, bool SpreadsLeaders, long SnapshotLogBytes, bool UsesQuorum)
+{
+    /// <summary>The most by which a wall clock is wrong.</summary>
+    public static readonly TimeSpan ClockError = TimeSpan.FromMilliseconds(100);
+
+    internal IReadOnlyList<ShardMode> Modes =>
+        UsesQuorum ? [ShardMode.Raft, ShardMode.Quorum] : [ShardMode.Raft, ShardMode.Sync, ShardMode.Chain];
+
+    public static RunSettings Draw(Random random) => new(
+        Nodes: 3 + random.Next(2), Shards: 1 + random.Next(3), TimeSpan.FromMilliseconds(random.Next(2) == 0 ? 0.5 : 10),
+        SpreadsLeaders: random.Next(2) == 0, SnapshotLogBytes: random.Next(2) == 0 ? 8 << 10 : 16 << 20, UsesQuorum: random.Next(6) == 0);
+
+    public NodeOptions Apply(NodeOptions options) => options with
+    {
+        SpreadsLeaders = SpreadsLeaders,
+        Replica = options.Replica with
+        {
+            SnapshotLogBytes = SnapshotLogBytes,
+            Raft = options.Replica.Raft with { LogTailBytes = (int)SnapshotLogBytes },
+        },
+    };
+}

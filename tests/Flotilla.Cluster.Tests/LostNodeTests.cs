@@ -3,7 +3,7 @@ using Flotilla.Cluster.Tests.Harness;
 
 namespace Flotilla.Cluster.Tests;
 
-/// <summary>The commands of the manual for nodes that are lost for good. They give up data, so no other test can go on after them.</summary>
+/// <summary>The manual's commands for nodes that are lost for good. They give up data, so no other test can go on after them.</summary>
 public sealed class LostNodeTests
 {
     [Fact]

@@ -16,6 +16,7 @@ namespace Flotilla.Simulation.WholeNodes;
 /// <param name="host">Its host.</param>
 /// <param name="options">Its flags.</param>
 /// <param name="log">Gets its log.</param>
+[System.Diagnostics.CodeAnalysis.SuppressMessage("Design", "CA1001", Justification = "Its token source has no timer.")]
 public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLog log)
 {
     private Task<NodeHost>? _start;

@@ -95,7 +95,7 @@ public sealed class SnapshotDirectoryTests : IDisposable
     [Fact]
     public void The_snapshots_of_a_group_go_together_once_nobody_reads_them()
     {
-        var store = Small.Open(new Disk.FileDisk(DataPath), seed: 3);
+        var store = Small.Open(new FileDisk(DataPath), seed: 3);
         var info = Small.Write(store, 20);
         using (store.OpenRead(info))
         {
@@ -111,8 +111,8 @@ public sealed class SnapshotDirectoryTests : IDisposable
     [Trait("Hazard", "25")]
     public void A_snapshot_goes_from_one_directory_to_another()
     {
-        var from = Small.Open(new Disk.FileDisk(Path.Combine(_root, "from")), seed: 2);
-        var to = new Disk.FileDisk(Path.Combine(_root, "to"));
+        var from = Small.Open(new FileDisk(Path.Combine(_root, "from")), seed: 2);
+        var to = new FileDisk(Path.Combine(_root, "to"));
         var info = Small.Write(from, 30, Small.Blocks(30, 5, 200_000));
         using var source = from.OpenSource(info);
         var store = Small.Open(to);
@@ -136,7 +136,7 @@ public sealed class SnapshotDirectoryTests : IDisposable
     public void Snapshots_without_an_identity_or_without_a_log_are_refused()
     {
         var folder = Path.Combine(DataPath, "snapshots");
-        _ = Small.Write(Small.Open(new Disk.FileDisk(folder)), 30);
+        _ = Small.Write(Small.Open(new FileDisk(folder)), 30);
         Assert.Contains(
             "holds a snapshot but no identity.json",
             Assert.Throws<DataDirectoryException>(() => DataDirectory.Open(Options())).Message,
@@ -144,7 +144,7 @@ public sealed class SnapshotDirectoryTests : IDisposable
 
         Directory.Delete(folder, recursive: true);
         DataDirectory.Open(Options()).Dispose();
-        _ = Small.Write(Small.Open(new Disk.FileDisk(folder)), 30);
+        _ = Small.Write(Small.Open(new FileDisk(folder)), 30);
         using var directory = DataDirectory.Open(Options());
         Assert.Contains(
             "has had no log yet",

@@ -6,7 +6,7 @@ using Xunit.v3;
 
 namespace Flotilla.Testing.Waiting;
 
-/// <summary>A test that runs in a <see cref="SimulatedWorld"/>, once for each seed. <c>FLOTILLA_SEEDS=1-100</c> chooses others.</summary>
+/// <summary>A test that runs in a <see cref="SimulatedWorld"/>, once for each seed. <c>FLOTILLA_SEEDS=1..100</c> chooses others.</summary>
 [XunitTestCaseDiscoverer(typeof(SimulatedCase.Discoverer))]
 [AttributeUsage(AttributeTargets.Method)]
 public sealed class SimulatedFactAttribute([CallerFilePath] string? sourceFilePath = null, [CallerLineNumber] int sourceLineNumber = -1)
@@ -46,7 +46,8 @@ public sealed class SimulatedCase : XunitTestCase
     {
         var own = test.GetCustomAttribute<SimulatedFactAttribute>()?.Seeds ?? test.GetCustomAttribute<SimulatedTheoryAttribute>()!.Seeds;
         var chosen = Environment.GetEnvironmentVariable("FLOTILLA_SEEDS");
-        foreach (var seed in (chosen ?? own).Split(',').Select(static range => range.Split('-').Select(int.Parse).ToArray())
+        foreach (var seed in (chosen ?? own).Split(',')
+            .Select(static range => range.Split(["..", "-"], StringSplitOptions.None).Select(int.Parse).ToArray())
             .SelectMany(static ends => Enumerable.Range(ends[0], ends[^1] - ends[0] + 1)))
         {
             var (world, endedAt) = (new SimulatedWorld(seed), default(TimeSpan?));

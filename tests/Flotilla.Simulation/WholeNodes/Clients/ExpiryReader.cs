@@ -25,7 +25,8 @@ internal sealed class ExpiryReader(WholeRun run)
     private async Task LiveAsync(string key)
     {
         var sent = run.World.Now;
-        if ((await HttpCall.SendAsync(run.AnyHttp(), HttpMethod.Put, $"/kv/{key}", """{"value":"held","ttlSeconds":1}""")).Outcome != Outcome.Ok)
+        var put = await HttpCall.SendAsync(run.AnyHttp(), HttpMethod.Put, $"/kv/{key}", """{"value":"held","ttlSeconds":1}""");
+        if (put.Outcome != Outcome.Ok)
         {
             return;
         }

@@ -47,13 +47,14 @@ internal sealed class HttpWriter(WholeRun run, string name)
     /// <summary>Reads every key, which shows a write that was lost.</summary>
     public Task ReadAllAsync() => Task.WhenAll(SharedKeys.All.Select(GetAsync));
 
-    private Operation Begin(OperationKind kind, string key) => new(name, kind, key, null, null, run.World.NowUs, 0, Outcome.Fail, null, null);
+    private Operation Begin(OperationKind kind, string key) =>
+        new(name, kind, key, null, null, run.World.NowUs, 0, Outcome.Fail, null, null);
 
     private async Task<HttpReply> GetAsync(string key)
     {
         var (get, mustSucceed) = (Begin(OperationKind.Get, key), run.IsHealed);
         var reply = await HttpCall.GetAsync(run.AnyHttp(), $"/kv/{key}");
-        WholeRun.Require(!mustSucceed || reply.Outcome == Outcome.Ok, $"Healing: the cluster says that all is well, but {get}: {reply}");
+        WholeRun.Require(!mustSucceed || reply.Outcome == Outcome.Ok, $"Healing: all seems well, but {get}: {reply}");
         run.History.Add(get with { EndUs = run.World.NowUs, Outcome = reply.Outcome, Read = reply["value"], Found = reply.Status == 200 });
         return reply;
     }
@@ -82,7 +83,7 @@ internal sealed class HttpWriter(WholeRun run, string name)
             var isRetry = write.Outcome == Outcome.Unknown;
             var reply = await HttpCall.SendAsync(
                 run.AnyHttp(), method, $"/kv/{write.Key}", body, isRetry ? [.. headers, ("Idempotency-Retry", "true")] : headers);
-            WholeRun.Require(!mustSucceed || reply.Outcome == Outcome.Ok, $"Healing: the cluster says that all is well, but {write}: {reply}");
+            WholeRun.Require(!mustSucceed || reply.Outcome == Outcome.Ok, $"Healing: all seems well, but {write}: {reply}");
             write = reply.Outcome == Outcome.Fail ? write : write with
             {
                 Outcome = reply.Outcome,

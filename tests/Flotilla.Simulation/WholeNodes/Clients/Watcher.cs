@@ -48,8 +48,8 @@ internal sealed class Watcher(WholeRun run)
         await Claim.WithinAsync(3, () => _cursor is not null && !Missed(_watches[^1]).Any(), "Watch: the last events have come");
         foreach (var watch in _watches)
         {
-            var skipped = Missed(watch)
-                .FirstOrDefault(put => watch.Seen.Select(value => puts[value]).Any(seen => seen.Key == put.Key && seen.StartUs > put.EndUs));
+            var seen = watch.Seen.Select(value => puts[value]).ToList();
+            var skipped = Missed(watch).FirstOrDefault(put => seen.Exists(later => later.Key == put.Key && later.StartUs > put.EndUs));
             WholeRun.Require(skipped is null, $"Watch: a later event has come, but none for {skipped}");
         }
 
@@ -102,8 +102,8 @@ internal sealed class Watcher(WholeRun run)
             var numbers = version.Split('.').Select(ulong.Parse).ToArray();
             run.Count("watch event");
             WholeRun.Require(watch.Seen.Add((string)data["value"]!), $"Watch: twice {data.ToJsonString()}");
-            WholeRun.Require(
-                numbers.AsSpan().SequenceCompareTo(watch.Versions.GetValueOrDefault(key)) > 0, $"Watch: out of order {data.ToJsonString()}");
+            var isNewer = numbers.AsSpan().SequenceCompareTo(watch.Versions.GetValueOrDefault(key)) > 0;
+            WholeRun.Require(isNewer, $"Watch: out of order {data.ToJsonString()}");
             watch.Versions[key] = numbers;
         }
     }

@@ -14,13 +14,14 @@ until_serving "$(date +%s.%N)" > /dev/null
 endpoints=127.0.0.1:${http[0]},127.0.0.1:${http[1]},127.0.0.1:${http[2]}
 
 for ((round = 1; round <= rounds; round++)); do
+    : > "$work/progress"
     ./flotilla bench --keys 2000 --warm-up 3s --duration 7s --output json --endpoint "$endpoints" > "$work/report" 2> "$work/progress" &
     load=$!
     until grep -qE '^ *1\.[0-9] s' "$work/progress"; do kill -0 "$load"; sleep 0.1; done
     leader=$(curl -s "127.0.0.1:${http[0]}/config" | grep -oP '"id":1,"state"[^{}]*"leader":"n\K\d')
     pid=${pids[leader - 1]}
     kill "-$signal" "$pid"
-    [ "$signal" = KILL ] || { sleep 5; kill -CONT "$pid"; }
+    if [ "$signal" = KILL ]; then wait "$pid" 2> /dev/null || true; else sleep 5; kill -CONT "$pid"; fi
     wait "$load" || true
     /usr/bin/python3 -c 'import json, sys; print(round(json.load(sys.stdin)["writeGapsByShard"][0]["milliseconds"]))' < "$work/report"
     [ "$signal" != KILL ] || { start_node $((leader - 1)); pids[leader - 1]=$!; }

@@ -20,7 +20,7 @@ at_once=$(($(nproc) + 1))
 [ -z "${FLOTILLA_SOAK:-}" ] || suite_limit_s=3600 at_once=1
 
 # These begin first, so that short suites keep all cores busy at the end.
-longest=(installed Simulation manual Node Cluster security Console unified)
+longest=(installed Cluster Simulation manual Node Console security Cli Extensions Orleans unified workers)
 
 finish() {
     echo "$passed passed, $failed failed"
@@ -76,9 +76,15 @@ start_suite() {
 
     # Instrumented code pays only in processes that run for long.
     [ "$1" = Simulation ] || [ -n "${FLOTILLA_SOAK:-}" ] || export DOTNET_TieredPGO=0
+
+    # The nodes of the scripts and of the browser have little load. Compiling their code again would take up to a third of their time.
+    # installed.sh mostly runs the C# compiler, which gains from it.
+    if [[ -z ${FLOTILLA_SOAK:-} && $1 == @(Console|[[:lower:]]*) && $1 != installed ]]; then
+        export DOTNET_TC_CallCountingDelayMs=FFFFFF
+    fi
     case $1 in
         Console) "${limited[@]}" scripts/console.sh --test ;;
-        [a-z]*) "${limited[@]}" "tests/acceptance/$1.sh" ;;
+        [[:lower:]]*) "${limited[@]}" "tests/acceptance/$1.sh" ;;
         *) "${limited[@]}" dotnet exec "tests/Flotilla.$1.Tests/bin/Release/net10.0/Flotilla.$1.Tests.dll" ${FLOTILLA_SOAK:+-maxThreads 1} ;;
     esac
 }

@@ -151,6 +151,9 @@ until_true "flotilla status shows no warnings after nodes came and went" has_no_
 : > heard
 follow docs/backup.md
 [ "$(grep -oE 'content [0-9a-f]+' heard | sort -u | wc -l)" = 1 ] || fail "the backup and the restored cluster differ: $(cat heard)"
+for i in 1 2 4 5; do
+    end_machine "10.0.0.$i" # Only processes that have ended count in this script's processor time.
+done
 [ ${#before[@]} -eq 0 ] || fail "no such headings: ${!before[*]}"
 [ ${#wrong[@]} -eq 0 ] || fail "${#wrong[@]} commands: $(printf '\n%s' "${wrong[@]}")"
 echo accepted

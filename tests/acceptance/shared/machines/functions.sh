@@ -43,6 +43,9 @@ end_machine() {
     done
 }
 
+# tiering: what scripts/test.sh has told the runtime's compiler, for processes that start with an empty environment.
+tiering() { env | grep -E '^DOTNET_(TieredPGO|TC_)' || true; }
+
 # as_user USER COMMAND…: replaces this process. Where the tests have only one user, that is the one.
 as_user() {
     local user=$1
@@ -69,7 +72,8 @@ begin_pod() {
     chgrp "${group[0]}" "$own${data[0]}"
     chmod 2775 "$own${data[0]}"
     chmod 700 "$own${data[0]}/lost+found"
-    nsenter -t "$(cat "$own/pid")" -n -m env -i "PATH=$PATH" HOME=/ "${env[@]}" bash -c \
+    # shellcheck disable=SC2046 # No value has spaces.
+    nsenter -t "$(cat "$own/pid")" -n -m env -i "PATH=$PATH" HOME=/ $(tiering) "${env[@]}" bash -c \
         '. "$0"; as_user "$@"' "$machines_functions" "${user[0]}" "${command[@]}" > "$1.log" 2>&1 < /dev/null &
     pid=$!
 }

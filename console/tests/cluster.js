@@ -1,4 +1,5 @@
 // A browser, and a cluster of three nodes as `flotilla dev` starts it, with data that goes when it ends.
+import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -59,11 +60,13 @@ export async function startCluster(...more) {
         folder,
         /** Ends a node as a power failure would. */
         kill: node => process.kill(pidOf(dev.pid, node), "SIGKILL"),
+        /** As Ctrl-C does. */
         stop: async () => {
             const ended = new Promise(resolve => dev.on("exit", resolve));
-            dev.kill("SIGTERM");
-            await ended;
+            dev.kill("SIGINT");
+            const code = await ended;
             rmSync(folder, { recursive: true, force: true });
+            assert.equal(code, 0, said);
         },
     };
 }

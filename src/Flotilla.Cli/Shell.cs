@@ -37,6 +37,9 @@ internal sealed class Shell
     /// <summary>The width of the terminal in characters, or how long lines may be without one.</summary>
     public int Width { get; init; } = 80;
 
+    /// <summary>The clock of all timeouts, pauses and dates of a command. Nodes and routers have their own.</summary>
+    public TimeProvider Time { get; init; } = TimeProvider.System;
+
     /// <summary>Cancelled by Ctrl-C or SIGTERM.</summary>
     public CancellationToken Stop { get; init; }
 

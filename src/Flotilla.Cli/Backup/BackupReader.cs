@@ -1,4 +1,5 @@
 using System.Globalization;
+using Flotilla.Contracts;
 using Flotilla.Shards.ExactlyOnce;
 using Flotilla.Shards.Image;
 using Flotilla.Topology;
@@ -24,7 +25,7 @@ internal sealed record BackupSummary(string File, string ClusterId, string Begun
 /// Reads a backup from beginning to end and checks each frame, the order and the counts, and that the blocks of each shard form
 /// an image. Owns the file.
 /// </summary>
-internal sealed class BackupReader(string name, Stream file) : IDisposable
+internal sealed class BackupReader(string name, Stream file, TimeProvider time) : IDisposable
 {
     private readonly ContentDigest _digest = new();
     private readonly HashSet<int> _shards = [];
@@ -37,14 +38,15 @@ internal sealed class BackupReader(string name, Stream file) : IDisposable
 
     /// <summary>Opens a file.</summary>
     /// <exception cref="IOException">The file can't be opened.</exception>
-    public static BackupReader Open(string path)
+    public static BackupReader Open(string path, TimeProvider time)
     {
         try
         {
             return new BackupReader(
                 path,
                 new FileStream(
-                    path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite | FileShare.Delete, 1 << 20, FileOptions.SequentialScan));
+                    path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite | FileShare.Delete, 1 << 20, FileOptions.SequentialScan),
+                time);
         }
         catch (Exception problem) when (problem is FileNotFoundException or DirectoryNotFoundException)
         {
@@ -111,6 +113,7 @@ internal sealed class BackupReader(string name, Stream file) : IDisposable
             var image = _cover.Images + 1;
             _cover.Begin();
             var blocks = new ShardBlocks(
+                time,
                 (name, value, version, expiresAtMs) =>
                 {
                     var slot = Slot.Of(name);
@@ -177,9 +180,9 @@ internal sealed class BackupReader(string name, Stream file) : IDisposable
 }
 
 /// <summary>Checks the blocks of one shard in their order, from a file or from a node.</summary>
-internal sealed class ShardBlocks(ImageRecordHandler? record, Action<RestoredKey>? key = null)
+internal sealed class ShardBlocks(TimeProvider time, ImageRecordHandler? record, Action<RestoredKey>? key = null)
 {
-    private readonly ImageReader _image = ImageReader.Passing(record, key, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
+    private readonly ImageReader _image = ImageReader.Passing(record, key, time.UtcMs());
 
     /// <summary>Blocks so far.</summary>
     public long Blocks { get; private set; }

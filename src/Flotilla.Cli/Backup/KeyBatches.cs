@@ -1,11 +1,12 @@
 using System.Buffers;
+using Flotilla.Contracts;
 using Flotilla.Shards.ExactlyOnce;
 using Flotilla.Topology;
 
 namespace Flotilla.Cli.Backup;
 
 /// <summary>Collects the idempotency keys of a backup by slot, in batches that fit into one put. Expired keys are left out.</summary>
-internal sealed class KeyBatches
+internal sealed class KeyBatches(TimeProvider time)
 {
     private readonly Dictionary<Slot, (ArrayBufferWriter<byte> Body, int Count)> _bySlot = [];
     private readonly List<(byte[] Key, byte[] Body, int Count)> _full = [];
@@ -13,7 +14,7 @@ internal sealed class KeyBatches
     /// <summary>Adds a key.</summary>
     public void Add(RestoredKey key)
     {
-        if (key.DueMs <= DateTimeOffset.UtcNow.ToUnixTimeMilliseconds())
+        if (key.DueMs <= time.UtcMs())
         {
             return;
         }

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
 
@@ -25,7 +24,7 @@ internal static class NewVersions
         FlotillaClientOptions options, uint above, TimeSpan patience, CancellationToken stop)
     {
         using var client = new FlotillaClient(options with { Timeout = AttemptTimeout, ReadAttemptTimeout = AttemptTimeout });
-        var started = Stopwatch.GetTimestamp();
+        var started = options.TimeProvider.GetTimestamp();
         while (true)
         {
             var result = await client.RenewVersionsAsync(above, Wait, stop);
@@ -35,7 +34,7 @@ internal static class NewVersions
             }
 
             var isOpen = result.Document is not null || result.Outcome is CallOutcome.Unavailable or CallOutcome.Unknown;
-            if (isOpen && Stopwatch.GetElapsedTime(started) < patience)
+            if (isOpen && options.TimeProvider.GetElapsedTime(started) < patience)
             {
                 continue;
             }

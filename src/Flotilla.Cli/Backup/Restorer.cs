@@ -23,7 +23,7 @@ internal sealed record RestoreReport(
 /// </summary>
 internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan giveUpAfter, Action<string> warn)
 {
-    private readonly RetryBudget _budget = new(giveUpAfter, warn);
+    private readonly RetryBudget _budget = new(giveUpAfter, client.Options.TimeProvider, warn);
     private BulkPuts? _puts;
     private long _keys;
     private long _keysLeftOut;
@@ -56,7 +56,7 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
         var puts = _puts = new BulkPuts(client, workers, _budget, Ended, halt);
         puts.Start();
         var block = new List<OutgoingRecord>();
-        var keys = new KeyBatches();
+        var keys = new KeyBatches(client.Options.TimeProvider);
         try
         {
             await backup.ReadAsync(

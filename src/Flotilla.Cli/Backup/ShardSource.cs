@@ -14,7 +14,8 @@ namespace Flotilla.Cli.Backup;
 /// </param>
 internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
 {
-    private readonly HttpClient _http = DirectHttp.Client(TimeSpan.FromSeconds(1), Timeout.InfiniteTimeSpan, options.Credentials);
+    private readonly HttpClient _http =
+        DirectHttp.Client(TimeSpan.FromSeconds(1), Timeout.InfiniteTimeSpan, options.Credentials, options.TimeProvider);
 
     private readonly HashSet<HostPort> _unreached = [];
     private long _records;
@@ -25,8 +26,8 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
     /// <summary>Which image counts for each slot, among the images received so far.</summary>
     public SlotCover Cover { get; } = new();
 
-    /// <summary>When data last arrived, in the unit of <see cref="Environment.TickCount64"/>.</summary>
-    public long LastNews { get; private set; } = Environment.TickCount64;
+    /// <summary>When data last arrived, in milliseconds of the client's clock.</summary>
+    public long LastNews { get; private set; } = options.TimeProvider.MonotonicMs();
 
     /// <summary>
     /// Fetches a shard from one node. Returns null if the whole shard is in the file. Otherwise returns the reason, and the file
@@ -62,8 +63,7 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
     {
         var before = _records;
         using var digest = new ContentDigest();
-        using var silence = CancellationTokenSource.CreateLinkedTokenSource(cancel);
-        silence.CancelAfter(options.Timeout);
+        using var silence = new TimeLimit(options.Timeout, options.TimeProvider, cancel);
         var isWhole = false;
         into.Begin(shard);
         Cover.Begin();
@@ -76,13 +76,14 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
                 return (await OfTheNode(RefusalAsync(answer, silence.Token), cancel), false);
             }
 
-            await using var body = new PatientStream(await answer.Content.ReadAsStreamAsync(silence.Token), options.Timeout);
+            var content = await answer.Content.ReadAsStreamAsync(silence.Token);
+            await using var body = new PatientStream(content, options.Timeout, options.TimeProvider);
             var frames = new BackupFrameReader(body);
             var first = await OfTheNode(NextAsync(frames, cancel), cancel);
             first.Require(
                 first.Kind == BackupFrameKind.Shard && BackupShard.Decode(first) == shard,
                 "the node sent another shard, or the shard of another cluster");
-            var blocks = new ShardBlocks((key, value, _, _) =>
+            var blocks = new ShardBlocks(options.TimeProvider, (key, value, _, _) =>
             {
                 Cover.Add(Slot.Of(key), digest.Of(key, value));
                 Volatile.Write(ref _records, _records + 1);
@@ -90,7 +91,7 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
             while (true)
             {
                 var frame = await OfTheNode(NextAsync(frames, cancel), cancel);
-                LastNews = Environment.TickCount64;
+                LastNews = options.TimeProvider.MonotonicMs();
                 if (blocks.Take(frame))
                 {
                     into.End(new BackupShardEnd(blocks.Blocks, blocks.Records));

@@ -9,8 +9,10 @@ namespace Flotilla.Cli.Bench;
 /// <param name="shards">Maps keys to shards, to report write gaps by shard.</param>
 /// <param name="history">Records every operation, or null.</param>
 /// <param name="say">Receives progress messages.</param>
+/// <param name="time">The clock.</param>
 internal sealed class BenchRun(
-    BenchPlan plan, IBenchTransport filling, IBenchTransport transport, ShardMap shards, HistoryWriter? history, Action<string> say)
+    BenchPlan plan, IBenchTransport filling, IBenchTransport transport, ShardMap shards, HistoryWriter? history, Action<string> say,
+    TimeProvider time)
 {
     private const int MostFilledAtOnce = 100;
     private const int MostBytesFilledAtOnce = 64 << 10;
@@ -25,11 +27,11 @@ internal sealed class BenchRun(
             return null;
         }
 
-        var pace = plan.Rate is { } rate ? new Pace(rate / plan.Batch, TimeProvider.System) : null;
+        var pace = plan.Rate is { } rate ? new Pace(rate / plan.Batch, time) : null;
         var clients = new BenchClient[plan.Clients];
         for (var i = 0; i < clients.Length; i++)
         {
-            clients[i] = new BenchClient(i, plan, _operations, transport, _tally, history, pace, TimeProvider.System);
+            clients[i] = new BenchClient(i, plan, _operations, transport, _tally, history, pace, time);
         }
 
         using var end = CancellationTokenSource.CreateLinkedTokenSource(stop);
@@ -49,19 +51,11 @@ internal sealed class BenchRun(
         return BenchReport.Of(plan, [.. clients.Select(client => client.Latencies)], _tally, from, to, used, seconds);
     }
 
-    private static long Now() => TimeProvider.System.Microseconds();
+    private long Now() => time.Microseconds();
 
-    private static async Task PauseAsync(TimeSpan time, CancellationToken stop)
-    {
-        try
-        {
-            await Task.Delay(time, stop);
-        }
-        catch (OperationCanceledException)
-        {
-            // Not cancelled by `stop`: an interrupted benchmark still reports its results.
-        }
-    }
+    // An interrupted benchmark still reports its results.
+    private async Task PauseAsync(TimeSpan pause, CancellationToken stop) =>
+        await Task.Delay(pause, time, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
 
     /// <summary>Writes every key once. Reports a failure and returns false.</summary>
     private async Task<bool> FillAsync(CancellationToken stop)

@@ -153,7 +153,7 @@ internal sealed class GrpcTransport : IBenchTransport, IDisposable
         {
             if (ReferenceEquals(_routes, old))
             {
-                await Task.Delay(LearnAgainAfter);
+                await Task.Delay(LearnAgainAfter, _client.Options.TimeProvider);
                 var config = await _client.ConfigAsync();
                 _routes = ShardMap.Of(config.Document) is { RpcAddresses.Count: > 0 } map ? RoutesOf(map) : old with { };
             }

@@ -1,3 +1,4 @@
+using System.Security.Cryptography;
 using System.Text;
 
 namespace Flotilla.Cli.Bench;
@@ -31,7 +32,7 @@ internal sealed class OperationSource(BenchPlan plan)
     private const int LongestScan = 100;
     private readonly Workload _workload = plan.Workload;
     private readonly KeyChooser _keys = new(plan.Keys, plan.KeyBytes, plan.Workload.Popularity);
-    private readonly string _run = Convert.ToHexStringLower(BitConverter.GetBytes(Random.Shared.Next()));
+    private readonly string _run = RandomNumberGenerator.GetHexString(8, lowercase: true);
     private int _records = plan.Keys;
     private long _values;
 

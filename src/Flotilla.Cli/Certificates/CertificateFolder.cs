@@ -18,6 +18,9 @@ internal sealed class CertificateFolder(string path)
     /// <summary>The certificate of each CA that is trusted.</summary>
     public string AuthorityFile { get; } = Path.Combine(path, Credentials.AuthorityFile);
 
+    // TLS checks certificates by this machine's clock, whichever clock the command has.
+    private static DateTimeOffset Now => TimeProvider.System.GetUtcNow();
+
     /// <summary>Makes the CA. Returns when it expires.</summary>
     /// <exception cref="IOException">There is a CA, or the files can't be written.</exception>
     public DateTime Begin(int days)
@@ -30,7 +33,7 @@ internal sealed class CertificateFolder(string path)
         }
 
         Directory.CreateDirectory(path);
-        var authority = CertificateMaker.Authority($"Flotilla CA of {DateTime.UtcNow:yyyy-MM-dd}", days);
+        var authority = CertificateMaker.Authority($"Flotilla CA of {Now:yyyy-MM-dd}", days);
         WholeFile.Write(AuthorityKey, authority.Key, isSecret: true, replaces: false);
         WholeFile.Write(AuthorityFile, authority.Certificate, replaces: false);
         return EndOf(authority);
@@ -94,7 +97,7 @@ internal sealed class CertificateFolder(string path)
             var authority = CertificateMaker.Owner(certificates, key)
                 ?? throw new CryptographicException("the key belongs to none of the certificates");
             var end = EndOf(authority);
-            return end > DateTime.Now
+            return end > Now.LocalDateTime
                 ? CertificateMaker.Signed(authority, identity, hosts, days)
                 : throw new IOException(
                     $"the CA in {path} expired on {end:yyyy-MM-dd}: make a new one in another folder, "

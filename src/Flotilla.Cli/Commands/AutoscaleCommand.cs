@@ -40,7 +40,7 @@ internal sealed class AutoscaleCommand : CliCommand
         var shell = invocation.Shell;
         var rules = ScaleFlags.Read(invocation, invocation.Get(MinNodes), MostNodes, invocation.Get(ShardsPerNode));
         var log = TextWriter.Synchronized(shell.Err);
-        var fleet = invocation.TryGet(OnScale, out var command) ? new CommandFleet(command, log) : null;
+        var fleet = invocation.TryGet(OnScale, out var command) ? new CommandFleet(command, log, shell.Time) : null;
         using var cluster = new ScaledCluster(CommonFlags.ClientOptions(invocation));
         await new Scaler(cluster, rules, fleet, log).RunAsync(shell.Stop);
         return ExitCode.Done;

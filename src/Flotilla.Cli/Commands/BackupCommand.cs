@@ -1,5 +1,4 @@
 using System.CommandLine;
-using System.Diagnostics;
 using System.Globalization;
 using Flotilla.Cli.Backup;
 using Flotilla.Cli.Flags;
@@ -17,10 +16,10 @@ namespace Flotilla.Cli.Commands;
 /// <summary><c>flotilla backup</c>.</summary>
 internal sealed class BackupCommand : CliCommand
 {
-    private const int RetryPauseMs = 200;
-
     /// <summary>How often shards are read again at most, while slots keep moving.</summary>
     private const int MaxRounds = 8;
+
+    private static readonly TimeSpan RetryPause = TimeSpan.FromMilliseconds(200);
 
     private static readonly Toggle Verify = new("--verify", "Check that FILE is complete, and show what it contains");
 
@@ -61,7 +60,7 @@ internal sealed class BackupCommand : CliCommand
                 throw new UsageException("--verify reads only the file: leave out --node");
             }
 
-            using var reader = BackupReader.Open(file);
+            using var reader = BackupReader.Open(file, shell.Time);
             var found = await CheckAsync(invocation, reader, "backup", file);
             if (found is null)
             {
@@ -76,7 +75,7 @@ internal sealed class BackupCommand : CliCommand
             }
 
             await shell.Err.WriteLineAsync($"{users.Count} users, who come back with restore --users:");
-            foreach (var line in users.Lines(DateTimeOffset.UtcNow))
+            foreach (var line in users.Lines(shell.Time.GetUtcNow()))
             {
                 await shell.Err.WriteLineAsync(line);
             }
@@ -91,8 +90,8 @@ internal sealed class BackupCommand : CliCommand
             return CommonFlags.Explain(invocation, overview.Outcome, overview.Error);
         }
 
-        var begun = DateTimeOffset.UtcNow;
-        var started = Stopwatch.GetTimestamp();
+        var begun = shell.Time.GetUtcNow();
+        var started = shell.Time.GetTimestamp();
         var clusterId = ulong.Parse(cluster.ClusterId, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture);
         var shards = cluster.Shards.Select(s => s.Id).Order().ToList();
         if (shards.Count == 0)
@@ -114,15 +113,9 @@ internal sealed class BackupCommand : CliCommand
 
         using var source = new ShardSource(client.Options);
         using var backup = BackupFile.Create(file, new BackupHead(clusterId, begun.ToUnixTimeMilliseconds(), shards.Count));
-        var progress = new ProgressLine(shell.Err, shell.ErrIsTerminal, Math.Max(1, cluster.Shards.Sum(s => s.Keys)), 0);
+        var progress = new ProgressLine(shell, Math.Max(1, cluster.Shards.Sum(s => s.Keys)), 0);
         var fetching = FetchAsync(invocation, client, source, backup, clusterId, shards, node);
-        while (!fetching.IsCompleted)
-        {
-            await Task.WhenAny(fetching, Task.Delay(ProgressLine.Interval, CancellationToken.None));
-            progress.Show(source.Records, source.Records);
-        }
-
-        progress.Clear();
+        await progress.FollowAsync(fetching, () => (source.Records, source.Records));
         if (await fetching is { } reason)
         {
             return CommonFlags.Explain(invocation, CallOutcome.Unavailable, new CallError("unavailable", reason, 0));
@@ -136,30 +129,23 @@ internal sealed class BackupCommand : CliCommand
             backup.Shards, source.Cover.Records, backup.Bytes, ContentDigest.Show(source.Cover.Content));
         return await ReportAsync(
             invocation, summary,
-            string.Create(CultureInfo.InvariantCulture, $"backed up in {Stopwatch.GetElapsedTime(started).TotalSeconds:0.0} s:"));
+            string.Create(CultureInfo.InvariantCulture, $"backed up in {shell.Time.GetElapsedTime(started).TotalSeconds:0.0} s:"));
     }
 
     /// <summary>Checks the whole backup and shows progress. Reports a damaged backup and returns null.</summary>
     internal static async Task<BackupSummary?> CheckAsync(Invocation invocation, BackupReader reader, string command, string file)
     {
         var shell = invocation.Shell;
-        var progress = new ProgressLine(shell.Err, shell.ErrIsTerminal, reader.Bytes, 0);
+        var progress = new ProgressLine(shell, reader.Bytes, 0);
         try
         {
             // On another thread: reading a cached file never waits, and would block the progress line.
             var checking = Task.Run(() => reader.ReadAsync(null, null, null, null, shell.Stop), shell.Stop);
-            while (!checking.IsCompleted)
-            {
-                await Task.WhenAny(checking, Task.Delay(ProgressLine.Interval, CancellationToken.None));
-                progress.Show(reader.Records, reader.Offset);
-            }
-
-            progress.Clear();
+            await progress.FollowAsync(checking, () => (reader.Records, reader.Offset));
             return await checking;
         }
         catch (BackupDamagedException damage)
         {
-            progress.Clear();
             await shell.Err.WriteLineAsync(
                 $"flotilla {command}: {file} can't be used: {damage.What} (byte {damage.Offset} of {reader.Bytes}). "
                     + "Nothing was written. Use another backup, or another copy of this one.");
@@ -190,10 +176,10 @@ internal sealed class BackupCommand : CliCommand
         Invocation invocation, FlotillaClient client, ShardSource source, BackupFile backup, ulong clusterId, IReadOnlyList<int> shards,
         string? only)
     {
-        var stop = invocation.Shell.Stop;
+        var (stop, time) = (invocation.Shell.Stop, invocation.Shell.Time);
         var patience = invocation.Get(CommonFlags.Timeout);
         var most = MaxRounds * shards.Count;
-        var lastNew = Environment.TickCount64;
+        var lastNew = time.MonotonicMs();
         while (true)
         {
             foreach (var shard in shards)
@@ -203,7 +189,7 @@ internal sealed class BackupCommand : CliCommand
                     return reason;
                 }
 
-                lastNew = Environment.TickCount64;
+                lastNew = time.MonotonicMs();
             }
 
             var missing = source.Cover.Missing;
@@ -212,13 +198,13 @@ internal sealed class BackupCommand : CliCommand
                 return null;
             }
 
-            if (source.Cover.Images >= most || Environment.TickCount64 - lastNew > patience.TotalMilliseconds)
+            if (source.Cover.Images >= most || time.MonotonicMs() - lastNew > patience.TotalMilliseconds)
             {
                 return $"{missing.Count} slots kept moving while the shards were read: try again when flotilla status shows no moves";
             }
 
             // The slot moved away before its shard was read, or it was frozen. Another shard owns it now, or will in a moment.
-            await Task.Delay(RetryPauseMs, stop);
+            await Task.Delay(RetryPause, time, stop);
             var status = await client.StatusAsync(stop);
             shards = status.Document is { } document
                 ? [.. document.Shards.Where(s => s.Ranges.Any(range => Overlaps(missing, range))).Select(static s => s.Id).Order()]
@@ -234,7 +220,8 @@ internal sealed class BackupCommand : CliCommand
         FlotillaClient client, ShardSource source, BackupFile backup, BackupShard shard, string? only, TimeSpan patience,
         CancellationToken stop)
     {
-        for (var begun = Environment.TickCount64; ;)
+        var time = client.Options.TimeProvider;
+        for (var begun = time.MonotonicMs(); ;)
         {
             var reason = "no node is known that has it";
             var status = await client.StatusAsync(stop);
@@ -254,12 +241,12 @@ internal sealed class BackupCommand : CliCommand
                 reason = $"node {node.Id}: {reason}";
             }
 
-            if (Environment.TickCount64 - Math.Max(begun, source.LastNews) > patience.TotalMilliseconds)
+            if (time.MonotonicMs() - Math.Max(begun, source.LastNews) > patience.TotalMilliseconds)
             {
                 return $"shard {shard.Shard} could not be read: {status.Error?.Message ?? reason}";
             }
 
-            await Task.Delay(RetryPauseMs, stop);
+            await Task.Delay(RetryPause, time, stop);
         }
     }
 

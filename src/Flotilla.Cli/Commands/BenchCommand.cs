@@ -123,7 +123,8 @@ internal sealed class BenchCommand : CliCommand
             : null;
         await using var history = recorded ? new HistoryWriter(historyFile) : null;
         IBenchTransport transport = grpc is null ? new HttpTransport(client) : grpc;
-        var run = new BenchRun(plan, new HttpTransport(patient), transport, shards ?? ShardMap.Empty, history, shell.Err.WriteLine);
+        var run = new BenchRun(
+            plan, new HttpTransport(patient), transport, shards ?? ShardMap.Empty, history, shell.Err.WriteLine, shell.Time);
         var report = await run.RunAsync(shell.Stop);
         if (!recorded && !invocation.Get(NoFill))
         {

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Output;
 using Flotilla.Client;
@@ -53,7 +52,7 @@ internal static class ChangeRun
     {
         var shell = invocation.Shell;
         var wait = invocation.Get(Wait);
-        var started = Stopwatch.GetTimestamp();
+        var started = shell.Time.GetTimestamp();
 
         // The server waits before it answers, so allow more time than for a read.
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation) with { ReadAttemptTimeout = TimeSpan.FromSeconds(5) });
@@ -86,7 +85,7 @@ internal static class ChangeRun
                 return ExitCode.Done;
             }
 
-            if (Stopwatch.GetElapsedTime(started) >= wait)
+            if (shell.Time.GetElapsedTime(started) >= wait)
             {
                 shell.Err.WriteLine($"not done after {Readers.Show(wait)}: {GoesOn}");
                 return ExitCode.Unavailable;

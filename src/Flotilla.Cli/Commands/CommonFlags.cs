@@ -40,6 +40,7 @@ internal static class CommonFlags
             Endpoints = endpoints,
             Credentials = SignIn.Read(invocation, endpoints, Readers.IsHttps(invocation.WrittenAnywhere(Endpoint))),
             Timeout = timeout,
+            TimeProvider = invocation.Shell.Time,
         };
     }
 

@@ -1,5 +1,4 @@
 using System.CommandLine;
-using System.Diagnostics;
 using System.Text;
 using Flotilla.Cli.Certificates;
 using Flotilla.Cli.Flags;
@@ -195,11 +194,11 @@ internal sealed class CopyRedisCommand : CliCommand
         {
             if (!invocation.Get(CompareOnly))
             {
-                var started = Stopwatch.GetTimestamp();
+                var started = invocation.Shell.Time.GetTimestamp();
                 _copier = new Copier(source, _reader, client, retries);
                 await _copier.RunAsync(name, path, invocation.Get(Force) || _hasCopied);
                 _hasCopied = true;
-                var seconds = Stopwatch.GetElapsedTime(started).TotalSeconds;
+                var seconds = invocation.Shell.Time.GetElapsedTime(started).TotalSeconds;
                 await invocation.Shell.Err.WriteLineAsync($"copied {_copier.Copied:N0} keys in {seconds:0.0} s");
             }
 

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Globalization;
 using Flotilla.Cli.Dev;
 using Flotilla.Cli.Earlier;
@@ -7,7 +6,6 @@ using Flotilla.Cli.Lab;
 using Flotilla.Cli.Scaling;
 using Flotilla.Client;
 using Flotilla.Contracts;
-using Flotilla.Contracts.Security;
 using Flotilla.Machines.Linux;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
@@ -103,7 +101,7 @@ internal sealed class DevCommand : CliCommand
         }
 
         var ready = invocation.Get(ReadyWithin);
-        if (await DevPlan.BusyPortAsync(plan, TimeSpan.FromSeconds(3), shell.Stop) is { } busy)
+        if (await DevPlan.BusyPortAsync(plan, TimeSpan.FromSeconds(3), shell.Time, shell.Stop) is { } busy)
         {
             await shell.Err.WriteLineAsync($"flotilla dev: {busy}");
             return ExitCode.Failed;
@@ -118,9 +116,15 @@ internal sealed class DevCommand : CliCommand
         }
 
         var logDir = Path.Combine(dataDir, "logs");
-        var started = Stopwatch.GetTimestamp();
+        var started = shell.Time.GetTimestamp();
         var say = TextWriter.Synchronized(shell.Err);
-        using var cluster = new DevCluster(plan, logDir, say, security?.Client);
+        var options = new FlotillaClientOptions
+        {
+            Endpoints = [.. plan.Select(static process => process.Http)],
+            Credentials = security?.Client,
+            TimeProvider = shell.Time,
+        };
+        using var cluster = new DevCluster(plan, logDir, say, options);
         try
         {
             cluster.Start();
@@ -130,33 +134,32 @@ internal sealed class DevCommand : CliCommand
                 return ExitCode.Failed;
             }
 
-            HostPort[] endpoints = [.. plan.Select(static process => process.Http)];
             if (earlier is not null)
             {
-                await FollowAsync(invocation, earlier, given, security?.Client, endpoints, ready);
+                await FollowAsync(invocation, earlier, given, options, ready);
             }
 
-            if (security is not null && await security.MakeTokenAsync(endpoints, shell.Stop) is { } missing)
+            if (security is not null && await security.MakeTokenAsync(options, shell.Stop) is { } missing)
             {
                 await shell.Err.WriteLineAsync($"flotilla dev: {missing}");
             }
 
-            await redis.AskAsync(plan.SkipLast(1), security?.Client, shell.Stop);
-            Greet(shell, plan, cluster, security, redis, dataDir, Stopwatch.GetElapsedTime(started));
+            await redis.AskAsync(plan.SkipLast(1), options, shell.Stop);
+            Greet(shell, plan, cluster, security, redis, dataDir, shell.Time.GetElapsedTime(started));
             if (string.Join(", ", plan.SkipLast(1).SelectMany(redis.MissingOf).Order()) is { Length: > 0 } taken)
             {
                 await shell.Err.WriteLineAsync(
                     $"flotilla dev: these ports are in use, so they serve no Redis clients: {taken} ({RespBase.Name} chooses others)");
             }
 
-            await using var clients = new LabClients([.. plan.SkipLast(1).Select(static node => node.Http)], security?.Client);
+            await using var clients = new LabClients(options with { Endpoints = [.. options.Endpoints.SkipLast(1)] });
             await using var lab = await LabServer.StartAsync(
                 new ChaosLab(cluster, clients), clients,
                 () => cluster.Nodes.Append(plan[^1]).Select(static process => process.Http),
                 NodeFlags.AllowedHostsOf(invocation), isSecure: security is not null);
             cluster.TellAll(LabLink.AddressWord + string.Join(' ', new[] { lab.Address.ToString(), lab.Key }.OfType<string>()));
             using var ending = CancellationTokenSource.CreateLinkedTokenSource(shell.Stop);
-            using var scaled = new ScaledCluster(new FlotillaClientOptions { Endpoints = endpoints, Credentials = security?.Client });
+            using var scaled = new ScaledCluster(options);
             var fleet = new DevFleet(cluster, (number, contact) => redis.Serve(Joining(number, contact)), dataDir);
             var scaler = rules is null ? Task.CompletedTask : new Scaler(scaled, rules, fleet, say).RunAsync(ending.Token);
             try
@@ -188,7 +191,7 @@ internal sealed class DevCommand : CliCommand
 
     /// <summary>Switches an existing cluster to the given mode, and reports the flags that no longer have an effect.</summary>
     private static async Task FollowAsync(
-        Invocation invocation, GenesisFlags earlier, GenesisFlags given, Credentials? credentials, HostPort[] endpoints, TimeSpan patience)
+        Invocation invocation, GenesisFlags earlier, GenesisFlags given, FlotillaClientOptions options, TimeSpan patience)
     {
         var shell = invocation.Shell;
         var asked = earlier with
@@ -203,9 +206,8 @@ internal sealed class DevCommand : CliCommand
 
         if (invocation.Has(NodeFlags.Mode))
         {
-            using var limit = CancellationTokenSource.CreateLinkedTokenSource(shell.Stop);
-            limit.CancelAfter(patience);
-            await ModeAtStart.SwitchAsync(endpoints, ShardModes.NameOf(given.Mode), shell.Err, limit.Token, credentials);
+            using var limit = new TimeLimit(patience, shell.Time, shell.Stop);
+            await ModeAtStart.SwitchAsync(options, ShardModes.NameOf(given.Mode), shell.Err, limit.Token);
         }
     }
 

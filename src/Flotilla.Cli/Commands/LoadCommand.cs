@@ -1,5 +1,4 @@
 using System.CommandLine;
-using System.Diagnostics;
 using System.Globalization;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Load;
@@ -77,7 +76,7 @@ internal sealed class LoadCommand : CliCommand
             return CommonFlags.Explain(invocation, outcome, error);
         }
 
-        var started = Stopwatch.GetTimestamp();
+        var started = shell.Time.GetTimestamp();
         var total = 0L;
         if (isFile)
         {
@@ -118,10 +117,10 @@ internal sealed class LoadCommand : CliCommand
         }
 
         var acks = new AckTracker(new LoadPosition(begin.Line, begin.Records, reader.Digest));
-        var bar = new ProgressLine(shell.Err, shell.ErrIsTerminal, total, begin.Records);
+        var bar = new ProgressLine(shell, total, begin.Records);
         var loader = new Loader(client, clients, skipBad, patience, warning => bar.Say($"flotilla load: {warning}"));
         var loading = loader.RunAsync(reader, acks, shell.Stop);
-        await ReportAsync(loading, acks, bar, progress);
+        await ReportAsync(loading, acks, bar, progress, shell.Time);
         await loading;
         foreach (var remark in reader.Remarks)
         {
@@ -129,7 +128,7 @@ internal sealed class LoadCommand : CliCommand
         }
 
         var complete = loader.Failure is null && !shell.Stop.IsCancellationRequested;
-        var seconds = Stopwatch.GetElapsedTime(started).TotalSeconds;
+        var seconds = shell.Time.GetElapsedTime(started).TotalSeconds;
         var report = new LoadReport(
             acks.Acknowledged, loader.Bad, loader.Repeated, begin.Line, Math.Round(seconds, 3),
             Math.Round(acks.Acknowledged / Math.Max(seconds, 0.001), 1), complete, loader.Expired);
@@ -177,32 +176,24 @@ internal sealed class LoadCommand : CliCommand
     private static async Task<RecordFormat?> CheckAsync(FileCheck check, RecordFormat? format, Stream input, Shell shell)
     {
         // On another thread: reading a cached file never waits, and would block the progress line.
-        var progress = new ProgressLine(shell.Err, shell.ErrIsTerminal, input.Length, 0, "checking: ");
+        var progress = new ProgressLine(shell, input.Length, 0, "checking: ");
         var checking = Task.Run(() => check.RunAsync(format, shell.Stop), CancellationToken.None);
-        while (await Task.WhenAny(checking, Task.Delay(ProgressLine.Interval, CancellationToken.None)) != checking)
-        {
-            progress.Show(check.Records, input.Position);
-        }
-
-        progress.Clear();
+        await progress.FollowAsync(checking, () => (check.Records, input.Position));
         return await checking;
     }
 
-    private static async Task ReportAsync(Task loading, AckTracker acks, ProgressLine line, ProgressFile progress)
+    private static async Task ReportAsync(Task loading, AckTracker acks, ProgressLine line, ProgressFile progress, TimeProvider time)
     {
-        var savedAt = Stopwatch.GetTimestamp();
-        while (!loading.IsCompleted)
+        var savedAt = time.GetTimestamp();
+        await line.FollowAsync(loading, () => (acks.Acknowledged, acks.Done.Records), async () =>
         {
-            await Task.WhenAny(loading, Task.Delay(ProgressLine.Interval, CancellationToken.None));
-            line.Show(acks.Acknowledged, acks.Done.Records);
-            if (Stopwatch.GetElapsedTime(savedAt) > TimeSpan.FromSeconds(1) || loading.IsCompleted)
+            if (time.GetElapsedTime(savedAt) > TimeSpan.FromSeconds(1))
             {
-                savedAt = Stopwatch.GetTimestamp();
+                savedAt = time.GetTimestamp();
                 await progress.SaveAsync(acks.Done);
             }
-        }
-
-        line.Clear();
+        });
+        await progress.SaveAsync(acks.Done);
     }
 
     /// <summary>Opens a file for sequential reading.</summary>

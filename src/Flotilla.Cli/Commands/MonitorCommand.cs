@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Globalization;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Output;
@@ -80,12 +79,12 @@ internal sealed class MonitorCommand : CliCommand
         ClusterOverview? before = null;
         var lookedAt = 0L;
         var anything = false;
-        using var timer = new PeriodicTimer(interval);
+        var time = client.Options.TimeProvider;
         try
         {
             while (true)
             {
-                var now = Stopwatch.GetTimestamp();
+                var now = time.GetTimestamp();
                 var result = await ClusterOverview.CollectAsync(client, stop);
                 var rates = new Dictionary<int, double>();
                 if (result.Document is { } overview)
@@ -96,7 +95,7 @@ internal sealed class MonitorCommand : CliCommand
                         var old = before?.Shards.FirstOrDefault(s => s.Id == shard.Id);
                         rates[shard.Id] = old is null or { Replicas.Count: 0 } || shard.CommitIndex < old.CommitIndex
                             ? 0
-                            : Math.Round((shard.CommitIndex - old.CommitIndex) / Stopwatch.GetElapsedTime(lookedAt, now).TotalSeconds, 1);
+                            : Math.Round((shard.CommitIndex - old.CommitIndex) / time.GetElapsedTime(lookedAt, now).TotalSeconds, 1);
                     }
 
                     (before, lookedAt) = (overview, now);
@@ -104,13 +103,13 @@ internal sealed class MonitorCommand : CliCommand
 
                 await show(
                     new MonitorSample(
-                        DateTimeOffset.UtcNow.ToString("O", CultureInfo.InvariantCulture), result.Document, rates, result.Error?.Message));
+                        time.GetUtcNow().ToString("O", CultureInfo.InvariantCulture), result.Document, rates, result.Error?.Message));
                 if (--left == 0)
                 {
                     return anything ? ExitCode.Done : ExitCode.Unavailable;
                 }
 
-                _ = await timer.WaitForNextTickAsync(stop);
+                await Task.Delay(TimeSpan.FromTicks(Math.Max(0, (interval - time.GetElapsedTime(now)).Ticks)), time, stop);
             }
         }
         catch (OperationCanceledException) when (stop.IsCancellationRequested)

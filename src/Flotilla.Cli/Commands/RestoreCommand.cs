@@ -1,5 +1,4 @@
 using System.CommandLine;
-using System.Diagnostics;
 using System.Globalization;
 using Flotilla.Cli.Backup;
 using Flotilla.Cli.Flags;
@@ -53,7 +52,7 @@ internal sealed class RestoreCommand : CliCommand
         SlotCover counting;
         uint modeEpoch;
         BackedUpUsers? users = null;
-        using (var check = BackupReader.Open(file))
+        using (var check = BackupReader.Open(file, shell.Time))
         {
             found = await BackupCommand.CheckAsync(invocation, check, "restore", file);
             counting = check.Cover;
@@ -109,20 +108,14 @@ internal sealed class RestoreCommand : CliCommand
             await shell.Err.WriteLineAsync($"flotilla restore: {warning}");
         }
 
-        var started = Stopwatch.GetTimestamp();
+        var started = shell.Time.GetTimestamp();
         var restorer = new Restorer(
             client, clients, invocation.Get(GiveUpAfter), said => shell.Err.WriteLine($"flotilla restore: {said}"));
-        var progress = new ProgressLine(shell.Err, shell.ErrIsTerminal, Math.Max(1, found.Records), 0);
-        using (var backup = BackupReader.Open(file))
+        var progress = new ProgressLine(shell, Math.Max(1, found.Records), 0);
+        using (var backup = BackupReader.Open(file, shell.Time))
         {
             var restoring = Task.Run(() => restorer.RunAsync(backup, counting, shell.Stop), CancellationToken.None);
-            while (!restoring.IsCompleted)
-            {
-                await Task.WhenAny(restoring, Task.Delay(ProgressLine.Interval, CancellationToken.None));
-                progress.Show(restorer.Restored, restorer.Restored + restorer.Expired);
-            }
-
-            progress.Clear();
+            await progress.FollowAsync(restoring, () => (restorer.Restored, restorer.Restored + restorer.Expired));
             try
             {
                 await restoring;
@@ -137,7 +130,7 @@ internal sealed class RestoreCommand : CliCommand
         }
 
         var complete = restorer.Failure is null && restorer.Restored + restorer.Expired == found.Records;
-        var seconds = Stopwatch.GetElapsedTime(started).TotalSeconds;
+        var seconds = shell.Time.GetElapsedTime(started).TotalSeconds;
         if (CommonFlags.Json(invocation))
         {
             Json.WriteLine(shell.Out, new RestoreReport(
@@ -194,7 +187,7 @@ internal sealed class RestoreCommand : CliCommand
 
         await shell.Err.WriteLineAsync(
             $"{users.Count} users come back as they were at {found.BegunAt}, also what was revoked since:");
-        foreach (var line in users.Lines(DateTimeOffset.UtcNow))
+        foreach (var line in users.Lines(shell.Time.GetUtcNow()))
         {
             await shell.Err.WriteLineAsync(line);
         }

@@ -52,7 +52,7 @@ internal sealed class StatusCommand : CliCommand
         if (overview.Shards.Any(static s => s.Moves.Count > 0))
         {
             shell.Out.WriteLine();
-            Moves(overview, DateTimeOffset.UtcNow).Write(shell);
+            Moves(overview, shell.Time.GetUtcNow()).Write(shell);
         }
 
         foreach (var problem in overview.Problems)

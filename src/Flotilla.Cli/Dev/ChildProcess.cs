@@ -68,7 +68,7 @@ internal sealed class ChildProcess : IDisposable
     }
 
     /// <summary>Starts the process.</summary>
-    public static ChildProcess Start(DevProcess plan, string logFile)
+    public static ChildProcess Start(DevProcess plan, string logFile, TimeProvider time)
     {
         var command = OwnCommand;
         var start = new ProcessStartInfo(command[0], [.. command[1..], .. plan.Arguments, "--exit-with-input"])
@@ -80,7 +80,7 @@ internal sealed class ChildProcess : IDisposable
         };
         ForgetSettings(start);
         var log = new StreamWriter(new FileStream(logFile, FileMode.Append, FileAccess.Write, FileShare.ReadWrite)) { AutoFlush = true };
-        log.WriteLine(string.Create(CultureInfo.InvariantCulture, $"--- {DateTimeOffset.Now:O} {plan.CommandLine}"));
+        log.WriteLine(string.Create(CultureInfo.InvariantCulture, $"--- {time.GetLocalNow():O} {plan.CommandLine}"));
         try
         {
             return new ChildProcess(plan, Process.Start(start)!, log);

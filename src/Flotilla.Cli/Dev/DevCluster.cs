@@ -1,9 +1,7 @@
-using System.Diagnostics;
 using System.Globalization;
 using System.Net.Sockets;
 using Flotilla.Client;
 using Flotilla.Contracts;
-using Flotilla.Contracts.Security;
 
 namespace Flotilla.Cli.Dev;
 
@@ -12,16 +10,20 @@ namespace Flotilla.Cli.Dev;
 /// started and ended meanwhile. Thread-safe.
 /// </summary>
 internal sealed class DevCluster(
-    IReadOnlyList<DevProcess> plan, string logDir, TextWriter say, Credentials? credentials = null) : IDisposable
+    IReadOnlyList<DevProcess> plan, string logDir, TextWriter say, FlotillaClientOptions options) : IDisposable
 {
     private static readonly TimeSpan EndPatience = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan GonePause = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan Probe = TimeSpan.FromMilliseconds(500);
     private readonly Lock _gate = new();
     private readonly SemaphoreSlim _changed = new(0);
     private readonly HashSet<string> _endedHere = new(StringComparer.Ordinal);
     private readonly HashSet<ChildProcess> _endedForGood = [];
     private List<ChildProcess> _children = [];
     private string? _word;
+
+    /// <summary>The clock.</summary>
+    public TimeProvider Time => options.TimeProvider;
 
     /// <summary>Every process that was started, in order. An immutable snapshot.</summary>
     private List<ChildProcess> Children => Volatile.Read(ref _children);
@@ -41,7 +43,7 @@ internal sealed class DevCluster(
     {
         lock (_gate)
         {
-            var child = ChildProcess.Start(process, LogOf(process));
+            var child = ChildProcess.Start(process, LogOf(process), Time);
             _ = _endedHere.Remove(process.Name);
             Volatile.Write(ref _children, [.. _children, child]);
             if (_word is { } word)
@@ -94,7 +96,7 @@ internal sealed class DevCluster(
         }
 
         child.AskToEnd();
-        if (await Task.WhenAny(child.Ended, Task.Delay(EndPatience)) != child.Ended)
+        if (!await EndsInTimeAsync(child.Ended))
         {
             child.Kill();
             _ = await child.Ended;
@@ -114,8 +116,7 @@ internal sealed class DevCluster(
     /// <summary>Waits until every process of the plan is ready. Returns null, or what is wrong.</summary>
     public async Task<string?> WaitReadyAsync(TimeSpan patience, CancellationToken stop)
     {
-        using var deadline = CancellationTokenSource.CreateLinkedTokenSource(stop);
-        deadline.CancelAfter(patience);
+        using var deadline = new TimeLimit(patience, Time, stop);
         var children = Children.FindAll(child => plan.Contains(child.Plan));
         var waiting = children.ToDictionary(c => c, c => ReadyAsync(c.Plan, deadline.Token));
         while (waiting.Count > 0)
@@ -211,7 +212,7 @@ internal sealed class DevCluster(
         await Task.WhenAll(others.Select(EndByHandAsync));
 
         var all = Task.WhenAll(children.Select(c => c.Ended));
-        if (await Task.WhenAny(all, Task.Delay(EndPatience)) != all)
+        if (!await EndsInTimeAsync(all))
         {
             foreach (var child in children.Where(c => !c.Ended.IsCompleted))
             {
@@ -246,8 +247,14 @@ internal sealed class DevCluster(
         }
     }
 
+    private async Task<bool> EndsInTimeAsync(Task ending)
+    {
+        await ending.WaitAsync(EndPatience, Time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return ending.IsCompleted;
+    }
+
     /// <summary>Ends a node that was restarted in another terminal. We have no pipe to such a process.</summary>
-    private static async Task EndByHandAsync(DevProcess node)
+    private async Task EndByHandAsync(DevProcess node)
     {
         if (node.Pid is not { } pid)
         {
@@ -255,9 +262,9 @@ internal sealed class DevCluster(
         }
 
         ChildProcess.Signal("TERM", pid);
-        for (var asked = Stopwatch.GetTimestamp(); node.Pid is not null; await Task.Delay(GonePause))
+        for (var asked = Time.GetTimestamp(); node.Pid is not null; await Task.Delay(GonePause, Time))
         {
-            if (Stopwatch.GetElapsedTime(asked) > EndPatience)
+            if (Time.GetElapsedTime(asked) > EndPatience)
             {
                 ChildProcess.Signal("KILL", pid);
             }
@@ -308,7 +315,7 @@ internal sealed class DevCluster(
     /// <summary>
     /// Waits until the process accepts no connection. A node that is slow or has no quorum still accepts them. False if cancelled before.
     /// </summary>
-    private static async Task<bool> GoneAsync(HostPort address, CancellationToken cancel)
+    private async Task<bool> GoneAsync(HostPort address, CancellationToken cancel)
     {
         try
         {
@@ -316,7 +323,7 @@ internal sealed class DevCluster(
             {
                 using var probe = new TcpClient();
                 await probe.ConnectAsync(address.Host, address.Port, cancel);
-                await Task.Delay(GonePause, cancel);
+                await Task.Delay(GonePause, Time, cancel);
             }
         }
         catch (SocketException)
@@ -332,27 +339,20 @@ internal sealed class DevCluster(
     /// <summary>Waits until the process is ready. False if cancelled before.</summary>
     public async Task<bool> ReadyAsync(DevProcess process, CancellationToken cancel)
     {
-        using var client = new FlotillaClient(
-            new FlotillaClientOptions
-            {
-                Endpoints = [process.Http],
-                Credentials = credentials,
-                Timeout = TimeSpan.FromMilliseconds(500),
-                ReadAttemptTimeout = TimeSpan.FromMilliseconds(500),
-            });
+        using var client = new FlotillaClient(options with { Endpoints = [process.Http], Timeout = Probe, ReadAttemptTimeout = Probe });
         try
         {
             while (true)
             {
-                var asked = Stopwatch.GetTimestamp();
+                var asked = Time.GetTimestamp();
                 if (await client.IsReadyAsync(cancel) || await IsSpareAsync(client, process.Name, cancel))
                 {
                     return true;
                 }
 
                 // A refused connection fails at once, so wait before the next attempt.
-                var pause = TimeSpan.FromMilliseconds(50) - Stopwatch.GetElapsedTime(asked);
-                await Task.Delay(pause > TimeSpan.Zero ? pause : TimeSpan.Zero, cancel);
+                var pause = TimeSpan.FromMilliseconds(50) - Time.GetElapsedTime(asked);
+                await Task.Delay(pause > TimeSpan.Zero ? pause : TimeSpan.Zero, Time, cancel);
             }
         }
         catch (OperationCanceledException)

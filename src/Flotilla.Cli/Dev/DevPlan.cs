@@ -76,9 +76,10 @@ internal static class DevPlan
     /// Describes the first port that is in use and what to do; null if all are free. Waits a moment for an earlier cluster that
     /// is just ending.
     /// </summary>
-    public static async Task<string?> BusyPortAsync(IReadOnlyList<DevProcess> processes, TimeSpan patience, CancellationToken cancel)
+    public static async Task<string?> BusyPortAsync(
+        IReadOnlyList<DevProcess> processes, TimeSpan patience, TimeProvider time, CancellationToken cancel)
     {
-        var deadline = Environment.TickCount64 + (long)patience.TotalMilliseconds;
+        var deadline = time.MonotonicMs() + (long)patience.TotalMilliseconds;
         while (true)
         {
             string? busy = null;
@@ -95,12 +96,12 @@ internal static class DevPlan
                 }
             }
 
-            if (busy is null || Environment.TickCount64 >= deadline)
+            if (busy is null || time.MonotonicMs() >= deadline)
             {
                 return busy;
             }
 
-            await Task.Delay(TimeSpan.FromMilliseconds(100), cancel);
+            await Task.Delay(TimeSpan.FromMilliseconds(100), time, cancel);
         }
     }
 

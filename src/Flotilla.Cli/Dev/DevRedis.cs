@@ -2,7 +2,6 @@ using Flotilla.Cli.Commands;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
-using Flotilla.Contracts.Security;
 
 namespace Flotilla.Cli.Dev;
 
@@ -31,11 +30,11 @@ internal sealed class DevRedis(int? firstPort, IReadOnlySet<int> needed)
         : node;
 
     /// <summary>Asks running nodes for their ports.</summary>
-    public async Task AskAsync(IEnumerable<DevProcess> nodes, Credentials? credentials, CancellationToken cancel)
+    public async Task AskAsync(IEnumerable<DevProcess> nodes, FlotillaClientOptions options, CancellationToken cancel)
     {
         foreach (var node in firstPort is null ? [] : nodes)
         {
-            using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [node.Http], Credentials = credentials });
+            using var client = new FlotillaClient(options with { Endpoints = [node.Http] });
             if ((await client.ConfigAsync(cancel)).Document?.Nodes.FirstOrDefault(one => one.Id == node.Name) is { } own)
             {
                 _known[node.Name] = own;

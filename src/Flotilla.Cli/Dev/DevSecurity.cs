@@ -63,14 +63,14 @@ internal sealed class DevSecurity
     }
 
     /// <summary>Makes the token, unless an earlier start did. Returns why it could not.</summary>
-    public async Task<string?> MakeTokenAsync(IReadOnlyList<HostPort> endpoints, CancellationToken stop)
+    public async Task<string?> MakeTokenAsync(FlotillaClientOptions options, CancellationToken stop)
     {
         if (File.Exists(TokenFile))
         {
             return null;
         }
 
-        using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = endpoints, Credentials = Client });
+        using var client = new FlotillaClient(options);
         var made = await client.AddTokenAsync(Administrator, stop);
         if (made.Document is not { } document)
         {

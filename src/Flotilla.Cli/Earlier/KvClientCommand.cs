@@ -170,7 +170,7 @@ internal sealed class KvClientCommand : CliCommand
     /// <summary>Prints a line with the time before it, in the format of Go's log package.</summary>
     private static void Log(Invocation invocation, string line)
     {
-        var time = TimeProvider.System.GetLocalNow().ToString("yyyy'/'MM'/'dd HH':'mm':'ss", CultureInfo.InvariantCulture);
+        var time = invocation.Shell.Time.GetLocalNow().ToString("yyyy'/'MM'/'dd HH':'mm':'ss", CultureInfo.InvariantCulture);
         invocation.Shell.Out.WriteLine($"{time} {Printable.Field(line)}");
     }
 

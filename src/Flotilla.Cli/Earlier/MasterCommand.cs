@@ -90,11 +90,12 @@ internal sealed class MasterCommand : CliCommand
             AllowedHosts = NodeFlags.AllowedHostsOf(invocation),
             Insecure = invocation.Get(NodeFlags.Insecure),
         };
-        using var scaled = new ScaledCluster(new FlotillaClientOptions { Endpoints = router.Nodes });
-        var fleet = new WorkerFleet(workers[0], WorkerCommand.HttpAboveRpc);
+        var options = new FlotillaClientOptions { Endpoints = router.Nodes, TimeProvider = invocation.Shell.Time };
+        using var scaled = new ScaledCluster(options);
+        var fleet = new WorkerFleet(workers[0], WorkerCommand.HttpAboveRpc, options.TimeProvider);
         var scaler = rules is null ? Task.CompletedTask : new Scaler(scaled, rules, fleet, log).RunAsync(stop.Token);
         var switching = invocation.Has(Mode)
-            ? ModeAtStart.SwitchAsync(router.Nodes, ShardModes.NameOf(mode), log, stop.Token)
+            ? ModeAtStart.SwitchAsync(options, ShardModes.NameOf(mode), log, stop.Token)
             : Task.CompletedTask;
         try
         {

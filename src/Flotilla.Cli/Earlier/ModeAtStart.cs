@@ -1,7 +1,5 @@
 using Flotilla.Cli.Commands;
 using Flotilla.Client;
-using Flotilla.Contracts;
-using Flotilla.Contracts.Security;
 
 namespace Flotilla.Cli.Earlier;
 
@@ -15,14 +13,12 @@ internal static class ModeAtStart
     /// Repeats the request until every shard is in the mode, the switch is refused, or <paramref name="stop"/>. Does nothing if
     /// all shards are in it.
     /// </summary>
-    public static async Task SwitchAsync(
-        IReadOnlyList<HostPort> endpoints, string mode, TextWriter log, CancellationToken stop, Credentials? credentials = null)
+    public static async Task SwitchAsync(FlotillaClientOptions options, string mode, TextWriter log, CancellationToken stop)
     {
-        using var client = new FlotillaClient(
-            new FlotillaClientOptions { Endpoints = endpoints, Credentials = credentials, ReadAttemptTimeout = TimeSpan.FromSeconds(5) });
+        using var client = new FlotillaClient(options with { ReadAttemptTimeout = TimeSpan.FromSeconds(5) });
         try
         {
-            for (var isTold = false; ; await Task.Delay(Pause, stop))
+            for (var isTold = false; ; await Task.Delay(Pause, options.TimeProvider, stop))
             {
                 if ((await client.ConfigAsync(stop)).Document is not { Shards.Count: > 0 } config)
                 {

@@ -13,7 +13,8 @@ namespace Flotilla.Cli.Earlier;
 /// </summary>
 /// <param name="first">The first worker's RPC address.</param>
 /// <param name="httpAbove">The difference between HTTP port and RPC port.</param>
-internal sealed class WorkerFleet(HostPort first, int httpAbove) : IFleet
+/// <param name="time">The clock.</param>
+internal sealed class WorkerFleet(HostPort first, int httpAbove, TimeProvider time) : IFleet
 {
     private readonly StartAttempts _attempts = new();
 
@@ -73,7 +74,7 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove) : IFleet
 
         var log = directory + ".log";
         var problem = _attempts.ProblemOf(name, File.Exists(log) ? File.ReadLines(log).LastOrDefault() : null);
-        if (_attempts.Begin(name, Stopwatch.GetElapsedTime(0)))
+        if (_attempts.Begin(name, time.GetElapsedTime(0)))
         {
             if (problem is null)
             {

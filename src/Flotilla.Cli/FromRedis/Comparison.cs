@@ -1,4 +1,5 @@
 using Flotilla.Client;
+using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Server.Requests;
 using Flotilla.Shards.Redis;
@@ -36,7 +37,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
     /// <summary>What Flotilla can't hold.</summary>
     public Findings NotCopied { get; } = new();
 
-    private static long Now => DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
+    private long Now => retries.Time.UtcMs();
 
     /// <summary>Compares. With <paramref name="deletesExtra"/> it deletes the matching records that Redis does not have.</summary>
     public async Task RunAsync(bool deletesExtra)

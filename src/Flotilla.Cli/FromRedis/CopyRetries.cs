@@ -9,16 +9,19 @@ namespace Flotilla.Cli.FromRedis;
 internal sealed class CopyRetries(Shell shell, TimeSpan giveUpAfter)
 {
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
-    private ProgressLine _line = new(shell.Err, terminal: false, 0, 0);
+    private ProgressLine _line = new(shell, 0, 0);
 
     /// <summary>Cancelled by Ctrl-C.</summary>
     public CancellationToken Stop => shell.Stop;
+
+    /// <summary>The clock.</summary>
+    public TimeProvider Time => shell.Time;
 
     /// <summary>Prints a line. Thread-safe.</summary>
     public void Say(string message) => _line.Say($"flotilla copy-redis: {message}");
 
     /// <summary>A retry budget that counts from now.</summary>
-    public RetryBudget NewBudget(string verb) => new(giveUpAfter, Say, verb);
+    public RetryBudget NewBudget(string verb) => new(giveUpAfter, Time, Say, verb);
 
     /// <summary>Shows the progress of some work until it ends.</summary>
     /// <param name="doing">Words for the work.</param>
@@ -28,14 +31,9 @@ internal sealed class CopyRetries(Shell shell, TimeSpan giveUpAfter)
     public async Task ShowAsync(string doing, long total, Func<long> done, Func<Task> work)
     {
         var before = done();
-        _line = new ProgressLine(shell.Err, shell.ErrIsTerminal, total, before, $"{doing}: ");
+        _line = new ProgressLine(shell, total, before, $"{doing}: ");
         var working = Task.Run(work, CancellationToken.None);
-        while (await Task.WhenAny(working, Task.Delay(ProgressLine.Interval, CancellationToken.None)) != working)
-        {
-            _line.Show(done() - before, done());
-        }
-
-        _line.Clear();
+        await _line.FollowAsync(working, () => (done() - before, done()));
         await working;
     }
 
@@ -63,7 +61,7 @@ internal sealed class CopyRetries(Shell shell, TimeSpan giveUpAfter)
                 throw new CopyException(failure.Message, failure.ExitCode);
             }
 
-            await Task.Delay(Pause, Stop);
+            await Task.Delay(Pause, Time, Stop);
         }
     }
 

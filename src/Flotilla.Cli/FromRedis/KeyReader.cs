@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using Flotilla.Contracts;
 using Flotilla.Server.Requests;
 using Flotilla.Shards.Redis;
 using Flotilla.Wire.Resp;
@@ -30,7 +31,7 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
     public static async Task<long[]> ExpiriesAsync(RedisLink link, IEnumerable<byte[]> keys)
     {
         var left = await link.AskAsync([.. keys.Select(static key => RedisLink.Command("PTTL", key))]);
-        var now = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
+        var now = link.Time.UtcMs();
         return Array.ConvertAll(left, ms => ms.Integer switch
         {
             -2 => Absent,

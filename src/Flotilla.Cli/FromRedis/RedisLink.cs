@@ -30,6 +30,9 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
     /// <summary>The server's address.</summary>
     public HostPort Address => url.Address;
 
+    /// <summary>The clock.</summary>
+    public TimeProvider Time => retries.Time;
+
     /// <summary>Changes when the server restarts. Empty before the first reply.</summary>
     public string RunId { get; private set; } = "";
 
@@ -121,7 +124,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
 
     private async Task ConnectAsync()
     {
-        _stream = new NetworkStream(await Dial.ConnectAsync(Address, DialPatience, retries.Stop), ownsSocket: true);
+        _stream = new NetworkStream(await Dial.ConnectAsync(Address, DialPatience, retries.Stop, Time), ownsSocket: true);
         if (tls is null)
         {
             return;
@@ -135,8 +138,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         options.RemoteCertificateValidationCallback = (sender, certificate, chain, errors) => isTrusted(
             sender, certificate, chain,
             url.TlsNames.Any(any => IsFor(certificate, any)) ? errors & ~SslPolicyErrors.RemoteCertificateNameMismatch : errors);
-        using var life = CancellationTokenSource.CreateLinkedTokenSource(retries.Stop);
-        life.CancelAfter(silence);
+        using var life = new TimeLimit(silence, Time, retries.Stop);
         try
         {
             await secured.AuthenticateAsClientAsync(options, life.Token);
@@ -177,7 +179,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
     {
         using var writer = new RespWriter();
         using var reader = new RespReplyReader();
-        using var life = CancellationTokenSource.CreateLinkedTokenSource(retries.Stop);
+        using var life = new TimeLimit(Timeout.InfiniteTimeSpan, Time, retries.Stop);
         foreach (var command in commands)
         {
             writer.WriteArrayHeader(command.Length);
@@ -186,7 +188,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
 
         for (var unsent = writer.Unsent; !unsent.IsEmpty; unsent = unsent[Math.Min(unsent.Length, ChunkBytes)..])
         {
-            life.CancelAfter(silence);
+            life.Restart(silence);
             await _stream!.WriteAsync(unsent[..Math.Min(unsent.Length, ChunkBytes)], life.Token);
         }
 
@@ -196,7 +198,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
             RespReply? reply;
             while (!reader.TryRead(out reply))
             {
-                life.CancelAfter(silence);
+                life.Restart(silence);
                 var read = await _stream!.ReadAsync(reader.Room(ChunkBytes), life.Token);
                 reader.Took(read > 0 ? read : throw new IOException("it closed the connection"));
             }

@@ -1,8 +1,5 @@
-using System.Diagnostics;
 using System.Text;
 using Flotilla.Client;
-using Flotilla.Contracts;
-using Flotilla.Contracts.Security;
 
 namespace Flotilla.Cli.Lab;
 
@@ -14,9 +11,8 @@ internal sealed record LabCounts(
 /// Clients that increment a record each while nodes fail. Acknowledged increments and record values are read at one moment of
 /// each client. So they must never differ by more than the increments with an unknown outcome. Thread-safe.
 /// </summary>
-/// <param name="endpoints">Endpoints of the cluster.</param>
-/// <param name="credentials">What the clients show and trust; null for no TLS.</param>
-internal sealed class LabClients(IReadOnlyList<HostPort> endpoints, Credentials? credentials = null) : IAsyncDisposable
+/// <param name="options">How to reach the cluster.</param>
+internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposable
 {
     /// <summary>The largest number of clients.</summary>
     public const int MaxCount = 32;
@@ -24,10 +20,13 @@ internal sealed class LabClients(IReadOnlyList<HostPort> endpoints, Credentials?
     private static readonly TimeSpan LookPeriod = TimeSpan.FromMilliseconds(500);
     private static readonly TimeSpan RefusalPause = TimeSpan.FromMilliseconds(500);
 
-    private readonly FlotillaClient _client = new(new FlotillaClientOptions { Endpoints = endpoints, Credentials = credentials });
+    private readonly FlotillaClient _client = new(options);
     private readonly Lock _gate = new();
     private readonly List<Counter> _counters = [];
     private readonly CancellationTokenSource _stop = new();
+
+    /// <summary>The clock.</summary>
+    public TimeProvider Time => options.TimeProvider;
 
     /// <summary>Sets the number of clients.</summary>
     public void SetCount(int count)
@@ -41,7 +40,7 @@ internal sealed class LabClients(IReadOnlyList<HostPort> endpoints, Credentials?
 
             while (_counters.Count < count)
             {
-                _counters.Add(new Counter(_counters.Count) { IsWanted = true });
+                _counters.Add(new Counter(_counters.Count, Time) { IsWanted = true });
             }
 
             foreach (var counter in _counters.Where(static counter => counter.IsWanted && counter.Working.IsCompleted))
@@ -118,7 +117,7 @@ internal sealed class LabClients(IReadOnlyList<HostPort> endpoints, Credentials?
         }
 
         counter.WentOn();
-        var looked = Stopwatch.GetTimestamp();
+        var looked = Time.GetTimestamp();
         while (counter.IsWanted)
         {
             var result = await _client.IncrementAsync(counter.Key, cancel: _stop.Token);
@@ -132,9 +131,9 @@ internal sealed class LabClients(IReadOnlyList<HostPort> endpoints, Credentials?
                 await PauseAsync();
             }
 
-            if (Stopwatch.GetElapsedTime(looked) >= LookPeriod || !counter.IsWanted)
+            if (Time.GetElapsedTime(looked) >= LookPeriod || !counter.IsWanted)
             {
-                looked = Stopwatch.GetTimestamp();
+                looked = Time.GetTimestamp();
                 if (await ReadAsync(counter) is { } value)
                 {
                     lock (_gate)
@@ -159,10 +158,10 @@ internal sealed class LabClients(IReadOnlyList<HostPort> endpoints, Credentials?
             : null;
     }
 
-    private Task PauseAsync() => Task.Delay(RefusalPause, _stop.Token).ContinueWith(static _ => { }, TaskScheduler.Default);
+    private Task PauseAsync() => Task.Delay(RefusalPause, Time, _stop.Token).ContinueWith(static _ => { }, TaskScheduler.Default);
 
     /// <summary>One client and its record.</summary>
-    private sealed class Counter(int number)
+    private sealed class Counter(int number, TimeProvider time)
     {
         private long _first;
         private long _acknowledged;
@@ -195,7 +194,7 @@ internal sealed class LabClients(IReadOnlyList<HostPort> endpoints, Credentials?
 
         public void Begin(long first) => (_first, HasBegun) = (first, true);
 
-        public void WentOn() => _lastDone = Stopwatch.GetTimestamp();
+        public void WentOn() => _lastDone = time.GetTimestamp();
 
         public void Note(in IncrementResult result)
         {
@@ -205,7 +204,7 @@ internal sealed class LabClients(IReadOnlyList<HostPort> endpoints, Credentials?
             {
                 _acknowledged++;
                 NotePause();
-                _lastDone = Stopwatch.GetTimestamp();
+                _lastDone = time.GetTimestamp();
             }
         }
 
@@ -213,7 +212,7 @@ internal sealed class LabClients(IReadOnlyList<HostPort> endpoints, Credentials?
         {
             if (_lastDone != 0)
             {
-                var pause = Stopwatch.GetElapsedTime(_lastDone);
+                var pause = time.GetElapsedTime(_lastDone);
                 LongestPause = pause > LongestPause ? pause : LongestPause;
                 LastPause = pause > LastPause ? pause : LastPause;
             }

@@ -143,7 +143,7 @@ internal sealed class LabServer : IAsyncDisposable
     {
         answer.ContentType = "text/event-stream";
         answer.Headers.CacheControl = "no-store";
-        using var timer = new PeriodicTimer(TellPeriod);
+        using var timer = new PeriodicTimer(TellPeriod, _clients.Time);
         try
         {
             do

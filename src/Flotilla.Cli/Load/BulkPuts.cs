@@ -1,5 +1,6 @@
 using System.Threading.Channels;
 using Flotilla.Client;
+using Flotilla.Contracts;
 using Flotilla.Server.Requests;
 
 namespace Flotilla.Cli.Load;
@@ -126,7 +127,7 @@ internal sealed class BulkPuts(
     private async Task PutAsync(List<OutgoingRecord> batch)
     {
         // Computed again for each attempt, so that the record expires on time.
-        var now = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
+        var now = client.Options.TimeProvider.UtcMs();
         Interlocked.Add(ref _expired, batch.RemoveAll(record => IsOver(record, now)));
         if (batch.Count == 0)
         {

@@ -69,8 +69,8 @@ internal static class JsonRecord
 
     private static InputRecord PlainRecord(JsonElement root, long line)
     {
-        var (key, value, (expiresAtMs, remark)) = (BytesOf(root, "key"), ValueOf(root), ExpiryOf(root));
-        return new InputRecord(line, key, value, ExpiresAtMs: expiresAtMs, Remark: IsOfOtherDatabase(root) ? OfDatabase : remark);
+        var (key, value, (expiry, remark)) = (BytesOf(root, "key"), ValueOf(root), ExpiryOf(root));
+        return new InputRecord(line, key, value, Expiry: expiry, Remark: IsOfOtherDatabase(root) ? OfDatabase : remark);
     }
 
     private static bool IsOfEtcd(JsonElement root) =>
@@ -140,7 +140,7 @@ internal static class JsonRecord
         throw new FormatException($"{Expected}, but there is no \"{name}\"{hint}");
     }
 
-    private static (long ExpiresAtMs, string? Remark) ExpiryOf(JsonElement root)
+    private static (Expiry Expiry, string? Remark) ExpiryOf(JsonElement root)
     {
         foreach (var member in root.EnumerateObject())
         {

@@ -1,5 +1,6 @@
 using System.Globalization;
 using Flotilla.Cli.Flags;
+using Flotilla.Contracts;
 using Flotilla.Server;
 using Flotilla.Server.Requests;
 
@@ -18,6 +19,15 @@ internal enum PointMeaning
     Unknown,
 }
 
+/// <summary>When a record expires; by default never.</summary>
+/// <param name="Ms">Milliseconds since 1970, or from now.</param>
+/// <param name="IsFromNow">Which of the two.</param>
+internal readonly record struct Expiry(long Ms, bool IsFromNow)
+{
+    /// <summary>In milliseconds since 1970; 0 for never.</summary>
+    public long At(TimeProvider time) => IsFromNow ? time.UtcMs() + Ms : Ms;
+}
+
 /// <summary>How long a record lives, from a member or column such as <c>ttlSeconds</c>, <c>ttl</c> or <c>expiresAtMs</c>.</summary>
 internal static class Lifetime
 {
@@ -33,14 +43,14 @@ internal static class Lifetime
     /// <param name="name">The name of the member or column.</param>
     /// <param name="text">The number; empty, or -1 as in Redis, for none.</param>
     /// <param name="point">What a point in it means.</param>
-    /// <returns>When the record expires, in milliseconds since 1970, or 0 for never. And a remark, if it may mean something else.</returns>
+    /// <returns>When the record expires. And a remark, if it may mean something else.</returns>
     /// <exception cref="FormatException">The value is none, or the name does not say what it means.</exception>
-    public static (long ExpiresAtMs, string? Remark) Read(string name, string text, PointMeaning point)
+    public static (Expiry Expiry, string? Remark) Read(string name, string text, PointMeaning point)
     {
         var isNumber = double.TryParse(text, NumberStyles.Float, CultureInfo.InvariantCulture, out var number);
         if (string.IsNullOrWhiteSpace(text) || (isNumber && number == -1))
         {
-            return (0, null);
+            return default;
         }
 
         var (unitMs, unit) = Plain(name) switch
@@ -53,7 +63,7 @@ internal static class Lifetime
         };
         if (unitMs == 0)
         {
-            return (Date(name, text), null);
+            return (new Expiry(Date(name, text), IsFromNow: false), null);
         }
 
         if (number * unitMs is not (> 0 and <= RecordRules.MaxTtlMs))
@@ -75,7 +85,7 @@ internal static class Lifetime
             : unitMs == 1000 && number >= SecondsOfDates
                 ? $"\"{name}\" was read as seconds from now, over 30 years. For a time since 1970, give \"expiresAtMs\" in milliseconds"
                 : null;
-        return (DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() + (long)Math.Ceiling(number * unitMs), remark);
+        return (new Expiry((long)Math.Ceiling(number * unitMs), IsFromNow: true), remark);
     }
 
     private static long Date(string name, string text) =>

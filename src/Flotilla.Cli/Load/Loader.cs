@@ -26,7 +26,7 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
     public const string Remedy = "Mend it and run the same command again, or pass over what is wrong with --skip-bad.";
 
     private const int WarningsShown = 20;
-    private readonly RetryBudget _budget = new(giveUpAfter, warn);
+    private readonly RetryBudget _budget = new(giveUpAfter, client.Options.TimeProvider, warn);
     private long _bad;
     private string _unit = "line";
 
@@ -62,7 +62,8 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
                 var slot = acks.Begin(record.Line, reader.Digest);
                 if (record.Problem is null)
                 {
-                    await puts.AddAsync(new OutgoingRecord(record.Key, record.Value, record.ExpiresAtMs, slot));
+                    var expiresAtMs = record.Expiry.At(client.Options.TimeProvider);
+                    await puts.AddAsync(new OutgoingRecord(record.Key, record.Value, expiresAtMs, slot));
                 }
                 else if (!Reject(record.Line, record.Problem))
                 {

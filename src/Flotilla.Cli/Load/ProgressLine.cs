@@ -1,34 +1,45 @@
-using System.Diagnostics;
 using System.Globalization;
 
 namespace Flotilla.Cli.Load;
 
 /// <summary>Shows the progress of a long operation: a bar on a terminal, otherwise a line now and then. Thread-safe.</summary>
-/// <param name="to">Where to write.</param>
-/// <param name="terminal">True if that is a terminal.</param>
+/// <param name="shell">Its standard error gets the line.</param>
 /// <param name="total">The total amount; 0 if it is unknown.</param>
 /// <param name="alreadyDone">The part that was done before.</param>
 /// <param name="doing">A word for the operation, if it is not obvious.</param>
-internal sealed class ProgressLine(TextWriter to, bool terminal, long total, long alreadyDone, string doing = "")
+internal sealed class ProgressLine(Shell shell, long total, long alreadyDone, string doing = "")
 {
     private const int BarWidth = 30;
+    private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(200);
     private static readonly TimeSpan PlainInterval = TimeSpan.FromSeconds(3);
     private readonly Lock _gate = new();
-    private readonly long _started = Stopwatch.GetTimestamp();
-    private long _plainAt = Stopwatch.GetTimestamp();
-    private long _lastAt = Stopwatch.GetTimestamp();
+    private readonly long _started = shell.Time.GetTimestamp();
+    private long _plainAt = shell.Time.GetTimestamp();
+    private long _lastAt = shell.Time.GetTimestamp();
     private long _lastRecords;
     private double _rate;
 
-    /// <summary>How often to call <see cref="Show"/>.</summary>
-    public static TimeSpan Interval { get; } = TimeSpan.FromMilliseconds(200);
-
-    /// <summary>Shows the number of records and the part of the total that is done.</summary>
-    public void Show(long records, long done)
+    /// <summary>Shows the progress of some work until it ends, and then clears the line. Does not throw what the work throws.</summary>
+    /// <param name="work">The work.</param>
+    /// <param name="read">Returns the number of records, and the part of the total that is done.</param>
+    /// <param name="meanwhile">Called each time that the line was shown.</param>
+    public async Task FollowAsync(Task work, Func<(long Records, long Done)> read, Func<Task>? meanwhile = null)
     {
+        using var timer = new PeriodicTimer(Interval, shell.Time);
+        while (await Task.WhenAny(work, timer.WaitForNextTickAsync(CancellationToken.None).AsTask()) != work)
+        {
+            var (records, done) = read();
+            lock (_gate)
+            {
+                ShowNow(records, done);
+            }
+
+            await (meanwhile?.Invoke() ?? Task.CompletedTask);
+        }
+
         lock (_gate)
         {
-            ShowNow(records, done);
+            ClearNow();
         }
     }
 
@@ -38,23 +49,14 @@ internal sealed class ProgressLine(TextWriter to, bool terminal, long total, lon
         lock (_gate)
         {
             ClearNow();
-            to.WriteLine(message);
-        }
-    }
-
-    /// <summary>Clears the line for other text.</summary>
-    public void Clear()
-    {
-        lock (_gate)
-        {
-            ClearNow();
+            shell.Err.WriteLine(message);
         }
     }
 
     private void ShowNow(long records, long done)
     {
-        var now = Stopwatch.GetTimestamp();
-        var seconds = Stopwatch.GetElapsedTime(_lastAt, now).TotalSeconds;
+        var now = shell.Time.GetTimestamp();
+        var seconds = shell.Time.GetElapsedTime(_lastAt, now).TotalSeconds;
         if (seconds > 0)
         {
             // A moving average over some seconds: readable, but quick enough to show a failover.
@@ -63,23 +65,23 @@ internal sealed class ProgressLine(TextWriter to, bool terminal, long total, lon
             (_lastAt, _lastRecords) = (now, records);
         }
 
-        if (terminal)
+        if (shell.ErrIsTerminal)
         {
-            to.Write($"\r\u001b[K{Text(records, done)}");
-            to.Flush();
+            shell.Err.Write($"\r\u001b[K{Text(records, done)}");
+            shell.Err.Flush();
         }
-        else if (Stopwatch.GetElapsedTime(_plainAt, now) >= PlainInterval)
+        else if (shell.Time.GetElapsedTime(_plainAt, now) >= PlainInterval)
         {
             _plainAt = now;
-            to.WriteLine(Text(records, done));
+            shell.Err.WriteLine(Text(records, done));
         }
     }
 
     private void ClearNow()
     {
-        if (terminal)
+        if (shell.ErrIsTerminal)
         {
-            to.Write("\r\u001b[K");
+            shell.Err.Write("\r\u001b[K");
         }
     }
 
@@ -93,7 +95,7 @@ internal sealed class ProgressLine(TextWriter to, bool terminal, long total, lon
 
         var share = Math.Clamp((double)done / total, 0, 1);
         var filled = (int)(share * BarWidth);
-        var elapsed = Stopwatch.GetElapsedTime(_started);
+        var elapsed = shell.Time.GetElapsedTime(_started);
         var left = elapsed.TotalSeconds * (total - done) / Math.Max(1, done - alreadyDone);
         var eta = done > alreadyDone ? TimeSpan.FromSeconds(left).ToString(@"hh\:mm\:ss", CultureInfo.InvariantCulture) : "--:--:--";
         return string.Create(

@@ -28,10 +28,10 @@ internal enum RecordFormat
 /// <param name="Key">The key.</param>
 /// <param name="Value">The value.</param>
 /// <param name="Problem">What was expected instead, or null.</param>
-/// <param name="ExpiresAtMs">When the record expires, in milliseconds since 1970; 0 for never.</param>
+/// <param name="Expiry">When the record expires.</param>
 /// <param name="Remark">What people must know of how it was read; the same text for all such records.</param>
 internal readonly record struct InputRecord(
-    long Line, byte[] Key, byte[] Value, string? Problem = null, long ExpiresAtMs = 0, string? Remark = null);
+    long Line, byte[] Key, byte[] Value, string? Problem = null, Expiry Expiry = default, string? Remark = null);
 
 /// <summary>Reads the records of a text one by one. Memory is bounded by the longest record allowed.</summary>
 internal abstract class RecordReader : IDisposable

@@ -1,5 +1,6 @@
 using Flotilla.Cli.Flags;
 using Flotilla.Client;
+using Flotilla.Contracts;
 
 namespace Flotilla.Cli.Load;
 
@@ -10,14 +11,15 @@ internal sealed record LoadFailure(string Message, int ExitCode);
 
 /// <summary>Shared by workers that put many records. Decides how long to retry, when to warn, and when to stop. Thread-safe.</summary>
 /// <param name="giveUpAfter">The workers stop if nothing could be stored for this long.</param>
+/// <param name="time">The clock.</param>
 /// <param name="warn">Prints a warning, at most every ten seconds.</param>
 /// <param name="verb">What the workers do, for the message when they stop.</param>
-internal sealed class RetryBudget(TimeSpan giveUpAfter, Action<string> warn, string verb = "stored")
+internal sealed class RetryBudget(TimeSpan giveUpAfter, TimeProvider time, Action<string> warn, string verb = "stored")
 {
     private const int SayEveryMs = 10_000;
     private readonly Lock _gate = new();
     private long _repeated;
-    private long _lastSuccess = Environment.TickCount64;
+    private long _lastSuccess = time.MonotonicMs();
     private long _saidAt = long.MinValue / 2;
     private LoadFailure? _failure;
 
@@ -28,7 +30,7 @@ internal sealed class RetryBudget(TimeSpan giveUpAfter, Action<string> warn, str
     public LoadFailure? Failure => Volatile.Read(ref _failure);
 
     /// <summary>Records a success.</summary>
-    public void Stored() => Volatile.Write(ref _lastSuccess, Environment.TickCount64);
+    public void Stored() => Volatile.Write(ref _lastSuccess, time.MonotonicMs());
 
     /// <summary>
     /// Records a failed put. False if the failure is final; otherwise send the put again, unless there is a <see cref="Failure"/> by now.
@@ -52,7 +54,7 @@ internal sealed class RetryBudget(TimeSpan giveUpAfter, Action<string> warn, str
         }
 
         Say(error);
-        if (Environment.TickCount64 - Volatile.Read(ref _lastSuccess) > giveUpAfter.TotalMilliseconds)
+        if (time.MonotonicMs() - Volatile.Read(ref _lastSuccess) > giveUpAfter.TotalMilliseconds)
         {
             Fail(
                 new LoadFailure(
@@ -79,9 +81,9 @@ internal sealed class RetryBudget(TimeSpan giveUpAfter, Action<string> warn, str
     {
         lock (_gate)
         {
-            if (Environment.TickCount64 - _saidAt > SayEveryMs)
+            if (time.MonotonicMs() - _saidAt > SayEveryMs)
             {
-                _saidAt = Environment.TickCount64;
+                _saidAt = time.MonotonicMs();
                 warn($"waiting: {error.Message} ({error.Code})");
             }
         }

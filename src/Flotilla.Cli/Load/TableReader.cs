@@ -141,9 +141,9 @@ internal sealed class TableReader : RecordReader
         try
         {
             var point = _header.Separator is [';', ..] ? PointMeaning.Unknown : PointMeaning.LikelyFraction;
-            var (expiresAtMs, remark) = _header.Lifetime >= 0 && _header.Lifetime < cells.Length
+            var (expiry, remark) = _header.Lifetime >= 0 && _header.Lifetime < cells.Length
                 ? Lifetime.Read(_header.Names[_header.Lifetime], cells[_header.Lifetime], point) : default;
-            return new InputRecord(Line, key, value, ExpiresAtMs: expiresAtMs, Remark: remark);
+            return new InputRecord(Line, key, value, Expiry: expiry, Remark: remark);
         }
         catch (FormatException wrong)
         {

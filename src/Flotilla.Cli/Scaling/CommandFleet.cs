@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Globalization;
+using Flotilla.Contracts;
 
 namespace Flotilla.Cli.Scaling;
 
@@ -12,20 +13,19 @@ namespace Flotilla.Cli.Scaling;
 /// names the node to end, and is empty if nodes should be added.
 /// </param>
 /// <param name="say">Receives the command's output.</param>
-/// <param name="patience">How long to wait for the command before the cluster is looked at again; 10 s by default.</param>
-/// <param name="clock">Tells when a minute is over; null for that of this machine.</param>
-internal sealed class CommandFleet(string command, TextWriter say, TimeSpan? patience = null, TimeProvider? clock = null) : IFleet
+/// <param name="time">The clock.</param>
+internal sealed class CommandFleet(string command, TextWriter say, TimeProvider time) : IFleet
 {
     private static readonly TimeSpan Again = TimeSpan.FromMinutes(1);
     private static readonly TimeSpan Longest = TimeSpan.FromMinutes(10);
 
-    private readonly TimeSpan _patience = patience ?? TimeSpan.FromSeconds(10);
-    private readonly TimeProvider _clock = clock ?? TimeProvider.System;
+    /// <summary>How long to wait for the command before the cluster is looked at again.</summary>
+    private static readonly TimeSpan Wait = TimeSpan.FromSeconds(10);
 
     /// <summary>The last call that has ended.</summary>
     private (int Total, long EndedAt, string? Problem)? _last;
 
-    /// <summary>A call that went on for longer than the patience. There is no second one beside it.</summary>
+    /// <summary>A call that went on for longer than <see cref="Wait"/>. There is no second one beside it.</summary>
     private (int Total, Task<string?> Run)? _running;
 
     /// <inheritdoc/>
@@ -39,13 +39,14 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeSpan? pat
     {
         // A cloud that refuses because of too many calls must not get more of them, whatever the total is by now.
         if (_running is null && _last is { } last && (last.Total == total || last.Problem is not null)
-            && _clock.GetElapsedTime(last.EndedAt) < Again)
+            && time.GetElapsedTime(last.EndedAt) < Again)
         {
             return last.Problem;
         }
 
         var (number, run) = _running ?? (total, CallAsync(total, removed, stop));
-        if (await Task.WhenAny(run, Task.Delay(_patience, stop)) == run || stop.IsCancellationRequested)
+        await ((Task)run).WaitAsync(Wait, time, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (run.IsCompleted || stop.IsCancellationRequested)
         {
             _running = null;
             return await run;
@@ -58,7 +59,7 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeSpan? pat
     private async Task<string?> CallAsync(int total, string? removed, CancellationToken stop)
     {
         var problem = await ExecuteAsync(total, removed, stop);
-        _last = (total, _clock.GetTimestamp(), problem);
+        _last = (total, time.GetTimestamp(), problem);
         return problem;
     }
 
@@ -77,8 +78,7 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeSpan? pat
         using var process = Process.Start(start)!;
         process.StandardInput.Close();
         var output = Task.WhenAll(PassOnAsync(process.StandardOutput), PassOnAsync(process.StandardError));
-        using var end = CancellationTokenSource.CreateLinkedTokenSource(stop);
-        end.CancelAfter(Longest);
+        using var end = new TimeLimit(Longest, time, stop);
         try
         {
             await process.WaitForExitAsync(end.Token);
@@ -91,7 +91,7 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeSpan? pat
         }
 
         // A background process of the command may keep its output open.
-        _ = await Task.WhenAny(output, Task.Delay(TimeSpan.FromSeconds(1), stop));
+        await output.WaitAsync(TimeSpan.FromSeconds(1), time, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         return process.ExitCode == 0
             ? null
             : $"The command for {number} nodes has ended with exit code {process.ExitCode}: {command} {number}";

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Globalization;
 using Flotilla.Cli.Dev;
 using Flotilla.Contracts;
@@ -63,7 +62,7 @@ internal sealed class DevFleet(DevCluster cluster, Func<int, HostPort, DevProces
         }
 
         var problem = _attempts.ProblemOf(name, cluster.LastLineOf(name));
-        if (_attempts.Begin(name, Stopwatch.GetElapsedTime(0)))
+        if (_attempts.Begin(name, cluster.Time.GetElapsedTime(0)))
         {
             if (problem is null)
             {

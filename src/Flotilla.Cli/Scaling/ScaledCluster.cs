@@ -14,16 +14,19 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
     private const string IsItRunning = "Is the cluster running? --endpoint names another.";
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
 
-    private readonly HttpClient _http = DirectHttp.Client(TimeSpan.FromSeconds(1), Patience, options.Credentials);
+    private readonly HttpClient _http =
+        DirectHttp.Client(TimeSpan.FromSeconds(1), Timeout.InfiniteTimeSpan, options.Credentials, options.TimeProvider);
 
     private readonly FlotillaClient _client = new(options with { ReadAttemptTimeout = Patience });
     private IReadOnlyList<HostPort> _known = [];
 
+    /// <summary>The clock.</summary>
+    public TimeProvider Time => options.TimeProvider;
+
     /// <summary>Reads the state of the cluster, or returns why no node answers.</summary>
     public async Task<(ClusterLook? Look, string? Problem)> LookAsync(CancellationToken stop)
     {
-        var (answer, problem) = await AskAsync(
-            at => _http.GetAsync(new Uri($"http://{at}/console/report"), stop), stop);
+        var (answer, problem) = await AskAsync((at, cancel) => _http.GetAsync(new Uri($"http://{at}/console/report"), cancel), stop);
         if (answer is null)
         {
             return (null, problem);
@@ -50,10 +53,10 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
     public async Task NoteAsync(string text, CancellationToken stop)
     {
         var (answer, _) = await AskAsync(
-            async at =>
+            async (at, cancel) =>
             {
                 using var form = new FormUrlEncodedContent([new("text", text)]);
-                return await _http.PostAsync(new Uri($"http://{at}/console/scale"), form, stop);
+                return await _http.PostAsync(new Uri($"http://{at}/console/scale"), form, cancel);
             },
             stop);
         answer?.Dispose();
@@ -90,14 +93,15 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
         where T : class => result.Document is not null ? null : result.Error?.Message ?? result.Outcome.ToString();
 
     private async Task<(HttpResponseMessage? Answer, string? Problem)> AskAsync(
-        Func<HostPort, Task<HttpResponseMessage>> ask, CancellationToken stop)
+        Func<HostPort, CancellationToken, Task<HttpResponseMessage>> ask, CancellationToken stop)
     {
         var problem = "";
         foreach (var at in options.Endpoints.Concat(_known).Distinct())
         {
             try
             {
-                var answer = await ask(at);
+                using var limit = new TimeLimit(Patience, Time, stop);
+                var answer = await ask(at, limit.Token);
                 if (answer.StatusCode == HttpStatusCode.OK)
                 {
                     return (answer, null);

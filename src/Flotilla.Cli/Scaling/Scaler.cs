@@ -12,11 +12,10 @@ namespace Flotilla.Cli.Scaling;
 /// <param name="log">Receives each decision, and the reason for doing nothing whenever it changes.</param>
 internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fleet, TextWriter log)
 {
+    private static readonly TimeSpan Pause = TimeSpan.FromSeconds(2);
+
     private string? _said;
     private ScaleWish? _wish;
-
-    /// <summary>Time between two decisions. Default 2 s.</summary>
-    public TimeSpan Pause { get; init; } = TimeSpan.FromSeconds(2);
 
     /// <summary>Runs until it is told to stop.</summary>
     public async Task RunAsync(CancellationToken stop)
@@ -35,7 +34,7 @@ internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fl
                     await LogAsync($"This step has failed, and is tried again: {e.Message}");
                 }
 
-                await Task.Delay(Pause, stop);
+                await Task.Delay(Pause, cluster.Time, stop);
             }
         }
         catch (OperationCanceledException) when (stop.IsCancellationRequested)
@@ -116,7 +115,7 @@ internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fl
         }
 
         _said = text;
-        var time = DateTime.UtcNow.ToString("yyyy-MM-ddTHH:mm:ssZ", CultureInfo.InvariantCulture);
+        var time = cluster.Time.GetUtcNow().ToString("yyyy-MM-ddTHH:mm:ssZ", CultureInfo.InvariantCulture);
         await log.WriteLineAsync($"{time} autoscale: {text}");
         return true;
     }

@@ -77,10 +77,10 @@ internal sealed record ClusterOverview(
     private static async Task<(NodeDocument Node, RaftStatusDocument? Raft)> AskAsync(
         FlotillaClient client, NodeDocument node, CancellationToken cancel)
     {
-        using var enough = CancellationTokenSource.CreateLinkedTokenSource(cancel);
-        enough.CancelAfter(NodePatience);
+        var time = client.Options.TimeProvider;
+        using var enough = new TimeLimit(NodePatience, time, cancel);
         List<Task<RaftStatusDocument?>> asked = [AnswerAsync(node, () => client.RaftStatusOfAsync(node.Id, enough.Token))];
-        await Task.WhenAny(asked[0], Task.Delay(EndpointFirst, cancel));
+        await ((Task)asked[0]).WaitAsync(EndpointFirst, time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (!(asked[0].IsCompleted && await asked[0] is not null) && HostPort.TryParse(node.Http, out var address, out _))
         {
             asked.Add(AnswerAsync(node, () => AskAsync(address, client.Options, enough.Token)));
@@ -104,15 +104,13 @@ internal sealed record ClusterOverview(
     private static async ValueTask<DocumentResult<RaftStatusDocument>> AskAsync(
         HostPort address, FlotillaClientOptions options, CancellationToken cancel)
     {
-        using var client = new FlotillaClient(
-            new FlotillaClientOptions
-            {
-                Endpoints = [address],
-                Credentials = options.Credentials,
-                Timeout = NodePatience,
-                ConnectTimeout = NodePatience,
-                ReadAttemptTimeout = NodePatience,
-            });
+        using var client = new FlotillaClient(options with
+        {
+            Endpoints = [address],
+            Timeout = NodePatience,
+            ConnectTimeout = NodePatience,
+            ReadAttemptTimeout = NodePatience,
+        });
         return await client.RaftStatusAsync(cancel);
     }
 

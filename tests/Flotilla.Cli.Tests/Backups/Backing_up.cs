@@ -1,6 +1,4 @@
 using System.Collections.Concurrent;
-using System.Net;
-using System.Net.Sockets;
 using System.Text;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
@@ -14,8 +12,6 @@ namespace Flotilla.Cli.Tests.Backups;
 /// <summary>Runs <c>backup</c> and <c>restore</c> against real nodes, and checks their errors.</summary>
 public sealed class Backing_up
 {
-    private static readonly TimeSpan Poll = TimeSpan.FromMilliseconds(10);
-
     [Fact]
     public async Task Everything_acknowledged_before_a_backup_under_writes_is_in_a_cluster_of_another_shape_afterwards()
     {
@@ -38,13 +34,13 @@ public sealed class Backing_up
                 (await client.PutAsync(Samples.Bytes("large"), new byte[900_000], null, TestContext.Current.CancellationToken)).Outcome);
             using var stop = new CancellationTokenSource();
             var writers = Enumerable.Range(0, 4).Select(i => WriteAsync(client, i, acknowledged, stop.Token)).ToArray();
-            await UntilAsync(() => acknowledged.Count > 300);
+            await Eventually.IsTrueAsync(() => acknowledged.Count > 300, "writes go on");
             promised = acknowledged.ToArray(); // Its own method: a copy by an expression fails while writers add keys.
             var backup = await Terminal.RunAsync(["backup", file], cluster.Env);
             Assert.True(backup.Exit == 0, backup.Err);
             Assert.Contains("3 shards", backup.Err, StringComparison.Ordinal);
             var during = acknowledged.Count;
-            await UntilAsync(() => acknowledged.Count > during);
+            await Eventually.IsTrueAsync(() => acknowledged.Count > during, "writes go on");
             await stop.CancelAsync();
             await Task.WhenAll(writers);
         }
@@ -113,7 +109,9 @@ public sealed class Backing_up
 
         await cluster.Nodes[1].AbortAsync();
         var file = Path.Combine(Terminal.TempDir(), "b");
-        var backup = await Terminal.RunAsync(["backup", file, "--output", "json"], cluster.Env);
+
+        // Only a real time limit ends the question to the dead node.
+        var backup = await Terminal.RunAsync(["backup", file, "--output", "json"], cluster.Env.With(TimeProvider.System));
         Assert.True(backup.Exit == 0, backup.Err);
         Assert.Contains("\"records\":50", backup.Out, StringComparison.Ordinal);
     }
@@ -183,30 +181,30 @@ public sealed class Backing_up
     [Fact]
     public async Task An_interrupted_backup_leaves_no_half_file_nor_does_one_that_nobody_serves()
     {
-        // This node accepts connections and never answers.
-        using var silent = new TcpListener(IPAddress.Loopback, 0);
-        silent.Start();
         await using var server = await FakeServer.StartAsync();
         server.Status = new StatusDocument(
             "n1", false, "00000000000000aa",
-            [new NodeDocument("n1", silent.LocalEndpoint.ToString(), null, null, true)],
+            [new NodeDocument("n1", $"{server.Address}", null, null, true)],
             [new ShardDocument(1, "active", "raft", "n1", 1, ["n1"], [], [], 16384, [[0, 16383]], "1")], 0);
+        server.Script = static seen => seen.Target.StartsWith("/backup", StringComparison.Ordinal) ? new Twist.Hang(Apply: false) : null;
         var folder = Terminal.TempDir();
-        var file = Path.Combine(folder, "b");
+        var (file, clock) = (Path.Combine(folder, "b"), new ManualClock(Pauses.Skipped));
+        var env = new Env { ["FLOTILLA_ENDPOINT"] = server.Url }.With(clock);
         using var stop = new CancellationTokenSource();
-        var running = Terminal.RunUntilAsync(["backup", file], new Env { ["FLOTILLA_ENDPOINT"] = server.Url }, null, stop.Token);
-        using var asked = await silent.AcceptTcpClientAsync(TestContext.Current.CancellationToken);
-        await UntilAsync(() => File.Exists(file + ".partial"));
-        await stop.CancelAsync();
-        var result = await running;
-        Assert.Equal((130, "interrupted\n"), (result.Exit, result.Err));
+        var hasBegun = false;
+        server.Hanging = () =>
+        {
+            hasBegun = File.Exists(file + ".partial");
+            stop.Cancel();
+        };
+        var result = await Terminal.RunUntilAsync(["backup", file], env, null, stop.Token);
+        Assert.Equal((true, 130, "interrupted\n"), (hasBegun, result.Exit, result.Err));
         Assert.Empty(Directory.GetFiles(folder));
 
-        var unserved = await Terminal.RunAsync(
-            ["backup", file],
-            new Env { ["FLOTILLA_ENDPOINT"] = server.Url, ["FLOTILLA_TIMEOUT"] = "4s" });
+        server.Hanging = () => clock.Advance(TimeSpan.FromSeconds(10));
+        var unserved = await Terminal.RunAsync(["backup", file], env);
         Assert.Equal(5, unserved.Exit);
-        Assert.Contains("shard 1 could not be read", unserved.Err, StringComparison.Ordinal);
+        Assert.Contains("shard 1 could not be read: node n1: it was silent for 10s", unserved.Err, StringComparison.Ordinal);
         Assert.Empty(Directory.GetFiles(folder));
     }
 
@@ -220,17 +218,11 @@ public sealed class Backing_up
         Assert.Equal(2, (await Terminal.RunAsync(["backup", file, "--node", "n4"], cluster.Env)).Exit);
 
         await cluster.Nodes[2].StopAsync();
-        var refused = await Terminal.RunAsync(["backup", file, "--node", "n3", "--timeout", "1s"], cluster.Env);
+        var refused = await Terminal.RunAsync(["backup", file, "--node", "n3", "--timeout", "1s"], cluster.Env.With(TimeProvider.System));
         Assert.Equal(5, refused.Exit);
     }
 
-    private static FlotillaClient ClientOf(RealCluster cluster) =>
-        new(new FlotillaClientOptions
-        {
-            Endpoints = [.. cluster.Nodes.Select(n => n.Http)],
-            Timeout = TimeSpan.FromSeconds(30),
-            DirectRouting = true,
-        });
+    private static FlotillaClient ClientOf(RealCluster cluster) => new(cluster.Options with { DirectRouting = true });
 
     private static async Task WriteAsync(
         FlotillaClient client, int writer, ConcurrentDictionary<string, string> acknowledged, CancellationToken stop)
@@ -242,16 +234,6 @@ public sealed class Backing_up
             {
                 acknowledged[key] = value;
             }
-        }
-    }
-
-    private static async Task UntilAsync(Func<bool> condition)
-    {
-        var deadline = Environment.TickCount64 + 60_000;
-        while (!condition())
-        {
-            Assert.True(Environment.TickCount64 < deadline, "it did not come to it within a minute");
-            await Task.Delay(Poll, TestContext.Current.CancellationToken);
         }
     }
 }

@@ -46,7 +46,9 @@ public sealed class Format
             Samples.Write(1000, [Samples.Put("a", "1")], [Samples.Put("b", "2")]),
             TestContext.Current.CancellationToken);
         var begins = await FramesOfAsync(bytes);
-        for (var bit = 0; bit < bytes.Length * 8; bit++)
+
+        // The soak flips all bits. Steps of 7 hit every byte, and each place in a byte in turn.
+        for (var bit = 0; bit < bytes.Length * 8; bit += Soak.IsOn ? 1 : 7)
         {
             bytes[bit / 8] ^= (byte)(1 << (bit % 8));
             var damage = await Assert.ThrowsAsync<BackupDamagedException>(() => Samples.ReadAsync(new MemoryStream(bytes)));

@@ -13,8 +13,6 @@ namespace Flotilla.Cli.Tests.Backups;
 /// <summary>Backups while slots move from shard to shard.</summary>
 public sealed class Moving_slots
 {
-    private static readonly TimeSpan Poll = TimeSpan.FromMilliseconds(10);
-
     [Fact]
     public void A_slot_counts_where_it_is_owned_last_and_not_where_nobody_serves_it()
     {
@@ -122,8 +120,7 @@ public sealed class Moving_slots
     public async Task Everything_acknowledged_before_is_in_each_backup_that_is_taken_while_a_shard_comes_and_goes()
     {
         await using var cluster = await RealCluster.StartAsync(nodes: 1, shards: 2, replicas: 1);
-        using var client = new FlotillaClient(
-            new FlotillaClientOptions { Endpoints = [cluster.Nodes[0].Http], Timeout = TimeSpan.FromSeconds(60), DirectRouting = true });
+        using var client = new FlotillaClient(cluster.Options with { DirectRouting = true });
         var acknowledged = new ConcurrentDictionary<string, int>(StringComparer.Ordinal);
         using var stop = new CancellationTokenSource();
         var writing = Task.Run(async () =>
@@ -138,20 +135,22 @@ public sealed class Moving_slots
                 }
             }
         }, TestContext.Current.CancellationToken);
-        await UntilAsync(() => acknowledged.Count == 300);
+        await Eventually.IsTrueAsync(() => acknowledged.Count == 300, "all keys are written");
 
         // Shard numbers are never used again, so each shard comes once, gets slots and loses them.
-        for (var number = 3; number < 5; number++)
+        for (var number = 3; number < (Soak.IsOn ? 5 : 4); number++)
         {
             var shard = new ShardId(number);
             Assert.Equal(ChangeCode.Done, (await cluster.Nodes[0].Changes.AddShardAsync(shard, address: null)).Code);
             await BackUpAsync(cluster, acknowledged);
-            await UntilAsync(() => cluster.Nodes[0].Gateway.View.Shards.Any(s => s.Shard == shard && s.Ranges.Count > 0));
+            await Eventually.IsTrueAsync(
+                () => cluster.Nodes[0].Gateway.View.Shards.Any(s => s.Shard == shard && s.Ranges.Count > 0), "the shard has slots");
             await BackUpAsync(cluster, acknowledged);
-            await UntilAsync(
-                async () => (await cluster.Nodes[0].Changes.RemoveShardAsync(shard, TimeSpan.FromSeconds(10))).Code == ChangeCode.Done);
+            await Eventually.IsTrueAsync(
+                async () => (await cluster.Nodes[0].Changes.RemoveShardAsync(shard, TimeSpan.FromSeconds(10))).Code == ChangeCode.Done,
+                "the removal has begun");
             await BackUpAsync(cluster, acknowledged);
-            await UntilAsync(() => cluster.Nodes[0].Gateway.View.Shards.All(s => s.Shard != shard));
+            await Eventually.IsTrueAsync(() => cluster.Nodes[0].Gateway.View.Shards.All(s => s.Shard != shard), "the shard is gone");
         }
 
         await stop.CancelAsync();
@@ -182,18 +181,6 @@ public sealed class Moving_slots
             Assert.True(
                 int.Parse(records[key].Value, CultureInfo.InvariantCulture) >= least,
                 $"{key} is {records[key].Value}, and {least} was acknowledged before");
-        }
-    }
-
-    private static Task UntilAsync(Func<bool> condition) => UntilAsync(() => Task.FromResult(condition()));
-
-    private static async Task UntilAsync(Func<Task<bool>> condition)
-    {
-        var deadline = Environment.TickCount64 + 120_000;
-        while (!await condition())
-        {
-            Assert.True(Environment.TickCount64 < deadline, "it did not come to it within two minutes");
-            await Task.Delay(Poll, TestContext.Current.CancellationToken);
         }
     }
 }

@@ -97,9 +97,9 @@ internal static class Samples
         var records = new SortedDictionary<string, (string, long)>(StringComparer.Ordinal);
         using var copy = new MemoryStream();
         await stream.CopyToAsync(copy, TestContext.Current.CancellationToken);
-        using var check = new BackupReader("b", new MemoryStream(copy.ToArray()));
+        using var check = new BackupReader("b", new MemoryStream(copy.ToArray()), TimeProvider.System);
         var summary = await check.ReadAsync(null, null, null, null, TestContext.Current.CancellationToken);
-        using var reader = new BackupReader("b", new MemoryStream(copy.ToArray()));
+        using var reader = new BackupReader("b", new MemoryStream(copy.ToArray()), TimeProvider.System);
         await reader.ReadAsync(
             check.Cover,
             (key, value, _, expiresAtMs) => records.Add(Encoding.UTF8.GetString(key), (Encoding.UTF8.GetString(value), expiresAtMs)),

@@ -8,7 +8,7 @@ public sealed class Keeping_pace
 {
     private const int PerSecond = 100;
     private static readonly TimeSpan Usual = TimeSpan.FromMilliseconds(1);
-    private readonly JumpingClock _time = new();
+    private readonly ManualClock _time = new(Pauses.Skipped);
 
     [Fact]
     public async Task A_pause_of_the_server_counts_for_every_operation_that_was_due_in_it()
@@ -33,17 +33,17 @@ public sealed class Keeping_pace
     public async Task Operations_are_sent_at_the_rate_and_no_faster()
     {
         await RunAsync(1000, _ => Usual);
-        Assert.InRange(_time.Microseconds(), 9_985_000, 10_000_000);
+        Assert.InRange(_time.Elapsed.TotalMicroseconds, 9_985_000, 10_000_000);
     }
 
     [Fact]
     public async Task What_is_overdue_can_be_left_out()
     {
-        var pace = new Pace(PerSecond, _time);
-        _time.Pass(TimeSpan.FromSeconds(3));
-        Assert.Equal(0, await pace.NextAsync(TestContext.Current.CancellationToken));
+        var (pace, start) = (new Pace(PerSecond, _time), _time.Microseconds());
+        _time.Advance(TimeSpan.FromSeconds(3));
+        Assert.Equal(start, await pace.NextAsync(TestContext.Current.CancellationToken));
         pace.SkipOverdue();
-        Assert.Equal(3_000_000, await pace.NextAsync(TestContext.Current.CancellationToken));
+        Assert.Equal(start + 3_000_000, await pace.NextAsync(TestContext.Current.CancellationToken));
     }
 
     private async Task<BenchClient> RunAsync(int operations, Func<int, TimeSpan> serviceTime)
@@ -51,10 +51,10 @@ public sealed class Keeping_pace
         using var stop = new CancellationTokenSource();
         var plan = new BenchPlan { Workload = new Workload("put", Popularity.Uniform), Rate = PerSecond, ValueBytes = (40, 40) };
         var tally = new Tally(ShardMap.Empty, hasRate: true);
-        tally.Begin(0);
+        tally.Begin(_time.Microseconds());
         var server = new SlowServer(n =>
         {
-            _time.Pass(serviceTime(n));
+            _time.Advance(serviceTime(n));
             if (n == operations)
             {
                 stop.Cancel();
@@ -77,35 +77,5 @@ public sealed class Keeping_pace
 
         public ValueTask<IReadOnlyList<BenchAnswer>> SendAsync(IReadOnlyList<BenchOperation> operations) =>
             throw new NotSupportedException();
-    }
-
-    private sealed class JumpingClock : TimeProvider
-    {
-        private long _microseconds;
-
-        public override long TimestampFrequency => 1_000_000;
-
-        public void Pass(TimeSpan time) => _microseconds += (long)time.TotalMicroseconds;
-
-        public override long GetTimestamp() => _microseconds;
-
-        public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period)
-        {
-            Pass(dueTime);
-            callback(state);
-            return new Expired();
-        }
-
-        private sealed class Expired : ITimer
-        {
-            public bool Change(TimeSpan dueTime, TimeSpan period) => false;
-
-            public void Dispose()
-            {
-                // The timer has already fired.
-            }
-
-            public ValueTask DisposeAsync() => default;
-        }
     }
 }

@@ -103,10 +103,10 @@ public sealed class Measuring
     {
         await using var cluster = await RealCluster.StartAsync(nodes: 1, shards: 2);
         Assert.Equal(0, (await Terminal.RunAsync(["put", "bench:mine", "1"], cluster.Env)).Exit);
-        string[] bench = ["bench", "--clients", "4", "--keys", "1500", "--duration", "2s", "--warm-up", "0s", "--op-timeout", "10s"];
-        Assert.Equal(0, (await Terminal.RunAsync([.. bench, "--mix", "mixed"], cluster.Env)).Exit);
+        string[] bench = ["bench", "--clients", "4", "--keys", "1500", "--duration", "500ms", "--warm-up", "0s", "--op-timeout", "10s"];
+        Assert.Equal(0, (await Terminal.RunAsync([.. bench, "--mix", "mixed"], cluster.Env.With(new WorkClock()))).Exit);
         Assert.Equal("bench:mine\n", (await Terminal.RunAsync(["scan", "--keys"], cluster.Env)).Out);
-        Assert.Equal(0, (await Terminal.RunAsync([.. bench, "--no-fill"], cluster.Env)).Exit);
+        Assert.Equal(0, (await Terminal.RunAsync([.. bench, "--no-fill"], cluster.Env.With(new WorkClock()))).Exit);
         Assert.StartsWith("bench:0", (await Terminal.RunAsync(["scan", "--keys"], cluster.Env)).Out, StringComparison.Ordinal);
     }
 
@@ -142,11 +142,11 @@ public sealed class Measuring
         var file = Path.Combine(Terminal.TempDir(), "history.jsonl");
         var result = await Terminal.RunAsync(
             [
-                "bench", "--mix", "mixed", "--clients", "4", "--duration", "2s", "--op-timeout", "10s",
+                "bench", "--mix", "mixed", "--clients", "4", "--duration", "500ms", "--op-timeout", "10s",
                 "--warm-up", "0s", "--keys", "50", "--distribution", "zipf",
                 "--history", file, "--output", "json",
             ],
-            new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
+            new Env { ["FLOTILLA_ENDPOINT"] = server.Url }.With(new WorkClock()));
         Assert.Equal(0, result.Exit);
         var report = JsonDocument.Parse(result.Out).RootElement;
         Assert.True(report.GetProperty("operations").GetInt64() > 10);

@@ -14,17 +14,17 @@ public sealed class Over_both_transports
         {
             foreach (var (options, figures) in new[]
             {
-                ("--workload a --batch 20", "reads writes"),
-                ("--workload e --no-fill", "scans writes"),
-                ("--workload f --rate 500 --value-size 10..2KB", "reads readModifyWrites rate"),
+                ("--workload a --batch 20 --duration 100ms", "reads writes"),
+                ("--workload e --no-fill --duration 500ms", "scans writes"),
+                ("--workload f --rate 5000 --value-size 10..2KB --duration 100ms", "reads readModifyWrites rate"),
             })
             {
                 var result = await Terminal.RunAsync(
                     [
-                        "bench", "--transport", transport, "--clients", "4", "--keys", "500", "--warm-up", "100ms", "--duration", "3s",
+                        "bench", "--transport", transport, "--clients", "4", "--keys", "500", "--warm-up", "0s",
                         "--op-timeout", "10s", "--output", "json", .. options.Split(' '),
                     ],
-                    cluster.Env);
+                    cluster.Env.With(new WorkClock()));
                 Assert.True(result.Exit == 0, $"{transport} {options}: {result.Err}");
                 var report = JsonDocument.Parse(result.Out).RootElement;
                 Assert.Empty(report.GetProperty("errors").EnumerateObject());

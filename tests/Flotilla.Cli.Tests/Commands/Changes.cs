@@ -115,7 +115,7 @@ public sealed class Changes
     {
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Refuse(status, code);
-        var result = await Terminal.RunAsync("remove-node", "n4", "--endpoint", server.Url, "--timeout", "4s");
+        var result = await Terminal.RunAsync("remove-node", "n4", "--endpoint", server.Url);
         Assert.Equal((exit, ""), (result.Exit, result.Out));
         Assert.NotEmpty(result.Err);
     }
@@ -125,9 +125,16 @@ public sealed class Changes
     {
         await using var server = await FakeServer.StartAsync();
         server.Changes.Enqueue(new ChangeDocument("n4", false, [new(1, false, "n4 is a learner")]));
-        var result = await Terminal.RunAsync("add-node", "n4", "127.0.0.1:50054", "--endpoint", server.Url, "--wait", "50ms");
-        Assert.Equal((5, ""), (result.Exit, result.Out));
-        Assert.Contains("not done after 50ms: the change continues by itself", result.Err, StringComparison.Ordinal);
+        var clock = new ManualClock();
+        server.Script = _ =>
+        {
+            clock.Advance(TimeSpan.FromSeconds(1));
+            return null;
+        };
+        var result = await Terminal.RunAsync(
+            ["add-node", "n4", "127.0.0.1:50054", "--endpoint", server.Url, "--wait", "3s"], new Env().With(clock));
+        Assert.Equal((5, "", 3), (result.Exit, result.Out, server.Requests.Count));
+        Assert.Contains("not done after 3s: the change continues by itself", result.Err, StringComparison.Ordinal);
     }
 
     [Theory]
@@ -147,7 +154,7 @@ public sealed class Changes
         server.Script = _ => new Twist.Refuse(503, "replica_unavailable", Detail: "Shard 2: it would stop. Start what is down.", Shards: [
             new(1, true, null), new(2, false, "it would stop. Start what is down"), new(3, false, "n4 is being removed"),
         ]);
-        var result = await Terminal.RunAsync("remove-node", "n4", "--endpoint", server.Url, "--timeout", "4s");
+        var result = await Terminal.RunAsync("remove-node", "n4", "--endpoint", server.Url);
         Assert.Equal((5, ""), (result.Exit, result.Out));
         Assert.Equal(
             "shard 1: done\n"
@@ -179,7 +186,7 @@ public sealed class Changes
     {
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Refuse(503, code, Detail: detail);
-        var result = await Terminal.RunAsync("remove-node", "n4", "--endpoint", server.Url, "--timeout", "4s");
+        var result = await Terminal.RunAsync("remove-node", "n4", "--endpoint", server.Url);
         Assert.Equal((5, said), (result.Exit, result.Err));
     }
 
@@ -188,7 +195,7 @@ public sealed class Changes
     {
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Refuse(503, "no_quorum", Detail: "It has no leader. Nothing was read or written.");
-        var result = await Terminal.RunAsync("put", "k", "v", "--endpoint", server.Url, "--timeout", "5s");
+        var result = await Terminal.RunAsync("put", "k", "v", "--endpoint", server.Url);
         Assert.Equal((5, "unavailable: It has no leader. Nothing was read or written. (no_quorum)\n"), (result.Exit, result.Err));
     }
 

@@ -2,7 +2,6 @@ using System.CommandLine;
 using System.Text;
 using Flotilla.Cli.Commands;
 using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Testing;
 
 namespace Flotilla.Cli.Tests.Commands;
 

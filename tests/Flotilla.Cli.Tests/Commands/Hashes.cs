@@ -25,7 +25,7 @@ public sealed class Hashes
     public async Task The_client_returns_the_type_with_each_value(bool autoBatch)
     {
         await using var cluster = await LoadedAsync(Lines);
-        using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [cluster.Nodes[0].Http], AutoBatch = autoBatch });
+        using var client = new FlotillaClient(cluster.Options with { AutoBatch = autoBatch });
         ReadOnlyMemory<byte>[] keys = ["hash"u8.ToArray(), "string"u8.ToArray(), "bytes"u8.ToArray()];
         string?[] types = ["hash", null, "hash-base64"];
         var got = await Task.WhenAll(keys.Select(key => client.GetAsync(key, cancel: Token).AsTask()));
@@ -59,7 +59,7 @@ public sealed class Hashes
     public async Task A_hash_stays_a_hash_through_scan_and_load_and_through_backup_and_restore()
     {
         await using var cluster = await LoadedAsync(Lines);
-        using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [cluster.Nodes[0].Http] });
+        using var client = new FlotillaClient(cluster.Options);
         var longest = HashValue.Encode([new HashField("f"u8.ToArray(), new byte[(1 << 20) - 32])]);
         Assert.Equal(CallOutcome.Ok, (await client.PutAsync("wide"u8.ToArray(), longest, null, Token)).Outcome);
         var scanned = await RunAsync(cluster, "scan --output json");

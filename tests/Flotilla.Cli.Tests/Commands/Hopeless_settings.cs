@@ -1,5 +1,4 @@
 using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Testing;
 
 namespace Flotilla.Cli.Tests.Commands;
 

@@ -21,7 +21,7 @@ public sealed class Json_output
         ["status"] = "status",
         ["monitor"] = "monitor --count 1",
         ["bench"] = "bench --duration 100ms --clients 1 --keys 1",
-        ["add-node"] = "add-node n1 127.0.0.1:1",
+        ["add-node"] = $"add-node n1 {Loopback.Closed}",
         ["remove-node"] = "remove-node n9",
         ["add-shard"] = "add-shard 7",
         ["remove-shard"] = "remove-shard 7",
@@ -49,7 +49,8 @@ public sealed class Json_output
                 file, command.Name == "batch" ? "{\"op\":\"get\",\"key\":\"k\"}\n" : "a\t1\n", TestContext.Current.CancellationToken);
             var line = Lines[command.Name].Replace("FILE", file, StringComparison.Ordinal)
                 .Replace("BACKUP", file + ".backup", StringComparison.Ordinal);
-            var result = await Terminal.RunAsync([.. line.Split(' '), "--output", "json"], cluster.Env);
+            var env = command.Name == "bench" ? cluster.Env.With(new WorkClock()) : cluster.Env;
+            var result = await Terminal.RunAsync([.. line.Split(' '), "--output", "json"], env);
             Assert.True(result.Exit is 0 or 1 or 3 or 5, $"{line}: exit code {result.Exit}, {result.Err}");
             Assert.True(result.Exit != 0 || result.Out != "" || command.Name == "recover", $"{line} prints nothing");
             foreach (var document in result.Out.Split('\n', StringSplitOptions.RemoveEmptyEntries))

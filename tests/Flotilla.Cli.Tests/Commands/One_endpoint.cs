@@ -1,9 +1,11 @@
 using System.Net;
+using Flotilla.Cli.Backup;
+using Flotilla.Cli.Tests.Backups;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
-using Flotilla.Testing;
+using Flotilla.Wire.Backups;
 
 namespace Flotilla.Cli.Tests.Commands;
 
@@ -18,19 +20,32 @@ public sealed class One_endpoint
         server.Script = seen => seen.Target.Contains("forward=true", StringComparison.Ordinal)
             ? null
             : new Twist.Refuse(409, "not_leader", new HostPort("127.0.0.1", nowhere.Port).ToString());
-        using var client = new FlotillaClient(new FlotillaClientOptions
-        {
-            Endpoints = [server.Address],
-            ConnectTimeout = TimeSpan.FromSeconds(2),
-        });
-        for (var i = 0; i < 2; i++)
-        {
-            var put = await client.PutAsync("k"u8.ToArray(), "v"u8.ToArray(), cancel: TestContext.Current.CancellationToken);
-            Assert.Equal(CallOutcome.Ok, put.Outcome);
-        }
+        var clock = new ManualClock(Pauses.Skipped);
+        using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [server.Address], TimeProvider = clock });
+        var first = client.PutAsync("k"u8.ToArray(), "v"u8.ToArray(), cancel: TestContext.Current.CancellationToken);
+        await Eventually.IsTrueAsync(() => !server.Requests.IsEmpty, "the node has named the leader");
+        await clock.PassAsync(TimeSpan.FromSeconds(1));
+        Assert.Equal(CallOutcome.Ok, (await first).Outcome);
+        var second = await client.PutAsync("k"u8.ToArray(), "v"u8.ToArray(), cancel: TestContext.Current.CancellationToken);
+        Assert.Equal(CallOutcome.Ok, second.Outcome);
 
         // The first put tried to reach the leader before it asked this node again. The second put skipped that.
         Assert.Equal(5, server.Requests.Count);
+    }
+
+    [Fact]
+    public async Task Fetches_a_shard_for_a_backup_where_its_node_leads_nowhere()
+    {
+        using var nowhere = new SilentAddress(IPAddress.Loopback, 0);
+        await using var server = await FakeServer.StartAsync();
+        server.Backup = static shard => Samples.Sent(shard, Samples.ImageOf(1000, Samples.Put("a", "1")));
+        var clock = new ManualClock();
+        using var source = new ShardSource(new FlotillaClientOptions { Endpoints = [server.Address], TimeProvider = clock });
+        using var file = BackupFile.Create(Path.Combine(Terminal.TempDir(), "b"), new BackupHead(Samples.ClusterId, 1, 1));
+        var fetching = source.TryFetchAsync(
+            "n2", new HostPort("127.0.0.1", nowhere.Port), new(Samples.ClusterId, 1), file, TestContext.Current.CancellationToken);
+        await clock.PassAsync(TimeSpan.FromSeconds(1));
+        Assert.Equal((null, 1, "/backup?shard=1&node=n2"), (await fetching, source.Records, Assert.Single(server.Requests).Target));
     }
 
     [Fact]
@@ -44,7 +59,8 @@ public sealed class One_endpoint
             || seen.Target.Contains("forward=true", StringComparison.Ordinal)
                 ? null
                 : new Twist.Refuse(409, "not_leader", stranger.Address.ToString());
-        using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [server.Address] });
+        var clock = new ManualClock(Pauses.Skipped);
+        using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [server.Address], TimeProvider = clock });
         var put = await client.PutAsync("k"u8.ToArray(), "v"u8.ToArray(), cancel: TestContext.Current.CancellationToken);
         Assert.Equal(CallOutcome.Ok, put.Outcome);
         Assert.Equal([("k", "v")], server.Applied);
@@ -56,12 +72,8 @@ public sealed class One_endpoint
     {
         using var redis = ForeignServer.Redis();
         await using var cluster = await RealCluster.StartAsync(nodes: 1, shards: 1);
-        using var client = new FlotillaClient(new FlotillaClientOptions
-        {
-            Endpoints = [redis.Address, cluster.Nodes[0].Rpc, cluster.Nodes[0].Http],
-            ExactlyOnce = false,
-            TimeProvider = new ManualClock(Pauses.Slept),
-        });
+        using var client = new FlotillaClient(
+            cluster.Options with { Endpoints = [redis.Address, cluster.Nodes[0].Rpc, cluster.Nodes[0].Http], ExactlyOnce = false });
         var put = await client.PutAsync("k"u8.ToArray(), "v"u8.ToArray(), cancel: TestContext.Current.CancellationToken);
         Assert.Equal(CallOutcome.Ok, put.Outcome);
     }
@@ -93,14 +105,12 @@ public sealed class One_endpoint
             async () => (await RunsAsync("monitor --count 1", "")).Contains("\tn3\t", StringComparison.Ordinal), "n3 answers in time");
         await RunsAsync($"backup {backup}", "301 records of 3 shards");
         await RunsAsync($"restore {backup} --force", "301 records");
-
-        // The handshakes take their time on a busy machine, and a benchmark without any answer fails.
-        await RunsAsync("bench --duration 2s --warm-up 1s --clients 4 --rate 100 --op-timeout 5s", "put");
-
         await Eventually.IsTrueAsync(
             async () => await RunsAsync("status", "n3") is var status
                 && !status.Contains("no answer", StringComparison.Ordinal) && !status.Contains(":?", StringComparison.Ordinal),
-            "every node answers within the second that it gets");
+            "every node answers");
+        forward.Env.With(new WorkClock());
+        await RunsAsync("bench --duration 100ms --warm-up 0s --clients 4 --keys 100", "put");
         Directory.Delete(folder, recursive: true);
 
         async Task<string> RunsAsync(string line, string says, string? input = null)

@@ -59,11 +59,11 @@ public sealed class Real_processes
             enough.TrySetResult();
 
             // The load must not finish before it has handled the signal.
-            return gate.Task.IsCompleted ? new Twist.Refuse(429, "overloaded") : new Twist.Wait(gate.Task);
+            return gate.Task.IsCompleted ? new Twist.Refuse(429, "overloaded", RetryAfter: "60") : new Twist.Wait(gate.Task);
         };
-        using (var process = Start(server, "load", file, "--clients", "4", "--timeout", "3s"))
+        using (var process = Start(server, "load", file, "--clients", "4"))
         {
-            await enough.Task.WaitAsync(TimeSpan.FromSeconds(30), TestContext.Current.CancellationToken);
+            await enough.Task.WaitAsync(TestContext.Current.CancellationToken);
             using var kill = Process.Start("kill", ["-INT", $"{process.Id}"]);
             await kill.WaitForExitAsync(TestContext.Current.CancellationToken);
             gate.SetResult();

@@ -197,13 +197,13 @@ public sealed class Views
             seen.Target == "/status" && Interlocked.Increment(ref asked) == 2
                 ? new Twist.Refuse(400, "scripted")
                 : null;
-        var result = await Terminal.RunAsync("monitor", "--endpoint", server.Url, "--count", "3", "--interval", "50ms");
+        var result = await Terminal.RunAsync("monitor", "--endpoint", server.Url, "--count", "3");
         Assert.Equal(0, result.Exit);
         var lines = result.Out.TrimEnd().Split('\n');
         Assert.Equal(5, lines.Length);
         Assert.Equal("1\tn1\tleader\t7\t120\t100\t121\t20\t0", lines[1][(lines[1].IndexOf('\t', StringComparison.Ordinal) + 1)..]);
         Assert.Contains("unavailable", result.Err, StringComparison.Ordinal);
-        var json = await Terminal.RunAsync("monitor", "--endpoint", server.Url, "--count", "2", "--interval", "50ms", "--output", "json");
+        var json = await Terminal.RunAsync("monitor", "--endpoint", server.Url, "--count", "2", "--output", "json");
         Assert.Equal(2, json.Out.TrimEnd().Split('\n').Count(l => JsonDocument.Parse(l).RootElement.TryGetProperty("overview", out _)));
     }
 
@@ -216,8 +216,7 @@ public sealed class Views
             seen.Target.StartsWith("/raft/status", StringComparison.Ordinal) && Interlocked.Increment(ref asked) <= 1
                 ? new Twist.Refuse(400, "scripted")
                 : null;
-        var result = await Terminal.RunAsync(
-            "monitor", "--endpoint", server.Url, "--count", "2", "--interval", "50ms", "--output", "json");
+        var result = await Terminal.RunAsync("monitor", "--endpoint", server.Url, "--count", "2", "--output", "json");
         var second = JsonDocument.Parse(result.Out.TrimEnd().Split('\n')[1]).RootElement;
         Assert.Equal(120, second.GetProperty("overview").GetProperty("shards")[0].GetProperty("commitIndex").GetInt64());
         Assert.Equal(0, second.GetProperty("entriesPerSecond").GetProperty("1").GetDouble());

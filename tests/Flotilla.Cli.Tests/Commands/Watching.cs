@@ -7,9 +7,6 @@ namespace Flotilla.Cli.Tests.Commands;
 /// <summary>Runs <c>flotilla watch</c> against real nodes.</summary>
 public sealed class Watching
 {
-    /// <summary>The watch must end well whether Ctrl-C comes before or after its beginning.</summary>
-    private static readonly TimeSpan AMoment = TimeSpan.FromMilliseconds(200);
-
     private static readonly TimeSpan BetweenWrites = TimeSpan.FromMilliseconds(10);
 
     [Fact]
@@ -77,25 +74,31 @@ public sealed class Watching
     {
         await using var server = await FakeServer.StartAsync();
         server.Script = _ => new Twist.Hang(Apply: false);
-        var result = await Terminal.RunAsync("watch", "--endpoint", server.Url, "--timeout", "2s");
-        Assert.Equal(5, result.Exit);
+        var clock = new ManualClock(Pauses.Skipped);
+        server.Hanging = () => clock.Advance(TimeSpan.FromSeconds(6));
+        var result = await Terminal.RunAsync(["watch", "--endpoint", server.Url], new Env().With(clock));
+        Assert.Equal((5, 2), (result.Exit, server.Requests.Count));
         Assert.Contains($"{server.Address} did not answer in time. (timeout)", result.Err, StringComparison.Ordinal);
     }
 
     [Fact]
     public async Task Nobody_there_is_unavailable()
     {
-        var result = await Terminal.RunAsync("watch", "--endpoint", $"{Loopback.Closed}", "--timeout", "300ms");
+        var result = await Terminal.RunAsync("watch", "--endpoint", $"{Loopback.Closed}");
         Assert.Equal(5, result.Exit);
     }
 
-    [Fact]
-    public async Task Ctrl_C_ends_it_well()
+    [Theory]
+    [InlineData(null)]
+    [InlineData("id: c1\nevent: heartbeat\ndata: {}\n\n")]
+    public async Task Ctrl_C_ends_it_well_before_and_after_its_beginning(string? beginning)
     {
-        await using var cluster = await RealCluster.StartAsync(1, shards: 1);
+        await using var server = await FakeServer.StartAsync();
         using var stop = new CancellationTokenSource();
-        var watching = Terminal.RunUntilAsync(["watch"], cluster.Env, null, stop.Token);
-        await Task.Delay(AMoment, TestContext.Current.CancellationToken);
+        server.Script = _ => new Twist.Hang(Apply: false, beginning);
+        var clock = new ManualClock();
+        var watching = Terminal.RunUntilAsync(["watch", "--endpoint", server.Url], new Env().With(clock), null, stop.Token);
+        await clock.TimerAsync(TimeSpan.FromSeconds(beginning is null ? 6 : 15));
         await stop.CancelAsync();
         Assert.Equal(0, (await watching).Exit);
     }

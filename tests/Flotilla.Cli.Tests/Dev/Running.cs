@@ -1,224 +1,140 @@
 using System.Diagnostics;
+using System.Net;
+using System.Net.Sockets;
 using System.Text;
 using Flotilla.Cli.Tests.Fakes;
 
 namespace Flotilla.Cli.Tests.Dev;
 
 /// <summary>Starts a development cluster of real processes, stops it, and starts it again.</summary>
-public sealed class Running
+public sealed class Running : IDisposable
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(90);
+    private readonly string _dir = Terminal.TempDir();
+    private readonly int _http = TestPorts.Next(21);
+    private readonly List<DevProcess> _started = [];
+
+    private int Router => _http + 20;
+
+    private Env Env => Env.Real($"127.0.0.1:{Router}");
+
+    public void Dispose() => _started.ForEach(static process => process.Dispose());
 
     [Fact]
-    public async Task A_cluster_starts_loses_a_node_stops_and_finds_its_data_again()
+    public async Task A_cluster_starts_loses_a_node_stops_and_finds_its_data_again_with_another_mode_and_more_nodes()
     {
-        var dir = Terminal.TempDir();
-        var ports = FreeBases();
-
         // Another program has the port of n2 for Redis clients.
-        var redis = ports.Http + 4;
-        using var other = new System.Net.Sockets.TcpListener(System.Net.IPAddress.Loopback, redis + 2);
+        var redis = _http + 4;
+        using var other = new TcpListener(IPAddress.Loopback, redis + 2);
         other.Start();
-        string[] arguments =
-        [
-            "dev", "--data-dir", dir, "--resp-base", $"{redis}",
-            "--http-base", $"{ports.Http}", "--rpc-base", $"{ports.Rpc}", "--router-port", $"{ports.Router}",
-        ];
-        Env env = new() { ["FLOTILLA_ENDPOINT"] = $"127.0.0.1:{ports.Router}" };
-        using (var dev = new DevProcess(arguments))
-        {
-            await dev.WaitForAsync("Flotilla is ready", Patience);
-            await dev.WaitForAsync($"redis://127.0.0.1:{redis + 1}", Patience);
-            await dev.WaitForAsync($"serve no Redis clients: {redis + 2}", Patience);
-            Assert.Equal((0, ""), await Terminal.RunAsync(["put", "hello", "-5"], env) is var put ? (put.Exit, put.Err) : default);
-            await dev.WaitForAsync("Data and logs:", Patience);
-            var pid = int.Parse(
-                dev.Text.Split('\n')
-                    .First(l => l.TrimStart().StartsWith("n2 ", StringComparison.Ordinal))
-                    .Split("pid ")[1]);
-            using (var node = Process.GetProcessById(pid))
-            {
-                node.Kill();
-            }
+        var dev = Dev("--shards", "2", "--resp-base", $"{redis}");
+        await dev.WaitForAsync("Flotilla is ready");
+        await dev.WaitForAsync($"redis://127.0.0.1:{redis + 1}");
+        await dev.WaitForAsync($"serve no Redis clients: {redis + 2}");
+        await PutAsync("hello", "-5");
+        await KillAsync(dev, "n3");
+        Assert.Contains("n3 (pid", dev.Text, StringComparison.Ordinal);
+        await PutAsync("after", "the kill");
+        Assert.Equal("-5\n", (await Terminal.RunAsync(["get", "hello"], Env)).Out);
 
-            await dev.WaitForAsync("./flotilla node --node-id n2 ", Patience);
-            Assert.Contains("n2 (pid", dev.Text, StringComparison.Ordinal);
+        // Only a real time limit ends the question to the dead node.
+        Assert.Matches("\tno( answer)?\t", (await Terminal.RunAsync(["status"], Env.With(TimeProvider.System))).Out);
 
-            // A request to the killed node may end with exit code 6, an unknown outcome. The same put may be repeated.
-            int exit;
-            while ((exit = (await Terminal.RunAsync(["put", "after", "the kill"], env)).Exit) != 0)
-            {
-                Assert.Equal(6, exit);
-            }
+        // A node that was started by hand belongs to the cluster, so it ends with it.
+        var byHand = await StartByHandAsync(dev, "n3");
+        await LabKnowsNodeStartedByHandAsync(Router);
+        Assert.Equal(0, (await Terminal.RunAsync(["remove-node", "n3"], Env)).Exit);
+        Assert.Equal((0, 0), (await dev.StopAsync("TERM"), await byHand.EndAsync()));
+        Assert.Contains("The data is kept", dev.Text, StringComparison.Ordinal);
 
-            Assert.Equal("-5\n", (await Terminal.RunAsync(["get", "hello"], env)).Out);
-            Assert.Contains(
-                "\tno\t",
-                (await Terminal.RunAsync(["status"], env)).Out.Replace("no answer", "no", StringComparison.Ordinal),
-                StringComparison.Ordinal);
-            Assert.Equal(0, await dev.StopAsync("TERM"));
-            Assert.Contains("The data is kept", dev.Text, StringComparison.Ordinal);
-        }
+        var next = Dev("--mode", "chain", "--shards", "5", "--nodes", "4", "--resp-base", "off");
+        await next.WaitForAsync("Data and logs:");
+        Assert.Contains("--shards was 2 at the first start and counts; 5 has no effect", next.Text, StringComparison.Ordinal);
+        Assert.Contains("  n4 ", next.Text, StringComparison.Ordinal);
+        await Eventually.IsTrueAsync(
+            async () => (await Terminal.RunAsync(["mode"], Env)).Out.Split(": chain").Length == 3, "the router shows both shards in chain");
+        Assert.Equal("the kill\n", (await Terminal.RunAsync(["get", "after"], Env)).Out);
 
-        using (var again = new DevProcess(arguments))
-        {
-            await again.WaitForAsync("Flotilla is ready", Patience);
-            Assert.Equal("the kill\n", (await Terminal.RunAsync(["get", "after"], env)).Out);
-
-            // A killed process can't stop its children. They notice that it is gone.
-            _ = await again.StopAsync("KILL");
-            var deadline = Stopwatch.GetTimestamp();
-            while ((await Terminal.RunAsync(["get", "after", "--timeout", "500ms"], env)).Exit != 5)
-            {
-                Assert.True(Stopwatch.GetElapsedTime(deadline) < Patience, "the children of a killed `dev` go on");
-            }
-        }
+        // A killed process can't stop its children. They notice that it is gone.
+        _ = await next.StopAsync("KILL");
+        await Eventually.IsTrueAsync(
+            () => new[] { Router, _http + 1, _http + 2, _http + 3, _http + 4 }.All(IsFree),
+            "the children of a killed `dev` have ended");
 
         // Only the owner may read what clients have stored, and the logs.
         const UnixFileMode others = (UnixFileMode)0b000_111_111;
-        var made = new DirectoryInfo(dir).EnumerateFileSystemInfos("*", SearchOption.AllDirectories);
+        var made = new DirectoryInfo(_dir).EnumerateFileSystemInfos("*", SearchOption.AllDirectories);
         Assert.All(made, static file => Assert.Equal(default, file.UnixFileMode & others));
     }
 
     [Fact]
-    public async Task Nodes_that_are_restarted_by_hand_one_after_the_other_keep_their_router()
+    public async Task Nodes_that_are_restarted_by_hand_are_watched_and_keep_their_router_while_one_of_them_runs()
     {
-        var ports = FreeBases();
-        using var dev = new DevProcess(
-        [
-            "dev", "--nodes", "2", "--shards", "1", "--replicas", "2",
-            "--data-dir", Terminal.TempDir(),
-            "--http-base", $"{ports.Http}", "--rpc-base", $"{ports.Rpc}", "--router-port", $"{ports.Router}",
-        ]);
-        Env env = new() { ["FLOTILLA_ENDPOINT"] = $"127.0.0.1:{ports.Router}" };
-        await dev.WaitForAsync("Data and logs:", Patience);
-        var again = new List<DevProcess>();
-        try
-        {
-            foreach (var name in new[] { "n1", "n2" })
-            {
-                KillNode(dev, name);
-                await dev.WaitForAsync($"./flotilla node --node-id {name} ", Patience);
-                var line = dev.Text.Split('\n').First(l => l.Contains($"./flotilla node --node-id {name} ", StringComparison.Ordinal));
-                again.Add(new DevProcess(line.Trim().Split(' ')[1..]));
-                await dev.WaitForAsync($"{name} is back", Patience);
-            }
+        var dev = Dev("--nodes", "2", "--shards", "1", "--replicas", "2", "--resp-base", "off");
+        await dev.WaitForAsync("Data and logs:");
+        await KillAsync(dev, "n1");
+        _ = await (await StartByHandAsync(dev, "n1")).StopAsync("KILL");
+        await dev.WaitForAsync("n1 is gone again");
+        var first = await StartByHandAsync(dev, "n1", times: 2);
+        await KillAsync(dev, "n2");
+        var second = await StartByHandAsync(dev, "n2");
+        await PutAsync("served", "by others");
 
-            Assert.Equal((0, ""), await Terminal.RunAsync(["put", "served", "by others"], env) is var put ? (put.Exit, put.Err) : default);
-            await LabKnowsNodeStartedByHandAsync(ports.Router);
-            Assert.Equal(0, await dev.StopAsync("TERM"));
-
-            // These nodes belong to its cluster, so they end with it.
-            Assert.All(await Task.WhenAll(again.Select(static node => node.EndAsync(Patience))), static exit => Assert.Equal(0, exit));
-        }
-        finally
-        {
-            again.ForEach(static process => process.Dispose());
-        }
-    }
-
-    [Fact]
-    public async Task The_next_start_takes_a_removed_node_another_mode_and_more_nodes()
-    {
-        var ports = FreeBases();
-        string[] arguments =
-        [
-            "dev", "--data-dir", Terminal.TempDir(),
-            "--http-base", $"{ports.Http}", "--rpc-base", $"{ports.Rpc}", "--router-port", $"{ports.Router}",
-        ];
-        Env env = new() { ["FLOTILLA_ENDPOINT"] = $"127.0.0.1:{ports.Router}", ["FLOTILLA_TIMEOUT"] = "30s" };
-        using (var dev = new DevProcess([.. arguments, "--shards", "2"]))
-        {
-            await dev.WaitForAsync("Data and logs:", Patience);
-            Assert.Equal(0, (await Terminal.RunAsync(["put", "hello", "world"], env)).Exit);
-            Assert.Equal(0, (await Terminal.RunAsync(["remove-node", "n3"], env)).Exit);
-            Assert.Equal(0, await dev.StopAsync("TERM"));
-        }
-
-        using var next = new DevProcess([.. arguments, "--mode", "chain", "--shards", "5", "--nodes", "4"]);
-        await next.WaitForAsync("Data and logs:", Patience);
-        Assert.Contains("--shards was 2 at the first start and counts; 5 has no effect", next.Text, StringComparison.Ordinal);
-        Assert.Contains("  n4 ", next.Text, StringComparison.Ordinal);
-        await Eventually.IsTrueAsync(
-            async () => (await Terminal.RunAsync(["mode"], env)).Out.Split(": chain").Length == 3, "the router shows both shards in chain");
-        Assert.Equal("world\n", (await Terminal.RunAsync(["get", "hello"], env)).Out);
-        Assert.Equal(0, await next.StopAsync("TERM"));
-    }
-
-    [Fact]
-    public async Task A_node_that_was_started_by_hand_is_watched_as_well()
-    {
-        var ports = FreeBases();
-        using var dev = new DevProcess(
-        [
-            "dev", "--nodes", "2", "--shards", "1", "--replicas", "2",
-            "--data-dir", Terminal.TempDir(),
-            "--http-base", $"{ports.Http}", "--rpc-base", $"{ports.Rpc}", "--router-port", $"{ports.Router}",
-        ]);
-        await dev.WaitForAsync("Data and logs:", Patience);
-        var byHand = new List<DevProcess>();
-        try
-        {
-            KillNode(dev, "n1");
-            await dev.WaitForAsync("./flotilla node --node-id n1 ", Patience);
-            string[] line = dev.Text.Split('\n')
-                .First(static l => l.Contains("./flotilla node --node-id n1 ", StringComparison.Ordinal))
-                .Trim().Split(' ')[1..];
-            byHand.Add(new DevProcess(line));
-            await dev.WaitForAsync("n1 is back", Patience);
-            _ = await byHand[0].StopAsync("KILL");
-            await dev.WaitForAsync("n1 is gone again", Patience);
-            await dev.WaitForAsync("./flotilla node --node-id n1 ", Patience, times: 2);
-            byHand.Add(new DevProcess(line));
-            await dev.WaitForAsync("n1 is back", Patience, times: 2);
-
-            // The node started by hand counts only while it runs.
-            KillNode(dev, "n2");
-            await dev.WaitForAsync("./flotilla node --node-id n2 ", Patience);
-            _ = await byHand[1].StopAsync("KILL");
-            Assert.Equal(1, await dev.EndAsync(Patience));
-            Assert.Contains("No node is left.", dev.Text, StringComparison.Ordinal);
-        }
-        finally
-        {
-            byHand.ForEach(static process => process.Dispose());
-        }
+        await Task.WhenAll(first.StopAsync("KILL"), second.StopAsync("KILL"));
+        Assert.Equal(1, await dev.EndAsync());
+        Assert.Contains("No node is left.", dev.Text, StringComparison.Ordinal);
     }
 
     [Fact]
     public async Task A_node_that_cannot_start_is_told_with_its_last_words()
     {
-        var dir = Terminal.TempDir();
-        var ports = FreeBases();
-        await File.WriteAllTextAsync(Path.Combine(dir, "n1"), "a file where a directory should be", TestContext.Current.CancellationToken);
-        using var dev = new DevProcess(
-        [
-            "dev", "--nodes", "1", "--replicas", "1",
-            "--data-dir", dir,
-            "--http-base", $"{ports.Http}", "--rpc-base", $"{ports.Rpc}", "--router-port", $"{ports.Router}",
-        ]);
-        Assert.Equal(1, await dev.EndAsync(Patience));
+        await File.WriteAllTextAsync(Path.Combine(_dir, "n1"), "a file where a directory should be", TestContext.Current.CancellationToken);
+        var dev = Dev("--nodes", "1", "--replicas", "1", "--resp-base", "off");
+        Assert.Equal(1, await dev.EndAsync());
         Assert.Contains("n1 has ended with exit code 1", dev.Text, StringComparison.Ordinal);
         Assert.Contains("flotilla: ", dev.Text, StringComparison.Ordinal);
     }
 
-    /// <summary>Kills the process of a node that <c>dev</c> has started.</summary>
+    private DevProcess Start(string[] arguments)
+    {
+        _started.Add(new DevProcess(arguments));
+        return _started[^1];
+    }
+
+    private DevProcess Dev(params string[] flags) => Start(
+    [
+        "dev", "--data-dir", _dir, "--http-base", $"{_http}", "--rpc-base", $"{_http + 9}", "--router-port", $"{Router}",
+        .. flags,
+    ]);
+
+    private async Task PutAsync(string key, string value) =>
+        Assert.Equal((0, ""), await Terminal.RunAsync(["put", key, value], Env) is var put ? (put.Exit, put.Err) : default);
+
+    /// <summary>Runs the command line that <c>dev</c> prints for a node that has ended, and waits until <c>dev</c> has noticed.</summary>
+    private async Task<DevProcess> StartByHandAsync(DevProcess dev, string name, int times = 1)
+    {
+        var words = $"./flotilla node --node-id {name} ";
+        await dev.WaitForAsync(words, times);
+        var node = Start(dev.Text.Split('\n').First(line => line.Contains(words, StringComparison.Ordinal)).Trim().Split(' ')[1..]);
+        await dev.WaitForAsync($"{name} is back", times);
+        return node;
+    }
+
     private static async Task LabKnowsNodeStartedByHandAsync(int router)
     {
-        using var http = new HttpClient { Timeout = Patience };
+        using var http = new HttpClient();
         var hello = await FindAsync(http, $"http://127.0.0.1:{router}/console/events", "\"lab\":\"");
         var lab = $"http://{hello.Split("\"lab\":\"")[1].Split('"')[0]}/lab";
-        _ = await FindAsync(http, $"{lab}/events", "{\"id\":\"n1\",\"state\":\"running\"}");
-        Assert.Equal("n1 runs already.\n", await DoAsync("restart"));
+        _ = await FindAsync(http, $"{lab}/events", "{\"id\":\"n3\",\"state\":\"running\"}");
+        Assert.Equal("n3 runs already.\n", await DoAsync("restart"));
         Assert.Contains("started in another terminal", await DoAsync("cut"), StringComparison.Ordinal);
         Assert.Equal("Done.\n", await DoAsync("pause"));
-        _ = await FindAsync(http, $"{lab}/events", "{\"id\":\"n1\",\"state\":\"paused\"}");
+        _ = await FindAsync(http, $"{lab}/events", "{\"id\":\"n3\",\"state\":\"paused\"}");
         Assert.Equal("Done.\n", await DoAsync("resume"));
-        _ = await FindAsync(http, $"{lab}/events", "{\"id\":\"n1\",\"state\":\"running\"}");
+        _ = await FindAsync(http, $"{lab}/events", "{\"id\":\"n3\",\"state\":\"running\"}");
 
         async Task<string> DoAsync(string deed)
         {
-            using var answer = await http.PostAsync($"{lab}/{deed}?node=n1", content: null, TestContext.Current.CancellationToken);
+            using var answer = await http.PostAsync($"{lab}/{deed}?node=n3", content: null, TestContext.Current.CancellationToken);
             return await answer.Content.ReadAsStringAsync(TestContext.Current.CancellationToken);
         }
     }
@@ -226,10 +142,9 @@ public sealed class Running
     /// <summary>Reads a stream of events until a line has the text, and returns the line.</summary>
     private static async Task<string> FindAsync(HttpClient http, string url, string text)
     {
-        using var limit = CancellationTokenSource.CreateLinkedTokenSource(TestContext.Current.CancellationToken);
-        limit.CancelAfter(Patience);
-        using var reader = new StreamReader(await http.GetStreamAsync(url, limit.Token));
-        while (await reader.ReadLineAsync(limit.Token) is { } line)
+        var cancel = TestContext.Current.CancellationToken;
+        using var reader = new StreamReader(await http.GetStreamAsync(url, cancel));
+        while (await reader.ReadLineAsync(cancel) is { } line)
         {
             if (line.Contains(text, StringComparison.Ordinal))
             {
@@ -240,39 +155,24 @@ public sealed class Running
         throw new EndOfStreamException($"{url} ended without {text}");
     }
 
-    private static void KillNode(DevProcess dev, string name)
+    /// <summary>Kills the process of a node that <c>dev</c> has started, and waits until <c>dev</c> says how to start it again.</summary>
+    private static async Task KillAsync(DevProcess dev, string name)
     {
-        using var node = Process.GetProcessById(
-            int.Parse(
-                dev.Text.Split('\n')
-                    .First(l => l.TrimStart().StartsWith(name + " ", StringComparison.Ordinal))
-                    .Split("pid ")[1]));
+        var line = dev.Text.Split('\n').First(line => line.TrimStart().StartsWith(name + " ", StringComparison.Ordinal));
+        using var node = Process.GetProcessById(int.Parse(line.Split("pid ")[1]));
         node.Kill();
-    }
-
-    private static (int Http, int Rpc, int Router) FreeBases()
-    {
-        // Looks for three free ports in a row, far from those of the system and of the suites that run meanwhile.
-        var random = new Random();
-        while (true)
-        {
-            var start = random.Next(17_000, 19_800);
-            if (Enumerable.Range(start, 21).All(IsFree))
-            {
-                return (start, start + 9, start + 20);
-            }
-        }
+        await dev.WaitForAsync($"./flotilla node --node-id {name} ");
     }
 
     private static bool IsFree(int port)
     {
         try
         {
-            using var listener = new System.Net.Sockets.TcpListener(System.Net.IPAddress.Loopback, port);
+            using var listener = new TcpListener(IPAddress.Loopback, port);
             listener.Start();
             return true;
         }
-        catch (System.Net.Sockets.SocketException)
+        catch (SocketException)
         {
             return false;
         }
@@ -283,7 +183,6 @@ public sealed class Running
     {
         private readonly Process _process;
         private readonly StringBuilder _text = new();
-        private readonly SemaphoreSlim _more = new(0);
 
         public DevProcess(string[] arguments)
         {
@@ -312,28 +211,22 @@ public sealed class Running
             }
         }
 
-        public async Task WaitForAsync(string words, TimeSpan patience, int times = 1)
+        public async Task WaitForAsync(string words, int times = 1)
         {
-            var started = Stopwatch.GetTimestamp();
-            while (Text.Split(words).Length <= times)
-            {
-                var left = patience - Stopwatch.GetElapsedTime(started);
-                Assert.True(left > TimeSpan.Zero && !_process.HasExited, $"never said '{words}':\n{Text}");
-                _ = await _more.WaitAsync(TimeSpan.FromSeconds(1));
-            }
+            await Eventually.IsTrueAsync(() => Text.Split(words).Length > times || _process.HasExited, $"it says '{words}'");
+            Assert.True(Text.Split(words).Length > times, $"never said '{words}':\n{Text}");
         }
 
         public async Task<int> StopAsync(string signal)
         {
             using var kill = Process.Start("kill", [$"-{signal}", $"{_process.Id}"]);
             await kill.WaitForExitAsync();
-            return await EndAsync(Patience);
+            return await EndAsync();
         }
 
-        public async Task<int> EndAsync(TimeSpan patience)
+        public async Task<int> EndAsync()
         {
-            using var late = new CancellationTokenSource(patience);
-            await _process.WaitForExitAsync(late.Token);
+            await _process.WaitForExitAsync(TestContext.Current.CancellationToken);
             return _process.ExitCode;
         }
 
@@ -345,7 +238,6 @@ public sealed class Running
             }
 
             _process.Dispose();
-            _more.Dispose();
         }
 
         private void Take(string? line)
@@ -354,8 +246,6 @@ public sealed class Running
             {
                 _ = _text.Append(line).Append('\n');
             }
-
-            _ = _more.Release();
         }
     }
 }

@@ -1,6 +1,7 @@
 using System.Net;
 using Flotilla.Cli.Dev;
 using Flotilla.Cli.Lab;
+using Flotilla.Client;
 
 namespace Flotilla.Cli.Tests.Dev;
 
@@ -12,8 +13,9 @@ public sealed class The_lab
     [InlineData(false)]
     public async Task It_wants_its_key_where_the_nodes_check_rights(bool isSecure)
     {
-        using var cluster = new DevCluster([], "", TextWriter.Null);
-        await using var clients = new LabClients([new("127.0.0.1", 1)]);
+        var options = new FlotillaClientOptions { Endpoints = [Loopback.Closed] };
+        using var cluster = new DevCluster([], "", TextWriter.Null, options);
+        await using var clients = new LabClients(options);
         await using var door = await LabServer.StartAsync(new ChaosLab(cluster, clients), clients, static () => [], [], isSecure);
         using var http = new HttpClient { BaseAddress = new Uri($"http://{door.Address}") };
         Assert.Equal(isSecure ? HttpStatusCode.Unauthorized : HttpStatusCode.OK, await AskAsync(null));

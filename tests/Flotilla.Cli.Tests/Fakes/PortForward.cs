@@ -1,6 +1,3 @@
-using System.Net;
-using Flotilla.Contracts;
-using Flotilla.Testing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
@@ -15,7 +12,6 @@ internal sealed class PortForward : IAsyncDisposable
 {
     private const string Token = "ann.secret";
 
-    private readonly SilentAddress _nowhere = new(IPAddress.Loopback, 0);
     private readonly HttpClient _node = new(new SocketsHttpHandler { UseProxy = false }) { Timeout = Timeout.InfiniteTimeSpan };
     private readonly WebApplication _app;
     private readonly RealCluster _cluster;
@@ -35,7 +31,7 @@ internal sealed class PortForward : IAsyncDisposable
             return isKnown ? forward.PassOnAsync(context) : Task.CompletedTask;
         });
         await forward._app.StartAsync(TestContext.Current.CancellationToken);
-        forward.Env = new Env { ["FLOTILLA_ENDPOINT"] = forward._app.Urls.First(), ["FLOTILLA_TIMEOUT"] = "30s" };
+        forward.Env = Env.Real(forward._app.Urls.First());
         if (tls is not null)
         {
             var token = Path.Combine(Terminal.TempDir(), "ann.token");
@@ -52,7 +48,6 @@ internal sealed class PortForward : IAsyncDisposable
     {
         await _app.DisposeAsync();
         _node.Dispose();
-        _nowhere.Dispose();
     }
 
     private async Task PassOnAsync(HttpContext context)
@@ -94,9 +89,6 @@ internal sealed class PortForward : IAsyncDisposable
         }
     }
 
-    private string Moved(string json)
-    {
-        var nowhere = new HostPort("127.0.0.1", _nowhere.Port);
-        return _cluster.Nodes.Aggregate(json, (text, node) => text.Replace($"\"{node.Http}\"", $"\"{nowhere}\"", StringComparison.Ordinal));
-    }
+    private string Moved(string json) => _cluster.Nodes.Aggregate(
+        json, static (text, node) => text.Replace($"\"{node.Http}\"", $"\"{Loopback.Closed}\"", StringComparison.Ordinal));
 }

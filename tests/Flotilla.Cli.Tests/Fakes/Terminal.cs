@@ -1,5 +1,6 @@
 using System.Text;
 using Flotilla.Cli.Flags;
+using Flotilla.Client;
 using Flotilla.Node;
 
 namespace Flotilla.Cli.Tests.Fakes;
@@ -28,6 +29,7 @@ public static class Terminal
             StdOut = stdout,
             Err = TextWriter.Synchronized(stderr),
             Env = new Variables(env ?? []),
+            Time = env?.Time ?? new ManualClock(Pauses.Skipped),
             Stop = stop,
         });
         return new CliResult(exit, Encoding.UTF8.GetString(stdout.ToArray()), stderr.ToString(), runner.Node, runner.Router);
@@ -56,18 +58,35 @@ public static class Terminal
     }
 }
 
-/// <summary>Environment variables.</summary>
-public sealed class Env() : Dictionary<string, string>(StringComparer.Ordinal);
+/// <summary>Environment variables, and the clock.</summary>
+public sealed class Env() : Dictionary<string, string>(StringComparer.Ordinal)
+{
+    /// <summary>Null for a new clock that skips pauses, as fake servers allow.</summary>
+    public TimeProvider? Time { get; private set; }
+
+    /// <summary>For real servers, which need real pauses.</summary>
+    public static Env Real(string endpoints) =>
+        new Env { ["FLOTILLA_ENDPOINT"] = endpoints, ["FLOTILLA_TIMEOUT"] = "30s" }.With(new ManualClock(Pauses.Slept));
+
+    public Env With(TimeProvider time)
+    {
+        Time = time;
+        return this;
+    }
+}
 
 /// <summary>Points command lines at a cluster.</summary>
 internal static class ClusterEnv
 {
     extension(RealCluster cluster)
     {
-        public Env Env => new()
+        public Env Env => Env.Real(string.Join(',', cluster.Nodes.Select(static n => n.Http.ToString())));
+
+        public FlotillaClientOptions Options => new()
         {
-            ["FLOTILLA_ENDPOINT"] = string.Join(',', cluster.Nodes.Select(static n => n.Http.ToString())),
-            ["FLOTILLA_TIMEOUT"] = "30s",
+            Endpoints = [.. cluster.Nodes.Select(static n => n.Http)],
+            Timeout = TimeSpan.FromSeconds(30),
+            TimeProvider = new ManualClock(Pauses.Slept),
         };
     }
 }

@@ -4,15 +4,12 @@ using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using Flotilla.Cli.FromRedis;
 using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Testing;
 
 namespace Flotilla.Cli.Tests.FromRedis;
 
 /// <summary>How <c>flotilla copy-redis</c> reaches Redis: passwords, TLS and Redis Cluster.</summary>
 public sealed class Connecting : CopyTest
 {
-    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(20);
-
     [Fact]
     public async Task A_user_who_may_only_read_is_enough_and_no_message_has_the_password()
     {
@@ -103,17 +100,8 @@ public sealed class Connecting : CopyTest
         Says(exit == 0 ? "copied 1 keys" : "it is for other names", copy);
     }
 
-    private static async Task UntilServingAsync(params RealRedis[] servers)
-    {
-        using var limit = new CancellationTokenSource(TimeSpan.FromMinutes(1));
-        foreach (var server in servers)
-        {
-            while ((await server.DoAsync("CLUSTER INFO")).Contains("state:fail", StringComparison.Ordinal))
-            {
-                await Task.Delay(PollInterval, limit.Token);
-            }
-        }
-    }
+    private static Task UntilServingAsync(params RealRedis[] servers) => Task.WhenAll(servers.Select(static one => Eventually.IsTrueAsync(
+        async () => !(await one.DoAsync("CLUSTER INFO")).Contains("state:fail", StringComparison.Ordinal), "Redis Cluster serves")));
 
     // Not one of TestCertificates: a certificate of a Flotilla node counts for any name.
     private async Task<(string Certificate, string Key)> CertifyAsync(string host)

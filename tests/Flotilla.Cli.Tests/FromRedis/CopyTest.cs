@@ -14,6 +14,8 @@ public abstract class CopyTest : IAsyncLifetime
 
     private protected RealCluster Cluster { get; private set; } = null!;
 
+    private protected ManualClock Clock { get; } = new(Pauses.Slept);
+
     private protected Env Env { get; set; } = [];
 
     private protected string ProgressFile => PathOf("progress");
@@ -22,7 +24,7 @@ public abstract class CopyTest : IAsyncLifetime
     {
         Redis = await RealRedis.StartAsync();
         Cluster = await RealCluster.StartAsync(1, shards: 2);
-        Env = Cluster.Env;
+        Env = Cluster.Env.With(Clock);
     }
 
     public async ValueTask DisposeAsync()

@@ -1,3 +1,4 @@
+using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
 using Flotilla.Shards.Redis;
 
@@ -17,7 +18,7 @@ public sealed class Copying_keys : CopyTest
         Assert.False(File.Exists(ProgressFile));
 
         var cancel = TestContext.Current.CancellationToken;
-        using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [Cluster.Nodes[0].Http] });
+        using var client = new FlotillaClient(Cluster.Options);
         Assert.Equal([254, 0], (await client.GetAsync(new byte[] { 0, 255, 13, 10 }, cancel: cancel)).Value.ToArray());
         Assert.Null((await client.ListAsync("empty"u8.ToArray(), 1, null, cancel)).Document!.Items[0].ExpiresAtMs);
         var hash = (await client.ListAsync("hash"u8.ToArray(), 1, null, cancel)).Document!.Items[0];

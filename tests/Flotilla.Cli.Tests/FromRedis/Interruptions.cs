@@ -39,8 +39,8 @@ public sealed class Interruptions : CopyTest
     {
         await Redis.FillAsync(1500);
         await using var relay = new Relay(Redis);
-        relay.AtScan(2, fate);
-        var copy = await CopyAsync(0, relay.Url, "--redis-timeout", "300ms");
+        relay.AtScan(2, fate, fate == Fate.Swallowed ? PassTenSecondsAsync : null);
+        var copy = await CopyAsync(0, relay.Url);
         Says("waiting: Redis at", copy);
         Assert.Equal(1500, ReportOf(copy).Copied);
     }
@@ -48,10 +48,15 @@ public sealed class Interruptions : CopyTest
     [Fact]
     public async Task A_Redis_that_stays_silent_ends_the_copy()
     {
-        await using var relay = new Relay(Redis) { OnScan = static _ => Task.FromResult(Fate.Swallowed) };
-        var copy = await CopyAsync(5, relay.Url, "--redis-timeout", "2s", "--give-up-after", "1ms");
-        Says("nothing could be read for 1ms", copy);
-        Says("no answer for 2s", copy);
+        await using var relay = new Relay(Redis);
+        relay.OnScan = async _ =>
+        {
+            await PassTenSecondsAsync();
+            return Fate.Swallowed;
+        };
+        var copy = await CopyAsync(5, relay.Url, "--give-up-after", "15s");
+        Says("nothing could be read for 15s", copy);
+        Says("no answer for 10s", copy);
     }
 
     [Fact]
@@ -85,16 +90,13 @@ public sealed class Interruptions : CopyTest
     [Fact]
     public async Task A_full_cluster_ends_the_copy_with_its_reason()
     {
-        using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [Cluster.Nodes[0].Http] });
+        using var client = new FlotillaClient(Cluster.Options);
         await using var full = await FakeServer.StartAsync();
         full.Status = (await client.StatusAsync(TestContext.Current.CancellationToken)).Document;
-
-        // A client does not wait for longer than its timeout, so it gives up at once.
-        full.Script = static seen =>
-            seen.Method is "PUT" ? new Twist.Refuse(429, "overloaded", RetryAfter: "60", Detail: "n1 is full") : null;
-        Env = new Env { ["FLOTILLA_ENDPOINT"] = full.Url, ["FLOTILLA_TIMEOUT"] = "30s" };
+        full.Script = static seen => seen.Method is "PUT" ? new Twist.Refuse(429, "overloaded", Detail: "n1 is full") : null;
+        Env = new Env { ["FLOTILLA_ENDPOINT"] = full.Url };
         await Redis.DoAsync("SET a 1");
-        Says("nothing could be stored for 1ms: n1 is full", await CopyAsync(5, Redis.Url, "--force", "--give-up-after", "1ms"));
+        Says("nothing could be stored for 1m: n1 is full", await CopyAsync(5, Redis.Url, "--force"));
         Assert.True(File.Exists(ProgressFile));
     }
 
@@ -104,5 +106,11 @@ public sealed class Interruptions : CopyTest
         await File.WriteAllTextAsync(ProgressFile, "{\"format\":1}", TestContext.Current.CancellationToken);
         Says("is no progress file", await CopyAsync(1, Redis.Url));
         Assert.True(File.Exists(ProgressFile));
+    }
+
+    private Task PassTenSecondsAsync()
+    {
+        Clock.Advance(TimeSpan.FromSeconds(10));
+        return Task.CompletedTask;
     }
 }

@@ -1,10 +1,9 @@
 using System.Diagnostics;
 using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Testing;
 
 namespace Flotilla.Cli.Tests.FromRedis;
 
-/// <summary>A <c>redis-server</c> on free loopback ports.</summary>
+/// <summary>A <c>redis-server</c> on loopback ports.</summary>
 internal sealed class RealRedis : IAsyncDisposable
 {
     private readonly string _folder = Terminal.TempDir();
@@ -20,13 +19,8 @@ internal sealed class RealRedis : IAsyncDisposable
 
     public static async Task<RealRedis> StartAsync(params string[] settings)
     {
-        // Another test may take a port between the choice and the start.
         var redis = new RealRedis();
-        for (var log = await redis.TryStartAsync(settings); log is not null; log = await redis.TryStartAsync(settings))
-        {
-            Assert.True(log.Contains("Address already in use", StringComparison.Ordinal), log);
-        }
-
+        await redis.RunAsync(settings);
         redis._connection = await RedisConnection.OpenAsync(redis.Port);
         return redis;
     }
@@ -64,8 +58,7 @@ internal sealed class RealRedis : IAsyncDisposable
         return reply;
     }
 
-    // Returns the log if the server has ended.
-    private async Task<string?> TryStartAsync(string[] settings)
+    private async Task RunAsync(string[] settings)
     {
         (Port, OtherPort) = (Loopback.ReservePort(), Loopback.ReservePort());
         string[] arguments =
@@ -80,13 +73,13 @@ internal sealed class RealRedis : IAsyncDisposable
         {
             if (line.Contains("Ready to accept connections", StringComparison.Ordinal))
             {
-                return null;
+                return;
             }
 
             log += line + "\n";
         }
 
         _process.Dispose();
-        return log;
+        Assert.Fail($"redis-server has ended: {log}");
     }
 }

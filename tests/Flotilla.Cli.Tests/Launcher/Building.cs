@@ -1,7 +1,6 @@
 using System.Diagnostics;
 using System.Reflection.PortableExecutable;
 using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Testing;
 
 namespace Flotilla.Cli.Tests.Launcher;
 

@@ -1,7 +1,6 @@
 using System.Diagnostics;
 using System.Runtime.Versioning;
 using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Testing;
 
 namespace Flotilla.Cli.Tests.Launcher;
 

@@ -8,15 +8,15 @@ namespace Flotilla.Cli.Tests.Load;
 /// <summary>An interrupted load continues only with the same input, in the same cluster.</summary>
 public sealed class Going_on
 {
-    private const int Lines = 20_000;
-    private const int Done = 12_000;
+    private const int Lines = 2_000;
+    private const int Done = 1_200;
     private readonly string _file = Path.Combine(Terminal.TempDir(), "a.tsv");
 
     private string Progress => _file + ".flotilla-progress";
 
     [Theory]
-    [InlineData("key0011000\tvalue", "key0011000\tv")]
-    [InlineData("key0011000\tvalue 11000\n", "")]
+    [InlineData("key0001100\tvalue", "key0001100\tv")]
+    [InlineData("\nkey0001100\t", "")]
     [InlineData("key0000000\t", "key\t")]
     public async Task A_file_that_has_changed_before_that_place_is_refused(string before, string after)
     {
@@ -35,7 +35,7 @@ public sealed class Going_on
     {
         await using var server = await FakeServer.StartAsync();
         await InterruptAsync(server);
-        var mended = Text().Replace($"value {Done}\n", "mended\n", StringComparison.Ordinal);
+        var mended = Text().Replace($"value {Done:d210}\n", "mended\n", StringComparison.Ordinal);
         await File.WriteAllTextAsync(_file, mended, TestContext.Current.CancellationToken);
         var result = await LoadAsync(server);
         Assert.Contains($"goes on behind line {Done} ", result.Err, StringComparison.Ordinal);
@@ -89,7 +89,8 @@ public sealed class Going_on
 
     private static Env Env(FakeServer server) => new() { ["FLOTILLA_ENDPOINT"] = server.Url };
 
-    private static string Text() => string.Concat(Enumerable.Range(0, Lines).Select(static i => $"key{i:d7}\tvalue {i}\n"));
+    // Long lines: the changes lie far behind the 64 KiB that an earlier release compared.
+    private static string Text() => string.Concat(Enumerable.Range(0, Lines).Select(static i => $"key{i:d7}\tvalue {i:d210}\n"));
 
     // One record is refused, so the load stops at a known place, with all earlier records stored.
     private static void Refuse(FakeServer server) =>

@@ -218,10 +218,10 @@ public sealed class Loading
     {
         await using var server = await FakeServer.StartAsync();
         server.Script = seen => seen.Method == "PUT" ? new Twist.Refuse(503, "no_quorum") : null;
-        var env = Env(server);
-        env["FLOTILLA_TIMEOUT"] = "3s";
-        var result = await Terminal.RunAsync(["load", Write("u.tsv", Lines(10)), "--give-up-after", "200ms"], env);
+        var clock = new ManualClock(Pauses.Skipped);
+        var result = await Terminal.RunAsync(["load", Write("u.tsv", Lines(1)), "--give-up-after", "20s"], Env(server).With(clock));
         Assert.Equal(5, result.Exit);
+        Assert.InRange(clock.Elapsed.TotalSeconds, 24, 24.6); // Three calls of 10 s, whose last 2 s are too short for an attempt.
         Assert.Contains("nothing could be stored", result.Err, StringComparison.Ordinal);
     }
 

@@ -1,5 +1,4 @@
 using System.Globalization;
-using System.Net;
 using System.Text.Json;
 using Flotilla.Cli.Scaling;
 using Flotilla.Cli.Tests.Fakes;
@@ -7,9 +6,7 @@ using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Microsoft.AspNetCore.Builder;
-using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Http;
-using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Cli.Tests.Scaling;
 
@@ -69,7 +66,7 @@ public sealed class Carrying_out
     public async Task The_command_is_told_which_node_was_removed()
     {
         var told = Path.Combine(Terminal.TempDir(), "told");
-        var fleet = new CommandFleet($"echo \"$FLOTILLA_REMOVED of $FLOTILLA_NODES\" >>{told};:", TextWriter.Null);
+        var fleet = new CommandFleet($"echo \"$FLOTILLA_REMOVED of $FLOTILLA_NODES\" >>{told};:", TextWriter.Null, new ManualClock());
         var stop = TestContext.Current.CancellationToken;
         Assert.Null(await fleet.EndAsync(new NodeLook("n5", null, 0, 0), 4, stop));
         Assert.Null(await fleet.StartAsync(5, new ClusterLook(0, [], [], 1, []), stop));
@@ -80,11 +77,11 @@ public sealed class Carrying_out
     public async Task A_command_that_fails_is_called_again_after_a_minute_and_not_before()
     {
         var called = Path.Combine(Terminal.TempDir(), "called");
-        var (clock, look, stop) = (new StandingClock(), new ClusterLook(0, [], [], 1, []), TestContext.Current.CancellationToken);
-        var fleet = new CommandFleet($"echo $FLOTILLA_NODES >>{called}; exit 3;", TextWriter.Null, Timeout.InfiniteTimeSpan, clock);
+        var (clock, look, stop) = (new ManualClock(), new ClusterLook(0, [], [], 1, []), TestContext.Current.CancellationToken);
+        var fleet = new CommandFleet($"echo $FLOTILLA_NODES >>{called}; exit 3;", TextWriter.Null, clock);
         foreach (var (second, total) in new[] { (0, 4), (2, 4), (59, 5), (60, 6), (119, 6) })
         {
-            clock.Seconds = second;
+            clock.Advance(TimeSpan.FromSeconds(second) - clock.Elapsed);
             Assert.Contains("has ended with exit code 3", await fleet.StartAsync(total, look, stop), StringComparison.Ordinal);
         }
 
@@ -92,24 +89,27 @@ public sealed class Carrying_out
     }
 
     [Fact]
-    public async Task A_command_that_hangs_is_told_and_is_not_called_a_second_time()
+    public async Task A_command_that_hangs_is_told_after_10_s_is_not_called_a_second_time_and_is_ended_after_10_minutes()
     {
         var called = Path.Combine(Terminal.TempDir(), "called");
-        using var stop = CancellationTokenSource.CreateLinkedTokenSource(TestContext.Current.CancellationToken);
-        var fleet = new CommandFleet($"echo called >>{called}; exec sleep 1000;:", TextWriter.Null, TimeSpan.FromMilliseconds(1));
-        var look = new ClusterLook(0, [], [], 1, []);
-        do
+        var (clock, look, stop) = (new ManualClock(), new ClusterLook(0, [], [], 1, []), TestContext.Current.CancellationToken);
+        var fleet = new CommandFleet($"echo called >>{called}; exec sleep 1000;:", TextWriter.Null, clock);
+        foreach (var total in new[] { 5, 6 })
         {
-            Assert.StartsWith(
-                "The command for 5 nodes still runs, and is ended after 10 minutes: ", await fleet.StartAsync(5, look, stop.Token),
-                StringComparison.Ordinal);
+            var starting = fleet.StartAsync(total, look, stop);
+            await clock.PassAsync(TimeSpan.FromSeconds(10));
+            Assert.StartsWith("The command for 5 nodes still runs, and is ended after 10", await starting, StringComparison.Ordinal);
         }
-        while (new FileInfo(called) is not { Exists: true, Length: > 0 });
 
-        _ = await fleet.StartAsync(6, look, stop.Token);
-        await stop.CancelAsync();
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => fleet.StartAsync(6, look, stop.Token));
-        Assert.Equal("called\n", await File.ReadAllTextAsync(called, TestContext.Current.CancellationToken));
+        await Eventually.IsTrueAsync(() => new FileInfo(called) is { Exists: true, Length: > 0 }, "the command runs");
+        await clock.PassAsync(TimeSpan.FromSeconds(580));
+        Assert.StartsWith("The command for 5 nodes did not end", await fleet.StartAsync(6, look, stop), StringComparison.Ordinal);
+        Assert.Equal("called\n", await File.ReadAllTextAsync(called, stop));
+
+        using var interrupt = new CancellationTokenSource();
+        var interrupted = new CommandFleet("exec sleep 1000;:", TextWriter.Null, clock).StartAsync(6, look, interrupt.Token);
+        await interrupt.CancelAsync();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => interrupted);
     }
 
     [Theory]
@@ -136,6 +136,7 @@ public sealed class Carrying_out
     /// <summary>A busy cluster of three nodes. Further nodes join as soon as they are called for, and shards at once.</summary>
     private sealed class MadeUp(WebApplication app, string called) : IAsyncDisposable
     {
+        private readonly ManualClock _clock = new(Pauses.Skipped);
         private Action _afterAnswer = static () => { };
 
         public int Shards { get; private set; } = 3;
@@ -148,10 +149,7 @@ public sealed class Carrying_out
 
         public static async Task<MadeUp> StartAsync(string called)
         {
-            var builder = WebApplication.CreateSlimBuilder();
-            builder.Logging.ClearProviders();
-            builder.WebHost.ConfigureKestrel(static server => server.Listen(IPAddress.Loopback, 0));
-            var app = builder.Build();
+            var app = Loopback.Server(tls: null);
             var cluster = new MadeUp(app, called);
             app.Run(cluster.AnswerAsync);
             await app.StartAsync();
@@ -162,7 +160,7 @@ public sealed class Carrying_out
         public async Task<string> ScaleAsync(Func<bool> isEnough, string? command)
         {
             await using var output = new StringWriter();
-            return await ScaleAsync(isEnough, command is null ? null : new CommandFleet(command, output));
+            return await ScaleAsync(isEnough, command is null ? null : new CommandFleet(command, output, _clock));
         }
 
         /// <summary>Scales the cluster until the condition holds. Returns the output.</summary>
@@ -178,8 +176,8 @@ public sealed class Carrying_out
             };
             await using var log = new StringWriter();
             var address = new HostPort("127.0.0.1", new Uri(app.Urls.First()).Port);
-            using var cluster = new ScaledCluster(new FlotillaClientOptions { Endpoints = [address] });
-            await new Scaler(cluster, Rules, fleet, log) { Pause = TimeSpan.FromMilliseconds(1) }.RunAsync(stop.Token);
+            using var cluster = new ScaledCluster(new FlotillaClientOptions { Endpoints = [address], TimeProvider = _clock });
+            await new Scaler(cluster, Rules, fleet, log).RunAsync(stop.Token);
             return log.ToString();
         }
 
@@ -263,14 +261,5 @@ public sealed class Carrying_out
             memoryUsed = new[] { 1, 1 },
             memoryBudget = new[] { 100, 100 },
         };
-    }
-
-    private sealed class StandingClock : TimeProvider
-    {
-        public long Seconds { get; set; }
-
-        public override long TimestampFrequency => 1;
-
-        public override long GetTimestamp() => Seconds;
     }
 }

@@ -28,8 +28,8 @@ internal sealed partial class EndlessWatch(
     private int _isStarted;
     private volatile string? _failure;
 
-    /// <summary>Measures the silence.</summary>
-    public TimeProvider Time { get; init; } = TimeProvider.System;
+    /// <summary>Measures the silence and the pauses.</summary>
+    public TimeProvider Time { get; init; } = database.Clock();
 
     /// <summary>Why changes do not arrive; null if they do, or the watch has not been started.</summary>
     public string? Problem => IsSilent ? $"changes of {prefix} do not arrive{(_failure is { } code ? $" ({code})" : "")}" : null;
@@ -46,7 +46,9 @@ internal sealed partial class EndlessWatch(
         if (Interlocked.Exchange(ref _isStarted, 1) == 0)
         {
             Detached.Start(WatchAsync);
-            Detached.Start(NoticeSilenceAsync);
+            var checks = new PeriodicTimer(Pause, Time);
+            _closed.Token.Register(checks.Dispose);
+            Detached.Start(() => NoticeSilenceAsync(checks));
         }
     }
 
@@ -82,7 +84,7 @@ internal sealed partial class EndlessWatch(
                 }
             }
 
-            await Task.Delay(Pause, _closed.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await Task.Delay(Pause, Time, _closed.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 
@@ -98,10 +100,10 @@ internal sealed partial class EndlessWatch(
         }
     }
 
-    private async Task NoticeSilenceAsync()
+    private async Task NoticeSilenceAsync(PeriodicTimer checks)
     {
         var wasSilent = false;
-        while (!_closed.IsCancellationRequested)
+        while (await checks.WaitForNextTickAsync(CancellationToken.None))
         {
             var isSilent = IsSilent;
             if (isSilent)
@@ -119,7 +121,6 @@ internal sealed partial class EndlessWatch(
             }
 
             wasSilent = isSilent;
-            await Task.Delay(Pause, _closed.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 

@@ -59,7 +59,7 @@ public sealed class FlotillaBuilder
         FusionCacheOptions? options = null;
         Services.AddKeyedSingleton(key, (provider, _) =>
         {
-            var backplane = new FlotillaBackplane(Database(provider), prefix, Time(provider), Logger<FlotillaBackplane>(provider));
+            var backplane = new FlotillaBackplane(Database(provider), prefix, Logger<FlotillaBackplane>(provider));
             _targets.Watches.Enqueue(backplane.Watch);
             return backplane;
         });
@@ -123,12 +123,10 @@ public sealed class FlotillaBuilder
 
     private static IFlotillaDatabase Database(IServiceProvider provider) => provider.GetRequiredService<IFlotillaDatabase>();
 
-    private static TimeProvider Time(IServiceProvider provider) => provider.GetRequiredService<TimeProvider>();
-
     private static ILogger<T> Logger<T>(IServiceProvider provider) => provider.GetRequiredService<ILogger<T>>();
 
     private static FlotillaCache NewCache(IServiceProvider provider, string prefix) =>
-        new(Database(provider), prefix, Time(provider), Logger<FlotillaCache>(provider));
+        new(Database(provider), prefix, provider.GetRequiredService<TimeProvider>(), Logger<FlotillaCache>(provider));
 
     private FlotillaBuilder Keeps(string prefix)
     {

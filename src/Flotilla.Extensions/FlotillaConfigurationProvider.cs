@@ -23,7 +23,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     private FlotillaConfigurationProvider(Source source)
     {
         _source = source;
-        _database = FlotillaDatabase.Connect(source.ConnectionString);
+        _database = FlotillaDatabase.Connect(source.ConnectionString, source.Time);
         Watch = new EndlessWatch(_database, source.Prefix, _ => ReadSoon(), ReadSoon, () => Logger);
         Detached.Start(FollowAsync);
     }
@@ -86,7 +86,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
                 }
 
                 hasFailed = true;
-                await Task.Delay(RetryPause, _closed.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await Task.Delay(RetryPause, _source.Time, _closed.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 ReadSoon();
             }
             catch (Exception failure)
@@ -126,7 +126,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     private static partial void LogRefused(ILogger logger, string prefix, Exception failure);
 
     /// <summary>Where the settings are.</summary>
-    internal sealed record Source(string ConnectionString, string Prefix, bool IsOptional) : IConfigurationSource
+    internal sealed record Source(string ConnectionString, string Prefix, bool IsOptional, TimeProvider Time) : IConfigurationSource
     {
         /// <inheritdoc/>
         public IConfigurationProvider Build(IConfigurationBuilder builder) => new FlotillaConfigurationProvider(this);

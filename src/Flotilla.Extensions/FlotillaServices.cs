@@ -64,7 +64,7 @@ public static class FlotillaServices
         // A plain builder has no values until it is built.
         using var built = configuration is IConfiguration ? null : configuration.Build() as ConfigurationRoot;
         var text = ConnectionString(configuration as IConfiguration ?? built, connection);
-        return configuration.Add(new FlotillaConfigurationProvider.Source(text, prefix, optional));
+        return configuration.Add(new FlotillaConfigurationProvider.Source(text, prefix, optional, TimeProvider.System));
     }
 
     private static FlotillaDatabase Connect(IConfiguration? configuration, string connection) =>

@@ -18,6 +18,14 @@ public sealed class App : IDisposable
             RedirectStandardOutput = true,
             RedirectStandardError = true,
             UseShellExecute = false,
+
+            // The runtime's pool of buffers would look like a leak. With these it keeps one of each size, and none for each thread.
+            Environment =
+            {
+                ["DOTNET_SYSTEM_BUFFERS_SHAREDARRAYPOOL_MAXPARTITIONCOUNT"] = "1",
+                ["DOTNET_SYSTEM_BUFFERS_SHAREDARRAYPOOL_MAXARRAYSPERPARTITION"] = "1",
+                ["DOTNET_GCHighMemPercent"] = "1",
+            },
         })!;
         _process.OutputDataReceived += (_, line) => Hear(_lines, line.Data);
         _process.ErrorDataReceived += (_, line) => Hear(_errors, line.Data);

@@ -1,12 +1,13 @@
 using System.Reflection;
 using Flotilla.Client;
+using Flotilla.Testing;
 
 namespace Flotilla.Apps;
 
 /// <summary>
-/// A client that says what it holds. Each line of its input is a command, and gets one line: <c>use</c> writes and reads,
-/// <c>cancel</c> makes 10,000 calls and cancels them, <c>close</c> disposes of the client, and <c>count</c> prints sockets, tasks,
-/// timers and bytes.
+/// Two clients, with and without automatic batches, that say what they hold. Each line of the input is a command, and gets one line:
+/// <c>use</c> writes and reads, <c>cancel N</c> makes calls and cancels so many, <c>idle N</c> lets so many seconds pass, <c>close</c>
+/// disposes of the clients, and <c>count</c> prints sockets, tasks, timers and bytes.
 /// </summary>
 internal static class CancellingCaller
 {
@@ -18,30 +19,34 @@ internal static class CancellingCaller
         typeof(Task).GetField("s_asyncDebuggingEnabled", Hidden)!.SetValue(null, true);
         var unobserved = 0;
         TaskScheduler.UnobservedTaskException += (_, _) => Interlocked.Increment(ref unobserved);
-        using var database = FlotillaDatabase.Connect(connection);
+        var clock = new ManualClock(Pauses.Slept);
+        var both = new[] { true, false }.Select(isOn => FlotillaDatabase.Connect($"{connection},autoBatch={isOn}", clock)).ToList();
         while (Console.ReadLine() is { } command)
         {
-            switch (command)
+            var answer = "done";
+            switch (command.Split(' '))
             {
-                case "use":
-                    await Task.WhenAll(Enumerable.Range(0, 64).Select(i => UseAsync(database, i)));
-                    Console.WriteLine("used");
+                case ["use"]:
+                    await Task.WhenAll(Enumerable.Range(0, 128).Select(i => UseAsync(both[i % 2], i)));
                     break;
-                case "cancel":
-                    var callers = Enumerable.Range(0, 20).Select(seed => CancelAsync(database, new Random(seed), 500));
-                    Console.WriteLine((await Task.WhenAll(callers)).Sum());
+                case ["cancel", var calls]:
+                    await Task.WhenAll(Enumerable.Range(0, 20).Select(i => CancelAsync(both[i % 2], new Random(i), int.Parse(calls) / 20)));
                     break;
-                case "close":
-                    database.Dispose();
-                    Console.WriteLine("closed");
+                case ["idle", var seconds]:
+                    clock.Advance(TimeSpan.FromSeconds(int.Parse(seconds)));
+                    break;
+                case ["close"]:
+                    both.ForEach(static database => database.Dispose());
                     break;
                 default:
                     var tasks = Tasks();
                     GC.Collect();
                     GC.WaitForPendingFinalizers();
-                    Console.WriteLine($"{Sockets()} {tasks} {Timer.ActiveCount} {GC.GetTotalMemory(true)} {unobserved}");
+                    answer = $"{Sockets()} {tasks} {Timer.ActiveCount + clock.Timers.Count} {GC.GetTotalMemory(true)} {unobserved}";
                     break;
             }
+
+            Console.WriteLine(answer);
         }
     }
 
@@ -71,7 +76,7 @@ internal static class CancellingCaller
     }
 
     /// <summary>Makes calls until so many were cancelled on their way. A result that arrives must be that of its own call.</summary>
-    private static async Task<int> CancelAsync(FlotillaDatabase database, Random random, int count)
+    private static async Task CancelAsync(FlotillaDatabase database, Random random, int count)
     {
         var cancelled = 0;
         for (var i = 0; cancelled < count; i++)
@@ -106,7 +111,5 @@ internal static class CancellingCaller
                 cancelled++;
             }
         }
-
-        return cancelled;
     }
 }

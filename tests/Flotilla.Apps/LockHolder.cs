@@ -7,24 +7,40 @@ namespace Flotilla.Apps;
 /// <summary>
 /// Takes one lock again and again, and counts under its fence, also when it knows that the lock is lost. Prints <c>holds TOKEN TIME</c>
 /// while it believes to hold the lock, <c>sends TOKEN</c> before a write, and <c>wrote TOKEN SUM</c> or <c>refused TOKEN</c> after it.
+/// After the input <c>wait</c>, it prints <c>waits TOKEN</c> when it next has the lock, and writes only after another line.
 /// </summary>
 public static class LockHolder
 {
-    public const string Name = "checked";
     public const string Counter = "{checked}count";
 
     private static readonly TimeSpan Work = TimeSpan.FromMilliseconds(10);
+
+    private static readonly SemaphoreSlim Lines = new(0);
+
+    /// <summary>Counts the lines of the input until it ends.</summary>
+    public static void Listen()
+    {
+        while (Console.ReadLine() is not null)
+        {
+            Lines.Release();
+        }
+    }
 
     public static async Task RunAsync(string connection)
     {
         using var database = FlotillaDatabase.Connect(connection);
         using var locks = new FlotillaLocks(database, new FlotillaLockOptions { Lease = TimeSpan.FromSeconds(1) });
-        Console.WriteLine("started");
         while (true)
         {
             try
             {
-                await using var handle = await locks.AcquireAsync(Name);
+                await using var handle = await locks.AcquireAsync("checked");
+                if (await Lines.WaitAsync(0))
+                {
+                    Console.WriteLine($"waits {handle.FencingToken}");
+                    await Lines.WaitAsync();
+                }
+
                 for (var i = 0; i < 5; i++)
                 {
                     await CountAsync(database, handle);

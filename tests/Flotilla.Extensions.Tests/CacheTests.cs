@@ -66,22 +66,22 @@ public sealed class CacheTests(SharedCluster shared)
     [Fact]
     public async Task Reads_write_a_sliding_entry_only_after_a_quarter_of_its_window()
     {
-        var clock = new Clock();
+        var clock = new ManualClock();
         await using var app = shared.App(flotilla => flotilla.WithDistributedCache(_own).Services.AddSingleton<TimeProvider>(clock));
         var cache = app.GetRequiredService<IDistributedCache>();
         await cache.SetAsync("a", [1], new() { SlidingExpiration = Hour });
         var first = (await shared.Database.Client.ListAsync(((FlotillaBytes)_own).Memory, 1)).Document!.Items[0];
-        Assert.InRange(first.ExpiresAtMs!.Value - clock.Now.ToUnixTimeMilliseconds(), 74 * 60_000, 77 * 60_000);
+        Assert.InRange(first.ExpiresAtMs!.Value - clock.GetUtcNow().ToUnixTimeMilliseconds(), 74 * 60_000, 77 * 60_000);
 
-        clock.Now += TimeSpan.FromMinutes(15);
+        clock.Advance(TimeSpan.FromMinutes(15));
         await cache.GetAsync("a");
         await cache.RefreshAsync("a");
         Assert.Equal(first.Version, await VersionAsync());
-        clock.Now += TimeSpan.FromSeconds(1);
+        clock.Advance(TimeSpan.FromSeconds(1));
         Assert.Equal([1], await cache.GetAsync("a"));
         await Eventually.IsTrueAsync(async () => await VersionAsync() != first.Version, "the read has extended the entry");
         var second = await VersionAsync();
-        clock.Now += Hour;
+        clock.Advance(Hour);
         await Eventually.IsTrueAsync(
             async () =>
             {
@@ -134,12 +134,5 @@ public sealed class CacheTests(SharedCluster shared)
         Assert.Single(shared.Database.ScanAsync(_own).ToBlockingEnumerable());
 
         ServiceProvider App() => shared.App(flotilla => flotilla.WithDataProtection(_own));
-    }
-
-    private sealed class Clock : TimeProvider
-    {
-        public DateTimeOffset Now { get; set; } = DateTimeOffset.UtcNow;
-
-        public override DateTimeOffset GetUtcNow() => Now;
     }
 }

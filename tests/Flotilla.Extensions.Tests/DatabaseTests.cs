@@ -62,12 +62,12 @@ public sealed partial class DatabaseTests(SharedCluster shared)
             (CallOutcome.Failed, "bad_request"),
             await FailureAsync(async () => await _database.WatchAsync(_own, new() { Heartbeat = TimeSpan.FromMinutes(1) }).FirstAsync()));
 
-        using var balancer = new Testing.Balancer(shared.Cluster.Nodes[0].Address);
-        balancer.Stop();
-        using var silent = FlotillaDatabase.Connect($"{balancer.Address},timeout=300ms");
-        Assert.Equal(CallOutcome.Unavailable, (await FailureAsync(async () => await silent.ScanAsync("").CountAsync())).Outcome);
-        Assert.Equal(CallOutcome.Unavailable, (await FailureAsync(async () => await silent.WatchAsync("").FirstAsync())).Outcome);
-        Assert.NotEqual(CallOutcome.Failed, (await FailureAsync(async () => await silent.IncrementAsync(_own))).Outcome);
+        using var balancer = new Balancer(shared.Cluster.Nodes[0].Address);
+        balancer.Close();
+        using var down = SharedCluster.Connect($"{balancer.Address},timeout=300ms", new ManualClock(Pauses.Skipped));
+        Assert.Equal(CallOutcome.Unavailable, (await FailureAsync(async () => await down.ScanAsync("").CountAsync())).Outcome);
+        Assert.Equal(CallOutcome.Unavailable, (await FailureAsync(async () => await down.WatchAsync("").FirstAsync())).Outcome);
+        Assert.NotEqual(CallOutcome.Failed, (await FailureAsync(async () => await down.IncrementAsync(_own))).Outcome);
     }
 
     [Fact]
@@ -128,7 +128,7 @@ public sealed partial class DatabaseTests(SharedCluster shared)
     [Fact]
     public async Task Disposing_ends_watches_and_calls()
     {
-        var database = FlotillaDatabase.Connect(shared.Cluster.ConnectionString);
+        var database = SharedCluster.Connect(shared.Cluster.ConnectionString);
         var watching = database.WatchAsync(_own).CountAsync().AsTask();
         database.Dispose();
         await Assert.ThrowsAsync<ObjectDisposedException>(() => watching);
@@ -138,7 +138,7 @@ public sealed partial class DatabaseTests(SharedCluster shared)
     [Fact]
     public async Task A_caller_that_blocks_its_only_thread_gets_its_answers()
     {
-        using var database = FlotillaDatabase.Connect(shared.Cluster.ConnectionString);
+        using var database = SharedCluster.Connect(shared.Cluster.ConnectionString);
         var blocking = Task.Factory.StartNew(
             () => (database.IncrementAsync(_own).AsTask().Result, database.ScanAsync(_own).ToBlockingEnumerable().Count(),
                 database.WatchAsync(_own, Beating).ToBlockingEnumerable().First().Kind),

@@ -1,11 +1,15 @@
 using System.Collections.Concurrent;
+using System.Text.Json;
 using Flotilla.Client;
+using Flotilla.Contracts.Http;
 using Flotilla.Local;
+using Flotilla.Testing.Servers;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging.Abstractions;
+using Microsoft.Extensions.Options;
 using Microsoft.Extensions.Primitives;
 
 namespace Flotilla.Extensions.Tests;
@@ -33,8 +37,9 @@ public sealed class HostingTests(SharedCluster shared)
     public async Task Settings_follow_their_records_also_after_the_application_has_refused_some()
     {
         await shared.Database.PutAsync(_own + "Shop/Title", "first");
+        var connection = $"{shared.Cluster.ConnectionString},timeout=5m";
         using var settings = new ConfigurationManager();
-        settings.AddInMemoryCollection([new("Shop:Title", "default"), new("ConnectionStrings:kv", shared.Cluster.ConnectionString)]);
+        settings.AddInMemoryCollection([new("Shop:Title", "default"), new("ConnectionStrings:kv", connection)]);
         settings.AddFlotilla("kv", _own);
         Assert.Equal("first", settings["shop:title"]);
         var seen = new ConcurrentQueue<string?>();
@@ -54,39 +59,52 @@ public sealed class HostingTests(SharedCluster shared)
     [Fact]
     public async Task Settings_stay_while_the_cluster_is_down_and_optional_ones_come_later()
     {
-        await using var cluster = await FlotillaCluster.StartAsync(nodes: 1);
-        var connection = $"{cluster.ConnectionString},timeout=2s";
-        await cluster.Database.PutAsync("config/a", "1");
+        using var balancer = new Balancer(shared.Cluster.Nodes[0].Address);
+        IConfigurationBuilder Add(IConfigurationBuilder to, bool isOptional) => to.Add(new FlotillaConfigurationProvider.Source(
+            $"{balancer.Address},directRouting=false", _own, isOptional, new ManualClock(Pauses.Skipped)));
+        await shared.Database.PutAsync(_own + "a", "1");
         using ConfigurationManager early = new(), late = new();
-        early.AddFlotilla(connection, optional: true);
+        Add(early, isOptional: true);
         await Eventually.IsTrueAsync(() => early["a"] == "1", "the first value");
-        await cluster.KillAsync(cluster.Nodes[0]);
+        balancer.Close();
 
-        Assert.Throws<FlotillaException>(() => new ConfigurationBuilder().AddFlotilla(connection).Build());
-        late.AddFlotilla(connection, optional: true);
+        Assert.Throws<FlotillaException>(() => Add(new ConfigurationBuilder(), isOptional: false).Build());
+        Add(late, isOptional: true);
         Assert.Equal(("1", null), (early["a"], late["a"]));
-        await cluster.RestartAsync(cluster.Nodes[0]);
+        balancer.Open();
         await Eventually.IsTrueAsync(() => late["a"] == "1", "the late application has the value");
-        await cluster.Database.PutAsync("config/a", "2");
+        await shared.Database.PutAsync(_own + "a", "2");
         await Eventually.IsTrueAsync(() => early["a"] == "2" && late["a"] == "2", "both have the new value");
     }
 
-    [Fact]
-    public async Task The_health_check_names_a_shard_in_the_wrong_mode_and_a_dead_node()
+    [Theory]
+    [InlineData("raft", "n1", true, true, HealthStatus.Healthy, "2 nodes, 1 shards")]
+    [InlineData("quorum", null, true, true, HealthStatus.Unhealthy, "is in mode quorum. Mode raft, sync or chain is needed for locks")]
+    [InlineData("quorum", null, true, false, HealthStatus.Healthy, "2 nodes")]
+    [InlineData("raft", "n1", false, false, HealthStatus.Degraded, "node n2 does not answer")]
+    [InlineData("raft", null, false, false, HealthStatus.Unhealthy, "shard 1 has no leader; node n2 does not answer")]
+    public async Task The_health_check_names_a_shard_in_the_wrong_mode_and_a_dead_node(
+        string mode, string? leader, bool isAlive, bool hasLocks, HealthStatus status, string words)
     {
-        await using var cluster = await FlotillaCluster.StartAsync();
-        await using var locking = SharedCluster.App(cluster.ConnectionString, static flotilla => flotilla.WithLocks());
-        await using var plain = SharedCluster.App(cluster.ConnectionString, static _ => { });
-        await SaysAsync(locking, HealthStatus.Healthy, "3 nodes, 3 shards");
-        await cluster.Database.Client.SetModeAsync("quorum", 2, force: false, TimeSpan.FromSeconds(1));
-        await SaysAsync(locking, HealthStatus.Unhealthy, "shard 2 is in mode quorum. Mode raft, sync or chain is needed for locks");
-        await SaysAsync(plain, HealthStatus.Healthy, "3 nodes");
-        await cluster.KillAsync(cluster.Nodes[2]);
-        await SaysAsync(plain, HealthStatus.Degraded, "node n3 does not answer");
-        await cluster.KillAsync(cluster.Nodes[1]);
-        await SaysAsync(plain, HealthStatus.Unhealthy, "has no leader");
-        await cluster.KillAsync(cluster.Nodes[0]);
-        await SaysAsync(plain, HealthStatus.Unhealthy, "unreachable");
+        var config = new ConfigDocument(
+            [new("n1", null, null, null, true), new("n2", null, null, null, isAlive)],
+            [new ShardDocument(1, "active", mode, leader, 1, ["n1", "n2"], [], [], KeySlot.Count, [[0, KeySlot.Count - 1]], "1.1")]);
+        using var node = new ForeignServer(request => request.StartsWith("GET /config", StringComparison.Ordinal)
+            ? $"HTTP/1.0 200 OK\r\n\r\n{JsonSerializer.Serialize(config, DocumentsJson.Default.ConfigDocument)}"
+            : "HTTP/1.0 200 OK\r\nETag: \"1.0.1.0\"\r\n\r\n");
+        await using var app = shared.App(flotilla => _ = hasLocks ? flotilla.WithLocks() : flotilla, $"{node.Address}");
+        await SaysAsync(app, status, words);
+    }
+
+    [Fact]
+    public async Task The_health_check_tells_a_cluster_that_serves_from_one_that_is_down()
+    {
+        using var balancer = new Balancer(shared.Cluster.Nodes[0].Address);
+        await using var app = shared.App(static flotilla => flotilla.WithLocks(), $"{balancer.Address}");
+        await SaysAsync(app, HealthStatus.Healthy, "1 nodes");
+        balancer.Close();
+        await using var cutOff = shared.App(static _ => { }, $"{balancer.Address},timeout=1s", new ManualClock(Pauses.Skipped));
+        await SaysAsync(cutOff, HealthStatus.Unhealthy, "unreachable");
     }
 
     [Fact]
@@ -97,9 +115,17 @@ public sealed class HostingTests(SharedCluster shared)
 
         await using var app = shared.App(static _ => { });
         var prefix = new string('k', 17_000);
-        using var refused = new EndlessWatch(shared.Database, prefix, static _ => { }, () => { }, () => NullLogger.Instance);
+        var clock = new ManualClock();
+        using var refused = new EndlessWatch(shared.Database, prefix, static _ => { }, () => { }, () => NullLogger.Instance)
+        {
+            Time = clock,
+        };
         app.GetRequiredService<HealthTargets>().Watches.Enqueue(refused);
         refused.Start();
+        await Eventually.IsTrueAsync(() => clock.Timers.Count == 2, "the watch was refused, and pauses");
+        clock.Advance(TimeSpan.FromSeconds(3));
+        await SaysAsync(app, HealthStatus.Healthy, "1 nodes");
+        clock.Advance(TimeSpan.FromMilliseconds(1));
         await SaysAsync(app, HealthStatus.Degraded, "do not arrive (bad_request)");
     }
 
@@ -110,8 +136,12 @@ public sealed class HostingTests(SharedCluster shared)
         Assert.Contains("many", failure.Message, StringComparison.Ordinal);
     }
 
-    private static Task SaysAsync(ServiceProvider app, HealthStatus status, string words) => Eventually.IsTrueAsync(
-        async () => (await app.GetRequiredService<HealthCheckService>().CheckHealthAsync()).Entries["flotilla"] is var entry
-            && entry.Status == status && entry.Description?.Contains(words, StringComparison.Ordinal) == true,
-        $"{status}: {words}");
+    // Past HealthCheckService, whose time limit is real.
+    private static async Task SaysAsync(ServiceProvider app, HealthStatus status, string words)
+    {
+        var check = app.GetRequiredService<IOptions<HealthCheckServiceOptions>>().Value.Registrations.Single();
+        var result = await check.Factory(app).CheckHealthAsync(new HealthCheckContext { Registration = check });
+        Assert.Equal(("flotilla", status), (check.Name, result.Status));
+        Assert.Contains(words, result.Description, StringComparison.Ordinal);
+    }
 }

@@ -2,8 +2,6 @@ using System.Text.Json.Nodes;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
 using Flotilla.Extensions.Caching;
-using Flotilla.Local;
-using Flotilla.Testing;
 using Microsoft.Extensions.Caching.Hybrid;
 using Microsoft.Extensions.Caching.Memory;
 using Microsoft.Extensions.DependencyInjection;
@@ -12,6 +10,8 @@ using ZiggyCreatures.Caching.Fusion;
 namespace Flotilla.Extensions.Tests;
 
 /// <summary>Local copies in several applications. Entries last an hour, so only the backplane ends a copy.</summary>
+[CollectionDefinition(nameof(HybridCacheTests), DisableParallelization = true)] // One test ends all watches of the shared node.
+[Collection(nameof(HybridCacheTests))]
 public sealed class HybridCacheTests(SharedCluster shared)
 {
     private static readonly FusionCacheEntryOptions Local = new(TimeSpan.FromHours(1))
@@ -126,22 +126,28 @@ public sealed class HybridCacheTests(SharedCluster shared)
     public async Task A_process_that_hears_nothing_drops_its_copies()
     {
         using var balancer = new Balancer(shared.Cluster.Nodes[0].Address);
-        await using var app = App($"{balancer.Address},directRouting=false", time: TimeProvider.System);
+        var clock = new ManualClock(Pauses.Slept);
+        await using var app = App($"{balancer.Address},directRouting=false", time: clock);
         var cache = Fusion(app);
         await cache.SetAsync("a", "old");
         await SeesAsync(cache, "old");
         balancer.Stop();
-        await Eventually.IsTrueAsync(() => !cache.TryGet<string>("a", Local).HasValue, "the copy is gone");
+        await Eventually.IsTrueAsync(
+            () =>
+            {
+                clock.Advance(EndlessWatch.LongestSilence); // Again if a last heartbeat was on its way.
+                return !cache.TryGet<string>("a", Local).HasValue;
+            },
+            "the copy is gone");
     }
 
     [Fact]
     public async Task After_a_watch_has_lost_its_cursor_all_copies_go_and_changes_count_again()
     {
-        await using var cluster = await FlotillaCluster.StartAsync(nodes: 1);
-        await using ServiceProvider first = App(cluster.ConnectionString), second = App(cluster.ConnectionString);
+        await using ServiceProvider first = App(), second = App();
         var (writer, reader) = (Fusion(first), Fusion(second));
         await reader.SetAsync("a", "old", Local.Duplicate().SetSkipBackplaneNotifications(true));
-        Assert.Equal(CallOutcome.Ok, (await cluster.Database.Client.RenewVersionsAsync(0, TimeSpan.FromSeconds(1))).Outcome);
+        Assert.Equal(CallOutcome.Ok, (await shared.Database.Client.RenewVersionsAsync(0, TimeSpan.FromSeconds(1))).Outcome);
         await SeesAsync(reader, null);
         await writer.SetAsync("a", "1");
         await SeesAsync(reader, "1");
@@ -195,21 +201,11 @@ public sealed class HybridCacheTests(SharedCluster shared)
     private static Task SeesAsync(IFusionCache cache, string? value, string key = "a") =>
         Eventually.IsTrueAsync(async () => await cache.GetOrDefaultAsync<string>(key) == value, $"the cache has '{value}'");
 
-    private ServiceProvider App(string? connection = null, string? keyPrefix = null, TimeProvider? time = null) => SharedCluster.App(
-        connection ?? shared.Cluster.ConnectionString,
-        flotilla => flotilla
-            .WithHybridCache(
-                fusion => (keyPrefix is null ? fusion : fusion.WithCacheKeyPrefix(keyPrefix))
-                    .WithDefaultEntryOptions(static entry => entry.Duration = TimeSpan.FromHours(1)),
-                _own)
-            .Services.AddSingleton(time ?? new Patient()));
-
-    /// <summary>No watch is ever silent for long by this clock, however busy the machine is.</summary>
-    private sealed class Patient : TimeProvider
-    {
-        public override long GetTimestamp() => 1;
-
-        public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period) =>
-            base.CreateTimer(callback, state, TimeSpan.FromMinutes(2), period);
-    }
+    private ServiceProvider App(string? connection = null, string? keyPrefix = null, TimeProvider? time = null) => shared.App(
+        flotilla => flotilla.WithHybridCache(
+            fusion => (keyPrefix is null ? fusion : fusion.WithCacheKeyPrefix(keyPrefix))
+                .WithDefaultEntryOptions(static entry => entry.Duration = TimeSpan.FromHours(1)),
+            _own),
+        connection,
+        time);
 }

@@ -1,7 +1,6 @@
 using System.Reflection;
 using Flotilla.Client;
 using Flotilla.Extensions.Locks;
-using Flotilla.Testing;
 using Medallion.Threading;
 
 namespace Flotilla.Extensions.Tests;
@@ -9,12 +8,13 @@ namespace Flotilla.Extensions.Tests;
 /// <summary>Locks, semaphores and elections. Each <see cref="FlotillaLocks"/> stands for a process.</summary>
 public sealed class LockTests(SharedCluster shared)
 {
-    private static readonly TimeSpan Moment = TimeSpan.FromMilliseconds(50);
-    private static readonly TimeSpan Short = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan Wait = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan Millisecond = TimeSpan.FromMilliseconds(1);
 
-    /// <summary>Long enough to be renewed on a busy machine.</summary>
-    private static readonly TimeSpan Lease = TimeSpan.FromSeconds(10);
+    /// <summary>The node has a clock of its own, on which no lease ends during a test.</summary>
+    private static readonly TimeSpan Lease = TimeSpan.FromHours(1);
 
+    private readonly ManualClock _clock = new();
     private readonly string _own = SharedCluster.NewPrefix();
 
     [Theory]
@@ -26,12 +26,13 @@ public sealed class LockTests(SharedCluster shared)
         using FlotillaLocks first = Locks(), second = Locks();
         var handle = await first.AcquireAsync(name);
         Assert.Null(await second.TryAcquireAsync(name));
-        Assert.Null(await first.TryAcquireAsync(name, Moment));
-        await Assert.ThrowsAsync<TimeoutException>(() => second.AcquireAsync(name, Moment));
+        Assert.Null(await AfterTheWaitAsync(first.TryAcquireAsync(name, Wait)));
+        await Assert.ThrowsAsync<TimeoutException>(() => AfterTheWaitAsync(second.AcquireAsync(name, Wait)));
         Assert.Contains($"process {Environment.ProcessId}", await second.HolderOfAsync(name), StringComparison.Ordinal);
         Assert.True(await WritesAsync(handle, key));
 
-        var waiting = second.AcquireAsync(name);
+        var waiting = second.AcquireAsync(name, Wait);
+        _clock.Advance(Wait - Millisecond);
         await handle.DisposeAsync();
         await using (var next = await waiting)
         {
@@ -46,16 +47,26 @@ public sealed class LockTests(SharedCluster shared)
     [Fact]
     public async Task Renewal_keeps_the_token_and_notices_a_deleted_lease()
     {
-        using FlotillaLocks first = Locks(lease: Lease), second = Locks();
+        using FlotillaLocks first = Locks(), second = Locks();
         await using var handle = await first.AcquireAsync("a");
         var lease = $"{_own}{{a}}a/lock";
-        Assert.Null(await second.TryAcquireAsync("a", 1.5 * Lease));
-        Assert.True((await shared.Database.GetAsync(lease))!.Version > handle.FencingToken);
+        for (var (third, version) = (0, handle.FencingToken); third < 4; third++)
+        {
+            await _clock.PassAsync(Lease / 3);
+            await _clock.TimerAsync(0.9 * Lease);
+            var renewed = (await shared.Database.GetAsync(lease))!.Version;
+            Assert.True(renewed > version);
+            version = renewed;
+        }
+
+        Assert.Null(await second.TryAcquireAsync("a"));
+        await _clock.TimerAsync(Lease / 3);
         Assert.True(await WritesAsync(handle, "{a}x"));
 
         await shared.Database.DeleteAsync(lease);
         await using var next = await second.AcquireAsync("a");
         Assert.False(await WritesAsync(handle, "{a}x"));
+        _clock.Advance(Lease / 3);
         await Eventually.IsTrueAsync(() => handle.HandleLostToken.IsCancellationRequested, "the first holder knows");
         await handle.DisposeAsync();
         Assert.Null(await first.TryAcquireAsync("a"));
@@ -63,14 +74,31 @@ public sealed class LockTests(SharedCluster shared)
     }
 
     [Fact]
-    public async Task A_holder_that_is_cut_off_knows_it_before_the_next_one_begins()
+    public async Task A_holder_that_is_cut_off_knows_it_a_tenth_of_the_lease_before_the_node_ends_it()
     {
         using var balancer = new Balancer(shared.Cluster.Nodes[0].Address);
-        using var cutOff = FlotillaDatabase.Connect($"{balancer.Address},directRouting=false");
-        using FlotillaLocks first = Locks(cutOff, Short), second = Locks();
-        var handle = await first.AcquireAsync("a");
+        using var cutOff = SharedCluster.Connect($"{balancer.Address},directRouting=false");
+        using var locks = Locks(cutOff);
+        var before = DateTimeOffset.UtcNow;
+        var lost = (await locks.AcquireAsync("a")).HandleLostToken;
+        var lease = (await shared.Database.Client.ListAsync(((FlotillaBytes)$"{_own}{{a}}a/lock").Memory, 1)).Document!.Items[0];
+        Assert.True(lease.ExpiresAtMs > (before + (0.99 * Lease)).ToUnixTimeMilliseconds());
+
         balancer.Stop();
-        await using var next = await second.AcquireAsync("a");
+        _clock.Advance((0.9 * Lease) - Millisecond);
+        Assert.False(lost.IsCancellationRequested);
+        _clock.Advance(Millisecond);
+        Assert.True(lost.IsCancellationRequested);
+    }
+
+    [Fact]
+    public async Task Locks_have_the_clock_of_their_database()
+    {
+        var clock = new ManualClock(Pauses.Slept);
+        using var database = SharedCluster.Connect(shared.Cluster.ConnectionString, clock);
+        using var locks = new FlotillaLocks(database, new FlotillaLockOptions { Prefix = _own, Lease = Lease });
+        await using var handle = await locks.AcquireAsync("a");
+        clock.Advance(Lease);
         Assert.True(handle.HandleLostToken.IsCancellationRequested);
     }
 
@@ -88,7 +116,7 @@ public sealed class LockTests(SharedCluster shared)
     [Fact]
     public async Task A_cancelled_caller_leaves_no_lock_behind()
     {
-        using var locks = Locks(lease: TimeSpan.FromHours(1));
+        using var locks = Locks();
         for (var i = 0; i < 30; i++)
         {
             using var cancel = new CancellationTokenSource();
@@ -96,7 +124,7 @@ public sealed class LockTests(SharedCluster shared)
             await cancel.CancelAsync();
             await ((Task)taking).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
             await (taking.IsCanceled ? default : (await taking).DisposeAsync());
-            await (await locks.AcquireAsync($"{i}", TimeSpan.FromMinutes(1))).DisposeAsync();
+            await (await locks.AcquireAsync($"{i}")).DisposeAsync();
         }
 
         await using var held = await locks.AcquireAsync("held");
@@ -115,7 +143,7 @@ public sealed class LockTests(SharedCluster shared)
         var waiting = second.AcquireSemaphoreAsync("a", 3).AsTask();
         await held[0].DisposeAsync();
         held[0] = await waiting;
-        Assert.Null(await first.TryAcquireSemaphoreAsync("a", 3, Moment));
+        Assert.Null(await AfterTheWaitAsync(first.TryAcquireSemaphoreAsync("a", 3, Wait).AsTask()));
         held.ForEach(static handle => handle.Dispose());
     }
 
@@ -127,17 +155,19 @@ public sealed class LockTests(SharedCluster shared)
         Assert.Throws<InvalidOperationException>(((FlotillaLockHandle)readers[0]).Fenced);
         Assert.Null(await second.TryAcquireWriteLockAsync("a"));
         await (await first.TryAcquireReadLockAsync("a"))!.DisposeAsync();
+        await readers[0].DisposeAsync();
+        Assert.Null(await second.TryAcquireWriteLockAsync("a"));
 
         var writing = second.AcquireWriteLockAsync("a").AsTask();
         await Eventually.IsTrueAsync(async () => await shared.Database.GetAsync($"{_own}{{a}}a/writer") is not null, "the writer waits");
         Assert.Null(await first.TryAcquireReadLockAsync("a"));
-        await readers[0].DisposeAsync();
-        await Assert.ThrowsAsync<TimeoutException>(() => writing.WaitAsync(10 * Moment));
+        Assert.False(writing.IsCompleted);
         await readers[1].DisposeAsync();
         var writer = await writing;
         var reading = Task.WhenAll(first.AcquireReadLockAsync("a").AsTask(), first.AcquireReadLockAsync("a").AsTask());
         Assert.True(await WritesAsync((FlotillaLockHandle)writer, "{a}x"));
-        await Assert.ThrowsAsync<TimeoutException>(() => reading.WaitAsync(10 * Moment));
+        Assert.Null(await AfterTheWaitAsync(first.TryAcquireReadLockAsync("a", Wait).AsTask()));
+        Assert.False(reading.IsCompleted);
         await writer.DisposeAsync();
         Array.ForEach(await reading, static handle => handle.Dispose());
     }
@@ -158,8 +188,8 @@ public sealed class LockTests(SharedCluster shared)
         using var locks = Locks();
         var held = await locks.AcquireAsync("a");
         var waiting = locks.AcquireAsync("a");
-        await (await locks.AcquireSemaphoreAsync("a", 1, TimeSpan.FromMinutes(1))).DisposeAsync();
-        await (await locks.AcquireWriteLockAsync("a", TimeSpan.FromMinutes(1))).DisposeAsync();
+        await (await locks.AcquireSemaphoreAsync("a", 1)).DisposeAsync();
+        await (await locks.AcquireWriteLockAsync("a")).DisposeAsync();
         await held.DisposeAsync();
         await (await waiting).DisposeAsync();
     }
@@ -169,15 +199,15 @@ public sealed class LockTests(SharedCluster shared)
     {
         using FlotillaLocks first = Locks(LostCommits.Of(shared.Database)), second = Locks();
         await Assert.ThrowsAsync<FlotillaException>(() => first.AcquireAsync("a"));
-        await (await second.AcquireAsync("a", TimeSpan.FromMinutes(1))).DisposeAsync();
+        await (await second.AcquireAsync("a")).DisposeAsync();
     }
 
     [Fact]
     public async Task A_leader_that_loses_its_lock_or_the_cluster_stands_again()
     {
-        using var locks = Locks(lease: Lease);
+        using var locks = Locks();
         var terms = new List<RecordVersion>();
-        await locks.LeadAsync("a", async (handle, cancel) =>
+        var leading = locks.LeadAsync("a", async (handle, cancel) =>
         {
             terms.Add(handle.FencingToken);
             if (terms.Count == 2)
@@ -188,15 +218,24 @@ public sealed class LockTests(SharedCluster shared)
             if (terms.Count == 1)
             {
                 await shared.Database.DeleteAsync($"{_own}{{a}}a/lock", CancellationToken.None);
+                await _clock.PassAsync(Lease / 3);
                 await Task.Delay(Timeout.InfiniteTimeSpan, cancel);
             }
         });
+        await _clock.PassAsync(TimeSpan.FromSeconds(1));
+        await leading;
         Assert.True(terms[2] > terms[1] && terms[1] > terms[0]);
         Assert.Null(await locks.HolderOfAsync("a"));
     }
 
-    private FlotillaLocks Locks(IFlotillaDatabase? database = null, TimeSpan? lease = null) =>
-        new(database ?? shared.Database, new FlotillaLockOptions { Prefix = _own, Lease = lease ?? TimeSpan.FromHours(1) });
+    private FlotillaLocks Locks(IFlotillaDatabase? database = null) =>
+        new(database ?? shared.Database, new FlotillaLockOptions { Prefix = _own, Lease = Lease }, logger: null, _clock);
+
+    private async Task<T> AfterTheWaitAsync<T>(Task<T> waiting)
+    {
+        await _clock.PassAsync(Wait);
+        return await waiting;
+    }
 
     private async Task<bool> WritesAsync(FlotillaLockHandle handle, string key) =>
         (await shared.Database.CommitAsync(handle.Fenced().Put(key, "x"))).Committed;

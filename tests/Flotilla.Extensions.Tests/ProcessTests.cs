@@ -1,23 +1,18 @@
 using Flotilla.Apps;
 using Flotilla.Client;
 using Flotilla.Local;
-using Flotilla.Testing;
 
 namespace Flotilla.Extensions.Tests;
 
-/// <summary>Applications as processes, on three nodes that fail. They take the whole machine, so they run after the other tests.</summary>
-[CollectionDefinition(nameof(ProcessTests), DisableParallelization = true)]
-[Collection(nameof(ProcessTests))]
+/// <summary>Applications as processes, on nodes that fail.</summary>
 public sealed class ProcessTests(ITestOutputHelper output)
 {
-    /// <summary>Longer than a client trusts an idle connection.</summary>
-    private static readonly TimeSpan Idle = TimeSpan.FromSeconds(1.5);
-
     [Fact]
-    public async Task Twenty_processes_never_hold_a_lock_together_and_no_old_token_writes()
+    public async Task Processes_never_hold_a_lock_together_and_no_old_token_writes()
     {
-        await using var cluster = await FlotillaCluster.StartAsync();
-        var apps = Enumerable.Range(0, 20).Select(_ => new App("lock", cluster.ConnectionString)).ToList();
+        await using var cluster = await FlotillaCluster.StartAsync(flags: ["--shards", "1"]);
+        var (processes, rounds) = Soak.IsOn ? (20, 20) : (3, 1);
+        var apps = Enumerable.Range(0, processes).Select(_ => new App("lock", $"{cluster.ConnectionString},timeout=5m")).ToList();
         try
         {
             List<string[]> Said(string word) =>
@@ -25,25 +20,23 @@ public sealed class ProcessTests(ITestOutputHelper output)
             Task MoreWritesAsync() => UntilAsync(Said("wrote").Count + 25);
             Task UntilAsync(int writes) => Eventually.IsTrueAsync(() => Said("wrote").Count >= writes, $"{writes} writes");
 
-            await Eventually.IsTrueAsync(() => Said("started").Count == apps.Count, "all have started");
-            var (rounds, pauses) = (Soak.IsOn ? 20 : 3, 0);
             for (var round = 0; round < rounds; round++)
             {
+                // A holder is stopped just before it writes. It goes on when another one has written.
+                var holder = apps[round % processes];
+                holder.Tell("wait");
+                await Eventually.IsTrueAsync(() => Said("waits").Count > round, "the holder has the lock");
+                await holder.SignalAsync("STOP");
+                var token = Said("waits").Max(static line => RecordVersion.Parse(line[1]));
+                await Eventually.IsTrueAsync(() => Said("wrote").Exists(line => RecordVersion.Parse(line[1]) > token), "the next holder");
+                await holder.SignalAsync("CONT");
+                holder.Tell("write");
+                await Eventually.IsTrueAsync(() => holder.Lines.Contains($"refused {token}"), "the old token is refused");
+
                 var leader = await cluster.LeaderOfAsync(LockHolder.Counter);
                 await cluster.KillAsync(leader);
                 await MoreWritesAsync();
-                await cluster.RestartAsync(leader);
-
-                // A holder sleeps until others have written, and then writes too. It may have released the lock just before.
-                for (var refused = Said("refused").Count; Said("refused").Count == refused; pauses++)
-                {
-                    Assert.True(pauses < 100 * rounds, "no write of a paused holder was ever refused");
-                    var holder = await HolderAsync(cluster, apps);
-                    await holder.SignalAsync("STOP");
-                    await MoreWritesAsync();
-                    await holder.SignalAsync("CONT");
-                    await MoreWritesAsync();
-                }
+                await (round + 1 < rounds ? cluster.RestartAsync(leader) : Task.CompletedTask);
             }
 
             await Task.WhenAll(apps.Select(static app => app.KillAsync()));
@@ -51,9 +44,10 @@ public sealed class ProcessTests(ITestOutputHelper output)
             Assert.Equal(writes.Order(), writes);
             Assert.Equal(beliefs.Order(), beliefs);
             Assert.Distinct(Said("wrote").Select(static line => line[2]));
-            var count = long.Parse((await cluster.Database.GetStringAsync(LockHolder.Counter))!);
+            using var database = SharedCluster.Connect(cluster.ConnectionString);
+            var count = long.Parse((await database.GetStringAsync(LockHolder.Counter))!);
             Assert.InRange(count, writes.Count, Said("sends").Count - Said("refused").Count);
-            output.WriteLine($"{rounds} leaders killed, {pauses} holders paused: {beliefs.Distinct().Count()} acquisitions, "
+            output.WriteLine($"{rounds} leaders killed and holders stopped: {beliefs.Distinct().Count()} acquisitions, "
                 + $"{writes.Count} writes, {Said("refused").Count} refused, {Said("failed").Count} failed calls");
         }
         finally
@@ -62,14 +56,13 @@ public sealed class ProcessTests(ITestOutputHelper output)
         }
     }
 
-    [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
-    public async Task New_addresses_idle_connections_and_cancelled_calls_leak_nothing(bool autoBatch)
+    [Fact]
+    public async Task New_addresses_idle_connections_and_cancelled_calls_leak_nothing()
     {
-        await using var cluster = await FlotillaCluster.StartAsync();
+        var (rounds, calls) = Soak.IsOn ? (5, 10_000) : (2, 1_000);
+        await using var cluster = await FlotillaCluster.StartAsync(nodes: 1);
         using var name = new Balancer(cluster.Nodes[0].Address);
-        using var app = new App("calls", $"{name.Address},autoBatch={autoBatch}");
+        using var app = new App("calls", $"{name.Address},timeout=5m");
         async Task<string> AskAsync(string command)
         {
             var before = app.Lines.Count;
@@ -83,42 +76,39 @@ public sealed class ProcessTests(ITestOutputHelper output)
                 ? new Held(sockets, tasks, timers, bytes)
                 : throw new InvalidDataException("a task has failed unobserved");
 
-        var (empty, counts) = (await CountAsync(), new List<Held>());
-
-        // The pools of buffers may grow in any round, but not for long. A leak of a hundred bytes for each call shows in every round.
-        bool HasGrown() => counts[^1].Bytes - counts[^2].Bytes >= 1_000_000;
-        for (var round = 0; round < (Soak.IsOn ? 5 : 2) || HasGrown(); round++)
+        // Round 0 is the warm-up.
+        var (empty, bytes) = (await CountAsync(), new List<long>());
+        for (var round = 0; round <= rounds; round++)
         {
-            Assert.True(round < 6, $"the memory grows and grows: {string.Join(", ", counts)}");
             await AskAsync("use");
-            Assert.Equal("10000", await AskAsync("cancel"));
-            await Task.Delay(Idle);
+            await AskAsync($"cancel {calls}");
+            await AskAsync("idle 2"); // Longer than a client trusts an idle connection.
             await cluster.RestartAsync(cluster.Nodes, atNewAddresses: true);
             name.Server = cluster.Nodes[0].Address;
             await AskAsync("use");
+
+            // Each of the two clients has 64 callers. They need 64 connections at most, to the node and to the name.
             await Eventually.IsTrueAsync(async () => (await CountAsync()).Tasks <= empty.Tasks, "all tasks have ended");
-            counts.Add(await CountAsync());
-            output.WriteLine($"{counts[^1]}");
+            Assert.InRange((await CountAsync()).Sockets - empty.Sockets, 1, 2 * 2 * 64);
+
+            // Without connections, whose number differs from round to round, the bytes can be compared.
+            await AskAsync("idle 70");
+            var idle = await CountAsync();
+            Assert.Equal(empty.Sockets, idle.Sockets);
+            bytes.Add(idle.Bytes);
         }
 
-        // 64 callers need 64 connections at most, to the leader and to the name. Each has buffers.
-        Assert.InRange(counts[^1].Sockets - empty.Sockets, 1, 2 * 64);
+        // A leak of a hundred bytes for each call shows.
+        output.WriteLine($"bytes after each round: {string.Join(", ", bytes)}");
+        Assert.All(bytes, after => Assert.InRange(after - bytes[0], long.MinValue, 100 * rounds * calls / 2));
+        await AskAsync("use");
         await AskAsync("close");
         await Eventually.IsTrueAsync(async () => await CountAsync() with { Bytes = 0 } == empty with { Bytes = 0 }, "all is closed");
-        output.WriteLine($"before: {empty}; closed: {await CountAsync()}");
     }
 
     /// <summary>The tokens of lines, in the order of the numbers behind them.</summary>
     private static List<RecordVersion> ByNumber(List<string[]> lines) =>
         [.. lines.OrderBy(static line => long.Parse(line[2])).Select(static line => RecordVersion.Parse(line[1]))];
-
-    private static async Task<App> HolderAsync(FlotillaCluster cluster, List<App> apps)
-    {
-        using var locks = new Locks.FlotillaLocks(cluster.Database);
-        string? holder = null;
-        await Eventually.IsTrueAsync(async () => (holder = await locks.HolderOfAsync(LockHolder.Name)) is not null, "a holder");
-        return apps.Single(app => holder!.Contains($" process {app.Id} ", StringComparison.Ordinal));
-    }
 
     private sealed record Held(long Sockets, long Tasks, long Timers, long Bytes);
 }

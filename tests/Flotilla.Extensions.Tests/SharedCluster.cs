@@ -12,21 +12,31 @@ public sealed class SharedCluster : IAsyncLifetime
 {
     public FlotillaCluster Cluster { get; private set; } = null!;
 
-    public FlotillaDatabase Database => Cluster.Database;
+    public FlotillaDatabase Database { get; private set; } = null!;
 
     public static string NewPrefix() => $"{Guid.NewGuid():N}/";
 
+    /// <summary>A connection that waits for a real node however long it takes, unless the test gives it another clock.</summary>
+    public static FlotillaDatabase Connect(string connection, TimeProvider? time = null) =>
+        FlotillaDatabase.Connect($"timeout=5m,{connection}", time ?? new ManualClock(Pauses.Slept));
+
     /// <summary>The services of an application, with a connection of its own.</summary>
-    public static ServiceProvider App(string connection, Action<FlotillaBuilder> uses)
+    public ServiceProvider App(Action<FlotillaBuilder> uses, string? connection = null, TimeProvider? time = null)
     {
         var services = new ServiceCollection();
-        uses(services.AddFlotilla(connection));
+        uses(services.AddSingleton(_ => Connect(connection ?? Cluster.ConnectionString, time)).AddFlotilla());
         return services.BuildServiceProvider(validateScopes: true);
     }
 
-    public ServiceProvider App(Action<FlotillaBuilder> uses) => App(Cluster.ConnectionString, uses);
+    public async ValueTask InitializeAsync()
+    {
+        Cluster = await FlotillaCluster.StartAsync(nodes: 1);
+        Database = Connect(Cluster.ConnectionString);
+    }
 
-    public async ValueTask InitializeAsync() => Cluster = await FlotillaCluster.StartAsync(nodes: 1);
-
-    public ValueTask DisposeAsync() => Cluster.DisposeAsync();
+    public ValueTask DisposeAsync()
+    {
+        Database.Dispose();
+        return Cluster.DisposeAsync();
+    }
 }

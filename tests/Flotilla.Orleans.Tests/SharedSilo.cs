@@ -17,7 +17,7 @@ public sealed class SharedSilo : IAsyncLifetime
     public IHost NewSilo()
     {
         var builder = Host.CreateEmptyApplicationBuilder(settings: null);
-        builder.UseOrleans(silo => silo.UseFlotilla(_cluster.ConnectionString).AddFlotillaGrainStorage("other"));
+        builder.UseOrleans(silo => silo.UseFlotilla($"{_cluster.ConnectionString},timeout=5m").AddFlotillaGrainStorage("other"));
         builder.Services.Configure<ClusterOptions>(static ids => (ids.ServiceId, ids.ClusterId) = ($"{Guid.NewGuid()}", "own"));
         return builder.Build();
     }

@@ -12,6 +12,7 @@ public sealed class Balancer : IDisposable
     private readonly ConcurrentBag<Socket> _sockets = [];
     private int _age;
     private bool _isStopped;
+    private bool _isClosed;
 
     public Balancer(HostPort server)
     {
@@ -33,13 +34,23 @@ public sealed class Balancer : IDisposable
     /// <summary>Accepts connections, and never says anything on them, like the system of a process that was stopped.</summary>
     public void Stop() => Volatile.Write(ref _isStopped, true);
 
-    public void Dispose()
+    /// <summary>Closes all connections, and each new one until <see cref="Open"/>, as if the server were down.</summary>
+    public void Close()
     {
-        _listener.Dispose();
-        foreach (var socket in _sockets)
+        Volatile.Write(ref _isClosed, true);
+        while (_sockets.TryTake(out var socket))
         {
             socket.Dispose();
         }
+    }
+
+    /// <summary>Forwards new connections again.</summary>
+    public void Open() => Volatile.Write(ref _isClosed, false);
+
+    public void Dispose()
+    {
+        _listener.Dispose();
+        Close();
     }
 
     private static Socket New() => new(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
@@ -66,7 +77,8 @@ public sealed class Balancer : IDisposable
         var (server, born) = (New(), Volatile.Read(ref _age));
         _sockets.Add(client);
         _sockets.Add(server);
-        await server.ConnectAsync(Server.Host, Server.Port).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        var connecting = Volatile.Read(ref _isClosed) ? Task.CompletedTask : server.ConnectAsync(Server.Host, Server.Port);
+        await connecting.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         await (server.Connected ? Task.WhenAll(PumpAsync(client, server, born), PumpAsync(server, client, born)) : Task.CompletedTask);
         if (IsOpen(born))
         {
@@ -95,7 +107,12 @@ public sealed class Balancer : IDisposable
         }
         catch (Exception e) when (e is SocketException or ObjectDisposedException)
         {
-            return; // One side has closed the connection.
+            // One side has broken the connection, and the other one must learn of it.
+            if (IsOpen(born))
+            {
+                from.Dispose();
+                to.Dispose();
+            }
         }
     }
 }

@@ -27,18 +27,19 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     private volatile bool _isInUse;
     private volatile bool _areClearsUnknown;
 
-    public FlotillaBackplane(IFlotillaDatabase database, string prefix, TimeProvider time, ILogger logger)
+    public FlotillaBackplane(IFlotillaDatabase database, string prefix, ILogger logger)
     {
-        (_database, _time, _logger) = (database, time, logger);
+        (_database, _time, _logger) = (database, database.Clock(), logger);
+        Copies = new LocalCopies(() => (long)_time.GetElapsedTime(0).TotalMilliseconds);
         (Entries, _news) = ($"{prefix}{FusionCacheOptions.DistributedCacheWireFormatVersion}/", $"{prefix}news/");
-        Watch = new EndlessWatch(database, prefix, Take, DoubtAll, () => logger) { Time = time };
+        Watch = new EndlessWatch(database, prefix, Take, DoubtAll, () => logger);
     }
 
     /// <summary>The prefix of the entries. It names FusionCache's format, so that releases with different ones do not meet.</summary>
     public string Entries { get; }
 
     /// <summary>This process's copies.</summary>
-    public LocalCopies Copies { get; } = new(static () => Environment.TickCount64);
+    public LocalCopies Copies { get; }
 
     /// <summary>Set once the cache exists.</summary>
     public FusionTags? Tags { get; set; }
@@ -122,7 +123,7 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     {
         if (key.Length > 0)
         {
-            _tell(BackplaneMessage.CreateForEntryRemove(Sender, key, DateTimeOffset.UtcNow.UtcTicks));
+            _tell(BackplaneMessage.CreateForEntryRemove(Sender, key, _time.GetUtcNow().UtcTicks));
         }
 
         if (Tags?.IsClear(key) == true)
@@ -159,18 +160,18 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
             {
                 // FusionCache has logged it.
                 _areClearsUnknown = true;
-                await Task.Delay(EndlessWatch.LongestSilence, _closed.Token);
+                await Task.Delay(EndlessWatch.LongestSilence, _time, _closed.Token);
             }
         }
     });
 
     private async Task RepeatAsync(Func<Task> work)
     {
-        using var timer = new PeriodicTimer(SweepPause);
-        while (await timer.WaitForNextTickAsync(CancellationToken.None) && !_closed.IsCancellationRequested)
+        while (!_closed.IsCancellationRequested)
         {
             try
             {
+                await Task.Delay(SweepPause, _time, _closed.Token);
                 await work();
             }
             catch (Exception failure)

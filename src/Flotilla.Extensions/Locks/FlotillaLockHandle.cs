@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using Flotilla.Client;
 using Medallion.Threading;
 using Microsoft.Extensions.Logging;
@@ -23,7 +22,7 @@ public sealed partial class FlotillaLockHandle : IDistributedSynchronizationHand
     private readonly LockStore _store;
     private readonly Seat _seat;
     private readonly FlotillaBytes _holder;
-    private readonly CancellationTokenSource _lost = new();
+    private readonly CancellationTokenSource _lost;
     private readonly CancellationTokenSource _released = new();
     private long _renewedAt;
     private int _isDisposed;
@@ -31,6 +30,7 @@ public sealed partial class FlotillaLockHandle : IDistributedSynchronizationHand
     internal FlotillaLockHandle(LockStore store, Seat seat, FlotillaBytes holder, RecordVersion token, long sentAt)
     {
         (_store, _seat, _holder, FencingToken) = (store, seat, holder, token);
+        _lost = new CancellationTokenSource(Timeout.InfiniteTimeSpan, store.Time);
         Renewed(sentAt);
         Detached.Start(RenewAsync);
     }
@@ -53,7 +53,7 @@ public sealed partial class FlotillaLockHandle : IDistributedSynchronizationHand
         }
     }
 
-    private TimeSpan Age => Stopwatch.GetElapsedTime(Volatile.Read(ref _renewedAt));
+    private TimeSpan Age => _store.Time.GetElapsedTime(Volatile.Read(ref _renewedAt));
 
     private TimeSpan Left => (0.9 * _store.Lease) - Age;
 
@@ -73,7 +73,7 @@ public sealed partial class FlotillaLockHandle : IDistributedSynchronizationHand
             return;
         }
 
-        _lost.CancelAfter(Timeout.InfiniteTimeSpan);
+        LoseAfter(Timeout.InfiniteTimeSpan);
         await _released.CancelAsync();
         try
         {
@@ -92,8 +92,12 @@ public sealed partial class FlotillaLockHandle : IDistributedSynchronizationHand
     private void Renewed(long sentAt)
     {
         Volatile.Write(ref _renewedAt, sentAt);
-        _lost.CancelAfter(TimeSpan.FromTicks(Math.Max(0, Left.Ticks)));
+        LoseAfter(TimeSpan.FromTicks(Math.Max(0, Left.Ticks)));
     }
+
+#pragma warning disable RS0030 // The source was made with the clock of the store.
+    private void LoseAfter(TimeSpan time) => _lost.CancelAfter(time);
+#pragma warning restore RS0030
 
     private async Task RenewAsync()
     {
@@ -103,7 +107,8 @@ public sealed partial class FlotillaLockHandle : IDistributedSynchronizationHand
         {
             try
             {
-                await Task.Delay(TimeSpan.FromTicks(Math.Max(RetryPause.Ticks, ((_store.Lease / 3) - Age).Ticks)), ended.Token);
+                var pause = TimeSpan.FromTicks(Math.Max(RetryPause.Ticks, ((_store.Lease / 3) - Age).Ticks));
+                await Task.Delay(pause, _store.Time, ended.Token);
                 if (!HandleLostToken.IsCancellationRequested && (version = await RenewAsync(version, ended.Token)) == RecordVersion.None)
                 {
                     reason = "its lease has expired or was deleted";
@@ -118,7 +123,7 @@ public sealed partial class FlotillaLockHandle : IDistributedSynchronizationHand
 
         if (_released.IsCancellationRequested)
         {
-            _lost.CancelAfter(Timeout.InfiniteTimeSpan);
+            LoseAfter(Timeout.InfiniteTimeSpan);
             return;
         }
 
@@ -129,7 +134,7 @@ public sealed partial class FlotillaLockHandle : IDistributedSynchronizationHand
     /// <summary>Returns the lease's version; none if it is no longer this holder's.</summary>
     private async Task<RecordVersion> RenewAsync(RecordVersion version, CancellationToken cancel)
     {
-        var sentAt = Stopwatch.GetTimestamp();
+        var sentAt = _store.Time.GetTimestamp();
         if (await _store.Database.TryPutAsync(_seat.Lease, _holder, version, _store.Lease, cancel) is { } renewed)
         {
             Renewed(sentAt);

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using Flotilla.Client;
 using Medallion.Threading;
 using Microsoft.Extensions.Logging;
@@ -20,10 +19,15 @@ public sealed partial class FlotillaLocks
 
     /// <summary>Creates the locks of a database.</summary>
     public FlotillaLocks(IFlotillaDatabase database, FlotillaLockOptions? options = null, ILogger<FlotillaLocks>? logger = null)
+        : this(database, options ?? new FlotillaLockOptions(), logger, database.Clock())
+    {
+    }
+
+    /// <summary>With another clock than the database's.</summary>
+    internal FlotillaLocks(IFlotillaDatabase database, FlotillaLockOptions options, ILogger<FlotillaLocks>? logger, TimeProvider time)
     {
         ArgumentNullException.ThrowIfNull(database);
-        options ??= new FlotillaLockOptions();
-        _store = new LockStore(database, options.Prefix, options.Lease, logger ?? NullLogger<FlotillaLocks>.Instance);
+        _store = new LockStore(database, options.Prefix, options.Lease, time, logger ?? NullLogger<FlotillaLocks>.Instance);
         _waiters = new Waiters(_store);
     }
 
@@ -66,7 +70,7 @@ public sealed partial class FlotillaLocks
             catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
             {
                 LogNoElection(_store.Logger, name, failure.Message);
-                await Task.Delay(RetryPause, cancel);
+                await Task.Delay(RetryPause, _store.Time, cancel);
             }
         }
     }
@@ -148,9 +152,9 @@ public sealed partial class FlotillaLocks
     /// <summary>Takes the writer's lease, which keeps new readers out, and then waits until the present readers have left.</summary>
     private async Task<FlotillaLockHandle?> WriteAsync(string folder, TimeSpan timeout, CancellationToken cancel)
     {
-        var began = Stopwatch.GetTimestamp();
+        var began = _store.Time.GetTimestamp();
         TimeSpan Left() =>
-            timeout < TimeSpan.Zero ? timeout : TimeSpan.FromTicks(Math.Max(0, (timeout - Stopwatch.GetElapsedTime(began)).Ticks));
+            timeout < TimeSpan.Zero ? timeout : TimeSpan.FromTicks(Math.Max(0, (timeout - _store.Time.GetElapsedTime(began)).Ticks));
 
         while (await WaitAsync(folder, "writer", () => _store.TryTakeAsync(folder, "writer"), Left(), cancel) is { } handle)
         {

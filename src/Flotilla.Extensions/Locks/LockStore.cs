@@ -1,4 +1,4 @@
-using System.Diagnostics;
+using System.Security.Cryptography;
 using Flotilla.Client;
 using Microsoft.Extensions.Logging;
 
@@ -13,7 +13,7 @@ internal sealed record Seat(string Lease, string? Fence);
 /// The records of locks, and single attempts to take them. Those of one name are in a folder, <c>PREFIX{TAG}NAME/</c>: <c>lock</c>,
 /// <c>seat-N</c>, <c>writer</c> or <c>reader-ID</c>, and the fences, such as <c>fence-of-lock</c>.
 /// </summary>
-internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, TimeSpan Lease, ILogger Logger)
+internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, TimeSpan Lease, TimeProvider Time, ILogger Logger)
 {
     /// <summary>The folder of a record.</summary>
     public static string FolderOfKey(string key) => key[..(key.LastIndexOf('/') + 1)];
@@ -49,7 +49,7 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
         var taken = await Database.ScanAsync(folder + "seat-").Select(static seat => seat.Key.ToString()).ToHashSetAsync();
 
         // From a random place, so that processes that come together try different seats.
-        var first = Random.Shared.NextInt64(seats);
+        long first = RandomNumberGenerator.GetInt32(seats);
         for (var i = 0; i < seats; i++)
         {
             var part = $"seat-{(first + i) % seats}";
@@ -67,7 +67,7 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
     {
         FlotillaBytes holder = $"{Environment.MachineName} process {Environment.ProcessId} {Guid.NewGuid():N}";
         batch.Put(seat.Lease, holder, Lease);
-        var sentAt = Stopwatch.GetTimestamp();
+        var sentAt = Time.GetTimestamp();
         CommitResult result;
         try
         {
@@ -98,7 +98,7 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
     /// <summary>Deletes a lease that may have been taken without an answer, as soon as the cluster serves again.</summary>
     private async Task AbandonAsync(string key, FlotillaBytes holder)
     {
-        for (var began = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(began) < Lease; await Task.Delay(TimeSpan.FromSeconds(1)))
+        for (var began = Time.GetTimestamp(); Time.GetElapsedTime(began) < Lease; await Task.Delay(TimeSpan.FromSeconds(1), Time))
         {
             try
             {

@@ -12,7 +12,8 @@ internal sealed class Waiters : IDisposable
     private readonly Dictionary<string, Line> _lines = new(StringComparer.Ordinal);
     private readonly CancellationTokenSource _closed = new();
 
-    public Waiters(LockStore store) => Watch = new EndlessWatch(store.Database, store.Prefix, Take, WakeAll, () => store.Logger);
+    public Waiters(LockStore store) =>
+        Watch = new EndlessWatch(store.Database, store.Prefix, Take, WakeAll, () => store.Logger) { Time = store.Time };
 
     /// <summary>The watch of all locks.</summary>
     public EndlessWatch Watch { get; }
@@ -32,8 +33,8 @@ internal sealed class Waiters : IDisposable
             return await attempt();
         }
 
-        using var patience = CancellationTokenSource.CreateLinkedTokenSource(cancel, _closed.Token);
-        patience.CancelAfter(timeout);
+        using var limit = new CancellationTokenSource(timeout, Watch.Time);
+        using var patience = CancellationTokenSource.CreateLinkedTokenSource(cancel, _closed.Token, limit.Token);
         var line = Enter(folder);
         var turn = queue is null ? null : line.Turns.GetOrAdd(queue, static _ => new SemaphoreSlim(1));
         var hasTurn = false;

@@ -1,0 +1,54 @@
+using Orleans.Placement;
+
+namespace Flotilla.Orleans.Tests;
+
+public interface ICounter : IGrainWithIntegerKey
+{
+    /// <summary>Returns the new count, and the activation and silo that stored it.</summary>
+    Task<(long Count, Guid Activation, SiloAddress Silo)> Add();
+
+    Task<long> Read();
+
+    /// <summary>From now on a reminder adds one five times a second.</summary>
+    Task AddByReminder();
+}
+
+[GenerateSerializer]
+public sealed class CounterState
+{
+    [Id(0)]
+    public long Count { get; set; }
+}
+
+[HashBasedPlacement] // By default all would be at the silo that calls them.
+public sealed class CounterGrain([PersistentState("count")] IPersistentState<CounterState> stored) : Grain, ICounter, IRemindable
+{
+    public static readonly TimeSpan Period = TimeSpan.FromMilliseconds(200);
+
+    private readonly Guid _activation = Guid.NewGuid();
+
+    public async Task<(long Count, Guid Activation, SiloAddress Silo)> Add()
+    {
+        try
+        {
+            stored.State.Count++;
+            await stored.WriteStateAsync();
+            return (stored.State.Count, _activation, GrainContext.Address.SiloAddress!);
+        }
+        catch (Exception)
+        {
+            DeactivateOnIdle();
+            throw;
+        }
+    }
+
+    public async Task<long> Read()
+    {
+        await stored.ReadStateAsync();
+        return stored.State.Count;
+    }
+
+    public Task AddByReminder() => this.RegisterOrUpdateReminder("add", Period, Period);
+
+    public Task ReceiveReminder(string reminderName, TickStatus status) => Add();
+}

@@ -45,6 +45,8 @@ public sealed record RedisCall(string[] Words, OperationKind Kind, string? Value
         null or "-UNCERTAIN" => Outcome.Unknown,
         "-TRYAGAIN" or "-CLUSTERDOWN" or "-UNAVAILABLE" or "-OOM" or "-MOVED" or "-LOADING" or "-EXECABORT" => Outcome.Fail,
         "-NOREPLICAS" or "-MISCONF" => Outcome.Fail,
+        "-ERR" when reply.Contains("cannot count deleted keys", StringComparison.Ordinal) => Outcome.Unknown,
+        "-ERR" when reply.Contains("quorum", StringComparison.Ordinal) => Outcome.Fail, // That mode lacks the command.
         ['-', ..] => throw new InvalidOperationException($"An unexpected error: {reply}"),
         _ => Outcome.Ok,
     };

@@ -32,13 +32,14 @@ public sealed class WholeRunTests
     {
         const ulong Seed = WholeRun.FirstSeed + 8;
         string[] arguments = ["exec", typeof(WholeRun).Assembly.Location, $"{Seed}"];
-        using var other = Process.Start(new ProcessStartInfo("dotnet", arguments) { RedirectStandardOutput = true })!;
+        var start = new ProcessStartInfo("dotnet", arguments) { RedirectStandardOutput = true, UseShellExecute = false };
+        using var other = Process.Start(start)!;
         var there = other.StandardOutput.ReadToEndAsync(TestContext.Current.CancellationToken);
         await using var here = new StringWriter();
         Assert.Null(Simulation.Run(Seed, here).Failure);
 
         var lines = here.ToString().TrimEnd().Split('\n');
         Assert.StartsWith("digest of all frames", lines[^1], StringComparison.Ordinal);
-        Assert.Equal(lines, (await there).Split('\n').Take(lines.Length));
+        Assert.Equal(lines, (await there).Split('\n').Take(lines.Length), StringComparer.Ordinal);
     }
 }

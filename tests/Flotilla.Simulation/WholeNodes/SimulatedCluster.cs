@@ -115,7 +115,8 @@ public sealed class SimulatedCluster
         var process = World.AddHost("router").Start();
         var options = new RouterOptions
         {
-            Listen = new HostPort($"{process.Host.Address}", 3000), Nodes = [.. _nodes.Select(static node => node.Http)],
+            Listen = new HostPort($"{process.Host.Address}", 3000),
+            Nodes = [.. _nodes.Select(static node => node.Http)],
         };
         var router = await process.Pool.Run(() => RouterHost.StartAsync(change?.Invoke(options) ?? options, Log.Of(process)));
         World.AtEnd(() =>

@@ -103,9 +103,12 @@ public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLo
             return;
         }
 
-        await process.Pool.Run(Running.StopAsync).Quietly();
+        var stop = process.Pool.Run(Running.StopAsync);
+        await stop.Quietly();
+        var wasKilled = process.IsDead;
         process.Kill();
         _start = _start == start ? null : _start;
+        await (wasKilled ? Task.CompletedTask : stop);
     }
 
     /// <summary>Kills it at this instant. Calls that are under way in it end soon, without an effect.</summary>

@@ -125,7 +125,10 @@ internal sealed class SimulatedHttpServer<T>(HttpPort port, IHttpApplication<T> 
             var (method, target) = head[0];
             var request = new HttpRequestFeature
             {
-                Method = method, RawTarget = target, Path = target.Split('?')[0], Protocol = isHttp2 ? "HTTP/2" : "HTTP/1.1",
+                Method = method,
+                RawTarget = target,
+                Path = target.Split('?')[0],
+                Protocol = isHttp2 ? "HTTP/2" : "HTTP/1.1",
             };
             Array.ForEach(head[1..], header => request.Headers.Append(header.Name, header.Value));
             features.Set<IHttpRequestFeature>(request);

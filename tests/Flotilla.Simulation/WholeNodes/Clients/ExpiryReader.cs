@@ -18,7 +18,7 @@ internal sealed class ExpiryReader(WholeRun run)
         for (var i = 0; !run.IsOver; i++)
         {
             _ = run.BeginAsync(LiveAsync($"lease-{i}-"));
-            await run.PauseAsync(1.5);
+            await run.PauseAsync(1);
         }
     }
 
@@ -37,10 +37,10 @@ internal sealed class ExpiryReader(WholeRun run)
         WholeRun.Require(early.Status != 404 || run.World.Now > sent + Life - Margin, $"Expiry: {key} has ended early");
 
         await expired;
-        string[] paths = [$"/kv/{key}", $"/kv/{key}?consistency=stale", $"/kv?prefix={key}", $"/kv?prefix={key}&consistency=stale"];
-        await Task.WhenAll(run.Supervisor.Nodes.ToList().Select(async node =>
+        var listing = $"/kv?prefix={key}&consistency=stale";
+        string[] others = [$"/kv/{key}", $"/kv/{key}?consistency=stale", $"/kv?prefix={key}"];
+        await Task.WhenAll(run.Supervisor.Nodes.ToList().SelectMany(_ => (string[])[listing, run.Pick(others)], async (node, path) =>
         {
-            var path = run.Pick(paths);
             var late = await HttpCall.GetAsync(node.Http, path);
             run.Count("read after an expiry");
             WholeRun.Require(!late.Body.Contains("\"held\"", StringComparison.Ordinal), $"Expiry: {node.Host} answers {path} with {late}");

@@ -25,6 +25,9 @@ internal static class SharedKeys
 /// </summary>
 internal sealed class HttpWriter(WholeRun run, string name)
 {
+    /// <summary>The name of the client that reads all keys at the end.</summary>
+    public const string Last = "last";
+
     private int _values;
     private int _writes;
 

@@ -1,5 +1,6 @@
 using Flotilla.Linearizability;
 using Flotilla.Simulation.WholeNodes.Runs;
+using Flotilla.Testing.Machines;
 
 namespace Flotilla.Simulation.WholeNodes.Clients;
 
@@ -36,10 +37,12 @@ internal sealed class RedisWriter(WholeRun run, string name)
 
     private async Task<string?[]> SendAsync(RedisSession session, RedisCall[] calls)
     {
-        var startUs = run.World.NowUs;
+        var (startUs, mustSucceed) = (run.World.NowUs, run.IsHealed);
         var replies = await session.AskAsync([.. calls.Select(static call => call.Words)]);
         foreach (var (call, reply) in calls.Zip(replies))
         {
+            var isError = reply is ['-', ..] && !reply.StartsWith("-MOVED", StringComparison.Ordinal);
+            WholeRun.Require(!(mustSucceed && isError), $"Healing: all seems well, but {call.Words[0]} {call.Key} gets {reply}");
             run.History.AddRange(call.Tell(name, startUs, run.World.NowUs, reply));
         }
 
@@ -50,13 +53,19 @@ internal sealed class RedisWriter(WholeRun run, string name)
     private async Task SwapAsync(RedisSession session, string key)
     {
         var watched = (await session.AskAsync(["UNWATCH"], ["WATCH", key]))[1];
-        if (!session.IsOpen || (await SendAsync(session, [RedisCall.Get(key)]))[0] is not [not '-', ..] read)
+        var read = default(string);
+        for (; session.IsOpen && !run.IsOver && read is null or ['-', not 'M', ..]; await run.PauseAsync(0.05))
+        {
+            read = (await SendAsync(session, [RedisCall.Get(key)]))[0];
+        }
+
+        if (!session.IsOpen || read is not [not '-', ..])
         {
             return;
         }
 
         run.Count(watched == "+OK" ? "transaction" : "transaction after a failed WATCH");
-        await run.PauseAsync(watched == "+OK" ? 0.1 : 1);
+        await Claim.PassAsync(watched == "+OK" ? 0.02 : 1); // Time for others to change the key.
         var (call, startUs) = (RedisCall.ForWatched(key, RedisCall.TextOf(read), NewValue()), run.World.NowUs);
         var replies = await session.AskAsync(["MULTI"], call.Words, ["EXEC"]);
         run.History.AddRange(call.TellTransaction(name, startUs, run.World.NowUs, replies[^1]));

@@ -19,9 +19,11 @@ internal sealed class Scanner(WholeRun run)
         for (; !run.IsOver; await run.PauseAsync(0.4))
         {
             var from = cursor is null ? "" : $"&cursor={Uri.EscapeDataString(cursor)}";
+            var mustSucceed = run.IsHealed;
             var page = await HttpCall.GetAsync(run.AnyHttp(), $"/kv?prefix=fixed-&limit=12{from}");
             if (page.Outcome != Linearizability.Outcome.Ok)
             {
+                WholeRun.Require(!mustSucceed, $"Healing: all seems well, but a listing gets {page}");
                 continue;
             }
 

@@ -45,7 +45,12 @@ internal sealed class Watcher(WholeRun run)
 
         // After mode quorum a watch gets only the latest state of a key.
         var due = puts.Values.Where(put => !run.Settings.UsesQuorum && put is { Outcome: Outcome.Ok, Found: not false }).ToList();
-        await Claim.WithinAsync(3, () => _cursor is not null && !Missed(_watches[^1]).Any(), "Watch: the last events have come");
+        var final = run.History.Where(static read => read.Client == HttpWriter.Last)
+            .ToDictionary(static read => read.Key, static read => read.Read, StringComparer.Ordinal);
+        await Claim.WithinAsync(
+            3,
+            () => _cursor is not null && !Missed(_watches[^1]).Any() && _watches[^1].Latest.All(key => key.Value.Value == final[key.Key]),
+            "Watch: the events lead to the final records");
         foreach (var watch in _watches)
         {
             var seen = watch.Seen.Select(value => puts[value]).ToList();
@@ -96,15 +101,21 @@ internal sealed class Watcher(WholeRun run)
         }
 
         _cursor = cursor;
-        if (kind == "put")
+        if (kind is "put" or "delete")
         {
-            var (watch, key, version) = (_watches[^1], (string)data["key"]!, (string)data["version"]!);
-            var numbers = version.Split('.').Select(ulong.Parse).ToArray();
+            var (watch, key, value) = (_watches[^1], (string)data["key"]!, (string?)data["value"]);
+            var version = ((string)data["version"]!).Split('.').Select(ulong.Parse).ToArray();
+            if (watch.Latest.TryGetValue(key, out var before))
+            {
+                // A delete has the version of the record that it ends.
+                var order = version.AsSpan().SequenceCompareTo(before.Version);
+                var fits = kind == "put" ? order > 0 : run.Settings.UsesQuorum || (order == 0 && before.Value is not null);
+                WholeRun.Require(fits, $"Watch: {kind} {data.ToJsonString()} after {string.Join('.', before.Version)} {before.Value}");
+            }
+
             run.Count("watch event");
-            WholeRun.Require(watch.Seen.Add((string)data["value"]!), $"Watch: twice {data.ToJsonString()}");
-            var isNewer = numbers.AsSpan().SequenceCompareTo(watch.Versions.GetValueOrDefault(key)) > 0;
-            WholeRun.Require(isNewer, $"Watch: out of order {data.ToJsonString()}");
-            watch.Versions[key] = numbers;
+            WholeRun.Require(value is null || watch.Seen.Add(value), $"Watch: twice {data.ToJsonString()}");
+            watch.Latest[key] = (version, value);
         }
     }
 
@@ -113,6 +124,7 @@ internal sealed class Watcher(WholeRun run)
     {
         public HashSet<string> Seen { get; } = new(StringComparer.Ordinal);
 
-        public Dictionary<string, ulong[]> Versions { get; } = new(StringComparer.Ordinal);
+        /// <summary>The last event of each key. That of a delete has no value.</summary>
+        public Dictionary<string, (ulong[] Version, string? Value)> Latest { get; } = new(StringComparer.Ordinal);
     }
 }

@@ -1,4 +1,5 @@
 using Flotilla.Simulation.WholeNodes.Clients;
+using Flotilla.Testing;
 using Flotilla.Testing.Machines;
 
 namespace Flotilla.Simulation.WholeNodes.Runs;
@@ -52,6 +53,15 @@ internal static class Healing
             if (ready.Status != 200 || status.Status != 200 || status.Json["problems"]?.AsArray().Count > 0)
             {
                 return $"{address} says: {(ready.Status != 200 ? ready : status.Json["problems"] ?? (object)status)}";
+            }
+        }
+
+        foreach (var node in run.Supervisor.Nodes.ToList())
+        {
+            using var redis = await RedisConnection.OpenAsync(node.Options.Resp!.Value);
+            if (await redis.AskAsync("GET", "missing") is not "_" and var reply)
+            {
+                return $"{node.Host} answers GET with {reply}";
             }
         }
 

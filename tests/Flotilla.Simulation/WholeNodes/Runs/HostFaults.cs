@@ -20,7 +20,7 @@ internal sealed class HostFaults(WholeRun run)
         ("power loss", node => KeepDownAsync([node], static one => one.KillAsync(losesPower: true))),
         ("power loss everywhere", _ => KeepDownAsync([.. run.Supervisor.Nodes], static one => one.KillAsync(losesPower: true))),
         ("clean stop", node => KeepDownAsync([node], StopAsync)),
-        ("freeze", node => node.Process is var process ? WhileAsync(on => process.IsFrozen = on && !process.IsDead) : Task.CompletedTask),
+        ("freeze", node => FreezeAsync(node.Process)),
         ("cut off", node => LinksAsync(node, run.Supervisor.Nodes, Network.Cut)),
         ("cut link", node => LinksAsync(node, [run.Pick(run.Supervisor.Nodes)], Network.Cut)),
         ("mute", node => LinksAsync(node, run.Supervisor.Nodes, Network.Hold)),
@@ -28,8 +28,8 @@ internal sealed class HostFaults(WholeRun run)
         ("reset", ResetAsync),
         ("hung disk", node => WhileAsync(on => node.Host.DiskHangs = on)),
         ("slow disk", node => WhileAsync(on => node.Host.DiskTime = TimeSpan.FromMilliseconds(on ? 100 : 1))),
-        ("full disk", node => WhileAsync(on => node.Host.Disk.CapacityBytes = on ? node.Host.Disk.UsedBytes : 100L << 30)),
-        ("failed sync", FailSyncAsync),
+        ("full disk", node => DiskErrorAsync(node, (disk, on) => disk.CapacityBytes = on ? disk.UsedBytes : 100L << 30)),
+        ("failed sync", node => DiskErrorAsync(node, (disk, on) => disk.Fail(DiskOperation.Sync, times: on ? 1 : 0))),
         ("overload", node => WhileAsync(on => node.Host.Lateness = TimeSpan.FromMilliseconds(on ? 30 : 0.05))),
         ("clock jump", node => WhileAsync(on => node.Host.ClockOffset = RunSettings.ClockError * (on ? run.Random.Next(-1, 2) : 0))),
     ];
@@ -72,6 +72,8 @@ internal sealed class HostFaults(WholeRun run)
         set(false);
     }
 
+    private Task FreezeAsync(SimulatedProcess process) => WhileAsync(on => process.IsFrozen = on && !process.IsDead);
+
     private async Task KeepDownAsync(WholeNode[] nodes, Func<WholeNode, Task> end)
     {
         nodes = [.. nodes.Where(run.Supervisor.Held.Add)];
@@ -98,9 +100,9 @@ internal sealed class HostFaults(WholeRun run)
         }
     }
 
-    private Task FailSyncAsync(WholeNode node)
+    private Task DiskErrorAsync(WholeNode node, Action<SimulatedDisk, bool> set) => WhileAsync(on =>
     {
-        run.Supervisor.MayFail.Add(node);
-        return WhileAsync(on => node.Host.Disk.Fail(DiskOperation.Sync, times: on ? 1 : 0));
-    }
+        set(node.Host.Disk, on);
+        node.Host.Disk.Observer = on ? (_, _) => run.Supervisor.MetDiskError.Add(node.Process) : null;
+    });
 }

@@ -17,8 +17,11 @@ internal sealed class Supervisor(WholeRun run)
     /// <summary>Nodes that a fault keeps down.</summary>
     public HashSet<WholeNode> Held { get; } = [];
 
-    /// <summary>Nodes whose disk has failed or was rolled back, so they may end with an error.</summary>
-    public HashSet<WholeNode> MayFail { get; } = [];
+    /// <summary>Processes whose disk has had an error. They may end because of it, and for no other reason.</summary>
+    public HashSet<SimulatedProcess> MetDiskError { get; } = [];
+
+    /// <summary>The first defect that a process has shown.</summary>
+    public string? Defect { get; set; }
 
     public async Task RunAsync()
     {
@@ -37,11 +40,9 @@ internal sealed class Supervisor(WholeRun run)
                 }
             }
 
-            foreach (var (_, id, text, host) in run.Cluster.Log.Lines[_linesRead..])
-            {
-                WholeRun.Require(!text.Contains("Please report", StringComparison.Ordinal), $"Defect: {host} logs {id.Id} {text}");
-            }
-
+            Defect ??= run.Cluster.Log.Lines[_linesRead..].Where(static line => line.Text.Contains("report it", StringComparison.Ordinal))
+                .Select(static line => $"{line.Host} logs {line.Id.Id} {line.Text}").FirstOrDefault();
+            WholeRun.Require(Defect is null, $"Defect: {Defect}");
             _linesRead = run.Cluster.Log.Lines.Count;
         }
     }
@@ -64,7 +65,8 @@ internal sealed class Supervisor(WholeRun run)
 
     private void Excuse(WholeNode node, Exception reason)
     {
-        WholeRun.Require(MayFail.Contains(node), $"Crash: {node.Host} has ended without a fault of its disk: {reason}");
-        run.Count(reason is NodeRebuildsException ? "node rebuilds" : "node fails");
+        var isOfDisk = MetDiskError.Contains(node.Process) && reason.GetBaseException() is IOException;
+        WholeRun.Require(isOfDisk, $"Crash: {node.Host} has ended: {reason}");
+        run.Count("node fails");
     }
 }

@@ -1,3 +1,4 @@
+using System.Runtime.ExceptionServices;
 using Flotilla.Contracts;
 using Flotilla.Linearizability;
 using Flotilla.Machines;
@@ -59,6 +60,7 @@ public sealed class WholeRun
     {
         var run = new WholeRun(seed);
         string? failure = null;
+        AppDomain.CurrentDomain.FirstChanceException += run.NoteDefect;
         try
         {
             run.World.Run(async () =>
@@ -74,6 +76,7 @@ public sealed class WholeRun
             failure = e is ClaimException ? e.Message : e.ToString();
         }
 
+        AppDomain.CurrentDomain.FirstChanceException -= run.NoteDefect;
         run.World.Transcript.ForEach(line => transcript?.WriteLine(line));
         transcript?.WriteLine($"digest of all frames and lines: {run.World.Digest:x16}");
         run._counts["events"] = (int)run.World.Events;
@@ -110,6 +113,17 @@ public sealed class WholeRun
         }
     }
 
+    /// <summary>These exceptions are defects even if they are caught, or end a task that nobody awaits.</summary>
+    private void NoteDefect(object? sender, FirstChanceExceptionEventArgs thrown)
+    {
+        var isDefect = thrown.Exception is NullReferenceException or IndexOutOfRangeException or KeyNotFoundException or ArgumentException
+            || thrown.Exception.GetType() == typeof(InvalidOperationException);
+        if (isDefect && Supervisor is not null && Machine.Current is SimulatedProcess { IsDead: false } process && process.World == World)
+        {
+            Supervisor.Defect ??= $"{process.Host} throws {thrown.Exception}";
+        }
+    }
+
     private async Task LiveAsync()
     {
         World.Network.Latency = Settings.Latency;
@@ -142,7 +156,7 @@ public sealed class WholeRun
         IsOver = true;
         await Claim.WithinAsync(10, () => Array.TrueForAll(clients, static one => one.IsCompleted), "all requests have ended");
 
-        await new HttpWriter(this, "last").ReadAllAsync();
+        await new HttpWriter(this, HttpWriter.Last).ReadAllAsync();
         await Task.WhenAll([.. watchers.Select(static one => one.CheckAsync()), channel.CheckAsync(), Healing.CheckReplicasAsync(this)]);
     }
 }
@@ -154,7 +168,9 @@ public sealed class WholeRun
 /// <param name="SpreadsLeaders">As <see cref="NodeOptions.SpreadsLeaders"/>.</param>
 /// <param name="SnapshotLogBytes">The log between two snapshots. If it is short, nodes that return need a snapshot.</param>
 /// <param name="UsesQuorum">The operator also switches to mode quorum, in which many commands are refused.</param>
-internal sealed record RunSettings(int Nodes, int Shards, TimeSpan Latency, bool SpreadsLeaders, long SnapshotLogBytes, bool UsesQuorum)
+/// <param name="RequestTimeout">If it is short, clients get errors during an election.</param>
+internal sealed record RunSettings(
+    int Nodes, int Shards, TimeSpan Latency, bool SpreadsLeaders, long SnapshotLogBytes, bool UsesQuorum, TimeSpan RequestTimeout)
 {
     /// <summary>The most by which a wall clock is wrong.</summary>
     public static readonly TimeSpan ClockError = TimeSpan.FromMilliseconds(100);
@@ -164,11 +180,13 @@ internal sealed record RunSettings(int Nodes, int Shards, TimeSpan Latency, bool
 
     public static RunSettings Draw(Random random) => new(
         Nodes: 3 + random.Next(2), Shards: 1 + random.Next(3), TimeSpan.FromMilliseconds(random.Next(2) == 0 ? 0.5 : 10),
-        SpreadsLeaders: random.Next(2) == 0, SnapshotLogBytes: random.Next(2) == 0 ? 8 << 10 : 16 << 20, UsesQuorum: random.Next(6) == 0);
+        SpreadsLeaders: random.Next(2) == 0, SnapshotLogBytes: random.Next(2) == 0 ? 8 << 10 : 16 << 20, UsesQuorum: random.Next(6) == 0,
+        TimeSpan.FromSeconds(random.Next(2) == 0 ? 0.3 : 5));
 
     public NodeOptions Apply(NodeOptions options) => options with
     {
         SpreadsLeaders = SpreadsLeaders,
+        RequestTimeout = RequestTimeout,
         Replica = options.Replica with
         {
             SnapshotLogBytes = SnapshotLogBytes,

@@ -4,11 +4,12 @@ using Flotilla.Client;
 using Flotilla.Local;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Options;
 using Orleans.Configuration;
 
 namespace Flotilla.Orleans.Tests;
 
-/// <summary>Three silos in this process, and three nodes. The test says which silo is dead, so a slow one is never taken for that.</summary>
+/// <summary>Three silos in this process, and three nodes. The test says which silo is dead, however slow the others are.</summary>
 public sealed class SiloTests(ITestOutputHelper output)
 {
     private const int Grains = 12;
@@ -89,6 +90,9 @@ public sealed class SiloTests(ITestOutputHelper output)
     private static async Task KillAsync(IHost silo, IMembershipTable table)
     {
         var address = AddressOf(silo);
+
+        // Or it would try for minutes to write that it stops.
+        silo.Services.GetRequiredService<IOptions<ClusterMembershipOptions>>().Value.MaxJoinAttemptTime = TimeSpan.FromMilliseconds(1);
         silo.Services.GetRequiredService<FlotillaDatabase>().Dispose();
         await silo.StopAsync(new CancellationToken(canceled: true)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         for (var isMarked = false; !isMarked;)

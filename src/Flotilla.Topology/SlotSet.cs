@@ -196,16 +196,25 @@ public sealed class SlotSet : IEquatable<SlotSet>
     public IReadOnlyList<SlotRange> Ranges()
     {
         var ranges = new List<SlotRange>();
-        foreach (var slot in Slots())
+        var (first, carry) = (0, 0UL);
+        for (var i = 0; i <= Words; i++)
         {
-            if (ranges.Count > 0 && ranges[^1].Last.Value == slot.Value - 1)
+            // An edge is a bit that differs from the one before it: a range begins there, or has just ended.
+            var word = i < Words ? _bits[i] : 0;
+            for (var edges = word ^ ((word << 1) | carry); edges != 0; edges &= edges - 1)
             {
-                ranges[^1] = ranges[^1] with { Last = slot };
+                var bit = BitOperations.TrailingZeroCount(edges);
+                if (((word >> bit) & 1) == 1)
+                {
+                    first = (i * 64) + bit;
+                }
+                else
+                {
+                    ranges.Add(new SlotRange(new Slot((ushort)first), new Slot((ushort)((i * 64) + bit - 1))));
+                }
             }
-            else
-            {
-                ranges.Add(new SlotRange(slot, slot));
-            }
+
+            carry = word >> 63;
         }
 
         return ranges;

@@ -179,9 +179,6 @@ public sealed record NodeOptions
     /// <summary>How long a move of a leader must have been wanted, in milliseconds; null for the default. For tests.</summary>
     internal double? SteadyMs { get; init; }
 
-    /// <summary>The node's load from 0 to 1, as if it had a machine of its own. For tests. Null: it is measured.</summary>
-    internal Func<double>? Load { get; init; }
-
     /// <summary>The address to connect to for a node's RPC address. For tests with a proxy in between.</summary>
     internal Func<NodeId, string, string> Way { get; init; } = static (_, address) => address;
 }

@@ -1,7 +1,6 @@
 using Flotilla.Contracts;
 using Flotilla.Node.Earlier;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Raft.Membership;
 using Flotilla.Shards;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -12,151 +11,112 @@ namespace Flotilla.Node.Tests;
 /// <summary>How a cluster begins when something is wrong at first, and when it is started again.</summary>
 public sealed class BeginningTests
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(30);
+    private static readonly CallOptions Brief = new(Forward: true, Stale: false, TimeoutMs: 1000);
 
-    [Fact]
-    public async Task A_start_that_fails_for_its_port_begins_no_cluster()
+    [SimulatedFact]
+    public async Task A_start_that_fails_for_its_port_or_its_host_name_says_why_and_begins_no_cluster()
     {
-        await using var cluster = await TestCluster.StartAsync(1);
-        var node = cluster.AddWaiting();
-        var waiting = cluster.OptionsOf(node);
-        cluster.Change(node, o => o with { InitialCluster = [new ClusterMember(o.NodeId, o.Rpc.ToString())], Http = cluster[0].Http });
-        var failure = await Assert.ThrowsAsync<NodeFailedException>(() => cluster.StartNodeAsync(node));
-        Assert.Contains("another process uses the port", failure.Message, StringComparison.Ordinal);
+        var cluster = await SimulatedCluster.StartAsync(1);
+        var node = cluster[cluster.Add(contact: null)];
+        var waiting = node.Options;
+        var first = waiting with { InitialCluster = [new(waiting.NodeId, $"{waiting.Rpc}")] };
+        node.Host.Start().Listen(new(node.Host.Address, 80), awaitsBytes: false);
+        await FailsAsync(first with { Http = first.Http with { Port = 80 } }, "another process uses the port");
+        await FailsAsync(first with { Rpc = new("nowhere", 1) }, "nowhere has no address. Give an address that this machine has");
 
-        cluster.Change(node, _ => waiting);
-        var started = cluster.StartNodeAsync(node);
-        await Eventually.IsTrueAsync(
-            async () =>
-                (await cluster[0].Changes.AddNodeAsync(TestCluster.Id(node), waiting.Rpc, ShardChoice.All, Patience)).Code
-                    == ChangeCode.Done,
-            "it waits, and can be added");
-        await started;
+        node.Options = waiting;
+        await cluster.WaitsAsync(node.StartAsync(), 3002, "Node n2");
+        await cluster[0].AddAsync(node).IsDoneAsync();
+
+        async Task FailsAsync(NodeOptions options, string why)
+        {
+            node.Options = options;
+            Assert.Contains(why, (await Assert.ThrowsAsync<NodeFailedException>(node.StartAsync)).Message, StringComparison.Ordinal);
+        }
     }
 
-    [Fact]
-    public async Task A_name_without_an_address_is_told_with_the_flag_that_gives_it()
-    {
-        await using var cluster = TestCluster.Make(1, shards: 1);
-        cluster.Change(0, static o => o with { Rpc = o.Rpc with { Host = "no-such-host.invalid" } });
-        var failure = await Assert.ThrowsAsync<NodeFailedException>(() => cluster.StartNodeAsync(0));
-        Assert.Contains(
-            "no-such-host.invalid has no address. Give an address that this machine has",
-            failure.Message,
-            StringComparison.Ordinal);
-    }
-
-    [Fact]
+    [SimulatedFact]
     public async Task A_typing_error_in_one_list_is_shown_with_both_values_and_a_start_without_it_is_enough()
     {
-        await using var cluster = TestCluster.Make(3, shards: 1);
-        var right = cluster.OptionsOf(2);
-        var other = right.InitialCluster[1] with { Rpc = "127.0.0.1:1" };
-        cluster.Change(2, o => o with { InitialCluster = [o.InitialCluster[0], other, o.InitialCluster[2]] });
-        for (var i = 0; i < 3; i++)
-        {
-            await cluster.StartNodeAsync(i);
-        }
-
-        var (wrong, meant) = ($"n2={other.Rpc},", $"n2={right.InitialCluster[1].Rpc},");
-        await Eventually.IsTrueAsync(
-            () => cluster.Log.Lines.Any(line =>
-                line.Text.Contains(wrong, StringComparison.Ordinal)
-                && line.Text.Contains(meant, StringComparison.Ordinal)),
+        var cluster = SimulatedCluster.Make(3, shards: 1);
+        var (right, members) = (cluster[2].Options, cluster[2].Options.InitialCluster);
+        cluster[2].Options = right with { InitialCluster = [members[0], members[1] with { Rpc = "n2:1" }, members[2]] };
+        await cluster.InTurnAsync(static node => node.StartAsync());
+        await Claim.WithinAsync(
+            0.05,
+            () => cluster.Log.Lines.Exists(line => line.Text.Contains("n2=n2:1,", StringComparison.Ordinal)
+                && line.Text.Contains($"n2={members[1].Rpc},", StringComparison.Ordinal)),
             "both values are shown");
 
-        await cluster.KillAsync(2);
-        cluster.Change(2, _ => right);
-        await cluster.StartNodeAsync(2);
-        await cluster[2].Gateway.PutSurelyAsync("k", "v");
-        Assert.Equal("v", await cluster[0].Gateway.ReadSurelyAsync("k"));
+        await cluster[2].KillAsync();
+        cluster[2].Options = right;
+        await cluster[2].StartAsync();
+        await cluster[2].Gateway.WriteAsync("k", "v");
+        Assert.Equal("v", await cluster[0].Gateway.ReadAsync("k"));
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task Without_a_majority_the_answer_names_the_nodes_that_are_missing()
     {
-        await using var cluster = await TestCluster.StartAsync(3, shards: 1);
-        var leader = await cluster.LeaderAsync(new ShardId(1));
-        var left = (leader + 1) % 3;
-        int[] killed = [.. Enumerable.Range(0, 3).Where(i => i != left)];
-        foreach (var node in killed)
-        {
-            await cluster.KillAsync(node);
-        }
-
-        var missing = $"No answer from {TestCluster.Id(killed[0])}, {TestCluster.Id(killed[1])}";
-        var options = new CallOptions(Forward: true, Stale: false, TimeoutMs: 1000);
-        var put = await cluster[left].Gateway.PutAsync("k", "v", options);
-        Assert.Equal(ResultCode.NoQuorum, put.Result.Code);
-        Assert.EndsWith(missing, put.Detail, StringComparison.Ordinal);
-        var get = await cluster[left].Gateway.GetAsync(GatewayText.Bytes("k"), options);
-        Assert.EndsWith(missing, get.Detail, StringComparison.Ordinal);
-        var scan = await cluster[left].Gateway.ScanAsync(new ScanRequest(default, default, 10, 1 << 20), options);
-        Assert.EndsWith(missing, scan.Detail, StringComparison.Ordinal);
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var left = (cluster.LeaderOf(new ShardId(1)) + 1) % 3;
+        int[] killed = [.. cluster.Running.Except([left])];
+        await cluster.InTurnAsync(static node => node.KillAsync(), killed);
 
         // A client that wants to ask the leader itself is not sent to a dead one.
-        var alone = await cluster[left].Gateway.PutAsync("k", "v", options with { Forward = false });
-        Assert.Equal(ResultCode.NoQuorum, alone.Result.Code);
-        Assert.EndsWith(missing, alone.Detail, StringComparison.Ordinal);
+        var gateway = cluster[left].Gateway;
+        Answer[] puts = [await gateway.PutAsync("k", "v", Brief), await gateway.PutAsync("k", "v", Brief with { Forward = false })];
+        Assert.All(puts, static put => Assert.Equal(ResultCode.NoQuorum, put.Result.Code));
+        var get = await gateway.GetAsync(GatewayText.Bytes("k"), Brief);
+        var scan = await gateway.ScanAsync(new ScanRequest(default, default, 10, 1 << 20), Brief);
+        Assert.All(
+            [puts[0].Detail, puts[1].Detail, get.Detail, scan.Detail],
+            detail => Assert.EndsWith($"No answer from n{killed[0] + 1}, n{killed[1] + 1}", detail, StringComparison.Ordinal));
     }
 
-    [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
+    [SimulatedTheory(Seeds = "1"), InlineData(true), InlineData(false)]
     public async Task A_new_cluster_that_lacks_a_node_says_which(bool forward)
     {
-        await using var cluster = TestCluster.Make(3, shards: 1);
-        await cluster.StartNodeAsync(0);
-        await cluster.StartNodeAsync(1);
-        var put = await cluster[0].Gateway.PutAsync("k", "v", new CallOptions(forward, Stale: false, TimeoutMs: 1000));
+        var cluster = SimulatedCluster.Make(3, shards: 1);
+        await cluster.InTurnAsync(static node => node.StartAsync(), 0, 1);
+        var put = await cluster[0].Gateway.PutAsync("k", "v", Brief with { Forward = forward });
         Assert.Equal(ResultCode.NoQuorum, put.Result.Code);
         Assert.Contains("n3", put.Detail, StringComparison.Ordinal);
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_new_shard_is_not_born_at_a_node_that_was_removed()
     {
-        await using var cluster = await TestCluster.StartAsync(3, shards: 1);
-        Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.RemoveNodeAsync(TestCluster.Id(2), ShardChoice.All, Patience)).Code);
-
-        // The joint configuration shows two voters too, but names nobody as removed. A quiet group is past it.
-        await Eventually.IsTrueAsync(
-            () => cluster[0].Gateway.View is { Local: [{ IsQuiet: true }], Shards: [var settled] }
-                && cluster.Running.All(i => cluster[i].Gateway.View.Shards is [{ Voters.Count: 2 } seen]
-                    && string.Equals(seen.Version, settled.Version, StringComparison.Ordinal)),
-            "all know that it was removed");
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        await cluster[0].RemoveAsync(cluster[2]).IsDoneAsync();
         foreach (var asked in cluster.Running)
         {
             var born = await cluster[asked].Changes.AddShardAsync(new ShardId(asked + 2), address: null);
             Assert.Equal(ChangeCode.Done, born.Code);
-            Assert.NotEqual(TestCluster.Id(2), born.Node);
+            Assert.NotEqual(SimulatedCluster.Id(2), born.Node);
         }
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_master_that_starts_again_does_not_wait_for_a_worker_that_is_gone()
     {
-        await using var cluster = TestCluster.Make(0);
-        int[] workers = [cluster.AddWaiting(), cluster.AddWaiting(), cluster.AddWaiting()];
-        var started = workers.Select(worker => cluster.StartNodeAsync(worker)).ToArray();
-        (HostPort Rpc, HostPort Http)[] addresses =
-        [
-            .. workers.Select(worker => (cluster.OptionsOf(worker).Rpc, cluster.OptionsOf(worker).Http)),
-        ];
-        using var log = new StringWriter();
-        await await ClusterFormer.FormAsync(addresses, ShardMode.Raft, log, TestContext.Current.CancellationToken);
-        await Task.WhenAll(started);
-        await cluster.LeadersAsync();
-        await cluster.VotersAsync();
+        var cluster = SimulatedCluster.Make(0);
+        WholeNode[] workers = [.. Enumerable.Range(0, 3).Select(_ => cluster[cluster.Add(contact: null)])];
+        var started = Task.WhenAll(workers.Select(static worker => worker.StartAsync()));
+        await await FormAsync();
+        await started;
+        await Claim.WithinAsync(0.7, cluster.HasLeaders, "the workers have leaders");
+        await cluster.VotesAsync(0.1, workers[2]);
 
-        await cluster.KillAsync(2);
-        var late = await ClusterFormer.FormAsync(addresses, ShardMode.Raft, log, TestContext.Current.CancellationToken);
-        Assert.False(late.IsCompleted);
+        // The node comes back without its disk, and is told where to join.
+        await workers[2].LoseDiskAsync();
+        var late = await FormAsync();
+        await Claim.ThroughoutAsync(3, () => !late.IsCompleted, "the master looks out for the worker");
+        await Task.WhenAll(workers[2].StartAsync(), late).Within(TimeSpan.FromSeconds(0.5));
+        Assert.Equal(workers[0].Gateway.View.ClusterId, workers[2].Gateway.View.ClusterId);
 
-        // The node may come back without its disk. It is then told where to join.
-        Directory.Delete(cluster.OptionsOf(2).DataDir, recursive: true);
-        await cluster.StartNodeAsync(2);
-        await late;
-        Assert.Equal(cluster[0].Gateway.View.ClusterId, cluster[2].Gateway.View.ClusterId);
+        Task<Task> FormAsync() => ClusterFormer
+            .FormAsync([.. workers.Select(static worker => (worker.Rpc, worker.Http))], ShardMode.Raft, new StringWriter(), default)
+            .Within(TimeSpan.FromSeconds(0.5));
     }
 }

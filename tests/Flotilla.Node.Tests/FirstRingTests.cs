@@ -1,7 +1,7 @@
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Raft.Membership;
 using Flotilla.Topology;
-using Flotilla.Wire.Peers;
+using static Flotilla.Node.Tests.Clusters.MembershipSteps;
 
 namespace Flotilla.Node.Tests;
 
@@ -9,64 +9,42 @@ namespace Flotilla.Node.Tests;
 [Trait("Hazard", "17")]
 public sealed class FirstRingTests
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(30);
-
-    [Theory]
-    [InlineData(Ring.First)]
-    [InlineData(Ring.Newest)]
+    [SimulatedTheory(Seeds = "1"), InlineData(Ring.First), InlineData(Ring.Newest)]
     public async Task A_wiped_node_of_an_older_cluster_finds_its_cluster_and_becomes_a_member_anew(int ring)
     {
-        await using var cluster = await OlderAsync(ring);
-        var began = cluster[0].Gateway.View.ClusterId;
-        await cluster.KillAsync(2);
-        Wipe(cluster, 2);
-        await cluster.StartNodeAsync(2);
-        Assert.Equal(began, cluster[2].Gateway.View.ClusterId);
-        Assert.Equal("v", await cluster[2].Gateway.ReadSurelyAsync("k"));
-        Assert.Equal(
-            ChangeCode.Done,
-            (await cluster[0].Changes.RemoveNodeAsync(TestCluster.Id(2), ShardChoice.All, Patience)).Code);
-        await cluster.VotersAsync();
-        Assert.Equal(began, cluster[2].Gateway.View.ClusterId);
+        var (cluster, began) = await WipeInOlderAsync(ring);
+        await cluster[2].StartAsync();
+        Assert.Equal((began, "v"), (cluster[2].Gateway.View.ClusterId, await cluster[2].Gateway.ReadAsync("k")));
+        await cluster[0].RemoveAsync(cluster[2]).IsDoneAsync();
+        await cluster.VotesAsync(Placement, cluster[2]);
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task One_that_starts_while_all_others_are_down_promises_nothing_and_starts_again_once_they_are_there()
     {
-        await using var cluster = await OlderAsync(Ring.First);
-        var began = cluster[0].Gateway.View.ClusterId;
-        for (var node = 0; node < 3; node++)
-        {
-            await cluster.KillAsync(node);
-        }
-
-        Wipe(cluster, 2);
-        await cluster.StartNodeAsync(2);
+        var (cluster, began) = await WipeInOlderAsync(Ring.First);
+        await cluster.InTurnAsync(static node => node.KillAsync());
+        await cluster[2].StartAsync();
         Assert.NotEqual(began, cluster[2].Gateway.View.ClusterId);
-        Assert.All(cluster[2].Gateway.View.Local, static replica => Assert.False(replica.Admitted));
-        await cluster.StartNodeAsync(0);
-        await cluster.StartNodeAsync(1);
-        Assert.IsType<NodeRebuildsException>(
-            await cluster[2].Failed.WaitAsync(Patience, TestContext.Current.CancellationToken));
-        await cluster.KillAsync(2);
-        await cluster.StartNodeAsync(2);
-        Assert.Equal(began, cluster[2].Gateway.View.ClusterId);
-        Assert.Equal("v", await cluster[2].Gateway.ReadSurelyAsync("k"));
+        await Claim.ThroughoutAsync(3, () => !cluster[2].Gateway.View.Local.Any(static replica => replica.Admitted), "it promises nothing");
+        await cluster.InTurnAsync(static node => node.StartAsync(), 0, 1);
+        Assert.IsType<NodeRebuildsException>(await cluster[2].Failed.Within(TimeSpan.FromSeconds(2)));
+        await cluster[2].KillAsync();
+        await cluster[2].StartAsync();
+        Assert.Equal((began, "v"), (cluster[2].Gateway.View.ClusterId, await cluster[2].Gateway.ReadAsync("k")));
     }
 
-    /// <summary>A cluster as an earlier release begins it. Later starts of its nodes use this release.</summary>
-    private static async Task<TestCluster> OlderAsync(int ring)
+    /// <summary>Begins a cluster as an earlier release does, and wipes n3. Later starts of its nodes use this release.</summary>
+    private static async Task<(SimulatedCluster Cluster, ulong Id)> WipeInOlderAsync(int ring)
     {
-        var cluster = await TestCluster.StartAsync(3, change: options => options with { Ring = ring, Level = FormatLevel.Ring });
-        await cluster[0].Gateway.PutSurelyAsync("k", "v");
-        for (var node = 0; node < 3; node++)
+        var cluster = await SimulatedCluster.StartAsync(3, change: options => options with { Ring = ring, Level = FormatLevel.Ring });
+        await cluster[0].Gateway.WriteAsync("k", "v");
+        foreach (var node in cluster.Running)
         {
             cluster.Change(node, static options => options with { Ring = Ring.Newest, Level = FormatLevel.Newest });
         }
 
-        return cluster;
+        await cluster[2].LoseDiskAsync();
+        return (cluster, cluster[0].Gateway.View.ClusterId);
     }
-
-    private static void Wipe(TestCluster cluster, int node) =>
-        Directory.Delete(cluster.OptionsOf(node).DataDir, recursive: true);
 }

@@ -4,7 +4,8 @@ using Flotilla.Shards;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
-using Version = Flotilla.Data.Version;
+using static Flotilla.Node.Tests.Clusters.MembershipSteps;
+using static Flotilla.Simulation.WholeNodes.GatewayText;
 
 namespace Flotilla.Node.Tests;
 
@@ -12,185 +13,157 @@ namespace Flotilla.Node.Tests;
 public sealed class RecoverTests
 {
     private static readonly ShardId Shard = new(1);
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(20);
 
-    [Fact]
-    public async Task The_survivor_goes_on_alone_and_the_lost_ones_are_shut_out_when_they_come_back()
+    [SimulatedTheory(Seeds = "1"), InlineData(true), InlineData(false), Trait("Hazard", "71")]
+    public async Task The_survivor_goes_on_alone_and_the_lost_ones_are_shut_out_before_or_after_new_nodes_join(bool returnFirst)
     {
-        await using var cluster = await TestCluster.StartAsync(3, shards: 1);
-        await cluster[0].Gateway.PutSurelyAsync("k", "v");
-        var refused = await cluster[0].Changes.RecoverAsync(Shard, confirmed: false, Patience);
-        Assert.Equal(ChangeCode.Refused, refused.Code);
-        await Eventually.IsTrueAsync(
-            async () => await cluster[2].Gateway.ReadAsync("k", CallOptions.Default with { Stale = true }) == "v",
-            "the survivor has all");
-        await cluster.KillAsync(0);
-        await cluster.KillAsync(1);
+        var cluster = await SimulatedCluster.StartAsync(3);
+        var (survivor, keys) = (cluster[2], Enumerable.Range(0, 12).Select(static k => $"k{k}").ToArray());
+        await Task.WhenAll(keys.Select(key => survivor.Gateway.WriteAsync(key, "v")));
+        await survivor.Changes.RecoverAsync(Shard, confirmed: false, Patience).EndsAsync(ChangeCode.Refused);
+        await LoseTwoAsync(cluster);
+        Assert.NotEqual(ResultCode.Ok, (await survivor.Gateway.PutAsync("in vain", "v")).Result.Code);
+        foreach (var shard in survivor.Gateway.View.Shards.Select(static shard => shard.Shard))
+        {
+            var plan = await survivor.Changes.RecoverAsync(shard, confirmed: false, Patience);
+            Assert.Equal((ChangeCode.UnderWay, -1), (plan.Code, cluster.LeaderOf(shard)));
+            Assert.Matches("n3 has the newest log.*(n1, n2|n2, n1) are shut out for good", plan.Shards[0].Detail);
+            await survivor.Changes.RecoverAsync(shard, confirmed: true, Patience).EndsAsync(ChangeCode.Done);
+        }
 
-        var plan = await AskAsync(cluster[2], confirmed: false);
-        Assert.Equal(ChangeCode.UnderWay, plan.Code);
-        Assert.Contains("n3 has the newest log", plan.Shards[0].Detail, StringComparison.Ordinal);
-        Assert.Contains("n1, n2 are shut out for good", plan.Shards[0].Detail, StringComparison.Ordinal);
-        Assert.Equal(-1, cluster.LeaderOf(Shard));
+        await ReplaceAllAsync(survivor, "v", "w");
+        await (returnFirst ? ReturnAsync() : JoinAsync());
+        await (returnFirst ? JoinAsync() : ReturnAsync());
+        await ReplaceAllAsync(survivor, "x", "y");
 
-        Assert.Equal(ChangeCode.Done, (await AskAsync(cluster[2], confirmed: true)).Code);
-        Assert.Equal("v", await cluster[2].Gateway.ReadSurelyAsync("k"));
-        await cluster[2].Gateway.PutSurelyAsync("k", "w");
+        // The vote of each new node counts.
+        await survivor.KillAsync();
+        await ReplaceAllAsync(cluster[4], "y", "z");
 
         // The two nodes were a majority, and by their own logs they still are.
-        await cluster.StartNodeAsync(0);
-        await cluster.StartNodeAsync(1);
-        await Eventually.IsTrueAsync(
-            () => cluster[0].Gateway.View.Local is [{ Admitted: false }] && cluster[1].Gateway.View.Local is [{ Admitted: false }],
-            "both are told");
-        Assert.Equal("w", await cluster[0].Gateway.ReadSurelyAsync("k"));
-        await cluster[1].Gateway.PutSurelyAsync("k", "x");
-        Assert.Equal("x", await cluster[2].Gateway.ReadSurelyAsync("k"));
+        async Task ReturnAsync()
+        {
+            await cluster.InTurnAsync(static node => node.StartAsync(), 0, 1);
+            await Claim.WithinAsync(
+                0.1, () => !cluster[0].Gateway.View.Local.Concat(cluster[1].Gateway.View.Local).Any(r => r.Admitted), "both are told");
+            Assert.Contains("seat taken", (await cluster[0].HttpGetAsync("/readyz?verbose")).Text, StringComparison.Ordinal);
+            await ReplaceAllAsync(cluster[0], "w", "x");
+        }
 
-        // New nodes become the missing members.
-        await cluster.StartNodeAsync(cluster.Add(contact: 2));
-        await cluster.StartNodeAsync(cluster.Add(contact: 2));
-        await Eventually.IsTrueAsync(
-            () => cluster[2].Gateway.View.Shards[0].Voters.Select(static v => v.Value)
-                .SequenceEqual(["n3", "n4", "n5"], StringComparer.Ordinal),
-            "it has three voters again");
-        Assert.Equal("x", await cluster[4].Gateway.ReadSurelyAsync("k"));
+        async Task JoinAsync()
+        {
+            await cluster.VotesAsync(Placement, await cluster.JoinThroughAsync(2));
+            await cluster.VotesAsync(Placement, await cluster.JoinThroughAsync(2));
+            Assert.All(survivor.Gateway.View.Shards, static shard => Assert.Equal("n3 n4 n5", string.Join(' ', shard.Voters.Order())));
+        }
+
+        Task ReplaceAllAsync(WholeNode node, string old, string value) => Task.WhenAll(keys.Select(async key =>
+        {
+            Assert.Equal(old, await node.Gateway.ReadAsync(key));
+            await node.Gateway.WriteAsync(key, value);
+        }));
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_voter_that_starts_or_is_frozen_is_not_passed_over()
     {
-        await using var links = new CuttableLinks();
-        await using var cluster = await TestCluster.StartAsync(3, shards: 1, change: links.Through);
-        await cluster[2].Gateway.PutSurelyAsync("k", "v");
-        await cluster.KillAsync(0);
-        var thaw = new TaskCompletionSource();
-        links.Freeze(TestCluster.Id(1), thaw.Task);
-        await Eventually.IsTrueAsync(() => cluster[2].Gateway.View.Nodes.Count(static node => node.Alive) == 1, "n2 counts as down");
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        await cluster[2].Gateway.WriteAsync("k", "v");
+        cluster[1].Process.IsFrozen = true;
+        await cluster[0].KillAsync();
+        await Claim.WithinAsync(3, () => cluster[2].Gateway.View.Silent.Count() == 2, "n2 counts as down");
         await IsRefusedAsync();
 
-        await cluster.KillAsync(1);
-        thaw.SetResult();
-        var finishStart = await cluster.BeginStartAsync(1);
+        await cluster[1].KillAsync();
+        cluster[1].Host.DiskHangs = true;
+        var start = cluster[1].StartAsync();
+        await Claim.PassAsync(0.01);
         await IsRefusedAsync();
-        await finishStart();
-        Assert.Equal("v", await cluster[2].Gateway.ReadSurelyAsync("k"));
+        cluster[1].Host.DiskHangs = false;
+        await start;
+        Assert.Equal("v", await cluster[2].Gateway.ReadAsync("k"));
 
-        async Task IsRefusedAsync()
-        {
-            await Eventually.IsTrueAsync(() => cluster[2].Gateway.View.Local is [{ Leader.IsNone: true }], "nobody leads");
-            var answer = await cluster[2].Changes.RecoverAsync(Shard, confirmed: true, TimeSpan.Zero);
-            Assert.Equal(ChangeCode.Refused, answer.Code);
-            Assert.Contains("runs and does not say", answer.Detail, StringComparison.Ordinal);
-        }
+        Task IsRefusedAsync() =>
+            cluster[2].Changes.RecoverAsync(Shard, confirmed: true, TimeSpan.Zero).EndsAsync(ChangeCode.Refused, "runs and does not say");
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_confirmation_counts_only_for_the_survivors_that_were_shown()
     {
-        await using var cluster = await TestCluster.StartAsync(3, shards: 1);
-        await cluster[0].Gateway.PutSurelyAsync("k", "v");
-        await cluster.KillAsync(0);
-        await cluster.KillAsync(1);
-        var shown = (await AskAsync(cluster[2], confirmed: false)).Shards[0].Plan;
-        await cluster.KillAsync(2);
-        await cluster.StartNodeAsync(0);
-        var refused = await cluster[0].Changes.RecoverAsync(Shard, confirmed: true, Patience, shown);
-        Assert.Equal(ChangeCode.Refused, refused.Code);
-        Assert.Contains("no longer those that were shown", refused.Detail, StringComparison.Ordinal);
-
-        shown = (await AskAsync(cluster[0], confirmed: false)).Shards[0].Plan;
-        Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.RecoverAsync(Shard, confirmed: true, Patience, shown)).Code);
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        await cluster[0].Gateway.WriteAsync("k", "v");
+        await LoseTwoAsync(cluster);
+        var shown = (await cluster[2].Changes.RecoverAsync(Shard, confirmed: false, Patience)).Shards[0].Plan;
+        await cluster[2].KillAsync();
+        await cluster[0].StartAsync();
+        var changes = cluster[0].Changes;
+        await changes.RecoverAsync(Shard, confirmed: true, Patience, shown)
+            .EndsAsync(ChangeCode.Refused, "no longer those that were shown");
+        shown = (await changes.RecoverAsync(Shard, confirmed: false, Patience)).Shards[0].Plan;
+        await changes.RecoverAsync(Shard, confirmed: true, Patience, shown).EndsAsync(ChangeCode.Done);
     }
 
-    [Fact]
-    [Trait("Hazard", "72")]
-    public async Task What_clients_hold_of_lost_writes_fits_nothing_afterwards()
+    [SimulatedTheory(Seeds = "1"), InlineData(false), InlineData(true), Trait("Hazard", "72")]
+    public async Task What_clients_hold_of_lost_writes_fits_nothing_afterwards(bool losesPower)
     {
-        await using var cluster = await TestCluster.StartAsync(3, shards: 1);
-        await cluster[0].Gateway.PutSurelyAsync("kept", "v");
-        var kept = (await cluster[0].Gateway.GetAsync(GatewayText.Bytes("kept"), CallOptions.Default)).Result.Version;
-        _ = await PutAsync(cluster[0], "later"); // A disk knows that a write is committed when it stores the next one.
-        await Eventually.IsTrueAsync(
-            async () => await cluster[2].Gateway.ReadAsync("lock", CallOptions.Default with { Stale = true }) == "later",
-            "the survivor has the first write");
-        await cluster.StopAsync(2);
-        var held = new HashSet<Version>();
-        string cursor;
-        await using (var watch = await WatchLog.StartAsync(cluster[0].Watches))
-        {
-            for (var i = 0; i < 10; i++)
-            {
-                held.Add((await PutAsync(cluster[0], $"lost {i}")).Version);
-            }
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var survivor = cluster[2];
+        var kept = await PutAsync(cluster[0], "kept", 1);
+        _ = await PutAsync(cluster[0], "lock", 1); // A disk knows that a write is committed when it stores the next one.
+        await Claim.PassAsync(0.01);
+        await survivor.KillAsync(losesPower);
+        await using var watch = await WatchLog.StartAsync(cluster[0].Watches);
+        var held = await PutAsync(cluster[0], "lock", 10);
+        await Claim.WithinAsync(0.1, () => watch.Events.Count == 10, "the lost writes were watched");
+        var cursor = await watch.StopAsync();
 
-            await Eventually.IsTrueAsync(() => watch.Events.Count == 10, "the lost writes were watched");
-            cursor = await watch.StopAsync();
-        }
-
-        await cluster.KillAsync(0);
-        await cluster.KillAsync(1);
-        await cluster.StartNodeAsync(2);
-        var recovered = await AskAsync(cluster[2], confirmed: true);
+        await cluster.InTurnAsync(static node => node.KillAsync(), 0, 1);
+        await survivor.StartAsync();
+        var recovered = await survivor.Changes.RecoverAsync(Shard, confirmed: true, Patience);
         Assert.Equal(ChangeCode.Done, recovered.Code);
         Assert.DoesNotContain("given again", recovered.Shards[0].Detail, StringComparison.Ordinal);
-        for (var i = 0; i < 30; i++)
+        Assert.All(await PutAsync(survivor, "lock", 30), version => Assert.True(held.Max().CompareTo(version) < 0, $"{version}"));
+        foreach (var swap in held.Select(static old => Command.CompareAndSwap(Bytes("lock"), old, Bytes("stolen"))))
         {
-            var written = await PutAsync(cluster[2], $"new {i}");
-            Assert.True(held.All(old => old.CompareTo(written.Version) < 0), $"{written.Version}");
+            Assert.Equal(ResultCode.VersionMismatch, (await survivor.Gateway.ExecuteAsync(swap, CallOptions.Default)).Result.Code);
         }
 
-        foreach (var old in held)
-        {
-            var swap = Command.CompareAndSwap(GatewayText.Bytes("lock"), old, GatewayText.Bytes("stolen"));
-            Assert.Equal(ResultCode.VersionMismatch, (await cluster[2].Gateway.ExecuteAsync(swap, CallOptions.Default)).Result.Code);
-        }
-
-        Assert.Equal(
-            kept, (await cluster[2].Gateway.GetAsync(GatewayText.Bytes("kept"), CallOptions.Default)).Result.Version);
-        var refused = await cluster[2].Watches.OpenAsync(
-            new WatchRequest(default, cursor), TestContext.Current.CancellationToken);
-        Assert.Equal(WatchOutcome.Compacted, refused.Outcome);
-        await using var anew = await WatchLog.StartAsync(cluster[2].Watches);
-        _ = await PutAsync(cluster[2], "last");
-        await Eventually.IsTrueAsync(() => anew.Events.Count == 1, "a new watch sees what follows");
+        Assert.Equal(kept[0], (await survivor.Gateway.GetAsync(Bytes("kept"), CallOptions.Default)).Result.Version);
+        Assert.Equal(WatchOutcome.Compacted, (await survivor.Watches.OpenAsync(new WatchRequest(default, cursor), default)).Outcome);
+        await using var anew = await WatchLog.StartAsync(survivor.Watches);
+        await survivor.Gateway.WriteAsync("lock", "last");
+        await Claim.WithinAsync(0.01, () => anew.Events.Count == 1, "a new watch sees what follows");
     }
 
-    [Theory]
-    [InlineData(ShardMode.Sync)]
-    [InlineData(ShardMode.Chain)]
-    [InlineData(ShardMode.Quorum)]
-    [InlineData(ShardMode.Async)]
+    [SimulatedTheory(Seeds = "1")]
+    [InlineData(ShardMode.Sync), InlineData(ShardMode.Chain), InlineData(ShardMode.Quorum), InlineData(ShardMode.Async)]
     public async Task In_every_mode_the_survivor_serves_what_it_holds_and_takes_writes(ShardMode mode)
     {
-        await using var cluster = await TestCluster.StartAsync(3, shards: 1, change: o => o with { Mode = mode });
-        await cluster[2].Gateway.PutSurelyAsync("k", "v");
-        await Eventually.IsTrueAsync(
-            async () => (await cluster[2].Gateway.GetAsync(GatewayText.Bytes("k"), new CallOptions(true, Stale: true, 0))).Result.Code
-                == ResultCode.Ok,
-            "the survivor has it");
-        await cluster.KillAsync(0);
-        await cluster.KillAsync(1);
-        Assert.Equal(ChangeCode.Done, (await AskAsync(cluster[2], confirmed: true)).Code);
-        await cluster[2].Gateway.PutSurelyAsync("other", "w");
-        var read = await cluster[2].Gateway.GetAsync(GatewayText.Bytes("k"), new CallOptions(true, Stale: mode == ShardMode.Async, 0));
-        Assert.Equal("v", GatewayText.Text(read.Result.Value));
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: options => options with { Mode = mode });
+        await cluster[2].Gateway.WriteAsync("k", "v");
+        await LoseTwoAsync(cluster);
+        await cluster[2].Changes.RecoverAsync(Shard, confirmed: true, Patience).EndsAsync(ChangeCode.Done);
+        await cluster[2].Gateway.WriteAsync("other", "w");
+        Assert.Equal("v", await cluster[2].Gateway.ReadAsync("k", CallOptions.Default with { Stale = mode == ShardMode.Async }));
     }
 
-    private static async Task<CommandResult> PutAsync(Server.NodeHost node, string value)
+    /// <summary>Kills n1 and n2 once n3 has all writes. There is nothing to recover until n3 has noticed that nobody leads.</summary>
+    private static async Task LoseTwoAsync(SimulatedCluster cluster)
     {
-        var result = default(CommandResult);
-        await Eventually.IsTrueAsync(
-            async () => (result = (await node.Gateway.PutAsync("lock", value)).Result).Code == ResultCode.Ok, "the write is acknowledged");
-        return result;
+        await Claim.PassAsync(0.1);
+        await cluster.InTurnAsync(static node => node.KillAsync(), 0, 1);
+        await Claim.WithinAsync(1, () => cluster[2].Gateway.View.Local.All(static replica => replica.Leader.IsNone), "nobody leads");
     }
 
-    /// <summary>
-    /// Repeats the command until the replica has noticed that its leader is gone: before that there is nothing to recover.
-    /// </summary>
-    private static async Task<ChangeAnswer> AskAsync(Server.NodeHost node, bool confirmed)
+    private static async Task<List<Data.Version>> PutAsync(WholeNode node, string key, int times)
     {
-        await Eventually.IsTrueAsync(() => node.Gateway.View.Local is [{ Leader.IsNone: true }], "it has noticed that nobody leads");
-        return await node.Changes.RecoverAsync(Shard, confirmed, Patience);
+        var results = new List<CommandResult>();
+        while (results.Count < times)
+        {
+            results.Add((await node.Gateway.PutAsync(key, $"{results.Count}")).Result);
+            Assert.Equal(ResultCode.Ok, results[^1].Code);
+        }
+
+        return results.ConvertAll(static result => result.Version);
     }
 }

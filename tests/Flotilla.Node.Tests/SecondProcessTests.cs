@@ -6,48 +6,41 @@ namespace Flotilla.Node.Tests;
 [Trait("Hazard", "17")]
 public sealed class SecondProcessTests
 {
-    private static readonly TimeSpan TimeToCloseSilentStreams = TimeSpan.FromSeconds(2);
-
-    [Theory, InlineData(0), InlineData(1), InlineData(2)]
-    public async Task The_process_of_a_copied_directory_stops_while_the_first_one_lives_and_goes_on_once_that_is_gone(int original)
+    [SimulatedTheory(Seeds = "1"), InlineData(0), InlineData(1), InlineData(2)]
+    public async Task The_process_of_a_copied_directory_stops_while_the_first_one_lives_and_goes_on_once_that_is_gone(int node)
     {
-        await using var cluster = await TestCluster.StartAsync(3, shards: 1);
-        await cluster[0].Gateway.PutSurelyAsync("k", "v");
-        var copy = cluster.Copy(original);
-        await cluster.StartNodeAsync(copy);
-        var reason = await cluster[copy].Failed.WaitAsync(TimeSpan.FromSeconds(30), TestContext.Current.CancellationToken);
-        Assert.Contains($"one answers at {cluster.OptionsOf(original).Rpc}", reason.Message, StringComparison.Ordinal);
-        Assert.Contains($"is at {cluster.OptionsOf(copy).Rpc}", reason.Message, StringComparison.Ordinal);
-        Assert.False(cluster[original].Failed.IsCompleted);
-        await cluster.KillAsync(copy);
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        await cluster[0].Gateway.WriteAsync("k", "v");
+        await Claim.PassAsync(0.01); // A copy without the last write would count as rolled back.
+        var (original, copy) = (cluster[node], cluster[cluster.Copy(node)]);
+        await copy.StartAsync();
+        var reason = await copy.Failed.Within(TimeSpan.FromSeconds(0.5));
+        Assert.Contains($"one answers at {original.Rpc}", reason.Message, StringComparison.Ordinal);
+        Assert.Contains($"is at {copy.Rpc}", reason.Message, StringComparison.Ordinal);
+        Assert.False(original.Failed.IsCompleted);
 
-        await cluster.KillAsync(original);
-        await cluster.StartNodeAsync(copy);
-        await Eventually.IsTrueAsync(() => cluster.Running.All(i => cluster[i].Gateway.View.Nodes.All(n => n.Alive)), "the copy is let in");
-        Assert.Equal("v", await cluster[copy].Gateway.ReadSurelyAsync("k"));
-        Assert.False(cluster[copy].Failed.IsCompleted);
+        await copy.KillAsync();
+        await original.KillAsync();
+        await copy.StartAsync();
+        await cluster.AreConnectedAsync(0.05);
+        Assert.Equal("v", await copy.Gateway.ReadAsync("k"));
+        await Claim.ThroughoutAsync(3, () => !copy.Failed.IsCompleted, "the copy goes on");
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task A_copy_does_not_replace_a_process_that_is_frozen()
     {
-        await using var links = new CuttableLinks();
-        await using var cluster = await TestCluster.StartAsync(3, shards: 1, change: links.Through);
-        await Eventually.IsTrueAsync(() => cluster.Running.All(i => cluster[i].Gateway.View.Nodes.All(n => n.Alive)), "all are connected");
-        var copy = cluster.Copy(1);
-        cluster.Change(copy, static options => options with { Way = static (_, address) => address });
-        var thaw = new TaskCompletionSource();
-        links.Freeze(TestCluster.Id(1), thaw.Task);
-        await cluster.StartNodeAsync(copy);
-        await Eventually.IsTrueAsync(
-            () => cluster.Log.Lines.Any(static line => line.Text.Contains("may still run at", StringComparison.Ordinal)),
-            "the copy is told to wait");
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        await cluster.AreConnectedAsync(0.05);
+        var copy = cluster[cluster.Copy(1)];
+        cluster[1].Process.IsFrozen = true;
+        await copy.StartAsync();
 
-        await Task.Delay(TimeToCloseSilentStreams, TestContext.Current.CancellationToken);
-        Assert.DoesNotContain(cluster[copy].Gateway.View.Nodes, static node => node.Alive && node.Node != TestCluster.Id(1));
-
-        thaw.SetResult();
-        await cluster[copy].Failed.WaitAsync(TimeSpan.FromSeconds(60), TestContext.Current.CancellationToken);
+        // For longer than any stream may be silent.
+        await Claim.ThroughoutAsync(15, () => copy.Gateway.View.Silent.Count() == 2, "the copy is kept out");
+        Assert.Contains(cluster.Log.Lines, static line => line.Text.Contains("may still run at", StringComparison.Ordinal));
+        cluster[1].Process.IsFrozen = false;
+        await copy.Failed.Within(TimeSpan.FromSeconds(2));
         Assert.False(cluster[1].Failed.IsCompleted);
     }
 }

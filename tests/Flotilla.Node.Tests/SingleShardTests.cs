@@ -1,10 +1,9 @@
-using System.Net.Http.Json;
 using System.Text.Json;
-using Flotilla.Contracts;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Raft;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
+using static Flotilla.Node.Tests.Clusters.MembershipSteps;
 
 namespace Flotilla.Node.Tests;
 
@@ -13,233 +12,193 @@ namespace Flotilla.Node.Tests;
 /// </summary>
 public sealed class SingleShardTests
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(30);
-    private static readonly TimeSpan TimeToBegin = TimeSpan.FromMilliseconds(500);
+    private readonly SimulatedCluster _cluster = SimulatedCluster.Make(0);
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task Shards_that_are_started_one_by_one_in_any_order_are_one_cluster_and_again_after_a_restart_in_any_order()
     {
-        await using var shards = new SingleShards();
-        shards.MakeFirst(3);
-        var others = new[] { shards.Start(3), shards.Start(2) };
-        await Eventually.IsTrueAsync(
-            () => shards.Nodes.Log.Has(2007, "Node 3-1 waits") && shards.Nodes.Log.Has(2007, "Node 2-1 waits"), "both have asked in vain");
-        Assert.All(others, starting => Assert.False(starting.IsCompleted));
-        await shards.Start(1);
-        await Task.WhenAll(others).WaitAsync(Patience, TestContext.Current.CancellationToken);
-        await shards.SettledAsync(1, 2, 3);
-        Assert.Single(shards.Nodes.Running.Select(i => shards.Nodes[i].Gateway.View.ClusterId).Distinct());
-        for (var i = 0; i < 50; i++)
-        {
-            await shards[1 + (i % 3)].Gateway.PutSurelyAsync($"k{i}", $"v{i}");
-        }
+        MakeFirst(3);
+        var others = Task.WhenAll(_cluster[2].StartAsync(), _cluster[1].StartAsync());
+        await _cluster.WaitsAsync(others, 2007, "Node 3-1 waits");
+        await _cluster.WaitsAsync(others, 2007, "Node 2-1 waits");
+        await _cluster[0].StartAsync();
+        await others.Within(TimeSpan.FromSeconds(0.5));
+        await _cluster.HaveTheirSharesAsync(5, 1, 2, 3);
+        await Task.WhenAll(Enumerable.Range(0, 20).Select(i => _cluster[i % 3].Gateway.WriteAsync($"k{i}", $"v{i}")));
 
-        // A second node joins shard 2.
-        shards.Make(2, 2);
-        var second = shards.Start(2, 2);
-        await Eventually.IsTrueAsync(() => shards.Nodes.Log.Has(3002, "Node 2-2 belongs"), "it waits");
-        var added = await shards[2].Changes.AddNodeAsync(new NodeId("2-2"), shards.OptionsOf(2, 2).Rpc, ShardChoice.Hosted, Patience);
-        Assert.Equal((ChangeCode.Done, 1), (added.Code, added.Shards.Count));
-        await second;
-        foreach (var place in shards.Nodes.Running.ToArray())
-        {
-            await shards.Nodes.KillAsync(place);
-        }
-
-        await shards.Start(2, 2);
-        await shards.Start(3);
-        await shards.Start(1);
-        await shards.Start(2);
-        await shards.SettledAsync(1, 2, 3);
-        for (var i = 0; i < 50; i++)
-        {
-            Assert.Equal($"v{i}", await shards[3].Gateway.ReadSurelyAsync($"k{i}"));
-        }
+        await AddToShardAsync(_cluster[1], Make(2, 2));
+        await _cluster.InTurnAsync(static node => node.KillAsync());
+        await _cluster.InTurnAsync(static node => node.StartAsync(), 3, 2, 0, 1);
+        await _cluster.HaveTheirSharesAsync(1, 1, 2, 3);
+        await Task.WhenAll(Enumerable.Range(0, 20).Select(async i => Assert.Equal($"v{i}", await _cluster[2].Gateway.ReadAsync($"k{i}"))));
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task A_process_that_died_on_its_way_goes_on_where_it_was()
     {
-        await using var shards = new SingleShards();
-        shards.MakeFirst(2);
+        MakeFirst(2);
+        var (first, second) = (_cluster[0], _cluster[1]);
 
         // The first process ended after it had made its data directory, and before it began the cluster.
-        var whole = shards.OptionsOf(1);
-        shards.Nodes.Change(shards.Place(1), o => o with { InitialCluster = [], Single = o.Single! with { Peers = [] } });
-        using (var stop = CancellationTokenSource.CreateLinkedTokenSource(TestContext.Current.CancellationToken))
-        {
-            var starting = Server.NodeHost.StartAsync(shards.OptionsOf(1), shards.Nodes.Log, stop.Token);
-            await Eventually.IsTrueAsync(() => shards.Nodes.Log.Has(3002, "Node 1-1 belongs to no cluster yet"), "it waits");
-            await stop.CancelAsync();
-            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => starting);
-        }
-
-        shards.Nodes.Change(shards.Place(1), _ => whole);
-        await shards.Start(1);
+        var whole = first.Options;
+        first.Options = whole with { InitialCluster = [], Single = whole.Single! with { Peers = [] } };
+        await _cluster.WaitsAsync(first.StartAsync(), 3002, "Node 1-1 belongs to no cluster yet");
+        await first.KillAsync();
+        first.Options = whole;
+        await first.StartAsync();
 
         // The other process ended after it had joined the cluster, and before its shard was created.
-        whole = shards.OptionsOf(2);
-        shards.Nodes.Change(shards.Place(2), o => o with { Single = null, Join = shards.OptionsOf(1).Rpc });
-        await shards.Start(2);
-        Assert.Empty(shards[2].Gateway.View.Local);
-        await shards.Nodes.KillAsync(shards.Place(2));
-        shards.Nodes.Change(shards.Place(2), _ => whole);
-        await shards.Start(2);
-        await shards.SettledAsync(1, 2);
+        whole = second.Options;
+        second.Options = whole with { Single = null, Join = first.Rpc };
+        await second.StartAsync();
+        Assert.Empty(second.Gateway.View.Local);
+        second.Options = whole;
 
-        // After a restart the existing shard is not created again.
-        var began = shards[2].Gateway.View.ClusterId;
-        await shards.Nodes.KillAsync(shards.Place(2));
-        await shards.Start(2);
-        await shards.SettledAsync(1, 2);
-        Assert.Equal(began, shards[2].Gateway.View.ClusterId);
-        Assert.Equal(1, shards.Nodes.Log.Count(2406));
-    }
-
-    [Fact, Trait("Hazard", "17")]
-    public async Task A_first_node_that_lost_its_disk_enters_its_old_cluster_by_its_old_command_and_begins_nothing()
-    {
-        await using var shards = new SingleShards();
-        shards.MakeFirst(2);
-        await shards.Start(1);
-        await shards.Start(2);
-        shards.Make(1, 2);
-        shards.Make(1, 3);
-        foreach (var number in new[] { 2, 3 })
+        // After another restart the existing shard is not created again.
+        for (var i = 0; i < 2; i++)
         {
-            var entering = shards.Start(1, number);
-            await Eventually.IsTrueAsync(() => shards.Nodes.Log.Has(3002, $"Node 1-{number} belongs"), "it waits");
-            Assert.Equal(
-                ChangeCode.Done,
-                (await shards[1].Changes.AddNodeAsync(
-                    new NodeId($"1-{number}"), shards.OptionsOf(1, number).Rpc, ShardChoice.Hosted, Patience)).Code);
-            await entering;
+            await second.KillAsync();
+            await second.StartAsync();
+            await _cluster.HaveTheirSharesAsync(5, 1, 2);
         }
 
-        await shards.SettledAsync(1, 2);
-        var began = shards[2].Gateway.View.ClusterId;
-        await shards[2].Gateway.PutSurelyAsync("a", "1");
-
-        // Shard 2 has only one node: if its disk is lost, its records are gone for good. The other nodes know
-        // the shard, so no empty shard replaces it.
-        await shards.WipeAsync(1);
-        await shards.Start(1);
-        Assert.Equal(began, shards[1].Gateway.View.ClusterId);
-        await Eventually.IsTrueAsync(
-            () => shards.Nodes.Log.Has(2408, "Shard 1: node 1-1 has no replica of it yet: the shard exists already"), "it says what to do");
-        Assert.Empty(shards[1].Gateway.View.Local);
-        Assert.Equal("1", await shards[1].Gateway.ReadSurelyAsync("a"));
-        Assert.Equal(ChangeCode.Done, (await shards[1, 2].Changes.RemoveNodeAsync(new NodeId("1-1"), ShardChoice.All, Patience)).Code);
-        Assert.Equal(
-            ChangeCode.Done,
-            (await shards[1, 2].Changes.AddNodeAsync(new NodeId("1-1"), shards[1].Rpc, ShardChoice.Hosted, Patience)).Code);
-
-        await shards.WipeAsync(2);
-        await shards.Start(2);
-        await Eventually.IsTrueAsync(
-            () => shards.Nodes.Log.Has(2408, "Shard 2: node 2-1 has no replica of it yet: the shard exists already"), "it says what to do");
-        Assert.Equal(1, shards.Nodes.Log.Count(2406));
-        Assert.False(shards.Nodes.Log.Has(2400, "number 2:"));
+        await Claim.ThroughoutAsync(3, () => _cluster.Log.Count(2406) == 1, "the shard is created once");
+        Assert.Equal(first.Gateway.View.ClusterId, second.Gateway.View.ClusterId);
     }
 
-    [Fact, Trait("Hazard", "17")]
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "17")]
+    public async Task A_first_node_that_lost_its_disk_enters_its_old_cluster_by_its_old_command_and_begins_nothing()
+    {
+        MakeFirst(2);
+        await _cluster.InTurnAsync(static node => node.StartAsync());
+        var (first, second, third) = (_cluster[0], _cluster[1], Make(1, 2));
+        await AddToShardAsync(first, third);
+        await AddToShardAsync(first, Make(1, 3));
+        await _cluster.HaveTheirSharesAsync(5, 1, 2);
+        await second.Gateway.WriteAsync("a", "1");
+
+        await ComesBackEmptyAsync(first, "Shard 1: node 1-1");
+        Assert.Equal("1", await first.Gateway.ReadAsync("a"));
+        await third.RemoveAsync(first).IsDoneAsync();
+        await third.Changes.AddNodeAsync(first.Options.NodeId, first.Rpc, ShardChoice.Hosted, Patience).IsDoneAsync();
+
+        // Shard 2 has only one node, so its records are gone for good. The other nodes know the shard, so no empty shard replaces it.
+        await ComesBackEmptyAsync(second, "Shard 2: node 2-1");
+        Assert.Equal((1, false), (_cluster.Log.Count(2406), _cluster.Log.Has(2400, "number 2:")));
+
+        async Task ComesBackEmptyAsync(WholeNode node, string who)
+        {
+            await node.LoseDiskAsync();
+            await node.StartAsync();
+            await Claim.WithinAsync(
+                0.2, () => _cluster.Log.Has(2408, $"{who} has no replica of it yet: the shard exists already"), "it says what to do");
+            Assert.Equal((third.Gateway.View.ClusterId, 0), (node.Gateway.View.ClusterId, node.Gateway.View.Local.Count));
+        }
+    }
+
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "17")]
     public async Task A_first_node_that_lost_its_disk_waits_for_a_peer_that_still_reads_its_log()
     {
-        await using var shards = new SingleShards();
-        shards.MakeFirst(2);
-        await shards.Start(1);
-        await shards.Start(2);
-        await shards.SettledAsync(1, 2);
-        var began = shards[2].Gateway.View.ClusterId;
-        await shards.WipeAsync(1);
-        await shards.Nodes.KillAsync(shards.Place(2));
-        TrickyDisk? disk = null;
-        var peer = shards.Nodes.StartNodeAsync(shards.Place(2), inner =>
-        {
-            disk = new TrickyDisk(inner);
-            disk.HoldSyncs();
-            return disk;
-        });
-        await Eventually.IsTrueAsync(() => disk is not null, "the peer opens its log");
-        var first = shards.Start(1);
-        await Task.WhenAny(first, Task.Delay(TimeToBegin, TestContext.Current.CancellationToken));
-        disk!.ReleaseSyncs();
-        await Task.WhenAll(peer, first);
-        Assert.Equal(began, shards[1].Gateway.View.ClusterId);
+        MakeFirst(2);
+        await _cluster.InTurnAsync(static node => node.StartAsync());
+        await _cluster.HaveTheirSharesAsync(5, 1, 2);
+        var began = _cluster[1].Gateway.View.ClusterId;
+        await _cluster[0].LoseDiskAsync();
+        await _cluster[1].KillAsync();
+        _cluster[1].Host.DiskHangs = true;
+        _ = _cluster[1].StartAsync();
+        await Claim.PassAsync(0.01);
+        var start = _cluster[0].StartAsync();
+        await Claim.ThroughoutAsync(15, () => !start.IsCompleted, "it waits longer than for a silent peer");
+        _cluster[1].Host.DiskHangs = false;
+        await start.Within(TimeSpan.FromSeconds(0.25));
+        Assert.Equal(began, _cluster[0].Gateway.View.ClusterId);
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task A_shard_without_peers_is_added_at_its_address_and_a_process_keeps_to_its_shard()
     {
-        await using var shards = new SingleShards();
-        shards.MakeFirst(1);
-        await shards.Start(1);
-        shards.Make(4, 1);
-        var fourth = shards.OptionsOf(4);
-        var nobody = await shards[1].Changes.AddShardAsync(new ShardId(4), fourth.Http);
+        await Make(1, 1).StartAsync();
+        var (changes, fourth, four, five) = (_cluster[0].Changes, Make(4, 1), new ShardId(4), new ShardId(5));
+        var nobody = await changes.AddShardAsync(four, fourth.Http);
         Assert.Equal(ChangeCode.Unknown, nobody.Code);
         Assert.Contains($"No node is known at {fourth.Http}", nobody.Detail, StringComparison.Ordinal);
-        Assert.Contains(
-            "flotilla shard --shard-id 4 --node-id 1",
-            (await shards[1].Changes.AddShardAsync(new ShardId(4), address: null)).Detail,
-            StringComparison.Ordinal);
+        nobody = await changes.AddShardAsync(four, address: null);
+        Assert.Contains("flotilla shard --shard-id 4 --node-id 1", nobody.Detail, StringComparison.Ordinal);
 
-        var entering = shards.Start(4);
-        await Eventually.IsTrueAsync(() => shards.Nodes.Log.Has(3002, "Node 4-1 belongs to no cluster yet"), "it waits");
-        using var http = new HttpClient();
-        using var waits = await http.GetAsync($"http://{fourth.Http}/status", TestContext.Current.CancellationToken);
-        var node = (await waits.Content.ReadFromJsonAsync<JsonElement>(TestContext.Current.CancellationToken)).GetProperty("node");
-        Assert.Equal(
-            ("4-1", fourth.Rpc.ToString(), 4),
-            (node.GetProperty("id").GetString(), node.GetProperty("rpc").GetString(), node.GetProperty("shard").GetInt32()));
-        Assert.Equal(ChangeCode.OtherShard, (await shards[1].Changes.AddShardAsync(new ShardId(5), fourth.Http)).Code);
-        Assert.False(entering.IsCompleted);
+        var start = fourth.StartAsync();
+        await _cluster.WaitsAsync(start, 3002, "Node 4-1 belongs to no cluster yet");
+        var node = JsonElement.Parse((await fourth.HttpGetAsync("/status")).Text).GetProperty("node");
+        Assert.Equal($"4-1 {fourth.Rpc} 4", $"{node.GetProperty("id")} {node.GetProperty("rpc")} {node.GetProperty("shard").GetInt32()}");
+        Assert.Equal(ChangeCode.OtherShard, (await changes.AddShardAsync(five, fourth.Http)).Code);
+        Assert.False(start.IsCompleted);
 
-        var born = await shards[1].Changes.AddShardAsync(new ShardId(4), fourth.Http);
+        var born = await changes.AddShardAsync(four, fourth.Http);
         Assert.Equal((ChangeCode.Done, "joining", new NodeId("4-1")), (born.Code, born.State, born.Node));
-        await entering;
-        await shards.SettledAsync(1, 4);
-        var again = await shards[1].Changes.AddShardAsync(new ShardId(4), fourth.Http);
-        Assert.Equal((ChangeCode.Done, "active"), (again.Code, again.State));
-        Assert.Equal(ChangeCode.Refused, (await shards[1].Changes.AddShardAsync(new ShardId(4), shards.OptionsOf(1).Http)).Code);
-        Assert.Equal(ChangeCode.OtherShard, (await shards[1].Changes.AddShardAsync(new ShardId(5), fourth.Http)).Code);
+        await start;
+        await _cluster.HaveTheirSharesAsync(5, 1, 4);
+        Assert.True(await changes.AddShardAsync(four, fourth.Http) is { Code: ChangeCode.Done, State: "active" });
+        Assert.Equal(ChangeCode.Refused, (await changes.AddShardAsync(four, _cluster[0].Http)).Code);
+        Assert.Equal(ChangeCode.OtherShard, (await changes.AddShardAsync(five, fourth.Http)).Code);
 
         // The node refuses to join another shard. Asked to join all shards, it joins its own.
-        Assert.Equal(
-            ChangeCode.OtherShard,
-            (await shards[1].Changes.AddNodeAsync(new NodeId("4-1"), null, ShardChoice.One(new ShardId(1)), Patience)).Code);
-        var all = await shards[1].Changes.AddNodeAsync(new NodeId("4-1"), null, ShardChoice.All, Patience);
-        Assert.Equal((ChangeCode.Done, 4), (all.Code, Assert.Single(all.Shards).Shard.Value));
+        await changes.AddNodeAsync(born.Node, null, ShardChoice.One(new ShardId(1)), Patience).EndsAsync(ChangeCode.OtherShard);
+        var all = await changes.AddNodeAsync(born.Node, null, ShardChoice.All, Patience).IsDoneAsync();
+        Assert.Equal(four, Assert.Single(all.Shards).Shard);
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task Nobody_adds_such_a_process_by_himself_but_a_node_with_join_asks_for_it()
     {
-        await using var shards = new SingleShards();
-        shards.MakeFirst(1);
-        await shards.Start(1);
-        shards.Make(1, 2, o => o with { Join = shards.OptionsOf(1).Rpc });
-        await shards.Start(1, 2);
-        await Eventually.IsTrueAsync(() => shards[1].Gateway.View.Shards[0].Voters.Count == 2, "it votes");
+        var (first, second) = (Make(1, 1), Make(1, 2));
+        second.Options = second.Options with { Join = first.Rpc };
+        await _cluster.InTurnAsync(static node => node.StartAsync());
+        await _cluster.VotesAsync(2, second);
 
         // An ordinary node joins the same cluster. The shard that it creates wants three replicas, but no other node is free.
-        var free = shards.Nodes.Add(contact: shards.Place(1));
-        await shards.Nodes.StartNodeAsync(free);
-        var born = default(ShardAnswer);
-        await Eventually.IsTrueAsync(
-            async () => (born = await shards[1].Changes.AddShardAsync(new ShardId(7), address: null)).Code == ChangeCode.Done,
-            "it is born");
-        Assert.Equal(TestCluster.Id(free), born!.Node);
-        await shards.SettledAsync(1, 7);
-        Assert.Equal([[new NodeId("1-1"), new NodeId("1-2")], [TestCluster.Id(free)]], shards[1].Gateway.View.Shards.Select(s => s.Voters));
-        Assert.False(shards.Nodes.Log.Has(2205, ""));
+        await _cluster.JoinThroughAsync(0);
+        await _cluster.AreConnectedAsync(0.05);
+        Assert.True(await first.Changes.AddShardAsync(new ShardId(7), address: null) is { Code: ChangeCode.Done, Node.Value: "n3" });
+        await _cluster.HaveTheirSharesAsync(5, 1, 7);
+        Assert.Equal(("1-1 1-2, n3", 0), (Voters(), _cluster.Log.Count(2205)));
 
         // A removed node does not come back by itself.
-        Assert.Equal(ChangeCode.Done, (await shards[1].Changes.RemoveNodeAsync(new NodeId("1-2"), ShardChoice.All, Patience)).Code);
-        await shards.Nodes.StopAsync(shards.Place(1, 2));
-        await shards.Start(1, 2);
-        await Eventually.IsTrueAsync(
-            () => shards[1, 2].Gateway.View.Local is [{ Standing: Standing.Removed }], "it knows that it was removed");
-        Assert.Equal([new NodeId("1-1")], shards[1].Gateway.View.Shards[0].Voters);
+        await first.RemoveAsync(second).IsDoneAsync();
+        await second.StopAsync();
+        await second.StartAsync();
+        await Claim.WithinAsync(0.02, () => second.Gateway.View.Local is [{ Standing: Standing.Removed }], "it knows that it was removed");
+        await Claim.ThroughoutAsync(6, () => Voters() == "1-1, n3", "it stays out");
+
+        string Voters() => string.Join(", ", first.Gateway.View.Shards.Select(static shard => string.Join(' ', shard.Voters)));
+    }
+
+    /// <summary>Makes a node, which does not run yet.</summary>
+    private WholeNode Make(int shard, int number)
+    {
+        var single = new SingleShard(new ShardId(shard), number, []);
+        return _cluster[_cluster.Add(contact: null, options => options with
+        {
+            NodeId = single.Name,
+            Single = single,
+            Shards = 1,
+            InitialCluster = (shard, number) == (1, 1) ? [new(single.Name, $"{options.Rpc}")] : [],
+        })];
+    }
+
+    /// <summary>Makes the first node of so many shards. Each has all others as its peers.</summary>
+    private void MakeFirst(int shards)
+    {
+        var nodes = Enumerable.Range(1, shards).Select(shard => Make(shard, 1)).ToList();
+        nodes.ForEach(node => node.Options = node.Options with
+        {
+            Single = node.Options.Single! with { Peers = [.. nodes.Except([node]).Select(static peer => peer.Http)] },
+        });
+    }
+
+    private async Task AddToShardAsync(WholeNode member, WholeNode node)
+    {
+        await _cluster.WaitsAsync(node.StartAsync(), 3002, $"Node {node.Options.NodeId} belongs");
+        var added = await member.Changes.AddNodeAsync(node.Options.NodeId, node.Rpc, ShardChoice.Hosted, Patience).IsDoneAsync();
+        Assert.Single(added.Shards);
     }
 }

@@ -1,119 +1,58 @@
 using System.Net;
-using Flotilla.Contracts.Protos;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Rpc;
-using Google.Protobuf;
 
 namespace Flotilla.Node.Tests;
 
+/// <summary>What a node answers while it starts, and just after.</summary>
 public sealed class StartTests
 {
-    private static readonly TimeSpan TimeToRefuse = TimeSpan.FromMilliseconds(300);
-
-    [Fact]
+    [SimulatedFact]
     public async Task A_node_that_reads_its_data_answers_probes_and_says_what_it_does()
     {
-        await using var cluster = await TestCluster.StartAsync(1, shards: 1);
-        await cluster.KillAsync(0);
-        TrickyDisk? disk = null;
-        var starting = cluster.StartNodeAsync(0, inner =>
-        {
-            disk = new TrickyDisk(inner);
-            disk.HoldSyncs();
-            return disk;
-        });
-        using var http = new HttpClient { BaseAddress = new Uri($"http://{cluster.OptionsOf(0).Http}") };
-        await Eventually.IsTrueAsync(async () => (await AskAsync(http, "/readyz")).Text.Contains("reads its log"), "it says what it does");
-        Assert.Equal((HttpStatusCode.OK, "ok\n"), await AskAsync(http, "/livez"));
-        Assert.Equal(HttpStatusCode.ServiceUnavailable, (await AskAsync(http, "/readyz")).Status);
-        var (status, text) = await AskAsync(http, "/status");
-        Assert.Equal(HttpStatusCode.ServiceUnavailable, status);
-        Assert.Contains("\"not_joined\"", text, StringComparison.Ordinal);
-        Assert.DoesNotContain("\"node\"", text, StringComparison.Ordinal); // Nobody may take it for a node that waits to be added.
-        using var channel = new RpcChannel(cluster.OptionsOf(0).Rpc);
-        var refusal = await Assert.ThrowsAsync<RpcException>(() => channel.UnaryAsync(
-            "/flotilla.v1.KV/Get", new GetRequest(), GetResponse.Parser, TimeSpan.FromSeconds(60), TestContext.Current.CancellationToken));
-        Assert.Equal("not_joined", refusal.Status.FlotillaCode);
-        Assert.False(starting.IsCompleted);
-        disk!.ReleaseSyncs();
-        await starting;
-        await Eventually.IsTrueAsync(async () => (await AskAsync(http, "/readyz")).Status == HttpStatusCode.OK, "it is ready");
+        var node = (await SimulatedCluster.StartAsync(1, shards: 1))[0];
+        await node.KillAsync();
+        node.Host.DiskHangs = true;
+        var start = node.StartAsync();
+        await Claim.PassAsync(0.01);
+        Assert.Equal((HttpStatusCode.OK, "ok\n"), await node.HttpGetAsync("/livez"));
+        var (ready, status) = (await node.HttpGetAsync("/readyz"), await node.HttpGetAsync("/status"));
+        Assert.Equal((HttpStatusCode.ServiceUnavailable, HttpStatusCode.ServiceUnavailable), (ready.Status, status.Status));
+        Assert.Contains("reads its log", ready.Text, StringComparison.Ordinal);
+        Assert.Contains("\"not_joined\"", status.Text, StringComparison.Ordinal);
+        Assert.DoesNotContain("\"node\"", status.Text, StringComparison.Ordinal); // Nobody may take it for a node that waits to be added.
+        Assert.Equal("not_joined", (await Assert.ThrowsAsync<RpcException>(() => node.GrpcGetAsync("k"))).Status.FlotillaCode);
+        node.Host.DiskHangs = false;
+        await start;
+        await Claim.WithinAsync(0.7, async () => (await node.HttpGetAsync("/readyz")).Status == HttpStatusCode.OK, "it is ready");
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task Calls_of_a_node_that_has_just_joined_wait_until_it_serves()
     {
-        await using var cluster = await TestCluster.StartAsync(1, shards: 1);
-        await cluster[0].Gateway.PutSurelyAsync("k", "v");
-        var joined = cluster.Add(contact: 0);
-        TrickyDisk? disk = null;
-        var starting = cluster.StartNodeAsync(joined, inner =>
-        {
-            disk = new TrickyDisk(inner);
-            disk.HoldSyncs();
-            return disk;
-        });
-        await Eventually.IsTrueAsync(() => disk is not null, "it has joined, and opens its log");
-        var stop = TestContext.Current.CancellationToken;
-        using var http = new HttpClient { BaseAddress = new Uri($"http://{cluster.OptionsOf(joined).Http}") };
-        using var channel = new RpcChannel(cluster.OptionsOf(joined).Rpc);
-        var overHttp = http.GetStringAsync("/kv/k", stop);
-        var overRpc = channel.UnaryAsync(
-            "/flotilla.v1.KV/Get", new GetRequest { Key = ByteString.CopyFromUtf8("k") }, GetResponse.Parser,
-            TimeSpan.FromSeconds(30), stop);
-        await Task.Delay(TimeToRefuse, stop);
-        Assert.False(overHttp.IsCompleted);
-        Assert.False(overRpc.IsCompleted);
-        disk!.ReleaseSyncs();
-        Assert.Contains("\"v\"", await overHttp, StringComparison.Ordinal);
-        Assert.Equal("v", (await overRpc).Value.ToStringUtf8());
-        await starting;
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
+        await cluster[0].Gateway.WriteAsync("k", "v");
+        var node = cluster[cluster.Add(contact: 0)];
+        node.Host.DiskHangs = true;
+        await cluster.WaitsAsync(node.StartAsync(), 3001, "has joined");
+        var (overHttp, overRpc) = (node.HttpGetAsync("/kv/k"), node.GrpcGetAsync("k"));
+        await Claim.ThroughoutAsync(1, () => !overHttp.IsCompleted && !overRpc.IsCompleted, "both wait");
+        node.Host.DiskHangs = false;
+        Assert.Contains("\"v\"", (await overHttp).Text, StringComparison.Ordinal);
+        Assert.Equal("v", await overRpc);
     }
 
-    [Fact]
-    public async Task No_second_cluster_begins_while_a_peer_reads_its_data()
-    {
-        await using var cluster = await TestCluster.StartAsync(1, shards: 1);
-        await cluster.KillAsync(0);
-        var finishStart = await cluster.BeginStartAsync(0);
-        var first = new SingleShard(SingleShard.First, 1, [cluster.OptionsOf(0).Http]);
-        var requester = Operations.Joining.JoinRequester.Of(cluster.OptionsOf(0) with { Single = first })!;
-        requester.CertaintyPatience = TimeSpan.Zero;
-        var stop = TestContext.Current.CancellationToken;
-        await Eventually.IsTrueAsync(async () => (await requester.TryAsync(first.Name, new(1), stop)).WillAnswer, "it says that it starts");
-        var asking = requester.AskOnceAsync(first.Name, new(1), stop);
-        await Task.Delay(TimeToRefuse, stop);
-        Assert.False(asking.IsCompleted);
-        await finishStart();
-        await asking;
-    }
-
-    [Fact]
+    [SimulatedFact]
     public async Task A_shard_can_be_added_at_once_at_and_to_a_node_that_has_just_joined()
     {
-        await using var cluster = await TestCluster.StartAsync(1, shards: 1);
-        var joined = cluster.Add(contact: 0);
-        await cluster.StartNodeAsync(joined);
-        var there = await cluster[joined].Changes.AddShardAsync(new ShardId(2), cluster.OptionsOf(joined).Http);
-        Assert.Equal((ChangeCode.Done, TestCluster.Id(joined)), (there.Code, there.Node));
-        var next = cluster.Add(contact: 0);
-        await cluster.StartNodeAsync(next);
-        var at = await cluster[0].Changes.AddShardAsync(new ShardId(3), cluster.OptionsOf(next).Http);
-        Assert.Equal((ChangeCode.Done, TestCluster.Id(next)), (at.Code, at.Node));
-    }
-
-    private static async Task<(HttpStatusCode Status, string Text)> AskAsync(HttpClient http, string path)
-    {
-        try
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
+        foreach (var (shard, asked) in new[] { (2, 1), (3, 0) })
         {
-            using var answer = await http.GetAsync(path, TestContext.Current.CancellationToken);
-            return (answer.StatusCode, await answer.Content.ReadAsStringAsync(TestContext.Current.CancellationToken));
-        }
-        catch (HttpRequestException)
-        {
-            return (default, "");
+            var joined = await cluster.JoinThroughAsync(0);
+            var born = await cluster[asked].Changes.AddShardAsync(new ShardId(shard), joined.Http);
+            Assert.Equal((ChangeCode.Done, joined.Options.NodeId), (born.Code, born.Node));
         }
     }
 }

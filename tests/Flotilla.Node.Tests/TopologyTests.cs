@@ -1,8 +1,4 @@
-using Flotilla.Contracts;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Raft;
-using Flotilla.Server;
-using Flotilla.Shards;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Topology.Gossip;
@@ -12,101 +8,78 @@ namespace Flotilla.Node.Tests;
 /// <summary>What nodes and routers know about the cluster, and how they learn it.</summary>
 public sealed class TopologyTests
 {
-    [Fact]
+    private static readonly ShardId Shard = new(1);
+
+    [SimulatedFact]
     public async Task A_node_that_hosts_nothing_and_a_router_are_told_of_another_leader()
     {
-        await using var cluster = await TestCluster.StartAsync(4, shards: 1);
-        await using var router = await RouterHost.StartAsync(
-            new RouterOptions { Listen = new HostPort("127.0.0.1", 0), Nodes = [cluster[3].Http] },
-            cluster.Log, TestContext.Current.CancellationToken);
-        await Eventually.IsTrueAsync(() => router.Gateway.View.Shards is [{ Leader.IsNone: false }], "the router knows the shard");
-        var before = router.Gateway.View.Shards[0];
-        Assert.Equal("active", before.State);
-        Assert.Equal([(0, 16383)], before.Ranges);
+        var cluster = await SimulatedCluster.StartAsync(4, shards: 1);
+        var (process, host) = await cluster.StartRouterAsync(options => options with { Nodes = [cluster[3].Http] });
+        var router = WholeNode.In(process, host.Gateway);
+        await Claim.WithinAsync(0.05, () => router.View.Shards is [{ Leader.IsNone: false }], "the router knows the shard");
+        var before = router.View.Shards[0];
+        Assert.True(before is { State: "active", Ranges: [(0, 16383)] });
         Assert.StartsWith($"{before.Term.Value}.", before.Version, StringComparison.Ordinal);
 
-        await cluster.StopAsync(await LeaderAsync(cluster));
-        await Eventually.IsTrueAsync(
-            () => new[] { cluster[3].Gateway, router.Gateway }.All(g =>
-                g.View.Shards[0] is { Leader.IsNone: false } now && now.Term > before.Term && now.Leader != before.Leader),
-            "both know the other leader");
-        await router.Gateway.PutSurelyAsync("k", "v");
+        await cluster[cluster.LeaderOf(Shard)].StopAsync();
+        Assert.All(
+            [cluster[3].Gateway.View.Shards[0], router.View.Shards[0]],
+            now => Assert.Equal((SimulatedCluster.Id(cluster.LeaderOf(Shard)), true), (now.Leader, now.Term > before.Term)));
+        await router.WriteAsync("k", "v");
         Assert.Equal("v", await cluster[3].Gateway.ReadAsync("k"));
-        await Eventually.IsTrueAsync(() => router.Gateway.View.AgeMs < 1500, "the router compares what it knows each second");
+
+        // An exchange with a node that has no replica does not count, so that node must go.
+        await cluster[3].StopAsync();
+        await Claim.PassAsync(1.25);
+        await Claim.ThroughoutAsync(3, () => router.View.AgeMs < 1300, "the router compares what it knows each second");
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task What_no_broadcast_brought_comes_with_an_exchange()
     {
-        await using var cluster = TestCluster.Make(3, shards: 1);
-        await cluster.StartNodeAsync(0);
-        await using var peer = await FakePeer.StartAsync(cluster.OptionsOf(1));
+        var cluster = SimulatedCluster.Make(3, shards: 1);
+        await using var peer = await FakePeer.StartAsync(cluster[1].Options);
         peer.IsTalkative = false;
-        await Eventually.IsTrueAsync(() => peer.Heard.Any(static m => m is GossipMessage.Digest), "the node asks as the stream begins");
+        await cluster[0].StartAsync();
+        await Claim.WithinAsync(0.02, () => peer.Heard.OfType<GossipMessage.Digest>().Any(), "the node asks as the stream begins");
 
-        // The peer changes its descriptor, and tells nobody.
-        peer.Describe(d => d with { Version = new DescriptorVersion(9, 40), Leader = "n2", State = ShardState.Leaving });
-        await Eventually.IsTrueAsync(
-            () => cluster[0].Gateway.View.Shards[0] is { State: "leaving", Version: "9.40", Leader.Value: "n2" }, "the node pulls it");
-
-        // In the same exchange the node sends what the peer lacks: the node's own record.
-        await Eventually.IsTrueAsync(
-            () =>
-                peer.Heard.OfType<GossipMessage.News>().Any(static n => n.Items.OfType<NodeItem>().Any(static i => i.Record.Node == "n1")),
-            "the node pushes its own");
+        // The peer changes its descriptor, and tells nobody. In the same exchange the node sends what the peer lacks: its own record.
+        peer.Describe(static shard => shard with { Version = new DescriptorVersion(9, 40), Leader = "n2", State = ShardState.Leaving });
+        await Claim.WithinAsync(
+            1.5, () => cluster[0].Gateway.View.Shards is [{ State: "leaving", Version: "9.40", Leader.Value: "n2" }], "the node pulls it");
+        var pushed = peer.Heard.OfType<GossipMessage.News>().SelectMany(static news => news.Items);
+        await Claim.WithinAsync(0.01, () => pushed.Any(static item => item is NodeItem { Record.Node: "n1" }), "the node pushes its own");
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_node_that_was_down_while_the_leader_changed_knows_it_as_soon_as_a_stream_stands()
     {
-        await using var cluster = await TestCluster.StartAsync(4, shards: 1);
-        await cluster.StopAsync(3);
-        await cluster.StopAsync(await LeaderAsync(cluster));
-        var term = cluster[await LeaderAsync(cluster)].Gateway.View.Shards[0].Term;
-        await cluster.StartNodeAsync(3);
-        await Eventually.IsTrueAsync(
-            () => cluster[3].Gateway.View.Shards[0] is { Leader.IsNone: false } shard && shard.Term >= term, "it knows");
+        var cluster = await SimulatedCluster.StartAsync(4, shards: 1);
+        await cluster.InTurnAsync(static node => node.StopAsync(), 3, cluster.LeaderOf(Shard));
+        var now = cluster[cluster.LeaderOf(Shard)].Gateway.View.Shards[0];
+        await cluster[3].StartAsync();
+        await cluster.AllSeeAsync(0.02, view => (view.Shards[0].Leader, view.Shards[0].Term) == (now.Leader, now.Term), "it knows");
     }
 
-    [Fact, Trait("Hazard", "53")]
+    [SimulatedFact, Trait("Hazard", "53")]
     public async Task A_node_keeps_what_it_knows_on_its_disk_and_does_without_if_that_is_damaged()
     {
-        await using var cluster = await TestCluster.StartAsync(4, shards: 1);
-        var file = Path.Combine(cluster.OptionsOf(3).DataDir, "topology");
-        await Eventually.IsTrueAsync(() => File.Exists(file) && VersionIn(file) is not null, "it is written");
-        for (var i = 3; i >= 0; i--)
-        {
-            await cluster.StopAsync(i);
-        }
+        var cluster = await SimulatedCluster.StartAsync(4, shards: 1);
+        var node = cluster[3];
+        await Claim.PassAsync(1.5); // It saves once a second.
+        var version = node.Gateway.View.Shards[0].Version;
+        await cluster.InTurnAsync(static one => one.KillAsync(), 3, 2, 1, 0);
+        await node.StartAsync();
+        Assert.Equal((version, true), (node.Gateway.View.Shards[0].Version, version != "0.0"));
 
-        // No node is up that the router could ask.
-        var version = VersionIn(file);
-        await cluster.StartNodeAsync(3);
-        Assert.Equal(version, cluster[3].Gateway.View.Shards[0].Version);
-        await cluster.StopAsync(3);
-        var bytes = await File.ReadAllBytesAsync(file, TestContext.Current.CancellationToken);
+        await node.StopAsync();
+        var bytes = node.Host.Disk.Content("topology");
         bytes[bytes.Length / 2] ^= 1;
-        await File.WriteAllBytesAsync(file, bytes, TestContext.Current.CancellationToken);
-        await cluster.StartNodeAsync(3);
+        node.Host.Disk.SetContent("topology", bytes);
+        await node.StartAsync();
         Assert.True(cluster.Log.Has(2405, "was ignored"));
-        Assert.Equal("0.0", cluster[3].Gateway.View.Shards[0].Version);
-        Assert.Equal([(0, 16383)], cluster[3].Gateway.View.Shards[0].Ranges);
-        for (var i = 0; i < 3; i++)
-        {
-            await cluster.StartNodeAsync(i);
-        }
-
-        await cluster.LeadersAsync();
-        await cluster[3].Gateway.PutSurelyAsync("k", "v");
-    }
-
-    private static string? VersionIn(string file) =>
-        TableCodec.Decode(File.ReadAllBytes(file), clusterId: 0, out _).Shards is [var shard] ? shard.Descriptor.Version.ToString() : null;
-
-    private static async Task<int> LeaderAsync(TestCluster cluster)
-    {
-        var leader = -1;
-        await Eventually.IsTrueAsync(() => (leader = cluster.LeaderOf(new ShardId(1))) >= 0, "some node leads");
-        return leader;
+        Assert.True(node.Gateway.View.Shards is [{ Version: "0.0", Ranges: [(0, 16383)] }]);
+        await cluster.InTurnAsync(static one => one.StartAsync(), 0, 1, 2);
+        await node.Gateway.WriteAsync("k", "v");
     }
 }

@@ -33,6 +33,7 @@ public sealed class JoinRequester
     private const string Starts = "it starts";
     private const int MinPauseMs = 100;
     private const int MaxPauseMs = 2000;
+    private const int CertaintyPatienceMs = 10_000;
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(2);
 
     private readonly HostPort? _rpc;
@@ -49,9 +50,6 @@ public sealed class JoinRequester
 
     /// <summary>The addresses, as the operator gave them.</summary>
     public string Names => _rpc is { } rpc ? rpc.ToString() : string.Join(", ", _http);
-
-    /// <summary>How long <see cref="AskOnceAsync"/> asks a silent node.</summary>
-    internal TimeSpan CertaintyPatience { get; set; } = TimeSpan.FromSeconds(10);
 
     /// <summary>The flag that names the nodes.</summary>
     public string Flag => _rpc is null ? "--peer-shards" : "--join";
@@ -107,13 +105,13 @@ public sealed class JoinRequester
     /// <param name="cancellation">Stops asking.</param>
     public async Task<JoinAnswer?> AskOnceAsync(NodeId self, Incarnation incarnation, CancellationToken cancellation)
     {
-        var deadline = NodeClock.Now.PlusMs(CertaintyPatience.TotalMilliseconds);
+        var deadline = NodeClock.Now.PlusMs(CertaintyPatienceMs);
         while (true)
         {
             var attempt = await TryAsync(self, incarnation, cancellation);
             if (attempt.WillAnswer)
             {
-                deadline = NodeClock.Now.PlusMs(CertaintyPatience.TotalMilliseconds);
+                deadline = NodeClock.Now.PlusMs(CertaintyPatienceMs);
             }
             else if (attempt.Cluster is not null || attempt.IsCertain || NodeClock.Now >= deadline)
             {

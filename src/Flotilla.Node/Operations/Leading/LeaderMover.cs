@@ -45,7 +45,7 @@ internal sealed class LeaderMover : PeriodicTask
         var (look, now) = (Look(), NodeClock.Now);
         if (_meter.Take(now) is { } share)
         {
-            _rule.Measure(_options.Load?.Invoke() ?? share, look, now);
+            _rule.Measure(share, look, now);
             _cluster.LearnLoad(_cluster.Self, _rule.Load);
         }
 
@@ -89,7 +89,7 @@ internal sealed class LeaderMover : PeriodicTask
         _cluster.LoadOf(peer),
         _cluster.IsAlive(peer),
         _cluster.IsReluctant(peer),
-        _options.Load is not null || IsElsewhere(_options.Rpc, _cluster.Nodes.GetValueOrDefault(peer).Rpc));
+        IsElsewhere(_options.Rpc, _cluster.Nodes.GetValueOrDefault(peer).Rpc));
 
     private bool IsUpToDate(ShardId shard, NodeId voter) => _cluster.Table.Of(shard)?.Hosted?.LagOf(voter) <= MaxLag;
 }

@@ -16,11 +16,10 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Node.Tests;
 
-/// <summary>The audit log has every refusal, at every port.</summary>
+/// <summary>The audit log has every refusal, at every port. TLS needs real sockets.</summary>
 public sealed class AuditTests : IDisposable
 {
     private static readonly GateOptions Checked = new(AuthMode.On, null);
-    private static readonly HostPort AnyPort = new("127.0.0.1", 0);
 
     private readonly TestCertificates _certificates = new();
     private readonly DirectoryInfo _folder = Directory.CreateTempSubdirectory("flotilla-audit-");
@@ -35,42 +34,33 @@ public sealed class AuditTests : IDisposable
         _folder.Delete(recursive: true);
     }
 
-    [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
+    [SimulatedTheory, InlineData(true), InlineData(false)]
     public async Task Refusals_beyond_the_limit_are_counted_by_result_although_no_other_follows(bool stops)
     {
-        using var log = new AuditLog(AuditFile, NullLogger.Instance);
+        using var log = new AuditLog("audit.log", NullLogger.Instance);
         for (var i = 0; i < 600; i++)
         {
             log.Refuse(null, null, "get", null, i % 3 == 0 ? "refused" : "would be refused", null);
         }
 
+        var lines = SimulatedWorld.Current.Client.Logs["audit.log"];
+        Assert.Equal(AuditLog.MostRefusals, lines.Count);
         if (stops)
         {
             log.Dispose();
-            Assert.Equal((200, 400), Counts());
         }
 
-        await Eventually.IsTrueAsync(() => Counts() == (200, 400), "all are written or counted");
+        await Claim.WithinAsync(stops ? 0 : 1.01, () => (CountOf("refused"), CountOf("would be refused")) == (200, 400), "all are counted");
 
-        (int, int) Counts() => (CountOf("refused"), CountOf("would be refused"));
-
-        int CountOf(string result) => Lines().Where(line => line.Result == result)
+        int CountOf(string result) => lines.Select(Parse).Where(line => line.Result == result)
             .Sum(static line => line.What == "get" ? 1 : int.Parse(line.What.Split(' ')[0], CultureInfo.InvariantCulture));
     }
 
     [Fact]
     public async Task A_node_writes_down_what_each_of_its_ports_refuses()
     {
-        await using var cluster = await TestCluster.StartAsync(1, shards: 1, change: o => o with
-        {
-            Credentials = _certificates.NodeCredentials(),
-            Gate = Checked,
-            AuditLog = AuditFile,
-            Resp = AnyPort,
-        });
-        var node = cluster[0];
+        await using var node = await RealNode.StartAsync(
+            _folder, o => o with { Credentials = _certificates.NodeCredentials(), Gate = Checked, AuditLog = AuditFile });
         await RefusesHttpAsync(node.Http);
         await WritesAsync("TLS handshake", () => ShakeHandsAsync(node.Rpc, "h2"));
         await WritesAsync("TLS handshake", () => ShakeHandsAsync(node.Rpc, "flotilla-stream"));
@@ -96,8 +86,8 @@ public sealed class AuditTests : IDisposable
         await using var router = await RouterHost.StartAsync(
             new RouterOptions
             {
-                Listen = AnyPort,
-                Nodes = [AnyPort with { Port = nobody.Port }],
+                Listen = RealNode.AnyPort,
+                Nodes = [RealNode.AnyPort with { Port = nobody.Port }],
                 Credentials = _certificates.NodeCredentials("router:r1"),
                 Gate = Checked,
                 AuditLog = AuditFile,

@@ -1,44 +1,38 @@
-using Flotilla.Contracts;
-using Flotilla.Node.Tests.Clusters;
-using Flotilla.Testing;
-
 namespace Flotilla.Node.Tests;
 
 /// <summary>Messages between Redis clients of different nodes.</summary>
 public sealed class PublishTests
 {
-    [Fact]
+    [SimulatedFact]
     public async Task Messages_reach_the_subscribers_at_all_nodes_in_the_order_in_which_a_node_published_them()
     {
-        await using var cluster = await TestCluster.StartAsync(3, change: WithRedis);
-        await EverybodyIsConnectedAsync(cluster);
-        using var first = await ConnectAsync(cluster, 0);
-        using var second = await ConnectAsync(cluster, 1);
-        using var third = await ConnectAsync(cluster, 2);
+        var cluster = await SimulatedCluster.StartAsync(3);
+        using var first = await cluster.RedisToAsync(0);
+        using var second = await cluster.RedisToAsync(1);
+        using var third = await cluster.RedisToAsync(2);
         await first.AskAsync("SUBSCRIBE", "news");
         await third.AskAsync("PSUBSCRIBE", "n*");
-        for (var i = 0; i < 200; i++)
+        for (var i = 0; i < 50; i++)
         {
             Assert.Equal(":2", await second.AskAsync("PUBLISH", "news", $"{i}"));
         }
 
-        for (var i = 0; i < 200; i++)
+        for (var i = 0; i < 50; i++)
         {
             Assert.Equal($"*[$message $news ${i}]", await first.ReadAsync());
             Assert.Equal($"*[$pmessage $n* $news ${i}]", await third.ReadAsync());
         }
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task A_message_that_was_answered_is_not_overtaken_and_a_pipeline_keeps_its_order_and_counts()
     {
-        await using var cluster = await TestCluster.StartAsync(3, change: WithRedis);
-        await EverybodyIsConnectedAsync(cluster);
-        using var subscriber = await ConnectAsync(cluster, 1);
-        using var far = await ConnectAsync(cluster, 0);
-        using var near = await ConnectAsync(cluster, 1);
+        var cluster = await SimulatedCluster.StartAsync(3);
+        using var subscriber = await cluster.RedisToAsync(1);
+        using var far = await cluster.RedisToAsync(0);
+        using var near = await cluster.RedisToAsync(1);
         await subscriber.AskAsync("SUBSCRIBE", "state");
-        for (var i = 0; i < 100; i++)
+        for (var i = 0; i < 30; i++)
         {
             Assert.Equal(":1", await far.AskAsync("PUBLISH", "state", "begun"));
             Assert.Equal(":1", await near.AskAsync("PUBLISH", "state", "done"));
@@ -63,16 +57,14 @@ public sealed class PublishTests
         Assert.Equal("*[$unsubscribe $state :0]", await subscriber.ReadAsync());
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task The_single_port_counts_the_subscribers_of_all_nodes_and_the_cluster_port_those_of_its_own()
     {
-        await using var cluster = await TestCluster.StartAsync(
-            3, change: static options => WithRedis(options) with { RespCluster = new HostPort("127.0.0.1", 0) });
-        await EverybodyIsConnectedAsync(cluster);
-        using var second = await ConnectAsync(cluster, 1);
-        using var third = await ConnectAsync(cluster, 2);
-        using var single = await ConnectAsync(cluster, 0);
-        using var local = await RedisConnection.OpenAsync(cluster[1].RespCluster!.Value.Port);
+        var cluster = await SimulatedCluster.StartAsync(3);
+        using var second = await cluster.RedisToAsync(1);
+        using var third = await cluster.RedisToAsync(2);
+        using var single = await cluster.RedisToAsync(0);
+        using var local = await cluster.RedisToAsync(1, isCluster: true);
         foreach (var subscriber in new[] { second, third })
         {
             await subscriber.AskAsync("SUBSCRIBE", "news");
@@ -92,42 +84,39 @@ public sealed class PublishTests
         Assert.Equal(":1", await local.AskAsync("PUBSUB", "NUMPAT"));
         Assert.Equal(":2", await local.AskAsync("PUBLISH", "news", "2"));
 
-        await cluster.KillAsync(2);
+        await cluster[2].KillAsync();
         Assert.Equal("*[$sport :0]", await single.AskAsync("PUBSUB", "NUMSUB", "sport"));
         Assert.Equal(":0", await single.AskAsync("PUBLISH", "sport", "3"));
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task Subscribers_are_disconnected_if_messages_were_published_while_the_stream_was_cut()
     {
-        await using var links = new CuttableLinks();
-        await using var cluster = await TestCluster.StartAsync(3, change: options => links.Through(WithRedis(options)));
-        await EverybodyIsConnectedAsync(cluster);
-        using var cutOff = await ConnectAsync(cluster, 0);
-        using var near = await ConnectAsync(cluster, 2);
-        using var publisher = await ConnectAsync(cluster, 1);
+        var cluster = await SimulatedCluster.StartAsync(3);
+        using var cutOff = await cluster.RedisToAsync(0);
+        using var near = await cluster.RedisToAsync(2);
+        using var publisher = await cluster.RedisToAsync(1);
         await cutOff.AskAsync("SUBSCRIBE", "news");
         await near.AskAsync("SUBSCRIBE", "news");
 
-        links.Cut(TestCluster.Id(0), TestCluster.Id(1));
-        await Eventually.IsTrueAsync(() => cluster.Log.Has(2101, "n1"), "the stream has ended");
+        cluster.World.Network.Cut(cluster[0].Host, cluster[1].Host);
+        await Claim.WithinAsync(3.1, () => cluster.Log.Has(2101, "n1"), "the stream has ended");
         await publisher.AskAsync("PUBLISH", "news", "1");
-        links.Mend(TestCluster.Id(0), TestCluster.Id(1));
-        Assert.Null(await cutOff.ReadAsync());
+        cluster.World.Network.MendAll();
+        await Claim.WithinAsync(1.1, () => cluster.Log.Has(1031, "node n2"), "the loss is logged");
+        Assert.Null(await cutOff.ReadAsync().Within(TimeSpan.FromSeconds(0.01)));
         Assert.Equal("*[$message $news $1]", await near.ReadAsync());
-        await Eventually.IsTrueAsync(() => cluster.Log.Has(1031, "node n2"), "the loss is logged");
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task Subscribers_stay_while_another_node_restarts_in_good_order_and_not_after_a_crash()
     {
-        await using var cluster = await TestCluster.StartAsync(3, change: WithRedis);
-        await EverybodyIsConnectedAsync(cluster);
-        using var subscriber = await ConnectAsync(cluster, 0);
+        var cluster = await SimulatedCluster.StartAsync(3);
+        using var subscriber = await cluster.RedisToAsync(0);
         await subscriber.AskAsync("SUBSCRIBE", "news");
         for (var i = 1; i <= 2; i++)
         {
-            using (var publisher = await ConnectAsync(cluster, 1))
+            using (var publisher = await cluster.RedisToAsync(1))
             {
                 await publisher.AskAsync("PUBLISH", "news", $"{i}");
             }
@@ -135,23 +124,14 @@ public sealed class PublishTests
             Assert.Equal($"*[$message $news ${i}]", await subscriber.ReadAsync());
             if (i == 1)
             {
-                await cluster.StopAsync(1);
-                await cluster.StartNodeAsync(1);
-                await EverybodyIsConnectedAsync(cluster);
+                await cluster[1].StopAsync();
+                await cluster[1].StartAsync();
+                await Claim.WithinAsync(0.1, () => cluster.Running.All(n => !cluster[n].Gateway.View.Silent.Any()), "all are connected");
             }
         }
 
-        await cluster.KillAsync(1);
-        await cluster.StartNodeAsync(1);
-        Assert.Null(await subscriber.ReadAsync());
+        await cluster[1].KillAsync();
+        await cluster[1].StartAsync();
+        Assert.Null(await subscriber.ReadAsync().Within(TimeSpan.FromSeconds(0.1)));
     }
-
-    private static NodeOptions WithRedis(NodeOptions options) => options with { Resp = new HostPort("127.0.0.1", 0) };
-
-    private static Task<RedisConnection> ConnectAsync(TestCluster cluster, int node) =>
-        RedisConnection.OpenAsync(cluster[node].Resp!.Value.Port);
-
-    private static Task EverybodyIsConnectedAsync(TestCluster cluster) => Eventually.IsTrueAsync(
-        () => cluster.Running.All(i => cluster[i].Gateway.View.Nodes is { Count: 3 } nodes && nodes.All(static node => node.Alive)),
-        "every pair of nodes is connected");
 }

@@ -1,5 +1,4 @@
 using System.Globalization;
-using Flotilla.Machines.Disk;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Raft;
 using Flotilla.Storage;
@@ -12,96 +11,83 @@ namespace Flotilla.Node.Tests;
 /// <summary>The replicas of a removed shard.</summary>
 public sealed class RetiredShardTests
 {
-    private static readonly ShardId First = new(1);
     private static readonly ShardId Second = new(2);
 
-    [Fact, Trait("Hazard", "20")]
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "20")]
     public async Task A_retired_shard_goes_from_every_disk_also_from_that_of_a_node_that_was_down_and_never_comes_back()
     {
         // Genesis made this shard: a node that starts with an empty disk would begin it again, with its first slots.
-        await using var cluster = await TestCluster.StartAsync(
-            3, shards: 2, change: static o => o with { RetiredPatience = TimeSpan.FromMilliseconds(100) });
-        for (var i = 0; i < 50; i++)
-        {
-            await cluster[0].Gateway.PutSurelyAsync($"k{i}", $"v{i}");
-        }
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 2, change: static o => o with { RetiredPatience = TimeSpan.Zero });
+        await cluster[0].StoreKeysAsync(50);
+        await cluster[0].Changes.SnapshotAsync(ShardChoice.One(Second), TimeSpan.FromSeconds(1));
+        await cluster[2].KillAsync();
+        await cluster[0].RemoveShardAsync(2);
+        await cluster.HaveSharesAsync(SlotShares.Shrinking, 1);
+        await Claim.WithinAsync(2, () => cluster.Log.Count(2410) == 2, "those that were up have let it go, and say so");
+        var group = Forgotten(cluster[0])!.Value;
 
-        await cluster[0].Changes.SnapshotAsync(ShardChoice.One(Second), TimeSpan.FromSeconds(20));
-        await cluster.KillAsync(2);
-        await Eventually.IsTrueAsync(
-            async () => (await cluster[0].Changes.RemoveShardAsync(Second, TimeSpan.FromSeconds(20))).Code == ChangeCode.Done,
-            "it leaves", seconds: 60);
-        await Eventually.IsTrueAsync(
-            () => cluster.Running.All(i => Forgotten(cluster, i) is not null), "those that were up have let it go", seconds: 90);
-        var group = Forgotten(cluster, 0)!.Value;
-        await Eventually.IsTrueAsync(() => cluster.Log.Has(2410, "Shard 2 was removed"), "it is said");
-
-        // Without their topology files, the nodes that know of the removal remember it only in their identity.
-        // The third still has the shard.
-        await cluster.KillAsync(0);
-        await cluster.KillAsync(1);
-        File.Delete(Path.Combine(cluster.OptionsOf(0).DataDir, "topology"));
-        File.Delete(Path.Combine(cluster.OptionsOf(1).DataDir, "topology"));
-        Assert.Contains(group, GroupsOnDisk(cluster, 2));
-        for (var i = 0; i < 3; i++)
+        // Without their topology files, these two remember the removal only in their identity. The third still has the shard.
+        await Task.WhenAll(cluster[0].KillAsync(), cluster[1].KillAsync());
+        cluster[0].Host.Disk.Remove("topology");
+        cluster[1].Host.Disk.Remove("topology");
+        Assert.Contains(group, GroupsOnDisk(cluster[2]));
+        await Task.WhenAll(Enumerable.Range(0, 3).Select(i => cluster[i].StartAsync()));
+        await Claim.WithinAsync(3, () => cluster.Log.Count(2410) == 3, "the one that was down has heard of it and let it go");
+        await cluster.HaveSharesAsync(0, 1);
+        await cluster[2].HasKeysAsync(50);
+        foreach (var node in new[] { cluster[2], cluster[1], cluster[0] })
         {
-            await cluster.StartNodeAsync(i);
-        }
-
-        await Eventually.IsTrueAsync(
-            () => Forgotten(cluster, 2) == group, "the one that was down has heard of it and let it go", seconds: 60);
-        await Eventually.IsTrueAsync(
-            () => cluster.Running.All(i => cluster[i].Gateway.View.Shards is [{ Shard: var only }] && only == First), "nobody shows it");
-        Assert.Equal(ChangeCode.Refused, (await cluster[2].Changes.AddShardAsync(Second, address: null)).Code);
-        for (var i = 0; i < 50; i++)
-        {
-            Assert.Equal($"v{i}", await cluster[2].Gateway.ReadAsync($"k{i}"));
-        }
-
-        for (var i = 0; i < 3; i++)
-        {
-            await cluster.StopAsync(i);
-            Assert.DoesNotContain(group, GroupsOnDisk(cluster, i));
+            await IsGoneAsync(node, group);
         }
     }
 
-    [Fact]
-    public async Task A_crash_in_the_midst_of_the_removal_leaves_nothing_that_the_next_start_takes_for_a_shard()
+    [SimulatedTheory(Seeds = "1"), InlineData(true), InlineData(false)]
+    public async Task A_crash_in_the_midst_of_the_removal_leaves_nothing_that_the_next_start_takes_for_a_shard(bool losesPower)
     {
-        await using var cluster = await TestCluster.StartAsync(
-            1, shards: 1, replicas: 1, change: static o => o with { RetiredPatience = TimeSpan.Zero });
-        await cluster[0].Gateway.PutSurelyAsync("k", "v");
-        Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.AddShardAsync(Second, address: null)).Code);
-        await Eventually.IsTrueAsync(
-            () => cluster[0].Gateway.View.Local.Any(static r => r.Shard == Second && r.Slots > 1000), "it has slots", seconds: 60);
-        Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.RemoveShardAsync(Second, TimeSpan.FromSeconds(20))).Code);
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1, static o => o with { RetiredPatience = TimeSpan.Zero });
+        var node = cluster[0];
+        await node.StoreKeysAsync(50);
+        await node.AddShardAsync(2);
+        await cluster.HaveSharesAsync(SlotShares.Shrinking, 1, 2);
+        await node.Changes.SnapshotAsync(ShardChoice.One(Second), TimeSpan.FromSeconds(1));
+        await node.RemoveShardAsync(2);
+        await cluster.HaveSharesAsync(SlotShares.Shrinking, 1);
 
-        // The node dies as soon as its identity names the retired group, perhaps before it has removed any file of the group.
-        await Eventually.IsTrueAsync(() => Forgotten(cluster, 0) is not null, "it is retired", seconds: 90);
-        await cluster.KillAsync(0);
-        var group = Forgotten(cluster, 0)!.Value;
-        await cluster.StartNodeAsync(0);
-        await Eventually.IsTrueAsync(
-            () => cluster[0].Gateway.View.Local is [{ Shard: var only, Role: Role.Leader, Slots: Slot.Count }] && only == First,
-            "the other one has everything", seconds: 60);
-        await cluster[0].Gateway.PutSurelyAsync("k", "w");
-        Assert.Equal(ChangeCode.Refused, (await cluster[0].Changes.AddShardAsync(Second, address: null)).Code);
-        await cluster.StopAsync(0);
-        Assert.DoesNotContain(group, GroupsOnDisk(cluster, 0));
+        // With a slow disk, the node dies when its identity names the retired group, and before it has removed the group's files.
+        node.Host.DiskTime = TimeSpan.FromMilliseconds(100);
+        await Claim.WithinAsync(2, () => Forgotten(node) is not null, "it is retired");
+        await node.KillAsync(losesPower);
+        node.Host.DiskTime = TimeSpan.FromMilliseconds(1);
+        await node.StartAsync();
+        await Claim.WithinAsync(
+            1, () => node.Gateway.View.Local is [{ Shard.Value: 1, Role: Role.Leader, Slots: Slot.Count }], "the other one has everything");
+        await node.HasKeysAsync(50);
+        await node.Gateway.WriteAsync("k", "w");
+        await IsGoneAsync(node, Forgotten(node)!.Value);
+    }
+
+    private static async Task IsGoneAsync(WholeNode node, GroupId group)
+    {
+        Assert.Equal(group, Forgotten(node));
+        Assert.Equal(ChangeCode.Refused, (await node.Changes.AddShardAsync(Second, address: null)).Code);
+        await node.StopAsync();
+        Assert.DoesNotContain(group, GroupsOnDisk(node));
     }
 
     /// <summary>The group of the second shard, once a node's identity says that it is retired.</summary>
-    private static GroupId? Forgotten(TestCluster cluster, int node) =>
-        IdentityFile.Read(new FileDisk(cluster.OptionsOf(node).DataDir)).Retired.FirstOrDefault(static r => r.Shard == Second)?.Group;
+    private static GroupId? Forgotten(WholeNode node) =>
+        IdentityFile.Read(node.Host.Disk).Retired.FirstOrDefault(static retired => retired.Shard == Second)?.Group;
 
-    /// <summary>The groups that have data in the log or snapshots. The node must not run.</summary>
-    private static HashSet<GroupId> GroupsOnDisk(TestCluster cluster, int node)
+    /// <summary>The groups that have data in the log or snapshots.</summary>
+    private static GroupId[] GroupsOnDisk(WholeNode node)
     {
-        var dir = cluster.OptionsOf(node).DataDir;
-        using var wal = Wal.Open(new FileDisk(Path.Combine(dir, "wal")), cluster.OptionsOf(node).Wal);
-        var snapshots = Directory.GetFiles(Path.Combine(dir, "snapshots")).Select(static path => Path.GetFileName(path).Split('-')[0]);
-        return [
+        var disk = node.Host.Disk.Copy();
+        using var wal = Wal.Open(disk.Folder("wal"), node.Options.Wal);
+        return
+        [
             .. wal.Groups,
-            .. snapshots.Select(static hex => new GroupId(ulong.Parse(hex, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture)))];
+            .. disk.Folder("snapshots").List()
+                .Select(static name => new GroupId(ulong.Parse(name.Split('-')[0], NumberStyles.HexNumber, CultureInfo.InvariantCulture))),
+        ];
     }
 }

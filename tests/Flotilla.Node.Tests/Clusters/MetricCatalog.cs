@@ -1,4 +1,3 @@
-using System.Collections.Concurrent;
 using System.Diagnostics.Metrics;
 
 namespace Flotilla.Node.Tests.Clusters;
@@ -6,54 +5,48 @@ namespace Flotilla.Node.Tests.Clusters;
 /// <summary>A metric as <c>/metrics</c> shows it.</summary>
 internal sealed record Metric(string Name, string Meter, string Type, string Unit, string Help)
 {
-    private readonly ConcurrentDictionary<string, bool> _labels = new(StringComparer.Ordinal);
-
-    public IEnumerable<string> Labels => _labels.Keys.Order(StringComparer.Ordinal);
-
-    public void Learn(IEnumerable<KeyValuePair<string, object?>> tags)
-    {
-        foreach (var tag in tags)
-        {
-            _labels[tag.Key] = true;
-        }
-    }
+    public SortedSet<string> Labels { get; } = new(StringComparer.Ordinal);
 }
 
-/// <summary>Every metric that a node registers, with its labels. Reads them from a running node.</summary>
-public sealed class MetricCatalog : IAsyncLifetime
+/// <summary>Every metric that a node registers, with its labels. Reads them from a simulated node.</summary>
+public sealed class MetricCatalog
 {
-    private readonly ConcurrentDictionary<string, Metric> _metrics = new(StringComparer.Ordinal);
+    private readonly SimulatedWorld _world = new(1);
 
-    internal IReadOnlyDictionary<string, Metric> Metrics => _metrics;
-
-    public async ValueTask InitializeAsync()
+    public MetricCatalog() => _world.Run(async () =>
     {
-        using var listener = new MeterListener { InstrumentPublished = Publish };
+        // Instruments with a scope that are there already belong to the nodes of other tests.
+        var isStarted = false;
+        using var listener = new MeterListener();
+        listener.InstrumentPublished = (instrument, _) =>
+        {
+            if (instrument.Meter.Name.StartsWith("Flotilla.", StringComparison.Ordinal)
+                && (instrument.Meter.Scope is null || (isStarted && IsHere)))
+            {
+                Publish(instrument);
+                listener.EnableMeasurementEvents(instrument);
+            }
+        };
         listener.SetMeasurementEventCallback<int>((instrument, _, tags, _) => Learn(instrument, tags));
         listener.SetMeasurementEventCallback<long>((instrument, _, tags, _) => Learn(instrument, tags));
         listener.SetMeasurementEventCallback<double>((instrument, _, tags, _) => Learn(instrument, tags));
+        NodeMetrics.ShowCounters(); // Makes the instruments that all nodes share.
         listener.Start();
-        await using var cluster = await TestCluster.StartAsync(
-            1, shards: 1, replicas: 1, static options => options with { Resp = new Contracts.HostPort("127.0.0.1", 0) });
-        await cluster[0].Gateway.PutSurelyAsync("k", "v");
-        using var http = new HttpClient();
-        await http.GetStringAsync(new Uri($"http://{cluster[0].Http}/kv/k"), TestContext.Current.CancellationToken);
-
-        // These events are too rare to wait for.
-        NodeMetrics.MoveEnded("aborted");
-        await Eventually.IsTrueAsync(() => _metrics.ContainsKey("flotilla_http_requests_total"), "the request is counted");
+        isStarted = true;
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1);
+        await cluster[0].Gateway.WriteAsync("k", "v");
+        using var http = cluster.HttpTo(0);
+        await http.GetStringAsync("/kv/k");
+        await http.GetStringAsync("/metrics");
         listener.RecordObservableInstruments();
-    }
+    });
 
-    public ValueTask DisposeAsync() => ValueTask.CompletedTask;
+    internal Dictionary<string, Metric> Metrics { get; } = new(StringComparer.Ordinal);
 
-    private void Publish(Instrument instrument, MeterListener listener)
+    private bool IsHere => (Machine.Current as SimulatedProcess)?.World == _world;
+
+    private void Publish(Instrument instrument)
     {
-        if (!instrument.Meter.Name.StartsWith("Flotilla.", StringComparison.Ordinal))
-        {
-            return;
-        }
-
         var type = instrument.GetType().Name.Split('`')[0] switch
         {
             "Histogram" or "BatchHistogram" => "histogram",
@@ -61,11 +54,15 @@ public sealed class MetricCatalog : IAsyncLifetime
             _ => "gauge",
         };
         var unit = instrument.Unit switch { "s" => "seconds", "By" => "bytes", { } other => other.Trim('{', '}'), null => "" };
-        var metric = new Metric(instrument.Name, instrument.Meter.Name, type, unit, instrument.Description ?? "");
-        _metrics.GetOrAdd(instrument.Name, metric).Learn(instrument.Tags ?? []);
-        listener.EnableMeasurementEvents(instrument);
+        Metrics.TryAdd(instrument.Name, new Metric(instrument.Name, instrument.Meter.Name, type, unit, instrument.Description ?? ""));
+        Learn(instrument, [.. instrument.Tags ?? []]);
     }
 
-    private void Learn(Instrument instrument, ReadOnlySpan<KeyValuePair<string, object?>> tags) =>
-        _metrics[instrument.Name].Learn(tags.ToArray());
+    private void Learn(Instrument instrument, ReadOnlySpan<KeyValuePair<string, object?>> tags)
+    {
+        foreach (var tag in IsHere ? tags : [])
+        {
+            Metrics[instrument.Name].Labels.Add(tag.Key);
+        }
+    }
 }

@@ -5,17 +5,16 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Node.Tests.Clusters;
 
 /// <summary>
-/// A watcher that keeps all events, and continues elsewhere from its cursor when its stream says so. It checks
-/// that the versions of each key grow.
+/// A watcher that keeps all events. It checks that the versions of each key grow, so it gets no write twice.
 /// </summary>
 internal sealed class WatchLog : IAsyncDisposable
 {
     private readonly Lock _gate = new();
     private readonly List<WatchEvent> _events = [];
     private readonly Dictionary<string, Version> _last = new(StringComparer.Ordinal);
-    private readonly CancellationTokenSource _stop = new();
-    private readonly IWatchStream _stream;
-    private readonly Task _reading;
+    private CancellationTokenSource _stop = new();
+    private IWatchStream _stream;
+    private Task _reading;
 
     private WatchLog(IWatchStream stream)
     {
@@ -57,11 +56,22 @@ internal sealed class WatchLog : IAsyncDisposable
         return cursor;
     }
 
+    /// <summary>Ends a watch of all keys, and continues it elsewhere from its cursor.</summary>
+    public async Task ContinueAtAsync(IWatches watches)
+    {
+        _stream = await OpenAsync(watches, from: await StopAsync());
+        _stop.Dispose();
+        _stop = new();
+        _reading = Machine.Current.Pool.Run(ReadAsync);
+    }
+
+    /// <summary>Every write that has succeeded comes without delay.</summary>
+    public Task HasAllAsync(Writers writers) => Claim.WithinAsync(
+        0.1, () => !writers.Acknowledged.Except(Events.Select(static e => (Text(e.Key), e.Version))).Any(), "every write has come");
+
     public async ValueTask DisposeAsync()
     {
-        await Machine.Current.CancelAsync(_stop);
-        await _reading;
-        await _stream.DisposeAsync();
+        await StopAsync();
         _stop.Dispose();
     }
 

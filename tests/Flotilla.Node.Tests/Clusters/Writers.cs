@@ -31,6 +31,9 @@ internal sealed class Writers : IAsyncDisposable
     /// <summary>How many they are.</summary>
     public int Count => _acknowledged.Count;
 
+    /// <summary>The longest time that a write took.</summary>
+    public TimeSpan Longest { get; private set; }
+
     /// <summary>How long they have been writing.</summary>
     public TimeSpan Elapsed => _machine.GetElapsedTime(_began);
 
@@ -81,6 +84,7 @@ internal sealed class Writers : IAsyncDisposable
             var value = i.ToString(CultureInfo.InvariantCulture);
             var at = Elapsed;
             var answer = await gateway.PutAsync(key, value);
+            Longest = Elapsed - at > Longest ? Elapsed - at : Longest;
             if (answer.Result.Code == ResultCode.Ok)
             {
                 _promised[key] = value;

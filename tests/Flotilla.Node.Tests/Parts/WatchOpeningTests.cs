@@ -14,7 +14,7 @@ public sealed class WatchOpeningTests
     private static readonly ShardId One = new(1);
 
     /// <summary>A client gives a compacted cursor up for good, so only replicas that have answered can say so.</summary>
-    [Theory]
+    [SimulatedTheory]
     [InlineData(PullCode.NotServed, WatchOutcome.NoQuorum)]
     [InlineData(PullCode.Compacted, WatchOutcome.Compacted)]
     [InlineData(PullCode.Ok, WatchOutcome.Open)]
@@ -25,7 +25,7 @@ public sealed class WatchOpeningTests
             7, [new ShardRoute(One, new GroupId(1), ShardMembers.First([new NodeId("n2")]), SlotSet.All, null)]));
         var watches = new Watches(cluster, new Sources(answer), 10, TimeSpan.FromSeconds(5), NullLogger.Instance);
         var cursor = WatchCursor.Encode(7, [(One, new EventPosition(new LogIndex(3), 1))]);
-        var opening = await watches.OpenAsync(new WatchRequest(default, cursor), TestContext.Current.CancellationToken);
+        var opening = await watches.OpenAsync(new WatchRequest(default, cursor), CancellationToken.None);
         Assert.Equal(expected, opening.Outcome);
         if (opening.Stream is { } stream)
         {
@@ -34,7 +34,7 @@ public sealed class WatchOpeningTests
     }
 
     /// <summary>A client that asks a dead leader for ever learns nothing of the lost majority.</summary>
-    [Theory]
+    [SimulatedTheory]
     [InlineData(true, WatchOutcome.NotLeader)]
     [InlineData(false, WatchOutcome.NoQuorum)]
     public async Task Without_forwarding_only_a_living_leader_is_named(bool isAlive, WatchOutcome expected)
@@ -45,7 +45,7 @@ public sealed class WatchOpeningTests
         route.Merge(new Term(1), leader, leader, new NodeId("n1"));
         cluster.Publish(new RoutingTable(7, [route]));
         var watches = new Watches(cluster, new Sources(PullCode.Ok), 10, TimeSpan.FromSeconds(5), NullLogger.Instance);
-        var opening = await watches.OpenAsync(new WatchRequest(default, null, Forward: false), TestContext.Current.CancellationToken);
+        var opening = await watches.OpenAsync(new WatchRequest(default, null, Forward: false), CancellationToken.None);
         Assert.Equal((expected, isAlive ? leader : default), (opening.Outcome, opening.Leader));
     }
 
@@ -56,8 +56,7 @@ public sealed class WatchOpeningTests
         public async ValueTask<WatchReply> AskAsync(
             ShardRoute route, WatchPull pull, int waitMs, bool forward, Instant deadline, CancellationToken cancellation)
         {
-            await Task.Yield();
-            cancellation.ThrowIfCancellationRequested();
+            await Machine.Current.Delay(1, cancellation);
             return new WatchReply(pull.Kind == PullKind.End ? PullCode.Ok : answer, End, []);
         }
     }

@@ -1,7 +1,6 @@
 using Flotilla.Data;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Gateways.Watching;
-using Flotilla.Node.Tests.Clusters;
 using Flotilla.Raft;
 using Flotilla.Shards.Watching;
 using Flotilla.Topology;
@@ -15,13 +14,16 @@ namespace Flotilla.Node.Tests.Parts;
 /// <summary>A watch covers slots that move between shards. It delivers the events of each owner before those of the next.</summary>
 public sealed class WatchOrderTests
 {
+    /// <summary>Seconds. A watch that waits for a freeze asks every 5 ms.</summary>
+    private const double Soon = 0.02;
+
     /// <summary>How long a pull without events takes.</summary>
     private static readonly TimeSpan EmptyPull = TimeSpan.FromMilliseconds(1);
 
     private static readonly ShardId One = new(1);
     private static readonly ShardId Two = new(2);
 
-    [Fact]
+    [SimulatedFact]
     public async Task What_a_new_owner_did_waits_for_what_the_old_one_did_before_its_freeze()
     {
         var shards = new FakeLogs();
@@ -30,7 +32,7 @@ public sealed class WatchOrderTests
         await using var stream = shards.Watch();
 
         // The new owner's events wait at the notice of the move; the old owner has not delivered its last ones.
-        await Eventually.IsTrueAsync(() => shards.FreezesAsked > 2, "the task asks whether it may go on");
+        await Claim.WithinAsync(Soon, () => shards.FreezesAsked > 2, "the task asks whether it may go on");
         Assert.Null(stream.TryTake());
         var before = stream.Cursor;
         shards.Put(One, "k", 1, 6);
@@ -44,7 +46,7 @@ public sealed class WatchOrderTests
         Assert.Equal(EventPosition.Zero, positions[1].At);
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task Two_shards_that_give_each_other_slots_do_not_wait_for_each_other_for_ever()
     {
         // Both shards freeze first and accept then, so each notice comes after the freeze that the other shard waits for.
@@ -58,88 +60,64 @@ public sealed class WatchOrderTests
         shards.Put(One, "b", 2, 9);
         shards.Put(Two, "a", 2, 9);
         await using var stream = shards.Watch();
-        var seen = new List<string>();
-        await Eventually.IsTrueAsync(
-            () =>
-            {
-                while (stream.TryTake() is { } read)
-                {
-                    seen.Add($"{Text(read.Key)}{read.Version.SlotEpoch}");
-                }
-
-                return seen.Count == 4;
-            }, "all four come");
+        var seen = (await TakeAsync(stream, 4)).ConvertAll(static read => $"{Text(read.Key)}{read.Version.SlotEpoch}");
         Assert.True(seen.IndexOf("a1") < seen.IndexOf("a2") && seen.IndexOf("b1") < seen.IndexOf("b2"), string.Join(' ', seen));
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1-20")]
     public async Task Random_moves_of_many_keys_between_three_shards_come_in_order_from_any_cursor()
     {
-        for (var seed = 0; seed < 20; seed++)
+        var (random, shards, untold) = (SimulatedWorld.Current.Random, new FakeLogs(3), 0);
+        var owner = Enumerable.Range(0, 6).Select(k => (Shard: new ShardId((k % 3) + 1), Epoch: 1u)).ToArray();
+        var last = new Dictionary<string, Version>(StringComparer.Ordinal);
+        var stream = shards.Watch();
+        for (var i = 1UL; i <= 400; i++)
         {
-            var random = new Random(seed);
-            var shards = new FakeLogs(3);
-            var owner = Enumerable.Range(0, 6).Select(k => (Shard: new ShardId((k % 3) + 1), Epoch: 1u)).ToArray();
-            var total = 0;
-            using var stop = new CancellationTokenSource();
-            var working = Task.Run(async () =>
+            var key = random.Next(owner.Length);
+            if (random.Next(4) == 0)
             {
-                for (var i = 1; i <= 400; i++)
-                {
-                    var key = random.Next(owner.Length);
-                    if (random.Next(4) == 0)
-                    {
-                        var to = new ShardId((owner[key].Shard.Value % 3) + 1);
-                        shards.Add(owner[key].Shard, ShardEventKind.Frozen, move: (ulong)i);
-                        shards.Add(to, ShardEventKind.Came, source: owner[key].Shard, move: (ulong)i);
-                        owner[key] = (to, owner[key].Epoch + 1);
-                    }
-                    else
-                    {
-                        shards.Put(owner[key].Shard, $"k{key}", owner[key].Epoch, (ulong)i);
-                        Interlocked.Increment(ref total);
-                    }
+                var to = new ShardId((owner[key].Shard.Value % 3) + 1);
+                shards.Add(owner[key].Shard, ShardEventKind.Frozen, move: i);
+                shards.Add(to, ShardEventKind.Came, source: owner[key].Shard, move: i);
+                owner[key] = (to, owner[key].Epoch + 1);
+            }
+            else
+            {
+                shards.Put(owner[key].Shard, $"k{key}", owner[key].Epoch, i);
+                untold++;
+            }
 
-                    if (random.Next(20) == 0)
-                    {
-                        await Task.Yield();
-                    }
-                }
+            if (random.Next(10) == 0)
+            {
+                await Claim.PassAsync(0.005);
+                await HasAllAsync();
+            }
+        }
 
-                await stop.CancelAsync();
-            }, TestContext.Current.CancellationToken);
-            var last = new Dictionary<string, Version>(StringComparer.Ordinal);
-            var count = 0;
-            var stream = shards.Watch();
-            var chance = new Random(seed);
-            await Eventually.IsTrueAsync(
-                async () =>
-                {
-                    if (chance.Next(5) == 0)
-                    {
-                        var cursor = stream.Cursor;
-                        await stream.DisposeAsync();
-                        stream = shards.Watch(cursor);
-                    }
+        await Claim.WithinAsync(0.5, HasAllAsync, "all events come");
+        await stream.DisposeAsync();
 
-                    for (var n = chance.Next(60); n > 0 && stream.TryTake() is { } read; n--)
-                    {
-                        var key = Text(read.Key);
-                        Assert.True(
-                            last.GetValueOrDefault(key).CompareTo(read.Version) < 0,
-                            $"seed {seed}: {key} {read.Version} after {last.GetValueOrDefault(key)}");
-                        last[key] = read.Version;
-                        count++;
-                    }
+        async Task<bool> HasAllAsync()
+        {
+            for (var n = random.Next(60); n > 0 && stream.TryTake() is { } read; n--, untold--)
+            {
+                var key = Text(read.Key);
+                Assert.True(last.GetValueOrDefault(key).CompareTo(read.Version) < 0, $"{key} {read.Version} came late");
+                last[key] = read.Version;
+            }
 
-                    return stop.IsCancellationRequested && count == Volatile.Read(ref total);
-                }, $"all events of seed {seed} come");
-            await working;
-            await stream.DisposeAsync();
+            if (random.Next(5) == 0)
+            {
+                var cursor = stream.Cursor;
+                await stream.DisposeAsync();
+                stream = shards.Watch(cursor);
+            }
+
+            return untold == 0;
         }
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_retired_shard_is_watched_to_its_end_and_a_cursor_says_that_it_is_over()
     {
         var shards = new FakeLogs();
@@ -150,7 +128,8 @@ public sealed class WatchOrderTests
         shards.Add(One, ShardEventKind.Ended, move: 1);
         await using var stream = shards.Watch();
         await TakesAsync(stream, "1.0.2.0 2.0.3.0");
-        await Eventually.IsTrueAsync(
+        await Claim.WithinAsync(
+            Soon,
             () =>
             {
                 Assert.Null(stream.TryTake());
@@ -175,7 +154,7 @@ public sealed class WatchOrderTests
         await TakesAsync(next, "2.0.4.0 2.0.5.0");
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task The_end_of_a_birth_that_never_owned_anything_is_not_the_end_of_its_number()
     {
         var shards = new FakeLogs();
@@ -187,7 +166,7 @@ public sealed class WatchOrderTests
         Assert.DoesNotContain(positions, static p => p.At == EventPosition.Over);
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task Slots_that_come_from_a_shard_of_which_nothing_was_heard_cut_the_watch_off()
     {
         var shards = new FakeLogs();
@@ -197,22 +176,22 @@ public sealed class WatchOrderTests
         shards.Put(Two, "k", 3, 3);
         await using var stream = shards.Watch();
         await TakesAsync(stream, "1.0.2.0");
-        await Eventually.IsTrueAsync(() => stream.End == WatchEnd.Slow, "it is cut off");
+        await Claim.WithinAsync(Soon, () => stream.End == WatchEnd.Slow, "it is cut off");
         Assert.Null(stream.TryTake());
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_shard_that_goes_into_a_register_mode_ends_the_stream_behind_what_it_did_before()
     {
         var shards = new FakeLogs();
         shards.Put(One, "a", 1, 2);
         shards.Put(Two, "b", 1, 3);
         await using var stream = shards.Watch();
-        await TakesInAnyOrderAsync(stream, "1.0.2.0", "1.0.3.0");
+        Assert.Equal(2, (await TakeAsync(stream, 2)).DistinctBy(static read => read.Version).Count());
         shards.Put(Two, "b", 1, 4);
         shards.InRegisters = Two;
         await TakesAsync(stream, "1.0.4.0");
-        await Eventually.IsTrueAsync(() => stream.End != WatchEnd.None, "the stream ends");
+        await Claim.WithinAsync(Soon, () => stream.End != WatchEnd.None, "the stream ends");
         Assert.Equal((WatchEnd.Mode, Two), (stream.End, stream.EndShard));
         Assert.Null(stream.TryTake());
         var cursor = stream.Cursor;
@@ -220,7 +199,7 @@ public sealed class WatchOrderTests
         // A watch that continues during the register mode gets no events. After it, the cursor is valid again.
         await using (var early = shards.Watch(cursor))
         {
-            await Eventually.IsTrueAsync(() => early.End == WatchEnd.Mode, "it ends at once");
+            await Claim.WithinAsync(Soon, () => early.End == WatchEnd.Mode, "it ends at once");
             Assert.Null(early.TryTake());
         }
 
@@ -231,45 +210,31 @@ public sealed class WatchOrderTests
         Assert.Equal((WatchEnd.None, default(ShardId)), (late.End, late.EndShard));
     }
 
-    private static async Task TakesInAnyOrderAsync(WatchStream stream, params string[] versions)
+    private static async Task TakesAsync(WatchStream stream, string versions) =>
+        Assert.Equal(versions, string.Join(' ', (await TakeAsync(stream, versions.Split(' ').Length)).Select(static read => read.Version)));
+
+    private static async Task<List<WatchEvent>> TakeAsync(WatchStream stream, int count)
     {
-        var seen = new SortedSet<string>(StringComparer.Ordinal);
-        await Eventually.IsTrueAsync(
+        var seen = new List<WatchEvent>();
+        await Claim.WithinAsync(
+            Soon,
             () =>
             {
                 while (stream.TryTake() is { } read)
                 {
-                    seen.Add(read.Version.ToString());
+                    seen.Add(read);
                 }
 
-                return seen.Count >= versions.Length;
-            }, string.Join(' ', versions));
-        Assert.True(seen.SetEquals(versions), string.Join(' ', seen));
-    }
-
-    private static async Task TakesAsync(WatchStream stream, string versions)
-    {
-        var seen = new List<string>();
-        await Eventually.IsTrueAsync(
-            () =>
-            {
-                while (stream.TryTake() is { } read)
-                {
-                    seen.Add(read.Version.ToString());
-                }
-
-                return seen.Count >= versions.Split(' ').Length;
-            }, versions);
-        Assert.Equal(versions, string.Join(' ', seen));
+                return seen.Count >= count;
+            }, $"{count} events come");
+        return seen;
     }
 
     /// <summary>Fake shards whose logs the test writes. Each event is an entry of its own.</summary>
     private sealed class FakeLogs : IWatchSources
     {
-        private readonly Lock _gate = new();
         private readonly ClusterState _cluster = new(new NodeId("n1"), static _ => true);
         private readonly Dictionary<ShardId, List<ShardEvent>> _logs;
-        private int _freezesAsked;
 
         public FakeLogs(int shards = 2)
         {
@@ -283,7 +248,7 @@ public sealed class WatchOrderTests
         /// <summary>A shard in a register mode: it delivers no further events.</summary>
         public ShardId InRegisters { get; set; }
 
-        public int FreezesAsked => Volatile.Read(ref _freezesAsked);
+        public int FreezesAsked { get; private set; }
 
         public void Retire(ShardId shard)
         {
@@ -299,12 +264,9 @@ public sealed class WatchOrderTests
         public void Add(
             ShardId shard, ShardEventKind kind, string key = "", Version version = default, ShardId source = default, ulong move = 0)
         {
-            lock (_gate)
-            {
-                var log = _logs[shard];
-                log.Add(new ShardEvent(
-                    kind, new EventPosition(new LogIndex((ulong)log.Count), 1), Bytes(key), default, version, source, new LogIndex(move)));
-            }
+            var log = _logs[shard];
+            log.Add(new ShardEvent(
+                kind, new EventPosition(new LogIndex((ulong)log.Count), 1), Bytes(key), default, version, source, new LogIndex(move)));
         }
 
         public WatchStream Watch(string? cursor = null)
@@ -322,29 +284,26 @@ public sealed class WatchOrderTests
         {
             await Task.Yield();
             cancellation.ThrowIfCancellationRequested();
-            lock (_gate)
+            var log = _logs[route.Shard];
+            if (pull.Kind == PullKind.Freeze)
             {
-                var log = _logs[route.Shard];
-                if (pull.Kind == PullKind.Freeze)
-                {
-                    Interlocked.Increment(ref _freezesAsked);
-                    var freeze = log.FindIndex(e => e.Kind == ShardEventKind.Frozen && e.Move == pull.Move);
-                    return WatchReply.Of(freeze >= 0 && log[freeze].After <= pull.From ? PullCode.Ok : PullCode.NotYet);
-                }
-
-                ShardEvent[] events = [.. log.Where(e => e.After > pull.From).Take(7)];
-                if (events.Length > 0)
-                {
-                    return new WatchReply(PullCode.Ok, events[^1].After, [.. events.Where(e => e.Kind != ShardEventKind.Frozen)]);
-                }
-
-                if (InRegisters == route.Shard)
-                {
-                    return new WatchReply(PullCode.InRegisters, pull.From, []);
-                }
+                FreezesAsked++;
+                var freeze = log.FindIndex(e => e.Kind == ShardEventKind.Frozen && e.Move == pull.Move);
+                return WatchReply.Of(freeze >= 0 && log[freeze].After <= pull.From ? PullCode.Ok : PullCode.NotYet);
             }
 
-            await Task.Delay(EmptyPull, cancellation);
+            ShardEvent[] events = [.. log.Where(e => e.After > pull.From).Take(7)];
+            if (events.Length > 0)
+            {
+                return new WatchReply(PullCode.Ok, events[^1].After, [.. events.Where(e => e.Kind != ShardEventKind.Frozen)]);
+            }
+
+            if (InRegisters == route.Shard)
+            {
+                return new WatchReply(PullCode.InRegisters, pull.From, []);
+            }
+
+            await Machine.Current.Delay(EmptyPull, cancellation);
             return new WatchReply(PullCode.Ok, pull.From, []);
         }
     }

@@ -1,22 +1,13 @@
-using System.Globalization;
-using Flotilla.Contracts;
-using Flotilla.Node.Tests.Clusters;
-using Flotilla.Testing;
-
 namespace Flotilla.Node.Tests.Redis;
 
 public sealed class ClusterPortTests
 {
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task Each_key_has_one_master_and_another_one_once_that_is_dead()
     {
-        await using var cluster = await TestCluster.StartAsync(
-            3, change: static options => options with { RespCluster = new HostPort("127.0.0.1", 0) });
-        await Eventually.IsTrueAsync(
-            () => cluster.Running.SelectMany(i => cluster[i].Gateway.View.Nodes).All(static node => node.Alive && node.RespCluster is { }),
-            "all nodes know each other's ports");
-        var ports = cluster.Running.Select(i => cluster[i].RespCluster!.Value.Port).ToArray();
-        var clients = await Task.WhenAll(ports.Select(static port => RedisConnection.OpenAsync(port)));
+        var cluster = await SimulatedCluster.StartAsync(3);
+        var hosts = cluster.Running.Select(i => $"{cluster[i].Host.Address}").ToArray();
+        var clients = await Task.WhenAll(cluster.Running.Select(i => cluster.RedisToAsync(i, isCluster: true)));
         var slots = await clients[0].AskAsync("CLUSTER", "SLOTS");
         Assert.Equal(slots, await clients[1].AskAsync("CLUSTER", "SLOTS"));
         Assert.Contains("cluster_state:ok", await clients[0].AskAsync("CLUSTER", "INFO"), StringComparison.Ordinal);
@@ -43,7 +34,7 @@ public sealed class ClusterPortTests
         Assert.Equal(":1", await clients[2].AskAsync("CLUSTER", "COUNTKEYSINSLOT", slot));
         Assert.Equal(":0", await clients[0].AskAsync("CLUSTER", "COUNTKEYSINSLOT", slot));
 
-        var moved = $"-MOVED {slot} 127.0.0.1:{ports[2]}";
+        var moved = $"-MOVED {slot} {cluster[2].Options.RespCluster}";
         foreach (var (command, reply) in new[]
         {
             ("ASKING", "+OK"), ($"GET {key}", "$v"), ($"GET {key}", moved), ("READONLY", "+OK"), ($"GET {key}", "$v"),
@@ -62,12 +53,13 @@ public sealed class ClusterPortTests
             Assert.Equal(reply, await clients[0].AskAsync(command.Split(' ')));
         }
 
-        await cluster.KillAsync(2);
-        await Eventually.IsTrueAsync(
+        await cluster[2].KillAsync();
+        await Claim.WithinAsync(
+            0.6,
             async () => !(await clients[0].AskAsync("CLUSTER", "SLOTS") + await clients[1].AskAsync("CLUSTER", "SLOTS"))
-                .Contains($":{ports[2]} ", StringComparison.Ordinal),
+                .Contains(hosts[2], StringComparison.Ordinal),
             "the dead node has no slots");
-        Assert.DoesNotContain($":{ports[2]}@0 ", await clients[0].AskAsync("CLUSTER", "NODES"), StringComparison.Ordinal);
+        Assert.DoesNotContain($"{hosts[2]}:7000@0 ", await clients[0].AskAsync("CLUSTER", "NODES"), StringComparison.Ordinal);
         Assert.NotEqual(2, await SetAsync(from: 1, key));
         Array.ForEach(clients, static client => client.Dispose());
 
@@ -75,9 +67,9 @@ public sealed class ClusterPortTests
         async Task<int> SetAsync(int from, string key)
         {
             var reply = await clients[from].AskAsync("SET", key, "v");
-            if (reply!.Split(' ', ':') is ["-MOVED", _, _, var port])
+            if (reply!.Split(' ', ':') is ["-MOVED", _, var host, _])
             {
-                from = Array.IndexOf(ports, int.Parse(port, CultureInfo.InvariantCulture));
+                from = Array.IndexOf(hosts, host);
                 reply = await clients[from].AskAsync("SET", key, "v");
             }
 

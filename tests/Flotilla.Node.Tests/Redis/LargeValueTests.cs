@@ -1,16 +1,14 @@
-using Flotilla.Contracts;
-using Flotilla.Node.Tests.Clusters;
 using Flotilla.Testing;
 
 namespace Flotilla.Node.Tests.Redis;
 
-/// <summary>Short Redis commands for long values, at a real node.</summary>
+/// <summary>Short Redis commands for long values.</summary>
 public sealed class LargeValueTests
 {
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task A_transaction_runs_to_its_end_or_is_discarded()
     {
-        await using var cluster = await StartAsync();
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1);
         using var client = await OpenAsync(cluster);
         var counted = await ExecuteAsync(client, Enumerable.Repeat("HINCRBY h n 1", 200));
         Assert.EndsWith(":199 :200]", counted, StringComparison.Ordinal);
@@ -20,18 +18,18 @@ public sealed class LargeValueTests
         Assert.Equal(":0", await client.AskAsync("EXISTS", "{h}0"));
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task A_pipeline_keeps_its_order_and_backups_find_the_end_of_an_entry()
     {
-        await using var cluster = await StartAsync();
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1);
         using var client = await OpenAsync(cluster);
-        using var http = new HttpClient { BaseAddress = new Uri($"http://{cluster[0].Http}") };
+        using var http = cluster.HttpTo(0);
         var commands = Enumerable.Range(1, 300).Select(static n => n <= 290 ? "HINCRBY h n 1\r\n" : "HGET h n\r\n");
         await client.WriteAsync(string.Concat(commands));
         var replies = ReadAllAsync();
         do
         {
-            using var backup = await http.GetAsync(new Uri("/backup?shard=1", UriKind.Relative), TestContext.Current.CancellationToken);
+            using var backup = await http.GetAsync("/backup?shard=1");
             backup.EnsureSuccessStatusCode();
         }
         while (!replies.IsCompleted);
@@ -47,16 +45,9 @@ public sealed class LargeValueTests
         }
     }
 
-    private static Task<TestCluster> StartAsync() => TestCluster.StartAsync(1, shards: 1, replicas: 1, static options => options with
+    private static async Task<RedisConnection> OpenAsync(SimulatedCluster cluster)
     {
-        Resp = new HostPort("127.0.0.1", 0),
-        RequestTimeout = TimeSpan.FromSeconds(60),
-    });
-
-    private static async Task<RedisConnection> OpenAsync(TestCluster cluster)
-    {
-        await cluster[0].Gateway.PutSurelyAsync("ready", "1");
-        var client = await RedisConnection.OpenAsync(cluster[0].Resp!.Value.Port);
+        var client = await cluster.RedisToAsync(0);
         Assert.Equal(":1", await client.AskAsync("HSET", "h", "long", new string('x', 500_000)));
         return client;
     }

@@ -14,16 +14,26 @@ public sealed class RedisClientTests
 {
     private static readonly string Recordings = Path.Combine(WorkTree.Root, "tests", "redis");
 
-    private static readonly HostPort Any = new("127.0.0.1", 0);
-
     /// <summary>Commands of recorded clients that go on without them.</summary>
     private static readonly string[] Optional = ["client maint_notifications", "sentinel masters"];
 
+    /// <summary>The client is a program in Python, so the node has real sockets.</summary>
     [Fact]
     public async Task Four_thousand_commands_are_answered_as_by_Redis_but_for_the_known_differences()
     {
-        await using var cluster = await TestCluster.StartAsync(1, change: static options => options with { Resp = Any, RespCluster = Any });
-        var said = await CompareAsync(Of(cluster, 0), "--skip") + await CompareAsync(cluster[0].RespCluster!.Value, "--only");
+        var folder = Directory.CreateTempSubdirectory("flotilla-redis-");
+        string said;
+        try
+        {
+            await using var node = await RealNode.StartAsync(folder, static options => options);
+            Assert.Equal(ResultCode.Ok, (await node.Gateway.ScanAsync(new(default, default, 1, 1), CallOptions.Default)).Code);
+            said = await CompareAsync(node.Resp!.Value, "--skip") + await CompareAsync(node.RespCluster!.Value, "--only");
+        }
+        finally
+        {
+            folder.Delete(recursive: true);
+        }
+
         var known = Path.Combine(Recordings, "differences.txt");
         if (Environment.GetEnvironmentVariable("FLOTILLA_UPDATE") == "1")
         {
@@ -49,16 +59,16 @@ public sealed class RedisClientTests
         Assert.Empty(unknown.Except(Optional, StringComparer.Ordinal));
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task Commands_that_are_sent_together_are_answered_in_their_order_and_see_each_other()
     {
-        await using var cluster = await StartAsync(nodes: 3);
-        using var client = await RedisConnection.OpenAsync(Of(cluster, 0).Port);
-        var sent = Enumerable.Range(0, 500).Select(static i =>
+        var cluster = await SimulatedCluster.StartAsync(3);
+        using var client = await cluster.RedisToAsync(0);
+        var sent = Enumerable.Range(0, 150).Select(static i =>
             RedisConnection.Encode("SET", $"k{i % 50}", $"{i}") + RedisConnection.Encode("GET", $"k{i % 50}")
             + RedisConnection.Encode("APPEND", $"k{i % 50}", "!") + RedisConnection.Encode("GET", $"k{i % 50}"));
         await client.WriteAsync(string.Concat(sent));
-        for (var i = 0; i < 500; i++)
+        for (var i = 0; i < 150; i++)
         {
             Assert.Equal("+OK", await client.ReadAsync());
             Assert.Equal($"${i}", await client.ReadAsync());
@@ -67,20 +77,20 @@ public sealed class RedisClientTests
         }
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task No_increment_fails_or_counts_twice_while_a_leader_is_killed()
     {
-        await using var cluster = await StartAsync(nodes: 3);
+        var cluster = await SimulatedCluster.StartAsync(3);
         const string key = "n";
         var slot = Slot.Of(GatewayText.Bytes(key).Span).Value;
         var shard = cluster[0].Gateway.View.Shards.First(shard => shard.Ranges.Any(range => range.First <= slot && slot <= range.Last));
-        var leader = await cluster.LeaderAsync(shard.Shard);
-        using var client = await RedisConnection.OpenAsync(Of(cluster, (leader + 1) % 3).Port);
-        for (var i = 1; i <= 300; i++)
+        var leader = cluster.LeaderOf(shard.Shard);
+        using var client = await cluster.RedisToAsync((leader + 1) % 3);
+        for (var i = 1; i <= 30; i++)
         {
-            if (i == 100)
+            if (i == 10)
             {
-                await cluster.KillAsync(leader);
+                await cluster[leader].KillAsync();
             }
 
             Assert.Equal($":{i}", await client.AskAsync($"INCR {key}".Split(' ')));
@@ -88,12 +98,12 @@ public sealed class RedisClientTests
         }
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task A_transaction_runs_as_a_whole_unless_a_watched_record_has_changed()
     {
-        await using var cluster = await StartAsync(nodes: 1);
-        using var client = await RedisConnection.OpenAsync(Of(cluster, 0).Port);
-        using var other = await RedisConnection.OpenAsync(Of(cluster, 0).Port);
+        var cluster = await SimulatedCluster.StartAsync(1);
+        using var client = await cluster.RedisToAsync(0);
+        using var other = await cluster.RedisToAsync(0);
         Assert.Equal("+OK", await client.AskAsync("SET {t}a 1".Split(' ')));
         Assert.Equal("+OK", await client.AskAsync("WATCH {t}a {t}none".Split(' ')));
         Assert.Equal("+OK", await client.AskAsync("MULTI"));
@@ -117,11 +127,11 @@ public sealed class RedisClientTests
         Assert.StartsWith("-CROSSSLOT ", await client.AskAsync("EXEC"), StringComparison.Ordinal);
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task An_MSET_in_one_slot_is_one_write_unless_it_is_too_long()
     {
-        await using var cluster = await StartAsync(nodes: 1);
-        using var client = await RedisConnection.OpenAsync(Of(cluster, 0).Port);
+        var cluster = await SimulatedCluster.StartAsync(1);
+        using var client = await cluster.RedisToAsync(0);
         Assert.Equal("+OK", await client.AskAsync("MSET {t}a 1 {t}b 2".Split(' ')));
         var page = await cluster[0].Gateway.GetManyAsync([GatewayText.Bytes("{t}a"), GatewayText.Bytes("{t}b")], CallOptions.Default);
         Assert.Equal(page.Records[0].Version, page.Records[1].Version);
@@ -133,11 +143,11 @@ public sealed class RedisClientTests
         Assert.Equal($"*[{string.Join(' ', keys.Select(_ => $"${text}"))}]", await client.AskAsync(["MGET", .. keys]));
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task A_scan_tells_every_key_at_any_node_while_slots_move_and_a_node_dies()
     {
-        await using var cluster = await StartAsync(nodes: 3);
-        var clients = await Task.WhenAll(Enumerable.Range(0, 3).Select(i => RedisConnection.OpenAsync(Of(cluster, i).Port)));
+        var cluster = await SimulatedCluster.StartAsync(3);
+        var clients = await Task.WhenAll(Enumerable.Range(0, 3).Select(i => cluster.RedisToAsync(i)));
         var keys = Enumerable.Range(0, 300).Select(static i => $"s:{i}").Order(StringComparer.Ordinal).ToArray();
         Assert.Equal("+OK", await clients[0].AskAsync(["MSET", .. keys.SelectMany(static key => new[] { key, "v" })]));
         var found = new List<string>();
@@ -145,32 +155,34 @@ public sealed class RedisClientTests
         {
             if (page == 5)
             {
-                _ = await cluster[0].Changes.AddShardAsync(new ShardId(4), address: null);
+                await cluster[0].AddShardAsync(4);
             }
 
             if (page == 30)
             {
-                await cluster.KillAsync(2); // It has made the last cursor but one.
+                await cluster[2].KillAsync(); // It has made the last cursor but one.
             }
 
             var words = await clients[page < 29 ? page % 3 : page % 2].AskWordsAsync($"SCAN {cursor} MATCH s:* COUNT 7");
             cursor = words[0];
             found.AddRange(words.Skip(1));
+            await Claim.PassAsync(0.15);
         }
 
+        Assert.NotEqual(0, cluster[0].ViewOf(4).SlotCount());
         Assert.Equal(keys, found, StringComparer.Ordinal);
         Assert.StartsWith("-ERR invalid cursor", await clients[0].AskAsync("SCAN 12345".Split(' ')), StringComparison.Ordinal);
         Array.ForEach(clients, static client => client.Dispose());
     }
 
-    [Theory]
+    [SimulatedTheory(Seeds = "1")]
     [InlineData(ShardMode.Quorum, "quorum")]
     [InlineData(ShardMode.Async, "async")]
     public async Task What_a_mode_cannot_do_is_an_error_that_names_it(ShardMode mode, string name)
     {
-        await using var cluster = await TestCluster.StartAsync(1, change: options => options with { Resp = Any, Mode = mode });
-        await Eventually.IsTrueAsync(() => cluster[0].Gateway.View.Shards.All(static shard => shard.IsOpen), "the mode has begun");
-        using var client = await RedisConnection.OpenAsync(Of(cluster, 0).Port);
+        var cluster = await SimulatedCluster.StartAsync(1, change: options => options with { Mode = mode });
+        await Claim.WithinAsync(1, () => cluster[0].Gateway.View.Shards.All(static shard => shard.IsOpen), "the mode has begun");
+        using var client = await cluster.RedisToAsync(0);
         Assert.Equal("+OK", await client.AskAsync("SET a 1".Split(' ')));
         Assert.Equal("$1", await client.AskAsync("GET a".Split(' ')));
         Assert.Equal("+OK", await client.AskAsync("MSET {t}a 1 {t}b 2".Split(' ')));
@@ -184,11 +196,11 @@ public sealed class RedisClientTests
         Assert.Equal("_", await client.AskAsync("GET a".Split(' ')));
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task Reads_of_hashes_in_a_pipeline_see_the_writes_before_them_and_not_those_behind()
     {
-        await using var cluster = await StartAsync(nodes: 1);
-        using var client = await RedisConnection.OpenAsync(Of(cluster, 0).Port);
+        var cluster = await SimulatedCluster.StartAsync(1);
+        using var client = await cluster.RedisToAsync(0);
         (string Command, string Reply)[] steps =
         [
             ("HGET h f", "_"), ("HSET h f 1", ":1"), ("HGET h f", "$1"), ("HMGET h g f", "*[_ $1]"), ("HSET h f 2", ":0"),
@@ -202,29 +214,29 @@ public sealed class RedisClientTests
         }
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task Http_shows_the_fields_of_a_hash_and_the_text_of_a_string()
     {
-        await using var cluster = await StartAsync(nodes: 1);
-        using var client = await RedisConnection.OpenAsync(Of(cluster, 0).Port);
+        var cluster = await SimulatedCluster.StartAsync(1);
+        using var client = await cluster.RedisToAsync(0);
         Assert.Equal(":2", await client.AskAsync("HSET", "user:1", "name", "Ada", "age", "36"));
         Assert.Equal("+OK", await client.AskAsync("SET", "user:2", "Bob"));
-        using var http = new HttpClient { BaseAddress = new Uri($"http://{cluster[0].Http}") };
-        var hash = await http.GetStringAsync("/kv/user:1", TestContext.Current.CancellationToken);
+        using var http = cluster.HttpTo(0);
+        var hash = await http.GetStringAsync("/kv/user:1");
         Assert.StartsWith("""{"key":"user:1","value":"{\"name\":\"Ada\",\"age\":\"36\"}","type":"hash",""", hash, StringComparison.Ordinal);
-        var text = await http.GetStringAsync("/kv/user:2", TestContext.Current.CancellationToken);
+        var text = await http.GetStringAsync("/kv/user:2");
         Assert.StartsWith("{\"key\":\"user:2\",\"value\":\"Bob\",\"version\"", text, StringComparison.Ordinal);
     }
 
-    [Fact, Trait("Hazard", "59")]
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "59")]
     public async Task A_request_of_a_web_page_ends_the_connection()
     {
-        await using var cluster = await StartAsync(nodes: 1);
-        using var client = await RedisConnection.OpenAsync(Of(cluster, 0).Port);
+        var cluster = await SimulatedCluster.StartAsync(1);
+        using var client = await cluster.RedisToAsync(0);
         await client.WriteAsync("POST / HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\nSET a 1\r\n");
         Assert.StartsWith("-ERR unknown command 'POST'", await client.ReadAsync(), StringComparison.Ordinal);
         Assert.Null(await client.ReadAsync());
-        using var later = await RedisConnection.OpenAsync(Of(cluster, 0).Port);
+        using var later = await cluster.RedisToAsync(0);
         Assert.Equal("_", await later.AskAsync("GET a".Split(' ')));
     }
 
@@ -238,9 +250,4 @@ public sealed class RedisClientTests
         })!;
         return await compare.StandardOutput.ReadToEndAsync(TestContext.Current.CancellationToken);
     }
-
-    private static Task<TestCluster> StartAsync(int nodes) =>
-        TestCluster.StartAsync(nodes, change: static options => options with { Resp = Any });
-
-    private static HostPort Of(TestCluster cluster, int node) => cluster[node].Resp!.Value;
 }

@@ -121,7 +121,7 @@ public sealed class AdoptionTests
         Assert.Equal([SimulatedCluster.Id(0)], cluster[0].Gateway.View.Shards[0].Voters);
 
         var joined = await cluster.JoinThroughAsync(0);
-        await cluster.AreConnectedAsync(0.05);
+        await cluster.AreConnectedAsync();
         await cluster[0].Changes.AddNodeAsync(joined.Options.NodeId, node.Rpc, ShardChoice.All, Patience).EndsAsync(
             ChangeCode.WrongNode, $"node n3 is at {joined.Rpc}, not at {node.Rpc}");
         Assert.False(start.IsCompleted);

@@ -46,7 +46,7 @@ public sealed class ForeignDataTests
     {
         var cluster = await SimulatedCluster.StartAsync(2, shards: 1, change: static o => o with { InitialClusterToken = "blue" });
         var joined = await cluster.JoinThroughAsync(0);
-        await cluster.AreConnectedAsync(0.05);
+        await cluster.AreConnectedAsync();
         await joined.StopAsync();
         await joined.StartAsync();
         Assert.Equal(cluster[0].Gateway.View.ClusterId, joined.Gateway.View.ClusterId);

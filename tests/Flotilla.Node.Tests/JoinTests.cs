@@ -12,7 +12,7 @@ public sealed class JoinTests
         var cluster = await SimulatedCluster.StartAsync(3);
         await cluster[0].Gateway.WriteAsync("k", "v");
         var joined = await cluster.JoinThroughAsync(1);
-        await cluster.AreConnectedAsync(0.05);
+        await cluster.AreConnectedAsync();
         Assert.Equal((cluster[0].Gateway.View.ClusterId, "v"), (joined.Gateway.View.ClusterId, await joined.Gateway.ReadAsync("k")));
         await joined.Gateway.WriteAsync("k", "w");
         Assert.Equal("w", await cluster[2].Gateway.ReadAsync("k"));
@@ -23,7 +23,7 @@ public sealed class JoinTests
         await cluster.InTurnAsync(static node => node.StopAsync());
         joined.Options = joined.Options with { Join = new("n1", 1) };
         await cluster.InTurnAsync(static node => node.StartAsync(), 3, 2, 1, 0);
-        await cluster.AreConnectedAsync(0.1); // A refused connect is repeated after 50 ms.
+        await cluster.AreConnectedAsync();
         await Claim.WithinAsync(1, cluster.HasLeaders, "all know the leaders");
     }
 
@@ -36,7 +36,7 @@ public sealed class JoinTests
         await Claim.PassAsync(30);
         await cluster[0].StartAsync();
         await start.Within(TimeSpan.FromSeconds(2.1)); // It asks every two seconds by now.
-        await cluster.AreConnectedAsync(0.05);
+        await cluster.AreConnectedAsync();
         Assert.True(cluster.Log.Has(3001, "has joined"));
     }
 

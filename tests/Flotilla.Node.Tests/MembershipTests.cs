@@ -83,7 +83,7 @@ public sealed class MembershipTests
         var (load, wiped) = (await CheckedLoad.StartAsync(cluster), cluster[0]);
         await wiped.LoseDiskAsync();
         await wiped.StartAsync();
-        await cluster.AreConnectedAsync(0.1);
+        await cluster.AreConnectedAsync();
         await Claim.WithinAsync(0.7, () => wiped.Gateway.View.Local.All(static r => r.MembershipIsTaken), "it knows that it is no member");
         Assert.Contains(cluster.Log.Lines, static l => l.Text.Contains("this node with another data directory", StringComparison.Ordinal));
         await cluster[1].Changes.AddNodeAsync(Id(0), null, ShardChoice.All, Patience)
@@ -207,7 +207,7 @@ public sealed class MembershipTests
     {
         var cluster = await StartAsync(3, shards: 1);
         var (joined, leader) = (await cluster.JoinThroughAsync(0), cluster[cluster.LeaderOf(Shard)]);
-        await cluster.AreConnectedAsync(0.05);
+        await cluster.AreConnectedAsync();
 
         // The followers answer heartbeats but acknowledge no entries, so nothing that the leader appends is committed.
         WholeNode[] followers = [.. new[] { cluster[0], cluster[1], cluster[2] }.Except([leader])];

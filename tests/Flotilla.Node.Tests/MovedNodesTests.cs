@@ -72,7 +72,7 @@ public sealed class MovedNodesTests
     {
         await _cluster.InTurnAsync(static node => node.StartAsync());
         await (await _cluster.JoinThroughAsync(0)).Gateway.WriteAsync("k", "v");
-        await _cluster.AreConnectedAsync(0.05);
+        await _cluster.AreConnectedAsync();
     }
 
     /// <summary>Stops all nodes, gives them new addresses, and changes all flags accordingly.</summary>

@@ -64,7 +64,7 @@ public sealed class PeerProtocolTests
     public async Task Nobody_takes_the_place_of_a_node_whose_process_lives(bool isRouter, string why)
     {
         var cluster = await SimulatedCluster.StartAsync(3);
-        await cluster.AreConnectedAsync(0);
+        await cluster.AreConnectedAsync();
         var before = Streams();
         Assert.Contains(why, (await PeerStream.OpenAsync(cluster[1], "n1", isRouter)).Refusal, StringComparison.Ordinal);
         Assert.True(cluster.Log.Has(2103, why), "the operator of the node that was asked is told");

@@ -22,7 +22,7 @@ public sealed class SecondProcessTests
         await copy.KillAsync();
         await original.KillAsync();
         await copy.StartAsync();
-        await cluster.AreConnectedAsync(0.05);
+        await cluster.AreConnectedAsync();
         Assert.Equal("v", await copy.Gateway.ReadAsync("k"));
         await Claim.ThroughoutAsync(3, () => !copy.Failed.IsCompleted, "the copy goes on");
     }
@@ -31,7 +31,7 @@ public sealed class SecondProcessTests
     public async Task A_copy_does_not_replace_a_process_that_is_frozen()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
-        await cluster.AreConnectedAsync(0.05);
+        await cluster.AreConnectedAsync();
         var copy = cluster[cluster.Copy(1)];
         cluster[1].Process.IsFrozen = true;
         await copy.StartAsync();

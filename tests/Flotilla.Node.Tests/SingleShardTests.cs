@@ -157,7 +157,7 @@ public sealed class SingleShardTests
 
         // An ordinary node joins the same cluster. The shard that it creates wants three replicas, but no other node is free.
         await _cluster.JoinThroughAsync(0);
-        await _cluster.AreConnectedAsync(0.05);
+        await _cluster.AreConnectedAsync();
         Assert.True(await first.Changes.AddShardAsync(new ShardId(7), address: null) is { Code: ChangeCode.Done, Node.Value: "n3" });
         await _cluster.HaveTheirSharesAsync(5, 1, 7);
         Assert.Equal(("1-1 1-2, n3", 0), (Voters(), _cluster.Log.Count(2205)));

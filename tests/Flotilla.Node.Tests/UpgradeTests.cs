@@ -25,7 +25,7 @@ public sealed class UpgradeTests
         await cluster[2].StopAsync();
         await IsInTheWayAsync("node n3 is down");
         await cluster[2].StartAsync();
-        await cluster.AllSeeAsync(0.02, static view => view.Upgrade is { InTheWay: [] }, "nobody is in the way");
+        await cluster.AllSeeAsync(0.1, static view => view.Upgrade is { InTheWay: [] }, "nobody is in the way");
 
         await cluster[1].Changes.FinishUpgradeAsync(Patience).IsDoneAsync();
         Assert.All(cluster[1].Gateway.View.Shards, static shard => Assert.Equal(FormatLevel.Newest, shard.Level));

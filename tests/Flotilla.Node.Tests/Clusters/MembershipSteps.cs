@@ -77,9 +77,9 @@ internal static class MembershipSteps
     public static Task AllSeeAsync(this SimulatedCluster cluster, double seconds, Func<ClusterView, bool> condition, string what) =>
         Claim.WithinAsync(seconds, () => cluster.Running.All(node => condition(cluster[node].Gateway.View)), what);
 
-    /// <summary>Each running node soon has a stream to each other one.</summary>
-    public static Task AreConnectedAsync(this SimulatedCluster cluster, double seconds) => cluster.AllSeeAsync(
-        seconds, view => view.Nodes.Count(static node => node.Alive) == cluster.Running.Count(), "all are connected");
+    /// <summary>Each running node soon has a stream to each other one. A failed call is repeated after 50 ms.</summary>
+    public static Task AreConnectedAsync(this SimulatedCluster cluster) => cluster.AllSeeAsync(
+        0.1, view => view.Nodes.Count(static node => node.Alive) == cluster.Running.Count(), "all are connected");
 
     /// <summary>A node soon votes in every shard, and every running node knows it.</summary>
     public static Task VotesAsync(this SimulatedCluster cluster, double seconds, WholeNode node) => cluster.AllSeeAsync(

@@ -48,22 +48,30 @@ public sealed class SimulatedDisk : IDisk
     /// <summary>The capacity in bytes. A write beyond it stores what fits, and fails like on a full disk. Default unlimited.</summary>
     public long CapacityBytes { get; set; } = long.MaxValue;
 
+    /// <summary>No file can grow beyond this size, whatever space is free. 0 acts like an exhausted quota. Default unlimited.</summary>
+    public long MaxFileBytes { get; set; } = long.MaxValue;
+
+    /// <summary>Permission is denied to open files and to read the free space. Files that are open stay usable.</summary>
+    public bool IsDenied { get; set; }
+
     /// <summary>How many changes were made: writes, syncs, and operations on names.</summary>
     public long Operations { get; private set; }
 
     /// <summary>Called before each change with its kind and the file's name. It may throw an exception.</summary>
     public Action<DiskOperation, string>? Observer { get; set; }
 
-    /// <inheritdoc/>
+    /// <summary>The bytes that still fit. Setting them changes the capacity.</summary>
     public long FreeBytes
     {
         get
         {
             lock (_lock)
             {
-                return CapacityBytes - UsedBytes;
+                return IsDenied ? throw Denied() : CapacityBytes - UsedBytes;
             }
         }
+
+        set => CapacityBytes = UsedBytes + value;
     }
 
     /// <summary>The length of all files.</summary>
@@ -201,6 +209,11 @@ public sealed class SimulatedDisk : IDisk
         lock (_lock)
         {
             ThrowIfOff();
+            if (IsDenied)
+            {
+                throw Denied();
+            }
+
             if (!_names.TryGetValue(name, out var file))
             {
                 file = new SimulatedFile();
@@ -272,6 +285,9 @@ public sealed class SimulatedDisk : IDisk
     }
 
     private static string FolderOf(string name) => name.LastIndexOf('/') is > 0 and var slash ? name[..slash] : "";
+
+    // As FileDisk reports it.
+    private static IOException Denied() => new("Access to the path is denied.", new UnauthorizedAccessException());
 
     private void Restart()
     {
@@ -352,6 +368,11 @@ public sealed class SimulatedDisk : IDisk
             {
                 ThrowIfDead();
                 var grows = Math.Max(0, offset + bytes.Length - file.Length);
+                if (grows > 0 && offset + bytes.Length > disk.MaxFileBytes)
+                {
+                    throw new IOException($"Disk quota exceeded : '{name}'", hresult: 122);
+                }
+
                 var room = disk.CapacityBytes - disk.UsedBytes;
                 if (grows > room)
                 {

@@ -173,9 +173,6 @@ public sealed record NodeOptions
     /// </summary>
     public TimeSpan RetiredPatience { get; init; } = TimeSpan.FromSeconds(15);
 
-    /// <summary>How full the memory is, in percent of the budget. For tests, whose nodes share a process. Null: it is measured.</summary>
-    internal Func<int>? MemoryPercent { get; init; }
-
     /// <summary>How long a move of a leader must have been wanted, in milliseconds; null for the default. For tests.</summary>
     internal double? SteadyMs { get; init; }
 

@@ -10,54 +10,49 @@ namespace Flotilla.Node.Tests;
 public sealed class DivergenceTests
 {
     private static readonly ShardId Shard = new(1);
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(20);
+    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(3);
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_shard_that_is_added_later_is_equal_at_the_replicas_that_join_it()
     {
-        await using var cluster = await TestCluster.StartAsync(3, shards: 1);
-        var added = new ShardId(2);
-        Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.AddShardAsync(added, address: null)).Code);
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.AddShardAsync(new ShardId(2), address: null)).Code);
 
         // A group becomes quiet only after its replicas were compared and found equal.
-        await Eventually.IsTrueAsync(
-            () => cluster.Running.All(node => cluster[node].Gateway.View.Local
-                .Any(replica => replica.Shard == added && replica is { IsQuiet: true, Voters.Count: 3, Slots: > 0, Divergence: null })),
+        await Claim.WithinAsync(
+            8,
+            () => cluster.Nodes().All(static node => node.Gateway.View.Local
+                .Any(static replica => replica is { Shard.Value: 2, IsQuiet: true, Voters.Count: 3, Slots: > 0, Divergence: null })),
             "it has three voters and slots, and rests");
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task If_the_witness_also_proves_the_rollback_the_majority_is_kept_by_accepting_it()
     {
-        await using var cluster = await DivergeAsync(lost: 40, onTop: 1);
-        await Eventually.IsTrueAsync(() => cluster.Running.Any(node => Says(cluster, node, "replicas differ")), "it is found");
-        await cluster.StopAsync(1);
+        var cluster = await DivergeAsync(lost: 40, onTop: 1);
+        await Claim.WithinAsync(1.5, () => cluster.Nodes().Any(static node => node.Warns("replicas differ")), "it is found");
+        await cluster[1].StopAsync();
         cluster.Change(1, static options => options with { AcceptRollback = true });
-        await cluster.StartNodeAsync(1);
+        await cluster[1].StartAsync();
         await RemoveWitnessAsync(cluster);
-        await cluster[2].Gateway.PutSurelyAsync("next", "v");
-        Assert.Equal("of the majority", await cluster[1].Gateway.ReadSurelyAsync("k"));
+        await cluster[2].Gateway.WriteAsync("next", "v");
+        Assert.Equal("of the majority", await cluster[1].Gateway.ReadAsync("k"));
     }
 
-    [Theory, InlineData(true), InlineData(false)]
+    [SimulatedTheory(Seeds = "1"), InlineData(true), InlineData(false)]
     public async Task An_operator_is_told_exports_both_sides_and_keeps_either(bool keepsMajority)
     {
         // n2 gets past the term and index that n1 remembers of it, so n1 cannot prove the rollback.
-        await using var cluster = await DivergeAsync(lost: 1, onTop: 10);
-        await Eventually.IsTrueAsync(
-            () => cluster.Running.All(node => Says(cluster, node, "Shard 1 takes no writes, since its replicas differ"))
-                && Says(cluster, 1, "the data on n1 are not those on n2 and n3") && cluster.Log.Has(2610, "replicas differ"),
+        var cluster = await DivergeAsync(lost: 1, onTop: 10);
+        await Claim.WithinAsync(
+            1.5,
+            () => cluster.Nodes().All(static node => node.Warns("Shard 1 takes no writes, since its replicas differ"))
+                && cluster[1].Warns("the data on n1 are not those on n2 and n3") && cluster.Log.Has(2610, "replicas differ"),
             "all nodes name the problem");
-        await Eventually.IsTrueAsync(
-            async () =>
-            {
-                var refused = await cluster[0].Gateway.PutAsync("k", "later");
-                Assert.NotEqual(ResultCode.Ok, refused.Result.Code);
-                return refused.Detail?.Contains("the replicas of shard 1 differ", StringComparison.Ordinal) == true;
-            },
-            "the refusal says why");
-        Assert.Equal("of the witness", await ExportAsync(cluster, 0));
-        Assert.Equal("of the majority", await ExportAsync(cluster, 2));
+        var refused = await cluster[0].Gateway.PutAsync("k", "later");
+        Assert.NotEqual(ResultCode.Ok, refused.Result.Code);
+        Assert.Contains("the replicas of shard 1 differ", refused.Detail, StringComparison.Ordinal);
+        Assert.Equal(("of the witness", "of the majority"), (await ExportAsync(cluster, 0), await ExportAsync(cluster, 2)));
 
         if (keepsMajority)
         {
@@ -65,72 +60,60 @@ public sealed class DivergenceTests
         }
         else
         {
-            await cluster.StopAsync(1);
-            await cluster.StopAsync(2);
-            await Eventually.IsTrueAsync(
-                async () =>
-                {
-                    _ = await cluster[0].Changes.RecoverAsync(Shard, confirmed: true, Patience);
-                    return cluster[0].Gateway.View.Local is [{ Voters.Count: 1 }];
-                },
-                "n1 goes on alone");
-            await cluster.StartNodeAsync(1);
-            await cluster.StartNodeAsync(2);
+            await Task.WhenAll(cluster[1].StopAsync(), cluster[2].StopAsync());
+            await Claim.WithinAsync(0.01, () => cluster[0].Replica().Leader.IsNone, "n1 knows that it has no leader");
+            var recovered = await cluster[0].Changes.RecoverAsync(Shard, confirmed: true, Patience);
+            Assert.Equal((ChangeCode.Done, null), (recovered.Code, recovered.Detail));
+            Assert.Single(cluster[0].Replica().Voters);
+            await Task.WhenAll(cluster[1].StartAsync(), cluster[2].StartAsync());
         }
 
-        await cluster[0].Gateway.PutSurelyAsync("next", "v");
-        Assert.Equal(keepsMajority ? "of the majority" : "of the witness", await cluster[0].Gateway.ReadSurelyAsync("k"));
-        await Eventually.IsTrueAsync(() => !cluster.Running.Any(node => Says(cluster, node, "replicas differ")), "the problem is gone");
+        await cluster[0].Gateway.WriteAsync("next", "v");
+        Assert.Equal(keepsMajority ? "of the majority" : "of the witness", await cluster[0].Gateway.ReadAsync("k"));
+        await Claim.WithinAsync(5, () => !cluster.Nodes().Any(static node => node.Warns("replicas differ")), "the problem is gone");
     }
 
-    private static Task RemoveWitnessAsync(TestCluster cluster) => Eventually.IsTrueAsync(
-        async () => await cluster[1].Changes.RemoveNodeAsync(TestCluster.Id(0), ShardChoice.All, Patience) is { Code: ChangeCode.Done },
-        "n1 is removed");
-
-    private static async Task<TestCluster> DivergeAsync(int lost, int onTop)
+    private static async Task RemoveWitnessAsync(SimulatedCluster cluster)
     {
-        var cluster = await TestCluster.StartAsync(3, shards: 1);
-        await cluster[0].Gateway.PutSurelyAsync("k", "old");
-        await Eventually.IsTrueAsync(
-            () => cluster.Running.All(node => cluster[node].Gateway.View.Local is [{ IsQuiet: true }]), "all have the write");
-        await cluster.StopAsync(2);
-        var data = cluster.OptionsOf(1).DataDir;
-        await cluster.StopAsync(1);
-        TestCluster.CopyDirectory(data, data + ".image");
-        await cluster.StartNodeAsync(1);
+        var removed = await cluster[1].Changes.RemoveNodeAsync(SimulatedCluster.Id(0), ShardChoice.All, Patience);
+        Assert.Equal((ChangeCode.Done, null), (removed.Code, removed.Detail));
+    }
+
+    private static async Task<SimulatedCluster> DivergeAsync(int lost, int onTop)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        await cluster[0].Gateway.WriteAsync("k", "old");
+        await Claim.WithinAsync(2, () => cluster.Nodes().All(static node => node.Replica().IsQuiet), "all have the write");
+        await cluster[2].StopAsync();
+        await cluster[1].StopAsync();
+        var image = cluster[1].Host.Disk.Copy();
+        await cluster[1].StartAsync();
         for (var i = 0; i < lost; i++)
         {
-            await cluster[0].Gateway.PutSurelyAsync("k", "of the witness");
+            await cluster[0].Gateway.WriteAsync("k", "of the witness");
         }
 
         // A disk knows that a write is committed when it stores the next one.
-        await cluster[0].Gateway.PutSurelyAsync("other", "v");
-        await cluster.KillAsync(1);
-        await cluster.StopAsync(0);
-        Directory.Delete(data, recursive: true);
-        Directory.Move(data + ".image", data);
-        await cluster.StartNodeAsync(1);
-        await cluster.StartNodeAsync(2);
-
+        await cluster[0].Gateway.WriteAsync("other", "v");
+        await cluster[1].KillAsync();
+        await cluster[0].StopAsync();
+        cluster[1].Host.Disk = image;
+        await Task.WhenAll(cluster[1].StartAsync(), cluster[2].StartAsync());
         for (var i = 0; i < onTop; i++)
         {
-            await cluster[1].Gateway.PutSurelyAsync("k", "of the majority");
-            var leader = await cluster.LeaderAsync(Shard);
-            await cluster[1].Changes.TransferAsync(Shard, TestCluster.Id(3 - leader), Patience);
+            await cluster[1].Gateway.WriteAsync("k", "of the majority");
+            var moved = await cluster[1].Changes.TransferAsync(Shard, SimulatedCluster.Id(3 - cluster.LeaderOf(Shard)), Patience);
+            Assert.Equal(ChangeCode.Done, moved.Code);
         }
 
-        await cluster.StartNodeAsync(0);
+        await cluster[0].StartAsync();
         return cluster;
     }
 
-    private static bool Says(TestCluster cluster, int node, string words) =>
-        cluster[node].Gateway.View.Problems?.Any(problem => problem.Text.Contains(words, StringComparison.Ordinal)) == true;
-
-    private static async Task<string> ExportAsync(TestCluster cluster, int node)
+    private static async Task<string> ExportAsync(SimulatedCluster cluster, int node)
     {
-        using var http = new HttpClient(new SocketsHttpHandler { UseProxy = false });
-        var bytes = await http.GetByteArrayAsync(new Uri($"http://{cluster[node].Http}/backup?shard=1"));
-        string[] values = ["of the witness", "of the majority"];
-        return Assert.Single(values, value => bytes.AsSpan().IndexOf(GatewayText.Bytes(value).Span) >= 0);
+        using var backup = await cluster.HttpTo(node).GetAsync("/backup?shard=1");
+        var bytes = await backup.Content.ReadAsByteArrayAsync();
+        return Assert.Single(["of the witness", "of the majority"], value => bytes.AsSpan().IndexOf(GatewayText.Bytes(value).Span) >= 0);
     }
 }

@@ -1,245 +1,212 @@
-using System.Net.Http.Json;
-using System.Text.Json;
-using Flotilla.Node.Replicas.Disk;
+using System.Net;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Shards;
 using Flotilla.Topology;
+using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node.Tests;
 
-/// <summary>A full disk does not stop a node (hazard 16).</summary>
+/// <summary>
+/// A full disk does not stop a node. With segments of 256 KiB a disk is low below 1 MiB, and full below half of that. A node looks at
+/// it once a second, and every 100 ms while there is little room.
+/// </summary>
+[Trait("Hazard", "16")]
 public sealed class FullDiskTests
 {
+    private const long Low = 768 << 10;
+    private const long Full = 100 << 10;
     private static readonly ShardId Shard = new(1);
+    private static readonly string Large = new('v', 20_000);
 
-    [Fact, Trait("Hazard", "16")]
-    public async Task A_node_whose_disk_runs_full_takes_no_writes_and_hands_leadership_over()
+    [SimulatedFact]
+    public async Task A_leader_whose_disk_runs_full_hands_over_keeps_nothing_serves_on_and_catches_up_by_itself()
     {
-        await using var cluster = TestCluster.Make(3, shards: 1);
-        var disks = await StartAsync(cluster);
-        var full = await cluster.LeaderAsync(Shard);
-        disks[full].FreeBytesLeft = 1000;
-        await Eventually.IsTrueAsync(() => cluster.LeaderOf(Shard) is var leader && leader >= 0 && leader != full, "another node leads");
-        await cluster[full].Gateway.PutSurelyAsync("k", "through the others");
-        Fill(disks, 1000);
-        await Eventually.IsTrueAsync(
-            async () => (await cluster[full].Gateway.PutAsync("k", "nowhere to go")).Result.Code == ResultCode.Overloaded,
-            "no node takes writes");
-        var got = await cluster[full].Gateway.GetAsync("k"u8.ToArray(), CallOptions.Default);
-        Assert.True(
-            got.Result.Code == ResultCode.Ok,
-            $"{got.Result.Code} {got.Detail} | "
-                + $"{string.Join(" ; ", cluster.Running.SelectMany(i => cluster[i].Gateway.View.Local).Select(v =>
-                    $"{v.Role} {v.Term} c{v.CommitIndex} a{v.LastApplied} l{v.LastLogIndex}"))}\n"
-                + $"{string.Join("\n", cluster.Log.Lines.TakeLast(25).Select(l => l.Text))}");
-        Fill(disks, null);
-        await Eventually.IsTrueAsync(
-            async () => (await cluster[full].Gateway.PutAsync("k", "again")).Result.Code == ResultCode.Ok, "writes are taken again");
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var (full, other, _) = cluster.Roles();
+        await full.Gateway.WriteAsync("k0", "before");
+        await FillAsync(Full, full);
+        Assert.True(full.Warns("keeps nothing that others write"));
+        Assert.True(cluster.HasLeaders() && cluster.Roles().Leader != full, "another node leads");
+
+        // That is more than the space left, and more than the log has prepared.
+        await full.Gateway.WriteKeysAsync(50, Large);
+        Assert.True(await full.Gateway.HasKeysAsync(50, Large));
+        await Claim.PassAsync(2);
+        Assert.Equal("before", await full.Gateway.ReadAsync("k0", Steps.OwnReplica));
+        Assert.InRange(full.Host.Disk.FreeBytes, Full - 4096, Full + 4096);
+        await FreeAsync(full);
+        await Claim.WithinAsync(0.1, () => full.Applied().SequenceEqual(other.Applied()), "it has caught up");
+
+        await FillAsync(Full, cluster.Nodes());
+        await full.Gateway.RefusesAsync(ResultCode.Overloaded, "is nearly full");
+        Assert.Equal(Large, await full.Gateway.ReadAsync("k0"));
+        await FreeAsync(cluster.Nodes());
+        await full.Gateway.WriteAsync("k", "again");
     }
 
-    [Fact, Trait("Hazard", "16")]
-    public async Task Whoever_asks_is_told_that_a_disk_is_nearly_full_and_whose()
+    [SimulatedFact]
+    public async Task The_only_replica_on_a_full_disk_names_it_to_whoever_writes_and_serves_reads_also_after_a_restart()
     {
-        await using var cluster = TestCluster.Make(2, shards: 1, replicas: 1);
-        var disks = await StartAsync(cluster);
-        var leader = await cluster.LeaderAsync(Shard);
-        Fill(disks, 1000);
-        var words = $"the disk of node {TestCluster.Id(leader)} is nearly full";
-        await Eventually.IsTrueAsync(
-            () => cluster[leader].Gateway.View.Problems is [var only] && only.Text.Contains(words, StringComparison.Ordinal),
-            "the node warns");
-        using var http = new HttpClient();
-        foreach (var node in cluster.Running)
+        var cluster = await SimulatedCluster.StartAsync(2, shards: 1, replicas: 1);
+        var node = cluster[cluster.LeaderOf(Shard)];
+        await node.Gateway.WriteAsync("k", "before");
+        await FillAsync(Full, node);
+        await node.KillAsync();
+        await node.StartAsync();
+        var words = $"the disk of node {node.Options.NodeId} is nearly full";
+        Assert.True(node.Warns(words));
+        foreach (var asked in cluster.Running)
         {
-            // The write goes to the leader directly, and through another node.
-            using var answer = await http.PutAsJsonAsync(
-                $"http://{cluster[node].Http}/kv/k", new { value = "v" }, TestContext.Current.CancellationToken);
-            Assert.Equal(429, (int)answer.StatusCode);
-            Assert.NotNull(answer.Headers.RetryAfter);
-            var problem = await answer.Content.ReadFromJsonAsync<JsonElement>(TestContext.Current.CancellationToken);
-            Assert.Equal("overloaded", problem.GetProperty("code").GetString());
-            Assert.StartsWith(words, problem.GetProperty("detail").GetString(), StringComparison.Ordinal);
+            Assert.Equal("before", await cluster[asked].Gateway.ReadAsync("k"));
+            using var answer = await cluster[asked].HttpPutAsync("k");
+            Assert.Equal((HttpStatusCode.TooManyRequests, true), (answer.StatusCode, answer.Headers.RetryAfter is not null));
+            Assert.Matches($"(?=.*\"code\":\"overloaded\").*\"detail\":\"{words}", await answer.Content.ReadAsStringAsync());
         }
 
-        Fill(disks, null);
-        await Eventually.IsTrueAsync(() => cluster[leader].Gateway.View.Problems is null or [], "the warning is gone");
+        await FreeAsync(node);
+        await node.Gateway.WriteAsync("k", "again");
     }
 
-    [Fact, Trait("Hazard", "16")]
+    [SimulatedFact]
     public async Task A_node_whose_disk_is_low_does_not_lead_where_another_one_can()
     {
-        await using var cluster = TestCluster.Make(3, shards: 1);
-        var disks = await StartAsync(cluster);
-        var leader = await cluster.LeaderAsync(Shard);
-        var full = cluster.Running.First(i => i != leader);
-        var other = cluster.Running.Single(i => i != leader && i != full);
-        await cluster.VotersAsync();
-        disks[full].FreeBytesLeft = DiskWatch.ReserveFor(cluster.OptionsOf(full).Wal) * 3 / 4;
-        await Eventually.IsTrueAsync(() => cluster[full].Gateway.View.Problems is [_], "the low disk is seen");
-        var before = cluster.Log.Lines.Count();
-        await cluster.KillAsync(leader);
-
-        // The log is asked, since a node shows its new role before it logs it.
-        await Eventually.IsTrueAsync(() => Elections(cluster, before).Any(), "a node is elected");
-        Assert.Contains($"leader {TestCluster.Id(other)}.", Assert.Single(Elections(cluster, before)), StringComparison.Ordinal);
-        await cluster[full].Gateway.PutSurelyAsync("k", "v");
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var (leader, low, other) = cluster.Roles();
+        await FillAsync(Low, low);
+        cluster.Log.Lines.Clear();
+        await leader.KillAsync();
+        await low.Gateway.WriteAsync("k", "v").TakesAtMost(0.2);
+        await Claim.PassAsync(2);
+        var election = Assert.Single(cluster.Log.Lines, static line => line.Text.Contains("this node is Leader", StringComparison.Ordinal));
+        Assert.Same(other.Host, election.Host);
     }
 
-    [Fact, Trait("Hazard", "16")]
-    public async Task A_follower_whose_disk_is_full_keeps_nothing_serves_reads_and_catches_up_by_itself()
-    {
-        await using var cluster = TestCluster.Make(3, shards: 1);
-        var disks = await StartAsync(cluster);
-        var leader = await cluster.LeaderAsync(Shard);
-        var full = cluster.Running.First(i => i != leader);
-        await cluster[leader].Gateway.PutSurelyAsync("k", "before");
-        await Eventually.IsTrueAsync(() => AppliedOf(cluster, full) == AppliedOf(cluster, leader), "all have applied it");
-        disks[full].FreeBytesLeft = 1000;
-        await Eventually.IsTrueAsync(() => cluster.Log.Lines.Any(l => l.Id.Id == 2008), "the full disk is seen");
-        for (var i = 0; i < 20; i++)
-        {
-            await cluster[leader].Gateway.PutSurelyAsync("k", $"{i}");
-        }
-
-        // The node's own state is stale, but a linearizable read through it is not.
-        Assert.Equal("19", await cluster[full].Gateway.ReadAsync("k"));
-        Assert.NotEqual(
-            "19",
-            await cluster[full].Gateway.ReadAsync("k", CallOptions.Default with { Stale = true, Forward = false }),
-            StringComparer.Ordinal);
-        disks[full].FreeBytesLeft = null;
-        await Eventually.IsTrueAsync(() => AppliedOf(cluster, full) >= AppliedOf(cluster, leader), "it has caught up");
-    }
-
-    [Fact, Trait("Hazard", "16")]
+    [SimulatedFact]
     public async Task Where_a_majority_of_disks_is_full_writes_are_refused_in_words_and_reads_are_served()
     {
-        await using var cluster = TestCluster.Make(3, shards: 1);
-        var disks = await StartAsync(cluster);
-        var leader = await cluster.LeaderAsync(Shard);
-        await cluster[leader].Gateway.PutSurelyAsync("k", "before");
-        var full = cluster.Running.Where(i => i != leader).ToArray();
-        foreach (var node in full)
-        {
-            disks[node].FreeBytesLeft = 1000;
-        }
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var (leader, second, third) = cluster.Roles();
+        await leader.Gateway.WriteAsync("k", "before");
+        await FillAsync(Full, second, third);
 
-        // A write that the leader accepted before it knew about the full disks may be in its log. It is indeterminate.
-        var last = "before";
-        await Eventually.IsTrueAsync(
-            async () =>
-            {
-                var refused = await cluster[full[0]].Gateway.PutAsync("k", "not seen yet");
-                last = refused.Result.Code == ResultCode.Ok ? "not seen yet" : last;
-
-                // The first write may be that one, and gets no answer.
-                return refused is { Result.Code: ResultCode.Overloaded, Detail: { } words }
-                    && words.Contains("are full, so that no majority of shard 1 can keep a write", StringComparison.Ordinal);
-            },
-            "writes are refused",
-            seconds: 60);
-        Assert.Equal(last, await cluster[full[0]].Gateway.ReadAsync("k"));
-        Assert.Equal(leader, await cluster.LeaderAsync(Shard));
-        disks[full[1]].FreeBytesLeft = null;
-        await Eventually.IsTrueAsync(
-            async () => (await cluster[full[0]].Gateway.PutAsync("k", "again")).Result.Code == ResultCode.Ok, "writes are taken again");
+        // A write that the leader accepts before it knows of the full disks is in its log, and gets no answer.
+        var first = await second.Gateway.PutAsync("first", "v", new CallOptions(true, false, TimeoutMs: 200));
+        Assert.NotEqual(ResultCode.Ok, first.Result.Code);
+        await second.Gateway.RefusesAsync(ResultCode.Overloaded, "are full, so that no majority of shard 1 can keep a write");
+        Assert.Equal("before", await second.Gateway.ReadAsync("k"));
+        Assert.Same(leader, cluster.Roles().Leader);
+        await FreeAsync(third);
+        await second.Gateway.WriteAsync("k", "again");
+        await FreeAsync(second);
+        await Claim.WithinAsync(0.1, () => second.Applied().SequenceEqual(leader.Applied()), "the last one has caught up");
     }
 
-    [Fact, Trait("Hazard", "16")]
+    [SimulatedFact]
     public async Task A_quota_of_which_the_free_space_says_nothing_refuses_writes_until_there_is_room()
     {
-        await using var cluster = TestCluster.Make(1, shards: 1, replicas: 1, SmallSegments);
-        var disk = (await StartAsync(cluster))[0];
-        var gateway = cluster[0].Gateway;
-        disk.MaxFileBytes = 0;
-        var value = new string('v', 50_000);
+        var node = (await SimulatedCluster.StartAsync(1, shards: 1))[0];
+        node.Host.Disk.MaxFileBytes = 0;
+
+        // The log finds out when it has begun the segment that it had prepared.
         var written = 0;
-        var refusal = default(Answer);
-        await Eventually.IsTrueAsync(
-            async () =>
+        while ((await node.Gateway.PutAsync($"k{written}", Large)).Result.Code == ResultCode.Ok)
+        {
+            Assert.True(++written * Large.Length < 2 * node.Options.Wal.SegmentBytes);
+        }
+
+        await node.Gateway.RefusesAsync(ResultCode.Overloaded, "the log of node n1 can't grow since a disk quota is used up");
+        Assert.True(await node.Gateway.HasKeysAsync(written, Large));
+        node.Host.Disk.MaxFileBytes = long.MaxValue;
+        await Claim.WithinAsync(1.2, () => !node.Warns(), "the next attempt to grow succeeds");
+        await node.Gateway.WriteAsync("k", "again");
+        await node.KillAsync(losesPower: true);
+        await node.StartAsync();
+        Assert.True(await node.Gateway.HasKeysAsync(written, Large));
+    }
+
+    [SimulatedTheory, InlineData(false, "a disk quota is used up"), InlineData(true, "check the owner and the permissions")]
+    public async Task A_write_that_needs_a_file_which_the_node_may_not_make_waits_for_it_and_the_node_says_why(bool isDenied, string why)
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
+        var (node, disk) = (cluster[0], cluster[0].Host.Disk);
+        (disk.IsDenied, disk.MaxFileBytes) = (isDenied, node.Options.Wal.SegmentBytes);
+        await Claim.PassAsync(1.25);
+        Assert.Equal(isDenied, node.Warns("node n1: reading the free disk space fails, and is tried again: Access"));
+        await node.Gateway.WriteAsync("k", "into an open file");
+
+        // This write is longer than a segment, and needs a file of its own.
+        var write = node.Gateway.WriteAsync("k", new string('v', 300_000));
+        await Claim.WithinAsync(0.01, () => cluster.Log.Has(2020, why), "the node says that its log can't grow");
+        await Claim.ThroughoutAsync(2, () => !write.IsCompleted && !node.Failed.IsCompleted, "the write waits");
+        (disk.IsDenied, disk.MaxFileBytes) = (false, long.MaxValue);
+        await write.TakesAtMost(0.11);
+        await Claim.WithinAsync(1.2, () => !node.Warns(), "the warnings end");
+    }
+
+    [SimulatedTheory(Seeds = "1"), InlineData(ShardMode.Quorum), InlineData(ShardMode.Async)]
+    public async Task In_a_register_mode_one_full_voter_keeps_nothing_more_and_costs_nobody_a_write(ShardMode mode)
+    {
+        var (leader, full, other) = (await StartWithKeysAsync(mode)).Roles();
+        await FillAsync(Full, full);
+        await other.Gateway.WriteKeysAsync(40, "v", "a");
+        await full.Gateway.WriteKeysAsync(20, "v", "b");
+        await Claim.WithinAsync(0.2, () => (KeysOf(other), KeysOf(leader)) == (80, 80), "the others have all of it");
+        Assert.True(await full.Gateway.HasKeysAsync(20, "v", "b"));
+        await Claim.PassAsync(2);
+        Assert.Equal(20, KeysOf(full));
+
+        await FreeAsync(full);
+        await full.Gateway.WriteAsync("last", "v");
+        await Claim.WithinAsync(2, () => KeysOf(full) >= (mode == ShardMode.Async ? 81 : 21), "it keeps what comes, and async the rest");
+    }
+
+    [SimulatedTheory(Seeds = "1"), InlineData(ShardMode.Quorum), InlineData(ShardMode.Async)]
+    public async Task With_room_on_one_disk_of_three_every_voter_reads_and_async_writes_go_on(ShardMode mode)
+    {
+        var cluster = await StartWithKeysAsync(mode);
+        var (leader, second, third) = cluster.Roles();
+        await FillAsync(Full, second, third);
+        foreach (var gateway in cluster.Nodes().Select(static node => node.Gateway))
+        {
+            Assert.Equal("v", await gateway.ReadAsync("k7", CallOptions.Default with { Forward = false }));
+            foreach (var full in new[] { second, third })
             {
-                refusal = await gateway.PutAsync($"k{written}", value);
-                written += refusal.Result.Code == ResultCode.Ok ? 1 : 0;
-                return refusal.Result.Code != ResultCode.Ok;
-            },
-            "a write is refused");
-        Assert.Equal(ResultCode.Overloaded, refusal.Result.Code);
-        Assert.Contains("the log of node n1 can't grow since a disk quota is used up", refusal.Detail, StringComparison.Ordinal);
-        Assert.Equal(value, await gateway.ReadAsync($"k{written - 1}"));
-        disk.MaxFileBytes = long.MaxValue;
-        await Eventually.IsTrueAsync(
-            async () => (await gateway.PutAsync("k", "again")).Result.Code == ResultCode.Ok, "writes are taken again");
-
-        await cluster.KillAsync(0);
-        await cluster.StartNodeAsync(0);
-        await cluster.LeadersAsync();
-        Assert.Equal(value, await cluster[0].Gateway.ReadAsync($"k{written - 1}"));
-    }
-
-    [Fact, Trait("Hazard", "16")]
-    public async Task A_write_that_needs_a_segment_for_which_there_is_no_room_waits_for_it()
-    {
-        await using var cluster = TestCluster.Make(1, shards: 1, replicas: 1, SmallSegments);
-        var disk = (await StartAsync(cluster))[0];
-
-        // The disk has room for a segment, but the write is longer than a segment and needs a file of its own.
-        disk.MaxFileBytes = 1 << 20;
-        var write = cluster[0].Gateway.PutAsync("k", new string('v', 1 << 20)).AsTask();
-        await Eventually.IsTrueAsync(() => cluster.Log.Lines.Any(l => l.Id.Id == 2020), "the node says that its log can't grow");
-        Assert.False(cluster[0].Failed.IsCompleted);
-        disk.MaxFileBytes = long.MaxValue;
-        Assert.Equal(ResultCode.Ok, (await write).Result.Code);
-    }
-
-    [Fact, Trait("Hazard", "16")]
-    public async Task A_node_that_may_not_enter_its_data_folder_for_a_while_goes_on_and_says_why()
-    {
-        await using var cluster = TestCluster.Make(1, shards: 1, replicas: 1, SmallSegments);
-        var disk = (await StartAsync(cluster))[0];
-        var gateway = cluster[0].Gateway;
-        disk.IsLocked = true;
-        await Eventually.IsTrueAsync(
-            () => gateway.View.Problems?.Any(static warning => warning.Text.StartsWith(
-                "node n1: reading the free disk space fails, and is tried again: Access", StringComparison.Ordinal)) == true,
-            "the node says what it can't read");
-        await gateway.PutSurelyAsync("k", "into an open file");
-
-        // This write needs a file of its own.
-        var write = gateway.PutAsync("k", new string('v', 1 << 20)).AsTask();
-        await Eventually.IsTrueAsync(() => cluster.Log.Has(2020, "check the owner and the permissions"), "its log can't grow");
-        Assert.False(cluster[0].Failed.IsCompleted);
-        disk.IsLocked = false;
-        Assert.Equal(ResultCode.Ok, (await write).Result.Code);
-        await Eventually.IsTrueAsync(() => gateway.View.Problems is null or { Count: 0 }, "the warnings end");
-    }
-
-    private static NodeOptions SmallSegments(NodeOptions options) => options with { Wal = options.Wal with { SegmentBytes = 1 << 20 } };
-
-    private static ulong AppliedOf(TestCluster cluster, int node) => cluster[node].Gateway.View.Local.Single().LastApplied.Value;
-
-    private static IEnumerable<string> Elections(TestCluster cluster, int fromLine) => cluster.Log.Lines
-        .Skip(fromLine)
-        .Where(static line => line.Id.Id == 2200 && line.Text.Contains("this node is Leader", StringComparison.Ordinal))
-        .Select(static line => line.Text);
-
-    private static async Task<TrickyDisk[]> StartAsync(TestCluster cluster)
-    {
-        var disks = new TrickyDisk[cluster.Count];
-        for (var i = 0; i < cluster.Count; i++)
-        {
-            var node = i;
-            await cluster.StartNodeAsync(i, inner => disks[node] = new TrickyDisk(inner));
+                await (mode == ShardMode.Async
+                    ? gateway.WriteAsync("w", "v")
+                    : gateway.RefusesAsync(ResultCode.Overloaded, full.Options.NodeId.Value));
+            }
         }
 
-        await cluster.LeadersAsync();
-        return disks;
+        await FillAsync(Full, leader);
+        await leader.Gateway.RefusesAsync(ResultCode.Overloaded, "full");
+        Assert.DoesNotContain(false, await Task.WhenAll(cluster.Nodes().Select(static node => node.Gateway.HasKeysAsync(20, "v"))));
+        await FreeAsync(cluster.Nodes());
+        await second.Gateway.WriteAsync("k", "again");
     }
 
-    private static void Fill(TrickyDisk[] disks, long? free)
+    private static long? KeysOf(WholeNode node) => node.Replica().Epoch?.Keys;
+
+    private static async Task<SimulatedCluster> StartWithKeysAsync(ShardMode mode)
     {
-        foreach (var disk in disks)
-        {
-            disk.FreeBytesLeft = free;
-        }
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: options => options with { Mode = mode });
+        await cluster[0].SwitchAsync(mode);
+        await cluster[0].Gateway.WriteKeysAsync(20, "v");
+        await Claim.WithinAsync(0.2, () => cluster.Nodes().All(static node => KeysOf(node) == 20), "each voter has what was written");
+        return cluster;
+    }
+
+    private static async Task FillAsync(long leftBytes, params WholeNode[] nodes)
+    {
+        Array.ForEach(nodes, node => node.Host.Disk.FreeBytes = leftBytes);
+        await Claim.WithinAsync(
+            1.25, () => nodes.All(static node => node.Warns($"the disk of node {node.Options.NodeId} is nearly full")), "they warn");
+        await Claim.PassAsync(0.06); // The loops take it up after their next pass, at a heartbeat.
+    }
+
+    private static async Task FreeAsync(params WholeNode[] nodes)
+    {
+        Array.ForEach(nodes, static node => node.Host.Disk.FreeBytes = 1 << 30);
+        await Claim.WithinAsync(0.11, () => !nodes.Any(static node => node.Warns("is nearly full")), "the warnings end");
+        await Claim.PassAsync(0.06); // The leader hears of it with the next heartbeat.
     }
 }

@@ -1,8 +1,7 @@
-using System.Net.Http.Json;
-using System.Text.Json;
+using System.Net;
+using Flotilla.Node.Replicas.Memory;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Shards;
-using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node.Tests;
@@ -10,62 +9,39 @@ namespace Flotilla.Node.Tests;
 /// <summary>Full memory does not stop a node: the cluster refuses further records and goes on.</summary>
 public sealed class FullMemoryTests
 {
-    private static readonly ShardId Shard = new(1);
-
-    [Theory]
-    [InlineData(ShardMode.Raft)]
-    [InlineData(ShardMode.Chain)]
-    [InlineData(ShardMode.Quorum)]
-    public async Task One_full_voter_is_named_at_every_door_while_reads_and_deletes_go_on(ShardMode mode)
+    [SimulatedTheory(Seeds = "1"), InlineData(ShardMode.Raft), InlineData(ShardMode.Chain), InlineData(ShardMode.Quorum)]
+    public async Task One_full_voter_is_named_at_every_door_while_reads_and_deletes_go_on_until_it_has_room_or_is_gone(ShardMode mode)
     {
-        var percent = new int[3];
-        await using var cluster = await TestCluster.StartAsync(
-            3, shards: 1,
-            change: options => TestCluster.Calm(options) with
-            {
-                Mode = mode,
-                MemoryPercent = () => Math.Max(1, Volatile.Read(ref percent[options.NodeId.Value[^1] - '1'])),
-            });
-        var leader = await cluster.LeaderAsync(Shard);
-        await cluster[leader].Gateway.PutSurelyAsync("k", "v");
-        var full = (leader + 1) % 3;
-        percent[full] = 97;
-        var words = $"the memory of {TestCluster.Id(full)} is full";
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: options => options with { Mode = mode });
+        var (leader, full, _) = cluster.Roles();
+        await leader.Gateway.WriteAsync("k", "v");
+        await UseAsync(full, 97);
         foreach (var node in cluster.Running)
         {
-            await Eventually.IsTrueAsync(
-                async () => (await cluster[node].Gateway.PutAsync("more", "v")).Result.Code == ResultCode.Overloaded,
-                "no more records are taken");
-            using var http = new HttpClient();
-            using var answer = await http.PutAsJsonAsync(
-                $"http://{cluster[node].Http}/kv/more", new { value = "v" }, TestContext.Current.CancellationToken);
-            Assert.Equal(429, (int)answer.StatusCode);
-            var problem = await answer.Content.ReadFromJsonAsync<JsonElement>(TestContext.Current.CancellationToken);
-            Assert.Contains(words, problem.GetProperty("detail").GetString(), StringComparison.Ordinal);
-            Assert.Equal("v", await cluster[node].Gateway.ReadSurelyAsync("k"));
+            using var answer = await cluster[node].HttpPutAsync("new");
+            Assert.Equal(HttpStatusCode.TooManyRequests, answer.StatusCode);
+            Assert.Matches($"\"detail\":\"[^\"]*the memory of {full.Options.NodeId} is full", await answer.Content.ReadAsStringAsync());
+            Assert.Equal("v", await cluster[node].Gateway.ReadAsync("k"));
         }
 
-        Assert.Equal(leader, cluster.LeaderOf(Shard));
-        Assert.Contains(
-            cluster[full].Gateway.View.Problems!, problem => problem.Text.Contains("97 % of its memory", StringComparison.Ordinal));
-        Assert.Equal(
-            ResultCode.Ok, (await cluster[leader].Gateway.ExecuteAsync(Command.Delete("k"u8.ToArray()), CallOptions.Default)).Result.Code);
-        percent[full] = 50;
-        await Eventually.IsTrueAsync(
-            async () => (await cluster[leader].Gateway.PutAsync("more", "v")).Result.Code == ResultCode.Ok, "records are taken again");
+        Assert.Same(leader, cluster.Roles().Leader);
+        Assert.True(full.Warns("97 % of its memory"));
+        Assert.Equal(ResultCode.Ok, (await leader.Gateway.ExecuteAsync(Command.Delete("k"u8.ToArray()), CallOptions.Default)).Result.Code);
+        await UseAsync(full, 50);
+        await leader.Gateway.WriteAsync("new", "v");
+
+        await UseAsync(full, 97);
+        await leader.Gateway.RefusesAsync(ResultCode.Overloaded, "is full");
+        await full.KillAsync();
+        await Claim.PassAsync(0.15); // A chain misses a replica after 100 ms.
+        var taken = await leader.Gateway.PutAsync("newer", "v");
+        Assert.True(taken.Result.Code == ResultCode.Ok || (mode, taken.Result.Code) == (ShardMode.Chain, ResultCode.ReplicaUnavailable));
     }
 
-    [Fact]
-    public async Task A_full_node_that_is_gone_keeps_nobody_from_writing()
+    /// <summary>The node sees it at its next check, and the others at theirs. Each checks every 250 ms at least.</summary>
+    private static Task UseAsync(WholeNode node, int percent)
     {
-        var percent = 97;
-        await using var cluster = await TestCluster.StartAsync(
-            3, shards: 1, change: options => options with { MemoryPercent = () => options.NodeId == TestCluster.Id(2) ? percent : 1 });
-        await cluster.LeaderAsync(Shard);
-        await Eventually.IsTrueAsync(
-            async () => (await cluster[0].Gateway.PutAsync("k", "v")).Result.Code == ResultCode.Overloaded, "no more records are taken");
-        await cluster.KillAsync(2);
-        await Eventually.IsTrueAsync(
-            async () => (await cluster[0].Gateway.PutAsync("k", "v")).Result.Code == ResultCode.Ok, "the others take records");
+        node.Host.OtherBytes = (new MemoryBudget(node.Host.HeapBytes).DataBytes * percent / 100) + 1;
+        return Claim.PassAsync(0.55);
     }
 }

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using Flotilla.Calls;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Tests.Clusters;
@@ -11,172 +10,143 @@ using Flotilla.Wire.Peers.Reports;
 
 namespace Flotilla.Node.Tests;
 
-/// <summary>The modes sync and chain on real nodes.</summary>
+/// <summary>The modes sync and chain. A replica is missed after 100 ms, and leaves the in-sync set after <see cref="HealAfter"/>.</summary>
 public sealed class ModeTests
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(30);
+    private const double HealAfter = 2;
+    private static readonly TimeSpan Second = TimeSpan.FromSeconds(1);
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_switch_to_sync_is_done_once_writes_are_taken_and_until_then_names_the_node_that_is_missing()
     {
-        await using var cluster = await TestCluster.StartAsync(
-            3, shards: 1, change: options => options with { HealAfter = TimeSpan.FromSeconds(10) });
-        var leader = await cluster.LeaderAsync(new ShardId(1));
-        var (asked, dead) = ((leader + 1) % 3, (leader + 2) % 3);
-        await cluster.KillAsync(dead);
-        var sinceDeath = Stopwatch.StartNew();
+        var (_, asked, dead) = (await StartAsync(ShardMode.Raft)).Roles();
+        await dead.KillAsync();
+        var begun = await asked.Changes.SetModeAsync(ShardMode.Sync, shards: null, force: false, Second);
+        Assert.Equal(ChangeCode.UnderWay, begun.Code);
+        Assert.Contains($"writes are refused: {dead.Options.NodeId} does not answer", begun.Shards[0].Detail, StringComparison.Ordinal);
+        await asked.SwitchAsync(ShardMode.Sync, HealAfter - 0.5);
+        await asked.Gateway.WriteAsync("a", "1");
 
-        // On a busy machine the switch may be at an earlier step after a second, or name the living follower, which is late.
-        await Eventually.IsTrueAsync(
-            async () =>
-            {
-                var begun = await cluster[asked].Changes.SetModeAsync(ShardMode.Sync, shards: null, force: false, TimeSpan.FromSeconds(1));
-                Assert.NotEqual(ChangeCode.Done, begun.Code);
-                return begun is { Code: ChangeCode.UnderWay, Shards: [{ Detail: { } detail }] }
-                    && detail.Contains($"writes are refused: {TestCluster.Id(dead)} does not answer", StringComparison.Ordinal);
-            },
-            "the missing node is named");
-        var done = await cluster[asked].Changes.SetModeAsync(ShardMode.Sync, shards: null, force: false, Patience);
-        Assert.Equal(ChangeCode.Done, done.Code);
-        Assert.Equal(ResultCode.Ok, (await cluster[asked].Gateway.PutAsync("a", "1")).Result.Code);
         Incident? pause = null;
-        await Eventually.IsTrueAsync(
+        await Claim.WithinAsync(
+            1,
             () =>
             {
-                cluster[asked].Reports.Ask();
-                pause = cluster[asked].Reports.All.SelectMany(static process => process.Report.Incidents)
-                    .FirstOrDefault(incident => incident.Kind == IncidentKind.Pause && incident.Node == TestCluster.Id(dead));
+                asked.Reports.Ask();
+                pause = asked.Reports.All.SelectMany(static process => process.Report.Incidents)
+                    .FirstOrDefault(incident => incident.Kind == IncidentKind.Pause && incident.Node == dead.Options.NodeId);
                 return pause is not null;
             },
             "the time without writes is told, with the dead node's name");
-        Assert.InRange(pause!.PauseMs!.Value, 1, sinceDeath.ElapsedMilliseconds); // The later the switch began, the shorter.
+        Assert.InRange(pause!.PauseMs!.Value / 1000.0, HealAfter - 0.3, HealAfter + 0.3);
     }
 
-    [Fact, Trait("Hazard", "47"), Trait("Hazard", "46")]
-    public async Task
-        In_sync_writes_fail_at_once_while_a_replica_is_away_go_on_without_it_after_heal_after_and_count_it_again_when_it_is_back()
+    [SimulatedTheory(Seeds = "1"), Trait("Hazard", "46"), Trait("Hazard", "47")]
+    [InlineData(ShardMode.Sync, false), InlineData(ShardMode.Sync, true)]
+    [InlineData(ShardMode.Chain, false), InlineData(ShardMode.Chain, true)]
+    public async Task A_replica_that_is_away_has_writes_refused_at_once_by_its_name_until_it_is_out_of_the_set_and_it_comes_back(
+        ShardMode mode, bool isCutOff)
     {
-        await using var cluster = await TestCluster.StartAsync(
-            3, shards: 2,
-            change: options => options with { HealAfter = TimeSpan.FromSeconds(15), RequestTimeout = TimeSpan.FromSeconds(1) });
-        var switched = await cluster[1].Changes.SetModeAsync(ShardMode.Sync, shards: null, force: false, Patience);
-        Assert.Equal((ChangeCode.Done, (string?)null), (switched.Code, switched.Detail));
-        await Eventually.IsTrueAsync(
-            () => cluster.Running.All(i => cluster[i].Gateway.View.Shards.All(s => s is { Mode: "sync", InSync.Count: 3 })),
-            "all nodes show the mode");
-        for (var i = 0; i < 20; i++)
+        // n4 has no replica, so in a chain it reads at the tail, which is n3.
+        var cluster = await StartAsync(ShardMode.Raft, nodes: 4);
+        var outsider = cluster[3].Gateway;
+        await cluster[3].SwitchAsync(mode);
+        Assert.Equal(ChangeCode.Done, (await cluster[3].Changes.TransferAsync(new ShardId(1), SimulatedCluster.Id(0), Second)).Code);
+        Assert.DoesNotContain(SimulatedCluster.Id(3), outsider.View.Shards[0].Voters);
+        await InSyncAsync(0.1, 3);
+        foreach (var node in cluster.Running)
         {
-            await cluster[i % 3].Gateway.PutSurelyAsync($"k{i}", "1");
+            await cluster[node].Gateway.WriteAsync("k", $"{node}");
+            Assert.Equal($"{node}", await outsider.ReadAsync("k"));
         }
 
-        // The node that will die leads no shard, so only its missing acknowledgements can delay a write.
-        foreach (var shard in cluster[0].Gateway.View.Shards.Where(s => s.Leader == TestCluster.Id(2)))
+        if (isCutOff)
         {
-            var moved = await cluster[0].Changes.TransferAsync(shard.Shard, TestCluster.Id(0), Patience);
-            Assert.Equal((ChangeCode.Done, (string?)null), (moved.Code, moved.Detail));
+            cluster.CutOff(2);
+        }
+        else
+        {
+            await cluster[2].KillAsync();
         }
 
-        // A write that was under way when the node died waits until its deadline. Later writes are refused at once.
-        await cluster.KillAsync(2);
-        await Eventually.IsTrueAsync(
-            async () => (await cluster[0].Gateway.PutAsync("k1", "2")).Result.Code == ResultCode.ReplicaUnavailable, "a write is refused");
-        var refused = await cluster[1].Gateway.PutAsync("k1", "2");
-        Assert.True(
-            refused.Result.Code == ResultCode.ReplicaUnavailable && refused.Detail!.Contains("n3", StringComparison.Ordinal),
-            $"{refused.Result.Code} {refused.Detail}");
-        Assert.NotNull(await cluster[1].Gateway.ReadAsync("k1"));
+        await Claim.PassAsync(0.2);
+        foreach (var gateway in new[] { cluster[0].Gateway, cluster[1].Gateway, outsider })
+        {
+            await gateway.RefusesAsync(ResultCode.ReplicaUnavailable, mode == ShardMode.Chain ? "n2 → n3" : "n3");
+            Assert.Equal("3", await gateway.ReadAsync("k").Within(TimeSpan.FromSeconds(0.45))); // A tail has 300 ms, and 100 of grace.
+        }
 
-        // The node still counts as a voter, but writes no longer wait for its acknowledgement.
-        await cluster[0].Gateway.PutSurelyAsync("k1", "3");
-        await Eventually.IsTrueAsync(
-            () => cluster[1].Gateway.View.Shards.All(s => s is { InSync.Count: 2, Voters.Count: 3 }), "it is out of sync, and votes");
-        await cluster.StartNodeAsync(2);
-        await Eventually.IsTrueAsync(() => cluster[1].Gateway.View.Shards.All(s => s.InSync.Count == 3), "it is in sync again");
-        await cluster[2].Gateway.PutSurelyAsync("k1", "4");
-        Assert.Equal("4", await cluster[1].Gateway.ReadAsync("k1"));
+        await InSyncAsync(HealAfter, 2);
+        await outsider.WriteAsync("k", "without it");
+        cluster.World.Network.MendAll();
+        await (isCutOff ? Task.CompletedTask : cluster[2].StartAsync());
+        await InSyncAsync(1, 3);
+        Assert.Equal("without it", await cluster[2].Gateway.ReadAsync("k", Steps.OwnReplica));
+        await cluster[2].Gateway.WriteAsync("k", "with it");
+        Assert.Equal(("with it", null), (await outsider.ReadAsync("k"), await outsider.ReadAsync("refused")));
 
-        var back = await cluster[0].Changes.SetModeAsync(ShardMode.Raft, [new ShardId(1)], force: false, Patience);
-        Assert.Equal((ChangeCode.Done, (string?)null), (back.Code, back.Detail));
-        await Eventually.IsTrueAsync(
-            () => string.Join(' ', cluster[2].Gateway.View.Shards.Select(s => s.Mode)) == "raft sync", "only one of them is back in raft");
+        Task InSyncAsync(double seconds, int replicas) => Claim.WithinAsync(
+            seconds,
+            () => outsider.View.Shards is [{ Voters.Count: 3 } shard] && shard.InSync.Count == replicas
+                && shard.Mode.Equals($"{mode}", StringComparison.OrdinalIgnoreCase),
+            $"{replicas} of the three voters are in sync");
     }
 
-    [Fact, Trait("Hazard", "47")]
-    public async Task In_chain_the_broken_link_is_named_reads_go_on_and_the_chain_closes_around_a_node_that_stays_away()
+    [SimulatedTheory(Seeds = "1"), InlineData(ShardMode.Raft), InlineData(ShardMode.Sync), InlineData(ShardMode.Chain)]
+    [InlineData(ShardMode.Quorum), Trait("Hazard", "48"), Trait("Hazard", "50")]
+    public async Task Whichever_node_is_stopped_or_cut_off_the_others_write_on_and_it_never_reads_an_old_value(ShardMode mode)
     {
-        await using var cluster = await TestCluster.StartAsync(
-            4, shards: 1,
-            change: options => options with { HealAfter = TimeSpan.FromSeconds(10), RequestTimeout = TimeSpan.FromSeconds(1) });
-        var switched = await cluster[3].Changes.SetModeAsync(ShardMode.Chain, shards: null, force: false, Patience);
-        Assert.Equal((ChangeCode.Done, (string?)null), (switched.Code, switched.Detail));
-        await Eventually.IsTrueAsync(
-            () => cluster.Running.All(i => cluster[i].Gateway.View.Shards.All(s => s is { Mode: "chain", InSync.Count: 3 })),
-            "all nodes show the mode");
-
-        // n4 has no replica, so it reads at the tail.
-        var shard = cluster[3].Gateway.View.Shards[0];
-        Assert.DoesNotContain(TestCluster.Id(3), shard.Voters);
-        for (var i = 0; i < 20; i++)
+        var cluster = await StartAsync(mode);
+        foreach (var (node, isCutOff) in cluster.Running.SelectMany(static node => new[] { (node, false), (node, true) }))
         {
-            await cluster[i % 4].Gateway.PutSurelyAsync($"k{i}", $"{i}");
-            Assert.Equal($"{i}", await cluster[3].Gateway.ReadSurelyAsync($"k{i}"));
+            var (away, other, value) = (cluster[node], cluster[(node + 1) % 3], $"{node} {isCutOff}");
+            await away.Gateway.WriteAsync("k", "old");
+            away.Process.IsFrozen = !isCutOff;
+            cluster.CutOff(node);
+            await Claim.PassAsync(mode is ShardMode.Sync or ShardMode.Chain ? HealAfter + 1 : 0);
+            await other.Gateway.WriteAsync("k", value).TakesAtMost(1);
+            away.Process.IsFrozen = false;
+            var read = away.Gateway.ReadAsync("k");
+            await Claim.ThroughoutAsync(0.5, () => !read.IsCompleted, "it can't know the value");
+            cluster.World.Network.MendAll();
+            Assert.Equal(value, await read);
+            await Claim.PassAsync(1);
         }
-
-        var moved = await cluster[0].Changes.TransferAsync(shard.Shard, TestCluster.Id(0), Patience);
-        Assert.Equal((ChangeCode.Done, (string?)null), (moved.Code, moved.Detail));
-        await Eventually.IsTrueAsync(() => cluster[3].Gateway.View.Shards[0].Leader == TestCluster.Id(0), "n4 knows the leader");
-
-        // The tail dies: errors for writes name the broken link, and reads go to the leader.
-        await cluster.KillAsync(2);
-        await Eventually.IsTrueAsync(
-            async () => (await cluster[0].Gateway.PutAsync("k1", "no")).Result.Code == ResultCode.ReplicaUnavailable, "a write is refused");
-        var refused = await cluster[3].Gateway.PutAsync("k1", "no");
-        Assert.True(
-            refused.Result.Code == ResultCode.ReplicaUnavailable && refused.Detail!.Contains("n2 → n3", StringComparison.Ordinal),
-            $"{refused.Result.Code} {refused.Detail}");
-        Assert.Equal("19", await cluster[3].Gateway.ReadSurelyAsync("k19"));
-
-        await cluster[3].Gateway.PutSurelyAsync("k1", "2");
-        await Eventually.IsTrueAsync(
-            () => cluster[3].Gateway.View.Shards[0] is { InSync.Count: 2, Voters.Count: 3 }, "it is out of the chain, and votes");
-        await cluster.StartNodeAsync(2);
-        await Eventually.IsTrueAsync(() => cluster[3].Gateway.View.Shards[0].InSync.Count == 3, "it is in the chain again");
-        await cluster[2].Gateway.PutSurelyAsync("k1", "3");
-        Assert.Equal("3", await cluster[3].Gateway.ReadSurelyAsync("k1"));
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task A_cluster_begins_in_the_mode_of_its_first_start_keeps_it_over_restarts_and_gives_it_to_new_shards_and_nodes()
     {
-        await using var cluster = await TestCluster.StartAsync(3, shards: 2, change: options => options with { Mode = ShardMode.Chain });
-        await cluster[0].Gateway.PutSurelyAsync("k", "1");
-        Assert.All(cluster.Running, i => Assert.All(cluster[i].Gateway.View.Shards, s => Assert.Equal("chain", s.Mode)));
-        var stale = await cluster[0].Gateway.GetAsync("k"u8.ToArray(), CallOptions.Default with { Stale = true });
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 2, change: static options => options with { Mode = ShardMode.Chain });
+        await cluster[0].Gateway.WriteAsync("k", "1");
+        Assert.All(cluster.Nodes(), static node => Assert.Equal("chain chain", ModesOf(node)));
+        var stale = await cluster[0].Gateway.GetAsync("k"u8.ToArray(), Steps.OwnReplica);
         Assert.Equal((ShardMode.Chain, true), (stale.Mode, stale.IsStale));
 
         // A node that joins learns the first mode with the rest of the genesis. Otherwise its replicas would begin in another mode.
-        var fourth = cluster.Add(contact: 0);
-        await cluster.StartNodeAsync(fourth);
-        var added = await cluster[fourth].Changes.AddShardAsync(new ShardId(3), null);
+        var fourth = cluster[cluster.Add(contact: 0)];
+        await fourth.StartAsync();
+        var added = await fourth.Changes.AddShardAsync(new ShardId(3), null);
         Assert.Equal((ChangeCode.Done, "joining"), (added.Code, added.State));
-        await Eventually.IsTrueAsync(
-            () => cluster[0].Gateway.View.Shards.Any(s => s is { Shard.Value: 3, State: "active" } && s.Ranges.Count > 0),
-            "the new shard has slots");
-        Assert.Equal("chain", cluster[0].Gateway.View.Shards.Single(s => s.Shard.Value == 3).Mode);
+        await Claim.WithinAsync(5, () => cluster[0].Gateway.View.Shards is [_, _, { State: "active", Ranges.Count: > 0 }], "it has slots");
 
         // The flag has no effect at a later start.
-        await cluster.StopAsync(1);
-        cluster.Change(1, options => options with { Mode = ShardMode.Raft });
-        await cluster.StartNodeAsync(1);
-        await cluster[1].Gateway.PutSurelyAsync("k", "2");
-        Assert.All(cluster[1].Gateway.View.Shards, s => Assert.Equal("chain", s.Mode));
-        Assert.Equal("2", await cluster[fourth].Gateway.ReadSurelyAsync("k"));
+        await cluster[1].StopAsync();
+        cluster.Change(1, static options => options with { Mode = ShardMode.Raft });
+        await cluster[1].StartAsync();
+        await Claim.PassAsync(1);
+        await cluster[1].Gateway.WriteAsync("k", "2");
+        Assert.All(cluster.Nodes(), static node => Assert.Equal("chain chain chain", ModesOf(node)));
+        Assert.Equal("2", await fourth.Gateway.ReadAsync("k"));
+
+        Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.SetModeAsync(ShardMode.Raft, [new ShardId(1)], force: false, Second)).Code);
+        await Claim.WithinAsync(0.1, () => cluster.Nodes().All(static node => ModesOf(node) == "raft chain chain"), "one shard switches");
     }
 
     [Fact]
     public void Only_in_mode_chain_reads_are_sent_to_the_tail_and_never_to_one_that_leads_or_is_unknown()
     {
-        NodeId[] voters = [.. Enumerable.Range(0, 3).Select(TestCluster.Id)];
+        NodeId[] voters = [.. Enumerable.Range(0, 3).Select(SimulatedCluster.Id)];
         var route = new ShardRoute(new ShardId(1), new GroupId(7), new ShardMembers(new LogIndex(1), voters, [], []), SlotSet.Empty, null);
         Assert.True(Targets.TailFor(route, voters[0]).IsNone);
         route.Facts = route.Facts with { Mode = ShardMode.Chain };
@@ -189,20 +159,24 @@ public sealed class ModeTests
         Assert.True(Targets.TailFor(route, voters[0]).IsNone);
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_shard_that_is_not_there_and_a_removal_that_leaves_too_few_in_sync_are_refused()
     {
-        await using var cluster = await TestCluster.StartAsync(
-            3, shards: 1, change: options => options with { HealAfter = TimeSpan.FromSeconds(1) });
-        Assert.Equal(
-            ChangeCode.Unknown, (await cluster[0].Changes.SetModeAsync(ShardMode.Sync, [new ShardId(9)], force: false, Patience)).Code);
-        var mixed = await cluster[0].Changes.SetModeAsync(ShardMode.Chain, [new ShardId(1), new ShardId(9)], force: false, Patience);
-        Assert.Equal((ChangeCode.Unknown, 0, "raft"), (mixed.Code, mixed.Shards.Count, cluster[0].Gateway.View.Shards[0].Mode));
-        Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.SetModeAsync(ShardMode.Sync, shards: null, force: false, Patience)).Code);
-        await cluster.KillAsync(2);
-        await Eventually.IsTrueAsync(() => cluster[0].Gateway.View.Shards[0] is { InSync.Count: 2 }, "n3 is out of sync");
-        var refused = await cluster[0].Changes.RemoveNodeAsync(TestCluster.Id(1), ShardChoice.All, Patience);
+        var cluster = await StartAsync(ShardMode.Raft);
+        var node = cluster[0];
+        Assert.Equal(ChangeCode.Unknown, (await node.Changes.SetModeAsync(ShardMode.Sync, [new ShardId(9)], force: false, Second)).Code);
+        var mixed = await node.Changes.SetModeAsync(ShardMode.Chain, [new ShardId(1), new ShardId(9)], force: false, Second);
+        Assert.Equal((ChangeCode.Unknown, 0, "raft"), (mixed.Code, mixed.Shards.Count, ModesOf(node)));
+        await node.SwitchAsync(ShardMode.Sync);
+        await cluster[2].KillAsync();
+        await Claim.WithinAsync(HealAfter + 0.5, () => node.Gateway.View.Shards[0].InSync.Count == 2, "n3 is out of sync");
+        var refused = await node.Changes.RemoveNodeAsync(SimulatedCluster.Id(1), ShardChoice.All, 3 * Second);
         Assert.Equal(ChangeCode.WouldStop, refused.Code);
-        await cluster[0].Gateway.PutSurelyAsync("k", "v");
+        await node.Gateway.WriteAsync("k", "v");
     }
+
+    private static Task<SimulatedCluster> StartAsync(ShardMode mode, int nodes = 3) =>
+        SimulatedCluster.StartAsync(nodes, shards: 1, change: options => options with { Mode = mode, HealAfter = HealAfter * Second });
+
+    private static string ModesOf(WholeNode node) => string.Join(' ', node.Gateway.View.Shards.Select(static shard => shard.Mode));
 }

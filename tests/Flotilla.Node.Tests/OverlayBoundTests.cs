@@ -7,48 +7,53 @@ namespace Flotilla.Node.Tests;
 /// <summary>One bound limits the memory that the register epochs of all shards of a node take together.</summary>
 public sealed class OverlayBoundTests
 {
-    private const long Bound = 2 << 20;
+    private const long Bound = 1 << 20;
     private static readonly string Value = new('v', 10_000);
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task Epochs_are_renewed_before_the_overlays_of_all_shards_together_reach_the_bound()
     {
-        await using var cluster = await TestCluster.StartAsync(
-            3, shards: 4, change: static options => options with { Mode = ShardMode.Quorum, OverlayBytes = Bound });
+        var cluster = await StartAsync(ShardMode.Quorum);
 
-        // The writes take three times the bound in total, but each shard stays below it.
-        for (var batch = 0; batch < 20; batch++)
+        // The writes take three times the bound in total, but each shard stays below it. A node looks at least once a second.
+        for (var key = 0; key < 300; key++)
         {
-            await Task.WhenAll(Enumerable.Range(batch * 32, 32).Select(key => cluster[key % 3].Gateway.PutSurelyAsync($"k{key}", Value)));
+            await cluster[key % 3].Gateway.WriteAsync($"k{key}", Value);
+            await Claim.PassAsync(0.015);
+            Assert.InRange(OverlaysOf(cluster[key % 3]), 0, Bound - 1);
         }
 
-        await Eventually.IsTrueAsync(
-            () => cluster.Running.All(node => OverlaysOf(cluster, node) <= Bound / 2), "every node has no more than half of its bound");
-        Assert.Equal(Value, await cluster[0].Gateway.ReadSurelyAsync("k0"));
+        await Claim.WithinAsync(0.2, () => cluster.Nodes().Max(OverlaysOf) <= Bound / 2, "no node has more than half of it");
+        Assert.True(await cluster[0].Gateway.HasKeysAsync(300, Value));
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task Where_none_can_be_renewed_writes_are_refused_at_the_bound_and_reads_go_on()
     {
-        await using var cluster = await TestCluster.StartAsync(
-            3, shards: 4, change: static options => options with { Mode = ShardMode.Async, OverlayBytes = Bound });
-        await cluster[0].Gateway.PutSurelyAsync("k", "v");
-
         // An async epoch ends only while every voter answers.
-        await cluster.KillAsync(2);
+        var cluster = await StartAsync(ShardMode.Async);
+        await cluster[2].KillAsync();
         var written = 0;
-        await Eventually.IsTrueAsync(
-            async () => await cluster[written % 2].Gateway.PutAsync($"k{written++}", Value)
-                is { Result.Code: ResultCode.Overloaded, Detail: { } words }
-                && words.Contains("2 MiB", StringComparison.Ordinal),
-            "a write is refused",
-            seconds: 60);
-        Assert.InRange(written, 150, 2000);
-        Assert.Equal("v", await cluster[0].Gateway.ReadSurelyAsync("k"));
-        await cluster.StartNodeAsync(2);
-        await cluster[0].Gateway.PutSurelyAsync("k", "again");
+        while ((await cluster[0].Gateway.PutAsync($"k{written}", Value)).Result.Code == ResultCode.Ok)
+        {
+            Assert.True(++written * Value.Length < Bound * 1.2);
+            await Claim.PassAsync(0.015);
+        }
+
+        Assert.True(written * Value.Length > Bound * 0.95);
+        await cluster[0].Gateway.RefusesAsync(ResultCode.Overloaded, "1 MiB");
+        Assert.True(await cluster[0].Gateway.HasKeysAsync(written, Value));
+        await cluster[2].StartAsync();
+        await Claim.WithinAsync(
+            0.5, async () => (await cluster[0].Gateway.PutAsync("k", "v")).Result.Code == ResultCode.Ok, "writes go on");
     }
 
-    private static long OverlaysOf(TestCluster cluster, int node) =>
-        cluster[node].Gateway.View.Local.Sum(replica => replica.Epoch?.Bytes ?? 0);
+    private static async Task<SimulatedCluster> StartAsync(ShardMode mode)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 4, change: o => o with { Mode = mode, OverlayBytes = Bound });
+        await cluster[0].SwitchAsync(mode);
+        return cluster;
+    }
+
+    private static long OverlaysOf(WholeNode node) => node.Gateway.View.Local.Sum(static replica => replica.Epoch?.Bytes ?? 0);
 }

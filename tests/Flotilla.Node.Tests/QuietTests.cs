@@ -1,83 +1,72 @@
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Raft;
-using Flotilla.Topology;
-using static Flotilla.Simulation.WholeNodes.GatewayText;
 
 namespace Flotilla.Node.Tests;
 
-/// <summary>Idle groups send no heartbeats of their own: those of the nodes replace them.</summary>
+/// <summary>Groups that were idle for a second send no heartbeats of their own: those of the nodes replace them.</summary>
 public sealed class QuietTests
 {
-    [Fact]
-    public async Task Quiet_groups_answer_reads_and_writes_through_every_node_and_go_quiet_again()
+    /// <summary>Enough to reach all six shards.</summary>
+    private const int Keys = 30;
+
+    [SimulatedFact]
+    public async Task Quiet_groups_answer_reads_and_writes_at_once_through_every_node_and_go_quiet_again()
     {
-        await using var cluster = await StartAsync();
-        for (var round = 0; round < 3; round++)
+        var cluster = await StartAsync();
+        foreach (var node in cluster.Running)
         {
+            await cluster[node].Gateway.WriteKeysAsync(Keys, $"{node}").TakesAtMost(0.02);
             await AllAreQuietAsync(cluster);
-            for (var k = 0; k < 12; k++)
-            {
-                var value = $"{round}-{k}";
-                await cluster[k % 3].Gateway.PutSurelyAsync($"k{k}", value);
-                Assert.Equal(value, await cluster[(k + 1) % 3].Gateway.ReadAsync($"k{k}"));
-            }
-
+            Assert.True(await cluster[(node + 1) % 3].Gateway.HasKeysAsync(Keys, $"{node}").Within(TimeSpan.FromSeconds(0.01)));
             await AllAreQuietAsync(cluster);
-            for (var k = 0; k < 12; k++)
-            {
-                // The first read of a quiet shard goes through a follower or the leader.
-                Assert.Equal($"{round}-{k}", await cluster[k % 3].Gateway.ReadAsync($"k{k}"));
-            }
         }
     }
 
-    [Fact]
-    public async Task A_killed_node_that_led_quiet_groups_is_replaced_and_finds_its_way_back()
+    [SimulatedTheory, InlineData(false), InlineData(true)]
+    public async Task Quiet_groups_whose_leading_process_dies_or_stands_still_serve_again_and_it_finds_its_way_back(bool isFrozen)
     {
-        await using var cluster = await StartAsync();
-        await WriteAsync(cluster, 0, "before");
-        await AllAreQuietAsync(cluster);
-        var dead = await cluster.LeaderAsync(new ShardId(1));
-        await cluster.KillAsync(dead);
-        var alive = cluster.Running.First();
-        await WriteAsync(cluster, alive, "after");
-
-        await cluster.StartNodeAsync(dead);
-        await cluster.LeadersAsync();
-        await AllAreQuietAsync(cluster);
-        for (var k = 0; k < 12; k++)
+        var cluster = await StartAsync();
+        for (var round = 0; round < 2; round++)
         {
-            Assert.Equal("after", await cluster[dead].Gateway.ReadAsync($"k{k}"));
+            var (victim, other, _) = cluster.Roles();
+            victim.Process.IsFrozen = isFrozen;
+            await (isFrozen ? Task.CompletedTask : victim.KillAsync());
+
+            // A closed port is proof at once, and silence after an election timeout of 300 to 600 ms. A split vote costs another one.
+            var term = other.TermOfFirst();
+            await Claim.WithinAsync(isFrozen ? 0.65 : 0.06, () => other.TermOfFirst() > term, "the others vote");
+            await other.Gateway.WriteKeysAsync(Keys, $"{round}").TakesAtMost(isFrozen ? 1 : 0.65);
+            victim.Process.IsFrozen = false;
+            await (isFrozen ? Task.CompletedTask : victim.StartAsync());
+            Assert.True(await victim.Gateway.HasKeysAsync(Keys, $"{round}"));
+            await AllAreQuietAsync(cluster);
+            Assert.Equal(other.Applied(), victim.Applied());
         }
     }
 
-    [Fact]
-    public async Task A_stop_in_good_order_hands_quiet_groups_over()
+    [SimulatedTheory, InlineData(true), InlineData(false)]
+    public async Task At_a_stop_in_good_order_successors_lead_at_once(bool isQuiet)
     {
-        await using var cluster = await StartAsync();
+        var cluster = await StartAsync();
+        var (stopped, other, _) = cluster.Roles();
+        await (isQuiet ? Task.CompletedTask : other.Gateway.WriteKeysAsync(Keys, "before"));
+        var stop = stopped.StopAsync();
+        await Claim.PassAsync(0.01);
+        Assert.DoesNotContain(stopped.Gateway.View.Local, static replica => replica.Role == Role.Leader);
+        Assert.All(cluster.Nodes().SelectMany(static node => node.Gateway.View.Local), replica =>
+            Assert.True(!replica.Leader.IsNone && replica.Leader != stopped.Options.NodeId, "all know the successor"));
+        await other.Gateway.WriteKeysAsync(Keys, "meanwhile").TakesAtMost(0.02);
+        await stop;
+        await other.Gateway.WriteKeysAsync(Keys, "after").TakesAtMost(0.02);
+    }
+
+    private static async Task<SimulatedCluster> StartAsync()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 6);
         await AllAreQuietAsync(cluster);
-        var stopped = await cluster.LeaderAsync(new ShardId(1));
-        var gateway = cluster[stopped].Gateway;
-        await cluster.StopAsync(stopped);
-        Assert.DoesNotContain(gateway.View.Local, static r => r.Role == Role.Leader); // Its last view, before it ended.
-        await Eventually.IsTrueAsync(
-            () => cluster.Running.All(i => cluster[i].Gateway.View.Local.All(r => r.Leader != TestCluster.Id(stopped))), "all know it");
-        await WriteAsync(cluster, cluster.Running.First(), "after");
+        return cluster;
     }
 
-    private static Task<TestCluster> StartAsync() =>
-        TestCluster.StartAsync(
-            3, shards: 6, change: o => o with { Replica = o.Replica with { Raft = o.Replica.Raft with { QuietAfterMs = 150 } } });
-
-    private static Task AllAreQuietAsync(TestCluster cluster) => Eventually.IsTrueAsync(
-        () => cluster.Running.All(i => cluster[i].Gateway.View.Local is { Count: > 0 } local && local.All(r => r.IsQuiet)),
-        "every group is quiet");
-
-    private static async Task WriteAsync(TestCluster cluster, int node, string value)
-    {
-        for (var k = 0; k < 12; k++)
-        {
-            await cluster[node].Gateway.PutSurelyAsync($"k{k}", value);
-        }
-    }
+    private static Task AllAreQuietAsync(SimulatedCluster cluster) => Claim.WithinAsync(
+        2, () => cluster.Nodes().All(static node => node.Gateway.View.Local.All(static replica => replica.IsQuiet)), "all are quiet");
 }

@@ -73,7 +73,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             Obstacles = state.Obstacles,
         };
         Host = new ReplicaHost(options, budget, state, cluster, loops, new LoopServices(_wal, _snapshots, _heard, _lateness, this), log);
-        Memory = new MemoryWatch(options, budget, () => Host.Replicas, network, log);
+        Memory = new MemoryWatch(options.NodeId, budget, () => Host.Replicas, network, log);
         _courier = new MoveCourier(cluster, network, Host.Of);
         Handover = new Handover(cluster, network, Host.Loops);
         state.Obstacles.Add(() => new[] { _disk.Refusal }.OfType<string>().Concat(Memory.Warnings)

@@ -1,4 +1,3 @@
-using Flotilla.Machines.Disk;
 using Flotilla.Machines.Sockets;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
@@ -8,6 +7,7 @@ using Flotilla.Shards.Memory;
 using Flotilla.Storage;
 using Flotilla.Storage.Checkpoints;
 using Flotilla.Storage.Snapshots;
+using Flotilla.Testing;
 using Flotilla.Topology;
 using Microsoft.Extensions.Logging.Abstractions;
 
@@ -16,7 +16,6 @@ namespace Flotilla.Node.Tests.Clusters;
 /// <summary>A shard loop with a log, without a node. Inputs that are posted before <see cref="Start"/> form one batch.</summary>
 internal sealed class LoneLoop : IDisposable
 {
-    private readonly string _root = Directory.CreateTempSubdirectory("flotilla-loop-").FullName;
     private readonly Wal _wal;
     private readonly WalWriter _writer;
     private readonly SnapshotWorker _snapshots;
@@ -27,10 +26,10 @@ internal sealed class LoneLoop : IDisposable
     /// <param name="voters">The first one is the loop's replica.</param>
     public LoneLoop(params NodeId[] voters)
     {
-        _wal = Wal.Open(new FileDisk(_root), new WalOptions { SegmentBytes = 1 << 20 });
+        _wal = Wal.Open(new SimulatedDisk(), new WalOptions { SegmentBytes = 1 << 20 });
         _writer = new WalWriter(
             _wal, _node.Fail, static () => true, new LogUpkeep(1 << 20, 0, static () => 0, static () => long.MaxValue));
-        var files = new FileDisk(Path.Combine(_root, "snapshots"));
+        var files = new SimulatedDisk();
         _snapshots = new SnapshotWorker(
             SnapshotStore.Open(files), CheckpointStore.Open(files),
             _writer.EndCheckpoint, static _ => true,
@@ -97,13 +96,14 @@ internal sealed class LoneLoop : IDisposable
     public static LocalAttempt Call(Command command, ScanRequest? page = null) =>
         new(new Calls.Ask(command, default, Stale: false, Forward: true, NodeClock.Now.PlusMs(60_000)) { Page = page });
 
-    public void Dispose()
+    public void Dispose() => _ = StopAsync();
+
+    private async Task StopAsync()
     {
-        Loop.StopAsync().Wait();
-        _snapshots.DisposeAsync().AsTask().Wait();
-        _writer.StopAsync().Wait();
+        await Loop.StopAsync();
+        await _snapshots.DisposeAsync();
+        await _writer.StopAsync();
         _loops.Dispose();
         _wal.Dispose();
-        Directory.Delete(_root, recursive: true);
     }
 }

@@ -10,7 +10,7 @@ namespace Flotilla.Node.Tests.Parts;
 /// <summary>Calls on many threads, and at the end of the process. Flotilla.Calls.Tests has what the calls decide.</summary>
 public sealed class CallRunnerTests : IDisposable
 {
-    /// <summary>The timeout of calls that must succeed, even on a busy machine.</summary>
+    /// <summary>The timeout of calls that must succeed.</summary>
     private const int EnoughMs = 120_000;
 
     private readonly FakeShards _shards = new();
@@ -53,7 +53,7 @@ public sealed class CallRunnerTests : IDisposable
         Assert.True(counts.Count > 300, $"{counts.Count} answers, {unknown} unknown");
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_process_that_stops_closes_its_sessions()
     {
         await IncrementAsync();
@@ -63,13 +63,13 @@ public sealed class CallRunnerTests : IDisposable
         Assert.Null(_shards.Attempts[^1].WriteIdentity);
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task Once_the_process_stops_nobody_waits_for_an_answer_that_will_not_come()
     {
         _shards.Draw = _ => Fate.NotSent;
         var unsent = IncrementAsync();
         _gateway.Dispose();
-        Assert.Equal(ResultCode.NoQuorum, (await unsent.WaitAsync(TimeSpan.FromSeconds(60), TestContext.Current.CancellationToken)).Code);
+        Assert.Equal(ResultCode.NoQuorum, (await unsent.Within(TimeSpan.FromMilliseconds(1))).Code);
     }
 
     private Task<Outcome> IncrementAsync(int timeoutMs = EnoughMs) => _gateway.RunAsync(Command.Increment(Bytes("n"), 1), timeoutMs);

@@ -7,7 +7,7 @@ using Flotilla.Testing;
 
 namespace Flotilla.Node.Tests.Parts;
 
-/// <summary>The parts of a gateway that retry writes, with threads and in real time, in front of a test's fake shards.</summary>
+/// <summary>The parts of a gateway that retry writes, in front of a test's fake shards.</summary>
 internal sealed class FakeGateway : IDisposable
 {
     private readonly SessionBook _book;

@@ -1,24 +1,20 @@
-using System.Collections.Concurrent;
 using System.Net.Sockets;
 using System.Security.Cryptography;
-using Flotilla.Node.Tests.Clusters;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Tests.Parts;
 
-public sealed class PeriodicTaskTests : IDisposable
+public sealed class PeriodicTaskTests
 {
     private const string What = "the check of the weather";
 
-    private readonly TestLog _log = new();
+    private readonly ClusterLog _log = new();
     private readonly Obstacles _obstacles;
-    private readonly ConcurrentQueue<Exception> _failures = new();
+    private readonly List<Exception> _failures = [];
 
-    public PeriodicTaskTests() => _obstacles = new Obstacles(_log);
+    public PeriodicTaskTests() => _obstacles = new Obstacles(_log.Of(SimulatedProcess.Running).CreateLogger(""));
 
-    public void Dispose() => _log.Dispose();
-
-    [Theory]
+    [SimulatedTheory]
     [InlineData(typeof(IOException))]
     [InlineData(typeof(UnauthorizedAccessException))]
     [InlineData(typeof(SocketException))]
@@ -31,27 +27,21 @@ public sealed class PeriodicTaskTests : IDisposable
         var (looks, fails) = (0, true);
         await using var task = new PeriodicCheck(What, () =>
         {
-            Interlocked.Increment(ref looks);
-            return Volatile.Read(ref fails) ? throw (Exception)Activator.CreateInstance(type)! : 1;
+            looks++;
+            return fails ? throw (Exception)Activator.CreateInstance(type)! : 1;
         });
-        task.Start(_obstacles, _failures.Enqueue);
-        await Eventually.IsTrueAsync(
-            () =>
-            {
-                task.Wake();
-                return Volatile.Read(ref looks) > 3;
-            },
-            "it tries again");
+        task.Start(_obstacles, _failures.Add);
+        await Claim.PassAsync(3.5);
+        Assert.Equal(4, looks);
         Assert.StartsWith($"{What} fails, and is tried again: ", Assert.Single(_obstacles.Warnings), StringComparison.Ordinal);
-        Volatile.Write(ref fails, false);
-        task.Wake();
-        await Eventually.IsTrueAsync(() => _obstacles.Warnings.Count == 0 && _log.Count(2026) > 0, "the warning ends");
+        fails = false;
+        await Claim.WithinAsync(1, () => _obstacles.Warnings.Count == 0, "the warning ends");
         Assert.Empty(_failures);
         Assert.Equal([2025, 2026], _log.Lines.Select(static line => line.Id.Id));
         Assert.Equal([LogLevel.Warning, LogLevel.Information], _log.Lines.Select(static line => line.Level));
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_defect_ends_the_node_and_the_task()
     {
         var looks = 0;
@@ -60,43 +50,38 @@ public sealed class PeriodicTaskTests : IDisposable
             looks++;
             throw new InvalidOperationException("two suns");
         });
-        task.Start(_obstacles, _failures.Enqueue, here: true);
+        task.Start(_obstacles, _failures.Add, here: true);
         task.Wake();
+        await Claim.PassAsync(3);
         Assert.Contains($"{What} (InvalidOperationException: two suns)", Assert.Single(_failures).Message, StringComparison.Ordinal);
         Assert.Equal(1, looks);
         Assert.Empty(_obstacles.Warnings);
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_process_without_data_tries_again_after_a_defect_too()
     {
         var looks = 0;
         await using var task = new PeriodicCheck(What, () => ++looks < 3 ? throw new InvalidOperationException("two suns") : 1000);
         task.Start(_obstacles, fatal: null, here: true);
         Assert.Contains("two suns", Assert.Single(_obstacles.Warnings), StringComparison.Ordinal);
-        await Eventually.IsTrueAsync(
-            () =>
-            {
-                task.Wake();
-                return _obstacles.Warnings.Count == 0;
-            },
-            "it works again");
+        await Claim.WithinAsync(2.01, () => _obstacles.Warnings.Count == 0, "the third run works");
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_task_may_be_woken_and_ends_at_once_when_it_is_disposed_of()
     {
         var looks = 0;
         await using var task = new PeriodicCheck(What, () =>
         {
-            Interlocked.Increment(ref looks);
+            looks++;
             return 1e9;
         });
-        task.Start(_obstacles, _failures.Enqueue);
-        await Eventually.IsTrueAsync(() => Volatile.Read(ref looks) == 1, "the first look");
+        task.Start(_obstacles, _failures.Add);
+        await Claim.WithinAsync(0.001, () => looks == 1, "the first look");
         task.Wake();
-        await Eventually.IsTrueAsync(() => Volatile.Read(ref looks) == 2, "the second look");
-        await task.DisposeAsync();
+        await Claim.WithinAsync(0.001, () => looks == 2, "the second look");
+        await task.DisposeAsync().AsTask().Within(TimeSpan.FromMilliseconds(1));
         Assert.Equal(2, looks);
     }
 }

@@ -7,11 +7,12 @@ namespace Flotilla.Node.Tests.Parts;
 
 public sealed class ShardLoopTests
 {
+    private static readonly TimeSpan AtOnce = TimeSpan.FromMilliseconds(1);
     private static readonly NodeId A = new("a");
     private static readonly NodeId B = new("b");
     private static readonly NodeId C = new("c");
 
-    [Fact, Trait("Hazard", "7")]
+    [SimulatedFact, Trait("Hazard", "7")]
     public async Task A_loop_that_meets_a_broken_invariant_answers_every_call_of_its_batch_and_lies_about_none()
     {
         using var loop = new LoneLoop(A, B, C);
@@ -24,13 +25,12 @@ public sealed class ShardLoopTests
         var neverRead = loop.Get("never");
         var neverScanned = loop.Scan();
         loop.Start();
-        Assert.IsType<NodeFailedException>(await loop.Failed.Task.WaitAsync(
-            TimeSpan.FromSeconds(20), TestContext.Current.CancellationToken));
+        Assert.IsType<NodeFailedException>(await loop.Failed.Task.Within(AtOnce));
 
         // A write that reached the replica may be in its log. A write that did not reach it surely is in no log.
         Assert.Equal(ResultCode.Indeterminate, (await started).Code);
         Assert.Equal(ResultCode.NoQuorum, (await startedRead).Code);
-        var answers = await Task.WhenAll(never).WaitAsync(TimeSpan.FromSeconds(20), TestContext.Current.CancellationToken);
+        var answers = await Task.WhenAll(never).Within(AtOnce);
         Assert.All(answers, a => Assert.Equal(ResultCode.NotLeader, a.Code));
         Assert.Equal(ResultCode.NotLeader, (await neverRead).Code);
         Assert.Equal(ResultCode.NotLeader, (await neverScanned).Code);
@@ -38,7 +38,7 @@ public sealed class ShardLoopTests
         Assert.Equal(Posted.Closed, loop.Loop.TrySubmit(loop.Hosted, late));
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task The_first_input_of_a_new_replica_meets_the_limits_of_the_node()
     {
         using var loop = new LoneLoop(A, B, C) { IsDiskLow = true };
@@ -47,6 +47,6 @@ public sealed class ShardLoopTests
         var isReluctant = new TaskCompletionSource<bool>();
         loop.Loop.Inbox.Post(LoopInput.ForAct(late, (replica, _) => isReluctant.SetResult(replica.Reluctant)));
         loop.Loop.Add(late);
-        Assert.True(await isReluctant.Task.WaitAsync(TimeSpan.FromSeconds(20), TestContext.Current.CancellationToken));
+        Assert.True(await isReluctant.Task.Within(AtOnce));
     }
 }

@@ -1,29 +1,32 @@
 using System.Net;
-using System.Net.Sockets;
 using Flotilla.Node.Network;
 using Flotilla.Raft.Identity;
-using Flotilla.Testing;
 
 namespace Flotilla.Node.Tests.Parts;
 
 public sealed class TcpProbeTests
 {
-    private static readonly TimeSpan Long = TimeSpan.FromMinutes(10);
+    private readonly SimulatedHost _host = SimulatedWorld.Current.AddHost("other");
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_refusal_ends_the_call_and_a_process_that_accepts_nothing_is_present()
     {
-        using var socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
-        socket.Bind(new IPEndPoint(IPAddress.Loopback, 0));
-        Assert.Equal(Presence.Absent, await TcpProbe.CallAsync($"{socket.LocalEndPoint}", Long));
-        socket.Listen();
-        Assert.Equal(Presence.Present, await TcpProbe.CallAsync($"{socket.LocalEndPoint}", Long));
+        Assert.Equal((Presence.Absent, 0), await CallAsync());
+        _ = _host.Start().Listen(new IPEndPoint(_host.Address, 1), awaitsBytes: true);
+        Assert.Equal((Presence.Present, 0), await CallAsync());
     }
 
-    [Fact]
-    public async Task A_silent_machine_is_absent()
+    [SimulatedFact]
+    public async Task A_silent_machine_is_absent_when_the_time_is_over()
     {
-        using var silent = new SilentAddress(IPAddress.Loopback, 0);
-        Assert.Equal(Presence.Absent, await TcpProbe.CallAsync($"127.0.0.1:{silent.Port}", TimeSpan.FromMilliseconds(90)));
+        _host.LosePower();
+        Assert.Equal((Presence.Absent, 6), await CallAsync());
+    }
+
+    private async Task<(Presence Presence, int TenthsOfSeconds)> CallAsync()
+    {
+        var began = _host.World.Now;
+        var presence = await TcpProbe.CallAsync($"{_host.Address}:1", TimeSpan.FromSeconds(0.6));
+        return (presence, (int)Math.Round((_host.World.Now - began).TotalSeconds * 10));
     }
 }

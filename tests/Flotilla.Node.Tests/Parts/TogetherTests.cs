@@ -19,13 +19,10 @@ public sealed class TogetherTests : IDisposable
 
     public void Dispose() => _gateway.Dispose();
 
-    [Theory, Trait("Hazard", "34"), Trait("Hazard", "36")]
-    [InlineData(1)]
-    [InlineData(2)]
-    [InlineData(3)]
-    public async Task Whatever_is_lost_each_increment_of_a_batch_counts_once_and_answers_come_in_order(int seed)
+    [SimulatedFact, Trait("Hazard", "34"), Trait("Hazard", "36")]
+    public async Task Whatever_is_lost_each_increment_of_a_batch_counts_once_and_answers_come_in_order()
     {
-        var random = new Random(seed);
+        var random = SimulatedWorld.Current.Random;
         Fate[] troubles = [Fate.Lost, Fate.AnswerLost, Fate.Late, Fate.NotSent];
         _shards.Draw = _ => random.Next(2) == 0 ? troubles[random.Next(troubles.Length)] : Fate.Answered;
         var increments = Enumerable.Range(0, 600).Select(static i => Command.Increment(Bytes($"n{i % 7}"), 1));
@@ -40,7 +37,7 @@ public sealed class TogetherTests : IDisposable
         }
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task The_last_of_several_puts_of_one_key_wins_also_when_all_of_them_are_lost_at_first()
     {
         for (var i = 0; i < 10; i++)

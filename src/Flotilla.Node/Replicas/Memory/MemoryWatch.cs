@@ -17,7 +17,6 @@ internal sealed class MemoryWatch : PeriodicTask
 
     private readonly NodeId _node;
     private readonly long _budget;
-    private readonly Func<int>? _given;
     private readonly Func<IReadOnlyCollection<HostedReplica>> _replicas;
     private readonly IMemoryMeter _live;
     private readonly PeerTransport _transport;
@@ -27,22 +26,21 @@ internal sealed class MemoryWatch : PeriodicTask
     private long _bytes;
     private long _measuredRecords;
 
-    /// <param name="options">The node's options. Tests set the fill level there.</param>
+    /// <param name="node">This node.</param>
     /// <param name="budget">The node's limits.</param>
     /// <param name="replicas">The replicas here.</param>
     /// <param name="transport">Sends the fill level to other nodes.</param>
     /// <param name="log">The log for warnings about full memory.</param>
     public MemoryWatch(
-        NodeOptions options,
+        NodeId node,
         MemoryBudget budget,
         Func<IReadOnlyCollection<HostedReplica>> replicas,
         PeerTransport transport,
         ILogger log)
         : base("the check of the memory")
     {
-        _node = options.NodeId;
+        _node = node;
         _budget = budget.DataBytes;
-        _given = options.MemoryPercent;
         _replicas = replicas;
         _live = Machine.Current.MeasureMemory(() => RecordBytes(replicas()));
         _transport = transport;
@@ -97,7 +95,7 @@ internal sealed class MemoryWatch : PeriodicTask
     protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
     {
         var records = RecordBytes(_replicas());
-        var percent = _given?.Invoke() ?? Measure(NodeClock.Now);
+        var percent = Measure();
         var reports = new List<(NodeId, int)> { (_node, percent) };
         foreach (var link in _transport.Links)
         {
@@ -133,7 +131,7 @@ internal sealed class MemoryWatch : PeriodicTask
         return bytes;
     }
 
-    private int Measure(Instant now)
+    private int Measure()
     {
         var bytes = _live.Read();
         if (PercentOf(bytes) >= MemoryLevels.RoomPercent)

@@ -229,6 +229,10 @@ internal sealed class ChangeServer(
                 return (
                     new ChangeReply(ChangeCode.Refused),
                     "it is the last active shard, and its slots would have nowhere to go: add another first");
+            case ShardState.Active when ownership.Mode is ShardMode.Quorum or ShardMode.Async:
+                // While a register epoch runs, this only ends the epoch. So the caller must ask until the shard is leaving.
+                _ = replica.Propose(new ShardLogEntry.SetState(ShardState.Leaving));
+                return (new ChangeReply(ChangeCode.NotReady), "its mode must be interrupted first, which in async needs every replica");
             default:
                 return replica.Propose(new ShardLogEntry.SetState(ShardState.Leaving))
                     ? (new ChangeReply(ChangeCode.UnderWay), $"it is leaving, and still owns {ownership.Slots.Count} slots")

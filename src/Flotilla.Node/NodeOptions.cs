@@ -173,9 +173,6 @@ public sealed record NodeOptions
     /// </summary>
     public TimeSpan RetiredPatience { get; init; } = TimeSpan.FromSeconds(15);
 
-    /// <summary>How long a move of a leader must have been wanted, in milliseconds; null for the default. For tests.</summary>
-    internal double? SteadyMs { get; init; }
-
     /// <summary>The address to connect to for a node's RPC address. For tests with a proxy in between.</summary>
     internal Func<NodeId, string, string> Way { get; init; } = static (_, address) => address;
 }

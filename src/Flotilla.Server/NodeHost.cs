@@ -1,7 +1,6 @@
 using System.Net;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
-using Flotilla.Machines.Disk;
 using Flotilla.Machines.Sockets;
 using Flotilla.Node;
 using Flotilla.Node.Access;
@@ -104,19 +103,14 @@ public sealed partial class NodeHost : IAsyncDisposable
     /// after it has joined, and answers <c>not_joined</c> until then.
     /// </summary>
     /// <exception cref="NodeFailedException">The node can't start; the message says why and what to do.</exception>
-    public static async Task<NodeHost> StartAsync(NodeOptions options, ILoggerFactory loggers, CancellationToken cancellation = default) =>
-        await StartAsync(options, loggers, wrapDisk: null, cancellation);
-
-    /// <summary>Starts a node with a wrapper around its disk.</summary>
-    internal static async Task<NodeHost> StartAsync(
-        NodeOptions options, ILoggerFactory loggers, Func<IDisk, IDisk>? wrapDisk, CancellationToken cancellation)
+    public static async Task<NodeHost> StartAsync(NodeOptions options, ILoggerFactory loggers, CancellationToken cancellation = default)
     {
         ArgumentNullException.ThrowIfNull(options);
         ArgumentNullException.ThrowIfNull(loggers);
         var host = new NodeHost(options, loggers);
         try
         {
-            await host.BuildAsync(wrapDisk, cancellation);
+            await host.BuildAsync(cancellation);
             return host;
         }
         catch (Exception e)
@@ -179,7 +173,7 @@ public sealed partial class NodeHost : IAsyncDisposable
     /// <summary>Calls <see cref="AbortAsync"/> unless the node has already ended.</summary>
     public async ValueTask DisposeAsync() => await AbortAsync();
 
-    private async Task BuildAsync(Func<IDisk, IDisk>? wrapDisk, CancellationToken cancellation)
+    private async Task BuildAsync(CancellationToken cancellation)
     {
         var log = _loggers.CreateLogger("Flotilla.Node");
         _directory = OpenDirectory();
@@ -231,11 +225,9 @@ public sealed partial class NodeHost : IAsyncDisposable
             await ListenRpcAsync(Services(InviteeOf(_directory), served: null), cancellation);
         }
 
-        var disk = wrapDisk is null ? _directory.WalDisk : wrapDisk(_directory.WalDisk);
+        var disk = _directory.WalDisk;
         _starts = "reads its log";
-        _wal = await AsideAsync(() => wrapDisk is null
-            ? _directory.OpenLog(_options.Wal)
-            : Wal.Open(disk, _options.Wal with { Owner = _directory.Incarnation.Value }));
+        _wal = await AsideAsync(() => _directory.OpenLog(_options.Wal));
         if (FirstRing.IsOpen(flags, _directory.Identity.HasEntered)
             && !_wal.Groups.Any(group => _wal.Recovered(group).Identity.Admitted)
             && await FirstRing.AskAsync(

@@ -26,10 +26,9 @@ internal readonly record struct LeaderMove(ShardId Shard, NodeId To, MoveReason 
 /// Decides when a wanted move of a leader happens. It is slow on purpose, because frequent changes of leader cost more than a leader
 /// in the wrong place. Reads no clock and has no side effects; one thread at a time.
 /// </summary>
-/// <param name="steadyMs">How long a move must have been wanted without a break.</param>
-internal sealed class HandoverSchedule(double steadyMs = HandoverSchedule.SteadyMs)
+internal sealed class HandoverSchedule
 {
-    /// <summary>The default of that time.</summary>
+    /// <summary>How long a move must have been wanted without a break.</summary>
     public const double SteadyMs = 10_000;
 
     /// <summary>How long one handover may take before it counts as failed.</summary>
@@ -77,6 +76,6 @@ internal sealed class HandoverSchedule(double steadyMs = HandoverSchedule.Steady
     }
 
     private bool IsDue(LeaderMove move, Instant now) =>
-        (move.Reason == MoveReason.Beginning || now.MsSince(_wantedSince[move]) >= steadyMs)
+        (move.Reason == MoveReason.Beginning || now.MsSince(_wantedSince[move]) >= SteadyMs)
         && (!_attempts.TryGetValue(move.Shard, out var attempt) || now.MsSince(attempt.At) >= attempt.BackoffMs);
 }

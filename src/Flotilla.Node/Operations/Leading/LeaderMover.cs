@@ -27,7 +27,7 @@ internal sealed class LeaderMover : PeriodicTask
         : base("the placement of leaders")
     {
         (_options, _cluster, _log) = (options, cluster, log);
-        _rule = new LeaderRule(cluster.Self, options.SpreadsLeaders, options.SteadyMs ?? HandoverSchedule.SteadyMs);
+        _rule = new LeaderRule(cluster.Self, options.SpreadsLeaders);
         _meter = new LoadMeter(loops);
         cluster.LearnLoad(cluster.Self, _rule.Load);
     }

@@ -49,8 +49,7 @@ internal sealed record LeaderLook(
 /// </remarks>
 /// <param name="self">This node.</param>
 /// <param name="alwaysSpreads">This node follows the plan whatever the load.</param>
-/// <param name="steadyMs">How long a move must have been wanted.</param>
-internal sealed class LeaderRule(NodeId self, bool alwaysSpreads, double steadyMs = HandoverSchedule.SteadyMs)
+internal sealed class LeaderRule(NodeId self, bool alwaysSpreads)
 {
     /// <summary>
     /// A busy node would take this long to give away a leader for each of its replicas. So the load shows the effect of the first
@@ -64,7 +63,7 @@ internal sealed class LeaderRule(NodeId self, bool alwaysSpreads, double steadyM
     private const double BeginningMs = HandoverSchedule.SteadyMs;
 
     private readonly LoadHistory _load = new();
-    private readonly HandoverSchedule _schedule = new(steadyMs);
+    private readonly HandoverSchedule _schedule = new();
     private Instant? _firstLeaderAt;
 
     /// <summary>The load for this node to publish.</summary>

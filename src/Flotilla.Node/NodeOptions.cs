@@ -172,9 +172,6 @@ public sealed record NodeOptions
     /// watches still need the replica, so this must be longer than a request. Default 15 s.
     /// </summary>
     public TimeSpan RetiredPatience { get; init; } = TimeSpan.FromSeconds(15);
-
-    /// <summary>The address to connect to for a node's RPC address. For tests with a proxy in between.</summary>
-    internal Func<NodeId, string, string> Way { get; init; } = static (_, address) => address;
 }
 
 /// <summary>The options of a router, which is a gateway without replicas.</summary>

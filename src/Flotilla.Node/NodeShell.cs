@@ -71,7 +71,6 @@ public sealed partial class NodeShell : IAsyncDisposable
             new TransportOptions
             {
                 Loops = loops,
-                Way = options.Way,
                 IsCutOff = () => options.Lab.IsCutOff,
                 Contacts = PeerContact.Of(options),
                 Credentials = options.Credentials,

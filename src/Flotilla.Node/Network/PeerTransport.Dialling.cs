@@ -83,7 +83,7 @@ internal sealed partial class PeerTransport
             try
             {
                 var address = await contact.RpcAsync(Credentials);
-                var session = await OpenAsync(contact.Node, address, self);
+                var session = await OpenAsync(address, self);
                 occupant = session.Remote.Node;
                 _log.FoundPeer(occupant, contact.Address);
                 Welcome(session, address);
@@ -116,7 +116,7 @@ internal sealed partial class PeerTransport
     /// </summary>
     private async Task<PeerSession> OpenAsync(PeerLink link, string address, Hello self)
     {
-        var session = await OpenAsync(link.Peer, address, self);
+        var session = await OpenAsync(address, self);
         if (session.Remote.Node == link.Peer)
         {
             return session;
@@ -129,9 +129,9 @@ internal sealed partial class PeerTransport
     }
 
     /// <summary>Opens a stream to the process at an address, unless an earlier process of its data directory may run.</summary>
-    private async Task<PeerSession> OpenAsync(NodeId expected, string address, Hello self)
+    private async Task<PeerSession> OpenAsync(string address, Hello self)
     {
-        var session = await ShakeHandsAsync(expected, address, self);
+        var session = await ShakeHandsAsync(address, self);
         try
         {
             return await FindTwinAsync(session.Remote) is { } twin
@@ -145,11 +145,11 @@ internal sealed partial class PeerTransport
         }
     }
 
-    private async Task<PeerSession> ShakeHandsAsync(NodeId expected, string address, Hello self)
+    private async Task<PeerSession> ShakeHandsAsync(string address, Hello self)
     {
         ThrowIfCutOff();
         using var channel = new RpcChannel(
-            HostPort.Parse(expected.IsNone ? address : _options.Way(expected, address)),
+            HostPort.Parse(address),
             new RpcChannelOptions { Credentials = Credentials, Loops = _options.Loops });
         var stream = await channel.OpenDuplexAsync(PeerCodec.StreamPath, _options.OpenTimeout, _stop.Token);
         try

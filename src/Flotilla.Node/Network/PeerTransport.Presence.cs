@@ -26,7 +26,7 @@ internal sealed partial class PeerTransport
     private async Task<bool> MayRunAtAsync(NodeId node, string address, Func<Hello, bool> isMeant)
     {
         if (Links.Any(other => other.Peer != node && other.Session?.Remote.Rpc == address)
-            || await KnockAsync(node, address) != Presence.Present)
+            || await KnockAsync(address) != Presence.Present)
         {
             return false;
         }
@@ -43,7 +43,7 @@ internal sealed partial class PeerTransport
             {
                 try
                 {
-                    var session = await ShakeHandsAsync(node, address, await _started.Task);
+                    var session = await ShakeHandsAsync(address, await _started.Task);
                     if (isMeant(session.Remote))
                     {
                         Welcome(session, address);
@@ -65,9 +65,9 @@ internal sealed partial class PeerTransport
         }
     }
 
-    private Task<Presence> KnockAsync(NodeId node, string address) => _options.IsCutOff()
+    private Task<Presence> KnockAsync(string address) => _options.IsCutOff()
         ? Task.FromResult(Presence.Absent)
-        : TcpProbe.CallAsync(_options.Way(node, address), _options.CallPatience);
+        : TcpProbe.CallAsync(address, _options.CallPatience);
 
     /// <summary>Where a node may be: at the address that it has told last, or at one from this start's flags.</summary>
     private string[] AddressesOf(PeerLink link) =>
@@ -79,7 +79,7 @@ internal sealed partial class PeerTransport
     /// <summary>Reports whether a node's port accepts connections, for the replicas that wait for its answer.</summary>
     private async Task CallAsync(PeerLink link)
     {
-        var found = await Task.WhenAll(AddressesOf(link).Select(address => KnockAsync(link.Peer, address)));
+        var found = await Task.WhenAll(AddressesOf(link).Select(KnockAsync));
         link.Report(
             found.Contains(Presence.Present) ? Presence.Present
                 : found.Length == 0 || found.Contains(Presence.Doubtful) ? Presence.Doubtful

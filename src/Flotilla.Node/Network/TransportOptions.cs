@@ -75,9 +75,6 @@ internal sealed record TransportOptions
     /// <summary>What this process shows and trusts; null for no TLS.</summary>
     public Credentials? Credentials { get; init; }
 
-    /// <summary>Returns the address to connect to for a node's address. For tests with a proxy in between.</summary>
-    public Func<NodeId, string, string> Way { get; init; } = static (_, address) => address;
-
     /// <summary>Whether this process must have no streams, for trials in the lab. Default never.</summary>
     public Func<bool> IsCutOff { get; init; } = static () => false;
 }

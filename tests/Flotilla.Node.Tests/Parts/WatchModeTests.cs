@@ -18,22 +18,23 @@ public sealed class WatchModeTests
     private static readonly WatchPull End = new(PullKind.End, default, default, 1);
     private readonly WatchServer _server = new();
 
-    [Fact]
+    [SimulatedFact]
     public async Task Everything_before_the_switch_is_told_and_then_that_nothing_follows()
     {
         var a = new NodeId("a");
         using var loop = new LoneLoop(a);
         loop.Start();
         var route = new ShardRoute(new ShardId(1), new GroupId(1), ShardMembers.First([a]), SlotSet.Empty, loop.Hosted);
-        await Eventually.IsTrueAsync(async () => (await loop.Put("k1")).Code == ResultCode.Ok, "a write is done");
-        await Eventually.IsTrueAsync(async () => (await AskAsync(route, loop, End)).Code == PullCode.Ok, "the end is known");
-        var waiting = AskAsync(route, loop, Events((await AskAsync(route, loop, End)).Reached), waitMs: 60_000);
+        await Claim.WithinAsync(0.1, async () => (await loop.Put("k1")).Code == ResultCode.Ok, "a write is done");
+        var end = await AskAsync(route, loop, End);
+        Assert.Equal(PullCode.Ok, end.Code);
+        var waiting = AskAsync(route, loop, Events(end.Reached), waitMs: 60_000);
         Assert.True(loop.Loop.Inbox.Post(LoopInput.ForAct(
             loop.Hosted, static (replica, _) => replica.Propose(new ShardLogEntry.SetMode(ShardMode.Quorum)))));
 
         // A watcher that waits at the end of the events learns of the switch at once, and so does a later one.
-        Assert.Equal(PullCode.InRegisters, (await waiting.WaitAsync(TimeSpan.FromSeconds(50), TestContext.Current.CancellationToken)).Code);
-        await Eventually.IsTrueAsync(async () => (await AskAsync(route, loop, End)).Code == PullCode.InRegisters, "the end is refused");
+        Assert.Equal(PullCode.InRegisters, (await waiting.Within(TimeSpan.FromMilliseconds(10))).Code);
+        Assert.Equal(PullCode.InRegisters, (await AskAsync(route, loop, End)).Code);
         var before = await AskAsync(route, loop, Events(EventPosition.Zero));
         Assert.Equal((PullCode.Ok, "k1"), (before.Code, GatewayText.Text(Assert.Single(before.Events).Key)));
         var last = await AskAsync(route, loop, Events(before.Reached));
@@ -44,5 +45,5 @@ public sealed class WatchModeTests
     private static WatchPull Events(EventPosition from) => new(PullKind.Events, from, default, 1 << 10);
 
     private Task<WatchReply> AskAsync(ShardRoute route, LoneLoop loop, WatchPull pull, int waitMs = 10_000) =>
-        _server.AnswerAsync(route, loop.Hosted, pull, waitMs, TestContext.Current.CancellationToken);
+        _server.AnswerAsync(route, loop.Hosted, pull, waitMs, CancellationToken.None);
 }

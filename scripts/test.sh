@@ -77,9 +77,9 @@ start_suite() {
     # Instrumented code pays only in processes that run for long.
     [ "$1" = Simulation ] || [ -n "${FLOTILLA_SOAK:-}" ] || export DOTNET_TieredPGO=0
 
-    # The nodes of the scripts and of the browser have little load. Compiling their code again would take up to a third of their time.
+    # The nodes of these suites have little load. Compiling their code again would take up to a third of their time.
     # installed.sh mostly runs the C# compiler, which gains from it.
-    if [[ -z ${FLOTILLA_SOAK:-} && $1 == @(Console|[[:lower:]]*) && $1 != installed ]]; then
+    if [[ -z ${FLOTILLA_SOAK:-} && $1 == @(Cli|Console|Extensions|Orleans|[[:lower:]]*) && $1 != installed ]]; then
         export DOTNET_TC_CallCountingDelayMs=FFFFFF
     fi
     case $1 in

@@ -32,7 +32,7 @@ public sealed class InterruptedEpochTests
         await InterruptAsync(4, async () =>
         {
             Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.AddShardAsync(new ShardId(4), null)).Code);
-            await cluster.HaveTheirSharesAsync(5, 1, 2, 3, 4);
+            await cluster.HaveSharesAsync(5, 1, 2, 3, 4);
         });
 
         // Clients still use the removed node. It forwards their requests, and those under way must end correctly.

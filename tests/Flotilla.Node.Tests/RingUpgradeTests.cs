@@ -27,14 +27,14 @@ public sealed class RingUpgradeTests
         Assert.Equal(before, Ranges());
 
         await cluster[2].Changes.SetRingAsync(Ring.Newest, isPaused: false, TimeSpan.FromSeconds(10)).IsDoneAsync();
-        await cluster.HaveTheirSharesAsync(0.05, 1, 2, 3);
+        await cluster.HaveSharesAsync(0.05, 1, 2, 3);
         await load.CheckAsync();
         Assert.Empty(load.Failures);
         await changes.SetRingAsync(Ring.First, isPaused: false, 2 * Patience).EndsAsync(ChangeCode.Refused);
 
         // A new shard uses the new ring from the beginning.
         Assert.Equal(ChangeCode.Done, (await changes.AddShardAsync(new ShardId(4), null)).Code);
-        await cluster.HaveTheirSharesAsync(6, 1, 2, 3, 4);
+        await cluster.HaveSharesAsync(6, 1, 2, 3, 4);
 
         (int, int)[] Ranges() => [.. cluster[0].Gateway.View.Shards.SelectMany(static shard => shard.Ranges)];
     }

@@ -23,13 +23,13 @@ public sealed class SingleShardTests
         await _cluster.WaitsAsync(others, 2007, "Node 2-1 waits");
         await _cluster[0].StartAsync();
         await others.Within(TimeSpan.FromSeconds(0.5));
-        await _cluster.HaveTheirSharesAsync(5, 1, 2, 3);
+        await _cluster.HaveSharesAsync(5, 1, 2, 3);
         await Task.WhenAll(Enumerable.Range(0, 20).Select(i => _cluster[i % 3].Gateway.WriteAsync($"k{i}", $"v{i}")));
 
         await AddToShardAsync(_cluster[1], Make(2, 2));
         await _cluster.InTurnAsync(static node => node.KillAsync());
         await _cluster.InTurnAsync(static node => node.StartAsync(), 3, 2, 0, 1);
-        await _cluster.HaveTheirSharesAsync(1, 1, 2, 3);
+        await _cluster.HaveSharesAsync(1, 1, 2, 3);
         await Task.WhenAll(Enumerable.Range(0, 20).Select(async i => Assert.Equal($"v{i}", await _cluster[2].Gateway.ReadAsync($"k{i}"))));
     }
 
@@ -59,7 +59,7 @@ public sealed class SingleShardTests
         {
             await second.KillAsync();
             await second.StartAsync();
-            await _cluster.HaveTheirSharesAsync(5, 1, 2);
+            await _cluster.HaveSharesAsync(5, 1, 2);
         }
 
         await Claim.ThroughoutAsync(3, () => _cluster.Log.Count(2406) == 1, "the shard is created once");
@@ -74,7 +74,7 @@ public sealed class SingleShardTests
         var (first, second, third) = (_cluster[0], _cluster[1], Make(1, 2));
         await AddToShardAsync(first, third);
         await AddToShardAsync(first, Make(1, 3));
-        await _cluster.HaveTheirSharesAsync(5, 1, 2);
+        await _cluster.HaveSharesAsync(5, 1, 2);
         await second.Gateway.WriteAsync("a", "1");
 
         await ComesBackEmptyAsync(first, "Shard 1: node 1-1");
@@ -101,7 +101,7 @@ public sealed class SingleShardTests
     {
         MakeFirst(2);
         await _cluster.InTurnAsync(static node => node.StartAsync());
-        await _cluster.HaveTheirSharesAsync(5, 1, 2);
+        await _cluster.HaveSharesAsync(5, 1, 2);
         var began = _cluster[1].Gateway.View.ClusterId;
         await _cluster[0].LoseDiskAsync();
         await _cluster[1].KillAsync();
@@ -136,7 +136,7 @@ public sealed class SingleShardTests
         var born = await changes.AddShardAsync(four, fourth.Http);
         Assert.Equal((ChangeCode.Done, "joining", new NodeId("4-1")), (born.Code, born.State, born.Node));
         await start;
-        await _cluster.HaveTheirSharesAsync(5, 1, 4);
+        await _cluster.HaveSharesAsync(5, 1, 4);
         Assert.True(await changes.AddShardAsync(four, fourth.Http) is { Code: ChangeCode.Done, State: "active" });
         Assert.Equal(ChangeCode.Refused, (await changes.AddShardAsync(four, _cluster[0].Http)).Code);
         Assert.Equal(ChangeCode.OtherShard, (await changes.AddShardAsync(five, fourth.Http)).Code);
@@ -159,7 +159,7 @@ public sealed class SingleShardTests
         await _cluster.JoinThroughAsync(0);
         await _cluster.AreConnectedAsync();
         Assert.True(await first.Changes.AddShardAsync(new ShardId(7), address: null) is { Code: ChangeCode.Done, Node.Value: "n3" });
-        await _cluster.HaveTheirSharesAsync(5, 1, 7);
+        await _cluster.HaveSharesAsync(5, 1, 7);
         Assert.Equal(("1-1 1-2, n3", 0), (Voters(), _cluster.Log.Count(2205)));
 
         // A removed node does not come back by itself.

@@ -88,17 +88,6 @@ internal static class MembershipSteps
             && node.Gateway.View.Local.Count(static r => r is { Standing: Standing.Voter, Admitted: true }) == view.Shards.Count,
         $"{node.Options.NodeId} votes in every shard");
 
-    /// <summary>Every running node soon sees only these shards, all active, each with the slots that the newest ring gives it.</summary>
-    public static Task HaveTheirSharesAsync(this SimulatedCluster cluster, double seconds, params int[] shards)
-    {
-        var ring = new Ring([.. shards.Select(static shard => new ShardId(shard))]);
-        var shares = ring.Shards.Select(shard => (shard, "active", ring.SlotsOf(shard).Count)).ToArray();
-        return cluster.AllSeeAsync(
-            seconds,
-            view => shares.SequenceEqual(view.Shards.Select(static s => (s.Shard, s.State, s.Ranges.Sum(r => r.Last - r.First + 1)))),
-            $"shards {string.Join(", ", shards)} have their shares");
-    }
-
     /// <summary>One HTTP request, with any result.</summary>
     public static async Task<(HttpStatusCode Status, string Text)> HttpGetAsync(this WholeNode node, string path)
     {

@@ -44,9 +44,7 @@ internal sealed class Writers : IAsyncDisposable
     public Task MoreAsync(int writes, double stall = 0)
     {
         var until = Count + writes;
-        return _machine is SimulatedProcess
-            ? Claim.WithinAsync(stall + (2 * Pause.TotalSeconds * (writes + Clients) / Clients), () => Count >= until, "writes go on")
-            : Eventually.IsTrueAsync(() => Count >= until, "writes go on");
+        return Claim.WithinAsync(stall + (2 * Pause.TotalSeconds * (writes + Clients) / Clients), () => Count >= until, "writes go on");
     }
 
     /// <summary>Stops the clients, and checks that no successful write is lost.</summary>

@@ -64,7 +64,7 @@ public sealed class WatchOrderTests
         Assert.True(seen.IndexOf("a1") < seen.IndexOf("a2") && seen.IndexOf("b1") < seen.IndexOf("b2"), string.Join(' ', seen));
     }
 
-    [SimulatedFact(Seeds = "1-20")]
+    [SimulatedFact(Seeds = "1..20")]
     public async Task Random_moves_of_many_keys_between_three_shards_come_in_order_from_any_cursor()
     {
         var (random, shards, untold) = (SimulatedWorld.Current.Random, new FakeLogs(3), 0);

@@ -12,7 +12,7 @@ namespace Flotilla.Testing.Waiting;
 public sealed class SimulatedFactAttribute([CallerFilePath] string? sourceFilePath = null, [CallerLineNumber] int sourceLineNumber = -1)
     : FactAttribute(sourceFilePath, sourceLineNumber)
 {
-    /// <summary>The seeds, such as <c>1</c>, or <c>1-3,57</c> for one more that has once failed.</summary>
+    /// <summary>The seeds, such as <c>1</c>, or <c>1..3,57</c> for one more that has once failed.</summary>
     public string Seeds { get; set; } = SimulatedCase.UsualSeeds;
 }
 
@@ -29,7 +29,7 @@ public sealed class SimulatedTheoryAttribute([CallerFilePath] string? sourceFile
 /// <summary>Has xunit call <see cref="RunSeeds"/> instead of the test's method.</summary>
 public sealed class SimulatedCase : XunitTestCase
 {
-    internal const string UsualSeeds = "1-3";
+    internal const string UsualSeeds = "1..3";
     private const int ShownLines = 100;
 
     [Obsolete("Only for xunit's deserializer.")]
@@ -47,7 +47,7 @@ public sealed class SimulatedCase : XunitTestCase
         var own = test.GetCustomAttribute<SimulatedFactAttribute>()?.Seeds ?? test.GetCustomAttribute<SimulatedTheoryAttribute>()!.Seeds;
         var chosen = Environment.GetEnvironmentVariable("FLOTILLA_SEEDS");
         foreach (var seed in (chosen ?? own).Split(',')
-            .Select(static range => range.Split(["..", "-"], StringSplitOptions.None).Select(int.Parse).ToArray())
+            .Select(static range => range.Split("..").Select(int.Parse).ToArray())
             .SelectMany(static ends => Enumerable.Range(ends[0], ends[^1] - ends[0] + 1)))
         {
             var (world, endedAt) = (new SimulatedWorld(seed), default(TimeSpan?));

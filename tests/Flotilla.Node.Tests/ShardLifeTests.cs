@@ -13,6 +13,17 @@ public sealed class ShardLifeTests
     private static readonly ShardId Fourth = new(4);
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
 
+    [SimulatedFact]
+    public async Task A_removal_that_was_answered_outlasts_the_power_of_all_nodes()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 2);
+        WholeNode[] nodes = [.. cluster.Running.Select(node => cluster[node])];
+        await cluster[cluster.LeaderOf(new ShardId(2))].RemoveShardAsync(2);
+        await Task.WhenAll(nodes.Select(static node => node.KillAsync(losesPower: true)));
+        await Task.WhenAll(nodes.Select(static node => node.StartAsync()));
+        await cluster.HaveSharesAsync(1 + Shrinking, 1);
+    }
+
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "39")]
     public async Task A_fourth_shard_takes_its_share_of_the_slots_under_writes_and_gives_it_back()
     {

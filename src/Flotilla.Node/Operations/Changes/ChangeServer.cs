@@ -229,14 +229,13 @@ internal sealed class ChangeServer(
                 return (
                     new ChangeReply(ChangeCode.Refused),
                     "it is the last active shard, and its slots would have nowhere to go: add another first");
-            case ShardState.Active when ownership.Mode is ShardMode.Quorum or ShardMode.Async:
-                // While a register epoch runs, this only ends the epoch. So the caller must ask until the shard is leaving.
-                _ = replica.Propose(new ShardLogEntry.SetState(ShardState.Leaving));
-                return (new ChangeReply(ChangeCode.NotReady), "its mode must be interrupted first, which in async needs every replica");
             default:
-                return replica.Propose(new ShardLogEntry.SetState(ShardState.Leaving))
-                    ? (new ChangeReply(ChangeCode.UnderWay), $"it is leaving, and still owns {ownership.Slots.Count} slots")
-                    : (new ChangeReply(ChangeCode.NotReady), "its leader is new, or handing over: try again");
+                // The caller asks until the shard is leaving: a new leader may drop the entry, and in a register epoch there is none yet.
+                var why = !replica.Propose(new ShardLogEntry.SetState(ShardState.Leaving)) ? "its leader is new, or handing over: try again"
+                    : ownership.Mode is ShardMode.Quorum or ShardMode.Async
+                        ? "its mode must be interrupted first, which in async needs every replica"
+                    : "the removal is not committed yet: try again";
+                return (new ChangeReply(ChangeCode.NotReady), why);
         }
     }
 

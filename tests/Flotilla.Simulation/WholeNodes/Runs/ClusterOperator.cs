@@ -5,8 +5,9 @@ namespace Flotilla.Simulation.WholeNodes.Runs;
 /// <summary>Changes the cluster by HTTP, as the manual says: one change at a time, repeated at any node until it is done.</summary>
 internal sealed class ClusterOperator(WholeRun run)
 {
-    private readonly List<int> _shards = [.. Enumerable.Range(1, run.Settings.Shards)];
     private int _lastShard = run.Settings.Shards;
+
+    private List<int> Shards => run.Shards;
 
     private List<WholeNode> Nodes => run.Supervisor.Nodes;
 
@@ -17,9 +18,9 @@ internal sealed class ClusterOperator(WholeRun run)
             await (run.Random.Next(7) switch
             {
                 0 or 1 => Nodes.Count > 3 && run.Random.Next(Nodes.Count - 2) > 0 ? RemoveNodeAsync() : AddNodeAsync(),
-                2 or 3 => _shards.Count > 1 && run.Random.Next(_shards.Count) > 0 ? RemoveShardAsync() : AddShardAsync(),
+                2 or 3 => Shards.Count > 1 && run.Random.Next(Shards.Count) > 0 ? RemoveShardAsync() : AddShardAsync(),
                 4 => SwitchAsync(run.Pick(run.Settings.Modes).ToString().ToLowerInvariant()),
-                5 => TryAsync("transfer", $"/raft/transfer?shard={run.Pick(_shards)}&nodeid={run.Pick(Nodes).Options.NodeId}"),
+                5 => TryAsync("transfer", $"/raft/transfer?shard={run.Pick(Shards)}&nodeid={run.Pick(Nodes).Options.NodeId}"),
                 _ => TryAsync("snapshot", "/raft/snapshot?shard=all"),
             });
         }
@@ -48,14 +49,14 @@ internal sealed class ClusterOperator(WholeRun run)
 
     private Task AddShardAsync()
     {
-        _shards.Add(++_lastShard);
+        Shards.Add(++_lastShard);
         return RepeatAsync("add shard", HttpMethod.Post, $"/addshard?shardID={_lastShard}");
     }
 
     private Task RemoveShardAsync()
     {
-        var shard = run.Pick(_shards);
-        _shards.Remove(shard);
+        var shard = run.Pick(Shards);
+        Shards.Remove(shard);
         return RepeatAsync("remove shard", HttpMethod.Post, $"/removeshard?shardID={shard}");
     }
 

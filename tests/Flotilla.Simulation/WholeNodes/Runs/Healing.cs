@@ -45,6 +45,12 @@ internal static class Healing
             {
                 return $"{node.Host} says that slots of shard {moving.Shard} move";
             }
+
+            var shards = view.Shards.Select(static shard => shard.Shard.Value).ToList();
+            if (!shards.SequenceEqual(run.Shards))
+            {
+                return $"{node.Host} knows the shards {string.Join(", ", shards)}, and not {string.Join(", ", run.Shards)}";
+            }
         }
 
         foreach (var address in run.Supervisor.Nodes.Select(static node => node.Http).Append(run.Router).ToList())

@@ -27,6 +27,7 @@ public sealed class WholeRun
     {
         World = new SimulatedWorld(checked((int)seed));
         Settings = RunSettings.Draw(Random);
+        Shards = [.. Enumerable.Range(1, Settings.Shards)];
     }
 
     internal SimulatedWorld World { get; }
@@ -40,6 +41,9 @@ public sealed class WholeRun
     internal Supervisor Supervisor { get; private set; } = null!;
 
     internal HostPort Router { get; private set; }
+
+    /// <summary>The shards that the operator wants, in order.</summary>
+    internal List<int> Shards { get; }
 
     /// <summary>What the clients have asked and got, for the checker.</summary>
     internal List<Operation> History { get; } = [];

@@ -36,9 +36,9 @@ public sealed class RollbackTests
             5,
             () => node.Gateway.View is { Local: [{ Admitted: true, Standing: Standing.Voter }], Problems: null or [] },
             "it votes again");
-        var setAside = cluster.Log.Lines.SelectMany(static line => line.Text.Split(' ', ','))
+        var setAside = cluster.Log.Lines.SelectMany(static line => line.Text.Split(' ', ';'))
             .First(static word => word.StartsWith("/data/replaced-", StringComparison.Ordinal));
-        Assert.NotEmpty(node.Host.Disk.Folder(setAside["/data/".Length..].TrimEnd('.') + "/wal").List());
+        Assert.NotEmpty(node.Host.Disk.Folder(setAside["/data/".Length..] + "/wal").List());
         Assert.Equal(("1", "new"), (await node.Gateway.ReadAsync("old"), await node.Gateway.ReadAsync("k")));
     }
 
@@ -94,7 +94,9 @@ public sealed class RollbackTests
         var cluster = await StartAsync(ShardMode.Raft);
         var others = await RollBackOthersAsync(cluster, witness: 2);
         await Task.WhenAll(others.Select(static node => node.StartAsync()));
-        await Claim.WithinAsync(2, () => others.All(AsksOperator) && cluster.LeaderOf(Shard) == -1, "both say what to do");
+
+        // A node looks each second, and then tries for five to have itself removed.
+        await Claim.WithinAsync(6.5, () => others.All(AsksOperator) && cluster.LeaderOf(Shard) == -1, "both say what to do");
         await Claim.ThroughoutAsync(10, () => cluster.LeaderOf(Shard) == -1, "nobody leads");
 
         await cluster[0].KillAsync();

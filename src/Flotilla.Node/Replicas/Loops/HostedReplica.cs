@@ -131,6 +131,12 @@ internal sealed partial class HostedReplica : ILocalReplica
     public bool LostItsMembership =>
         (Replica.Raft.MembershipIsTaken && !_view.MembershipIsTaken) || (Replica.Raft.IsRolledBack && !_view.IsRolledBack);
 
+    /// <summary>
+    /// The replica has begun or ended to be quiet, or to wait for witnesses, and the view does not show it yet. It may not be stepped
+    /// again for long.
+    /// </summary>
+    public bool IsViewBehind => Replica.Raft.IsQuiet != _view.IsQuiet || Replica.Raft.IsListening != (_view.AwaitedWitnesses.Count > 0);
+
     /// <summary>A recent copy of the configuration in force here, and whether it was known to be committed. Any thread.</summary>
     public (Configuration Configuration, bool IsCommitted) Configuration => _configuration.Value;
 

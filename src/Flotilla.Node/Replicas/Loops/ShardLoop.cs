@@ -263,8 +263,7 @@ internal sealed partial class ShardLoop : ILoopWork
 
             var reconfigured = hosted.News.TakeReconfigured();
 
-            // A quiet replica may not be stepped again for long, so its view must be up to date.
-            hosted.Publish(clock.Now, changed || reconfigured || hosted.Replica.Raft.IsQuiet != hosted.View.IsQuiet);
+            hosted.Publish(clock.Now, changed || reconfigured || hosted.IsViewBehind);
             if (changed)
             {
                 _services.Host.RoleChanged(hosted);

@@ -26,6 +26,10 @@ public sealed class WholeRunTests
         Assert.All(events, what => Assert.True(totals.GetValueOrDefault(what) >= 1, $"{what} never happened"));
     }
 
+    [Fact, Trait("Hazard", "52")]
+    public void A_joining_shard_that_was_switched_to_raft_does_not_take_the_old_mode_of_the_others_again() =>
+        Assert.Null(Simulation.Run(5_000_044).Failure);
+
     /// <summary>The other process has other hash seeds and addresses, and has run nothing before.</summary>
     [Fact]
     public async Task The_same_seed_gives_the_same_frames_and_log_lines_in_another_process()

@@ -37,7 +37,7 @@ public static class ShardLife
 
             // The mode comes first, and the state after it is applied, since a shard in sync or chain must not move
             // slots to one with a weaker mode.
-            ShardState.Joining when ownership.Mode == ShardMode.Raft && ModeOfAll(view) is { } mode and not ShardMode.Raft =>
+            ShardState.Joining when ownership.Mode == ShardMode.Raft && ModeToTake(view) is { } mode =>
                 [new ShardLogEntry.SetMode(mode)],
             ShardState.Joining => [new ShardLogEntry.SetState(ShardState.Active)],
             ShardState.Leaving when IsLastResort(self, view) => [new ShardLogEntry.SetState(ShardState.Active)],
@@ -99,11 +99,11 @@ public static class ShardLife
         return [.. view.Shards.Where(static d => d.State == ShardState.Retired).Select(static d => new GroupId(d.Key.Group))];
     }
 
-    /// <summary>The mode of all active shards; null if they differ.</summary>
-    private static ShardMode? ModeOfAll(OwnershipView view)
+    /// <summary>The mode that a joining shard takes in place of raft: that of all active shards. Null if there is no such one.</summary>
+    public static ShardMode? ModeToTake(OwnershipView view)
     {
         ShardMode[] modes = [.. view.Shards.Where(static d => d.State == ShardState.Active).Select(static d => d.Mode).Distinct()];
-        return modes is [var mode] ? mode : null;
+        return modes is [not ShardMode.Raft and var mode] ? mode : null;
     }
 
     /// <summary>Whether all active shards were told to leave at once and this one must stay.</summary>

@@ -129,6 +129,11 @@ internal sealed class ChangeServer(
         {
             ChangeKind.Inspect => Inspect(replica, change.Node),
             ChangeKind.RetireShard => Retire(local, replica),
+
+            // It would take their mode again, and keep it after they have switched.
+            ChangeKind.SetMode when (change.Mode, replica.Ownership.State) is (ShardMode.Raft, ShardState.Joining)
+                && ShardLife.ModeToTake(gossip.View) is not null =>
+                (new ChangeReply(ChangeCode.UnderWay), "it still joins, and until then it has the mode of the other shards"),
             ChangeKind.SetMode => ModeChange.Ask(replica, change.Mode, change.Force, clock),
             ChangeKind.Transfer => Transfer(replica, change.Node, clock),
             ChangeKind.RenewEpoch => Renew(replica, change.Index),

@@ -93,6 +93,7 @@ internal sealed class HttpWriter(WholeRun run, string name)
                 Read = write.Kind == OperationKind.Increment ? reply["value"] : null,
                 Found = reply.Outcome != Outcome.Ok ? null
                     : write.Kind == OperationKind.CompareAndSwap ? reply.Status == 200
+                    : run.Settings.UsesQuorum ? null // That mode does not look for the record.
                     : (bool?)reply.Json["deleted"],
             };
             if (isRetry && reply.Outcome == Outcome.Ok)

@@ -79,7 +79,8 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
             return new ChangeAnswer(ChangeCode.Unknown, [], $"No node {node} is known, and no shard has it as a member.");
         }
 
-        return await ForEachAsync(shards with { HostedOnly = false }, patience, async (route, deadline) =>
+        var (began, wasMember) = (NodeClock.Now, false);
+        var answer = await ForEachAsync(shards with { HostedOnly = false }, patience, async (route, deadline) =>
         {
             // The request names the data directory. If the node is added with a new directory meanwhile, that one stays.
             var (seen, detail) = await FollowAsync(
@@ -89,10 +90,17 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
                 return (seen, detail ?? $"{node} is no member");
             }
 
+            wasMember = true;
             return directory.IsNone || directory == seen.Incarnation
                 ? await FollowAsync(route, new ShardChange(ChangeKind.RemoveMember, node, Incarnation: seen.Incarnation), deadline)
                 : (seen with { Code = ChangeCode.MembershipIsTaken }, $"another data directory has the seat of {node}");
         });
+
+        // Until the node has left all shards, one that lacks a replica may add it. So only a round that removes nothing ends the change.
+        var left = TimeSpan.FromMilliseconds(Math.Max(0, patience.TotalMilliseconds - NodeClock.Now.MsSince(began)));
+        return answer.Code == ChangeCode.Done && wasMember && shards.Only is null
+            ? await RemoveNodeAsync(node, shards, left, directory)
+            : answer;
     }
 
     /// <inheritdoc/>

@@ -143,36 +143,33 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
     /// <summary>All 16384 slots as runs of equal epochs, with <see cref="SlotEpoch.None"/> for slots that are not owned.</summary>
     public IEnumerable<(SlotEpoch Epoch, int Count)> Runs()
     {
-        var (epoch, from) = (SlotEpoch.None, 0);
-        var next = 0;
-        foreach (var (slot, own) in Entries())
+        var (ranges, next, index) = (Slots.Ranges(), 0, 0);
+        var runs = new List<(SlotEpoch, int)>((2 * ranges.Count) + 1);
+        foreach (var range in ranges)
         {
-            if (slot.Value > next && !epoch.IsNone)
-            {
-                yield return (epoch, next - from);
-                (epoch, from) = (SlotEpoch.None, next);
-            }
-
-            if (own != epoch)
-            {
-                if (slot.Value > from)
-                {
-                    yield return (epoch, slot.Value - from);
-                }
-
-                (epoch, from) = (own, slot.Value);
-            }
-
-            next = slot.Value + 1;
+            AddGap(range.First.Value - next);
+            AddRuns(runs, index, range.Count);
+            (next, index) = (range.Last.Value + 1, index + range.Count);
         }
 
-        if (next < Slot.Count && !epoch.IsNone)
-        {
-            yield return (epoch, next - from);
-            (epoch, from) = (SlotEpoch.None, next);
-        }
+        AddGap(Slot.Count - next);
+        return runs;
 
-        yield return (epoch, Slot.Count - from);
+        void AddGap(int count)
+        {
+            if (count > 0)
+            {
+                runs.Add((SlotEpoch.None, count));
+            }
+        }
+    }
+
+    /// <summary>The same without the slots that have no epoch, so a run continues across them.</summary>
+    public IReadOnlyList<(SlotEpoch Epoch, int Count)> OwnedRuns()
+    {
+        var runs = new List<(SlotEpoch, int)>();
+        AddRuns(runs, 0, Count);
+        return runs;
     }
 
     /// <summary>Slots and epochs, in the order of the slots.</summary>
@@ -186,7 +183,7 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
     }
 
     /// <summary>The epoch of the slot at this position in <see cref="Slots"/>.</summary>
-    internal SlotEpoch At(int index) => new(IsUniform ? _epochs[0] : _epochs[index]);
+    private SlotEpoch At(int index) => new(IsUniform ? _epochs[0] : _epochs[index]);
 
     /// <inheritdoc/>
     public bool Equals(SlotEpochs? other) =>
@@ -219,6 +216,16 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
         }
 
         return new SlotEpochs(slots, epochs);
+    }
+
+    private void AddRuns(List<(SlotEpoch, int)> runs, int index, int count)
+    {
+        while (count > 0)
+        {
+            var length = !IsUniform && _epochs.AsSpan(index, count).IndexOfAnyExcept(_epochs[index]) is > 0 and var other ? other : count;
+            runs.Add((At(index), length));
+            (index, count) = (index + length, count - length);
+        }
     }
 
     private SlotEpochs PartOf(SlotSet some) =>

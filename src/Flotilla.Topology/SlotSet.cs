@@ -1,3 +1,4 @@
+using System.Buffers.Binary;
 using System.Numerics;
 using System.Text;
 
@@ -6,6 +7,9 @@ namespace Flotilla.Topology;
 /// <summary>A set of slots as a bitmap of 2 KiB. Immutable, compared by value, thread-safe.</summary>
 public sealed class SlotSet : IEquatable<SlotSet>
 {
+    /// <summary>The length of a <see cref="Bitmap"/>.</summary>
+    public const int BitmapBytes = Slot.Count / 8;
+
     private const int Words = Slot.Count / 64;
 
     private readonly ulong[] _bits;
@@ -191,6 +195,30 @@ public sealed class SlotSet : IEquatable<SlotSet>
 
     /// <summary>The slots, in order. Enumerating them allocates nothing.</summary>
     public SlotSequence Slots() => new(_bits);
+
+    /// <summary>One bit for each slot: slot 0 is the lowest bit of the first byte.</summary>
+    public byte[] Bitmap()
+    {
+        var bitmap = new byte[BitmapBytes];
+        for (var i = 0; i < Words; i++)
+        {
+            BinaryPrimitives.WriteUInt64LittleEndian(bitmap.AsSpan(i * 8), _bits[i]);
+        }
+
+        return bitmap;
+    }
+
+    /// <summary>Reads a <see cref="Bitmap"/>.</summary>
+    public static SlotSet OfBitmap(ReadOnlySpan<byte> bitmap)
+    {
+        var bits = new ulong[Words];
+        for (var i = 0; i < Words; i++)
+        {
+            bits[i] = BinaryPrimitives.ReadUInt64LittleEndian(bitmap[(i * 8)..]);
+        }
+
+        return new SlotSet(bits);
+    }
 
     /// <summary>The slots as the fewest ranges, in order.</summary>
     public IReadOnlyList<SlotRange> Ranges()

@@ -26,9 +26,9 @@ internal sealed class RoutingTable
         {
             _byShard[_shards[i].Shard] = _shards[i];
             var index = checked((ushort)(i + 1));
-            foreach (var slot in _shards[i].Slots.Slots())
+            foreach (var range in _shards[i].Slots.Ranges())
             {
-                _indexes[slot.Value] = index;
+                _indexes.AsSpan(range.First.Value, range.Count).Fill(index);
             }
         }
     }

@@ -73,23 +73,10 @@ internal static class MoveEncoding
     public static void Slots(this EncodedWriter writer, SlotEpochs slots)
     {
         writer.Set(slots.Slots);
-        var run = (Epoch: 0u, Count: 0u);
-        foreach (var (_, epoch) in slots.Entries())
+        foreach (var (epoch, count) in slots.OwnedRuns())
         {
-            if (epoch.Value != run.Epoch && run.Count > 0)
-            {
-                writer.Varint(run.Epoch);
-                writer.Varint(run.Count);
-                run.Count = 0;
-            }
-
-            run = (epoch.Value, run.Count + 1);
-        }
-
-        if (run.Count > 0)
-        {
-            writer.Varint(run.Epoch);
-            writer.Varint(run.Count);
+            writer.Varint(epoch.Value);
+            writer.Varint((uint)count);
         }
     }
 

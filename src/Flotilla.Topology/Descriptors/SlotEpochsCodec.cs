@@ -10,8 +10,6 @@ namespace Flotilla.Topology.Descriptors;
 /// </summary>
 internal static class SlotEpochsCodec
 {
-    private const int BitmapBytes = Slot.Count / 8;
-
     public static void Write(EncodedWriter to, SlotEpochs slots)
     {
         if (slots.Count == 0)
@@ -33,7 +31,7 @@ internal static class SlotEpochsCodec
             return SlotEpochs.Empty;
         }
 
-        var slots = form == 1 ? ReadRuns(ref from) : ReadBitmap(from.Take(BitmapBytes).Span);
+        var slots = form == 1 ? ReadRuns(ref from) : SlotSet.OfBitmap(from.Take(SlotSet.BitmapBytes).Span);
         from.Require(!slots.IsEmpty, "there are epochs without slots");
         return SlotEpochs.OfEach(slots, ReadEpochs(ref from, slots.Count));
     }
@@ -51,22 +49,15 @@ internal static class SlotEpochsCodec
             next = range.Last.Value + 1;
         }
 
-        if (runs.Length <= BitmapBytes)
+        if (runs.Length <= SlotSet.BitmapBytes)
         {
             to.Byte(1);
             to.Append(runs.Written.Span);
             return;
         }
 
-        Span<byte> bitmap = stackalloc byte[BitmapBytes];
-        bitmap.Clear();
-        foreach (var slot in slots.Slots())
-        {
-            bitmap[slot.Value >> 3] |= (byte)(1 << (slot.Value & 7));
-        }
-
         to.Byte(2);
-        to.Append(bitmap);
+        to.Append(slots.Bitmap());
     }
 
     private static SlotSet ReadRuns(ref EncodedReader<MalformedBodyException> from)
@@ -84,23 +75,10 @@ internal static class SlotEpochsCodec
         return SlotSet.Of(ranges);
     }
 
-    private static SlotSet ReadBitmap(ReadOnlySpan<byte> bitmap)
-    {
-        var slots = new List<Slot>();
-        for (var i = 0; i < bitmap.Length * 8; i++)
-        {
-            if ((bitmap[i >> 3] >> (i & 7) & 1) != 0)
-            {
-                slots.Add(new Slot((ushort)i));
-            }
-        }
-
-        return SlotSet.Of(slots);
-    }
-
     private static void WriteEpochs(EncodedWriter to, SlotEpochs slots)
     {
-        var lowest = slots.Entries().Min(e => e.Epoch).Value;
+        var owned = slots.OwnedRuns();
+        var lowest = owned.Min(static run => run.Epoch.Value);
         to.Varint(lowest);
         if (slots.IsUniform)
         {
@@ -109,32 +87,26 @@ internal static class SlotEpochsCodec
         }
 
         var runs = new EncodedWriter();
-        var each = new EncodedWriter();
-        var (above, length) = (0u, 0u);
-        foreach (var (_, epoch) in slots.Entries())
+        var eachBytes = 0;
+        foreach (var (epoch, count) in owned)
         {
-            each.Varint(epoch.Value - lowest);
-            if (length > 0 && epoch.Value - lowest == above)
-            {
-                length++;
-                continue;
-            }
-
-            PutRun(runs, above, length);
-            (above, length) = (epoch.Value - lowest, 1);
+            var before = runs.Length;
+            runs.Varint(epoch.Value - lowest);
+            eachBytes += count * (runs.Length - before);
+            runs.Varint((uint)count - 1);
         }
 
-        PutRun(runs, above, length);
-        to.Byte((byte)(runs.Length <= each.Length ? 1 : 2));
-        to.Append((runs.Length <= each.Length ? runs : each).Written.Span);
-    }
-
-    private static void PutRun(EncodedWriter runs, uint above, uint length)
-    {
-        if (length > 0)
+        if (runs.Length <= eachBytes)
         {
-            runs.Varint(above);
-            runs.Varint(length - 1);
+            to.Byte(1);
+            to.Append(runs.Written.Span);
+            return;
+        }
+
+        to.Byte(2);
+        foreach (var (_, epoch) in slots.Entries())
+        {
+            to.Varint(epoch.Value - lowest);
         }
     }
 

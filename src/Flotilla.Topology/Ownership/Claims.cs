@@ -16,36 +16,32 @@ internal sealed class Claims
     public Claims(IReadOnlyList<ShardDescriptor> shards)
     {
         _claims = [.. shards.Select(static shard => (shard.Key, shard.Slots))];
-        var areEqual = false;
+        var (areEqual, owned) = (false, SlotSet.Empty);
         for (var index = 0; index < _claims.Length; index++)
         {
-            var claimed = _claims[index].Slots;
-            var at = 0;
-            foreach (var slot in claimed.Slots.Slots())
+            var (claimed, claimant) = (_claims[index].Slots, checked((ushort)(index + 1)));
+            foreach (var range in claimed.Slots.Except(owned).Ranges())
             {
-                var epoch = claimed.At(at++);
-                ref var owner = ref _owners[slot.Value];
-                if (owner > 0)
-                {
-                    AreContended = true;
-                    var other = _claims[owner - 1].Slots[slot];
-                    areEqual |= epoch == other;
-                    if (epoch <= other)
-                    {
-                        continue;
-                    }
-                }
-
-                owner = checked((ushort)(index + 1));
+                _owners.AsSpan(range.First.Value, range.Count).Fill(claimant);
             }
+
+            var contended = claimed.Slots.Intersect(owned);
+            foreach (var slot in contended.Slots())
+            {
+                var other = _claims[IndexOf(slot)].Slots[slot];
+                areEqual |= claimed[slot] == other;
+                _owners[slot.Value] = claimed[slot] > other ? claimant : _owners[slot.Value];
+            }
+
+            (owned, Contended) = (owned.Union(claimed.Slots), Contended.Union(contended));
         }
 
-        Unowned = SlotSet.Where(slot => _owners[slot.Value] == 0);
+        Unowned = SlotSet.All.Except(owned);
         Conflicts = areEqual ? FindConflicts() : [];
     }
 
-    /// <summary>Several shards claim the same slot, under the same epoch or different ones.</summary>
-    public bool AreContended { get; }
+    /// <summary>The slots that several shards claim.</summary>
+    public SlotSet Contended { get; } = SlotSet.Empty;
 
     /// <summary>The slots that no shard claims.</summary>
     public SlotSet Unowned { get; }

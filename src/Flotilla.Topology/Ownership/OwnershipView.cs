@@ -82,9 +82,10 @@ public sealed class OwnershipView
     public SlotSet OwnedBy(ShardDescriptor shard)
     {
         ArgumentNullException.ThrowIfNull(shard);
-        return _claims.AreContended
-            ? SlotSet.Of(shard.Slots.Slots.Slots().Where(slot => ReferenceEquals(OwnerOf(slot), shard)))
-            : shard.Slots.Slots;
+        var contended = _claims.Contended.Intersect(shard.Slots.Slots);
+        return contended.IsEmpty
+            ? shard.Slots.Slots
+            : shard.Slots.Slots.Except(SlotSet.Of(contended.Slots().Where(slot => !ReferenceEquals(OwnerOf(slot), shard))));
     }
 
     /// <summary>
@@ -95,7 +96,7 @@ public sealed class OwnershipView
     public SlotSet Overruled(SlotEpochs claimed)
     {
         ArgumentNullException.ThrowIfNull(claimed);
-        return _claims.AreContended
+        return !_claims.Contended.IsEmpty
             ? SlotSet.Of(claimed.Entries().Where(claim => EpochOf(claim.Slot) > claim.Epoch).Select(static claim => claim.Slot))
             : SlotSet.Empty;
     }

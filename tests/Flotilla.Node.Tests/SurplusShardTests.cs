@@ -4,7 +4,7 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Tests;
 
-/// <summary>Two nodes create a shard with the same number at the same time.</summary>
+/// <summary>Two nodes create a shard with the same number.</summary>
 public sealed class SurplusShardTests
 {
     [SimulatedFact(Seeds = "1")]
@@ -25,5 +25,22 @@ public sealed class SurplusShardTests
         await cluster.HaveSharesAsync(SlotShares.Growing, 1, 2);
         Assert.All(cluster.Running, i => Assert.Empty(cluster[i].Gateway.View.Problems ?? []));
         await cluster[2].HasKeysAsync(50);
+    }
+
+    [SimulatedFact]
+    public async Task A_node_that_has_missed_the_whole_life_of_a_shard_does_not_bring_its_number_back()
+    {
+        var cluster = await SimulatedCluster.StartAsync(4, shards: 1);
+        cluster.CutOff(3);
+        await Claim.PassAsync(3); // Now it counts as down, and gets no replica.
+        Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.AddShardAsync(new ShardId(2), cluster[0].Http)).Code);
+        await Claim.WithinAsync(SlotShares.Growing, () => cluster[0].ViewOf(2).SlotCount() > 0, "it gets slots");
+        await cluster[0].RemoveShardAsync(2);
+        await Claim.WithinAsync(SlotShares.Shrinking, () => cluster[0].ViewOf(2) is null, "it retires");
+
+        Assert.Equal(ChangeCode.Done, (await cluster[3].Changes.AddShardAsync(new ShardId(2), cluster[3].Http)).Code);
+        cluster.World.Network.MendAll();
+        await Claim.ThroughoutAsync(6, () => cluster[0].ViewOf(2) is null or { State: "joining" }, "the second group gets no slots");
+        await cluster.HaveSharesAsync(0, 1);
     }
 }

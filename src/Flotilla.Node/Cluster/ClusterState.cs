@@ -69,6 +69,10 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     /// <summary>This shard was removed, and not only another one of the same number.</summary>
     public bool IsRetired(ShardKey shard) => Volatile.Read(ref _retired).Contains(shard);
 
+    /// <summary>This shard owns slots, and another group with its number is retired.</summary>
+    public bool ReusesNumber(ShardRoute route) =>
+        !route.Slots.IsEmpty && Volatile.Read(ref _retired).Any(key => key.Shard == route.Shard && key.Group != route.Group.Value);
+
     /// <summary>The highest number of any shard that this process ever heard of, or 0.</summary>
     public ShardId HighestShard => Table.Shards
         .Select(static route => route.Shard)

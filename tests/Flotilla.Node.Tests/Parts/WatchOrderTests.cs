@@ -167,6 +167,23 @@ public sealed class WatchOrderTests
     }
 
     [SimulatedFact]
+    public async Task A_second_group_under_the_number_of_a_retired_shard_repeats_no_event_and_hides_none()
+    {
+        var shards = new FakeLogs();
+        shards.Put(One, "k", 1, 2);
+        await using var stream = shards.Watch();
+        await TakesAsync(stream, "1.0.2.0");
+        shards.Replace(One, SlotSet.Empty);
+        shards.Add(One, ShardEventKind.Ended, move: 1);
+        await Claim.ThroughoutAsync(Soon, () => stream.TryTake() is null && stream.End == WatchEnd.None, "nothing comes again");
+        Assert.True(WatchCursor.TryDecode(stream.Cursor, out _, out var positions));
+        Assert.Equal((One, EventPosition.Over), positions[0]);
+
+        shards.Replace(One, SlotSet.All);
+        await Claim.WithinAsync(Soon, () => stream.End == WatchEnd.Slow, "it is cut off");
+    }
+
+    [SimulatedFact]
     public async Task Slots_that_come_from_a_shard_of_which_nothing_was_heard_cut_the_watch_off()
     {
         var shards = new FakeLogs();
@@ -254,6 +271,14 @@ public sealed class WatchOrderTests
         {
             _cluster.LearnRetired([new Flotilla.Topology.Descriptors.ShardKey(shard, (ulong)shard.Value)]);
             _cluster.Publish(new RoutingTable(7, _cluster.Table.Shards.Where(r => r.Shard != shard)));
+        }
+
+        /// <summary>Retires a shard, and gives its number to another group.</summary>
+        public void Replace(ShardId shard, SlotSet slots)
+        {
+            Retire(shard);
+            var other = new ShardRoute(shard, new GroupId(99), ShardMembers.First([new NodeId("n1")]), slots, null);
+            _cluster.Publish(new RoutingTable(7, _cluster.Table.Shards.Append(other)));
         }
 
         public void RetireUnheard(ShardId shard) => _cluster.LearnRetired([new Flotilla.Topology.Descriptors.ShardKey(shard, 99)]);

@@ -212,10 +212,16 @@ internal sealed class WatchStream : IWatchStream
         {
             foreach (var route in _cluster.Table.Shards)
             {
-                // If two groups had one number, one retires, and the other is then watched. This node may not have heard of a
-                // retirement that the cursor contains.
-                if (!_over.Contains(route.Shard)
-                    && (!Tasks.TryGetValue(route.Shard, out var task) || (task.IsOver && task.Route.Group != route.Group)))
+                var task = Tasks.GetValueOrDefault(route.Shard);
+                if (_over.Contains(route.Shard) || task is { IsOver: true, IsLast: true })
+                {
+                    // This node may not have heard of the retirement yet.
+                    if (_cluster.ReusesNumber(route))
+                    {
+                        Finish(WatchEnd.Slow);
+                    }
+                }
+                else if (task is null || (task.IsOver && task.Route.Group != route.Group))
                 {
                     Begin(route, EventPosition.Zero);
                 }
@@ -260,9 +266,8 @@ internal sealed class WatchStream : IWatchStream
                 {
                     if (reply.Events[i] is { Kind: ShardEventKind.Ended } ended)
                     {
-                        // The number is not over if another group has it, or may have it. Of two groups with one number, the one
-                        // that never owned slots retires.
-                        var isLast = ended.Move.Value > 0 && (_cluster.Table.Of(shard) is not { } other || other.Group == task.Route.Group);
+                        // Of two groups with one number, only the one that has owned slots ends the number.
+                        var isLast = task.IsLast = ended.Move.Value > 0;
                         await PassAsync(
                             task,
                             new Batch(shard, reply.Events, from, i, isLast ? ended.After : EventPosition.Zero) { IsLast = isLast });
@@ -380,6 +385,9 @@ internal sealed class WatchStream : IWatchStream
 
         /// <summary>The shard is retired, and all its events are in the queue.</summary>
         public volatile bool IsOver;
+
+        /// <summary>It had owned slots, so no other group with its number follows. Set before <see cref="IsOver"/>.</summary>
+        public bool IsLast { get; set; }
     }
 
     /// <summary>A range of one shard's events, and the reader's position after them.</summary>

@@ -109,6 +109,11 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
 
         // A retired shard may still be in this node's table.
         HashSet<ShardId> over = [.. cursor.Where(static c => c.At == EventPosition.Over).Select(static c => c.Shard)];
+        if (table.Shards.FirstOrDefault(route => over.Contains(route.Shard) && cluster.ReusesNumber(route)) is { } other)
+        {
+            return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor is of another shard with the number {other.Shard}.{Fresh}");
+        }
+
         ShardRoute[] living = [.. table.Shards.Where(route => !over.Contains(route.Shard))];
         var ends = await EndsAsync(living, request.Forward, deadline, cancellation);
         for (var i = 0; i < ends.Length; i++)

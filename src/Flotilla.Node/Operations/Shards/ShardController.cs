@@ -37,7 +37,7 @@ internal sealed class ShardController(
 
     private readonly MovePace _pace = new(Machine.Current.ProcessorCount);
     private readonly Dictionary<ShardKey, Instant> _overruledSince = [];
-    private readonly SurplusShards _seconds = new();
+    private readonly SurplusShards _surplus = new();
     private Ring? _ring;
     private IReadOnlyCollection<HostedReplica>? _told;
     private IReadOnlyList<ShardId> _doubled = [];
@@ -100,12 +100,12 @@ internal sealed class ShardController(
     {
         var key = new ShardKey(hosted.Genesis.Shard, hosted.Genesis.Group.Value);
         var (configuration, isCommitted) = hosted.Configuration;
-        var hasReplicas = isCommitted && hosted.News.State == ShardState.Joining
+        var mayActivate = isCommitted && hosted.News.State == ShardState.Joining && !SurplusShards.Above(key, view).Any()
             && (isSingle ? HasPeer(key.Shard) : ShardLife.HasReplicas(configuration, replication, view, cluster.IsSingle));
-        var isSecond = hosted.News.State != ShardState.Retired && _seconds.ShouldGo(hosted, view, NodeClock.Now);
+        var isSurplus = hosted.News.State != ShardState.Retired && _surplus.ShouldGo(key, view, NodeClock.Now);
         var isOverruled = IsOverruled(key);
         if (hosted.News.State == ShardState.Retired
-            || (hosted.News.State == ShardState.Active && hosted.News.IsAtHome(view.Ring) && !isSecond && !isOverruled))
+            || (hosted.News.State == ShardState.Active && hosted.News.IsAtHome(view.Ring) && !isSurplus && !isOverruled))
         {
             return true;
         }
@@ -113,13 +113,13 @@ internal sealed class ShardController(
         var gone = ShardLife.Gone(view);
         hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) =>
         {
-            foreach (var step in isSecond && replica.Ownership.Slots.Count == 0
+            foreach (var step in isSurplus && replica.Ownership.Slots.Count == 0
                 ? SurplusShards.Steps(replica.Ownership)
-                : Steps(replica, hosted, key, view, hasReplicas))
+                : Steps(replica, hosted, key, view, mayActivate))
             {
                 if (replica.Propose(step) && step is ShardLogEntry.SetState(var state))
                 {
-                    if (isSecond)
+                    if (isSurplus)
                     {
                         log.SurplusShardRetires(key.Shard, key.Group);
                     }
@@ -163,13 +163,13 @@ internal sealed class ShardController(
         return NodeClock.Now.MsSince(_overruledSince[key]) >= MissedMoves.PatienceMs;
     }
 
-    private IReadOnlyList<ShardLogEntry> Steps(Replica replica, HostedReplica hosted, ShardKey key, OwnershipView view, bool hasReplicas)
+    private IReadOnlyList<ShardLogEntry> Steps(Replica replica, HostedReplica hosted, ShardKey key, OwnershipView view, bool mayActivate)
     {
         var steps = ShardLife.Next(
             replica.Ownership,
             key,
             view,
-            hasReplicas,
+            mayActivate,
             shard => GroupOf(shard, view),
             Limits with { Fits = shard => Fits(hosted.View, shard) });
         hosted.News.NoteHome(view.Ring, steps.Count == 0 && ShardLife.IsHome(replica.Ownership, key, view));

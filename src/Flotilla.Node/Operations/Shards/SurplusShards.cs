@@ -1,4 +1,3 @@
-using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
 using Flotilla.Shards.Moves;
 using Flotilla.Topology.Descriptors;
@@ -7,14 +6,15 @@ using Flotilla.Topology.Ownership;
 namespace Flotilla.Node.Operations.Shards;
 
 /// <summary>
-/// Decides between two groups that were created with one shard number, at two nodes at the same time. While both exist, no move to
-/// or from either begins. A group without slots retires if the other one owns slots, or if neither does and the other group's id is
-/// lower. So one group remains, the same in every node's view. If both own slots, both continue, and operators are warned. One
-/// thread at a time.
+/// Decides between two groups with one shard number: two nodes have created it at the same time, or one has executed a request late.
+/// While both exist, no move to or from either begins. If both own slots, both continue, and operators are warned. One thread at a time.
 /// </summary>
 /// <remarks>
-/// The views of nodes may differ for a while. Then at worst both groups retire. No data is lost, because a shard retires only
-/// through its own log, and only when it owns no slots.
+/// 1. A group without slots is surplus if another one ranks higher: first by owning slots, then by having joined, then by a lower id.
+/// 2. A retired group ranks above a joining one, and below all others. So a late request does not bring a removed shard back.
+/// 3. A surplus group does not become active. It retires only after the other one has joined, or rule 2 would end that one too.
+/// 4. The views of nodes may differ for a while. Then at worst both groups retire. No data is lost, because a shard retires only
+///    through its own log, and only when it owns no slots.
 /// </remarks>
 internal sealed class SurplusShards
 {
@@ -23,28 +23,23 @@ internal sealed class SurplusShards
 
     private readonly Dictionary<ShardKey, Instant> _since = [];
 
+    /// <summary>The groups with the same number that make a group surplus.</summary>
+    public static IEnumerable<ShardDescriptor> Above(ShardKey key, OwnershipView view) =>
+        view.Find(key) is { Slots.Count: 0 } own
+            ? view.Shards.Where(other => other.Shard == key.Shard && RankOf(other).CompareTo(RankOf(own)) > 0)
+            : [];
+
     /// <summary>Whether a shard led here should retire in favour of another one with its number.</summary>
-    public bool ShouldGo(HostedReplica hosted, OwnershipView view, Instant now)
+    public bool ShouldGo(ShardKey key, OwnershipView view, Instant now)
     {
-        var key = new ShardKey(hosted.Genesis.Shard, hosted.Genesis.Group.Value);
-        if (!view.Doubled.Contains(key.Shard))
+        if (!Above(key, view).Any())
         {
             _since.Remove(key);
             return false;
         }
 
-        if (!_since.TryGetValue(key, out var since))
-        {
-            _since.Add(key, since = now);
-        }
-
-        return now.MsSince(since) >= PatienceMs
-            && view.Shards.Any(other =>
-                other.Shard == key.Shard
-                && other.Key != key
-                && other.State != ShardState.Retired
-                && (other.Slots.Count > 0 || other.Key.Group < key.Group))
-            && !(view.Find(key) is { Slots.Count: > 0 });
+        _since.TryAdd(key, now);
+        return now.MsSince(_since[key]) >= PatienceMs && Above(key, view).Any(static other => other.State != ShardState.Joining);
     }
 
     /// <summary>The next steps of the group that retires; none while it owns slots, or while a move is not settled.</summary>
@@ -55,4 +50,7 @@ internal sealed class SurplusShards
         { IsSettled: true } => [new ShardLogEntry.SetState(ShardState.Retired)],
         _ => [],
     };
+
+    private static (bool Owns, bool HasJoined, bool Lives, ulong Id) RankOf(ShardDescriptor group) =>
+        (group.Slots.Count > 0, group.State != ShardState.Joining, group.State != ShardState.Retired, ~group.Key.Group);
 }

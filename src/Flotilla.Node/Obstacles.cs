@@ -109,6 +109,9 @@ public sealed class Obstacles(ILogger log)
         }
     }
 
+    /// <summary>Notes that something is not tried any more.</summary>
+    public void Forget(string what) => _present.TryRemove(what, out _);
+
     private static string Capital(string sentence) => char.ToUpperInvariant(sentence[0]) + sentence[1..];
 
     private static string Words(string what, string reason) => $"{what} fails, and is tried again: {reason}";

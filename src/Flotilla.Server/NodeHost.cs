@@ -1,6 +1,7 @@
 using System.Net;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
+using Flotilla.Machines.Disk;
 using Flotilla.Machines.Sockets;
 using Flotilla.Node;
 using Flotilla.Node.Access;
@@ -116,11 +117,12 @@ public sealed partial class NodeHost : IAsyncDisposable
         catch (Exception e)
         {
             await host.AbortAsync();
-            throw e is DataDirectoryException or WalCorruptException or WalFormatException
-                or SnapshotCorruptException or SnapshotFormatException or SnapshotMissingException
-                or CheckpointCorruptException or CheckpointFormatException or CheckpointMissingException or GenesisException
-                ? new NodeFailedException(e.Message, e)
-                : e;
+            if (StartFailure(e, options) is { } message)
+            {
+                throw new NodeFailedException(message, e);
+            }
+
+            throw;
         }
     }
 
@@ -172,6 +174,17 @@ public sealed partial class NodeHost : IAsyncDisposable
 
     /// <summary>Calls <see cref="AbortAsync"/> unless the node has already ended.</summary>
     public async ValueTask DisposeAsync() => await AbortAsync();
+
+    /// <summary>What to tell the operator; null for a defect, a cancellation, or a failure that says it already.</summary>
+    private static string? StartFailure(Exception failure, NodeOptions options) => failure switch
+    {
+        DataDirectoryException or WalCorruptException or WalFormatException
+            or SnapshotCorruptException or SnapshotFormatException or SnapshotMissingException
+            or CheckpointCorruptException or CheckpointFormatException or CheckpointMissingException or GenesisException => failure.Message,
+        IOException or UnauthorizedAccessException =>
+            $"The data directory {options.DataDir} can't be used: {NoRoom.ReasonOf(failure).TrimEnd('.')}. Mend that, and start again.",
+        _ => null,
+    };
 
     private async Task BuildAsync(CancellationToken cancellation)
     {

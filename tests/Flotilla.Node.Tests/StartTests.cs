@@ -30,6 +30,35 @@ public sealed class StartTests
     }
 
     [SimulatedFact]
+    public async Task A_node_whose_disk_is_full_when_it_joins_says_so_and_joins_at_its_next_start()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
+        var node = cluster[cluster.Add(contact: 0)];
+        cluster.CutOff(1);
+        var start = node.StartAsync();
+        await Claim.PassAsync(0.1);
+        node.Host.Disk.CapacityBytes = node.Host.Disk.UsedBytes;
+        cluster.World.Network.MendAll();
+        var failure = await Assert.ThrowsAsync<NodeFailedException>(() => start);
+        Assert.Contains("/data can't be used: the file system has no space", failure.Message, StringComparison.Ordinal);
+        node.Host.Disk.CapacityBytes = 100L << 30;
+        await node.StartAsync();
+        await node.Gateway.WriteAsync("k", "v");
+    }
+
+    [SimulatedFact]
+    public async Task The_warning_about_a_shard_that_a_node_could_not_create_ends_when_nobody_asks_again()
+    {
+        var node = (await SimulatedCluster.StartAsync(1, shards: 1))[0];
+        node.Host.Disk.Fail(Testing.DiskOperation.Rename, times: 1);
+        Assert.Equal(ChangeCode.Unreachable, (await node.Changes.AddShardAsync(new ShardId(2), address: null)).Code);
+        Assert.True(Warns());
+        await Claim.WithinAsync(7.1, () => !Warns(), "the warning ends");
+
+        bool Warns() => node.Gateway.View.Problems?.Any(static one => one.Text.Contains("which shards", StringComparison.Ordinal)) == true;
+    }
+
+    [SimulatedFact]
     public async Task Calls_of_a_node_that_has_just_joined_wait_until_it_serves()
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1);

@@ -36,6 +36,11 @@ internal sealed class ReplicaHost
 
     private const int PauseAfterFailureMs = 1000;
 
+    /// <summary>A failed write that nobody repeats for so long is not needed: the shard has found another node.</summary>
+    private const int AbandonedAfterMs = 5000;
+
+    private const string Storing = "storing which shards this node hosts";
+
     private readonly Lock _gate = new();
     private readonly NodeOptions _options;
     private readonly MemoryBudget _budget;
@@ -362,6 +367,18 @@ internal sealed class ReplicaHost
         }
     }
 
+    /// <summary>Ends the warning about a failed write that is not needed any more.</summary>
+    public void ForgetAbandonedWrite()
+    {
+        lock (_gate)
+        {
+            if (NodeClock.Now.MsSince(_keepsNotBefore) >= AbandonedAfterMs)
+            {
+                _state.Obstacles.Forget(Storing);
+            }
+        }
+    }
+
     private bool Keep(LateShard shard) => Keep(() => _state.KeepShard(shard));
 
     private bool Keep(Action write)
@@ -371,7 +388,7 @@ internal sealed class ReplicaHost
             return false;
         }
 
-        if (_state.Obstacles.Try("storing which shards this node hosts", write))
+        if (_state.Obstacles.Try(Storing, write))
         {
             return true;
         }

@@ -7,7 +7,7 @@
 #   scripts/seeded-bugs.sh 01 30        only those whose names begin so
 #   scripts/seeded-bugs.sh --median 5 … from five ranges of 200 seeds each, and the median of what they took
 #
-# A few are too rare for the simulator, so a suite of tests finds them: "Found by Flotilla.Calls.Tests" in such a line.
+# A few are too rare for the simulator, so the tests of their hazard find them: "Found by Flotilla.Calls.Tests" in such a line.
 #
 # Seeds are tried from 1 on, or from where a patch says in a line above its first file, as those do whose bug needs slots
 # that move: "Seeds from 10001". FLOTILLA_SEEDS=1..50 tries these with every patch.
@@ -26,7 +26,7 @@ if [ "${1:-}" = --median ]; then
     range_count=$2
     shift 2
 fi
-export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1
+export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_EnableWriteXorExecute=0 DOTNET_TieredPGO=0 NO_COLOR=1
 
 # The copy keeps its build output from one run to the next, so that only what a patch touches is compiled again.
 mkdir -p "$scratch"
@@ -48,7 +48,29 @@ sync_copy() {
     done
 }
 
+build() {
+    (cd "$scratch/tree" && dotnet build "$@" -c Release -nologo -v quiet -p:TreatWarningsAsErrors=false -p:RunAnalyzers=false \
+        -p:GenerateDocumentationFile=false -p:EnableSourceControlManagerQueries=false < /dev/null)
+}
+
+# prepare PROGRAM FILE…: copies a program without bugs, and replaces the assemblies of the patched files, the lowest layer first.
+prepare() {
+    local bin=tests/$1/bin/Release project
+    rm -rf "$scratch/tree/$bin/patched" && cp -r "$scratch/tree/$bin/net10.0" "$scratch/tree/$bin/patched"
+    for project in $(sed -nE 's/^\| `(Flotilla\.\w+)`.*/\1/p' "$root/docs/architecture.md" | tac); do
+        [[ " ${*:2}" == *" src/$project/"* ]] || continue
+        build "src/$project" --no-restore --no-dependencies || return
+        cp "$scratch/tree/src/$project/bin/Release/net10.0/$project".{dll,pdb} "$scratch/tree/$bin/patched"
+    done
+}
+
+# run PROGRAM ARGUMENT…: runs what was prepared. Most runs are too short for a second compilation.
+run() { (cd "$scratch/tree" && DOTNET_TieredCompilation=0 dotnet exec "tests/$1/bin/Release/patched/$1.dll" "${@:2}" < /dev/null); }
+
 sync_copy
+for program in Flotilla.Simulation $(sed -nE 's/^Found by (\S+)$/\1/p' tests/Flotilla.Simulation/bugs/*.patch | sort -u); do
+    build "tests/$program" > "$scratch/build.log" 2>&1 || { echo "$program does not build ($scratch/build.log)" >&2; exit 1; }
+done
 found=0 missed=0 patched=()
 for patch in "$root"/tests/Flotilla.Simulation/bugs/*.patch; do
     name=$(basename "$patch" .patch)
@@ -71,14 +93,14 @@ for patch in "$root"/tests/Flotilla.Simulation/bugs/*.patch; do
     fi
     suite=$(sed -nE 's/^Found by (Flotilla\.[A-Za-z]+\.Tests)$/\1/p' "$patch")
     program=${suite:-Flotilla.Simulation}
-    build=(dotnet build -c Release "tests/$program" -nologo -v quiet -p:TreatWarningsAsErrors=false -p:RunAnalyzers=false)
-    if ! (cd "$scratch/tree" && "${build[@]}" </dev/null) >"$scratch/$name.log" 2>&1; then
+    if ! prepare "$program" "${patched[@]}" >"$scratch/$name.log" 2>&1; then
         echo "$name: does not build ($scratch/$name.log)"
         missed=$((missed + 1))
         continue
     fi
     if [ -n "$suite" ]; then
-        if (cd "$scratch/tree" && dotnet exec "tests/$suite/bin/Release/net10.0/$suite.dll" </dev/null) >"$scratch/$name.log" 2>&1; then
+        run "$suite" -trait "Hazard=$((10#${name%%-*}))" -stopOnFail >"$scratch/$name.log" 2>&1
+        if ! grep -qF '[FAIL]' "$scratch/$name.log"; then
             echo "$name: NOT FOUND by $suite"
             missed=$((missed + 1))
         else
@@ -93,7 +115,7 @@ for patch in "$root"/tests/Flotilla.Simulation/bugs/*.patch; do
     [ -z "${FLOTILLA_SEEDS:-}" ] || ranges=("$FLOTILLA_SEEDS")
     took=() reason=
     for range in "${ranges[@]}"; do
-        if (cd "$scratch/tree" && dotnet exec tests/Flotilla.Simulation/bin/Release/net10.0/Flotilla.Simulation.dll "$range" --until-failure </dev/null) >"$scratch/$name.log" 2>&1; then
+        if run "$program" "$range" --until-failure >"$scratch/$name.log" 2>&1; then
             took+=(none)
         else
             took+=("$(sed -nE '1s/^seed [0-9]+ \(after ([0-9]+)\).*/\1/p' "$scratch/$name.log")")

@@ -261,7 +261,7 @@ public sealed class SimulationTests
         var clock = Stopwatch.StartNew();
         var totals = new SortedDictionary<string, long>(StringComparer.Ordinal);
         var failures = new List<SimulationResult>();
-        foreach (var result in Seeds.Batches(first, last).SelectMany(Seeds.RunBatch))
+        foreach (var result in Seeds.Run(first, last))
         {
             if (result.Failure is not null)
             {

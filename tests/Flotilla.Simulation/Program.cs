@@ -34,19 +34,16 @@ if (range.Length == 1)
 var last = ulong.Parse(range[1], CultureInfo.InvariantCulture);
 var tried = 0;
 var failures = 0;
-foreach (var batch in Seeds.Batches(first, last))
+foreach (var result in Seeds.Run(first, last))
 {
-    foreach (var result in Seeds.RunBatch(batch))
+    tried++;
+    if (result.Failure is not null)
     {
-        tried++;
-        if (result.Failure is not null)
+        failures++;
+        Console.WriteLine($"seed {result.Seed} (after {tried}): {result.Failure}\n  {result.Replay}");
+        if (args.Contains("--until-failure", StringComparer.Ordinal))
         {
-            failures++;
-            Console.WriteLine($"seed {result.Seed} (after {tried}): {result.Failure}\n  {result.Replay}");
-            if (args.Contains("--until-failure", StringComparer.Ordinal))
-            {
-                return 1;
-            }
+            return 1;
         }
     }
 }

@@ -3,17 +3,21 @@ namespace Flotilla.Simulation;
 /// <summary>Runs many seeds, as many at a time as there are processors. Each run uses one thread.</summary>
 public static class Seeds
 {
-    /// <summary>Splits a range, including both ends, into batches that keep all processors busy for a while.</summary>
-    public static IEnumerable<IReadOnlyList<ulong>> Batches(ulong first, ulong last)
+    /// <summary>Runs a range, including both ends, and returns the results in the order of the seeds.</summary>
+    public static IEnumerable<SimulationResult> Run(ulong first, ulong last)
     {
-        var size = (ulong)Environment.ProcessorCount * (first < WholeNodes.Runs.WholeRun.FirstSeed ? 4UL : 1);
-        for (var from = first; from <= last; from += size)
+        var threads = new ConcurrentExclusiveSchedulerPair(TaskScheduler.Default, Environment.ProcessorCount).ConcurrentScheduler;
+        var runs = new Queue<Task<SimulationResult>>();
+        for (var next = first; next <= last || runs.Count > 0;)
         {
-            yield return [.. Enumerable.Range(0, (int)Math.Min(size, last - from + 1)).Select(i => from + (ulong)i)];
+            // Enough runs wait so that a long one leaves no processor idle.
+            while (next <= last && runs.Count < 8 * Environment.ProcessorCount)
+            {
+                var seed = next++;
+                runs.Enqueue(Task.Factory.StartNew(() => Simulation.Run(seed), default, TaskCreationOptions.HideScheduler, threads));
+            }
+
+            yield return runs.Dequeue().GetAwaiter().GetResult();
         }
     }
-
-    /// <summary>Runs a batch, and returns the results in the order of the seeds.</summary>
-    public static IReadOnlyList<SimulationResult> RunBatch(IReadOnlyList<ulong> seeds) =>
-        [.. seeds.AsParallel().AsOrdered().WithExecutionMode(ParallelExecutionMode.ForceParallelism).Select(seed => Simulation.Run(seed))];
 }

@@ -106,6 +106,7 @@ public sealed class World
                 Committed, Genesis.Shards,
                 options.Moves ? [new OneOwner(), new OneLine(), new WholeMoves(this), new OneListOfUsers()] : [new OneListOfUsers()]);
             Invariants = [.. Invariants, Meaning];
+            Moves = new LogsDecideMoves(Meaning);
         }
 
         if (options.Registers)
@@ -146,6 +147,9 @@ public sealed class World
 
     /// <summary>The state to which the committed logs lead; null in runs without moves, quorum and async.</summary>
     public LogMeaning? Meaning { get; }
+
+    /// <summary>Checks replicas against the committed steps of moves; null like <see cref="Meaning"/>.</summary>
+    public LogsDecideMoves? Moves { get; }
 
     /// <summary>Checks acknowledged writes in sync and chain; null if no mode ever changes.</summary>
     public HeldEverywhere? Held { get; }
@@ -339,6 +343,7 @@ public sealed class World
     /// <summary>Sends a message about a move to the other shard's leader, as far as the sender's node knows it.</summary>
     public void Send(HostedReplica from, ShardId shard, GroupId group, MoveMessage message)
     {
+        Moves?.Sending(from, message);
         var to = from.Node.Topology!.LeaderOf(shard, group);
         if (to.IsNone || Shards.Find(s => s.Group == group) is null)
         {

@@ -114,7 +114,9 @@ internal sealed class Asking(World world, Workload workload, Chance chance)
         }
 
         var (hosted, id, _) = question;
-        var served = ask.IsWrite || ask.Stale ? null : world.Reads.Arrived(hosted);
+        var served = ask.IsWrite || ask.Stale
+            ? null
+            : world.Reads.Arrived(hosted) + world.Moves?.Arrived(hosted, Slot.Of(ask.Command.Key.Span));
         hosted.Requests.Add(id, result =>
         {
             if (result.Code is ResultCode.Ok or ResultCode.NotFound)

@@ -176,6 +176,14 @@ public sealed class GatewayProcess : ITargets
             throw new SimulationException($"g{_number} sends {what} without a name, so it cannot send the same write again (hazard 50)");
         }
 
+        if (ask.Command.WriteIdentity is WriteIdentity.InSession { Origin.Value: 0 } name)
+        {
+            var named = (Name: (name.Session, name.Sequence), target.Route!.Shard);
+            errand.Named = errand.Named.Name != named.Name || errand.Named == named
+                ? named
+                : throw new SimulationException($"g{_number} sends {what} of shard {errand.Named.Shard} to {named.Shard} (hazard 37)");
+        }
+
         errand.Story?.Tried(in ask, errand.Call is WriteCall { IsInDoubt: true });
         _asking.Ask($"g{_number}", what, target.Route!.Shard, isHere ? _known.Home! : _world.NodeOf(target.Node), ask, isHere, outcome =>
         {
@@ -248,6 +256,9 @@ public sealed class GatewayProcess : ITargets
         public Action<Outcome?, int>? Done { get; init; }
 
         public int Attempts { get; set; }
+
+        /// <summary>Its latest name in a session, and the shard of that session.</summary>
+        public ((SessionId, ulong) Name, ShardId Shard) Named { get; set; }
 
         /// <summary>The last attempt that had an outcome.</summary>
         public int Answered { get; set; }

@@ -2,6 +2,7 @@ using System.Text.Json.Nodes;
 using Flotilla.Contracts;
 using Flotilla.Linearizability;
 using Flotilla.Machines;
+using Flotilla.Shards.Watching;
 using Flotilla.Simulation.WholeNodes.Runs;
 using Flotilla.Testing.Machines;
 
@@ -14,6 +15,9 @@ namespace Flotilla.Simulation.WholeNodes.Clients;
 internal sealed class Watcher(WholeRun run)
 {
     private static readonly TimeSpan Silence = TimeSpan.FromSeconds(1.5);
+
+    /// <summary>A node looks for the events of a retired shard for 2 s before it answers 410.</summary>
+    private static readonly TimeSpan Opening = TimeSpan.FromSeconds(2.5);
 
     private readonly List<Watch> _watches = [];
     private string? _cursor;
@@ -64,10 +68,11 @@ internal sealed class Watcher(WholeRun run)
     private async Task ReadAsync(HostPort address)
     {
         using var http = SimulatedCluster.HttpTo(address);
-        using var limit = new CancellationTokenSource(Silence, Machine.Current);
+        using var limit = new CancellationTokenSource(Opening, Machine.Current);
         var from = _cursor is null ? "" : $"&from={Uri.EscapeDataString(_cursor)}";
         using var response = await http.GetAsync(
             $"/watch?prefix={SharedKeys.RegisterPrefix}&heartbeatSeconds=1{from}", HttpCompletionOption.ResponseHeadersRead, limit.Token);
+        run.World.Say($"WATCH at {address} from {Positions()} gets {(int)response.StatusCode}");
         if (!response.IsSuccessStatusCode)
         {
             var status = (int)response.StatusCode;
@@ -92,6 +97,9 @@ internal sealed class Watcher(WholeRun run)
             }
         }
     }
+
+    private string Positions() =>
+        _cursor is not null && WatchCursor.TryDecode(_cursor, out _, out var positions) ? string.Join(' ', positions) : "now";
 
     private void Take(string kind, JsonNode data, string cursor)
     {

@@ -50,7 +50,7 @@ internal sealed class ClusterOperator(WholeRun run)
     private Task AddShardAsync()
     {
         Shards.Add(++_lastShard);
-        return RepeatAsync("add shard", HttpMethod.Post, $"/addshard?shardID={_lastShard}");
+        return RepeatAsync("add shard", HttpMethod.Post, $"/addshard?shardID={_lastShard}", doneBefore: "exists already");
     }
 
     private Task RemoveShardAsync()
@@ -71,10 +71,16 @@ internal sealed class ClusterOperator(WholeRun run)
         }
     }
 
-    private async Task RepeatAsync(string change, HttpMethod method, string path, string? body = null)
+    /// <summary>To a repeated request, an error with the text <paramref name="doneBefore"/> says that an earlier one has worked.</summary>
+    private async Task RepeatAsync(string change, HttpMethod method, string path, string? body = null, string? doneBefore = null)
     {
-        while ((await AskAsync(method, path, body)).Status != 200)
+        for (var isRepeated = false; await AskAsync(method, path, body) is { Status: not 200 } reply; isRepeated = true)
         {
+            if (isRepeated && doneBefore is not null && reply.Body.Contains(doneBefore, StringComparison.Ordinal))
+            {
+                break;
+            }
+
             await run.PauseAsync(1);
         }
 
@@ -87,6 +93,7 @@ internal sealed class ClusterOperator(WholeRun run)
         run.World.Say($"OPERATOR asks {address}: {path} {body}");
         var reply = await HttpCall.SendAsync(address, method, path, body);
         run.World.Say($"OPERATOR gets {reply}");
+        run.LastChange = $"{path} {body} gets {reply}";
         return reply;
     }
 }

@@ -13,7 +13,7 @@ internal static class Healing
     public static async Task AwaitAsync(WholeRun run, Task changes)
     {
         var end = run.World.Now + TimeSpan.FromSeconds(Seconds);
-        while ((changes.IsCompleted ? await TroubleAsync(run) : "the operator's change has not ended") is { } trouble)
+        while ((changes.IsCompleted ? await TroubleAsync(run) : $"the operator's {run.LastChange}") is { } trouble)
         {
             WholeRun.Require(run.World.Now < end, $"Healing: {Seconds} s after the last fault, {trouble}");
             await Claim.PassAsync(0.25);

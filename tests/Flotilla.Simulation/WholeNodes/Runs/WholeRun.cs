@@ -45,6 +45,9 @@ public sealed class WholeRun
     /// <summary>The shards that the operator wants, in order.</summary>
     internal List<int> Shards { get; }
 
+    /// <summary>The operator's latest request and its answer.</summary>
+    internal string? LastChange { get; set; }
+
     /// <summary>What the clients have asked and got, for the checker.</summary>
     internal List<Operation> History { get; } = [];
 

@@ -10,6 +10,9 @@
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_SKIP_FIRST_TIME_EXPERIENCE=1 MSBUILDDISABLENODEREUSE=1 NO_COLOR=1
+
+# With this protection the runtime maps and unmaps a page for each method that it compiles.
+[ -n "${FLOTILLA_SOAK:-}" ] || export DOTNET_EnableWriteXorExecute=0
 export suite_limit_s=900 logs=artifacts/tests
 analyzers=false
 [ "${1:-}" != --analyzers ] || { analyzers=true; shift; }
@@ -81,6 +84,9 @@ start_suite() {
     # installed.sh mostly runs the C# compiler, which gains from it.
     if [[ -z ${FLOTILLA_SOAK:-} && $1 == @(Cli|Console|Extensions|Orleans|[[:lower:]]*) && $1 != installed ]]; then
         export DOTNET_TC_CallCountingDelayMs=FFFFFF
+    elif [[ $1 != @(Cluster|Console|[[:lower:]]*) ]]; then
+        # The runtime optimizes nothing while new methods keep being called, which in a suite is always.
+        export DOTNET_TC_CallCountingDelayMs=0 DOTNET_TC_CallCountThreshold=100
     fi
     case $1 in
         Console) "${limited[@]}" scripts/console.sh --test ;;
@@ -162,6 +168,9 @@ if ! DOTNET_TieredPGO=0 DOTNET_gcServer=0 DOTNET_gcConcurrent=0 DOTNET_GCgen0siz
     give_up "the build failed (artifacts/build.log)"
 fi
 echo "$sources" > artifacts/launcher/built # Or ./flotilla would build again while tests run the program.
+
+# Beside the suites, the compiler would get a tenth of the machine. If this fails, the test of upgrades says why.
+[[ " ${picks[*]} " != *" Cluster "* ]] || DOTNET_TieredPGO=0 scripts/shared/build-release.sh 1b6bace > /dev/null 2>&1
 row build "$SECONDS - $began" "$(busy_s) - $busy"
 
 : > "$logs/results"

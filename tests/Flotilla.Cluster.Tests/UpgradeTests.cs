@@ -8,14 +8,21 @@ namespace Flotilla.Cluster.Tests;
 /// </summary>
 public sealed class UpgradeTests(ITestOutputHelper output)
 {
+    /// <summary>Every later release must be able to upgrade its clusters. <c>scripts/test.sh</c> builds it before the suites.</summary>
+    private const string FirstRelease = "1b6bace";
+
+    private const int NoSuchCommit = 2;
+
     private static readonly string? From = Environment.GetEnvironmentVariable("FLOTILLA_UPGRADE_FROM");
 
     [Fact]
     [Trait("Hazard", "70")]
     public async Task An_earlier_release_is_upgraded_one_node_at_a_time_and_back_without_a_client_error()
     {
-        Assert.SkipWhen(From is null && EarlierRelease.HashOf(EarlierRelease.First) is null, EarlierRelease.Missing(EarlierRelease.First));
-        var earlier = EarlierRelease.Of(From ?? EarlierRelease.First);
+        var built = Shell.Run($"{WorkTree.Root}/scripts/shared/build-release.sh", [From ?? FirstRelease], Timeout.InfiniteTimeSpan);
+        Assert.SkipWhen(From is null && built.ExitCode == NoSuchCommit, built.Error);
+        Assert.True(built.ExitCode == 0, built.Error);
+        var earlier = built.Output.Trim();
         await using var cluster = new TestCluster(3);
         foreach (var node in cluster.Nodes)
         {

@@ -44,7 +44,7 @@ end_machine() {
 }
 
 # tiering: what scripts/test.sh has told the runtime's compiler, for processes that start with an empty environment.
-tiering() { env | grep -E '^DOTNET_(TieredPGO|TC_)' || true; }
+tiering() { env | grep -E '^DOTNET_(TieredPGO|TC_|EnableWrite)' || true; }
 
 # as_user USER COMMAND…: replaces this process. Where the tests have only one user, that is the one.
 as_user() {

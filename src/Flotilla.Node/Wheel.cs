@@ -63,11 +63,16 @@ internal sealed class Wheel
         var nowMs = Machine.Current.NowMs;
         lock (_gate)
         {
+            // The next tick is set first, since the timer ignores an exception from the rest.
             var nextMs = _wakesAtMs = long.MaxValue;
-            foreach (var (signal, (atMs, isShared)) in _alarms)
+            foreach (var (_, (atMs, _)) in _alarms)
             {
                 nextMs = Math.Min(nextMs, atMs > nowMs ? atMs : TickAfter(nowMs));
+            }
 
+            WakeBy(nextMs);
+            foreach (var (signal, (atMs, isShared)) in _alarms)
+            {
                 // A task that still waits from the last tick is behind one that blocks.
                 if (atMs + (isShared ? TickMs : 0) <= nowMs)
                 {
@@ -75,8 +80,6 @@ internal sealed class Wheel
                     signal.Set();
                 }
             }
-
-            WakeBy(nextMs);
         }
 
         while (TakeDue(nowMs) is { } signal)

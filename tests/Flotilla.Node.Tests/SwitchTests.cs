@@ -43,6 +43,16 @@ public sealed class SwitchTests
         Assert.Empty(writers.Failures);
     }
 
+    [SimulatedTheory(Seeds = "1"), InlineData(Quorum), InlineData(Async)]
+    public async Task Thousands_of_keys_from_a_register_mode_are_in_the_log_within_a_second(ShardMode mode)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        await cluster[0].SwitchAsync(mode);
+        await cluster[1].StoreKeysAsync(4000);
+        await cluster[0].SwitchAsync(ShardMode.Raft, seconds: 1);
+        await cluster[2].HasKeysAsync(4000);
+    }
+
     [SimulatedFact(Seeds = "1")]
     public async Task A_leader_that_is_killed_in_each_switch_loses_no_write_and_takes_no_version_back()
     {
@@ -51,8 +61,14 @@ public sealed class SwitchTests
         var router = WholeNode.In(process, host.Gateway);
         await using var writers = new Writers(router) { Pause = TimeSpan.FromMilliseconds(100) };
         var version = default(Data.Version);
+        var load = await CheckedLoad.StartAsync(cluster, pause: 0.05);
         foreach (var (from, to) in Tour.Prepend(ShardMode.Raft).Zip(Tour))
         {
+            if ((from, to) is (ShardMode.Raft, Async))
+            {
+                await load.CheckAsync(); // All modes before are linearizable.
+            }
+
             var ((leader, asked, _), failures) = (cluster.Roles(), writers.Failures.Count);
             var switching = asked.SwitchAsync(to, seconds: 4);
             await Claim.PassAsync(cluster.World.Random.NextDouble() * 0.02); // The leader's part takes about that long.

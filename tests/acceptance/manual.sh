@@ -42,23 +42,17 @@ declare -A before=(
 
 wrong=()
 
-# run PLACE COMMAND: runs a command in this shell, as the reader does, who tries again if the cluster can't serve yet.
+# run PLACE COMMAND: runs a command once, in this shell.
 run() {
-    local until=$((SECONDS + patience_s)) began=$SECONDS code
+    local began=$SECONDS code=0
     printf '%% %s: %s' "$1" "$2"
-    while :; do
-        code=0
-        : > said
-        eval "$2" >> said 2>&1 < /dev/null || code=$?
-        cat said >> heard
-        [ "$code" -ne 0 ] || break
-        if [ "$code" -ne 5 ] || [ "$SECONDS" -ge "$until" ]; then
-            wrong+=("$1 ended with exit code $code: $2$(tail -n 5 said)")
-            printf 'WRONG %s\n' "${wrong[-1]}"
-            return
-        fi
-        sleep 0.2
-    done
+    : > said
+    FLOTILLA_TIMEOUT=${patience_s}s eval "$2" >> said 2>&1 < /dev/null || code=$?
+    cat said >> heard
+    if [ "$code" -ne 0 ]; then
+        wrong+=("$1 ended with exit code $code: $2$(tail -n 5 said)")
+        printf 'WRONG %s\n' "${wrong[-1]}"
+    fi
     [ $((SECONDS - began)) -lt 3 ] || echo "  ($((SECONDS - began)) s)"
 }
 

@@ -45,12 +45,7 @@ by_hand() {
 demo() {
     local modes=(chain) mode
     [ -z "${FLOTILLA_SOAK:-}" ] || modes=(raft sync quorum async chain)
-
-    # Not as a step, which asks again where something is refused for now: that it is refused is what the demo shows.
-    echo "% ./scripts/test_all_modes.sh ${modes[*]}"
-    code=0
-    said=$(./scripts/test_all_modes.sh "${modes[@]}" 2>&1) || code=$?
-    printf '%s\n' "$said"
+    step "./scripts/test_all_modes.sh ${modes[*]}"
     [ "$code" -eq 0 ] || fail "exit code $code"
     for mode in "${modes[@]}"; do
         grep -Eq "^$mode +ok +[^ ]" <<< "$said" || fail "its table has no line for $mode"

@@ -122,7 +122,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
                 }
 
                 // Also those that can't be copied: an earlier copy may have left a value.
-                var asked = group.FindAll(key => reader.ObstacleOf(key.Key) is null);
+                var asked = group.FindAll(key => reader.KeyRefusal(key.Key) is null);
                 foreach (var (key, record) in asked.Zip(await SendAsync(asked.ConvertAll(static key => BatchCommand.Get(key.Key)))))
                 {
                     if (DifferenceOf(key, record) is { } difference)
@@ -137,8 +137,8 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
     }
 
     private string? DifferenceOf(SourceKey key, BatchResult record) =>
-        record.Outcome == CallOutcome.NotFound ? (key.Obstacle is null && !EndsSoon(key.ExpiresAtMs) ? "missing in Flotilla" : null)
-        : key.Obstacle is not null ? "stale in Flotilla, and can't be copied"
+        record.Outcome == CallOutcome.NotFound ? (key.Refusal is null && !EndsSoon(key.ExpiresAtMs) ? "missing in Flotilla" : null)
+        : key.Refusal is not null ? "stale in Flotilla, and can't be copied"
         : DifferenceOf(key.Value, new ShownValue(record.Value, record.Type).ToStored());
 
     private bool EndsSoon(long expiresAtMs) => expiresAtMs != 0 && expiresAtMs <= Now + toleranceMs;

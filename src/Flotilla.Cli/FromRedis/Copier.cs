@@ -87,7 +87,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
                 (var master, var keys, position) = pages.Current;
                 await foreach (var group in reader.ReadAsync(master, keys))
                 {
-                    foreach (var key in group.Where(static key => key.Obstacle is null))
+                    foreach (var key in group.Where(static key => key.Refusal is null))
                     {
                         await puts.AddAsync(new OutgoingRecord(key.Key, key.Value, key.ExpiresAtMs));
                     }

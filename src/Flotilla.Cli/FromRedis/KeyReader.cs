@@ -11,8 +11,8 @@ namespace Flotilla.Cli.FromRedis;
 /// <param name="Key">The key.</param>
 /// <param name="Value">The value, of a hash as Flotilla encodes it.</param>
 /// <param name="ExpiresAtMs">When it expires, in milliseconds since 1970 by this machine's clock; 0 for never.</param>
-/// <param name="Obstacle">Why it can't be copied, and has no value here; null if it can.</param>
-internal sealed record SourceKey(byte[] Key, byte[] Value, long ExpiresAtMs = 0, string? Obstacle = null);
+/// <param name="Refusal">Why it can't be copied, and has no value here; null if it can.</param>
+internal sealed record SourceKey(byte[] Key, byte[] Value, long ExpiresAtMs = 0, string? Refusal = null);
 
 /// <summary>Reads keys from Redis in groups of bounded size. It asks for sizes first, so a huge value is never fetched.</summary>
 /// <param name="maxKeyBytes">Flotilla's longest key.</param>
@@ -40,14 +40,14 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
         });
     }
 
-    /// <summary>What programs would miss in Flotilla: keys with an obstacle, and what does not work in those that are copied.</summary>
+    /// <summary>What programs would miss in Flotilla: keys with a refusal, and what does not work in those that are copied.</summary>
     public static async Task<List<(string Loss, byte[] Key)>> LossesAsync(RedisLink link, List<SourceKey> keys)
     {
         var losses = new List<(string, byte[])>();
         var hashes = new List<(byte[] Key, HashValue Hash)>();
         foreach (var key in keys)
         {
-            if ((key.Obstacle ?? (IsHyperLogLog(key.Value) ? "HyperLogLog, of which only the bytes are copied" : null)) is { } loss)
+            if ((key.Refusal ?? (IsHyperLogLog(key.Value) ? "HyperLogLog, of which only the bytes are copied" : null)) is { } loss)
             {
                 losses.Add((loss, key.Key));
             }
@@ -69,7 +69,7 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
     }
 
     /// <summary>Why Flotilla can't have a record with this key; null if it can.</summary>
-    public string? ObstacleOf(byte[] key) => key.Length == 0 ? "empty key" : key.Length > maxKeyBytes ? "key over --max-key" : null;
+    public string? KeyRefusal(byte[] key) => key.Length == 0 ? "empty key" : key.Length > maxKeyBytes ? "key over --max-key" : null;
 
     /// <summary>Reads keys. Leaves out those that are deleted meanwhile, or get another type.</summary>
     public async IAsyncEnumerable<List<SourceKey>> ReadAsync(RedisLink link, byte[][] keys)
@@ -112,11 +112,11 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
 
     private async Task<List<Measured>> MeasureAsync(RedisLink link, byte[][] names)
     {
-        var keys = names.Select(key => new Measured(key) { Obstacle = ObstacleOf(key) }).ToList();
+        var keys = names.Select(key => new Measured(key) { Refusal = KeyRefusal(key) }).ToList();
         foreach (var (key, type) in await AskAsync(link, keys.FindAll(static key => key.IsWanted), "TYPE"))
         {
             key.IsHash = type.Text is "hash";
-            key.Obstacle = type.Text is "string" or "hash" or "none" ? null : $"type {type.Text}";
+            key.Refusal = type.Text is "string" or "hash" or "none" ? null : $"type {type.Text}";
         }
 
         foreach (var (key, length) in await AskOptionalAsync(link, keys.FindAll(static key => key.IsWanted && !key.IsHash), "STRLEN"))
@@ -127,7 +127,7 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
         // A field takes two lengths and a name. Counting the bytes of millions of fields would block Redis.
         foreach (var (key, count) in await AskOptionalAsync(link, keys.FindAll(static key => key.IsWanted && key.IsHash), "HLEN"))
         {
-            (key.Fields, key.Obstacle) = (count.Integer, count.Integer * 3 > maxValueBytes ? TooLarge : null);
+            (key.Fields, key.Refusal) = (count.Integer, count.Integer * 3 > maxValueBytes ? TooLarge : null);
         }
 
         // The memory of a hash is not its size, so it excludes no key. It only saves asking for each field of a small hash.
@@ -156,7 +156,7 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
         }
     }
 
-    private void SetBytes(Measured key, long bytes) => (key.Bytes, key.Obstacle) = (bytes, bytes > maxValueBytes ? TooLarge : null);
+    private void SetBytes(Measured key, long bytes) => (key.Bytes, key.Refusal) = (bytes, bytes > maxValueBytes ? TooLarge : null);
 
     private async Task<List<SourceKey>> FetchAsync(RedisLink link, List<Measured> group)
     {
@@ -176,16 +176,16 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
             await ScanFieldsAsync(link, key);
         }
 
-        var read = group.FindAll(static key => !key.IsWanted).ConvertAll(static key => new SourceKey(key.Key, [], Obstacle: key.Obstacle));
+        var read = group.FindAll(static key => !key.IsWanted).ConvertAll(static key => new SourceKey(key.Key, [], Refusal: key.Refusal));
         var found = group.FindAll(static key => key.Value is not null);
         foreach (var (key, expiresAtMs) in found.Zip(await ExpiriesAsync(link, found.Select(static key => key.Key))))
         {
-            var obstacle = key.Value!.Length > maxValueBytes ? TooLarge
+            var refusal = key.Value!.Length > maxValueBytes ? TooLarge
                 : !key.IsHash && RecordTypes.Of(key.Value) != RecordType.String ? "string that begins with Flotilla's mark of a hash"
                 : null;
             if (expiresAtMs != Absent)
             {
-                read.Add(new SourceKey(key.Key, obstacle is null ? key.Value : [], expiresAtMs, obstacle));
+                read.Add(new SourceKey(key.Key, refusal is null ? key.Value : [], expiresAtMs, refusal));
             }
 
             // The keys of a whole page stay in memory, and their values must not.
@@ -234,8 +234,8 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
 
         public byte[]? Value { get; set; }
 
-        public string? Obstacle { get; set; }
+        public string? Refusal { get; set; }
 
-        public bool IsWanted => Obstacle is null;
+        public bool IsWanted => Refusal is null;
     }
 }

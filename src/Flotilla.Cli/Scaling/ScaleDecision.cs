@@ -39,9 +39,9 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
     /// <summary>Makes the decision.</summary>
     public static ScaleDecision Of(ClusterLook look, ScaleRules rules)
     {
-        if (ObstacleIn(look) is { } obstacle)
+        if (Refusal(look) is { } refusal)
         {
-            return new(null, obstacle);
+            return new(null, refusal);
         }
 
         var (nodes, shards, perNode) = (look.Nodes.Count, look.Shards.Count, rules.ShardsPerNode);
@@ -115,7 +115,7 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
             shard.Voters.Count < Math.Min(look.Replicas, look.Nodes.Count(static node => !node.IsDrained)));
 
     /// <summary>Describes a problem or an unfinished change; null if there is none.</summary>
-    private static string? ObstacleIn(ClusterLook look)
+    private static string? Refusal(ClusterLook look)
     {
         if (look.Nodes.Count == 0 || look.Shards.Count == 0)
         {

@@ -68,10 +68,10 @@ internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fl
 
         if (fleet is not null && ScaleStep.Next(look, wish) is { } step)
         {
-            var obstacle = await TakeAsync(step, look, stop);
-            if (obstacle is not null)
+            var refusal = await TakeAsync(step, look, stop);
+            if (refusal is not null)
             {
-                await SayAsync(obstacle, stop);
+                await SayAsync(refusal, stop);
             }
         }
     }

@@ -42,7 +42,7 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
     }
 
     /// <summary>Why the processes of the cluster would refuse the own certificate; null if they would not.</summary>
-    public string? OwnFlaw()
+    public string? OwnRefusal()
     {
         if (Authorities is null || Own?.TargetCertificate is not { } own || StillTrusts(own.RawData))
         {

@@ -167,8 +167,8 @@ public sealed class Credentials
         {
             var next = CertificateSet.Of(files);
             string? problem = null;
-            if ((OtherName(_set, next) ?? next.OwnFlaw()) is { } flaw
-                && new CertificateSet(next.Authorities, _set.Own) is var earlier && earlier.OwnFlaw() is null)
+            if ((OtherName(_set, next) ?? next.OwnRefusal()) is { } flaw
+                && new CertificateSet(next.Authorities, _set.Own) is var earlier && earlier.OwnRefusal() is null)
             {
                 (next, problem) = (earlier, $"{files.Certificate?.Path} can't be used: {flaw}");
                 if (files.Authorities == _trusted)

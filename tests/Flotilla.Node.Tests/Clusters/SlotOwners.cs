@@ -38,12 +38,21 @@ internal sealed class SlotOwners
             return; // A node was killed.
         }
 
-        foreach (var (slot, epoch) in image.KnowsOwnership ? image.OwnedEpochs.Entries() : [])
+        if (image.KnowsOwnership)
+        {
+            Add(shard, image.OwnedEpochs, image.FrozenSlots);
+        }
+    }
+
+    /// <summary>Compares a sample with all earlier ones.</summary>
+    public void Add(int shard, SlotEpochs owned, SlotSet frozen)
+    {
+        foreach (var (slot, epoch) in owned.Entries())
         {
             var claims = _claims[slot.Value];
             foreach (var claim in claims)
             {
-                if (claim.Epoch == epoch.Value ? claim.Shard != shard : claim.Epoch > epoch.Value && !image.FrozenSlots.Contains(slot))
+                if (claim.Epoch == epoch.Value ? claim.Shard != shard : claim.Epoch > epoch.Value && !frozen.Contains(slot))
                 {
                     Assert.Fail($"Shard {shard} has slot {slot} under {epoch}, after shard {claim.Shard} had it under {claim.Epoch}.");
                 }

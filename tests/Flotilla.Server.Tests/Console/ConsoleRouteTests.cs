@@ -98,10 +98,10 @@ public sealed class ConsoleRouteTests
             new Uri(door.Door.Url + "/console/events"), TestContext.Current.CancellationToken));
         Assert.Equal(("ann", "ann cannot change the cluster: the right operate is missing."), await HelloAsync(stream));
 
-        await access.Users.SetAsync("ann", [Right.Parse("operate", out _)!], TimeSpan.FromSeconds(1));
+        await access.Users.SetAsync("ann", [Right.Parse("operate", out _)!], FakeAccess.Patience);
         Assert.Equal(("ann", null), await HelloAsync(stream));
 
-        await access.Users.RevokeAsync("ann", exceptNewest: false, TimeSpan.FromSeconds(1));
+        await access.Users.RevokeAsync("ann", exceptNewest: false, FakeAccess.Patience);
         Assert.Null(await HelloAsync(stream));
     }
 

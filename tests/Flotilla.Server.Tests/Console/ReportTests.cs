@@ -56,7 +56,7 @@ public sealed class ReportTests
         await using var door = await HttpFixture.StartAsync(static options => options with { MaxInFlight = 0 }, reports: reports);
         (await door.GetAsync("/kv/a")).IsProblem(429, "overloaded");
         (await door.GetAsync("/nowhere")).IsProblem(404, "unknown_route");
-        await Until.TrueAsync(() => reports.Refused == 1, "the refusal was counted");
+        await Eventually.IsTrueAsync(() => reports.Refused == 1, "the refusal was counted");
     }
 
     private static string Names(JsonElement members) => string.Join(' ', members.EnumerateObject().Select(static member => member.Name));

@@ -22,6 +22,9 @@ internal sealed class FakeAccess : IAccess
     public bool HasPages { get; set; } = true;
 
     /// <summary>Tells when tokens end.</summary>
+    /// <summary>For changes of users. They never wait here, so it only ends a test that hangs.</summary>
+    public static TimeSpan Patience { get; } = TimeSpan.FromMinutes(2);
+
     public FakeClock Clock { get; } = new();
 
     public UserChanges Users => new(this, Clock);
@@ -33,8 +36,8 @@ internal sealed class FakeAccess : IAccess
     /// <summary>Creates a user, and returns a token.</summary>
     public async Task<string> AddAsync(string name, params string[] rights)
     {
-        await Users.SetAsync(name, [.. rights.Select(static text => Right.Parse(text, out _)!)], TimeSpan.FromSeconds(1));
-        return (await Users.AddTokenAsync(name, null, TimeSpan.FromSeconds(1))).Token!;
+        await Users.SetAsync(name, [.. rights.Select(static text => Right.Parse(text, out _)!)], Patience);
+        return (await Users.AddTokenAsync(name, null, Patience)).Token!;
     }
 
     public Task<ChangeAnswer> ReplaceAsync(ulong version, ReadOnlyMemory<byte> change, TimeSpan patience)

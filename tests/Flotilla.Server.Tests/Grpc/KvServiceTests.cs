@@ -302,7 +302,7 @@ public sealed class KvServiceTests
         await using var kv = await KvFixture.StartAsync(options);
         kv.Gateway.OnExecute = (_, _) => new(answer.Task);
         var first = kv.PutAsync(new PutRequest { Key = Bytes("a"), Value = ByteString.CopyFrom(new byte[60_000]) });
-        await Until.TrueAsync(() => kv.Gateway.Writes.Count == 1, "the write has reached the gateway");
+        await Eventually.IsTrueAsync(() => kv.Gateway.Writes.Count == 1, "the write has reached the gateway");
         Assert.InRange(options.Memory.Held, 60_000, 60_100);
         Assert.Equal(
             "overloaded",
@@ -315,7 +315,7 @@ public sealed class KvServiceTests
 
         answer.SetResult(FakeGateway.Answered(ResultCode.Ok));
         await first;
-        await Until.TrueAsync(() => options.Memory.Held == 0, "all bytes are given back");
+        await Eventually.IsTrueAsync(() => options.Memory.Held == 0, "all bytes are given back");
     }
 
     [Fact]

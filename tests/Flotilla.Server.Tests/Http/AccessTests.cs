@@ -123,12 +123,12 @@ public sealed class AccessTests : IDisposable
         var tokens = new List<(string, string)[]> { Bearer(await _access.AddAsync("ann", "read")) };
         for (var i = 0; i < 9; i++)
         {
-            tokens.Add(Bearer((await _access.Users.AddTokenAsync("ann", null, TimeSpan.FromSeconds(1))).Token!));
+            tokens.Add(Bearer((await _access.Users.AddTokenAsync("ann", null, FakeAccess.Patience)).Token!));
         }
 
-        Assert.Null((await _access.Users.AddTokenAsync("ann", null, TimeSpan.FromSeconds(1))).Token);
+        Assert.Null((await _access.Users.AddTokenAsync("ann", null, FakeAccess.Patience)).Token);
         Assert.Equal((200, 200), ((await door.GetAsync("/kv", tokens[0])).Status, (await door.GetAsync("/kv", tokens[9])).Status));
-        await _access.Users.RevokeAsync("ann", exceptNewest: false, TimeSpan.FromSeconds(1));
+        await _access.Users.RevokeAsync("ann", exceptNewest: false, FakeAccess.Patience);
         Assert.Contains("revoked", (await door.GetAsync("/kv", tokens[9])).IsProblem(401, "unauthenticated"), StringComparison.Ordinal);
     }
 
@@ -166,7 +166,7 @@ public sealed class AccessTests : IDisposable
         await door.GetAsync("/Put/b%0A%22/SECRET", Bearer(token));
         await door.SendAsync("PUT", "/config/mode", """{"mode":"sync"}""", headers: Bearer(token));
         await door.GetAsync("/kv/b/1", Bearer("ann.WRONG"));
-        await Until.TrueAsync(() => File.ReadAllLines(AuditFile).Length >= 4, "four lines");
+        await Eventually.IsTrueAsync(() => File.ReadAllLines(AuditFile).Length >= 4, "four lines");
         var lines = File.ReadAllLines(AuditFile).Select(static line => JsonDocument.Parse(line).RootElement).ToArray();
         string[] Of(string name) => [.. lines.Select(line => line.TryGetProperty(name, out var value) ? value.GetString()! : "-")];
         Assert.Equal(["user:ann", "user:ann", "user:ann", "nobody"], Of("who"));
@@ -309,7 +309,7 @@ public sealed class AccessTests : IDisposable
     {
         var tokens = new[]
         {
-            await _access.AddAsync("ann", "read"), (await _access.Users.AddTokenAsync("ann", null, TimeSpan.FromSeconds(1))).Token!,
+            await _access.AddAsync("ann", "read"), (await _access.Users.AddTokenAsync("ann", null, FakeAccess.Patience)).Token!,
         };
         Assert.All(tokens, static token => Assert.Equal(32, Base64Url.DecodeFromChars(token.AsSpan(4)).Length));
         Assert.NotEqual(tokens[0], tokens[1], StringComparer.Ordinal);

@@ -181,7 +181,7 @@ public sealed class BatchTests
         await client.GetStream().WriteAsync(
             "POST /batch HTTP/1.1\r\nHost: localhost\r\nContent-Length: 16000000\r\n\r\n{"u8.ToArray(),
             TestContext.Current.CancellationToken);
-        await Until.TrueAsync(() => memory.Held > 0, "the first byte has arrived");
+        await Eventually.IsTrueAsync(() => memory.Held > 0, "the first byte has arrived");
         Assert.Equal(0, rented.Count);
     }
 

@@ -88,7 +88,7 @@ public sealed partial class ClientFaultTests : IDisposable
 
     private async Task AssertNoErrorAsync(HttpFixture door)
     {
-        await Until.TrueAsync(
+        await Eventually.IsTrueAsync(
             async () => (await door.GetAsync("/metrics")).Text.Contains("flotilla_http_requests_in_flight 1\n", StringComparison.Ordinal),
             "all other requests have ended");
         Assert.DoesNotMatch(ServerErrors, (await door.GetAsync("/metrics")).Text);

@@ -23,7 +23,7 @@ public sealed class ConnectionLimitTests
             idle.Add(await door.ConnectAsync());
         }
 
-        await Until.TrueAsync(() => door.Door.Connections.Open == Places, "all are accepted");
+        await Eventually.IsTrueAsync(() => door.Door.Connections.Open == Places, "all are accepted");
         await Task.Delay(UntilIdle, TestContext.Current.CancellationToken);
         Assert.Equal(200, (await door.GetAsync("/status")).Status);
         Assert.Equal("", await HttpFixture.ReadAsync(idle[0]));

@@ -67,10 +67,10 @@ public sealed class HostingTests
         var gateway = new FakeGateway { OnExecute = (_, _) => new(answer.Task) };
         await using var door = await HttpFixture.StartAsync(gateway: gateway);
         var write = door.PutAsync("/kv/a", "v");
-        await Until.TrueAsync(() => !gateway.Writes.IsEmpty, "the write has reached the gateway");
+        await Eventually.IsTrueAsync(() => !gateway.Writes.IsEmpty, "the write has reached the gateway");
 
         var stop = door.Door.StopAsync(TimeSpan.FromSeconds(20));
-        await Until.TrueAsync(RefusedAsync, "new connections are refused");
+        await Eventually.IsTrueAsync(RefusedAsync, "new connections are refused");
         Assert.False(stop.IsCompleted);
         answer.SetResult(FakeGateway.Answered(ResultCode.Ok));
         Assert.Equal(200, (await write).Status);
@@ -118,7 +118,7 @@ public sealed class HostingTests
         var gateway = new FakeGateway { OnExecute = (_, _) => new(new TaskCompletionSource<Answer>().Task) };
         await using var door = await HttpFixture.StartAsync(gateway: gateway);
         var write = door.PutAsync("/kv/a", "v");
-        await Until.TrueAsync(() => !gateway.Writes.IsEmpty, "the write has reached the gateway");
+        await Eventually.IsTrueAsync(() => !gateway.Writes.IsEmpty, "the write has reached the gateway");
         await door.Door.StopAsync(TimeSpan.FromMilliseconds(50)).WaitAsync(TimeSpan.FromSeconds(20), TestContext.Current.CancellationToken);
         await Assert.ThrowsAsync<HttpRequestException>(() => write);
     }

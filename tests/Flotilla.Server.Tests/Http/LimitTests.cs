@@ -97,18 +97,18 @@ public sealed class LimitTests
         await using var door = await HttpFixture.StartAsync(o => o with { Memory = new(2500) }, gateway);
         var first = door.SendAsync("PUT", "/kv/a", bytes: new byte[1000]);
         var second = door.SendAsync("PUT", "/kv/b", bytes: new byte[1000]);
-        await Until.TrueAsync(() => gateway.Writes.Count == 2, "both writes have reached the gateway");
+        await Eventually.IsTrueAsync(() => gateway.Writes.Count == 2, "both writes have reached the gateway");
 
         (await door.SendAsync("PUT", "/kv/c", bytes: new byte[1000])).IsProblem(429, "overloaded");
         (await door.SendAsync("PUT", "/kv/c", bytes: new byte[1000], headers: ("Transfer-Encoding", "chunked")))
             .IsProblem(429, "overloaded");
         Assert.Contains("flotilla_http_body_bytes_in_flight 2000\n", (await door.GetAsync("/metrics")).Text, StringComparison.Ordinal);
         var small = door.SendAsync("PUT", "/kv/d", bytes: new byte[10]);
-        await Until.TrueAsync(() => gateway.Writes.Count == 3, "the small write has reached the gateway");
+        await Eventually.IsTrueAsync(() => gateway.Writes.Count == 3, "the small write has reached the gateway");
 
         answer.SetResult(FakeGateway.Answered(ResultCode.Ok));
         Assert.All(await Task.WhenAll(first, second, small), reply => Assert.Equal(200, reply.Status));
-        await Until.TrueAsync(
+        await Eventually.IsTrueAsync(
             async () => (await door.GetAsync("/metrics")).Text.Contains("flotilla_http_body_bytes_in_flight 0\n", StringComparison.Ordinal),
             "all bytes are given back");
     }
@@ -162,7 +162,7 @@ public sealed class LimitTests
         (await door.GetAsync("/kv/a")).IsProblem(429, "overloaded");
         answer = answer with { HoldsValue = false };
         Assert.Equal(200, (await door.GetAsync("/kv/a")).Status);
-        await Until.TrueAsync(
+        await Eventually.IsTrueAsync(
             async () => (await door.GetAsync("/metrics")).Text.Contains("flotilla_http_body_bytes_in_flight 0\n", StringComparison.Ordinal),
             "all bytes are given back");
     }
@@ -174,7 +174,7 @@ public sealed class LimitTests
         var gateway = new FakeGateway { OnExecute = (_, _) => new(answer.Task) };
         await using var door = await HttpFixture.StartAsync(o => o with { MaxInFlight = 1 }, gateway);
         var first = door.PutAsync("/kv/a", "v");
-        await Until.TrueAsync(() => !gateway.Writes.IsEmpty, "the write has reached the gateway");
+        await Eventually.IsTrueAsync(() => !gateway.Writes.IsEmpty, "the write has reached the gateway");
 
         var refused = await door.GetAsync("/kv/a");
         refused.IsProblem(429, "overloaded");
@@ -185,7 +185,7 @@ public sealed class LimitTests
 
         answer.SetResult(FakeGateway.Answered(ResultCode.Ok));
         Assert.Equal(200, (await first).Status);
-        await Until.TrueAsync(async () => (await door.GetAsync("/status")).Status == 200, "there is room again");
+        await Eventually.IsTrueAsync(async () => (await door.GetAsync("/status")).Status == 200, "there is room again");
     }
 
     [Fact]

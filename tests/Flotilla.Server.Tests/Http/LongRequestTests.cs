@@ -14,7 +14,7 @@ namespace Flotilla.Server.Tests.Http;
 /// <summary>Requests that last as long as their client likes: they keep no right that has ended, and no memory that others need.</summary>
 public sealed class LongRequestTests
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan Patience = FakeAccess.Patience;
 
     private readonly FakeAccess _access = new();
 

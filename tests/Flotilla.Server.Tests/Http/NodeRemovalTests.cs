@@ -14,7 +14,7 @@ namespace Flotilla.Server.Tests.Http;
 /// </summary>
 public sealed class NodeRemovalTests
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan Patience = FakeAccess.Patience;
     private static readonly NodeId Dead = new("n3");
     private static readonly NodeId Needed = new("n2");
 

@@ -198,7 +198,7 @@ public sealed class OperationTests
         await door.GetAsync("/kv/none");
         await door.GetAsync("/kv/none2");
         Reply metrics = null!;
-        await Until.TrueAsync(
+        await Eventually.IsTrueAsync(
             async () => (metrics = await door.GetAsync("/metrics")).Text.Contains(
                 "flotilla_http_requests_total{code=\"404\",route=\"/kv/{key}\"} 2\n", StringComparison.Ordinal),
             "both misses are counted");

@@ -11,7 +11,7 @@ namespace Flotilla.Server.Tests.Http;
 /// <summary>The room for users, the end of tokens, revoked certificates, and users from a backup.</summary>
 public sealed class UserTests
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan Patience = FakeAccess.Patience;
 
     private readonly FakeAccess _access = new();
 

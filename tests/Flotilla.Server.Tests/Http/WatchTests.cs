@@ -209,7 +209,7 @@ public sealed class WatchTests
         Assert.Equal(("id: c1", "event: cut"), (cut[0], cut[1]));
         Assert.StartsWith("""data: {"reason":"slow","cursor":"c1",""", cut[2], StringComparison.Ordinal);
         Assert.Null(await LineAsync(reader));
-        await Until.TrueAsync(() => watches.Disposed == 1, "the stream is let go of");
+        await Eventually.IsTrueAsync(() => watches.Disposed == 1, "the stream is let go of");
     }
 
     [Fact]
@@ -226,7 +226,7 @@ public sealed class WatchTests
         Assert.Equal(("id: c1", "event: mode"), (last[0], last[1]));
         Assert.StartsWith("""data: {"shard":2,"cursor":"c1","detail":"Shard 2 """, last[2], StringComparison.Ordinal);
         Assert.Null(await LineAsync(reader));
-        await Until.TrueAsync(() => watches.Disposed == 1, "the stream is let go of");
+        await Eventually.IsTrueAsync(() => watches.Disposed == 1, "the stream is let go of");
     }
 
     [Fact]
@@ -253,7 +253,7 @@ public sealed class WatchTests
             await EventAsync(reader);
         }
 
-        await Until.TrueAsync(() => watches.Disposed == 1, "the stream is let go of");
+        await Eventually.IsTrueAsync(() => watches.Disposed == 1, "the stream is let go of");
     }
 
     /// <summary>Connects again as an EventSource does, and returns the lines of the answer.</summary>

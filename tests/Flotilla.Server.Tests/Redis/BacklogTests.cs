@@ -16,7 +16,7 @@ public sealed class BacklogTests : IAsyncDisposable
 {
     private const int MiB = 1 << 20;
 
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan Patience = FakeAccess.Patience;
     private static readonly string Long = new('x', MiB);
 
     private readonly FakeAccess _access = new();
@@ -85,7 +85,7 @@ public sealed class BacklogTests : IAsyncDisposable
         var answer = await _store.GetAsync("a"u8.ToArray(), default);
         _store.OnGet = _ => new ValueTask<Answer>(read.Task);
         await client.SendAsync("GET", "a");
-        await Until.TrueAsync(() => _store.Reads.Count == 2, "the get is allowed");
+        await Eventually.IsTrueAsync(() => _store.Reads.Count == 2, "the get is allowed");
         await _access.AddAsync("ann", "write b");
         read.SetResult(answer);
         Assert.Null(await client.ReadAsync());
@@ -109,7 +109,7 @@ public sealed class BacklogTests : IAsyncDisposable
             Assert.Equal($"*[$message $prices ${Long}]", await reader.ReadAsync());
         }
 
-        await Until.TrueAsync(() => _server.Subscribers.WaitingBytes == 0, "the memory is free");
+        await Eventually.IsTrueAsync(() => _server.Subscribers.WaitingBytes == 0, "the memory is free");
     }
 
     [Fact]
@@ -173,7 +173,7 @@ public sealed class BacklogTests : IAsyncDisposable
         await deaf.WriteAsync(string.Concat(Enumerable.Repeat("GETRANGE a 0 -1\r\n", 100)));
 
         // All memory is granted once the deaf client is given up, and only while it holds some.
-        await Until.TrueAsync(
+        await Eventually.IsTrueAsync(
             () =>
             {
                 _access.Clock.Now += TimeSpan.FromSeconds(2);

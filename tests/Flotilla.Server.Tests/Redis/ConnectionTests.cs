@@ -15,7 +15,6 @@ namespace Flotilla.Server.Tests.Redis;
 /// <summary>The connections of Redis clients: TLS, long pipelines, limits, and the end.</summary>
 public sealed class ConnectionTests : IAsyncDisposable
 {
-    private static readonly TimeSpan BetweenLooks = TimeSpan.FromMilliseconds(5);
 
     private readonly TestCertificates _certificates = new();
     private readonly FakeGateway _store = new();
@@ -65,7 +64,7 @@ public sealed class ConnectionTests : IAsyncDisposable
             Assert.InRange(_memory.Held, 0, (_memory.MaxBytes / 4) + (1 << 20));
         }
 
-        await UntilAsync(() => _memory.Held == 0);
+        await Eventually.IsTrueAsync(() => _memory.Held == 0, "the memory is free");
     }
 
     [Theory]
@@ -79,7 +78,7 @@ public sealed class ConnectionTests : IAsyncDisposable
         _store.OnExecute = (command, options) =>
             command.Kind == CommandKind.Get ? new ValueTask<Answer>(_store.GetAsync(command.Key, options).AsTask()) : null;
         Assert.Equal("+OK", await client.AskAsync("MSET", "long", text, "short", "s"));
-        await UntilAsync(() => _memory.TryTake(_memory.MaxBytes));
+        await Eventually.IsTrueAsync(() => _memory.TryTake(_memory.MaxBytes), "all memory can be taken");
         await client.WriteAsync("CLIENT REPLY SKIP\r\nGET long\r\n" + string.Concat(Enumerable.Repeat("GET short\r\nGET long\r\n", 10)));
         for (var i = 0; i < 20; i++)
         {
@@ -221,7 +220,7 @@ public sealed class ConnectionTests : IAsyncDisposable
         var written = new TaskCompletionSource<Answer>();
         _store.AnswerAll(() => written.Task);
         await busy.SendAsync("SET", "a", "1");
-        await UntilAsync(() => !_store.Writes.IsEmpty);
+        await Eventually.IsTrueAsync(() => !_store.Writes.IsEmpty, "the write has arrived");
 
         var stopped = _server!.StopAsync(TestContext.Current.CancellationToken);
         Assert.Null(await idle.ReadAsync());
@@ -251,15 +250,6 @@ public sealed class ConnectionTests : IAsyncDisposable
         Assert.Null(_server.ClusterAddress);
         using var client = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
         Assert.StartsWith("-LOADING ", await client.AskAsync("PING"), StringComparison.Ordinal);
-    }
-
-    private static async Task UntilAsync(Func<bool> isSo)
-    {
-        using var patience = new CancellationTokenSource(TimeSpan.FromSeconds(60));
-        while (!isSo())
-        {
-            await Task.Delay(BetweenLooks, patience.Token);
-        }
     }
 
     private async Task<int> StartAsync(bool isTls = false)

@@ -163,7 +163,7 @@ public sealed class FailureTests : RedisTest
             Assert.Equal(
                 "-NOAUTH -WRONGPASS -WRONGPASS +OK -NOPERM -NOPERM",
                 await AskAsync(client, "HELLO 3", "AUTH secret", $"AUTH bob {token}", $"AUTH ann {token}", "SET a 1", "CLIENT LIST"));
-            await Until.TrueAsync(() => File.ReadAllLines(file).Length >= 6, "the lines are written");
+            await Eventually.IsTrueAsync(() => File.ReadAllLines(file).Length >= 6, "the lines are written");
         }
 
         var lines = await File.ReadAllLinesAsync(file, TestContext.Current.CancellationToken);

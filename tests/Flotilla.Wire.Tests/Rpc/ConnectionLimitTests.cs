@@ -12,8 +12,6 @@ public sealed class ConnectionLimitTests
     // Longer than the idle time after which a connection may be closed.
     private static readonly TimeSpan UntilIdle = TimeSpan.FromMilliseconds(1500);
 
-    private static readonly TimeSpan Look = TimeSpan.FromMilliseconds(10);
-
     private const string ForClients = "/flotilla.v1.KV/Get";
     private const string ForPeers = "/flotilla.peer.v1.Peer/Get";
 
@@ -56,12 +54,9 @@ public sealed class ConnectionLimitTests
             new HostPort("127.0.0.1", 0), services, maxConnections: 2, cancellation: TestContext.Current.CancellationToken);
         using var first = new TcpClient("127.0.0.1", listener.Port);
         using var second = new TcpClient("127.0.0.1", listener.Port);
-        while (listener.Connections.Open < 2)
-        {
-            // The kernel holds back a connection without any data for a second or two.
-            await Task.Delay(Look, TestContext.Current.CancellationToken);
-        }
 
+        // The kernel holds back a connection without any data for a second or two.
+        await Eventually.IsTrueAsync(() => listener.Connections.Open == 2, "both are accepted");
         await Task.Delay(UntilIdle, TestContext.Current.CancellationToken);
         using var peer = new RpcChannel(new HostPort("127.0.0.1", listener.Port));
         await GetAsync(peer, ForPeers);

@@ -106,9 +106,15 @@ public sealed class ServerStreamingTests
             new RpcChannelOptions { PingAfter = TimeSpan.FromSeconds(1), PingTimeout = TimeSpan.FromSeconds(1) });
         await using var reading = channel.ServerStreamingAsync(
             Path, new MonitorRequest(), MonitorEvent.Parser, null, Token).GetAsyncEnumerator(Token);
-        Assert.True(await reading.MoveNextAsync());
+
+        // A server without a processor is silent too, so the first read may already be the one that fails.
+        var error = await Assert.ThrowsAsync<RpcException>(async () =>
+        {
+            Assert.True(await reading.MoveNextAsync());
+            await frozen.CancelAsync();
+            await reading.MoveNextAsync().AsTask().WaitAsync(Patience, Token);
+        });
         await frozen.CancelAsync();
-        var error = await Assert.ThrowsAsync<RpcException>(() => reading.MoveNextAsync().AsTask().WaitAsync(Patience, Token));
         Assert.True(error.Failure == RpcFailure.TimedOut, error.ToString());
         listener.Stop();
         await proxy;

@@ -2,6 +2,8 @@ using System.Diagnostics;
 using System.Net;
 using System.Net.Http;
 using Flotilla.Contracts.Protos;
+using Flotilla.Machines;
+using Flotilla.Testing.Machines;
 using Flotilla.Wire.Rpc;
 using Google.Protobuf;
 
@@ -64,30 +66,22 @@ public sealed class UnaryTests
         Assert.Contains("/test.T/Other", error.Message, StringComparison.Ordinal);
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task The_deadline_ends_the_call_at_both_ends()
     {
-        var cancelled = new TaskCompletionSource<bool>();
+        var (world, isCancelled) = (SimulatedWorld.Current, false);
         await using var fixture = await StartAsync(async (_, call) =>
         {
-            Assert.InRange(call.Remaining!.Value.TotalMilliseconds, 1, 3000);
-            try
-            {
-                await Task.Delay(Timeout.Infinite, call.Cancellation);
-            }
-            finally
-            {
-                cancelled.SetResult(true);
-            }
-
-            return new GetResponse();
+            Assert.InRange(call.Remaining!.Value.TotalMilliseconds, 2990, 3000);
+            await Machine.Current.Delay(Timeout.Infinite, call.Cancellation).Quietly();
+            isCancelled = true;
+            throw new OperationCanceledException(call.Cancellation);
         });
-        var watch = Stopwatch.StartNew();
         var error = await Assert.ThrowsAsync<RpcException>(
             () => fixture.GetAsync(Path, timeout: TimeSpan.FromSeconds(3), cancellation: Token));
         Assert.Equal(RpcCode.DeadlineExceeded, error.Code);
-        Assert.True(watch.Elapsed < TimeSpan.FromSeconds(10));
-        Assert.True(await cancelled.Task.WaitAsync(Patience, Token));
+        Assert.InRange(world.Now.TotalSeconds, 3, 3.01);
+        await Claim.WithinAsync(0.01, () => isCancelled, "the handler is cancelled");
     }
 
     [Fact]

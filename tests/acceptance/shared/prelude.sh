@@ -26,21 +26,12 @@ until_true() {
     done
 }
 
-# step COMMAND: runs a line of the README; what it prints, and its exit code, are in $said and $code. On a machine that is
-# starved an answer may be that nothing could be done in time; then it is asked again, as a user would.
+# step COMMAND: runs a line of the README, once. What it prints, and its exit code, are in $said and $code.
 step() {
-    local until=$((SECONDS + patience_s))
-    while :; do
-        echo "% $1"
-        code=0
-        said=$(eval "$1" 2>&1) || code=$?
-        [ -z "$said" ] || printf '%s\n' "$said"
-        if [ "$code" -ne 5 ] && [ "$code" -ne 6 ] && [[ ! $said =~ '"status":50'[34]|'"status":429'|'"done":false' ]]; then
-            return
-        fi
-        [ "$SECONDS" -lt "$until" ] || fail "not within $patience_s s: $1"
-        sleep 0.2
-    done
+    echo "% $1"
+    code=0
+    said=$(FLOTILLA_TIMEOUT=${patience_s}s eval "$1" 2>&1) || code=$?
+    [ -z "$said" ] || printf '%s\n' "$said"
 }
 
 # says PATTERN…: each line of what was said, and there are no others, is as a regular expression says; and the command succeeded.
@@ -74,12 +65,12 @@ stop() {
 }
 
 # begin_load FLAG…: starts clients beside a change. In the long run (scripts/soak.sh) they take all that the machine gives.
-# They wait for answers as long as other clients do: by default a pause of 0.5 s counts as errors, and a busy machine has those.
+# By default a pause of 0.5 s counts as errors, and these scripts assert no time.
 begin_load() {
     local rate=(--rate 100)
     [ -z "${FLOTILLA_SOAK:-}" ] || rate=()
     : > bench.log
-    ./flotilla bench --duration 1h --warm-up 0s --keys 100 --op-timeout 5s "${rate[@]}" "$@" >> bench.log 2>&1 &
+    ./flotilla bench --duration 1h --warm-up 0s --keys 100 --op-timeout "${patience_s}s" "${rate[@]}" "$@" >> bench.log 2>&1 &
     load=$!
     pids+=("$load")
     load_goes_on

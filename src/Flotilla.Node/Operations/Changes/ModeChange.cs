@@ -17,7 +17,7 @@ internal static class ModeChange
         var name = ClusterState.NameOf(mode);
         var (state, phase, missing) = replica.SwitchMode(mode, force, clock);
         var who = string.Join(", ", missing);
-        if (state == SwitchState.Done && WhyNoWrites(replica, name, clock.Now) is { } why)
+        if (state == SwitchState.Done && WriteRefusal(replica, name, clock.Now) is { } why)
         {
             return (new ChangeReply(ChangeCode.UnderWay), why);
         }
@@ -49,7 +49,7 @@ internal static class ModeChange
     /// In the modes sync and chain: why the shard accepts no writes yet; null if it does. Only then is a switch done. A quiet leader
     /// has not asked its members for long, so it asks them now.
     /// </summary>
-    private static string? WhyNoWrites(Replica replica, string mode, Instant now)
+    private static string? WriteRefusal(Replica replica, string mode, Instant now)
     {
         if (replica.InSync.Count > 0 && replica.Raft.IsQuiet)
         {

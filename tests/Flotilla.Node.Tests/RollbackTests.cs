@@ -89,6 +89,30 @@ public sealed class RollbackTests
     }
 
     [SimulatedFact]
+    public async Task A_witness_that_reads_its_log_is_not_given_up_after_one_broken_connection()
+    {
+        var cluster = await StartAsync(ShardMode.Raft);
+        var (others, witness, network) = (await RollBackOthersAsync(cluster, witness: 2), cluster[2], cluster.World.Network);
+        await witness.StopAsync();
+        witness.Host.DiskHangs = true;
+        var start = witness.StartAsync();
+        await Task.WhenAll(others.Select(static node => node.StartAsync()));
+        await NothingIsReadAsync(others); // By now they call it only once a second.
+        await Task.WhenAll(others.Select(async node =>
+        {
+            var sent = network.SentBytes[(node.Host, witness.Host)];
+            network.Hold(node.Host, witness.Host);
+            await Claim.WithinAsync(1.3, () => network.SentBytes[(node.Host, witness.Host)] > sent, "it calls again");
+            network.Reset(node.Host, witness.Host);
+            network.Mend(node.Host, witness.Host);
+        }));
+        await NothingIsReadAsync(others);
+        witness.Host.DiskHangs = false;
+        await start;
+        await BothKnowAsync(0.1, others);
+    }
+
+    [SimulatedFact]
     public async Task Where_a_majority_was_rolled_back_nobody_goes_on_until_an_operator_accepts_it()
     {
         var cluster = await StartAsync(ShardMode.Raft);

@@ -12,7 +12,7 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     private readonly Lock _gate = new();
     private volatile string[] _complaints = [];
     private volatile Hello? _last;
-    private Presence _presence;
+    private volatile Presence _presence;
     private PeerSession? _session;
     private string? _address;
     private int _dialling;
@@ -70,6 +70,9 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
 
     /// <summary>Returns true the first time: the caller then becomes the dialler.</summary>
     public bool BeginDialling() => Interlocked.Exchange(ref _dialling, 1) == 0;
+
+    /// <summary>What was last found out about the process.</summary>
+    public Presence Presence => _presence;
 
     /// <summary>Passes on what was found out about the process. While a stream is open, it is present.</summary>
     public void Report(Presence presence, IPeerEvents events)

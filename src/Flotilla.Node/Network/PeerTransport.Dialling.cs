@@ -35,7 +35,7 @@ internal sealed partial class PeerTransport
             }
 
             pauseMs = Math.Clamp(pauseMs * 2, _options.MinBackoffMs, _options.MaxBackoffMs);
-            var started = NodeClock.Now;
+            var (started, isNewDoubt) = (NodeClock.Now, false);
             try
             {
                 var address = link.Address ?? throw new FormatException("its RPC address is not known yet");
@@ -52,14 +52,21 @@ internal sealed partial class PeerTransport
             {
                 // Try again after any exception, because without a dialler this peer would be cut off for good.
                 _refusal = e is HandshakeException ? e.Message : _refusal;
+                var before = link.Presence;
                 Report(link, PresenceAfter(e));
+                isNewDoubt = before != Presence.Doubtful && link.Presence == Presence.Doubtful;
                 if (!_stop.IsCancellationRequested && link.Session is null && link.Complain(e.Message))
                 {
                     _log.CannotReachPeer(link.Peer, link.Address ?? "?", e.Message.TrimEnd('.'));
                 }
             }
 
-            if (NodeClock.Now.MsSince(started) > 1000)
+            if (isNewDoubt)
+            {
+                // Replicas give a doubtful witness up sooner than the longest pause ends. One broken connection must not decide that.
+                pauseMs = _options.MinBackoffMs;
+            }
+            else if (NodeClock.Now.MsSince(started) > 1000)
             {
                 pauseMs = isMyPart ? _options.MinBackoffMs : _options.DialInsteadMs;
             }

@@ -232,6 +232,7 @@ public sealed partial class NodeShell : IAsyncDisposable
             _operations.KeepAtEnd();
             await _replicas.StopLogAsync();
             await EndStreamsAsync();
+            _saver.KeepAtEnd();
             _log.NodeStopped(_options.NodeId);
         }
     }

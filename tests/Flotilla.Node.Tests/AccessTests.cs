@@ -45,8 +45,8 @@ public sealed class AccessTests
         Assert.Equal(ChangeCode.Done, (await all[4].ReplaceAsync(5, new byte[AccessPage.MaxContentBytes], Patience)).Code);
         await Claim.WithinAsync(News, () => all.All(static a => a.State.Version == 6), "so long a document comes, too");
 
-        // The stored copy is written once a second. The fourth node has no replica, so it knows the version from its copy alone.
-        await Claim.WithinAsync(1.1, () => VersionIn(cluster[3]) == 6, "it is on its disk");
+        // The fourth node has no replica, so it knows the version from its copy alone.
+        await Claim.WithinAsync(News, () => VersionIn(cluster[3]) == 6, "it is on its disk");
         await Task.WhenAll(Enumerable.Range(0, 4).Select(i => cluster[i].KillAsync()));
         await cluster[3].StartAsync();
         Assert.True(cluster[3].Access.State is { Version: 6, IsKnown: true });
@@ -87,6 +87,17 @@ public sealed class AccessTests
             var caller = gate.Identify(null, new ConnectionSecurity(), token.AsMemory(), IPAddress.Loopback);
             return gate.Check(caller, isWrite: false, "k"u8, "get") is null;
         }
+    }
+
+    [SimulatedFact]
+    public async Task A_node_that_stops_right_after_a_change_starts_alone_with_it()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        Assert.Equal(ChangeCode.Done, (await cluster[2].Access.ReplaceAsync(0, Bytes("v1"), Patience)).Code);
+        await cluster[2].StopAsync();
+        await Task.WhenAll(cluster[0].KillAsync(), cluster[1].KillAsync());
+        await cluster[2].StartAsync();
+        Assert.Equal(1UL, cluster[2].Access.State.Version);
     }
 
     [SimulatedFact]

@@ -172,7 +172,7 @@ until_true "ann reads at n4" ann_reads 8004 '"value":"one"'
 kill -STOP "${pids[@]:0:3}"
 until_true "n4 refuses users" ann_reads 8004 'has confirmed'
 refused 'certificate' ./flotilla status --endpoint 127.0.0.1:8004
-step "./flotilla status --endpoint 127.0.0.1:8004 --cert new/n4/node.crt"
+step "./flotilla status --endpoint 127.0.0.1:8004 --cert new/n4/node.crt --timeout 10s" # It waits for the frozen nodes.
 [[ $said =~ "refuses users" ]] || fail "status does not say that users are refused"
 kill -CONT "${pids[@]:0:3}"
 until_true "ann reads again" ann_reads 8004 '"value":"one"'

@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using Flotilla.Node.Network;
 using Flotilla.Raft;
+using Flotilla.Topology.Access;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Topology.Gossip;
 using Flotilla.Wire.Peers;
@@ -45,6 +46,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     private Instant _tickAt;
     private bool _isStale;
     private bool _isBehind;
+    private bool _haveUsersChanged;
     private Instant _followed;
     private bool _isCompared;
     private string? _lastRefusal;
@@ -249,7 +251,10 @@ internal sealed partial class Gossip : IAsyncDisposable
             }
         }
 
-        Carry(_gossiper.Exchange(Draw(), reachable));
+        // Only a node with a replica confirms a table, and the first change of users waits for that.
+        var all = _cluster.Table.Shards.SelectMany(static route => route.Voters, static (_, node) => node.Value);
+        List<string> voters = IsCompared ? [] : [.. reachable.Intersect(all, StringComparer.Ordinal)];
+        Carry(_gossiper.Exchange(Draw(), voters.Count > 0 ? voters : reachable));
         TellRingsThatChanged();
         TellMoves();
     }
@@ -305,6 +310,7 @@ internal sealed partial class Gossip : IAsyncDisposable
         if (output.Changed.Count > 0)
         {
             _isBehind = true;
+            _haveUsersChanged |= output.Changed.Any(static item => item is AccessPage);
             if (Learn(output.Changed.OfType<NodeItem>()))
             {
                 ConnectAll();
@@ -356,11 +362,17 @@ internal sealed partial class Gossip : IAsyncDisposable
 
     private void Follow()
     {
-        if (_isStale || (_isBehind && NodeClock.Now.MsSince(_followed) >= CatchUpMs))
+        if (_isStale || _haveUsersChanged || (_isBehind && NodeClock.Now.MsSince(_followed) >= CatchUpMs))
         {
             (_isStale, _isBehind, _followed) = (false, false, NodeClock.Now);
             _topology.Rebuild(Known, _gossiper.ClusterId);
             _saver?.Offer(Known, _gossiper.ClusterId);
+            if (_haveUsersChanged)
+            {
+                _haveUsersChanged = false;
+                _saver?.Wake();
+            }
+
             TellRingsThatChanged();
         }
     }

@@ -27,7 +27,9 @@ public sealed class MoveDetourTests
         await Claim.WithinAsync(2, () => !Hears(source, target) && !Hears(target, source), "the two leaders hear nothing of each other");
 
         await third.RemoveShardAsync(2);
-        await cluster.HaveSharesAsync(SlotShares.Shrinking + 2, 1); // Gossip between the two takes two exchanges.
+
+        // Three pieces of news each wait for an exchange of gossip: the source leaves, the target has the new ring, the source is retired.
+        await cluster.HaveSharesAsync(SlotShares.Shrinking + 3, 1);
         Assert.True(measured.SumOf(PassedOn) > 0, "nothing was passed on");
         Assert.DoesNotContain(cluster.Log.Lines[lines..], static line => line.Text.Contains("is Leader", StringComparison.Ordinal));
         Assert.False(Hears(source, target));

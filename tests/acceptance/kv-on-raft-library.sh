@@ -10,6 +10,7 @@ set -euo pipefail
 patience_s=60
 logs="node*.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
+export FLOTILLA_REQUEST_TIMEOUT=30s # The README's curl commands run once, however busy the machine is.
 
 start_servers() {
     start node1.log "./kvserver --address=localhost:10001 --id=node1 --bs=true"

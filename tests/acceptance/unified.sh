@@ -11,6 +11,7 @@ set -euo pipefail
 patience_s=120
 logs="logs/*.log *.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
+export FLOTILLA_REQUEST_TIMEOUT=30s # The README's curl commands run once, however busy the machine is.
 
 # A shard as /config shows it: its members come before its slots.
 shard_of() {
@@ -98,6 +99,8 @@ by_script() {
     start by_hand.log './flotilla shard --shard_id 4 --node_id 1 --port 8041 --raft_addr localhost:18041'
     until_true "the fourth shard waits" answers localhost:8041/livez
     answers localhost:8041/status 503 && grep -q '"code":"not_joined"' answer || fail "a shard that waits answered $(cat answer)"
+    # The request waits 3 s for the new node to connect, and has no parameter for more.
+    until_true "the fourth shard is connected" answers "localhost:8011/addshard?shardID=4&shardAddress=localhost:8041"
     step 'curl -s "localhost:8011/addshard?shardID=4&shardAddress=localhost:8041"'
     says '\{"shard":4,"state":"(joining|active)","node":"4-1",.*'
     until_true "each of four shards has its slots" has $four

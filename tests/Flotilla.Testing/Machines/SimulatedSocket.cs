@@ -18,6 +18,7 @@ internal sealed class SimulatedSocket : TcpSocket
     private int _offset;
     private int _unread;
     private bool _isTransmitting;
+    private bool _hasSent;
     private bool _awaitsRoom;
     private bool _hasEnded;
     private bool _hasEndedWriting;
@@ -89,8 +90,9 @@ internal sealed class SimulatedSocket : TcpSocket
         World.Note(bytes[..count]);
         World.Network.SentBytes[(Host, Peer.Host)] = World.Network.SentBytes.GetValueOrDefault((Host, Peer.Host)) + count;
 
-        // Some writes arrive in two parts, as readers must expect.
+        // Some writes arrive in two parts, as readers must expect. Not the first: a listener would leave such a stream to Kestrel.
         var first = count > 1 && World.Random.Next(16) == 0 ? World.Random.Next(1, count) : count;
+        (first, _hasSent) = (_hasSent ? first : count, true);
         Enqueue(bytes[..first].ToArray());
         if (first < count)
         {

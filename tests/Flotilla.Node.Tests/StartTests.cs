@@ -47,6 +47,20 @@ public sealed class StartTests
     }
 
     [SimulatedFact]
+    public async Task A_disk_that_fails_while_its_node_is_added_is_no_defect()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
+        var node = cluster[cluster.Add(contact: null)];
+        var start = node.StartAsync();
+        await Claim.PassAsync(0.1);
+        node.Host.Disk.Fail(Testing.DiskOperation.Sync, times: 1);
+        var added = await cluster[0].Changes.AddNodeAsync(node.Options.NodeId, node.Rpc, ShardChoice.All, TimeSpan.FromSeconds(1));
+        Assert.Equal(ChangeCode.Unreachable, added.Code);
+        await Assert.ThrowsAsync<NodeFailedException>(() => start);
+        Assert.DoesNotContain(cluster.Log.Lines, static line => line.Text.Contains("defect", StringComparison.Ordinal));
+    }
+
+    [SimulatedFact]
     public async Task The_warning_about_a_shard_that_a_node_could_not_create_ends_when_nobody_asks_again()
     {
         var node = (await SimulatedCluster.StartAsync(1, shards: 1))[0];

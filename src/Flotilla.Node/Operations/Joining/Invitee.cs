@@ -1,3 +1,4 @@
+using Flotilla.Machines.Disk;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Wire.Peers;
@@ -136,7 +137,16 @@ public sealed class Invitee
             return new RpcStatus(RpcCode.FailedPrecondition, doubt);
         }
 
-        var entered = Enter(ask.Cluster, ask.Caller);
+        ulong entered;
+        try
+        {
+            entered = Enter(ask.Cluster, ask.Caller);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            return new RpcStatus(RpcCode.Unavailable, $"it stops, since it can't write its data directory: {NoRoom.ReasonOf(e)}");
+        }
+
         return entered == ask.Cluster.ClusterId
             ? new Proto.AdoptReply { Incarnation = _incarnation.Value }
             : RpcStatus.WithCode(

@@ -4,6 +4,7 @@ using Flotilla.Topology;
 namespace Flotilla.Node.Tests;
 
 /// <summary>Stopping a node in good order costs its cluster nothing.</summary>
+[Trait("Hazard", "7")]
 public sealed class CleanStopTests
 {
     private static readonly ShardId Shard = new(1);

@@ -61,6 +61,7 @@ public sealed class World
         [
             Elections,
             new LeaderAppendOnly(),
+            new LeaderGrantsNoPreVote(),
             new LogMatching(),
             Committed,
             States,

@@ -7,7 +7,7 @@
 #   scripts/seeded-bugs.sh 01 30        only those whose names begin so
 #   scripts/seeded-bugs.sh --median 5 … from five ranges of 200 seeds each, and the median of what they took
 #
-# A few are too rare for the simulator, so the tests of their hazard find them: "Found by Flotilla.Calls.Tests" in such a line.
+# A few are too rare for the simulator, so a suite of tests finds them: "Found by Flotilla.Calls.Tests" in such a line.
 #
 # Seeds are tried from 1 on, or from where a patch says in a line above its first file, as those do whose bug needs slots
 # that move: "Seeds from 10001". FLOTILLA_SEEDS=1..50 tries these with every patch.
@@ -99,7 +99,10 @@ for patch in "$root"/tests/Flotilla.Simulation/bugs/*.patch; do
         continue
     fi
     if [ -n "$suite" ]; then
-        run "$suite" -trait "Hazard=$((10#${name%%-*}))" -stopOnFail >"$scratch/$name.log" 2>&1
+        # The stories take minutes, so only those of the bug's hazard run.
+        only=()
+        [ "$suite" != Flotilla.Node.Tests ] || only=(-trait "Hazard=$((10#${name%%-*}))")
+        run "$suite" "${only[@]}" -stopOnFail >"$scratch/$name.log" 2>&1
         if ! grep -qF '[FAIL]' "$scratch/$name.log"; then
             echo "$name: NOT FOUND by $suite"
             missed=$((missed + 1))

@@ -55,6 +55,18 @@ public sealed class LoopTests
         Assert.Equal("new", await node.Gateway.ReadAsync(mode == ShardMode.Raft ? "k" : "other"));
     }
 
+    [SimulatedFact, Trait("Hazard", "12")]
+    public async Task Followers_acknowledge_a_write_only_once_their_disks_have_it()
+    {
+        var (leader, second, third) = (await SimulatedCluster.StartAsync(3, shards: 1)).Roles();
+        await WriteAsync(leader, times: 1);
+        second.Host.DiskHangs = third.Host.DiskHangs = true;
+        var write = leader.Gateway.WriteAsync("k", "new");
+        await Claim.ThroughoutAsync(0.2, () => !write.IsCompleted, "the write waits");
+        third.Host.DiskHangs = false;
+        await write.TakesAtMost(0.01);
+    }
+
     [SimulatedFact(Seeds = "1")]
     public async Task Several_loops_share_one_log_and_lose_nothing_in_a_crash()
     {

@@ -165,7 +165,7 @@ public sealed class AdoptionTests
     public void An_answer_that_can_not_be_kept_ends_the_node()
     {
         var invitee = new Operations.Joining.Invitee(new NodeId("a"), new Incarnation(7), _ => throw new IOException("the disk is full"));
-        Assert.Throws<IOException>(() => invitee.Adopt(Ask("a", Told("m", 1))));
+        Assert.Contains("the disk is full", invitee.Adopt(Ask("a", Told("m", 1))).Status.Message, StringComparison.Ordinal);
         Assert.True(invitee.Entered.IsFaulted);
     }
 

@@ -33,6 +33,17 @@ public sealed class FailureTests
         Assert.True(await dead.Gateway.HasKeysAsync(20, "after"));
     }
 
+    [SimulatedFact, Trait("Hazard", "31")]
+    public async Task A_node_that_is_cut_off_answers_a_get_by_HTTP_only_if_it_may_be_stale()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        await cluster[0].Gateway.WriteAsync("k", "v");
+        await Claim.PassAsync(0.1);
+        cluster.CutOff(2);
+        Assert.Equal(HttpStatusCode.OK, (await cluster[2].HttpGetAsync("/kv/k?consistency=stale")).Status);
+        Assert.Equal(HttpStatusCode.ServiceUnavailable, (await cluster[2].HttpGetAsync("/kv/k")).Status);
+    }
+
     [SimulatedFact]
     public async Task A_node_that_missed_more_than_memory_holds_catches_up_from_its_leaders_disk()
     {

@@ -54,13 +54,7 @@ public static class Simulation
             var verdict = options.Async ? null : LinearizabilityChecker.Check(workload.History.Operations);
             failure = verdict is null or { Ok: true } ? null : $"{verdict.Verdict}: {verdict.Explanation}";
         }
-        catch (Exception e) when (e is SimulationException
-            or InvalidOperationException
-            or ArgumentException
-            or NullReferenceException
-            or IndexOutOfRangeException
-            or IOException
-            or KeyNotFoundException)
+        catch (Exception e)
         {
             failure = e is SimulationException ? e.Message : e.ToString();
         }

@@ -33,6 +33,17 @@ public sealed class FailureTests
         Assert.True(await dead.Gateway.HasKeysAsync(20, "after"));
     }
 
+    /// <summary>The opening of its session must end too, or no more time passes.</summary>
+    [SimulatedFact]
+    public async Task A_first_write_at_a_node_that_has_just_ended_is_refused_and_leaves_no_work_behind()
+    {
+        var node = (await SimulatedCluster.StartAsync(1, shards: 1))[0];
+        var gateway = node.Gateway;
+        await node.KillAsync();
+        Assert.NotEqual(ResultCode.Ok, (await gateway.PutAsync("k", "v")).Result.Code);
+        await Claim.PassAsync(1);
+    }
+
     [SimulatedFact, Trait("Hazard", "31")]
     public async Task A_node_that_is_cut_off_answers_a_get_by_HTTP_only_if_it_may_be_stale()
     {

@@ -3,6 +3,9 @@ namespace Flotilla.Simulation;
 /// <summary>Runs many seeds, as many at a time as there are processors. Each run uses one thread.</summary>
 public static class Seeds
 {
+    /// <summary>Real time. A run takes seconds.</summary>
+    private static readonly TimeSpan HangLimit = TimeSpan.FromMinutes(10);
+
     /// <summary>Runs a range, including both ends, and returns the results in the order of the seeds.</summary>
     public static IEnumerable<SimulationResult> Run(ulong first, ulong last)
     {
@@ -17,7 +20,10 @@ public static class Seeds
                 runs.Enqueue(Task.Factory.StartNew(() => Simulation.Run(seed), default, TaskCreationOptions.HideScheduler, threads));
             }
 
-            yield return runs.Dequeue().GetAwaiter().GetResult();
+            var (awaited, run) = (next - (ulong)runs.Count, runs.Dequeue());
+            yield return run.Wait(HangLimit)
+                ? run.Result
+                : throw new TimeoutException($"Seed {awaited} does not end: some code loops without letting virtual time pass.");
         }
     }
 }

@@ -34,7 +34,8 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
 
         lock (_gate)
         {
-            var step = Take(call, in outcome, Now);
+            // The opening of a session that began after the end has a deadline beyond Now.
+            var step = Take(call, in outcome, HasEnded && call.Deadline > Now ? call.Deadline : Now);
             _ = Housekeep();
             housekept = _housekept.Task;
             return step;

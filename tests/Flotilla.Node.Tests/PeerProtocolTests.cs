@@ -30,6 +30,16 @@ public sealed class PeerProtocolTests
         Assert.Equal("v", await cluster[leader].Gateway.ReadAsync("hop"));
     }
 
+    [SimulatedTheory, InlineData(0ul, PullCode.Ok), InlineData(0xbadul, PullCode.NotServed)]
+    public async Task A_watch_gets_no_events_of_another_group_with_the_same_number(ulong group, PullCode expected)
+    {
+        var cluster = await SimulatedCluster.StartAsync(1);
+        var stream = await PeerStream.OpenAsync(cluster[0], "router", isRouter: true);
+        var pull = new WatchPull(PullKind.Events, default, default, 1, Group: new(group));
+        await stream.SendAsync(frame => frame.Requests.Add(CallRequest.WatchOf(7, Shard, 1, pull)));
+        Assert.Equal(expected, (await stream.ReplyAsync(7))?.Watch?.Code);
+    }
+
     [SimulatedFact]
     public async Task A_node_of_another_cluster_is_refused_with_a_reason_and_a_frame_of_one_ends_the_stream()
     {

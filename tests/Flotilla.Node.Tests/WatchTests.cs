@@ -128,7 +128,7 @@ public sealed class WatchTests
         var refused = await OpenAsync(cluster, old);
         Assert.Equal(WatchOutcome.Compacted, refused.Outcome);
         Assert.Contains("watch without", refused.Detail, StringComparison.Ordinal);
-        Assert.True(WatchCursor.TryDecode(old, out var id, out var positions));
+        Assert.True(WatchCursor.TryDecode(old, out var id, out var positions, out _));
         Assert.Equal(WatchOutcome.BadCursor, (await OpenAsync(cluster, "nonsense")).Outcome);
         Assert.Equal(WatchOutcome.Compacted, (await OpenAsync(cluster, WatchCursor.Encode(id + 1, positions))).Outcome);
         Assert.Equal(

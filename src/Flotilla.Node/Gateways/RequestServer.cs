@@ -84,7 +84,7 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
     private async Task WatchAsync(PeerSession session, ShardRoute route, CallRequest request, WatchPull watch)
     {
         // A learner may be far behind. Its answer says so.
-        var reply = route.Hosted is { } local
+        var reply = cluster.ReplicaOf(watch.Group == default ? route.Group : watch.Group) is HostedReplica local
             ? await watches.AnswerAsync(route, local, watch, request.TimeoutMs, CancellationToken.None)
             : WatchReply.Of(PullCode.NotServed);
         session.Reply(new CallReply(request.Id, default, null, route.Leader.Leader, null, null) { Watch = reply });

@@ -56,6 +56,9 @@ public static class FormatLevel
     /// <summary>Releases that read this level count the subscribers of a published message, and hold it until all nodes have it.</summary>
     public const int OrderedMessages = 8;
 
+    /// <summary>From this level on, the cursor of a watch says in which groups its positions lie.</summary>
+    public const int CursorGroups = 8;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = Checksums;
 

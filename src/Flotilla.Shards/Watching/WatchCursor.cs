@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using System.Buffers.Text;
+using System.Numerics;
 using System.Runtime.InteropServices;
 using Flotilla.Raft;
 using Flotilla.Topology;
@@ -12,7 +13,8 @@ namespace Flotilla.Shards.Watching;
 /// </summary>
 /// <remarks>
 /// <code>
-/// bytes = format:u8 (1)  cluster:u64 LE  shards:varint  shards × (shard:varint  through:varint  next:varint)  crc32:u32 LE of all before
+/// bytes = format:u8 (1)  cluster:u64 LE  shards:varint  shards × (shard:varint  through:varint  next:varint)
+///         [groups:varint, if not 0]  crc32:u32 LE of all before
 /// </code>
 /// as base64url without padding. Shards are in order, and each position has exactly one text. If a shard is not in the
 /// cursor, it was created later, so the watch reads it from its first entry.
@@ -25,11 +27,29 @@ public static class WatchCursor
     private const byte Format = 1;
     private const int MaxShards = 1 << 20;
 
+    /// <summary>
+    /// A checksum of the groups in whose logs the positions lie. Two groups can have one shard number, and a position in the log of one
+    /// means nothing in the other.
+    /// </summary>
+    public static uint GroupsOf(IReadOnlyList<(ShardId Shard, EventPosition At)> positions, Func<ShardId, GroupId> groupOf)
+    {
+        ArgumentNullException.ThrowIfNull(positions);
+        ArgumentNullException.ThrowIfNull(groupOf);
+        var sum = 0u;
+        foreach (var (shard, at) in positions)
+        {
+            sum = at == EventPosition.Zero || at == EventPosition.Over ? sum : BitOperations.Crc32C(sum, groupOf(shard).Value);
+        }
+
+        return sum;
+    }
+
     /// <summary>Encodes positions, which must be in the order of their shards.</summary>
-    public static string Encode(ulong cluster, IReadOnlyList<(ShardId Shard, EventPosition At)> positions)
+    public static string Encode(ulong cluster, IReadOnlyList<(ShardId Shard, EventPosition At)> positions, uint groups = 0)
     {
         ArgumentNullException.ThrowIfNull(positions);
         var size = 1 + sizeof(ulong) + Encoded.VarintSize((uint)positions.Count) + sizeof(uint);
+        size += groups == 0 ? 0 : Encoded.VarintSize(groups);
         foreach (var (shard, position) in positions)
         {
             size += Encoded.VarintSize((uint)shard.Value) + Encoded.VarintSize(position.Through.Value) + Encoded.VarintSize(position.Next);
@@ -46,14 +66,16 @@ public static class WatchCursor
             at = Encoded.WriteVarint(bytes, at, position.Next);
         }
 
+        at = groups == 0 ? at : Encoded.WriteVarint(bytes, at, groups);
         BinaryPrimitives.WriteUInt32LittleEndian(bytes[at..], Crc32.Compute(bytes[..at]));
         return Base64Url.EncodeToString(bytes);
     }
 
     /// <summary>Decodes a cursor. False for any text that <see cref="Encode"/> did not write.</summary>
-    public static bool TryDecode(ReadOnlySpan<char> text, out ulong cluster, out IReadOnlyList<(ShardId Shard, EventPosition At)> positions)
+    public static bool TryDecode(
+        ReadOnlySpan<char> text, out ulong cluster, out IReadOnlyList<(ShardId Shard, EventPosition At)> positions, out uint groups)
     {
-        (cluster, positions) = (0, []);
+        (cluster, positions, groups) = (0, [], 0);
         if (text.Length > MaxChars || !Base64Url.IsValid(text) || text.Contains('='))
         {
             return false;
@@ -74,7 +96,7 @@ public static class WatchCursor
         cluster = BinaryPrimitives.ReadUInt64LittleEndian(bytes.AsSpan(1));
         try
         {
-            positions = Read(bytes.AsMemory(1 + sizeof(ulong), bytes.Length - 1 - sizeof(ulong) - sizeof(uint)));
+            positions = Read(bytes.AsMemory(1 + sizeof(ulong), bytes.Length - 1 - sizeof(ulong) - sizeof(uint)), out groups);
             return true;
         }
         catch (NotACursorException)
@@ -83,7 +105,7 @@ public static class WatchCursor
         }
     }
 
-    private static List<(ShardId Shard, EventPosition At)> Read(ReadOnlyMemory<byte> bytes)
+    private static List<(ShardId Shard, EventPosition At)> Read(ReadOnlyMemory<byte> bytes, out uint groups)
     {
         var reader = new EncodedReader<NotACursorException>(bytes);
         var count = reader.Int32(0, Math.Min(MaxShards, reader.Remaining));
@@ -96,7 +118,9 @@ public static class WatchCursor
             positions.Add((shard, new EventPosition(through, (uint)reader.Varint(uint.MaxValue))));
         }
 
-        reader.Require(reader.Remaining == 0, "there is more than a cursor");
+        var hasGroups = reader.Remaining > 0;
+        groups = hasGroups ? (uint)reader.Varint(uint.MaxValue) : 0;
+        reader.Require(reader.Remaining == 0 && hasGroups == (groups != 0), "there is more than a cursor");
         return positions;
     }
 

@@ -23,6 +23,7 @@ internal static class WatchCodec
         IsKey = pull.Filter.IsKey,
         MaxBytes = (uint)pull.MaxBytes,
         Move = pull.Move.Value,
+        Group = pull.Group.Value,
     };
 
     public static WatchPull FromProto(Proto.Watch proto)
@@ -34,7 +35,8 @@ internal static class WatchCodec
             Position(proto.Through, proto.Next),
             new EventFilter(proto.Filter.Memory, proto.IsKey),
             maxBytes,
-            new LogIndex(proto.Move));
+            new LogIndex(proto.Move),
+            new GroupId(proto.Group));
     }
 
     public static Proto.WatchResult ToProto(WatchReply reply)

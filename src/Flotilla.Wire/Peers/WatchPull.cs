@@ -47,7 +47,9 @@ public enum PullCode : byte
 /// <param name="Filter">The keys to watch.</param>
 /// <param name="MaxBytes">The approximate size of the reply in bytes, 1 to 1 MiB. There is at least one event, whatever its size.</param>
 /// <param name="Move">For a freeze: the move, identified by its first entry.</param>
-public sealed record WatchPull(PullKind Kind, EventPosition From, EventFilter Filter, int MaxBytes, LogIndex Move = default);
+/// <param name="Group">The group that is meant, since two can have one shard number. Earlier releases name none.</param>
+public sealed record WatchPull(
+    PullKind Kind, EventPosition From, EventFilter Filter, int MaxBytes, LogIndex Move = default, GroupId Group = default);
 
 /// <summary>The reply to a <see cref="WatchPull"/>.</summary>
 /// <param name="Code">How the request ended.</param>

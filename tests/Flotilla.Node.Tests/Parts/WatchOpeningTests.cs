@@ -1,6 +1,7 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Gateways.Watching;
 using Flotilla.Raft;
+using Flotilla.Raft.Membership;
 using Flotilla.Shards.Watching;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
@@ -30,6 +31,26 @@ public sealed class WatchOpeningTests
         if (opening.Stream is { } stream)
         {
             await stream.DisposeAsync();
+        }
+    }
+
+    [SimulatedTheory]
+    [InlineData(1ul, WatchOutcome.Open)]
+    [InlineData(2ul, WatchOutcome.Compacted)]
+    public async Task A_cursor_does_not_continue_in_another_group_with_the_same_number(ulong group, WatchOutcome expected)
+    {
+        await using var first = (await OpenAsync(1, null)).Stream!;
+        var opening = await OpenAsync(group, first.Cursor);
+        await using var second = opening.Stream;
+        Assert.Equal(expected, opening.Outcome);
+
+        static ValueTask<WatchOpening> OpenAsync(ulong group, string? cursor)
+        {
+            var cluster = new ClusterState(new NodeId("n1"), static _ => true);
+            var members = ShardMembers.First([new NodeId("n2")]) with { Level = FormatLevel.Newest };
+            cluster.Publish(new RoutingTable(7, [new ShardRoute(One, new GroupId(group), members, SlotSet.All, null)]));
+            return new Watches(cluster, new Sources(PullCode.Ok), 10, TimeSpan.FromSeconds(5), NullLogger.Instance)
+                .OpenAsync(new WatchRequest(default, cursor), CancellationToken.None);
         }
     }
 

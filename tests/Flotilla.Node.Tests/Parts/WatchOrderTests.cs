@@ -42,7 +42,7 @@ public sealed class WatchOrderTests
         await TakesAsync(stream, "2.0.10.0");
 
         // A watch that continues from an earlier cursor waits too.
-        Assert.True(WatchCursor.TryDecode(before, out _, out var positions));
+        Assert.True(WatchCursor.TryDecode(before, out _, out var positions, out _));
         Assert.Equal(EventPosition.Zero, positions[1].At);
     }
 
@@ -133,7 +133,7 @@ public sealed class WatchOrderTests
             () =>
             {
                 Assert.Null(stream.TryTake());
-                return WatchCursor.TryDecode(stream.Cursor, out _, out var positions)
+                return WatchCursor.TryDecode(stream.Cursor, out _, out var positions, out _)
                     && positions[0] == (One, EventPosition.Over)
                     && positions[1].Shard == Two;
             }, "the cursor says so");
@@ -162,7 +162,7 @@ public sealed class WatchOrderTests
         shards.Put(Two, "k", 1, 2);
         await using var stream = shards.Watch();
         await TakesAsync(stream, "1.0.2.0");
-        Assert.True(WatchCursor.TryDecode(stream.Cursor, out _, out var positions));
+        Assert.True(WatchCursor.TryDecode(stream.Cursor, out _, out var positions, out _));
         Assert.DoesNotContain(positions, static p => p.At == EventPosition.Over);
     }
 
@@ -176,7 +176,7 @@ public sealed class WatchOrderTests
         shards.Replace(One, SlotSet.Empty);
         shards.Add(One, ShardEventKind.Ended, move: 1);
         await Claim.ThroughoutAsync(Soon, () => stream.TryTake() is null && stream.End == WatchEnd.None, "nothing comes again");
-        Assert.True(WatchCursor.TryDecode(stream.Cursor, out _, out var positions));
+        Assert.True(WatchCursor.TryDecode(stream.Cursor, out _, out var positions, out _));
         Assert.Equal((One, EventPosition.Over), positions[0]);
 
         shards.Replace(One, SlotSet.All);
@@ -297,7 +297,7 @@ public sealed class WatchOrderTests
         public WatchStream Watch(string? cursor = null)
         {
             IReadOnlyList<(ShardId Shard, EventPosition At)> positions = [];
-            Assert.True(cursor is null || WatchCursor.TryDecode(cursor, out _, out positions));
+            Assert.True(cursor is null || WatchCursor.TryDecode(cursor, out _, out positions, out _));
             var over = positions.Where(static p => p.At == EventPosition.Over).Select(static p => p.Shard).ToArray();
             var begins = _cluster.Table.Shards.Where(r => !over.Contains(r.Shard))
                 .Select(r => (r, positions.FirstOrDefault(p => p.Shard == r.Shard).At)).ToArray();

@@ -16,25 +16,27 @@ public sealed class WatchCursorTests
         {
             var positions = Positions(random, random.Next(20));
             var cluster = (ulong)random.NextInt64();
-            var text = WatchCursor.Encode(cluster, positions);
-            Assert.True(WatchCursor.TryDecode(text, out var readCluster, out var read));
-            Assert.Equal(cluster, readCluster);
+            var groups = (uint)(n % 2 * random.NextInt64());
+            var text = WatchCursor.Encode(cluster, positions, groups);
+            Assert.True(WatchCursor.TryDecode(text, out var readCluster, out var read, out var readGroups));
+            Assert.Equal((cluster, groups), (readCluster, readGroups));
             Assert.Equal(positions, read);
         }
 
         Assert.True(WatchCursor.TryDecode(
             WatchCursor.Encode(
                 1, [.. Enumerable.Range(1, 1000).Select(s => (new ShardId(s), new EventPosition(new LogIndex(ulong.MaxValue >> 8), 9)))]),
-            out _, out _));
+            out _, out _, out _));
     }
 
     [Fact]
-    public void Three_shards_take_less_than_forty_characters() =>
+    public void Three_shards_take_less_than_fifty_characters() =>
         Assert.InRange(
             WatchCursor.Encode(
                 ulong.MaxValue,
-                [.. Enumerable.Range(1, 3).Select(s => (new ShardId(s), new EventPosition(new LogIndex(90_000), 3)))]).Length,
-            20, 40);
+                [.. Enumerable.Range(1, 3).Select(s => (new ShardId(s), new EventPosition(new LogIndex(90_000), 3)))],
+                uint.MaxValue).Length,
+            20, 49);
 
     [Fact]
     public void Nothing_but_what_was_written_is_a_cursor()
@@ -47,11 +49,11 @@ public sealed class WatchCursorTests
             foreach (var other in Alphabet)
             {
                 var changed = string.Concat(good.AsSpan(0, at), [other], good.AsSpan(at + 1));
-                Assert.Equal(changed == good, WatchCursor.TryDecode(changed, out _, out _));
+                Assert.Equal(changed == good, WatchCursor.TryDecode(changed, out _, out _, out _));
             }
 
-            Assert.False(WatchCursor.TryDecode(good.AsSpan(0, at), out _, out _));
-            Assert.False(WatchCursor.TryDecode(good.Insert(at, "A"), out _, out _));
+            Assert.False(WatchCursor.TryDecode(good.AsSpan(0, at), out _, out _, out _));
+            Assert.False(WatchCursor.TryDecode(good.Insert(at, "A"), out _, out _, out _));
         }
 
         // The content is also checked if the checksum is right.
@@ -62,15 +64,15 @@ public sealed class WatchCursorTests
             bytes[0] = 1;
             byte[] sealed_ = [.. bytes, .. BitConverter.GetBytes(Crc32.Compute(bytes))];
             var text = Base64Url.EncodeToString(sealed_);
-            if (WatchCursor.TryDecode(text, out var cluster, out var positions))
+            if (WatchCursor.TryDecode(text, out var cluster, out var positions, out var groups))
             {
-                Assert.Equal(text, WatchCursor.Encode(cluster, positions));
+                Assert.Equal(text, WatchCursor.Encode(cluster, positions, groups));
             }
         }
 
-        Assert.False(WatchCursor.TryDecode("", out _, out _));
-        Assert.False(WatchCursor.TryDecode("1.0.5.0", out _, out _));
-        Assert.False(WatchCursor.TryDecode(new string('A', WatchCursor.MaxChars + 1), out _, out _));
+        Assert.False(WatchCursor.TryDecode("", out _, out _, out _));
+        Assert.False(WatchCursor.TryDecode("1.0.5.0", out _, out _, out _));
+        Assert.False(WatchCursor.TryDecode(new string('A', WatchCursor.MaxChars + 1), out _, out _, out _));
     }
 
     private static List<(ShardId Shard, EventPosition At)> Positions(Random random, int count) =>

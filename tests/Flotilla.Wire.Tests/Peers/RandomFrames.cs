@@ -196,6 +196,7 @@ internal sealed class RandomFrames(int seed)
                     Position(),
                     new EventFilter(Bytes(0, 9), Chance(50)),
                     _random.Next(1, 1 << 20),
+                    new(Number()),
                     new(Number()))),
             _ => CallRequest.ScanPage(
                 id, shard, hops, timeoutMs,

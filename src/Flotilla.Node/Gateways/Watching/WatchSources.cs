@@ -151,7 +151,7 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
     {
         // Any replica may answer, so a change of leader does not make the answer unclear.
         var call = new AwaitedReply(route, anyReplica: true, NodeClock.Now.PlusMs(waitMs));
-        var request = CallRequest.WatchOf(0, route.Shard, waitMs, pull);
+        var request = CallRequest.WatchOf(0, route.Shard, waitMs, pull with { Group = route.Group });
         var (outcome, reply) = await session.ForwardAsync(call, request);
         return outcome == ForwardOutcome.Answered
             ? reply.Watch ?? WatchReply.Of(PullCode.NotServed)

@@ -2,6 +2,7 @@ using System.Threading.Channels;
 using Flotilla.Contracts;
 using Flotilla.Node.Cluster;
 using Flotilla.Raft;
+using Flotilla.Raft.Membership;
 using Flotilla.Shards.Watching;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
@@ -46,6 +47,8 @@ internal sealed class WatchStream : IWatchStream
     private readonly Task _opening;
     private readonly ulong _clusterId;
     private readonly List<(ShardId Shard, EventPosition At)> _positions;
+    private readonly Dictionary<ShardId, GroupId> _groups; // of the positions
+    private readonly bool _namesGroups;
     private readonly HashSet<ShardId> _over;
     private Dictionary<ShardId, ShardTask> _tasks = [];
     private Batch? _current;
@@ -73,6 +76,8 @@ internal sealed class WatchStream : IWatchStream
         _clusterId = cluster.Table.ClusterId;
         _batchBytes = Math.Clamp(BytesOfAllBatches / Math.Max(1, begins.Count), 4 << 10, 64 << 10);
         _queue = Channel.CreateBounded<Batch>(new BoundedChannelOptions(Math.Max(1, begins.Count)) { SingleReader = true });
+        _namesGroups = cluster.Level >= FormatLevel.CursorGroups;
+        _groups = begins.ToDictionary(static begin => begin.Route.Shard, static begin => begin.Route.Group);
         _positions =
         [
             .. begins
@@ -89,7 +94,8 @@ internal sealed class WatchStream : IWatchStream
     }
 
     /// <inheritdoc/>
-    public string Cursor => _cursor ??= WatchCursor.Encode(_clusterId, _positions);
+    public string Cursor => _cursor ??=
+        WatchCursor.Encode(_clusterId, _positions, _namesGroups ? WatchCursor.GroupsOf(_positions, shard => _groups[shard]) : 0);
 
     /// <inheritdoc/>
     public WatchEnd End => (WatchEnd)Volatile.Read(ref _end);
@@ -118,12 +124,12 @@ internal sealed class WatchStream : IWatchStream
                 if (_next < batch.To)
                 {
                     var read = batch.Events[_next++];
-                    Stand(batch.Shard, read.After);
+                    Stand(batch.Route.Shard, read.After);
                     NodeMetrics.WatchEvents.Add(1);
                     return new WatchEvent(read.Kind, read.Key, read.Value, read.Version, Cursor);
                 }
 
-                Stand(batch.Shard, batch.IsLast ? EventPosition.Over : batch.Reached);
+                Stand(batch.Route.Shard, batch.IsLast ? EventPosition.Over : batch.Reached);
                 _current = null;
             }
 
@@ -133,6 +139,7 @@ internal sealed class WatchStream : IWatchStream
             }
 
             (_current, _next) = (next, next.From);
+            _groups[next.Route.Shard] = next.Route.Group;
         }
     }
 
@@ -250,7 +257,7 @@ internal sealed class WatchStream : IWatchStream
                 var reply = await _sources.AskAsync(task.Route, pull, WaitMs, _request.Forward, Instant.Never, _stop.Token);
                 if (reply.Code == PullCode.InRegisters)
                 {
-                    await PassAsync(task, new Batch(shard, [], 0, 0, reply.Reached));
+                    await PassAsync(task, new Batch(task.Route, [], 0, 0, reply.Reached));
                     Finish(WatchEnd.Mode, shard);
                     return;
                 }
@@ -270,7 +277,7 @@ internal sealed class WatchStream : IWatchStream
                         var isLast = task.IsLast = ended.Move.Value > 0;
                         await PassAsync(
                             task,
-                            new Batch(shard, reply.Events, from, i, isLast ? ended.After : EventPosition.Zero) { IsLast = isLast });
+                            new Batch(task.Route, reply.Events, from, i, isLast ? ended.After : EventPosition.Zero) { IsLast = isLast });
                         task.IsOver = true;
                         FollowTable();
                         return;
@@ -280,13 +287,13 @@ internal sealed class WatchStream : IWatchStream
                     {
                         // Stop right before the notice. A cursor after it would not wait again. A cursor at the event before could
                         // hide a Freeze in between from another task.
-                        await PassAsync(task, new Batch(shard, reply.Events, from, i, came.Before));
+                        await PassAsync(task, new Batch(task.Route, reply.Events, from, i, came.Before));
                         await FrozenAsync(came);
                         from = i + 1;
                     }
                 }
 
-                await PassAsync(task, new Batch(shard, reply.Events, from, reply.Events.Count, reply.Reached));
+                await PassAsync(task, new Batch(task.Route, reply.Events, from, reply.Events.Count, reply.Reached));
             }
         }
         catch (OperationCanceledException)
@@ -391,7 +398,7 @@ internal sealed class WatchStream : IWatchStream
     }
 
     /// <summary>A range of one shard's events, and the reader's position after them.</summary>
-    private sealed record Batch(ShardId Shard, IReadOnlyList<ShardEvent> Events, int From, int To, EventPosition Reached)
+    private sealed record Batch(ShardRoute Route, IReadOnlyList<ShardEvent> Events, int From, int To, EventPosition Reached)
     {
         /// <summary>The shard is retired, and this is its last batch.</summary>
         public bool IsLast { get; init; }

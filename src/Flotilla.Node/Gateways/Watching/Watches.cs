@@ -68,9 +68,10 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         }
 
         IReadOnlyList<(ShardId Shard, EventPosition At)> cursor = [];
+        var groups = 0u;
         if (request.From is { } from)
         {
-            if (!WatchCursor.TryDecode(from, out var of, out cursor))
+            if (!WatchCursor.TryDecode(from, out var of, out cursor, out groups))
             {
                 return new WatchOpening(
                     WatchOutcome.BadCursor, null, "The cursor is none that a watch gave: take it whole, from the id of an event.");
@@ -112,6 +113,11 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         if (table.Shards.FirstOrDefault(route => over.Contains(route.Shard) && cluster.ReusesNumber(route)) is { } other)
         {
             return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor is of another shard with the number {other.Shard}.{Fresh}");
+        }
+
+        if (groups != 0 && groups != WatchCursor.GroupsOf(cursor, shard => table.OfAny(shard)?.Group ?? default))
+        {
+            return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor names a shard which is not there any more.{Fresh}");
         }
 
         ShardRoute[] living = [.. table.Shards.Where(route => !over.Contains(route.Shard))];
@@ -236,8 +242,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
 
         return null;
 
-        static WatchOpening Compacted(string why) =>
-            new(WatchOutcome.Compacted, null, $"{why} Read the records anew, and watch without \"from\".");
+        static WatchOpening Compacted(string why) => new(WatchOutcome.Compacted, null, why + Fresh);
     }
 
     private WatchOpening Unserved(ShardRoute route, string lacks) => new(

@@ -99,7 +99,7 @@ internal sealed class Watcher(WholeRun run)
     }
 
     private string Positions() =>
-        _cursor is not null && WatchCursor.TryDecode(_cursor, out _, out var positions) ? string.Join(' ', positions) : "now";
+        _cursor is not null && WatchCursor.TryDecode(_cursor, out _, out var positions, out _) ? string.Join(' ', positions) : "now";
 
     private void Take(string kind, JsonNode data, string cursor)
     {

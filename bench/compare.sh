@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Flotilla beside etcd, Redis and Garnet: fsync on, on one machine, one system after the other, with the same program as
-# load. Prints medians over all rounds and ratios, as tables. What is measured, and how: docs/performance.md.
+# load. Prints medians over all rounds and ratios, as tables. What is measured, and how: docs/reference/performance.md.
 #
 #   bench/compare.sh [--rounds N] [--systems LIST] [SECONDS_PER_POINT] [CLIENTS…]
 #

@@ -1,4 +1,4 @@
-# docker build -f deploy/Dockerfile -t flotilla . (after `dotnet publish`, see docs/deploy.md)
+# docker build -f deploy/Dockerfile -t flotilla . (after `dotnet publish`, see docs/operate/deploy.md)
 FROM mcr.microsoft.com/dotnet/aspnet:10.0
 COPY flotilla-bin /opt/flotilla
 RUN install -d -o $APP_UID -g $APP_UID -m 0700 /var/lib/flotilla

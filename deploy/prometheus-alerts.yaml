@@ -1,6 +1,6 @@
 # Alerts of a Flotilla cluster for Prometheus 2.x and later. Load them with
 #   rule_files: [prometheus-alerts.yaml]
-# They expect one scrape job for each cluster, with "flotilla" in its name. docs/metrics.md lists the metrics.
+# They expect one scrape job for each cluster, with "flotilla" in its name. docs/reference/metrics.md lists the metrics.
 groups:
   - name: flotilla
     rules:
@@ -10,7 +10,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: "Start the process again; it catches up by itself. If its disk is lost, see docs/troubleshooting.md."
+          description: "Start the process again; it catches up by itself. If its disk is lost, see docs/operate/troubleshoot.md."
 
       - alert: FlotillaNoLeader
         expr: max by (job, shard) (flotilla_shard_has_leader) == 0
@@ -68,7 +68,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} takes no new records: its memory is full"
-          description: "Delete records, or start the node with more memory (--memory). See docs/memory.md."
+          description: "Delete records, or start the node with more memory (--memory). See docs/operate/plan.md."
 
       - alert: FlotillaDiskNearlyFull
         expr: flotilla_disk_free_bytes < 4 * flotilla_disk_reserve_bytes
@@ -102,7 +102,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} answers {{ $value | humanizePercentage }} of its requests with 429 or 5xx"
-          description: "The answers' code and detail say why (docs/http.md, Errors). After 500 the node's log names the defect."
+          description: "The answers' code and detail say why (docs/clients/http.md, Errors). After 500 the node's log names the defect."
 
       - alert: FlotillaRedisErrors
         expr: >-
@@ -112,7 +112,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} can't carry out {{ $value | humanizePercentage }} of its Redis commands"
-          description: "INFO errorstats names the errors, docs/redis.md explains them, and flotilla status names the cause."
+          description: "INFO errorstats names the errors, docs/clients/redis.md explains them, and flotilla status names the cause."
 
       - alert: FlotillaRedisSlow
         expr: >-
@@ -145,4 +145,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Make a new one with flotilla cert node, and replace the files: no restart is needed (docs/security.md)."
+          description: "Make a new one with flotilla cert node, and replace the files: no restart is needed (docs/operate/security.md)."

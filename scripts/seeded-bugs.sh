@@ -57,7 +57,7 @@ build() {
 prepare() {
     local bin=tests/$1/bin/Release project
     rm -rf "$scratch/tree/$bin/patched" && cp -r "$scratch/tree/$bin/net10.0" "$scratch/tree/$bin/patched"
-    for project in $(sed -nE 's/^\| `(Flotilla\.\w+)`.*/\1/p' "$root/docs/architecture.md" | tac); do
+    for project in $(sed -nE 's/^\| `(Flotilla\.\w+)`.*/\1/p' "$root/docs/internals/architecture.md" | tac); do
         [[ " ${*:2}" == *" src/$project/"* ]] || continue
         build "src/$project" --no-restore --no-dependencies || return
         cp "$scratch/tree/src/$project/bin/Release/net10.0/$project".{dll,pdb} "$scratch/tree/$bin/patched"

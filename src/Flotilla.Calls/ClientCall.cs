@@ -24,7 +24,7 @@ public enum Step : byte
 /// <summary>
 /// One client's call on its way to an answer, as a deterministic state machine: it is told what happened, and says what to do next. Whoever
 /// steps it has the threads, the clock and the network. It tries again until there is an answer or time is up
-/// (docs/write-deduplication.md).
+/// (docs/internals/write-deduplication.md).
 /// </summary>
 public abstract class ClientCall
 {

@@ -4,7 +4,7 @@ using Flotilla.Contracts.Security;
 
 namespace Flotilla.Client;
 
-/// <summary>Reads a connection string: addresses and <c>name=value</c> options, separated by commas (docs/client.md).</summary>
+/// <summary>Reads a connection string: addresses and <c>name=value</c> options, separated by commas (docs/dotnet/client.md).</summary>
 internal static class ConnectionString
 {
     private const string Names = "timeout, connectTimeout, ca, certificate, tokenFile, directRouting, autoBatch, exactlyOnce";

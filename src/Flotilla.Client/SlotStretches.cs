@@ -4,7 +4,7 @@ namespace Flotilla.Client;
 
 /// <summary>
 /// Which idempotency keys each slot's shard accepts, according to its newest answer. A shard with a log accepts keys that the
-/// client generates for a stretch of that log (docs/exactly-once.md). In the modes quorum and async it only accepts keys that it
+/// client generates for a stretch of that log (docs/clients/retries.md). In the modes quorum and async it only accepts keys that it
 /// has issued. Thread-safe. An outdated entry costs one refusal, or one request for a key.
 /// </summary>
 /// <remarks>

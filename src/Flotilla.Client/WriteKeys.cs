@@ -10,7 +10,7 @@ namespace Flotilla.Client;
 /// </summary>
 /// <remarks>
 /// A shard with a log accepts keys that this client generates for a stretch of that log (<c>flotilla:log:</c> in
-/// docs/exactly-once.md). With such a key it can tell what became of a write even after a switch to quorum or async. In these
+/// docs/clients/retries.md). With such a key it can tell what became of a write even after a switch to quorum or async. In these
 /// modes the shard issues the keys itself, for puts and deletes without a condition, and refuses all other writes. Those still
 /// get a key of this client, since the mode may have changed when an answer is lost.
 /// </remarks>

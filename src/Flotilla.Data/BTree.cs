@@ -3,7 +3,7 @@ using Flotilla.Data.Tree;
 namespace Flotilla.Data;
 
 /// <summary>
-/// Records in memory, ordered by key: a copy-on-write B+tree whose leaves are packed pages (docs/storage.md). A snapshot takes
+/// Records in memory, ordered by key: a copy-on-write B+tree whose leaves are packed pages (docs/internals/storage.md). A snapshot takes
 /// O(1) and causes no pause. It ends the current edit. Later changes copy each node of an earlier edit once, and change nodes of
 /// the current edit in place.
 /// </summary>

@@ -13,7 +13,7 @@ namespace Flotilla.Machines;
 /// <summary>
 /// All that a process takes from its machine: time, chance, threads, connections, disk, memory and load. The program runs on
 /// <see cref="LinuxMachine"/>. The simulator gives each of its processes a machine of its own, and runs them all on one thread
-/// (docs/simulator.md). An analyzer bans every other way to these things from the node (<c>BannedSymbols.Machine.txt</c>).
+/// (docs/internals/simulator.md). An analyzer bans every other way to these things from the node (<c>BannedSymbols.Machine.txt</c>).
 /// Thread-safe.
 /// </summary>
 /// <remarks>Timestamps are nanoseconds since about the start of the process.</remarks>

@@ -18,7 +18,7 @@ public interface IClusterChanges
     /// <summary>
     /// Ends an upgrade: raises every shard to the newest format level that all nodes can read. Refused while a process can't read
     /// that level or a member is down; the answer names them. Afterwards processes of earlier releases are refused
-    /// (docs/upgrades.md).
+    /// (docs/operate/upgrade.md).
     /// </summary>
     Task<ChangeAnswer> FinishUpgradeAsync(TimeSpan patience);
 
@@ -49,7 +49,7 @@ public interface IClusterChanges
     /// <summary>Makes a shard move its slots to the others and then retire. It continues by itself.</summary>
     Task<ShardAnswer> RemoveShardAsync(ShardId shard, TimeSpan patience);
 
-    /// <summary>Switches shards to another replication mode (docs/modes.md).</summary>
+    /// <summary>Switches shards to another replication mode (docs/operate/modes.md).</summary>
     /// <param name="mode">The mode.</param>
     /// <param name="shards">The shards; null for all.</param>
     /// <param name="force">Leave mode async without the voters that do not answer. Writes that only they hold are lost. Other
@@ -58,7 +58,7 @@ public interface IClusterChanges
     Task<ChangeAnswer> SetModeAsync(ShardMode mode, IReadOnlyCollection<ShardId>? shards, bool force, TimeSpan patience);
 
     /// <summary>
-    /// Changes the version of the ring (docs/sharding.md), or pauses or resumes moves of slots. Done once every slot is where it
+    /// Changes the version of the ring (docs/internals/sharding.md), or pauses or resumes moves of slots. Done once every slot is where it
     /// should be, or moves are paused.
     /// </summary>
     /// <param name="version">The version, never below the present one; null for no change.</param>

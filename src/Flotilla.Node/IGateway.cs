@@ -12,7 +12,7 @@ namespace Flotilla.Node;
 
 /// <summary>
 /// Carries out the requests of clients, for every protocol. It finds the shard and its leader, forwards the request, and retries
-/// such that a write takes effect once (docs/write-deduplication.md). A write ends with its result, with
+/// such that a write takes effect once (docs/internals/write-deduplication.md). A write ends with its result, with
 /// <see cref="ResultCode.Indeterminate"/> if that is unknown, or with <see cref="ResultCode.SessionExpired"/> if it will stay
 /// unknown. Thread-safe. Expected failures are results, not exceptions. A write continues if its caller cancels.
 /// </summary>
@@ -160,7 +160,7 @@ public sealed record ClusterView(
     public UpgradeView? Upgrade { get; init; }
 }
 
-/// <summary>The memory of a node for data, in bytes (docs/memory.md).</summary>
+/// <summary>The memory of a node for data, in bytes (docs/operate/plan.md).</summary>
 public sealed record MemoryView(long Used, long Budget);
 
 /// <summary>A node. Addresses are <c>HOST:PORT</c>; null if not known yet, or off.</summary>

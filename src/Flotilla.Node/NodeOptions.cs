@@ -73,7 +73,7 @@ public sealed record NodeOptions
 
     /// <summary>
     /// The replication mode of a new cluster: raft (the default), sync, chain, quorum or async. Read only at the first start. Later an
-    /// operator switches it (docs/modes.md).
+    /// operator switches it (docs/operate/modes.md).
     /// </summary>
     public ShardMode Mode { get; init; } = ShardMode.Raft;
 
@@ -139,7 +139,7 @@ public sealed record NodeOptions
     public bool Insecure { get; init; }
 
     /// <summary>
-    /// Host names, besides the addresses, that web browsers may use (docs/http.md). Port 0 is the usual port. Default none.
+    /// Host names, besides the addresses, that web browsers may use (docs/clients/http.md). Port 0 is the usual port. Default none.
     /// </summary>
     public IReadOnlyList<HostPort> AllowedHosts { get; init; } = [];
 
@@ -150,12 +150,13 @@ public sealed record NodeOptions
     public WalOptions Wal { get; init; } = new();
 
     /// <summary>
-    /// The memory limit, in bytes, for the overlays of all shards in the modes quorum and async (docs/registers.md). Default 256 MiB.
+    /// The memory limit, in bytes, for the overlays of all shards in the modes quorum and async (docs/internals/registers.md). Default 256
+    /// MiB.
     /// </summary>
     public long OverlayBytes { get; init; } = 256L << 20;
 
     /// <summary>
-    /// The process's memory limit in bytes (docs/memory.md); null for all the memory of the container or machine.
+    /// The process's memory limit in bytes (docs/operate/plan.md); null for all the memory of the container or machine.
     /// </summary>
     public long? Memory { get; init; }
 

@@ -4,7 +4,7 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node;
 
-/// <summary>How far an upgrade of the cluster is (docs/upgrades.md).</summary>
+/// <summary>How far an upgrade of the cluster is (docs/operate/upgrade.md).</summary>
 /// <param name="Level">The lowest format level of any shard.</param>
 /// <param name="Newest">The highest level that any node reads. The upgrade ends there.</param>
 /// <param name="InTheWay">Why the shards can't be raised to that level now, one sentence for each process; empty if they can.</param>

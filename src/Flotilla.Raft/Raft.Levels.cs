@@ -3,7 +3,7 @@ using Flotilla.Raft.Membership;
 namespace Flotilla.Raft;
 
 /// <content>
-/// Format levels (docs/upgrades.md): members of two releases form one group until an operator ends the upgrade.
+/// Format levels (docs/operate/upgrade.md): members of two releases form one group until an operator ends the upgrade.
 /// <list type="number">
 /// <item>The configuration names the level of the log. Entries that need a level come after the entry that raised it.</item>
 /// <item>A leader raises the level only after every member, including learners, has said that it can read it. Configurations

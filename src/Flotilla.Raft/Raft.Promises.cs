@@ -10,7 +10,7 @@ namespace Flotilla.Raft;
 /// requests and replies of elections, in heartbeats, and in a leader's first entries. A replica that holds less than that was
 /// rolled back.</para>
 /// <para>Invariants:</para>
-/// <para>1. <b>Reported state is durable.</b> Terms, votes and acknowledgements wait for the disk (docs/raft.md has the table). A
+/// <para>1. <b>Reported state is durable.</b> Terms, votes and acknowledgements wait for the disk (docs/internals/raft.md has the table). A
 /// leader reports about itself only what its own disk has acknowledged.</para>
 /// <para>2. <b>Reported state stays valid.</b> A term never decreases, and a committed entry is never replaced. Only a leader of
 /// a newer term replaces an acknowledged entry, and the replica is then in that term. So an index counts only in a message whose

@@ -6,7 +6,7 @@ namespace Flotilla.Raft;
 
 /// <content>
 /// Quiet groups: an idle group sends no heartbeats, and its replicas have no timers. One heartbeat per node replaces those of all
-/// quiet groups that the node leads (docs/raft.md, "Quiet groups").
+/// quiet groups that the node leads (docs/internals/raft.md, "Quiet groups").
 /// <para><b>Going quiet.</b> A leader sends <see cref="GoQuiet"/> instead of a heartbeat once it has been idle for
 /// <see cref="RaftOptions.QuietAfterMs"/> and knows that every member holds its whole log. A follower agrees if it has applied
 /// that log and has nothing in progress, and is quiet from then on. The leader becomes quiet once all followers have agreed to

@@ -22,7 +22,7 @@ namespace Flotilla.Raft;
 /// <para>Three rules ensure them. Votes, terms and entries are durable before another replica is told (<see cref="Effect.Send"/>
 /// names the persist that it waits for). A candidate gets a vote only if its log is at least as up-to-date as the voter's. A
 /// leader counts replicas only for entries of its own term (5.4.2).</para>
-/// <para>docs/raft.md lists the other parts of this class, and maps figure 2 of the paper to the code.</para>
+/// <para>docs/internals/raft.md lists the other parts of this class, and maps figure 2 of the paper to the code.</para>
 /// </remarks>
 public sealed partial class Raft
 {

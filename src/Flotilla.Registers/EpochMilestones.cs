@@ -1,7 +1,7 @@
 namespace Flotilla.Registers;
 
 /// <summary>
-/// The progress of a replica with its epochs, as its disk holds it (docs/registers.md, "Epochs"). Epochs follow each other, so
+/// The progress of a replica with its epochs, as its disk holds it (docs/internals/registers.md, "Epochs"). Epochs follow each other, so
 /// only the highest milestone of each kind matters.
 /// </summary>
 /// <remarks>

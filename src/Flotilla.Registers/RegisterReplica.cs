@@ -6,7 +6,7 @@ using Flotilla.Registers.Quorum;
 namespace Flotilla.Registers;
 
 /// <summary>
-/// Leaderless replication of one shard on one node, as a deterministic state machine (docs/registers.md). It stores items,
+/// Leaderless replication of one shard on one node, as a deterministic state machine (docs/internals/registers.md). It stores items,
 /// carries out requests of clients, and lets the leader read its overlay when an epoch ends. Inputs go to <see cref="Step"/>, and
 /// <see cref="TakeEffects"/> returns the effects once per batch of inputs, so that they share one write to the disk. Not
 /// thread-safe.

@@ -232,7 +232,7 @@ public enum ResultCode : byte
 
     /// <summary>
     /// The shard takes such requests another way now: by its log instead of its registers, or the reverse
-    /// (docs/registers.md). Nothing was done. The gateway looks up the way and retries; clients never see this code.
+    /// (docs/internals/registers.md). Nothing was done. The gateway looks up the way and retries; clients never see this code.
     /// </summary>
     InOtherMode = 16,
 

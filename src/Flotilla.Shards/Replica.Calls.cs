@@ -9,7 +9,7 @@ using Flotilla.Topology;
 namespace Flotilla.Shards;
 
 /// <content>
-/// <para>Clients' requests. They go into the log, or to the registers while a register epoch runs (docs/registers.md).</para>
+/// <para>Clients' requests. They go into the log, or to the registers while a register epoch runs (docs/internals/registers.md).</para>
 /// <para>The applied state decides which. It may be old, but that does no harm:</para>
 /// <list type="number">
 /// <item>A request may go to the registers of an epoch that is over elsewhere. In quorum it finds no majority there. In

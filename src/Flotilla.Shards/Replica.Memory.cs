@@ -7,8 +7,8 @@ using Flotilla.Shards.Redis;
 namespace Flotilla.Shards;
 
 /// <content>
-/// <para>Full memory (docs/memory.md). All voters hold the same records, so the shard refuses more as soon as one voter is full.</para>
-/// <list type="number">
+/// <para>Full memory (docs/operate/plan.md). All voters hold the same records, so the shard refuses more as soon as one voter is
+/// full.</para> <list type="number">
 /// <item>Only the replica that decides on a write refuses it: the leader before it proposes, or the coordinator before it stores. Every
 /// replica takes what is in the log or comes from a coordinator, whatever its memory. So replicas never differ in what they apply.</item>
 /// <item>Only commands that may add records are refused. Deletes, increments of existing counters, expiry, elections,

@@ -5,7 +5,7 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards;
 
-/// <content>Moves of slots between shards: what the node asks for, receives and sends (docs/sharding.md).</content>
+/// <content>Moves of slots between shards: what the node asks for, receives and sends (docs/internals/sharding.md).</content>
 public sealed partial class Replica
 {
     private const int MaxHeldMessages = 16;

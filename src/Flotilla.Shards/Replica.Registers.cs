@@ -12,7 +12,7 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards;
 
 /// <content>
-/// <para>The register modes (docs/registers.md). <c>RegisterHost</c> holds the registers and starts and ends epochs as
+/// <para>The register modes (docs/internals/registers.md). <c>RegisterHost</c> holds the registers and starts and ends epochs as
 /// entries are applied. <c>EpochDriver</c> proposes these entries while this replica leads.</para>
 /// <para><b>Only durable epochs are served.</b> The registers serve an epoch once its milestone is on disk. The milestone follows
 /// its entries in the same log on disk, since an entry is applied in the flush that persists it or a later one. So at a

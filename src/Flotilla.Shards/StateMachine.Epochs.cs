@@ -11,7 +11,7 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards;
 
 /// <content>
-/// <para>Register epochs (docs/registers.md): which log entries have an effect while an epoch runs, and how its end
+/// <para>Register epochs (docs/internals/registers.md): which log entries have an effect while an epoch runs, and how its end
 /// changes the records.</para>
 /// <list type="number">
 /// <item>While an epoch runs (<see cref="EpochState.IsRunning"/>), only its merge changes records, and log time stands still.

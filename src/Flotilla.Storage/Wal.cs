@@ -9,7 +9,7 @@ namespace Flotilla.Storage;
 /// The write-ahead log of a node: the entries, hard states and identity states of all its groups, in segments. One thread at a time, the
 /// <i>appending thread</i>, calls <see cref="Append"/>, <see cref="Sync"/>, <see cref="Release"/> and <see cref="Dispose"/>.
 /// Other threads may use <see cref="TryRead"/>, <see cref="PrepareSpare"/> and the members that are marked as thread-safe.
-/// Overview: <c>docs/storage.md</c>. Format: <see cref="RecordKind"/>. Recovery: <see cref="WalRecovery"/>.
+/// Overview: <c>docs/internals/storage.md</c>. Format: <see cref="RecordKind"/>. Recovery: <see cref="WalRecovery"/>.
 /// </summary>
 public sealed partial class Wal : IDisposable
 {

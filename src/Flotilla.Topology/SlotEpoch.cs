@@ -1,7 +1,7 @@
 namespace Flotilla.Topology;
 
 /// <summary>
-/// Counts the moves of one slot. Each new owner has the next epoch (docs/sharding.md). If two shards claim a slot, the higher
+/// Counts the moves of one slot. Each new owner has the next epoch (docs/internals/sharding.md). If two shards claim a slot, the higher
 /// epoch is the later one. 0 means not owned; the first owner has 1.
 /// </summary>
 public readonly record struct SlotEpoch(uint Value) : IComparable<SlotEpoch>

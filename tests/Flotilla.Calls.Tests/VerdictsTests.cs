@@ -5,7 +5,7 @@ using Flotilla.Testing;
 
 namespace Flotilla.Calls.Tests;
 
-/// <summary>docs/write-deduplication.md shows the table of <see cref="Verdicts"/>.</summary>
+/// <summary>docs/internals/write-deduplication.md shows the table of <see cref="Verdicts"/>.</summary>
 public sealed partial class VerdictsTests
 {
     private const string Update = "FLOTILLA_UPDATE=1 dotnet run -c Release --project tests/Flotilla.Calls.Tests -- -class '*VerdictsTests'";
@@ -44,7 +44,7 @@ public sealed partial class VerdictsTests
     [Fact]
     public async Task The_page_shows_the_table()
     {
-        var path = Path.Combine(WorkTree.Root, "docs/write-deduplication.md");
+        var path = Path.Combine(WorkTree.Root, "docs/internals/write-deduplication.md");
         var page = await File.ReadAllTextAsync(path, TestContext.Current.CancellationToken);
         Assert.Matches(Table(), page);
         var rendered = Table().Replace(page, Render(), 1);
@@ -56,7 +56,7 @@ public sealed partial class VerdictsTests
 
         Assert.True(
             page == rendered,
-            $"docs/write-deduplication.md does not show what Verdicts.cs says. Write the table anew and commit it: {Update}");
+            $"docs/internals/write-deduplication.md does not show what Verdicts.cs says. Write the table anew and commit it: {Update}");
     }
 
     [Fact, Trait("Hazard", "34"), Trait("Hazard", "36")]

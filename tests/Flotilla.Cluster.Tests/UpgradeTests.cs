@@ -3,7 +3,7 @@ using Flotilla.Cluster.Tests.Harness;
 namespace Flotilla.Cluster.Tests;
 
 /// <summary>
-/// Upgrades a cluster of an earlier release one node at a time under load, and downgrades it again, as docs/upgrades.md describes.
+/// Upgrades a cluster of an earlier release one node at a time under load, and downgrades it again, as docs/operate/upgrade.md describes.
 /// <c>scripts/upgrade.sh</c> takes any commit.
 /// </summary>
 public sealed class UpgradeTests(ITestOutputHelper output)

@@ -6,7 +6,7 @@ using Flotilla.Testing;
 
 namespace Flotilla.Node.Tests;
 
-/// <summary>docs/metrics.md lists every metric in the code, and the dashboard and the alerts in deploy/ use only those.</summary>
+/// <summary>docs/reference/metrics.md lists every metric in the code, and the dashboard and the alerts in deploy/ use only those.</summary>
 public sealed partial class MetricsPageTests(MetricCatalog catalog) : IClassFixture<MetricCatalog>
 {
     private const string Update =
@@ -47,13 +47,14 @@ public sealed partial class MetricsPageTests(MetricCatalog catalog) : IClassFixt
         var rendered = Render();
         if (Environment.GetEnvironmentVariable("FLOTILLA_UPDATE") == "1")
         {
-            await File.WriteAllTextAsync(Path.Combine(WorkTree.Root, "docs/metrics.md"), rendered, TestContext.Current.CancellationToken);
+            await File.WriteAllTextAsync(
+                Path.Combine(WorkTree.Root, "docs/reference/metrics.md"), rendered, TestContext.Current.CancellationToken);
             return;
         }
 
         Assert.True(
-            await ReadAsync("docs/metrics.md") == rendered,
-            $"docs/metrics.md is not what the code measures. Write it anew and commit it: {Update}");
+            await ReadAsync("docs/reference/metrics.md") == rendered,
+            $"docs/reference/metrics.md is not what the code measures. Write it anew and commit it: {Update}");
     }
 
     [Fact]
@@ -176,7 +177,8 @@ public sealed partial class MetricsPageTests(MetricCatalog catalog) : IClassFixt
                   - targets: ["127.0.0.1:8001", "127.0.0.1:8002", "127.0.0.1:8003", "127.0.0.1:3000"]
             ```
 
-            A cluster with [certificates](security.md) also needs a user for Prometheus (`flotilla user set prometheus none`), its
+            A cluster with [certificates](../operate/security.md) also needs a user for Prometheus
+            (`flotilla user set prometheus none`), its
             token, and in the job:
 
             ```yaml
@@ -185,9 +187,9 @@ public sealed partial class MetricsPageTests(MetricCatalog catalog) : IClassFixt
                 authorization: {credentials_file: prometheus.token}
             ```
 
-            - [`deploy/grafana-dashboard.json`](../deploy/grafana-dashboard.json): a dashboard for Grafana 10 and later. Import it, and
+            - [`deploy/grafana-dashboard.json`](../../deploy/grafana-dashboard.json): a dashboard for Grafana 10 and later. Import it, and
               choose the data source and the job.
-            - [`deploy/prometheus-alerts.yaml`](../deploy/prometheus-alerts.yaml): alert rules, each with what to do.
+            - [`deploy/prometheus-alerts.yaml`](../../deploy/prometheus-alerts.yaml): alert rules, each with what to do.
 
             Routers have no data, so they show no values for shards, disk and memory of data. This page is generated from the code:
             `{{Update}}`

@@ -6,7 +6,7 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Node.Tests;
 
-/// <summary>The bounds of docs/security.md, at nodes with and without a replica, and at a router.</summary>
+/// <summary>The bounds of docs/operate/security.md, at nodes with and without a replica, and at a router.</summary>
 [Trait("Hazard", "66")]
 public sealed class RevokedTokenTests
 {

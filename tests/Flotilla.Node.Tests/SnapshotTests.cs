@@ -3,7 +3,7 @@ using Flotilla.Testing;
 
 namespace Flotilla.Node.Tests;
 
-/// <summary>Snapshots replace the log, and keep it within the bound of docs/storage.md.</summary>
+/// <summary>Snapshots replace the log, and keep it within the bound of docs/internals/storage.md.</summary>
 public sealed class SnapshotTests
 {
     private static readonly string Value = new('x', 5000);

@@ -4,7 +4,7 @@ using static Flotilla.Shards.Tests.Harness.Words;
 
 namespace Flotilla.Shards.Tests;
 
-/// <summary>Random histories of sessions against a simple model of the rules in docs/write-deduplication.md.</summary>
+/// <summary>Random histories of sessions against a simple model of the rules in docs/internals/write-deduplication.md.</summary>
 public sealed class SessionModelTests
 {
     private const int Keys = 5;

@@ -4,12 +4,12 @@ using System.Text.RegularExpressions;
 namespace Flotilla.Tidy.Tests;
 
 /// <summary>
-/// Bugs that similar systems really had (hazards.txt): docs/hazards.md. Beside the tests, hazards.md lists those that cover each, by the
-/// traits of tests, the first lines of scenario files, and the names of the seeded bugs.
+/// Bugs that similar systems really had (hazards.txt): docs/internals/hazards.md. Beside the tests, hazards.md lists those that cover each,
+/// by the traits of tests, the first lines of scenario files, and the names of the seeded bugs.
 /// </summary>
 public sealed partial class HazardTests
 {
-    private const string Page = "docs/hazards.md";
+    private const string Page = "docs/internals/hazards.md";
     private const string Coverage = "tests/hazards.md";
     private const string Update = "FLOTILLA_UPDATE=1 dotnet run -c Release --project tests/Flotilla.Tidy.Tests";
 
@@ -84,7 +84,7 @@ public sealed partial class HazardTests
             """
             # Hazards
 
-            Bugs that systems like this one really had. [Tests](../tests/hazards.md) keep them out.
+            Bugs that systems like this one really had. [Tests](../../tests/hazards.md) keep them out.
 
             **S**: the simulator can catch it; **R**: it needs real processes; **SR**: both; **F**: fuzzing or a unit test. The arrow
             leads from how it happens to what triggers it; the sources follow (`owner#n` is an issue or pull request: etcd is
@@ -111,8 +111,8 @@ public sealed partial class HazardTests
             $"""
             # Tests of the hazards
 
-            For each of the [hazards](../docs/hazards.md), the tests with `[Trait("Hazard", "n")]`, the scenario files whose first line is
-            `# hazard: n`, and the seeded bugs (`Flotilla.Simulation/bugs/NN-name.patch`). Generated:
+            For each of the [hazards](../docs/internals/hazards.md), the tests with `[Trait("Hazard", "n")]`, the scenario files whose
+            first line is `# hazard: n`, and the seeded bugs (`Flotilla.Simulation/bugs/NN-name.patch`). Generated:
             `{Update}`
 
             """);

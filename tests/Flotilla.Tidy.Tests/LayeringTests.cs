@@ -3,12 +3,12 @@ using System.Xml.Linq;
 
 namespace Flotilla.Tidy.Tests;
 
-/// <summary>Projects reference only lower ones, so the compiler enforces the layers (docs/architecture.md).</summary>
+/// <summary>Projects reference only lower ones, so the compiler enforces the layers (docs/internals/architecture.md).</summary>
 public sealed partial class LayeringTests
 {
     private const string Node = "src/Flotilla.Node/";
 
-    private static readonly string Architecture = Repository.Find("docs/architecture.md")!.Text;
+    private static readonly string Architecture = Repository.Find("docs/internals/architecture.md")!.Text;
 
     /// <summary>All projects from top to bottom, as the page's table lists them. Each may reference only those below it.</summary>
     private static readonly string[] TopToBottom = [.. ProjectRow().Matches(Architecture).Select(static row => row.Groups[1].Value)];
@@ -44,7 +44,7 @@ public sealed partial class LayeringTests
     public void Every_project_in_src_has_a_place_in_the_house() =>
         Findings.None(
             SourceProjects().Where(p => !TopToBottom.Contains(p.Name, StringComparer.Ordinal)).Select(p => p.File.Path),
-            "Give the new assembly its place in the table of docs/architecture.md:");
+            "Give the new assembly its place in the table of docs/internals/architecture.md:");
 
     [Fact]
     public void References_point_down_only()
@@ -93,7 +93,8 @@ public sealed partial class LayeringTests
                 .Select(used => $"{file.Path} uses {used}"));
         }
 
-        Findings.None(wrong, "Move what is shared down, or hand it in as an interface of the lower part (see docs/architecture.md):");
+        Findings.None(
+            wrong, "Move what is shared down, or hand it in as an interface of the lower part (see docs/internals/architecture.md):");
         Assert.Equal(
             Repository.CSharp.Where(static file => file.Path.StartsWith(Node, StringComparison.Ordinal))
                 .Select(static file => file.Path[Node.Length..].Split('/')).Where(static path => path.Length > 1)

@@ -97,19 +97,19 @@ public sealed partial class MarkdownTests
     [Fact]
     public void What_the_manual_shows_of_a_file_in_deploy_is_in_that_file()
     {
-        var page = Repository.Find("docs/deploy.md")!.Text;
+        var page = Repository.Find("docs/operate/deploy.md")!.Text;
         var files = Repository.Files.Where(static f => f.IsUnder("deploy")).Select(static f => f.Text).ToArray();
         var shown = DeployedPart().Matches(page).Select(static match => match.Groups[1].Value).ToArray();
         Assert.NotEmpty(shown);
         Findings.None(
             shown.Where(part => !files.Any(file => file.Contains(part, StringComparison.Ordinal))),
-            "docs/deploy.md shows this otherwise than the file in deploy/:");
+            "docs/operate/deploy.md shows this otherwise than the file in deploy/:");
     }
 
     [Fact]
     public void Every_page_of_docs_is_linked_from_the_readme_or_the_architecture()
     {
-        var roots = Pages().Where(p => p.Path is "README.md" or "docs/architecture.md").ToList();
+        var roots = Pages().Where(p => p.Path is "README.md" or "docs/internals/architecture.md").ToList();
         if (roots.Count == 0)
         {
             return;
@@ -118,6 +118,6 @@ public sealed partial class MarkdownTests
         var linked = roots.SelectMany(LinksOf).Select(l => l.Target).Concat(roots.Select(r => r.Path)).ToHashSet(StringComparer.Ordinal);
         Findings.None(
             Pages().Select(p => p.Path).Where(p => p.StartsWith("docs/", StringComparison.Ordinal) && !linked.Contains(p)),
-            "Link these from README.md or docs/architecture.md, or nobody will find them:");
+            "Link these from README.md or docs/internals/architecture.md, or nobody will find them:");
     }
 }

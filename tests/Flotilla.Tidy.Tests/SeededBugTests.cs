@@ -3,7 +3,7 @@ using System.Text.RegularExpressions;
 namespace Flotilla.Tidy.Tests;
 
 /// <summary>
-/// <c>scripts/seeded-bugs.sh</c> applies known bugs as patches (<c>docs/simulator.md</c>). Each patch must still fit the code.
+/// <c>scripts/seeded-bugs.sh</c> applies known bugs as patches (<c>docs/internals/simulator.md</c>). Each patch must still fit the code.
 /// </summary>
 public sealed partial class SeededBugTests
 {

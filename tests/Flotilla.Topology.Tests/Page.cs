@@ -1,9 +1,9 @@
 namespace Flotilla.Topology.Tests;
 
-/// <summary>docs/sharding.md, whose tables the tests compute.</summary>
+/// <summary>docs/internals/sharding.md, whose tables the tests compute.</summary>
 internal static class Page
 {
-    public static string Text { get; } = File.ReadAllText(Path.Combine(RepositoryRoot(), "docs", "sharding.md"));
+    public static string Text { get; } = File.ReadAllText(Path.Combine(RepositoryRoot(), "docs/internals/sharding.md"));
 
     private static string RepositoryRoot()
     {

@@ -2,7 +2,7 @@ using System.Globalization;
 
 namespace Flotilla.Topology.Tests;
 
-/// <summary>Computes the ring figures in docs/sharding.md, and prints them for each number of shards.</summary>
+/// <summary>Computes the ring figures in docs/internals/sharding.md, and prints them for each number of shards.</summary>
 public sealed class RingFigureTests(ITestOutputHelper output)
 {
     [Fact]

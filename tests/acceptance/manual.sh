@@ -36,8 +36,8 @@ dotnet() {
 
 # What must happen before the commands under a heading, so that they make sense. Each of these headings must be there.
 declare -A before=(
-    ["docs/membership.md Replace a dead node"]="end_machine 10.0.0.3"
-    ["docs/membership.md A node that lost its disk"]="ssh root@10.0.0.2 'systemctl stop flotilla; rm -rf /var/lib/flotilla'"
+    ["docs/operate/grow-and-shrink.md Replace a dead node"]="end_machine 10.0.0.3"
+    ["docs/operate/grow-and-shrink.md A node that lost its disk"]="ssh root@10.0.0.2 'systemctl stop flotilla; rm -rf /var/lib/flotilla'"
 )
 
 wrong=()
@@ -133,17 +133,17 @@ begin_network
 for i in 1 2 3 4 5; do
     begin_machine "10.0.0.$i" "kv$i.example.com"
 done
-follow docs/deploy.md
+follow docs/operate/deploy.md
 until_true "flotilla status shows no warnings" has_no_warnings
 runs_in_pods
-follow docs/security.md
+follow docs/operate/security.md
 until_true "the renewed certificate counts" shows_new_certificate
 begin_load --clients 4 --exactly-once
-follow docs/membership.md
+follow docs/operate/grow-and-shrink.md
 end_load
 until_true "flotilla status shows no warnings after nodes came and went" has_no_warnings
 : > heard
-follow docs/backup.md
+follow docs/operate/backup.md
 [ "$(grep -oE 'content [0-9a-f]+' heard | sort -u | wc -l)" = 1 ] || fail "the backup and the restored cluster differ: $(cat heard)"
 for i in 1 2 4 5; do
     end_machine "10.0.0.$i" # Only processes that have ended count in this script's processor time.

@@ -99,7 +99,7 @@ internal sealed class GrpcTransport : IBenchTransport, IDisposable
     private static BenchAnswer Of(in BenchAnswer all, in BenchOperation operation) =>
         all.Outcome == CallOutcome.Unknown && operation.Value is null ? all with { Outcome = CallOutcome.Unavailable } : all;
 
-    /// <summary>Maps a status to an outcome, as docs/grpc.md defines it.</summary>
+    /// <summary>Maps a status to an outcome, as docs/clients/grpc.md defines it.</summary>
     private static BenchAnswer FailureOf(RpcException e, bool isWrite)
     {
         var code = e.Status.FlotillaCode ?? e.Failure switch

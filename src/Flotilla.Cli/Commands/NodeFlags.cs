@@ -126,7 +126,7 @@ internal static class NodeFlags
             {
                 throw new UsageException(
                     $"{flag} {address} can be reached from other machines, and anyone who reaches it could read and write everything. "
-                    + "Protect it with --certs (docs/security.md), use a loopback address, or allow this with --insecure.");
+                    + "Protect it with --certs (docs/operate/security.md), use a loopback address, or allow this with --insecure.");
             }
         }
     }

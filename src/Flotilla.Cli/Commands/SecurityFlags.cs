@@ -6,7 +6,7 @@ using Flotilla.Node.Access;
 
 namespace Flotilla.Cli.Commands;
 
-/// <summary>What a node or router does about TLS, users and rights (docs/security.md).</summary>
+/// <summary>What a node or router does about TLS, users and rights (docs/operate/security.md).</summary>
 /// <param name="Credentials">What it shows and trusts; null for no TLS.</param>
 /// <param name="Gate">How it checks rights.</param>
 /// <param name="AuditLog">The audit log's file; null for the default.</param>

@@ -66,7 +66,7 @@ internal sealed record ShardOverview(
     public static long KeysOf(ReplicaDocument replica) => Math.Max(replica.Keys, replica.Epoch?.Keys ?? 0);
 
     /// <summary>
-    /// The replicas that must hold every write. In mode chain they are in the order of docs/modes.md: the leader, then the next
+    /// The replicas that must hold every write. In mode chain they are in the order of docs/operate/modes.md: the leader, then the next
     /// higher ids, then the lowest ones up to the leader. Null in modes other than sync and chain.
     /// </summary>
     public static IReadOnlyList<string>? InSyncOf(string mode, string? leader, IReadOnlyList<string> inSync)

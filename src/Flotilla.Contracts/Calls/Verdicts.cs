@@ -92,7 +92,7 @@ public enum Verdict : byte
 
 /// <summary>
 /// What a gateway does after each reply of a shard. With these rules a write takes effect at most once, and its client gets a
-/// correct answer. The table in docs/write-deduplication.md is generated from them.
+/// correct answer. The table in docs/internals/write-deduplication.md is generated from them.
 /// </summary>
 /// <remarks>
 /// <list type="number">

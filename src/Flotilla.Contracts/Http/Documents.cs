@@ -181,7 +181,7 @@ public sealed record RaftStatusDocument(string Node, IReadOnlyList<ReplicaDocume
     public MemoryDocument? Memory { get; init; }
 }
 
-/// <summary>The memory that a node's data uses, and its limit, in bytes (docs/memory.md).</summary>
+/// <summary>The memory that a node's data uses, and its limit, in bytes (docs/operate/plan.md).</summary>
 public sealed record MemoryDocument(long Used, long Budget);
 
 /// <summary>
@@ -205,7 +205,7 @@ public sealed record ReplicaDocument(
     EpochDocument? Epoch = null);
 
 /// <summary>
-/// A register epoch (docs/registers.md), as one replica sees it. <paramref name="Index"/> is the log entry that began it.
+/// A register epoch (docs/internals/registers.md), as one replica sees it. <paramref name="Index"/> is the log entry that began it.
 /// <paramref name="Phase"/> is opening, open, sealing or merging. <paramref name="Keys"/> and <paramref name="Bytes"/> are the
 /// size of the replica's overlay. <paramref name="Missing"/> lists the voters for which the leader waits; absent if there are
 /// none, and at other replicas.

@@ -3,7 +3,7 @@ namespace Flotilla.Machines.Sockets;
 /// <summary>
 /// One thread that waits for many sockets, runs the tasks that await them, and steps its <see cref="ILoopWork"/>. All that arrives during
 /// one pass is handled together in the next: one step, one frame for each node, one sync. Code that runs here must not block
-/// (docs/loop.md). Thread-safe.
+/// (docs/internals/loop.md). Thread-safe.
 /// </summary>
 /// <remarks>
 /// A task stays on the loop while it awaits a <see cref="LoopSocket"/> or a <see cref="Completion{T}"/>. Anything else continues it on the

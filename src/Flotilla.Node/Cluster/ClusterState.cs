@@ -86,7 +86,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     /// <summary>The nodes' addresses.</summary>
     public IReadOnlyDictionary<NodeId, NodeAddresses> Nodes => Volatile.Read(ref _nodes);
 
-    /// <summary>The highest format level of the shards (docs/upgrades.md).</summary>
+    /// <summary>The highest format level of the shards (docs/operate/upgrade.md).</summary>
     public int Level => Table.Shards.Select(static route => route.Members.Level).DefaultIfEmpty(FormatLevel.First).Max();
 
     /// <summary>Publishes a new table.</summary>

@@ -14,7 +14,7 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Gateways;
 
 /// <summary>
-/// Takes requests of clients and returns answers. Flotilla.Calls decides about routing and retries (docs/write-deduplication.md).
+/// Takes requests of clients and returns answers. Flotilla.Calls decides about routing and retries (docs/internals/write-deduplication.md).
 /// </summary>
 internal sealed class Gateway : IGateway, IDisposable
 {

@@ -11,7 +11,7 @@ namespace Flotilla.Node.Gateways;
 /// <summary>
 /// Idempotency keys that a node issues before a write. With such a key a client can retry the write if the node dies. Register
 /// modes accept only issued keys: registers store no keys, and two attempts are one write if both carry the same version
-/// (docs/registers.md). So the key contains the version.
+/// (docs/internals/registers.md). So the key contains the version.
 /// </summary>
 /// <remarks>
 /// The key also contains a digest of the write. Two writes under one version would leave replicas that differ and believe that they

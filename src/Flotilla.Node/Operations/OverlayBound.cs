@@ -5,7 +5,7 @@ using Flotilla.Raft;
 namespace Flotilla.Node.Operations;
 
 /// <summary>
-/// Limits the memory for the overlays of all register epochs on this node (docs/registers.md). Above half of the limit, the shard
+/// Limits the memory for the overlays of all register epochs on this node (docs/internals/registers.md). Above half of the limit, the shard
 /// with the largest overlay must end its epoch and begin a new one. Above three quarters, every shard with an overlay must. This
 /// task asks the leaders, which may be on nodes with enough memory. If that does not help, as in mode async while a voter is away,
 /// clients' writes are refused at the limit.

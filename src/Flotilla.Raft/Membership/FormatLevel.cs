@@ -1,7 +1,7 @@
 namespace Flotilla.Raft.Membership;
 
 /// <summary>
-/// The format levels that this release reads (docs/upgrades.md). A group's configuration names the level of its log. A format
+/// The format levels that this release reads (docs/operate/upgrade.md). A group's configuration names the level of its log. A format
 /// that earlier releases cannot read gets a new level, and is written only once the group has reached it
 /// (<see cref="Configuration.Level"/>). Until then nodes of both releases can run in one cluster.
 /// </summary>

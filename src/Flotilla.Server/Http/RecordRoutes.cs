@@ -9,7 +9,8 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
     private const string Bytes = "application/octet-stream";
 
     /// <summary>
-    /// The content type of <c>restore</c> for idempotency keys. The body has no record, but the known writes to a slot (docs/backup.md).
+    /// The content type of <c>restore</c> for idempotency keys. The body has no record, but the known writes to a slot
+    /// (docs/operate/backup.md).
     /// </summary>
     private const string IdempotencyKeys = "application/vnd.flotilla.idempotency-keys";
 

@@ -138,7 +138,7 @@ internal enum Route
     RenewVersions,
 }
 
-/// <summary>Who may use a route when rights are checked (docs/security.md).</summary>
+/// <summary>Who may use a route when rights are checked (docs/operate/security.md).</summary>
 internal enum RouteAccess
 {
     /// <summary>Everybody: probes, and pages without data.</summary>

@@ -10,7 +10,7 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Server.Http;
 
-/// <summary>Routes for users, their rights and their tokens (docs/security.md).</summary>
+/// <summary>Routes for users, their rights and their tokens (docs/operate/security.md).</summary>
 /// <param name="users">Carries out the changes; null if this process can't.</param>
 internal sealed class UserRoutes(UserChanges? users)
 {

@@ -14,7 +14,7 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Server.Http;
 
 /// <summary>
-/// <c>GET /watch?prefix=&amp;from=</c>: changes as server-sent events (docs/watch.md). Events that a slow client has not read
+/// <c>GET /watch?prefix=&amp;from=</c>: changes as server-sent events (docs/clients/watch.md). Events that a slow client has not read
 /// wait in the shards, not here.
 /// </summary>
 /// <param name="watches">Provides changes; null to answer 501.</param>

@@ -6,7 +6,7 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.Epochs;
 
 /// <summary>
-/// Opens and ends the register epochs of one shard while its replica leads (docs/registers.md): it proposes Open, Seal,
+/// Opens and ends the register epochs of one shard while its replica leads (docs/internals/registers.md): it proposes Open, Seal,
 /// the parts of the merge, and Reopen. It decides from the applied state and remembers nothing important. Callers
 /// repeat their requests, and a new leader continues from the applied state.
 /// </summary>

@@ -6,7 +6,7 @@ using Flotilla.Shards.Image;
 namespace Flotilla.Shards.Epochs;
 
 /// <summary>
-/// Encodes the log's decisions about register epochs and members, for images (docs/storage.md). Equal states give equal bytes.
+/// Encodes the log's decisions about register epochs and members, for images (docs/internals/storage.md). Equal states give equal bytes.
 /// </summary>
 /// <remarks><code>
 /// epochs  = configuration:varint (an index)  isJoint:u8 (0, 1)  modeEpoch:varint  epoch:varint

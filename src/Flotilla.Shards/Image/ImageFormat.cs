@@ -1,7 +1,7 @@
 namespace Flotilla.Shards.Image;
 
 /// <summary>
-/// The format of images (docs/storage.md has an overview). Images are on disk and on the wire, so it is explicit and append-only.
+/// The format of images (docs/internals/storage.md has an overview). Images are on disk and on the wire, so it is explicit and append-only.
 /// </summary>
 /// <remarks>
 /// Numbers and versions are encoded as in log entries (<see cref="CommandCodec"/>): <c>varint</c> is unsigned LEB128 in

@@ -6,7 +6,7 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.Modes;
 
 /// <summary>
-/// The additional rule for writes in the modes sync and chain (docs/modes.md). The leader accepts a write only while
+/// The additional rule for writes in the modes sync and chain (docs/operate/modes.md). The leader accepts a write only while
 /// every member of the in-sync set answers, and acknowledges it only when all of them have it on disk. This class reads
 /// Raft's progress and the applied state, and does not influence commits. Not thread-safe.
 /// </summary>

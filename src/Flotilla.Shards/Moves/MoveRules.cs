@@ -12,7 +12,7 @@ namespace Flotilla.Shards.Moves;
 /// (<see cref="MoveDriver"/>) only cause progress; they may forget, repeat and be wrong.
 /// </summary>
 /// <remarks>
-/// <para>Invariants over the states of all shards, after any applied entries (docs/sharding.md):</para>
+/// <para>Invariants over the states of all shards, after any applied entries (docs/internals/sharding.md):</para>
 /// <list type="number">
 /// <item><b>One owner.</b> At each epoch of a slot, at most one shard owns it. At any time, at most one shard
 /// <em>serves</em> it, which means that it owns the slot and has not frozen it.</item>

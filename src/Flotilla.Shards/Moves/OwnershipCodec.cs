@@ -5,7 +5,7 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.Moves;
 
 /// <summary>
-/// Encodes a shard's <see cref="Ownership"/> for images (docs/storage.md), without slot epochs, which have their own
+/// Encodes a shard's <see cref="Ownership"/> for images (docs/internals/storage.md), without slot epochs, which have their own
 /// block. Equal states give equal bytes.
 /// </summary>
 /// <remarks><code>

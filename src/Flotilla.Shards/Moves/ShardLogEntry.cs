@@ -8,7 +8,7 @@ namespace Flotilla.Shards.Moves;
 /// <summary>
 /// An entry of a shard's log that changes its slots or its place in the cluster. A closed union. When a step is
 /// applied, the current state decides whether it has an effect. A step that is repeated, late or from a replaced leader
-/// has none. So any step may be proposed at any time; docs/sharding.md lists the usual order.
+/// has none. So any step may be proposed at any time; docs/internals/sharding.md lists the usual order.
 /// </summary>
 public abstract record ShardLogEntry
 {
@@ -103,7 +103,7 @@ public abstract record ShardLogEntry
     public sealed record SetMode(ShardMode Mode) : ShardLogEntry;
 
     /// <summary>
-    /// Removes a voter from the in-sync set, or adds it again (docs/modes.md). The set only matters for
+    /// Removes a voter from the in-sync set, or adds it again (docs/operate/modes.md). The set only matters for
     /// acknowledgements; voters, elections and commits do not depend on it.
     /// </summary>
     public sealed record SetInSync(NodeId Node, bool IsIn) : ShardLogEntry;

@@ -130,7 +130,7 @@ public sealed record NodeIdentity(
     /// <summary>Retired shards that this directory hosted. It never hosts them again, and the list only grows.</summary>
     public IReadOnlyList<RetiredShard> Retired { get; init; } = [];
 
-    /// <summary>The highest format level of any data in the directory (docs/upgrades.md).</summary>
+    /// <summary>The highest format level of any data in the directory (docs/operate/upgrade.md).</summary>
     public int Level { get; init; } = FormatLevel.First;
 }
 

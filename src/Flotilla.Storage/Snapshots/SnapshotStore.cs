@@ -6,7 +6,7 @@ namespace Flotilla.Storage.Snapshots;
 
 /// <summary>
 /// The snapshots of all groups of a node, one file each, in a separate directory. This class does not interpret their content.
-/// Thread-safe. It holds its lock during no disk operation except those on file names. Overview: <c>docs/storage.md</c>. Format:
+/// Thread-safe. It holds its lock during no disk operation except those on file names. Overview: <c>docs/internals/storage.md</c>. Format:
 /// <see cref="SnapshotFormat"/>.
 /// </summary>
 /// <remarks>

@@ -149,7 +149,7 @@ public sealed record ShardDescriptor
     /// </summary>
     public ImmutableArray<string> EpochVoters { get; init; } = [];
 
-    /// <summary>The format level of the shard's log (docs/upgrades.md), 1 to 255.</summary>
+    /// <summary>The format level of the shard's log (docs/operate/upgrade.md), 1 to 255.</summary>
     public int FormatLevel { get; init; } = 1;
 
     /// <summary>The version of the ring in the shard's log, 1 to 255.</summary>

@@ -1,6 +1,8 @@
 namespace Flotilla.Topology.Descriptors;
 
-/// <summary>The state of a shard (docs/sharding.md, "Life of a shard"). Explicit and append-only: on the wire, on disk, in logs.</summary>
+/// <summary>
+/// The state of a shard (docs/internals/sharding.md, "Life of a shard"). Explicit and append-only: on the wire, on disk, in logs.
+/// </summary>
 public enum ShardState : byte
 {
     /// <summary>The shard serves the slots that it owns, but is not on the ring yet.</summary>
@@ -16,7 +18,7 @@ public enum ShardState : byte
     Retired = 4,
 }
 
-/// <summary>How a shard replicates (docs/modes.md). Explicit and append-only.</summary>
+/// <summary>How a shard replicates (docs/operate/modes.md). Explicit and append-only.</summary>
 public enum ShardMode : byte
 {
     /// <summary>A majority has the write; the default.</summary>

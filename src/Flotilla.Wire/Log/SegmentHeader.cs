@@ -5,7 +5,7 @@ namespace Flotilla.Wire.Log;
 
 /// <summary>
 /// The first sector of a log segment. It fits into one sector, so a crash leaves either the old header or the new one. See
-/// docs/storage.md.
+/// docs/internals/storage.md.
 /// </summary>
 /// <remarks><code>
 /// at    bytes  (all numbers of the log are little-endian)

@@ -10,7 +10,7 @@ using Flotilla.Wire.Peers.Reports;
 namespace Flotilla.Wire.Peers;
 
 /// <summary>
-/// Everything that a node sends to another one at once, for all shards (docs/wire.md). A frame is filled, written, cleared and
+/// Everything that a node sends to another one at once, for all shards (docs/internals/wire.md). A frame is filled, written, cleared and
 /// used again. Not thread-safe.
 /// </summary>
 public sealed class PeerFrame

@@ -5,7 +5,7 @@ using Flotilla.Cli.Tests.Fakes;
 
 namespace Flotilla.Cli.Tests.Commands;
 
-/// <summary>docs/flags.md lists every command with its flags, as <c>--help</c> shows them.</summary>
+/// <summary>docs/reference/flags.md lists every command with its flags, as <c>--help</c> shows them.</summary>
 public sealed class FlagsPageTests
 {
     private const string Update =
@@ -14,7 +14,7 @@ public sealed class FlagsPageTests
     [Fact]
     public async Task The_page_lists_every_command_and_flag()
     {
-        var path = Path.Combine(WorkTree.Root, "docs", "flags.md");
+        var path = Path.Combine(WorkTree.Root, "docs/reference/flags.md");
         var rendered = Render();
         if (Environment.GetEnvironmentVariable("FLOTILLA_UPDATE") == "1")
         {
@@ -23,7 +23,7 @@ public sealed class FlagsPageTests
 
         Assert.True(
             await File.ReadAllTextAsync(path, TestContext.Current.CancellationToken) == rendered,
-            $"docs/flags.md is not what --help shows. Write it anew and commit it: {Update}");
+            $"docs/reference/flags.md is not what --help shows. Write it anew and commit it: {Update}");
     }
 
     private static string Render()

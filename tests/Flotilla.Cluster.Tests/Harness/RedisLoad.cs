@@ -17,7 +17,7 @@ internal sealed class RedisLoad : IAsyncDisposable
     private static readonly string[] Registers = Keys("register", 12);
     private static readonly string[] Counters = Keys("counter", 6);
 
-    // They are never deleted: WATCH does not notice that a missing key was written and deleted again (docs/redis.md).
+    // They are never deleted: WATCH does not notice that a missing key was written and deleted again (docs/clients/redis.md).
     private static readonly string[] Watched = Keys("watched", 6);
     private static readonly string[] All = [.. Registers, .. Counters, .. Watched];
 

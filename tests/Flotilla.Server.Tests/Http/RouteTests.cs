@@ -101,7 +101,7 @@ public sealed class RouteTests
             .ToArray();
         Assert.Equal(string.Join(' ', codes), string.Join(' ', documented.Order(StringComparer.Ordinal)));
         var page = await File.ReadAllTextAsync(
-            Path.Combine(Path.GetDirectoryName(Here())!, "..", "..", "..", "docs", "http.md"), TestContext.Current.CancellationToken);
+            Path.Combine(Path.GetDirectoryName(Here())!, "..", "..", "..", "docs/clients/http.md"), TestContext.Current.CancellationToken);
         Assert.All(codes, code => Assert.Contains($"`{code}`", page, StringComparison.Ordinal));
     }
 

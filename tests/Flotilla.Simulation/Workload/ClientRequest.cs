@@ -4,7 +4,7 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Simulation.Workload;
 
-/// <summary>The name by which retries of a write take effect once (docs/write-deduplication.md).</summary>
+/// <summary>The name by which retries of a write take effect once (docs/internals/write-deduplication.md).</summary>
 public enum Naming
 {
     /// <summary>None: the write is only retried if it was certainly not proposed.</summary>

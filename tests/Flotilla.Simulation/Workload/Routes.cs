@@ -8,7 +8,7 @@ using Flotilla.Topology.Ownership;
 namespace Flotilla.Simulation.Workload;
 
 /// <summary>
-/// Which shard owns a slot, according to a gateway (docs/sharding.md). It uses the view of its node, which may be out of date,
+/// Which shard owns a slot, according to a gateway (docs/internals/sharding.md). It uses the view of its node, which may be out of date,
 /// and later hints. For each slot, the information with the highest epoch counts.
 /// </summary>
 internal sealed class Routes(World world, Chance chance, int home)

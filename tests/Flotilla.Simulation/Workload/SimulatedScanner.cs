@@ -7,7 +7,7 @@ namespace Flotilla.Simulation.Workload;
 
 /// <summary>
 /// Lists the keys of all shards page by page, like a gateway. Each page combines one page from every shard that owns slots. Slots
-/// that were being moved are requested again, until each slot is in one page (docs/sharding.md). For each key, the page shows its
+/// that were being moved are requested again, until each slot is in one page (docs/internals/sharding.md). For each key, the page shows its
 /// value or that it is missing. The history records this as a read between the request of the page and now.
 /// </summary>
 internal sealed class SimulatedScanner

@@ -6,7 +6,7 @@ using Flotilla.Topology.Tests.Descriptors;
 
 namespace Flotilla.Topology.Tests.Gossip;
 
-/// <summary>Computes the gossip figures in docs/sharding.md, with whole clusters of one shard per node.</summary>
+/// <summary>Computes the gossip figures in docs/internals/sharding.md, with whole clusters of one shard per node.</summary>
 public sealed class GossipFigureTests(ITestOutputHelper output)
 {
     private const int Runs = 5;

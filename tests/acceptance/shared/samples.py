@@ -10,7 +10,7 @@ from pathlib import Path
 root, folder, version = Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3]
 known = dict(re.findall(r'Include="(.*?)" Version="(.*?)"', (root / "Directory.Packages.props").read_text()))
 names = []
-for page in [root / "README.md", *sorted((root / "docs").glob("*.md"))]:
+for page in [root / "README.md", *sorted((root / "docs").rglob("*.md"))]:
     blocks = re.findall(r"^```(\w*)\n(.*?)^```$", page.read_text(), re.M | re.S)
     for number, place in enumerate(i for i, (language, _) in enumerate(blocks) if language == "csharp"):
         code = blocks[place][1]

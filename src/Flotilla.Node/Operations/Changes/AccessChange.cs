@@ -74,8 +74,8 @@ internal static class AccessChange
 
     /// <summary>Returns the version in the log, once a majority of voters has answered a heartbeat that was sent after the call.</summary>
     /// <remarks>
-    /// As for linearizable reads (docs/raft.md): the leader has applied an entry of its term, so it knows all that was committed before the
-    /// call. The heartbeats show that there was no later leader then.
+    /// As for linearizable reads (docs/internals/raft.md): the leader has applied an entry of its term, so it knows all that was committed
+    /// before the call. The heartbeats show that there was no later leader then.
     /// </remarks>
     public static async Task<(ChangeReply Reply, string? Detail)> ConfirmAsync(
         HostedReplica local, KnownAccess known, Gossip gossip, TimeSpan patience)

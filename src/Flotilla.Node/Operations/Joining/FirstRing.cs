@@ -19,7 +19,7 @@ namespace Flotilla.Node.Operations.Joining;
 /// <remarks>
 /// All possible cluster ids follow from the flags, so the answer of any other first node is enough. Before that answer nothing can
 /// go wrong: a replica does not vote or store anything until it has heard from the others (<c>Admission</c>), and nodes of another
-/// cluster refuse it. Only a shard with one replica needs no other node (docs/membership.md).
+/// cluster refuse it. Only a shard with one replica needs no other node (docs/operate/grow-and-shrink.md).
 /// </remarks>
 public static class FirstRing
 {

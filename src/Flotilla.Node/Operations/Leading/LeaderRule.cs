@@ -34,8 +34,8 @@ internal sealed record LeaderLook(
     IReadOnlyList<ShardLook> Shards, IReadOnlyDictionary<NodeId, PeerLook> Peers, Func<ShardId, NodeId, bool> IsUpToDate);
 
 /// <summary>
-/// Decides which shards this node hands over, and to which nodes (docs/leaders.md). Leaders on one node share their syncs and frames,
-/// so they stay together until that node is busy. Reads no clock and has no side effects; one thread at a time.
+/// Decides which shards this node hands over, and to which nodes (docs/internals/leaders.md). Leaders on one node share their syncs and
+/// frames, so they stay together until that node is busy. Reads no clock and has no side effects; one thread at a time.
 /// </summary>
 /// <remarks>
 /// <list type="number">

@@ -3,7 +3,7 @@ using Flotilla.Shards;
 
 namespace Flotilla.Node.Replicas.Memory;
 
-/// <summary>The node's memory limits, computed from the limit of its heap (docs/memory.md).</summary>
+/// <summary>The node's memory limits, computed from the limit of its heap (docs/operate/plan.md).</summary>
 /// <param name="HeapBytes">The limit of the heap.</param>
 public sealed record MemoryBudget(long HeapBytes)
 {

@@ -7,7 +7,7 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Replicas.Memory;
 
 /// <summary>
-/// Guards against full memory (docs/memory.md). It measures how much of its budget this node uses, tells the other nodes, and knows
+/// Guards against full memory (docs/operate/plan.md). It measures how much of its budget this node uses, tells the other nodes, and knows
 /// which nodes are full. The replicas decide what to refuse.
 /// </summary>
 internal sealed class MemoryWatch : PeriodicTask

@@ -1,7 +1,7 @@
 namespace Flotilla.Node.Replicas.Memory;
 
 /// <summary>
-/// Limits the bytes of all requests and answers under way with clients (docs/memory.md). Only long values and pages count, so small
+/// Limits the bytes of all requests and answers under way with clients (docs/operate/plan.md). Only long values and pages count, so small
 /// requests cost nothing. Clients that do not read their answers are disconnected before others must do without memory. Thread-safe.
 /// </summary>
 /// <param name="maxBytes">The limit in bytes.</param>

@@ -10,7 +10,7 @@ namespace Flotilla.Simulation.WholeNodes.Clients;
 
 /// <summary>
 /// Watches the registers by HTTP, and continues at another node with its cursor when the stream ends, falls silent, or at a whim. Checks
-/// the guarantees of docs/watch.md against the history of the writers. After a 410 it begins a new watch.
+/// the guarantees of docs/clients/watch.md against the history of the writers. After a 410 it begins a new watch.
 /// </summary>
 internal sealed class Watcher(WholeRun run)
 {

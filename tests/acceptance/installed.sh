@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs Flotilla as the README says, from packages, and uses it in an empty folder outside the checkout: the command as a .NET
+# Installs Flotilla as the manual says, from packages, and uses it in an empty folder outside the checkout: the command as a .NET
 # tool, and every C# sample of the manual.
 #
 #   tests/acceptance/installed.sh          exit code 0 and "accepted", or what was different and exit code 1
@@ -58,6 +58,24 @@ serve() {
     wait "$pid" || fail "the sample $1 did not end well"
 }
 
+# run SAMPLE FILE [ARGUMENT]: it prints what that file of its folder has.
+run() {
+    step "dotnet samples/$1/bin/Debug/net10.0/$1.dll ${3:-}"
+    [ "$code" -eq 0 ] && [ "$said" = "$(< "samples/$1/$2")" ] || fail "the sample $1 prints something else"
+}
+
+# The samples with a token. One node is enough for them.
+use_securely() {
+    rm -r data dev.log
+    ln -s tools/flotilla flotilla
+    start dev.log "./flotilla dev --secure --nodes 1 --replicas 1 --shards 1"
+    until_true "the secure cluster is ready" grep -q '^Data and logs' dev.log
+    step "bash -ev samples/together/secure-commands"
+    [ "$code" -eq 0 ] || fail "the commands before a sample with a token"
+    run together secure-prints secure
+    stop TERM
+}
+
 use() {
     start dev.log "tools/flotilla dev"
     until_true "the cluster is ready" answers localhost:3000/readyz
@@ -74,11 +92,11 @@ use() {
         if [ -e "samples/$sample/commands" ]; then
             serve "$sample"
         else
-            step "dotnet samples/$sample/bin/Debug/net10.0/$sample.dll"
-            [ "$code" -eq 0 ] && [ "$said" = "$(< "samples/$sample/prints")" ] || fail "the sample $sample prints something else"
+            run "$sample" prints
         fi
     done
     stop TERM
+    use_securely
     echo accepted
 }
 

@@ -1,7 +1,11 @@
-"""Makes a project of each C# sample of the manual: samples.py CHECKOUT FOLDER VERSION.
+"""Makes projects of the C# samples of the manual: samples.py CHECKOUT FOLDER VERSION.
 
 A comment "=> TEXT" says what a line prints. The project's file "prints" has these texts. A sample that serves is followed by
 a block of commands, which goes into its file "commands".
+
+Samples that need only the client share the project "together", since each project costs a run of the
+compiler. Those with a token run only with the argument "secure". The file "secure-commands" has the block of commands before
+each of them, and "secure-prints" their texts.
 """
 import re
 import sys
@@ -10,22 +14,20 @@ from pathlib import Path
 root, folder, version = Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3]
 known = dict(re.findall(r'Include="(.*?)" Version="(.*?)"', (root / "Directory.Packages.props").read_text()))
 names = []
-for page in [root / "README.md", *sorted((root / "docs").rglob("*.md"))]:
-    blocks = re.findall(r"^```(\w*)\n(.*?)^```$", page.read_text(), re.M | re.S)
-    for number, place in enumerate(i for i, (language, _) in enumerate(blocks) if language == "csharp"):
-        code = blocks[place][1]
-        name = page.stem.lower() + (str(number + 1) if number else "")
-        packages = {package: version for package in re.findall(r"^using (Flotilla\.\w+)", code, re.M)}
-        sdk = "Microsoft.NET.Sdk.Web" if "WebApplication" in code else "Microsoft.NET.Sdk"
-        if "Flotilla.Orleans" in packages:
-            packages["Microsoft.Orleans.Server"] = known["Microsoft.Orleans.Server"]
-        if "Flotilla.Aspire" in packages:
-            sdk = "Aspire.AppHost.Sdk/" + known["Aspire.Hosting"]
-        references = "".join(f'<PackageReference Include="{package}" Version="{at}" />' for package, at in packages.items())
-        project = folder / name
-        project.mkdir(parents=True)
-        (project / "Program.cs").write_text(code)
-        (project / f"{name}.csproj").write_text(f"""<Project Sdk="{sdk}">
+
+
+def add_project(name, code):
+    packages = {package: version for package in re.findall(r"^using (Flotilla\.\w+)", code, re.M)}
+    sdk = "Microsoft.NET.Sdk.Web" if "WebApplication" in code else "Microsoft.NET.Sdk"
+    if "Flotilla.Orleans" in packages:
+        packages["Microsoft.Orleans.Server"] = known["Microsoft.Orleans.Server"]
+    if "Flotilla.Aspire" in packages:
+        sdk = "Aspire.AppHost.Sdk/" + known["Aspire.Hosting"]
+    references = "".join(f'<PackageReference Include="{package}" Version="{at}" />' for package, at in packages.items())
+    project = folder / name
+    project.mkdir(parents=True)
+    (project / "Program.cs").write_text(code)
+    (project / f"{name}.csproj").write_text(f"""<Project Sdk="{sdk}">
   <PropertyGroup>
     <OutputType>Exe</OutputType>
     <TargetFramework>net10.0</TargetFramework>
@@ -39,11 +41,48 @@ for page in [root / "README.md", *sorted((root / "docs").rglob("*.md"))]:
   <ItemGroup>{references}</ItemGroup>
 </Project>
 """)
+    names.append(name)
+    return project
+
+
+def prints(code):
+    return "".join(text + "\n" for text in re.findall(r"// => (.*)", code))
+
+
+def as_method(name, code):
+    usings, rest = code.split("\n\n", 1)
+    statements, types = re.split(r"^(?=\[|(?:\w+ )*(?:class|record|struct|interface|enum) )|\Z", rest, maxsplit=1, flags=re.M)
+    return f"{usings}\nnamespace {name};\nstatic class Sample {{ public static async Task Run() {{\n{statements}}} }}\n{types}"
+
+
+def calls(samples):
+    return "".join(f"await {name}.Sample.Run(); " for name in samples)
+
+
+plain, secure, secure_commands = {}, {}, ""
+for page in [root / "README.md", *sorted((root / "docs").rglob("*.md"))]:
+    blocks = re.findall(r"^```(\w*)\n(.*?)^```$", page.read_text(), re.M | re.S)
+    for number, place in enumerate(i for i, (language, _) in enumerate(blocks) if language == "csharp"):
+        code = blocks[place][1]
+        name = page.stem.lower() + (str(number + 1) if number else "")
+        method = name.replace("-", "_")
+        needs_only_client = set(re.findall(r"^using Flotilla\.(\w+)", code, re.M)) <= {"Client", "Contracts"}
         if ".Run();" in code:
-            (project / "commands").write_text(blocks[place + 1][1])
+            (add_project(name, code) / "commands").write_text(blocks[place + 1][1])
+        elif not needs_only_client:
+            (add_project(name, code) / "prints").write_text(prints(code))
+        elif "tokenFile=" in code:
+            secure[method] = code
+            secure_commands += blocks[place - 1][1]
         else:
-            (project / "prints").write_text("".join(text + "\n" for text in re.findall(r"// => (.*)", code)))
-        names.append(name)
+            plain[method] = code
+
+together = add_project("together", f'using Flotilla.Client;\nif (args is ["secure"]) {{ {calls(secure)}}} else {{ {calls(plain)}}}\n')
+for method, code in (plain | secure).items():
+    (together / f"{method}.cs").write_text(as_method(method, code))
+(together / "prints").write_text(prints("".join(plain.values())))
+(together / "secure-prints").write_text(prints("".join(secure.values())))
+(together / "secure-commands").write_text(secure_commands)
 
 projects = "".join(f'<Project Path="{name}/{name}.csproj" />' for name in names)
 (folder / "samples.slnx").write_text(f"<Solution>{projects}</Solution>\n")

@@ -102,7 +102,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} answers {{ $value | humanizePercentage }} of its requests with 429 or 5xx"
-          description: "The answers' code and detail say why (docs/clients/http.md, Errors). After 500 the node's log names the defect."
+          description: "The answers' code and detail say why (docs/reference/errors.md). After 500 the node's log names the defect."
 
       - alert: FlotillaRedisErrors
         expr: >-
@@ -112,7 +112,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} can't carry out {{ $value | humanizePercentage }} of its Redis commands"
-          description: "INFO errorstats names the errors, docs/clients/redis.md explains them, and flotilla status names the cause."
+          description: "INFO errorstats names the errors, docs/reference/errors.md explains them, and flotilla status names the cause."
 
       - alert: FlotillaRedisSlow
         expr: >-

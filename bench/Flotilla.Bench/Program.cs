@@ -1,7 +1,7 @@
 using Flotilla.Bench;
 using Flotilla.Registers;
 
-// Measures single parts of a node, for docs/reference/performance.md. Each part runs a small round first, so that its code is compiled.
+// Measures single parts of a node, for docs/internals/measurements.md. Each part runs a small round first, so that its code is compiled.
 switch (args)
 {
     case ["log", var directory]:

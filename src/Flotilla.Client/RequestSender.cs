@@ -18,7 +18,7 @@ internal sealed partial class RequestSender : IDisposable
     private static readonly TimeSpan NotJoinedPause = TimeSpan.FromSeconds(1);
 
     // A stopping node closes each connection after its answer for 0.25 s, and then finishes open requests for at most 1 s
-    // (docs/clients/http.md). A client that kept using it would need a new connection for each request, and lose requests when the node
+    // (docs/clients/retries.md). A client that kept using it would need a new connection for each request, and lose requests when the node
     // stops listening.
     private static readonly TimeSpan LeavingPause = TimeSpan.FromSeconds(1.5);
 

@@ -139,7 +139,7 @@ public sealed record NodeOptions
     public bool Insecure { get; init; }
 
     /// <summary>
-    /// Host names, besides the addresses, that web browsers may use (docs/clients/http.md). Port 0 is the usual port. Default none.
+    /// Host names, besides the addresses, that web browsers may use (docs/operate/security.md). Port 0 is the usual port. Default none.
     /// </summary>
     public IReadOnlyList<HostPort> AllowedHosts { get; init; } = [];
 

@@ -168,42 +168,10 @@ public sealed partial class MetricsPageTests(MetricCatalog catalog) : IClassFixt
             $$"""
             # Metrics
 
-            Every node and router shows its metrics at `/metrics`, in Prometheus' text format. A scrape job for a cluster:
-
-            ```yaml
-            scrape_configs:
-              - job_name: flotilla
-                static_configs:
-                  - targets: ["127.0.0.1:8001", "127.0.0.1:8002", "127.0.0.1:8003", "127.0.0.1:3000"]
-            ```
-
-            A cluster with [certificates](../operate/security.md) also needs a user for Prometheus
-            (`flotilla user set prometheus none`), its
-            token, and in the job:
-
-            ```yaml
-                scheme: https
-                tls_config: {ca_file: ca.crt}
-                authorization: {credentials_file: prometheus.token}
-            ```
-
-            - [`deploy/grafana-dashboard.json`](../../deploy/grafana-dashboard.json): a dashboard for Grafana 10 and later. Import it, and
-              choose the data source and the job.
-            - [`deploy/prometheus-alerts.yaml`](../../deploy/prometheus-alerts.yaml): alert rules, each with what to do.
+            [Monitor](../operate/monitor.md#prometheus) shows how to collect them, and which to watch first.
 
             Routers have no data, so they show no values for shards, disk and memory of data. This page is generated from the code:
             `{{Update}}`
-
-            ## Watch these first
-
-            | metric | raise an alarm when |
-            |---|---|
-            | `flotilla_problems` | it is above 0 for long: `flotilla status` names the problems and the remedies |
-            | `flotilla_shard_has_leader` | it is 0 at every node: the shard has no leader |
-            | `flotilla_shard_voters_alive` | it is no majority of `flotilla_shard_voters` |
-            | `flotilla_memory_used_bytes` | it is over 95 % of `flotilla_memory_budget_bytes`: puts are refused |
-            | `flotilla_disk_low` | it is 1: the node takes no new writes |
-            | `flotilla_wal_sync_seconds` | one sync in a hundred takes over 100 ms: writes are slow |
 
             """);
         var meters = catalog.Metrics.Values.GroupBy(static metric => TitleOf(metric.Meter), StringComparer.Ordinal);

@@ -107,17 +107,12 @@ public sealed partial class MarkdownTests
     }
 
     [Fact]
-    public void Every_page_of_docs_is_linked_from_the_readme_or_the_architecture()
+    public void Every_page_of_docs_is_in_the_index()
     {
-        var roots = Pages().Where(p => p.Path is "README.md" or "docs/internals/architecture.md").ToList();
-        if (roots.Count == 0)
-        {
-            return;
-        }
-
-        var linked = roots.SelectMany(LinksOf).Select(l => l.Target).Concat(roots.Select(r => r.Path)).ToHashSet(StringComparer.Ordinal);
+        var index = Repository.Find("docs/README.md")!;
+        var linked = LinksOf(index).Select(l => l.Target).Append(index.Path).ToHashSet(StringComparer.Ordinal);
         Findings.None(
             Pages().Select(p => p.Path).Where(p => p.StartsWith("docs/", StringComparison.Ordinal) && !linked.Contains(p)),
-            "Link these from README.md or docs/internals/architecture.md, or nobody will find them:");
+            "Link these from docs/README.md, or nobody will find them:");
     }
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# An operator who follows the manual to the letter: every command of the pages Deploy, Security, Members and Backup, taken from the pages,
+# An operator who follows the manual to the letter: every command of the pages "Deploy", "Security", "Grow and shrink" and "Backup",
 # one after the other on one cluster with certificates. Its machines are namespaces (shared/machines). A command that does not work is named
 # with its page and line, and the others go on.
 #

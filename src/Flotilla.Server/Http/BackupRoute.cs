@@ -12,7 +12,7 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Http;
 
-/// <summary><c>GET /backup?shard=N</c>: the state of one shard, as frames of a backup (docs/operate/backup.md).</summary>
+/// <summary><c>GET /backup?shard=N</c>: the state of one shard, as frames of a backup (docs/internals/storage.md).</summary>
 internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, Credentials? credentials, ILogger logger)
 {
     /// <summary>Each backup holds the memory of its snapshot and takes processor time from clients.</summary>

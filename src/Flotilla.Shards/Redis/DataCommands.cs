@@ -5,7 +5,7 @@ namespace Flotilla.Shards.Redis;
 /// <summary>The table of all commands, as Redis 7.0 describes them.</summary>
 /// <remarks>
 /// Logs contain commands that write. All replicas must do the same with them, also while a cluster is upgraded. So a new command,
-/// or one that does something else than in the last release, needs a format level (docs/operate/upgrade.md).
+/// or one that does something else than in the last release, needs a format level (docs/internals/format-levels.md).
 /// </remarks>
 internal static class DataCommands
 {

@@ -2,7 +2,7 @@ using System.Buffers.Binary;
 
 namespace Flotilla.Wire.Backups;
 
-/// <summary>The format of a backup (docs/operate/backup.md). Explicit and append-only: backups are kept for years.</summary>
+/// <summary>The format of a backup (docs/internals/storage.md). Explicit and append-only: backups are kept for years.</summary>
 public static class BackupFormat
 {
     /// <summary>

@@ -101,7 +101,8 @@ public sealed class RouteTests
             .ToArray();
         Assert.Equal(string.Join(' ', codes), string.Join(' ', documented.Order(StringComparer.Ordinal)));
         var page = await File.ReadAllTextAsync(
-            Path.Combine(Path.GetDirectoryName(Here())!, "..", "..", "..", "docs/clients/http.md"), TestContext.Current.CancellationToken);
+            Path.Combine(Path.GetDirectoryName(Here())!, "..", "..", "..", "docs/reference/errors.md"),
+            TestContext.Current.CancellationToken);
         Assert.All(codes, code => Assert.Contains($"`{code}`", page, StringComparison.Ordinal));
     }
 

@@ -1,8 +1,8 @@
 namespace Flotilla.Node.Replicas.Memory;
 
 /// <summary>
-/// Limits the bytes of all requests and answers under way with clients (docs/operate/plan.md). Only long values and pages count, so small
-/// requests cost nothing. Clients that do not read their answers are disconnected before others must do without memory. Thread-safe.
+/// Limits the bytes of all requests and answers under way with clients (docs/internals/overload.md). Only long values and pages count, so
+/// small requests cost nothing. Clients that do not read their answers are disconnected before others must do without memory. Thread-safe.
 /// </summary>
 /// <param name="maxBytes">The limit in bytes.</param>
 /// <param name="clock">Tells how long answers have waited; null for that of this machine.</param>

@@ -183,7 +183,7 @@ public sealed partial class StateMachine
                 events.AddFrozen(freeze.Move);
                 break;
             case ShardLogEntry.Accept accept:
-                events.AddCame(Ownership.IncomingById[accept.Id].SourceShard, accept.Id.Begin);
+                events.AddCame(Ownership.IncomingById[accept.Id].SourceShard, accept.Id);
                 break;
             case ShardLogEntry.SetState { State: ShardState.Retired }:
                 events.AddEnded(Ownership.HasGiven);

@@ -1,4 +1,5 @@
 using Flotilla.Raft;
+using Flotilla.Shards.Moves;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
@@ -96,7 +97,7 @@ public sealed class EventLog
     internal void AddFrozen(LogIndex move) => AddNotice(ShardEventKind.Frozen, default, move);
 
     /// <summary>Notes that the entry accepted slots from another shard.</summary>
-    internal void AddCame(ShardId source, LogIndex move) => AddNotice(ShardEventKind.Came, source, move);
+    internal void AddCame(ShardId source, MoveId move) => AddNotice(ShardEventKind.Came, source, move.Begin, move.Source);
 
     /// <summary>Notes that the entry retired the shard, and whether it ever owned slots.</summary>
     internal void AddEnded(bool hasOwned) => AddNotice(ShardEventKind.Ended, default, hasOwned ? new LogIndex(1) : default);
@@ -206,12 +207,14 @@ public sealed class EventLog
         return segment;
     }
 
-    private void AddNotice(ShardEventKind kind, ShardId source, LogIndex move)
+    private void AddNotice(ShardEventKind kind, ShardId source, LogIndex move, GroupId group = default)
     {
-        var segment = Room(HeadSize() + Encoded.VarintSize((uint)source.Value) + Encoded.VarintSize(move.Value));
+        var segment = Room(
+            HeadSize() + Encoded.VarintSize((uint)source.Value) + Encoded.VarintSize(move.Value) + Encoded.VarintSize(group.Value));
         var at = WriteHead(segment, kind);
         at = Encoded.WriteVarint(segment.Bytes, at, (uint)source.Value);
-        segment.Length = Encoded.WriteVarint(segment.Bytes, at, move.Value);
+        at = Encoded.WriteVarint(segment.Bytes, at, move.Value);
+        segment.Length = Encoded.WriteVarint(segment.Bytes, at, group.Value);
     }
 
     private int HeadSize() => 1 + Encoded.VarintSize(_entry.Value) + Encoded.VarintSize(_ordinal);
@@ -301,7 +304,10 @@ public sealed class EventLog
             {
                 read = new ShardEvent(
                     kind, after, default, default, Version.None,
-                    new ShardId((int)reader.Varint(int.MaxValue)), new LogIndex(reader.Varint(ulong.MaxValue)));
+                    new ShardId((int)reader.Varint(int.MaxValue)), new LogIndex(reader.Varint(ulong.MaxValue)))
+                {
+                    SourceGroup = new GroupId(reader.Varint(ulong.MaxValue)),
+                };
             }
             else
             {

@@ -47,11 +47,17 @@ public readonly record struct ShardEvent(
     ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value,
     Version Version, ShardId Source, LogIndex Move)
 {
+    /// <summary>The group of <see cref="Source"/>. Nodes of earlier releases name none.</summary>
+    public GroupId SourceGroup { get; init; }
+
     /// <summary>The position just before this event, even if unwanted events precede it.</summary>
     public EventPosition Before => After with { Next = After.Next - 1 };
 
     /// <summary>The approximate size in bytes.</summary>
     public int Cost => 64 + Key.Length + Value.Length;
+
+    /// <summary>Whether the slots came from this group, and not from another one with its number.</summary>
+    public bool IsFrom(ShardId shard, GroupId group) => Source == shard && (SourceGroup == default || SourceGroup == group);
 }
 
 /// <summary>Selects the keys that a reader wants.</summary>

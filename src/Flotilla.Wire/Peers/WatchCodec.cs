@@ -54,6 +54,7 @@ internal static class WatchCodec
                 Version = VersionProto.Of(read.Version),
                 Source = (uint)read.Source.Value,
                 Move = read.Move.Value,
+                SourceGroup = read.SourceGroup.Value,
             });
         }
 
@@ -88,7 +89,10 @@ internal static class WatchCodec
                 return new ShardEvent(
                     kind, after, default, default, Version.None,
                     new ShardId(Check.Between(proto.Source, 1, MaxShard, "a notice names no shard")),
-                    new LogIndex(proto.Move));
+                    new LogIndex(proto.Move))
+                {
+                    SourceGroup = new GroupId(proto.SourceGroup),
+                };
             case ShardEventKind.Ended:
                 Check.That(proto.Key.Length == 0, "a notice makes no sense");
                 return new ShardEvent(kind, after, default, default, Version.None, default, new LogIndex(Math.Min(proto.Move, 1)));

@@ -184,12 +184,23 @@ public sealed class WatchOrderTests
     }
 
     [SimulatedFact]
-    public async Task Slots_that_come_from_a_shard_of_which_nothing_was_heard_cut_the_watch_off()
+    public async Task A_watch_is_cut_off_when_another_group_than_the_one_that_it_follows_owns_the_slots()
     {
         var shards = new FakeLogs();
-        shards.RetireUnheard(new ShardId(3));
+        await using var stream = shards.Watch();
+        shards.Replace(One, SlotSet.All);
+        await Claim.WithinAsync(Soon, () => stream.End == WatchEnd.Slow, "it is cut off");
+    }
+
+    /// <summary>Under the number 1 the watch has followed another group to its end.</summary>
+    [SimulatedTheory, InlineData(1), InlineData(3)]
+    public async Task Slots_that_come_from_a_shard_of_which_nothing_was_heard_cut_the_watch_off(int source)
+    {
+        var shards = new FakeLogs();
+        shards.Add(One, ShardEventKind.Ended);
+        shards.RetireUnheard(new ShardId(source));
         shards.Put(Two, "k", 1, 2);
-        shards.Add(Two, ShardEventKind.Came, source: new ShardId(3), move: 1);
+        shards.Add(Two, ShardEventKind.Came, source: new ShardId(source), move: 1, group: 99);
         shards.Put(Two, "k", 3, 3);
         await using var stream = shards.Watch();
         await TakesAsync(stream, "1.0.2.0");
@@ -287,11 +298,15 @@ public sealed class WatchOrderTests
             Add(shard, ShardEventKind.Put, key, new Version(epoch, 0, counter, 0));
 
         public void Add(
-            ShardId shard, ShardEventKind kind, string key = "", Version version = default, ShardId source = default, ulong move = 0)
+            ShardId shard, ShardEventKind kind, string key = "", Version version = default, ShardId source = default, ulong move = 0,
+            ulong group = 0)
         {
             var log = _logs[shard];
             log.Add(new ShardEvent(
-                kind, new EventPosition(new LogIndex((ulong)log.Count), 1), Bytes(key), default, version, source, new LogIndex(move)));
+                kind, new EventPosition(new LogIndex((ulong)log.Count), 1), Bytes(key), default, version, source, new LogIndex(move))
+            {
+                SourceGroup = new GroupId(group),
+            });
         }
 
         public WatchStream Watch(string? cursor = null)

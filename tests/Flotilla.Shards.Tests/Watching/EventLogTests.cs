@@ -246,6 +246,7 @@ public sealed class EventLogTests
             EventPosition.After(new LogIndex(1)), target.Machine.LastApplied, new EventFilter(B("other"), true), int.MaxValue,
             int.MaxValue, came, out _));
         Assert.Equal((ShardEventKind.Came, source.Id, move), (Assert.Single(came).Kind, came[0].Source, came[0].Move));
+        Assert.Equal(source.Machine.Ownership.Group, came[0].SourceGroup);
         var after = Read(targetEvents, EventPosition.After(new LogIndex(1)), target.Machine.LastApplied);
         Assert.Equal(2, after.Count);
         Assert.StartsWith("Put a=3 2.0.", after[1], StringComparison.Ordinal);

@@ -244,6 +244,9 @@ internal sealed class RandomFrames(int seed)
     private ShardEvent Event() => Chance(20)
         ? new ShardEvent(
             ShardEventKind.Came, Position(), default, default, default, new ShardId(_random.Next(1, 1 << 20)), new(Number() | 1))
+        {
+            SourceGroup = new(Number()),
+        }
         : new ShardEvent((ShardEventKind)_random.Next(1, 4), Position(), Bytes(1, 40), Bytes(0, 100), Version(), default, default);
 
     public ulong Number() => _random.Next(6) switch

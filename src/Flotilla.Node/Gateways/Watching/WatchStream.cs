@@ -232,6 +232,10 @@ internal sealed class WatchStream : IWatchStream
                 {
                     Begin(route, EventPosition.Zero);
                 }
+                else if (task.Route.Group != route.Group && !route.Slots.IsEmpty)
+                {
+                    Finish(WatchEnd.Slow); // The task follows another group with this number, which may never end.
+                }
             }
         }
     }
@@ -330,7 +334,7 @@ internal sealed class WatchStream : IWatchStream
                 return; // All events of the source came before this cursor.
             }
 
-            if (Tasks.TryGetValue(came.Source, out var source))
+            if (Tasks.TryGetValue(came.Source, out var source) && came.IsFrom(source.Route.Shard, source.Route.Group))
             {
                 if (source.IsOver)
                 {
@@ -350,7 +354,7 @@ internal sealed class WatchStream : IWatchStream
                     return;
                 }
             }
-            else if (_cluster.Table.Of(came.Source) is null && _cluster.IsRetired(came.Source))
+            else if (!_cluster.Table.Shards.Any(route => came.IsFrom(route.Shard, route.Group)) && _cluster.IsRetired(came.Source))
             {
                 // The source began and retired while this process heard nothing, so its events are lost.
                 Finish(WatchEnd.Slow);

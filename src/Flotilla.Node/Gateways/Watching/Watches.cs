@@ -220,18 +220,19 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         for (var i = 0; i < walks.Length; i++)
         {
             var shard = begins[i].Route.Shard;
-            if (walks[i] is not (PullCode.Ok, var sources))
+            if (walks[i] is not (PullCode.Ok, var arrivals))
             {
                 return walks[i].Code == PullCode.Compacted
                     ? Compacted($"Shard {shard} does not keep all events behind the cursor any more.")
                     : Unserved(begins[i].Route, "no replica that said whether it keeps the events behind the cursor");
             }
 
-            ahead.UnionWith(sources);
-            foreach (var source in sources)
+            foreach (var came in arrivals)
             {
+                var source = came.Source;
+                ahead.Add(source);
                 if (!over.Contains(source)
-                    && begins.TrueForAll(begin => begin.Route.Shard != source)
+                    && !begins.Exists(begin => came.IsFrom(begin.Route.Shard, begin.Route.Group))
                     && cluster.IsRetired(source))
                 {
                     return Compacted(
@@ -249,9 +250,9 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         WatchOutcome.NoQuorum, null, cluster.WithMissing($"no event was missed, try again: shard {route.Shard} had {lacks}", route));
 
     /// <summary>
-    /// Reads all notices of one shard after a position. Returns the shards from which slots came, or why there is no answer.
+    /// Reads all notices of one shard after a position. Returns those of slots that came, or why there is no answer.
     /// </summary>
-    private async Task<(PullCode Code, HashSet<ShardId> Sources)> WalkAsync(
+    private async Task<(PullCode Code, List<ShardEvent> Arrivals)> WalkAsync(
         ShardRoute route,
         EventPosition at,
         EventPosition end,
@@ -259,7 +260,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         Instant deadline,
         CancellationToken cancellation)
     {
-        var from = new HashSet<ShardId>();
+        var arrivals = new List<ShardEvent>();
         while (true)
         {
             // The filter matches no key, because no key is empty. So only notices come.
@@ -267,18 +268,18 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
                 route, new WatchPull(PullKind.Events, at, new EventFilter(default, IsKey: true), 1), 1, forward, deadline, cancellation);
             if (reply.Code == PullCode.InRegisters)
             {
-                return (PullCode.Ok, from); // No event was lost. The stream will report the mode at once.
+                return (PullCode.Ok, arrivals); // No event was lost. The stream will report the mode at once.
             }
 
             if (reply.Code != PullCode.Ok)
             {
-                return (reply.Code, from);
+                return (reply.Code, arrivals);
             }
 
-            from.UnionWith(reply.Events.Where(static notice => notice.Kind == ShardEventKind.Came).Select(static notice => notice.Source));
+            arrivals.AddRange(reply.Events.Where(static notice => notice.Kind == ShardEventKind.Came));
             if (reply.Reached <= at || reply.Reached >= end)
             {
-                return (PullCode.Ok, from);
+                return (PullCode.Ok, arrivals);
             }
 
             at = reply.Reached;

@@ -177,7 +177,7 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
 
         var key = line[..tab];
         var value = line[(tab + 1)..];
-        if (!isSure && Doubt(key, value) is { } problem)
+        if (!isSure && Refusal(key, value) is { } problem)
         {
             return Bad(problem);
         }
@@ -186,7 +186,7 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
     }
 
     /// <summary>Notes lines that could also be cells of a spreadsheet. Returns an error if they certainly are.</summary>
-    private string? Doubt(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    private string? Refusal(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         _records++;
         _tabbed += value.Contains((byte)'\t') ? 1 : 0;

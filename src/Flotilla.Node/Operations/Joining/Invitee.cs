@@ -81,7 +81,7 @@ public sealed class Invitee
     }
 
     /// <summary>Why the cluster's data is wrong, or this node can't belong to the cluster; null if all is well.</summary>
-    public static string? Doubt(JoinAnswer cluster)
+    public static string? ClusterRefusal(JoinAnswer cluster)
     {
         ArgumentNullException.ThrowIfNull(cluster);
         if (Release.Own.RefusalAt(cluster.Level) is { } refusal)
@@ -132,7 +132,7 @@ public sealed class Invitee
                 RpcCode.FailedPrecondition, "wrong_node", $"node {_self} answers there, not {ask.Node}: check the name and the address");
         }
 
-        if (Doubt(ask.Cluster) is { } doubt)
+        if (ClusterRefusal(ask.Cluster) is { } doubt)
         {
             return new RpcStatus(RpcCode.FailedPrecondition, doubt);
         }

@@ -165,7 +165,7 @@ public sealed class JoinRequester
             var request = JoinCodec.ToProto(new JoinAsk(PeerFrame.ProtocolVersion, self, incarnation));
             var answer = JoinCodec.FromProto(
                 await channel.UnaryAsync(JoinCodec.Path, request, Proto.JoinReply.Parser, Patience, cancellation));
-            return Invitee.Doubt(answer) is { } doubt
+            return Invitee.ClusterRefusal(answer) is { } doubt
                 ? new JoinAttempt(null, doubt, IsCertain: false)
                 : new JoinAttempt(answer, "", IsCertain: true);
         }

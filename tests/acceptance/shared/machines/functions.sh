@@ -22,7 +22,7 @@ begin_machine() {
     echo "$holder" > "$own/pid"
     ip link add "m${at##*.}" type veth peer name eth0 netns "$holder"
     ip link set "m${at##*.}" master machines up
-    on "$at" "ip link set lo up; ip addr add $at/24 dev eth0; ip link set eth0 up"
+    on "$at" "$keep_rpc_ports; ip link set lo up; ip addr add $at/24 dev eth0; ip link set eth0 up"
     for folder in etc opt var/lib; do
         on "$at" "mount --bind '$own/$folder' /$folder"
     done

@@ -27,7 +27,7 @@ internal static class KvClientFailure
             case RpcFailure.Unreachable:
                 err.WriteLine($"kvclient: {words}. Nothing was done. Check --server HOST:RPC.");
                 return ExitCode.Unavailable;
-            case RpcFailure.Closed when SpeaksHttp1(e):
+            case RpcFailure.Closed when e.IsWrongPort:
                 err.WriteLine(
                     $"kvclient: {server} serves HTTP/1.1, not gRPC. Nothing was done. Give the node's RPC address with --server HOST:RPC.");
                 return ExitCode.Failed;
@@ -46,24 +46,6 @@ internal static class KvClientFailure
                 err.WriteLine($"kvclient: unavailable: {words} ({server}). Try again.");
                 return ExitCode.Unavailable;
         }
-    }
-
-    /// <summary>
-    /// True if the port serves HTTP/1.1 only. Such a server closes the connection with the HTTP/2 error HTTP_1_1_REQUIRED (RFC
-    /// 9113, section 7) before it reads any request.
-    /// </summary>
-    private static bool SpeaksHttp1(Exception? e)
-    {
-        const long Http11Required = 0xd;
-        for (; e is not null; e = e.InnerException)
-        {
-            if (e is HttpProtocolException { ErrorCode: Http11Required })
-            {
-                return true;
-            }
-        }
-
-        return false;
     }
 
     private static int OfStatus(TextWriter err, RpcStatus status, string words, bool isGet, string key)

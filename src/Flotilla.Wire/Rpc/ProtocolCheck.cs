@@ -1,14 +1,18 @@
 using Flotilla.Contracts;
 using Flotilla.Machines.Connections;
+using Flotilla.Wire.Rpc.Streams;
 
 namespace Flotilla.Wire.Rpc;
 
 /// <summary>
-/// Looks at the first byte of each connection of a gRPC client. A server of another protocol has executed no call, which the errors of the
-/// framework do not tell. Thread-safe.
+/// Looks at the first bytes of each connection of a gRPC client. A server of another protocol has executed no call, which the errors of
+/// the framework do not tell. Thread-safe.
 /// </summary>
 internal sealed class ProtocolCheck
 {
+    /// <summary>The <see cref="Other"/> of a server that begins with GOAWAY. One of HTTP/2 begins with SETTINGS.</summary>
+    public const string Http1Only = "only HTTP/1.1";
+
     private volatile bool _spokeHttp2;
     private volatile string? _other;
 
@@ -30,7 +34,7 @@ internal sealed class ProtocolCheck
             _isChecked ? connection.ReadAsync(buffer, cancellationToken) : ReadFirstAsync(buffer, cancellationToken);
 
         public override ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default) =>
-            connection.WriteAsync(buffer, cancellationToken);
+            _isChecked ? connection.WriteAsync(buffer, cancellationToken) : WriteFirstAsync(buffer, cancellationToken);
 
         protected override void Dispose(bool disposing)
         {
@@ -38,14 +42,31 @@ internal sealed class ProtocolCheck
             base.Dispose(disposing);
         }
 
+        private async ValueTask WriteFirstAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellation)
+        {
+            try
+            {
+                await connection.WriteAsync(buffer, cancellation);
+            }
+            catch (IOException)
+            {
+                // The server may have answered and closed already. The read fails too, but only after it has seen that answer.
+            }
+        }
+
         private async ValueTask<int> ReadFirstAsync(Memory<byte> buffer, CancellationToken cancellation)
         {
             var count = await connection.ReadAsync(buffer, cancellation);
-
-            // A frame begins with three bytes of length, and the first one is shorter than 64 KiB (RFC 9113, section 4.2).
-            if (count > 0 && buffer.Span[0] != 0)
+            var other = buffer.Span[..count] switch
             {
-                check._other = OtherProtocol.NameOf(buffer.Span[..count]);
+                // A frame begins with three bytes of length, and the first one is shorter than 64 KiB (RFC 9113, section 4.2).
+                [not 0, ..] => OtherProtocol.NameOf(buffer.Span[..count]),
+                [0, 0, 8, (byte)FrameType.GoAway, ..] => Http1Only,
+                _ => null,
+            };
+            if (other is not null)
+            {
+                check._other = other;
                 throw new IOException("the server does not speak HTTP/2");
             }
 

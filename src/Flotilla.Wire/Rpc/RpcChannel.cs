@@ -194,10 +194,15 @@ public sealed class RpcChannel : IDisposable
         }
 
         var failure = life.IsCancellationRequested ? RpcException.Deadline() : RpcException.FromTransport(error, Address.ToString());
-        return !failure.MayBeDone || _protocol.Other is not { } other ? failure : new RpcException(
-            RpcFailure.Unreachable,
-            new RpcStatus(RpcCode.Unavailable, $"{Address} speaks {other}, not gRPC: the RPC address of a node is needed"),
-            error);
+        return (failure.MayBeDone ? _protocol.Other : null) switch
+        {
+            null => failure,
+            ProtocolCheck.Http1Only => RpcException.WrongPort(Address.ToString(), error),
+            var other => new RpcException(
+                RpcFailure.Unreachable,
+                new RpcStatus(RpcCode.Unavailable, $"{Address} speaks {other}, not gRPC: the RPC address of a node is needed"),
+                error),
+        };
     }
 
     private RpcMessageReader Reader(Stream stream) =>

@@ -60,6 +60,9 @@ public sealed class RpcException : Exception
     /// <summary>The status code.</summary>
     public RpcCode Code => Status.Code;
 
+    /// <summary>The server speaks only HTTP/1.1, and has read no call.</summary>
+    public bool IsWrongPort { get; private init; }
+
     /// <summary>
     /// Whether the call may have been executed. It was not if there was no connection, or if Flotilla refused it, which only
     /// Flotilla's own code proves. A status without this code can come from a proxy or a library after the request was sent.
@@ -75,7 +78,7 @@ public sealed class RpcException : Exception
         new(RpcFailure.Protocol, flotillaCode is null ? new RpcStatus(code, message) : RpcStatus.WithCode(code, flotillaCode, message));
 
     internal static RpcException WrongPort(string target, Exception? inner = null) =>
-        new(RpcFailure.Closed, new RpcStatus(RpcCode.Unavailable, $"{target} {OtherDoor}"), inner);
+        new(RpcFailure.Closed, new RpcStatus(RpcCode.Unavailable, $"{target} {OtherDoor}"), inner) { IsWrongPort = true };
 
     internal static RpcException Deadline() =>
         new(RpcFailure.TimedOut, new RpcStatus(RpcCode.DeadlineExceeded, "the deadline of the call has passed"));

@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using System.Net;
 using System.Net.Http;
+using System.Net.Sockets;
 using Flotilla.Contracts.Protos;
 using Flotilla.Machines;
 using Flotilla.Testing.Machines;
@@ -205,6 +206,26 @@ public sealed class UnaryTests
         while (error.Failure == RpcFailure.Closed && watch.Elapsed < Patience);
         Assert.Equal(RpcFailure.Refused, error.Failure);
         fixture.Channel.Dispose();
+    }
+
+    /// <summary>The reset races with the client's writes, hence the rounds.</summary>
+    [Fact]
+    public async Task An_HTTP_port_is_recognized_although_it_resets_the_connection_after_its_answer()
+    {
+        using var listener = new TcpListener(IPAddress.Loopback, 0);
+        listener.Start();
+        for (var round = 0; round < 200; round++)
+        {
+            using var channel = new RpcChannel(
+                new("127.0.0.1", ((IPEndPoint)listener.LocalEndpoint).Port), new() { ConnectTimeout = Patience });
+            var call = channel.UnaryAsync(Path, new GetRequest(), GetResponse.Parser, Patience, Token);
+            using var socket = await listener.AcceptSocketAsync(Token);
+            _ = await socket.ReceiveAsync(new byte[1], Token);
+            _ = await socket.SendAsync(Convert.FromHexString("000008070000000000000000000000000d"), Token);
+            socket.Close(0);
+            var error = await Assert.ThrowsAsync<RpcException>(() => call);
+            Assert.True(error.IsWrongPort, $"round {round}: {error}");
+        }
     }
 
     private static Task<RpcFixture> StartAsync(Func<GetRequest, RpcCall, ValueTask<RpcReply<GetResponse>>> handler) =>

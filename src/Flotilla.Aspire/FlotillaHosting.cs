@@ -22,9 +22,9 @@ public static class FlotillaHosting
         var node = new FlotillaResource(name, builder.AppHostDirectory);
         if (builder.ExecutionContext.IsPublishMode)
         {
-            var published = builder.AddResource(node).WithHttpEndpoint(port);
-            ParameterResourceBuilderExtensions.ConfigureConnectionStringManifestPublisher(published);
-            return published;
+            // The node stays out of the model, or publishers would try to deploy it.
+            node.Published = builder.AddConnectionString(name).Resource;
+            return builder.CreateResourceBuilder(node);
         }
 
         var data = Path.GetFullPath(dataDirectory ?? Path.Combine("obj", "flotilla", name), builder.AppHostDirectory);

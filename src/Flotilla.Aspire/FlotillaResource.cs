@@ -21,5 +21,9 @@ public sealed class FlotillaResource : ExecutableResource, IResourceWithConnecti
     public EndpointReference Redis => field ??= new EndpointReference(this, "redis");
 
     /// <inheritdoc/>
-    public ReferenceExpression ConnectionStringExpression => ReferenceExpression.Create($"{Http.Property(EndpointProperty.HostAndPort)}");
+    public ReferenceExpression ConnectionStringExpression =>
+        Published?.ConnectionStringExpression ?? ReferenceExpression.Create($"{Http.Property(EndpointProperty.HostAndPort)}");
+
+    /// <summary>The parameter that stands for this node in a published application.</summary>
+    internal IResourceWithConnectionString? Published { get; set; }
 }

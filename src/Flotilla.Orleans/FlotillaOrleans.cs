@@ -6,6 +6,7 @@ using Orleans.Configuration;
 using Orleans.Messaging;
 using Orleans.Providers;
 using Orleans.Runtime.Hosting;
+using Orleans.Serialization;
 using Orleans.Serialization.Serializers;
 using Orleans.Storage;
 
@@ -46,7 +47,7 @@ public static class FlotillaOrleans
         IGrainStorageSerializer? serializer = null,
         string? connection = null)
     {
-        silo.Services.AddFlotilla(connection).NeedsOrder("grain storage").Services.AddGrainStorage(name, (provider, _) => new GrainStorage(
+        Connect(silo.Services, connection, "grain storage").AddGrainStorage(name, (provider, _) => new GrainStorage(
             provider.GetRequiredService<IFlotillaDatabase>(),
             $"{Service(provider)}grains/{Keys.Part(name)}/",
             serializer ?? provider.GetRequiredService<IGrainStorageSerializer>(),
@@ -57,15 +58,20 @@ public static class FlotillaOrleans
     /// <summary>Keeps reminders in Flotilla.</summary>
     public static ISiloBuilder UseFlotillaReminders(this ISiloBuilder silo, string? connection = null)
     {
-        silo.AddReminders().Services.AddFlotilla(connection).NeedsOrder("reminders").Services.AddSingleton<IReminderTable>(
+        Connect(silo.AddReminders().Services, connection, "reminders").AddSingleton<IReminderTable>(
             static provider => new ReminderTable(provider.GetRequiredService<IFlotillaDatabase>(), $"{Service(provider)}reminders/"));
         return silo;
     }
 
     private static IServiceCollection AddMembership(IServiceCollection services, string? connection) =>
-        services.AddFlotilla(connection).NeedsOrder("Orleans' membership").Services.AddSingleton<IMembershipTable>(
+        Connect(services, connection, "Orleans' membership").AddSingleton<IMembershipTable>(
             static provider => new MembershipTable(
                 provider.GetRequiredService<IFlotillaDatabase>(), $"{Service(provider)}clusters/", Ids(provider).ClusterId));
+
+    // Orleans passes only exceptions of known namespaces on to the caller of a grain.
+    private static IServiceCollection Connect(IServiceCollection services, string? connection, string use) =>
+        services.AddFlotilla(connection).NeedsOrder(use).Services.Configure<ExceptionSerializationOptions>(
+            static options => options.SupportedNamespacePrefixes.Add(typeof(FlotillaException).Namespace!));
 
     private static ClusterOptions Ids(IServiceProvider provider) => provider.GetRequiredService<IOptions<ClusterOptions>>().Value;
 

@@ -1,5 +1,6 @@
 using Flotilla.Local;
 using Flotilla.Orleans.Tests;
+using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Orleans.Configuration;
@@ -13,11 +14,18 @@ public sealed class SharedSilo : IAsyncLifetime
 {
     private FlotillaCluster _cluster = null!;
 
-    /// <summary>The services of a silo that does not run, with records of its own.</summary>
+    /// <summary>The services of a silo that does not run, with records of its own. Its configuration chooses Flotilla.</summary>
     public IHost NewSilo()
     {
         var builder = Host.CreateEmptyApplicationBuilder(settings: null);
-        builder.UseOrleans(silo => silo.UseFlotilla($"{_cluster.ConnectionString},timeout=5m").AddFlotillaGrainStorage("other"));
+        builder.Configuration.AddInMemoryCollection([new("ConnectionStrings:kv", $"{_cluster.ConnectionString},timeout=5m")]);
+        foreach (var section in new[] { "Clustering", "GrainStorage:Default", "Reminders" })
+        {
+            builder.Configuration[$"Orleans:{section}:ProviderType"] = "Flotilla";
+            builder.Configuration[$"Orleans:{section}:ServiceKey"] = "kv";
+        }
+
+        builder.UseOrleans(static silo => silo.AddFlotillaGrainStorage("other"));
         builder.Services.Configure<ClusterOptions>(static ids => (ids.ServiceId, ids.ClusterId) = ($"{Guid.NewGuid()}", "own"));
         return builder.Build();
     }

@@ -1,5 +1,7 @@
+using Flotilla.Client;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
+using Orleans.Serialization;
 using Orleans.Storage;
 
 namespace Flotilla.Orleans.Tests;
@@ -16,6 +18,15 @@ public sealed class StorageTests(SharedSilo shared) : IDisposable
     private IReminderTable Reminders => _silo.Services.GetRequiredService<IReminderTable>();
 
     public void Dispose() => _silo.Dispose();
+
+    [Fact]
+    public void A_storage_error_reaches_another_process_with_its_cause()
+    {
+        var serializer = _silo.Services.GetRequiredService<Serializer>();
+        Exception sent = new OrleansException("not written", new FlotillaException(CallOutcome.Unknown, "timeout", "no answer"));
+        var cause = Assert.IsType<FlotillaException>(serializer.Deserialize<Exception>(serializer.SerializeToArray(sent))!.InnerException);
+        Assert.Equal((CallOutcome.Unknown, "timeout", "no answer"), (cause.Outcome, cause.Code, cause.Message));
+    }
 
     [Fact]
     public async Task A_state_is_new_until_it_is_written_and_again_after_it_is_cleared()

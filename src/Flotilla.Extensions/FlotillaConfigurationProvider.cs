@@ -104,9 +104,18 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
         try
         {
             var settings = new Dictionary<string, string?>(StringComparer.OrdinalIgnoreCase);
+            var keys = new Dictionary<string, string>(StringComparer.OrdinalIgnoreCase);
             await foreach (var record in _database.ScanAsync(_source.Prefix, _closed.Token))
             {
-                settings[record.Key.ToString()[_source.Prefix.Length..].Replace('/', ':')] = record.Value.ToString();
+                var key = record.Key.ToString();
+                var name = key[_source.Prefix.Length..].Replace('/', ':').TrimStart(':');
+                var value = record.PlainValue().ToString();
+                if (!settings.TryAdd(name, value) && settings[name] != value)
+                {
+                    throw new InvalidDataException($"The records {keys[name]} and {key} are both the setting {name}. Delete one of them.");
+                }
+
+                keys[name] = key;
             }
 
             var isSame = settings.Count == Data.Count && settings.All(now => Data.TryGetValue(now.Key, out var was) && was == now.Value);
@@ -122,7 +131,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     [LoggerMessage(10, LogLevel.Warning, "The settings under {Prefix} can't be read. The last ones stay until they can: {Reason}")]
     private static partial void LogUnread(ILogger logger, string prefix, string reason);
 
-    [LoggerMessage(11, LogLevel.Error, "The application has refused the new settings under {Prefix}. Correct the record.")]
+    [LoggerMessage(11, LogLevel.Error, "The new settings under {Prefix} were refused. Correct the record.")]
     private static partial void LogRefused(ILogger logger, string prefix, Exception failure);
 
     /// <summary>Where the settings are.</summary>

@@ -54,12 +54,15 @@ public static class FlotillaServices
     /// </summary>
     /// <param name="configuration">The configuration, such as <c>builder.Configuration</c>.</param>
     /// <param name="connection">The connection string, or its name in the settings that were added before.</param>
-    /// <param name="prefix">The prefix of the records.</param>
+    /// <param name="prefix">The prefix of the records. If it ends with a letter or a digit, a slash is added.</param>
     /// <param name="optional">Starts without the settings if they can't be read, and adds them later. Default false: throws.</param>
     public static IConfigurationBuilder AddFlotilla(
         this IConfigurationBuilder configuration, string connection = Name, string prefix = "config/", bool optional = false)
     {
         ArgumentException.ThrowIfNullOrWhiteSpace(connection);
+
+        // Else config/shop would give the setting ":Title", and take in the records of config/shop2.
+        prefix += prefix is [.., var last] && char.IsLetterOrDigit(last) ? "/" : "";
 
         // A plain builder has no values until it is built.
         using var built = configuration is IConfiguration ? null : configuration.Build() as ConfigurationRoot;

@@ -56,6 +56,18 @@ public sealed class HostingTests(SharedCluster shared)
         Assert.Equal(["refused", "default"], seen);
     }
 
+    [Theory, InlineData("db/host"), InlineData("Db:Host")]
+    public async Task A_prefix_needs_no_last_slash_and_two_records_of_one_setting_are_refused(string twin)
+    {
+        await shared.Database.PutAsync(_own + "shop/Db/Host", "one");
+        await shared.Database.PutAsync(_own + "shop2/Db/Host", "other");
+        using var settings = new ConfigurationManager();
+        settings.AddFlotilla($"{shared.Cluster.ConnectionString},timeout=5m", _own + "shop");
+        await shared.Database.PutAsync($"{_own}shop/{twin}", "two");
+        Assert.Contains(twin, Assert.Throws<InvalidDataException>(((IConfigurationRoot)settings).Reload).Message, StringComparison.Ordinal);
+        Assert.Equal(new("Db:Host", "one"), Assert.Single(settings.AsEnumerable(), static setting => setting.Value is not null));
+    }
+
     [Fact]
     public async Task Settings_stay_while_the_cluster_is_down_and_optional_ones_come_later()
     {

@@ -54,29 +54,8 @@ public sealed partial class FlotillaClient : IDisposable
     internal ValueTask<WriteResult> PutAsync(
         ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, PutOptions? options, long started, CancellationToken cancel)
     {
-        var request = new KvRequest
-        {
-            Method = "PUT",
-            Key = key,
-            Body = value,
-            IfMatch = options?.IfVersion,
-            IfAbsent = options?.IfAbsent ?? false,
-        };
-        if (options?.TimeToLive is { } life)
-        {
-            // Only the JSON form of the body can contain a time to live.
-            var document = TryText(value.Span, out var text)
-                ? new PutRequest(text, null, life.TotalSeconds)
-                : new PutRequest(null, Convert.ToBase64String(value.Span), life.TotalSeconds);
-            request = request with
-            {
-                Body = JsonSerializer.SerializeToUtf8Bytes(document, DocumentsJson.Default.PutRequest),
-                ContentType = KvRequest.Json,
-            };
-        }
-
         return _sender.SendAsync(
-            request,
+            PutOf(key, value, options),
             static response => new WriteResult(
                 CallOutcome.Ok,
                 response.ETag ?? JsonSerializer.Deserialize(response.Body.Span, DocumentsJson.Default.PutResponse)?.Version,
@@ -378,6 +357,32 @@ public sealed partial class FlotillaClient : IDisposable
     {
         _batcher?.Dispose();
         _sender.Dispose();
+    }
+
+    private static KvRequest PutOf(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, PutOptions? options)
+    {
+        var request = new KvRequest
+        {
+            Method = "PUT",
+            Key = key,
+            Body = value,
+            IfMatch = options?.IfVersion,
+            IfAbsent = options?.IfAbsent ?? false,
+        };
+        if (options?.TimeToLive is { } life)
+        {
+            // Only the JSON form of the body can contain a time to live.
+            var document = TryText(value.Span, out var text)
+                ? new PutRequest(text, null, life.TotalSeconds)
+                : new PutRequest(null, Convert.ToBase64String(value.Span), life.TotalSeconds);
+            request = request with
+            {
+                Body = JsonSerializer.SerializeToUtf8Bytes(document, DocumentsJson.Default.PutRequest),
+                ContentType = KvRequest.Json,
+            };
+        }
+
+        return request;
     }
 
     private static string ShardOf(int? shard) =>

@@ -38,6 +38,18 @@ public sealed class Over_TLS : ClientTest, IDisposable
     }
 
     [Fact]
+    public async Task A_blocking_renewal_uses_TLS_and_writes_only_over_its_own_value()
+    {
+        await using var server = await FakeServer.StartAsync(tls: _certificates.NodeCredentials());
+        using var client = Make(_certificates.Client("ann"), server);
+        var time = TimeSpan.FromMinutes(5);
+        await client.PutAsync(Key, Value, cancel: Token);
+        Assert.False(client.TryRenew(Key, "another"u8.ToArray(), time, time));
+        Assert.True(client.TryRenew(Key, Value, time, time));
+        Assert.Equal((2, "user:ann"), (server.Applied.Count, $"{server.Requests.Last().Security!.Identity}"));
+    }
+
+    [Fact]
     public async Task Leaders_that_the_client_learns_and_watches_are_reached_with_TLS_too()
     {
         await using var asked = await FakeServer.StartAsync(tls: _certificates.NodeCredentials());

@@ -21,11 +21,7 @@ internal static class TlsDial
         HostPort to, Credentials? credentials, SslApplicationProtocol protocol, TimeSpan patience, CancellationToken cancellation,
         TimeProvider? time = null)
     {
-        if (credentials is { IsPlain: true } && !to.IsLoopback)
-        {
-            throw new HandshakeException($"a token is sent to other machines only with TLS, and not to {to}", isFinal: true);
-        }
-
+        ThrowIfTokenIsExposed(to, credentials);
         var socket = await Dial.ConnectAsync(to, patience, cancellation, time).ConfigureAwait(false);
         if (credentials is null or { IsPlain: true })
         {
@@ -62,4 +58,13 @@ internal static class TlsDial
             var (socket, tls) = await ConnectAsync(to, credentials, protocol, patience, cancellation, time).ConfigureAwait(false);
             return tls ?? (Stream)new NetworkStream(socket, ownsSocket: true);
         };
+
+    /// <exception cref="HandshakeException">The connection would carry a token to another machine without TLS.</exception>
+    public static void ThrowIfTokenIsExposed(HostPort to, Credentials? credentials)
+    {
+        if (credentials is { IsPlain: true } && !to.IsLoopback)
+        {
+            throw new HandshakeException($"a token is sent to other machines only with TLS, and not to {to}", isFinal: true);
+        }
+    }
 }

@@ -1,0 +1,76 @@
+using System.Buffers;
+using System.Net;
+using System.Net.Security;
+using System.Net.Sockets;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Security;
+
+namespace Flotilla.Client;
+
+/// <summary>A connection that works on the caller's thread alone. Asynchronous sockets and timers need a free thread of the pool.</summary>
+internal sealed class BlockingConnection(HostPort to, Credentials? credentials, TimeSpan timeout) : IDisposable
+{
+    private Stream? _stream;
+
+    /// <summary>Connects if need be, and returns the answer. The time limit is that of each step.</summary>
+    public Http1ResponseParser Send(KvRequest request)
+    {
+        var stream = _stream ?? Open();
+        var bytes = new ArrayBufferWriter<byte>();
+        request.Encode(bytes, $"{to}", forward: true, timeout, credentials?.Token);
+        stream.Write(bytes.WrittenSpan);
+        var answer = new Http1ResponseParser();
+        while (!answer.Received(stream.Read(answer.Space.Span)))
+        {
+        }
+
+        if (!answer.KeepAlive)
+        {
+            Dispose();
+        }
+
+        return answer;
+    }
+
+    /// <inheritdoc/>
+    public void Dispose() => Interlocked.Exchange(ref _stream, null)?.Dispose();
+
+    private Stream Open()
+    {
+        TlsDial.ThrowIfTokenIsExposed(to, credentials);
+        var socket = Dns.GetHostAddresses(to.Host).Select(TryConnect).FirstOrDefault(static connected => connected is not null);
+        _stream = new NetworkStream(socket ?? throw new IOException($"{to} can't be reached"), ownsSocket: true);
+        _stream.ReadTimeout = _stream.WriteTimeout = (int)Math.Clamp(timeout.TotalMilliseconds, 1, int.MaxValue);
+        if (credentials is { IsPlain: false })
+        {
+            var tls = new SslStream(_stream);
+            _stream = tls;
+            tls.AuthenticateAsClient(new ClientHandshake(to, credentials, SslApplicationProtocol.Http11).Options);
+        }
+
+        return _stream;
+    }
+
+    // A blocking connect has no time limit.
+    private Socket? TryConnect(IPAddress address)
+    {
+        var socket = new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true, Blocking = false };
+        try
+        {
+            socket.Connect(address, to.Port);
+        }
+        catch (SocketException begun)
+        {
+            if (begun.SocketErrorCode is not (SocketError.WouldBlock or SocketError.InProgress)
+                || !socket.Poll(timeout, SelectMode.SelectWrite)
+                || socket.Poll(0, SelectMode.SelectError))
+            {
+                socket.Dispose();
+                return null;
+            }
+        }
+
+        socket.Blocking = true;
+        return socket;
+    }
+}

@@ -1,11 +1,13 @@
 using System.Text.Json;
 using Flotilla.Client;
 using Flotilla.Extensions.Caching;
+using Flotilla.Extensions.Caching.Hybrid;
 using Flotilla.Extensions.Locks;
 using Medallion.Threading;
 using Microsoft.AspNetCore.DataProtection.KeyManagement;
 using Microsoft.AspNetCore.OutputCaching;
 using Microsoft.Extensions.Caching.Distributed;
+using Microsoft.Extensions.Caching.Hybrid;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;
 using Microsoft.Extensions.Logging;
@@ -44,33 +46,28 @@ public sealed class FlotillaBuilder
     {
         // Without fields, a tuple would come back empty.
         var fusion = Services.AddFusionCache().WithSystemTextJsonSerializer(new JsonSerializerOptions { IncludeFields = true });
-        fusion.AsHybridCache();
+        fusion.WithOptions(options =>
+        {
+            if (fusion.Options is null && options.DefaultEntryOptions.Duration == TimeSpan.FromSeconds(30))
+            {
+                options.DefaultEntryOptions.Duration = FlotillaHybridCache.NoDuration;
+            }
+        });
         configure?.Invoke(fusion);
-        return WithFusionCache(fusion, prefix);
+        var setup = SetUp(fusion, prefix, isHybrid: true);
+        Services.AddSingleton<HybridCache>(provider => new FlotillaHybridCache(
+            provider.GetRequiredService<IFusionCache>(), setup.Serializer!, HybridSettings.Of(provider), Logger<HybridCache>(provider)));
+        return this;
     }
 
-    /// <summary>Gives a FusionCache, such as a named one, its memory cache, its shared cache and its backplane.</summary>
+    /// <summary>Gives a FusionCache, such as a named one, its shared cache and its backplane.</summary>
     /// <param name="fusion">The cache. It needs a serializer.</param>
     /// <param name="prefix">The prefix of the records, different for each cache.</param>
     public FlotillaBuilder WithFusionCache(IFusionCacheBuilder fusion, string prefix)
     {
         ArgumentNullException.ThrowIfNull(fusion);
-        var key = new object();
-        FusionCacheOptions? options = null;
-        Services.AddKeyedSingleton(key, (provider, _) =>
-        {
-            var backplane = new FlotillaBackplane(Database(provider), prefix, Logger<FlotillaBackplane>(provider));
-            _targets.Watches.Enqueue(backplane.Watch);
-            return backplane;
-        });
-        FlotillaBackplane Of(IServiceProvider provider) => provider.GetRequiredKeyedService<FlotillaBackplane>(key);
-        fusion
-            .WithOptions(final => options = FlotillaBackplane.Prepare(final))
-            .WithMemoryCache(provider => Of(provider).Copies.Memory)
-            .WithDistributedCache(provider => new SharedEntries(NewCache(provider, Of(provider).Entries), Of(provider)))
-            .WithBackplane(Of)
-            .WithPostSetup((provider, cache) => Of(provider).Tags = new FusionTags(cache, options!));
-        return Keeps(prefix).NeedsOrder("the hybrid cache");
+        SetUp(fusion, prefix, isHybrid: false);
+        return this;
     }
 
     /// <summary>Adds <see cref="FlotillaLocks"/>, also as the providers of DistributedLock.</summary>
@@ -78,7 +75,7 @@ public sealed class FlotillaBuilder
     {
         Services.AddSingleton(provider =>
         {
-            var locks = new FlotillaLocks(Database(provider), options, Logger<FlotillaLocks>(provider));
+            var locks = new FlotillaLocks(Database(provider), options, Logger<FlotillaLocks>(provider)) { ReleasesOnDispose = true };
             _targets.Watches.Enqueue(locks.Watch);
             return locks;
         });
@@ -127,6 +124,14 @@ public sealed class FlotillaBuilder
 
     private static FlotillaCache NewCache(IServiceProvider provider, string prefix) =>
         new(Database(provider), prefix, provider.GetRequiredService<TimeProvider>(), Logger<FlotillaCache>(provider));
+
+    private FusionSetup SetUp(IFusionCacheBuilder fusion, string prefix, bool isHybrid)
+    {
+        var setup = new FusionSetup(fusion, prefix, isHybrid);
+        fusion.WithOptions((provider, options) => _targets.Watches.Enqueue(setup.Apply(provider, options)));
+        Keeps(prefix).NeedsOrder("the hybrid cache");
+        return setup;
+    }
 
     private FlotillaBuilder Keeps(string prefix)
     {

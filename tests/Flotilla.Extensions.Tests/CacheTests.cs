@@ -2,13 +2,12 @@ using System.Buffers;
 using Flotilla.Client;
 using Flotilla.Extensions.Caching;
 using Microsoft.AspNetCore.DataProtection;
-using Microsoft.AspNetCore.OutputCaching;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.DependencyInjection;
 
 namespace Flotilla.Extensions.Tests;
 
-/// <summary>The distributed cache, the output cache, and the keys of data protection.</summary>
+/// <summary>The distributed cache, and the keys of data protection.</summary>
 public sealed class CacheTests(SharedCluster shared)
 {
     private static readonly TimeSpan Hour = TimeSpan.FromHours(1);
@@ -109,21 +108,6 @@ public sealed class CacheTests(SharedCluster shared)
         }
 
         Assert.True(new SlidingHeader(100, long.MaxValue, 5000).IsDue(1000), "the writer's clock was far ahead");
-    }
-
-    [Fact]
-    public async Task Pages_are_evicted_by_any_of_their_tags()
-    {
-        await using var app = shared.App(flotilla => flotilla.WithOutputCache(_own));
-        var (store, url) = (app.GetRequiredService<IOutputCacheStore>(), new string('u', 10_000));
-        await store.SetAsync(url, [1], ["a", "{b}"], Hour, default);
-        await store.SetAsync("near", [2], ["a/1", "ab"], Hour, default);
-        await store.SetAsync("bare", [3], null, Hour, default);
-        Assert.Equal([1], await store.GetAsync(url, default));
-        await store.EvictByTagAsync("a", default);
-        Assert.Null(await store.GetAsync(url, default));
-        Assert.Equal([2], await store.GetAsync("near", default));
-        Assert.Equal([3], await store.GetAsync("bare", default));
     }
 
     [Fact]

@@ -1,11 +1,12 @@
 using System.Text.Json.Nodes;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
-using Flotilla.Extensions.Caching;
+using Flotilla.Extensions.Caching.Hybrid;
 using Microsoft.Extensions.Caching.Hybrid;
 using Microsoft.Extensions.Caching.Memory;
 using Microsoft.Extensions.DependencyInjection;
 using ZiggyCreatures.Caching.Fusion;
+using ZiggyCreatures.Caching.Fusion.NullObjects;
 
 namespace Flotilla.Extensions.Tests;
 
@@ -22,28 +23,26 @@ public sealed class HybridCacheTests(SharedCluster shared)
 
     private readonly string _own = SharedCluster.NewPrefix();
 
-    [Theory]
-    [InlineData(null)]
-    [InlineData("shop:")]
-    public async Task Others_see_a_write_a_removal_a_removed_tag_and_a_clear(string? keyPrefix)
+    [Fact]
+    public async Task An_entry_of_release_1_7_is_read_with_the_options_of_its_key()
     {
-        await using ServiceProvider first = App(keyPrefix: keyPrefix), second = App(keyPrefix: keyPrefix);
-        HybridCache writer = first.GetRequiredService<HybridCache>(), reader = second.GetRequiredService<HybridCache>();
-        var made = 0;
-        async Task<string> ReadAsync() => await reader.GetOrCreateAsync("a", _ => ValueTask.FromResult($"made {++made}"), tags: ["tag"]);
-        Task SeesAsync(string value) => Eventually.IsTrueAsync(async () => await ReadAsync() == value, value);
+        await shared.Database.PutAsync(
+            _own + "v2/a",
+            """{"Value":12,"Timestamp":639338961547486004,"LogicalExpirationTimestamp":670874961547486004,"Tags":null,"Metadata":null}""");
+        await using var app = shared.App(flotilla => flotilla.WithHybridCache(
+            static fusion => fusion.WithOptions(static options => options.DefaultEntryOptionsProvider = new NoCopies()), _own));
+        Assert.Equal(12, await app.GetRequiredService<HybridCache>().GetOrCreateAsync("a", static _ => ValueTask.FromResult(0)));
+        Assert.False((await Fusion(app).TryGetAsync<int>("a", Local)).HasValue);
+    }
 
-        await SeesAsync("made 1");
-        await writer.SetAsync("a", "written");
-        await SeesAsync("written");
-        await writer.RemoveAsync("a");
-        await SeesAsync("made 2");
-        await writer.RemoveByTagAsync("tag");
-        await SeesAsync("made 3");
-        await Fusion(first).ClearAsync(allowFailSafe: false);
-        await SeesAsync("made 4");
-        await Fusion(first).ClearAsync(allowFailSafe: true);
-        await SeesAsync("made 5");
+    [Fact]
+    public void An_option_that_would_have_no_effect_is_refused()
+    {
+        using var backplane = shared.App(flotilla => flotilla.WithHybridCache(fusion => fusion.WithBackplane(new NullBackplane())));
+        Assert.Throws<NotSupportedException>(backplane.GetRequiredService<HybridCache>);
+        using var metrics = shared.App(
+            static flotilla => flotilla.WithHybridCache().Services.AddHybridCache(static options => options.ReportTagMetrics = true));
+        Assert.Throws<NotSupportedException>(metrics.GetRequiredService<HybridCache>);
     }
 
     [Fact]
@@ -168,7 +167,8 @@ public sealed class HybridCacheTests(SharedCluster shared)
     public void A_copy_that_is_stored_after_its_change_is_dropped_by_the_next_sweep(string story, bool isDropped)
     {
         var (now, began) = (10_000L, 10_000L);
-        using var copies = new LocalCopies(() => now);
+        using var memory = new MemoryCache(new MemoryCacheOptions());
+        using var copies = new LocalCopies(() => now, memory, memory.Remove);
         foreach (var step in story.Split(", ").Select(static step => step.Split(' ')))
         {
             now += step[0] == "wait" ? 2 * LocalCopies.DoubtMs : 1;
@@ -178,22 +178,22 @@ public sealed class HybridCacheTests(SharedCluster shared)
                 case "begin": began = now; break;
                 case "read": copies.Saw("a", digest, began); break;
                 case "write": copies.Saw("a", digest, now); break;
-                case "store": copies.Memory.Set("a", 1); break;
+                case "store": copies.Set("a", 1); break;
                 case "miss": copies.DoubtAll(); break;
-                case "hear" when copies.Heard("a", digest): copies.Memory.Remove("a"); break;
+                case "hear" when copies.Heard("a", digest): copies.Remove("a"); break;
                 default: break;
             }
         }
 
         copies.Sweep();
-        Assert.Equal(isDropped, !copies.Memory.TryGetValue("a", out _));
+        Assert.Equal(isDropped, !copies.TryGetValue("a", out _));
 
         // The doubt ends.
         now += 2 * LocalCopies.DoubtMs;
         copies.Sweep();
-        copies.Memory.Set("a", 1);
+        copies.Set("a", 1);
         copies.Sweep();
-        Assert.Equal(1, copies.Memory.Count);
+        Assert.Equal(1, memory.Count);
     }
 
     private static IFusionCache Fusion(ServiceProvider app) => app.GetRequiredService<IFusionCache>();
@@ -201,11 +201,19 @@ public sealed class HybridCacheTests(SharedCluster shared)
     private static Task SeesAsync(IFusionCache cache, string? value, string key = "a") =>
         Eventually.IsTrueAsync(async () => await cache.GetOrDefaultAsync<string>(key) == value, $"the cache has '{value}'");
 
-    private ServiceProvider App(string? connection = null, string? keyPrefix = null, TimeProvider? time = null) => shared.App(
+    private ServiceProvider App(string? connection = null, TimeProvider? time = null) => shared.App(
         flotilla => flotilla.WithHybridCache(
-            fusion => (keyPrefix is null ? fusion : fusion.WithCacheKeyPrefix(keyPrefix))
-                .WithDefaultEntryOptions(static entry => entry.Duration = TimeSpan.FromHours(1)),
+            fusion => fusion.WithDefaultEntryOptions(static entry => entry.Duration = TimeSpan.FromHours(1)),
             _own),
         connection,
         time);
+
+    private sealed class NoCopies : FusionCacheEntryOptionsProvider
+    {
+        public override FusionCacheEntryOptions GetEntryOptions(FusionCacheEntryOptionsProviderContext ctx, string key, out bool canMutate)
+        {
+            canMutate = true;
+            return new FusionCacheEntryOptions { SkipMemoryCacheWrite = true };
+        }
+    }
 }

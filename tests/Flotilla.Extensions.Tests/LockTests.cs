@@ -1,7 +1,9 @@
 using System.Reflection;
+using Flotilla.Apps;
 using Flotilla.Client;
 using Flotilla.Extensions.Locks;
 using Medallion.Threading;
+using Microsoft.Extensions.DependencyInjection;
 
 namespace Flotilla.Extensions.Tests;
 
@@ -80,7 +82,8 @@ public sealed class LockTests(SharedCluster shared)
         using var cutOff = SharedCluster.Connect($"{balancer.Address},directRouting=false");
         using var locks = Locks(cutOff);
         var before = DateTimeOffset.UtcNow;
-        var lost = (await locks.AcquireAsync("a")).HandleLostToken;
+        var handle = await locks.AcquireAsync("a");
+        var lost = handle.HandleLostToken;
         var lease = (await shared.Database.Client.ListAsync(((FlotillaBytes)$"{_own}{{a}}a/lock").Memory, 1)).Document!.Items[0];
         Assert.True(lease.ExpiresAtMs > (before + (0.99 * Lease)).ToUnixTimeMilliseconds());
 
@@ -89,6 +92,46 @@ public sealed class LockTests(SharedCluster shared)
         Assert.False(lost.IsCancellationRequested);
         _clock.Advance(Millisecond);
         Assert.True(lost.IsCancellationRequested);
+        GC.KeepAlive(handle);
+    }
+
+    [Fact]
+    public async Task A_forgotten_handle_ends_at_its_next_renewal()
+    {
+        using var locks = Locks();
+        var (forgotten, lost) = await Task.Run(async () =>
+            await locks.AcquireAsync("a") is var handle ? (new WeakReference(handle), handle.HandleLostToken) : default);
+        await Eventually.IsTrueAsync(
+            () =>
+            {
+                GC.Collect();
+                return !forgotten.IsAlive;
+            },
+            "the handle is collected");
+        await _clock.PassAsync(Lease / 3);
+        await (await locks.AcquireAsync("a")).DisposeAsync();
+        Assert.True(lost.IsCancellationRequested);
+    }
+
+    [Fact]
+    public async Task An_application_that_stops_frees_its_locks()
+    {
+        var app = shared.App(flotilla => flotilla.WithLocks(new FlotillaLockOptions { Prefix = _own, Lease = Lease }));
+        var handle = await app.GetRequiredService<FlotillaLocks>().AcquireAsync("a");
+        await app.DisposeAsync();
+        Assert.True(handle.HandleLostToken.IsCancellationRequested);
+        Assert.Empty(await shared.Database.ScanAsync(_own).ToListAsync());
+    }
+
+    [Fact]
+    public async Task A_process_without_a_free_thread_in_its_pool_renews_its_lock_and_gives_it_up_at_its_exit()
+    {
+        using var app = new App("starved", $"127.0.0.1:{TestPorts.Next()},{shared.Cluster.ConnectionString},timeout=5m", _own);
+        await Eventually.IsTrueAsync(() => app.Lines.Count > 0, "its pool is blocked");
+        var lease = $"{_own}{{a}}a/lock";
+        await Eventually.IsTrueAsync(async () => $"{(await shared.Database.GetAsync(lease))!.Version}" != app.Lines[0], "a renewal");
+        app.Tell("exit");
+        await Eventually.IsTrueAsync(async () => await shared.Database.GetAsync(lease) is null, "the lock is free");
     }
 
     [Fact]

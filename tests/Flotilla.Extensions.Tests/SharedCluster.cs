@@ -14,6 +14,8 @@ public sealed class SharedCluster : IAsyncLifetime
 
     public FlotillaDatabase Database { get; private set; } = null!;
 
+    public int RedisPort { get; } = TestPorts.Next();
+
     public static string NewPrefix() => $"{Guid.NewGuid():N}/";
 
     /// <summary>A connection that waits for a real node however long it takes, unless the test gives it another clock.</summary>
@@ -24,13 +26,16 @@ public sealed class SharedCluster : IAsyncLifetime
     public ServiceProvider App(Action<FlotillaBuilder> uses, string? connection = null, TimeProvider? time = null)
     {
         var services = new ServiceCollection();
-        uses(services.AddSingleton(_ => Connect(connection ?? Cluster.ConnectionString, time)).AddFlotilla());
+        uses(AddTo(services, connection, time));
         return services.BuildServiceProvider(validateScopes: true);
     }
 
+    public FlotillaBuilder AddTo(IServiceCollection services, string? connection = null, TimeProvider? time = null) =>
+        services.AddSingleton(_ => Connect(connection ?? Cluster.ConnectionString, time)).AddFlotilla();
+
     public async ValueTask InitializeAsync()
     {
-        Cluster = await FlotillaCluster.StartAsync(nodes: 1);
+        Cluster = await FlotillaCluster.StartAsync(nodes: 1, ["--resp", $"127.0.0.1:{RedisPort}"]);
         Database = Connect(Cluster.ConnectionString);
     }
 

@@ -51,10 +51,11 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
     }
 
     /// <inheritdoc/>
-    public Task RemoveAsync(string key, CancellationToken token = default) => DeleteAsync(key, token).AsTask();
+    public Task RemoveAsync(string key, CancellationToken token = default) => database.DeleteAsync(KeyOf(key), token).AsTask();
 
-    /// <summary>Removes an entry. Returns false if there was none.</summary>
-    public ValueTask<bool> DeleteAsync(string key, CancellationToken cancel) => database.DeleteAsync(KeyOf(key), cancel);
+    /// <summary>How long an entry with an absolute expiry lives from now.</summary>
+    public TimeSpan? LifeOf(DistributedCacheEntryOptions options) =>
+        options.AbsoluteExpirationRelativeToNow ?? (options.AbsoluteExpiration - time.GetUtcNow());
 
     /// <inheritdoc/>
     public byte[]? Get(string key) => Detached.Wait(() => GetAsync(key));
@@ -84,7 +85,7 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
             return null;
         }
 
-        if (SlidingHeader.Of(record.Value.Memory.Span) is not { } header)
+        if (SlidingHeader.Of(record.PlainValue().Memory.Span) is not { } header)
         {
             return record.Value;
         }

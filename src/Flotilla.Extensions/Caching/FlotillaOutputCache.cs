@@ -14,7 +14,7 @@ internal sealed class FlotillaOutputCache(IFlotillaDatabase database, string pre
 
     /// <inheritdoc/>
     public async ValueTask<byte[]?> GetAsync(string key, CancellationToken cancellationToken) =>
-        (await database.GetAsync(Page(IdOf(key)), cancellationToken))?.Value.ToArray();
+        (await database.GetAsync(Page(IdOf(key)), cancellationToken))?.PlainValue().ToArray();
 
     /// <inheritdoc/>
     public async ValueTask SetAsync(string key, byte[] value, string[]? tags, TimeSpan validFor, CancellationToken cancellationToken)

@@ -12,6 +12,9 @@ namespace Flotilla.Extensions.Locks;
 public sealed partial class FlotillaLocks
     : IDistributedLockProvider, IDistributedSemaphoreProvider, IDistributedReaderWriterLockProvider, IDisposable
 {
+    private const string LockFence = "fence-of-lock";
+
+    private static readonly string Reader = $"reader-{Guid.Empty:N}";
     private static readonly TimeSpan RetryPause = TimeSpan.FromSeconds(1);
 
     private readonly LockStore _store;
@@ -33,6 +36,9 @@ public sealed partial class FlotillaLocks
 
     internal EndlessWatch Watch => _waiters.Watch;
 
+    /// <summary>For the locks of an application, which are disposed of when it has stopped.</summary>
+    internal bool ReleasesOnDispose { get; init; }
+
     /// <summary>Waits for a lock, without a limit by default.</summary>
     /// <exception cref="TimeoutException">The lock was not free in time.</exception>
     /// <exception cref="FlotillaException">The cluster can't serve.</exception>
@@ -46,7 +52,7 @@ public sealed partial class FlotillaLocks
 
     /// <summary>The machine and process that hold a lock or lead an election, for people to read; null if there is none.</summary>
     public ValueTask<string?> HolderOfAsync(string name, CancellationToken cancel = default) =>
-        _store.Database.GetStringAsync(_store.FolderOf(name) + "lock", cancel);
+        _store.Database.GetStringAsync(_store.FolderOf(name, LockFence) + "lock", cancel);
 
     /// <summary>
     /// Runs work in one process at a time: the one that holds the lock. A leader that loses the lock has its work cancelled, and
@@ -82,16 +88,23 @@ public sealed partial class FlotillaLocks
     public IDistributedSemaphore CreateSemaphore(string name, int maxCount)
     {
         ArgumentOutOfRangeException.ThrowIfNegativeOrZero(maxCount);
-        return Named(name, maxCount, "seat", folder => _store.TrySitAsync(folder, maxCount));
+        return Named(name, maxCount, "seat", $"fence-of-seat-{maxCount - 1}", folder => _store.TrySitAsync(folder, maxCount));
     }
 
     /// <inheritdoc/>
     public IDistributedReaderWriterLock CreateReaderWriterLock(string name) => new NamedReaderWriterLock(
-        Named(name, int.MaxValue, queue: null, _store.TryReadAsync),
-        new NamedLock(name, 1, (timeout, cancel) => WriteAsync(_store.FolderOf(name), timeout, cancel)));
+        Named(name, int.MaxValue, queue: null, Reader, _store.TryReadAsync),
+        new NamedLock(name, 1, (timeout, cancel) => WriteAsync(_store.FolderOf(name, Reader), timeout, cancel)));
 
-    /// <summary>Ends all waits. Locks that are held stay so until their handles are disposed of.</summary>
-    public void Dispose() => _waiters.Dispose();
+    /// <summary>Ends all waits. Locks that are held stay so, unless this is the service of <c>WithLocks</c>.</summary>
+    public void Dispose()
+    {
+        _waiters.Dispose();
+        if (ReleasesOnDispose)
+        {
+            Detached.Wait(() => Task.WhenAll(_store.Held.All.Select(static lease => lease.AbandonAsync())));
+        }
+    }
 
     private static async Task ReleaseAsync(Task<FlotillaLockHandle?> abandoned)
     {
@@ -102,11 +115,11 @@ public sealed partial class FlotillaLocks
         }
     }
 
-    private NamedLock Lock(string name) => Named(name, 1, "lock", folder => _store.TryTakeAsync(folder, "lock"));
+    private NamedLock Lock(string name) => Named(name, 1, "lock", LockFence, folder => _store.TryTakeAsync(folder, "lock"));
 
-    private NamedLock Named(string name, int maxCount, string? queue, Func<string, Task<FlotillaLockHandle?>> take)
+    private NamedLock Named(string name, int maxCount, string? queue, string longestPart, Func<string, Task<FlotillaLockHandle?>> take)
     {
-        var folder = _store.FolderOf(name);
+        var folder = _store.FolderOf(name, longestPart);
         return new NamedLock(name, maxCount, (timeout, cancel) => WaitAsync(folder, queue, () => take(folder), timeout, cancel));
     }
 

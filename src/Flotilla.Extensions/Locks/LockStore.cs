@@ -1,5 +1,8 @@
+using System.Runtime.InteropServices;
 using System.Security.Cryptography;
+using System.Text;
 using Flotilla.Client;
+using Flotilla.Contracts.Http;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Extensions.Locks;
@@ -15,19 +18,32 @@ internal sealed record Seat(string Lease, string? Fence);
 /// </summary>
 internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, TimeSpan Lease, TimeProvider Time, ILogger Logger)
 {
+    private const int MaxKeyBytes = 4096;
+
+    /// <summary>The leases that were taken here, and are still held.</summary>
+    public HeldLeases Held { get; } = new(Lease);
+
     /// <summary>The folder of a record.</summary>
     public static string FolderOfKey(string key) => key[..(key.LastIndexOf('/') + 1)];
 
-    /// <summary>The folder of a name. Its hash tag is that of the name, or the whole name if it has none.</summary>
-    public string FolderOf(string name)
+    /// <summary>
+    /// The folder of a name. Its hash tag is that of the name, or the whole name if it has none. A digest stands for a tag that can't be
+    /// one, and for what makes the key of <paramref name="longestPart"/> too long.
+    /// </summary>
+    public string FolderOf(string name, string longestPart)
     {
-        ArgumentException.ThrowIfNullOrEmpty(name);
+        ArgumentNullException.ThrowIfNull(name);
         var open = name.IndexOf('{', StringComparison.Ordinal);
         var close = name.IndexOf('}', open + 1);
         var tag = open >= 0 && close > open + 1 ? name[(open + 1)..close] : name;
-        return tag[0] != '}'
-            ? $"{Prefix}{{{tag}}}{Uri.EscapeDataString(name)}/"
-            : throw new ArgumentException("The name of a lock can't begin with '}'.", nameof(name));
+        var usable = tag is "" or ['}', ..] || Encoding.UTF8.GetString(Encoding.UTF8.GetBytes(tag)) != tag ? Digest(tag) : tag;
+        return Fitting(usable, Uri.EscapeDataString(name)) ?? Fitting(usable, Digest(name)) ?? Folder(Digest(tag), Digest(name));
+
+        // No escaped name has this sign.
+        static string Digest(string text) => $"#{ValueDigest.Of(MemoryMarshal.AsBytes(text.AsSpan()))}";
+        string Folder(string tag, string rest) => $"{Prefix}{{{tag}}}{rest}/";
+        string? Fitting(string tag, string rest) =>
+            Folder(tag, rest) is var folder && Encoding.UTF8.GetByteCount(folder) + longestPart.Length <= MaxKeyBytes ? folder : null;
     }
 
     /// <summary>Takes the lease <paramref name="part"/> of a folder; null if it is taken.</summary>
@@ -65,6 +81,11 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
     /// <summary>Takes a seat if the batch commits. Can't be cancelled, since that could leave a lease without a holder.</summary>
     private async Task<FlotillaLockHandle?> TryTakeAsync(Seat seat, AtomicBatch batch)
     {
+        if (Held.IsExiting)
+        {
+            return null;
+        }
+
         FlotillaBytes holder = $"{Environment.MachineName} process {Environment.ProcessId} {Guid.NewGuid():N}";
         batch.Put(seat.Lease, holder, Lease);
         var sentAt = Time.GetTimestamp();

@@ -1,7 +1,7 @@
 using ZiggyCreatures.Caching.Fusion;
 using ZiggyCreatures.Caching.Fusion.Backplane;
 
-namespace Flotilla.Extensions.Caching;
+namespace Flotilla.Extensions.Caching.Hybrid;
 
 /// <summary>
 /// The entries in which FusionCache keeps when a tag was removed. Two of them have the time of the last <c>Clear</c>. A process reads

@@ -1,10 +1,11 @@
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
+using Microsoft.Extensions.Caching.Memory;
 using Microsoft.Extensions.Logging;
 using ZiggyCreatures.Caching.Fusion;
 using ZiggyCreatures.Caching.Fusion.Backplane;
 
-namespace Flotilla.Extensions.Caching;
+namespace Flotilla.Extensions.Caching.Hybrid;
 
 /// <summary>
 /// Tells FusionCache of changed entries, by one watch of its records. The write of a record is its own announcement, so none can get
@@ -27,10 +28,10 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     private volatile bool _isInUse;
     private volatile bool _areClearsUnknown;
 
-    public FlotillaBackplane(IFlotillaDatabase database, string prefix, ILogger logger)
+    public FlotillaBackplane(IFlotillaDatabase database, string prefix, MemoryCache memory, ILogger logger)
     {
         (_database, _time, _logger) = (database, database.Clock(), logger);
-        Copies = new LocalCopies(() => (long)_time.GetElapsedTime(0).TotalMilliseconds);
+        Copies = new LocalCopies(() => (long)_time.GetElapsedTime(0).TotalMilliseconds, memory, Expire);
         (Entries, _news) = ($"{prefix}{FusionCacheOptions.DistributedCacheWireFormatVersion}/", $"{prefix}news/");
         Watch = new EndlessWatch(database, prefix, Take, DoubtAll, () => logger);
     }
@@ -47,13 +48,14 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     /// <summary>The watch of the records.</summary>
     public EndlessWatch Watch { get; }
 
-    /// <summary>Sets the options that this backplane needs: a record has the key of its copy, and the cache waits for the watch.</summary>
-    public static FusionCacheOptions Prepare(FusionCacheOptions options)
-    {
-        options.DistributedCacheKeyModifierMode = CacheKeyModifierMode.None;
-        options.WaitForInitialBackplaneSubscribe = true;
-        return options;
-    }
+    /// <summary>Set before the cache exists.</summary>
+    public Outage Outage { get; set; } = null!;
+
+    /// <summary>Cancelled when the cache is disposed of.</summary>
+    public CancellationToken Closed => _closed.Token;
+
+    /// <summary>Whether this is the key of a tag.</summary>
+    public bool IsTag(string key) => Tags?.IsTag(key) == true;
 
     /// <inheritdoc/>
     public async ValueTask SubscribeAsync(BackplaneSubscriptionOptions options)
@@ -62,6 +64,8 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         Watch.Start();
         Detached.Start(SweepAsync);
         Detached.Start(FollowClearsAsync);
+        Detached.Start(() => RepeatAsync(Outage.ProbeAsync));
+        Detached.Start(() => RepeatAsync(Outage.RepeatWritesAsync));
 
         // Copies that are made before the watch has begun must be dropped when it begins. So the cache waits a little.
         await Watch.Begun.WaitAsync(EndlessWatch.LongestSilence, _time, _closed.Token)
@@ -71,11 +75,18 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
 
     /// <inheritdoc/>
     public ValueTask PublishAsync(BackplaneMessage message, FusionCacheEntryOptions options, CancellationToken token = default) =>
-        options.SkipDistributedCacheWrite ? AnnounceAsync(message.CacheKey!, token) : ValueTask.CompletedTask;
+        new(!options.SkipDistributedCacheWrite || message.CacheKey is not { } key ? Task.CompletedTask
+            : IsTag(key) ? AnnounceAsync(key, token)
+            : Outage.WriteAsync(key, value: null, life: null, () => AnnounceAsync(key, Closed)).WaitAsync(token));
 
-    /// <summary>Makes the other processes drop their copies of an entry whose record has not changed.</summary>
-    public async ValueTask AnnounceAsync(string key, CancellationToken cancel) =>
-        await _database.PutAsync(_news + key, _id, NewsLife, cancel);
+    /// <summary>Removes an entry. Others may have copies of one that has no record, so that can be announced.</summary>
+    public async Task DeleteAsync(string key, bool announces, CancellationToken cancel)
+    {
+        if (!await _database.DeleteAsync(Entries + key, cancel) && announces)
+        {
+            await AnnounceAsync(key, cancel);
+        }
+    }
 
     /// <inheritdoc/>
     public ValueTask UnsubscribeAsync()
@@ -92,18 +103,19 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         Detached.Wait(() => PublishAsync(message, options, token).AsTask());
 
     /// <inheritdoc/>
-    public void Unsubscribe()
-    {
-        _closed.Cancel();
-        Watch.Dispose();
-    }
+    public void Unsubscribe() => Dispose();
 
     /// <inheritdoc/>
     public void Dispose()
     {
-        Unsubscribe();
+        _closed.Cancel();
+        Watch.Dispose();
         Copies.Dispose();
     }
+
+    /// <summary>Makes the other processes drop their copies of an entry whose record has not changed.</summary>
+    private async Task AnnounceAsync(string key, CancellationToken cancel) =>
+        await _database.PutAsync(_news + key, _id, NewsLife, cancel);
 
     private void Take(FlotillaChange change)
     {
@@ -129,6 +141,20 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         if (Tags?.IsClear(key) == true)
         {
             _areClearsUnknown = true;
+        }
+    }
+
+    // Fail-safe can still use an expired copy. But from that of a tag, FusionCache would write the old time back.
+    private void Expire(string key)
+    {
+        if (key.Length == 0 || IsTag(key))
+        {
+            Copies.Remove(key);
+            Drop(key);
+        }
+        else if (Copies.TryGetValue(key, out var copy) && copy?.GetType().Assembly == typeof(FusionCache).Assembly)
+        {
+            _tell(BackplaneMessage.CreateForEntryExpire(Sender, key, long.MaxValue));
         }
     }
 

@@ -1,6 +1,6 @@
 using Microsoft.Extensions.Caching.Memory;
 
-namespace Flotilla.Extensions.Caching;
+namespace Flotilla.Extensions.Caching.Hybrid;
 
 /// <summary>Decides which local copies of a hybrid cache are out of date, and drops them. Thread-safe.</summary>
 /// <remarks>
@@ -13,7 +13,9 @@ namespace Flotilla.Extensions.Caching;
 /// </list>
 /// </remarks>
 /// <param name="nowMs">A clock that never goes back.</param>
-internal sealed class LocalCopies(Func<long> nowMs) : IDisposable
+/// <param name="memory">Has the copies. It may be the application's, with other entries too.</param>
+/// <param name="drop">Makes the next read pass over the copy of a key.</param>
+internal sealed class LocalCopies(Func<long> nowMs, MemoryCache memory, Action<string> drop) : IMemoryCache
 {
     /// <summary>The longest time that a thread is assumed to take between a read and storing the copy.</summary>
     public const int DoubtMs = 1000;
@@ -22,9 +24,7 @@ internal sealed class LocalCopies(Func<long> nowMs) : IDisposable
     private readonly (long Value, long DoubtsUntilMs)[] _notes = new (long, long)[1 << 17];
     private readonly Dictionary<string, long> _doubtedUntilMs = new(StringComparer.Ordinal);
     private long _allDoubtedUntilMs;
-
-    /// <summary>The copies. FusionCache reads and stores them.</summary>
-    public MemoryCache Memory { get; } = new(new MemoryCacheOptions());
+    private long _allSweptUntilMs;
 
     /// <summary>The time, for <see cref="Saw"/>.</summary>
     public long NowMs => nowMs();
@@ -38,15 +38,24 @@ internal sealed class LocalCopies(Func<long> nowMs) : IDisposable
     /// <summary>Notes a change; <paramref name="digest"/> is null if the record is gone. Returns whether to drop the copy.</summary>
     public bool Heard(string key, string? digest) => Note(key, digest, NowMs) || digest is null;
 
-    /// <summary>Drops all copies, because changes may have been missed.</summary>
+    /// <summary>Drops the copy of a key at each sweep for a while.</summary>
+    public void Doubt(string key)
+    {
+        lock (_gate)
+        {
+            _doubtedUntilMs[key] = NowMs + DoubtMs;
+        }
+    }
+
+    /// <summary>Doubts all copies, because changes may have been missed. If that goes on, sweeps visit only the new ones.</summary>
     public void DoubtAll()
     {
         lock (_gate)
         {
-            _allDoubtedUntilMs = NowMs + DoubtMs;
+            var now = NowMs;
+            _allSweptUntilMs = now > _allDoubtedUntilMs ? now + DoubtMs : _allSweptUntilMs;
+            _allDoubtedUntilMs = now + DoubtMs;
         }
-
-        Memory.Clear();
     }
 
     /// <summary>Drops the copies that are in doubt.</summary>
@@ -57,23 +66,42 @@ internal sealed class LocalCopies(Func<long> nowMs) : IDisposable
         string[] keys;
         lock (_gate)
         {
-            (isAll, keys) = (now <= _allDoubtedUntilMs, [.. _doubtedUntilMs.Keys]);
+            (isAll, keys) = (_allSweptUntilMs > 0, [.. _doubtedUntilMs.Keys]);
+            _allSweptUntilMs = now > _allSweptUntilMs ? 0 : _allSweptUntilMs;
             foreach (var key in keys.Where(key => _doubtedUntilMs[key] < now))
             {
                 _doubtedUntilMs.Remove(key);
             }
         }
 
-        if (isAll)
+        foreach (var key in isAll ? memory.Keys.OfType<string>() : keys)
         {
-            Memory.Clear();
+            drop(key);
         }
-
-        Array.ForEach(keys, Memory.Remove);
     }
 
     /// <inheritdoc/>
-    public void Dispose() => Memory.Dispose();
+    public ICacheEntry CreateEntry(object key)
+    {
+        if (NowMs <= Volatile.Read(ref _allDoubtedUntilMs))
+        {
+            Doubt((string)key);
+        }
+
+        return memory.CreateEntry(key);
+    }
+
+    /// <inheritdoc/>
+    public bool TryGetValue(object key, out object? value) => memory.TryGetValue(key, out value);
+
+    /// <inheritdoc/>
+    public void Remove(object key) => memory.Remove(key);
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        // The memory cache has another owner.
+    }
 
     /// <summary>Returns whether the value differs from the one that was noted last.</summary>
     private bool Note(string key, string? digest, long beganMs)

@@ -1,12 +1,11 @@
 using System.Diagnostics;
-using Flotilla.Cli.Tests.Fakes;
 
-namespace Flotilla.Cli.Tests.FromRedis;
+namespace Flotilla.Testing.Servers;
 
 /// <summary>A <c>redis-server</c> on loopback ports.</summary>
 internal sealed class RealRedis : IAsyncDisposable
 {
-    private readonly string _folder = Terminal.TempDir();
+    private readonly string _folder = Directory.CreateTempSubdirectory("flotilla-redis-").FullName;
     private Process _process = null!;
     private RedisConnection _connection = null!;
 
@@ -60,11 +59,11 @@ internal sealed class RealRedis : IAsyncDisposable
 
     private async Task RunAsync(string[] settings)
     {
-        (Port, OtherPort) = (Loopback.ReservePort(), Loopback.ReservePort());
+        (Port, OtherPort) = (TestPorts.Next(), TestPorts.Next());
         string[] arguments =
         [
             "--bind", "127.0.0.1", "--port", $"{Port}", "--dir", _folder, "--save", "",
-            .. settings.Select(word => word is "PORT" ? $"{OtherPort}" : word is "BUS" ? $"{Loopback.ReservePort()}" : word),
+            .. settings.Select(word => word is "PORT" ? $"{OtherPort}" : word is "BUS" ? $"{TestPorts.Next()}" : word),
         ];
         var start = new ProcessStartInfo("redis-server", arguments) { RedirectStandardOutput = true, UseShellExecute = false };
         _process = Process.Start(start)!;

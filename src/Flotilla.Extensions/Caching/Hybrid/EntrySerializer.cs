@@ -1,0 +1,121 @@
+using System.Buffers.Binary;
+using System.Collections.Concurrent;
+using ZiggyCreatures.Caching.Fusion.Internals.Distributed;
+using ZiggyCreatures.Caching.Fusion.Serialization;
+
+namespace Flotilla.Extensions.Caching.Hybrid;
+
+/// <summary>
+/// Writes entries with the cache's serializer. The value stands apart only if its type has a serializer of its own, or if it is text or
+/// bytes that would else not fit a record. Thread-safe.
+/// </summary>
+/// <remarks>
+/// <code>apart = FF 'F' 'H' 1  length:u32 LE  the entry with the value 0, in so many bytes  the value</code>
+/// </remarks>
+/// <param name="inner">The cache's serializer.</param>
+/// <param name="services">Has the serializers of <c>HybridCache</c>; null for a cache that is none.</param>
+internal sealed class EntrySerializer(IFusionCacheSerializer inner, IServiceProvider? services) : IFusionCacheSerializer
+{
+    private const int HeadAt = 8;
+    private const int DefaultMaxValue = 1 << 20;
+
+    private readonly ConcurrentDictionary<Type, object> _values = [];
+    private readonly ConcurrentDictionary<Type, IEntryCodec?> _entries = [];
+
+    private interface IEntryCodec
+    {
+        byte[] Write(object entry);
+
+        object? Read(byte[] data);
+    }
+
+    private static ReadOnlySpan<byte> Mark => [0xFF, (byte)'F', (byte)'H', 1];
+
+    /// <summary>How the values of a type are written and copied.</summary>
+    public ValueCodec<T> ValuesOf<T>() =>
+        (ValueCodec<T>)_values.GetOrAdd(typeof(T), static (_, of) => new ValueCodec<T>(of.inner, of.services), (inner, services));
+
+    /// <summary>Whether one entry was made before another; false if either is missing or can't be read.</summary>
+    public bool IsOlder(byte[]? one, byte[]? other) => IsLess(one, other, data => data.AsSpan().StartsWith(Mark)
+        ? HeadOf(inner, data, out _).Timestamp
+        : inner.Deserialize<FusionCacheDistributedEntry<object>>(data)?.Timestamp);
+
+    /// <summary>The same for the times at which a tag was removed. FusionCache may write an old time in a new entry.</summary>
+    public bool IsOlderTag(byte[]? one, byte[]? other) =>
+        IsLess(one, other, data => inner.Deserialize<FusionCacheDistributedEntry<long>>(data)?.Value);
+
+    /// <inheritdoc/>
+    public byte[] Serialize<T>(T? obj) => obj is not null && EntriesOf(typeof(T)) is { } codec ? codec.Write(obj) : inner.Serialize(obj);
+
+    /// <inheritdoc/>
+    public T? Deserialize<T>(byte[] data) => EntriesOf(typeof(T)) is { } codec ? (T?)codec.Read(data) : inner.Deserialize<T>(data);
+
+    /// <inheritdoc/>
+    public ValueTask<byte[]> SerializeAsync<T>(T? obj, CancellationToken token = default) => new(Serialize(obj));
+
+    /// <inheritdoc/>
+    public ValueTask<T?> DeserializeAsync<T>(byte[] data, CancellationToken token = default) => new(Deserialize<T>(data));
+
+    private static bool IsLess(byte[]? one, byte[]? other, Func<byte[], long?> timeOf)
+    {
+        try
+        {
+            return one is not null && other is not null && timeOf(one) < timeOf(other);
+        }
+        catch (Exception)
+        {
+            return false; // Each serializer has exceptions of its own.
+        }
+    }
+
+    private static FusionCacheDistributedEntry<int> HeadOf(IFusionCacheSerializer inner, byte[] data, out int end)
+    {
+        end = HeadAt + BinaryPrimitives.ReadInt32LittleEndian(data.AsSpan(Mark.Length));
+        return inner.Deserialize<FusionCacheDistributedEntry<int>>(data[HeadAt..end])!;
+    }
+
+    private static FusionCacheDistributedEntry<TNew> With<TOld, TNew>(FusionCacheDistributedEntry<TOld> entry, TNew value) =>
+        new(value, entry.Timestamp, entry.LogicalExpirationTimestamp, entry.Tags, entry.Metadata);
+
+    private IEntryCodec? EntriesOf(Type type) => _entries.GetOrAdd(
+        type,
+        static (type, of) => type.IsGenericType && type.GetGenericTypeDefinition() == typeof(FusionCacheDistributedEntry<>)
+            ? (IEntryCodec?)Activator.CreateInstance(typeof(EntryCodec<>).MakeGenericType(type.GenericTypeArguments), of.Owner, of.inner)
+            : null,
+        (Owner: this, inner));
+
+    private sealed class EntryCodec<T>(EntrySerializer owner, IFusionCacheSerializer inner) : IEntryCodec
+    {
+        private readonly ValueCodec<T> _values = owner.ValuesOf<T>();
+
+        // Numbers stay as they are, since FusionCache keeps the times of tags as such.
+        private bool IsAlwaysApart => _values.IsOwn && !typeof(T).IsPrimitive;
+
+        public byte[] Write(object entry)
+        {
+            var typed = (FusionCacheDistributedEntry<T>)entry;
+            if ((typed.Value is null || !IsAlwaysApart) && inner.Serialize(typed) is var whole
+                && (whole.Length <= DefaultMaxValue || !ValueCodec<T>.IsRaw))
+            {
+                return whole;
+            }
+
+            var head = inner.Serialize(With(typed, 0));
+            byte[] data = [.. Mark, 0, 0, 0, 0, .. head, .. _values.Write(typed.Value)];
+            BinaryPrimitives.WriteInt32LittleEndian(data.AsSpan(Mark.Length), head.Length);
+            return data;
+        }
+
+        public object? Read(byte[] data)
+        {
+            if (data.AsSpan().StartsWith(Mark))
+            {
+                return With(HeadOf(inner, data, out var end), _values.Read(data[end..]));
+            }
+
+            // What was written without the type's own serializer may lack members, so it counts as a miss.
+            var entry = inner.Deserialize<FusionCacheDistributedEntry<T>>(data);
+            return IsAlwaysApart && !ValueCodec<T>.IsRaw && entry is { Value: not null } ? null : entry;
+        }
+    }
+}

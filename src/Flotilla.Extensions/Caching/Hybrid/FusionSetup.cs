@@ -1,0 +1,66 @@
+using Flotilla.Client;
+using Microsoft.Extensions.Caching.Memory;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging;
+using ZiggyCreatures.Caching.Fusion;
+
+namespace Flotilla.Extensions.Caching.Hybrid;
+
+/// <summary>Puts a FusionCache on Flotilla. This happens when the cache is built, after all choices of the application.</summary>
+internal sealed class FusionSetup(IFusionCacheBuilder fusion, string prefix, bool isHybrid)
+{
+    private const int DefaultPendingKeys = 100_000;
+
+    /// <summary>Set once the cache is built.</summary>
+    public EntrySerializer? Serializer { get; private set; }
+
+    /// <summary>Gives the builder its parts. Returns the watch of the records.</summary>
+    public EndlessWatch Apply(IServiceProvider services, FusionCacheOptions options)
+    {
+        if (((object?)fusion.DistributedCache ?? fusion.DistributedCacheFactory ?? (object?)fusion.Backplane ?? fusion.BackplaneFactory)
+            is not null || fusion.ThrowIfMissingDistributedCache || fusion.ThrowIfMissingBackplane)
+        {
+            throw new NotSupportedException($"Flotilla is distributed cache and backplane of {fusion.CacheName}. Give it no other.");
+        }
+
+        var memory = Chosen(fusion.UseRegisteredMemoryCache, fusion.MemoryCacheServiceKey, fusion.MemoryCacheFactory, fusion.MemoryCache);
+        if (memory is not MemoryCache && (memory is not null || fusion.ThrowIfMissingMemoryCache))
+        {
+            throw new NotSupportedException($"The memory cache of {fusion.CacheName} must be a MemoryCache, which lists its keys.");
+        }
+
+        Serializer = new EntrySerializer(
+            Chosen(fusion.UseRegisteredSerializer, fusion.SerializerServiceKey, fusion.SerializerFactory, fusion.Serializer)
+                ?? throw new InvalidOperationException($"{fusion.CacheName} needs a serializer, such as WithSystemTextJsonSerializer."),
+            isHybrid ? services : null);
+        var database = services.GetRequiredService<IFlotillaDatabase>();
+        var logger = services.GetRequiredService<ILogger<FlotillaBackplane>>();
+        var backplane = new FlotillaBackplane(database, prefix, memory as MemoryCache ?? new(new MemoryCacheOptions()), logger);
+        var pending = new PendingWrites(database, backplane, Serializer, logger)
+        {
+            MaxKeys = options.EnableAutoRecovery ? options.AutoRecoveryMaxItems ?? DefaultPendingKeys : null,
+        };
+        var outage = backplane.Outage = new Outage(database, backplane, pending, options, logger)
+        {
+            MinDuration = options.DistributedCacheCircuitBreakerDuration,
+        };
+
+        // These two parts have taken over FusionCache's circuit breaker and auto-recovery, with their options.
+        (options.EnableAutoRecovery, options.DistributedCacheCircuitBreakerDuration) = (false, TimeSpan.Zero);
+
+        // A record has the key of its copy, and the cache waits for the watch.
+        (options.DistributedCacheKeyModifierMode, options.WaitForInitialBackplaneSubscribe) = (CacheKeyModifierMode.None, true);
+        var records = new FlotillaCache(database, backplane.Entries, services.GetRequiredService<TimeProvider>(), logger);
+        fusion
+            .WithSerializer(Serializer)
+            .WithMemoryCache(backplane.Copies)
+            .WithDistributedCache(new SharedEntries(records, backplane, outage))
+            .WithBackplane(backplane)
+            .WithPostSetup((_, cache) => backplane.Tags = new FusionTags(cache, options));
+        return backplane.Watch;
+
+        T? Chosen<T>(bool isRegistered, object? key, Func<IServiceProvider, T>? factory, T? given)
+            where T : class =>
+            !isRegistered ? factory?.Invoke(services) ?? given : key is null ? services.GetService<T>() : services.GetKeyedService<T>(key);
+    }
+}

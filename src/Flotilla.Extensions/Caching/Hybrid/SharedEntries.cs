@@ -1,0 +1,84 @@
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
+using Microsoft.Extensions.Caching.Distributed;
+
+namespace Flotilla.Extensions.Caching.Hybrid;
+
+/// <summary>
+/// The shared level of a hybrid cache. Tells <see cref="LocalCopies"/> which values this process reads and writes, and
+/// <see cref="Outage"/> which calls have failed. A token ends the wait for a write, but not the write. Thread-safe.
+/// </summary>
+internal sealed class SharedEntries(FlotillaCache records, FlotillaBackplane backplane, Outage outage) : IDistributedCache
+{
+    /// <inheritdoc/>
+    public async Task<byte[]?> GetAsync(string key, CancellationToken token = default)
+    {
+        var began = backplane.Copies.NowMs;
+        try
+        {
+            var value = await outage.ReadAsync(key, cancel => records.GetAsync(key, cancel), token);
+
+            // Of a tag, FusionCache also keeps that it has no record.
+            if (value is not null || backplane.IsTag(key))
+            {
+                backplane.Copies.Saw(key, value is null ? null : ValueDigest.Of(value), began);
+            }
+
+            return value;
+        }
+        catch (Exception failure) when (backplane.IsTag(key))
+        {
+            // FusionCache takes a failed read for "never removed", and would keep that for an hour.
+            backplane.Copies.Doubt(key);
+            if (failure is FlotillaException { Outcome: not CallOutcome.Failed })
+            {
+                backplane.Copies.DoubtAll(); // Any copy may have this tag.
+            }
+
+            throw;
+        }
+    }
+
+    /// <inheritdoc/>
+    public Task SetAsync(string key, byte[] value, DistributedCacheEntryOptions options, CancellationToken token = default)
+    {
+        // Before the write, because its change may arrive before its answer.
+        backplane.Copies.Saw(key, ValueDigest.Of(value), backplane.Copies.NowMs);
+        return outage.WriteAsync(key, value, records.LifeOf(options), () => PutAsync(key, value, options, backplane.Closed))
+            .WaitAsync(token);
+    }
+
+    /// <inheritdoc/>
+    public Task RefreshAsync(string key, CancellationToken token = default) => records.RefreshAsync(key, token);
+
+    /// <inheritdoc/>
+    public Task RemoveAsync(string key, CancellationToken token = default) =>
+        outage.WriteAsync(key, value: null, life: null, () => backplane.DeleteAsync(key, announces: true, backplane.Closed))
+            .WaitAsync(token);
+
+    /// <inheritdoc/>
+    public byte[]? Get(string key) => Detached.Wait(() => GetAsync(key));
+
+    /// <inheritdoc/>
+    public void Set(string key, byte[] value, DistributedCacheEntryOptions options) => Detached.Wait(() => SetAsync(key, value, options));
+
+    /// <inheritdoc/>
+    public void Refresh(string key) => records.Refresh(key);
+
+    /// <inheritdoc/>
+    public void Remove(string key) => Detached.Wait(() => RemoveAsync(key));
+
+    private async Task PutAsync(string key, byte[] value, DistributedCacheEntryOptions options, CancellationToken cancel)
+    {
+        try
+        {
+            await records.SetAsync(key, value, options, cancel);
+        }
+        catch (FlotillaException refusal) when (refusal.Code is "too_large" or "overloaded" && !backplane.IsTag(key))
+        {
+            // The old value must not stay, and a full node still deletes.
+            await backplane.DeleteAsync(key, announces: refusal.Code is "too_large", cancel);
+            throw;
+        }
+    }
+}

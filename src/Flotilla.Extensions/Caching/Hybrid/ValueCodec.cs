@@ -1,0 +1,92 @@
+using System.Buffers;
+using System.ComponentModel;
+using System.Reflection;
+using System.Runtime.CompilerServices;
+using System.Text;
+using System.Text.Json;
+using Microsoft.Extensions.Caching.Hybrid;
+using Microsoft.Extensions.DependencyInjection;
+using ZiggyCreatures.Caching.Fusion.Serialization;
+
+namespace Flotilla.Extensions.Caching.Hybrid;
+
+/// <summary>
+/// Writes, reads and copies the values of one type. It chooses as Microsoft's <c>HybridCache</c> does: a serializer for the type, the
+/// last factory that takes the type, or keyed options for JSON. Without these, the cache's serializer does it. Thread-safe.
+/// </summary>
+internal sealed class ValueCodec<T>(IFusionCacheSerializer usual, IServiceProvider? services)
+{
+    /// <summary>Text and bytes are stored as they are.</summary>
+    public static readonly bool IsRaw = typeof(T) == typeof(string) || typeof(T) == typeof(byte[]);
+
+    private static readonly bool IsImmutable = typeof(T) == typeof(string) || !RuntimeHelpers.IsReferenceOrContainsReferences<T>()
+        || (typeof(T).IsSealed && typeof(T).GetCustomAttribute<ImmutableObjectAttribute>() is { Immutable: true });
+
+    private readonly IHybridCacheSerializer<T>? _own = services is null ? null : Registered(services);
+    private readonly ConditionalWeakTable<object, byte[]> _written = [];
+
+    /// <summary>The application has registered a serializer for this type.</summary>
+    public bool IsOwn => _own is not null;
+
+    /// <summary>Returns bytes that nobody else refers to.</summary>
+    public byte[] Write(T value)
+    {
+        if (_own is null)
+        {
+            return !IsRaw ? usual.Serialize(value) : value is byte[] bytes ? [.. bytes] : Encoding.UTF8.GetBytes(value as string ?? "");
+        }
+
+        var to = new ArrayBufferWriter<byte>();
+        _own.Serialize(value, to);
+        return to.WrittenSpan.ToArray();
+    }
+
+    /// <summary>The value may keep these bytes.</summary>
+    public T Read(byte[] bytes) => _own is not null ? _own.Deserialize(new ReadOnlySequence<byte>(bytes))
+        : !IsRaw ? usual.Deserialize<T>(bytes)!
+        : bytes is T same ? same
+        : (T)(object)Encoding.UTF8.GetString(bytes);
+
+    /// <summary>A value that later changes of the given one do not reach.</summary>
+    public T Copy(T value) => IsImmutable || value is null ? value : Read(Write(value));
+
+    /// <summary>As <see cref="Copy"/>, for the value of a local copy. That never changes, so it is written only once.</summary>
+    public T CopyCached(T value) => IsImmutable || IsRaw || typeof(T).IsValueType || value is null
+        ? Copy(value)
+        : Read(_written.GetOrAdd(value, static (value, codec) => codec.Write((T)value), this));
+
+    private static IHybridCacheSerializer<T>? Registered(IServiceProvider services)
+    {
+        // AddHybridCache registers defaults for text, bytes and JSON, which are no choice of the application.
+        static bool IsChosen(object service) => service.GetType().Assembly.GetName().Name != HybridSettings.MicrosoftsAssembly;
+
+        if (services.GetService<IHybridCacheSerializer<T>>() is { } serializer && IsChosen(serializer))
+        {
+            return serializer;
+        }
+
+        if (IsRaw)
+        {
+            return null;
+        }
+
+        foreach (var factory in services.GetServices<IHybridCacheSerializerFactory>().Where(IsChosen).Reverse())
+        {
+            if (factory.TryCreateSerializer<T>(out var created))
+            {
+                return created;
+            }
+        }
+
+        var options = services.GetKeyedService<JsonSerializerOptions>(typeof(IHybridCacheSerializer<T>))
+            ?? services.GetKeyedService<JsonSerializerOptions>(typeof(IHybridCacheSerializer<>));
+        return options is null ? null : new Json(options);
+    }
+
+    private sealed class Json(JsonSerializerOptions options) : IHybridCacheSerializer<T>
+    {
+        public T Deserialize(ReadOnlySequence<byte> source) => JsonSerializer.Deserialize<T>(source.FirstSpan, options)!;
+
+        public void Serialize(T value, IBufferWriter<byte> target) => target.Write(JsonSerializer.SerializeToUtf8Bytes(value, options));
+    }
+}

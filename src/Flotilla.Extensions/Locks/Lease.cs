@@ -1,0 +1,208 @@
+using Flotilla.Client;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Extensions.Locks;
+
+/// <summary>Renews the lease of a <see cref="FlotillaLockHandle"/>, for as long as somebody refers to that handle. Thread-safe.</summary>
+internal sealed partial class Lease : IAsyncDisposable
+{
+    private static readonly TimeSpan RetryPause = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan MaxStepTimeout = TimeSpan.FromSeconds(10);
+
+    /// <summary>Other threads still run while a process exits.</summary>
+    private static readonly TimeSpan ExitTime = TimeSpan.FromSeconds(1);
+
+    private readonly LockStore _store;
+    private readonly Seat _seat;
+    private readonly FlotillaBytes _holder;
+    private readonly CancellationTokenSource _lost;
+    private readonly CancellationTokenSource _released = new();
+    private long _renewedAt;
+    private int _isDisposed;
+    private volatile bool _isAbandoned;
+
+    public Lease(LockStore store, Seat seat, FlotillaBytes holder, RecordVersion token, long sentAt, WeakReference handle)
+    {
+        (_store, _seat, _holder, FencingToken) = (store, seat, holder, token);
+        _lost = new CancellationTokenSource(Timeout.InfiniteTimeSpan, store.Time);
+        Renewed(sentAt);
+        store.Held.Add(this);
+        Detached.Start(() => KeepAsync(handle));
+    }
+
+    public RecordVersion FencingToken { get; }
+
+    public CancellationToken Lost
+    {
+        get
+        {
+            // After a pause of the process, its other threads may run before the timer.
+            if (HasRunOut)
+            {
+                _ = _lost.CancelAsync();
+            }
+
+            return _lost.Token;
+        }
+    }
+
+    /// <summary>The thread pool has not renewed the lease by its middle.</summary>
+    public bool IsOverdue => Age >= _store.Lease / 2;
+
+    /// <summary>The holder must stop.</summary>
+    public bool HasRunOut => Left <= TimeSpan.Zero && Volatile.Read(ref _isDisposed) == 0;
+
+    private TimeSpan Age => _store.Time.GetElapsedTime(Volatile.Read(ref _renewedAt));
+
+    private TimeSpan Left => (0.9 * _store.Lease) - Age;
+
+    public AtomicBatch Fenced() => new AtomicBatch().Check(
+        _seat.Fence ?? throw new InvalidOperationException("A read lock has no fence. Acquire the write lock to write."), FencingToken);
+
+    public async ValueTask DisposeAsync()
+    {
+        if (Interlocked.Exchange(ref _isDisposed, 1) == 1)
+        {
+            return;
+        }
+
+        LoseAfter(Timeout.InfiniteTimeSpan);
+        _store.Held.Remove(this);
+        await _released.CancelAsync();
+        try
+        {
+            var release = _seat.Fence is { } fence ? Fenced().Delete(fence) : new AtomicBatch();
+            await _store.Database.CommitAsync(release.Delete(_seat.Lease), CancellationToken.None);
+        }
+        catch (Exception failure) when (failure is FlotillaException or ObjectDisposedException)
+        {
+            LogNotReleased(_store.Logger, _seat.Lease, failure.Message);
+        }
+    }
+
+    /// <summary>Tells a holder that has not released the lock that it is lost, and then releases it.</summary>
+    public async Task AbandonAsync()
+    {
+        _isAbandoned = true;
+        await _lost.CancelAsync().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await DisposeAsync();
+    }
+
+    /// <summary>Cancels <see cref="Lost"/>, and the tokens that are linked to it, on this thread.</summary>
+    public void Lose() => _lost.Cancel();
+
+    /// <summary>Renews on this thread.</summary>
+    public void RenewHere()
+    {
+        var sentAt = _store.Time.GetTimestamp();
+        var timeout = _store.Lease / 10 < MaxStepTimeout ? _store.Lease / 10 : MaxStepTimeout;
+        if (IsOverdue && !HasRunOut && TryRenew(_store.Lease, timeout))
+        {
+            Renewed(sentAt);
+        }
+    }
+
+    /// <summary>For the exit of the process, when the database may be disposed of already.</summary>
+    public bool TryEndSoon()
+    {
+        _isAbandoned = true;
+        _ = _lost.CancelAsync();
+        return TryRenew(ExitTime, timeout: null);
+    }
+
+    private bool TryRenew(TimeSpan life, TimeSpan? timeout)
+    {
+        try
+        {
+            return _store.Database is FlotillaDatabase { Client: var client }
+                && client.TryRenew(((FlotillaBytes)_seat.Lease).Memory, _holder.Memory, life, timeout ?? client.Options.Timeout);
+        }
+        catch (Exception failure)
+        {
+            LogNotRenewed(_store.Logger, _seat.Lease, failure.Message); // The other leases still need this thread.
+            return false;
+        }
+    }
+
+    private void Renewed(long sentAt)
+    {
+        Volatile.Write(ref _renewedAt, sentAt);
+        LoseAfter(TimeSpan.FromTicks(Math.Max(0, Left.Ticks)));
+        if (Volatile.Read(ref _isDisposed) == 1)
+        {
+            LoseAfter(Timeout.InfiniteTimeSpan);
+        }
+    }
+
+#pragma warning disable RS0030 // The source was made with the clock of the store.
+    private void LoseAfter(TimeSpan time) => _lost.CancelAfter(time);
+#pragma warning restore RS0030
+
+    private async Task KeepAsync(WeakReference handle)
+    {
+        using var ended = CancellationTokenSource.CreateLinkedTokenSource(_lost.Token, _released.Token);
+        var (version, reason) = (FencingToken, "the cluster did not answer in time, or this process was paused");
+        while (!ended.IsCancellationRequested)
+        {
+            try
+            {
+                var pause = TimeSpan.FromTicks(Math.Max(RetryPause.Ticks, ((_store.Lease / 3) - Age).Ticks));
+                await Task.Delay(pause, _store.Time, ended.Token);
+                if (!handle.IsAlive)
+                {
+                    LogForgotten(_store.Logger, _seat.Lease);
+                    await AbandonAsync();
+                }
+                else if (!Lost.IsCancellationRequested && (version = await RenewAsync(version, ended.Token)) == RecordVersion.None)
+                {
+                    reason = "its lease has expired or was deleted";
+                    break;
+                }
+            }
+            catch (ObjectDisposedException)
+            {
+                reason = "its database was disposed of";
+                break;
+            }
+            catch (Exception failure)
+            {
+                reason = failure is OperationCanceledException ? reason : failure.Message;
+            }
+        }
+
+        _store.Held.Remove(this);
+        if (_released.IsCancellationRequested || _isAbandoned)
+        {
+            return;
+        }
+
+        LogLost(_store.Logger, _seat.Lease, reason);
+        await _lost.CancelAsync().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+    }
+
+    /// <summary>Returns the lease's version; none if it is no longer this holder's.</summary>
+    private async Task<RecordVersion> RenewAsync(RecordVersion version, CancellationToken cancel)
+    {
+        var sentAt = _store.Time.GetTimestamp();
+        if (await _store.Database.TryPutAsync(_seat.Lease, _holder, version, _store.Lease, cancel) is { } renewed)
+        {
+            Renewed(sentAt);
+            return renewed;
+        }
+
+        // A blocking renewal, or an earlier one whose outcome was unknown, may have taken effect.
+        return await _store.Database.GetAsync(_seat.Lease, cancel) is { } lease && lease.Value == _holder ? lease.Version : default;
+    }
+
+    [LoggerMessage(30, LogLevel.Warning, "The lock {Key} is lost: {Reason}. If this repeats, choose a longer lease.")]
+    private static partial void LogLost(ILogger logger, string key, string reason);
+
+    [LoggerMessage(31, LogLevel.Warning, "The lock {Key} was not released. It is free when its lease ends: {Reason}")]
+    private static partial void LogNotReleased(ILogger logger, string key, string reason);
+
+    [LoggerMessage(33, LogLevel.Warning, "The lock {Key} is released, since nobody refers to its handle. Keep a handle until Dispose.")]
+    private static partial void LogForgotten(ILogger logger, string key);
+
+    [LoggerMessage(34, LogLevel.Warning, "The lock {Key} was not renewed: {Reason}")]
+    private static partial void LogNotRenewed(ILogger logger, string key, string reason);
+}

@@ -1,0 +1,143 @@
+using Microsoft.Extensions.Caching.Memory;
+using Microsoft.Extensions.DependencyInjection;
+using ZiggyCreatures.Caching.Fusion;
+
+namespace Flotilla.Extensions.Tests;
+
+/// <summary>A hybrid cache whose process is cut off. Its time limits expire only when the test says so.</summary>
+public sealed class CacheOutageTests : IDisposable
+{
+    private readonly string _own = SharedCluster.NewPrefix();
+    private readonly ManualClock _clock = new(Pauses.Slept);
+    private readonly MemoryCache _memory = new(new MemoryCacheOptions());
+    private readonly Balancer _balancer;
+    private readonly ServiceProvider _cutOff;
+    private readonly ServiceProvider _other;
+
+    public CacheOutageTests(SharedCluster shared)
+    {
+        _balancer = new Balancer(shared.Cluster.Nodes[0].Address);
+        _cutOff = shared.App(
+            flotilla => flotilla.WithHybridCache(
+                fusion => Lasting(fusion.WithMemoryCache(_memory).WithOptions(static options => options.AutoRecoveryMaxItems = 5)), _own),
+            $"{_balancer.Address},directRouting=false",
+            _clock);
+        _other = shared.App(flotilla => flotilla.WithHybridCache(Lasting, _own));
+
+        static void Lasting(IFusionCacheBuilder fusion) => fusion.WithDefaultEntryOptions(static entry => entry.SetDurationMin(60));
+    }
+
+    private IFusionCache Cache => _cutOff.GetRequiredService<IFusionCache>();
+
+    private IFusionCache Other => _other.GetRequiredService<IFusionCache>();
+
+    public void Dispose() => Array.ForEach<IDisposable>([_cutOff, _other, _balancer, _memory], static part => part.Dispose());
+
+    [Fact]
+    public async Task After_a_second_of_silence_no_read_waits_and_fail_safe_has_the_last_value()
+    {
+        var failSafe = Cache.CreateEntryOptions(static entry => entry.SetFailSafe(true));
+        await Cache.SetAsync("a", "last", failSafe, ["tag"]);
+        _memory.Set("the application's", 1);
+        await CutAsync(_balancer.Stop);
+        Assert.Equal("made", await Cache.GetOrSetAsync("b", "made", tags: ["another tag"]));
+
+        var hasFailed = false;
+        await Eventually.IsTrueAsync(
+            async () =>
+            {
+                _clock.Advance(EndlessWatch.LongestSilence);
+                Assert.Equal("last", await Cache.GetOrSetAsync<string>("a", FailAsync, failSafe, ["tag"]));
+                return hasFailed;
+            },
+            "the copy is in doubt");
+        Assert.Equal(1, _memory.Get("the application's"));
+
+        Task<string> FailAsync(CancellationToken cancel)
+        {
+            hasFailed = true;
+            throw new IOException("the source is down too");
+        }
+    }
+
+    [Theory]
+    [InlineData("set", "new"), InlineData("remove", null), InlineData("remove by tag", null), InlineData("clear", null)]
+    public async Task A_write_counts_at_once_in_its_process_and_for_all_after_the_outage(string write, string? value)
+    {
+        await Cache.SetAsync("a", "old", tags: ["tag"]);
+        await CutAsync(_balancer.Close);
+        await (write switch
+        {
+            "set" => Cache.SetAsync("a", "new").AsTask(),
+            "remove" => Cache.RemoveAsync("a").AsTask(),
+            "remove by tag" => Cache.RemoveByTagAsync("tag").AsTask(),
+            _ => Cache.ClearAsync(allowFailSafe: false).AsTask(),
+        });
+        Assert.Equal((value, "old"), (await Cache.GetOrDefaultAsync<string>("a"), await Other.GetOrDefaultAsync<string>("a")));
+        _memory.Clear();
+        await EndsWithAsync("a", value);
+    }
+
+    [Fact]
+    public async Task A_late_write_does_not_replace_a_newer_one()
+    {
+        await CutAsync(_balancer.Close);
+        await Cache.SetAsync("a", "older");
+        await Other.SetAsync("a", "newer");
+        await EndsWithAsync("a", null);
+    }
+
+    [Fact]
+    public async Task A_late_write_does_not_bring_a_removed_entry_back()
+    {
+        await CutAsync(_balancer.Close);
+        await Cache.SetAsync("a", "older", static entry => entry.SkipMemoryCacheWrite = true);
+        await Other.RemoveAsync("a");
+        _balancer.Open();
+        await Eventually.IsTrueAsync(
+            async () => !(await Cache.TryGetAsync<string>("a", static entry => entry.SkipMemoryCacheWrite = true)).HasValue, "it is over");
+        Assert.Null(await Other.GetOrDefaultAsync<string>("a"));
+    }
+
+    [Fact]
+    public async Task A_removal_counts_although_its_caller_stops_waiting()
+    {
+        await Cache.SetAsync("a", "old");
+        _balancer.Close();
+        using var cancel = new CancellationTokenSource();
+        var removing = Cache.RemoveAsync("a", token: cancel.Token).AsTask();
+        await cancel.CancelAsync();
+        await Record.ExceptionAsync(() => removing);
+        await EndsWithAsync("a", null);
+    }
+
+    [Fact]
+    public async Task Without_room_for_a_key_all_entries_go()
+    {
+        await Other.SetAsync("9", "old");
+        await CutAsync(_balancer.Close);
+        for (var key = 0; key <= 9; key++)
+        {
+            await Cache.RemoveAsync($"{key}");
+        }
+
+        await EndsWithAsync("9", null);
+    }
+
+    private async Task CutAsync(Action cut)
+    {
+        var cache = Cache;
+        cut();
+        var read = cache.TryGetAsync<int>("first").AsTask();
+        _clock.Advance(TimeSpan.FromSeconds(1));
+        Assert.False((await read).HasValue);
+    }
+
+    private Task EndsWithAsync(string key, string? value)
+    {
+        _balancer.Open();
+        return Eventually.IsTrueAsync(
+            async () => await Other.GetOrDefaultAsync<string>(key) == value && await Cache.GetOrDefaultAsync<string>(key) == value,
+            $"both have '{value}'");
+    }
+}

@@ -1,0 +1,184 @@
+using System.Buffers;
+using System.ComponentModel;
+using System.Diagnostics.CodeAnalysis;
+using Flotilla.Client;
+using Microsoft.Extensions.Caching.Distributed;
+using Microsoft.Extensions.Caching.Hybrid;
+using Microsoft.Extensions.DependencyInjection;
+using static Microsoft.Extensions.Caching.Hybrid.HybridCacheEntryFlags;
+
+namespace Flotilla.Extensions.Tests.Contracts;
+
+public abstract class HybridCacheContract : Contract<HybridCache>
+{
+    [Fact]
+    public async Task Nobody_changes_the_value_of_another_caller()
+    {
+        var cache = Process();
+        List<int> given = [100], made = [100];
+        await cache.SetAsync("set", given);
+        await cache.GetOrCreateAsync("made", _ => ValueTask.FromResult(made));
+        await cache.SetAsync("bytes", new byte[] { 100 });
+        given[0] = made[0] = (await ReadAsync<List<int>>(cache, "set"))[0] = (await ReadAsync<byte[]>(cache, "bytes"))[0] = 50;
+        Assert.Equal([100], await ReadAsync<List<int>>(cache, "set"));
+        Assert.Equal([100], await ReadAsync<List<int>>(cache, "made"));
+        Assert.Equal([100], await ReadAsync<byte[]>(cache, "bytes"));
+    }
+
+    [Fact]
+    public async Task Callers_share_a_value_that_says_it_is_immutable()
+    {
+        var (cache, value) = (Process(), new Frozen(1));
+        await cache.SetAsync("a", value, new() { Flags = DisableDistributedCache });
+        Assert.Same(value, await ReadAsync<Frozen>(cache, "a"));
+    }
+
+    [Theory, InlineData(false), InlineData(true)]
+    public async Task A_registered_serializer_writes_and_reads(bool isFactory)
+    {
+        await Process(Serializer).SetAsync("a", Money.Of(42));
+        Assert.Equal(42, (await ReadAsync<Money>(Process(Serializer), "a")).Cents);
+
+        void Serializer(IServiceCollection services) => _ = isFactory
+            ? services.AddHybridCache().AddSerializerFactory<MoneyBytes>()
+            : services.AddHybridCache().AddSerializer<Money, MoneyBytes>();
+    }
+
+    [Theory]
+    [InlineData(null, null, null, 5)]
+    [InlineData(20, null, null, 20)]
+    [InlineData(20, 60, null, 60)]
+    [InlineData(null, null, 1, 5)]
+    [InlineData(null, null, 60, 5)]
+    public async Task An_entry_lives_as_long_as_its_own_options_or_else_the_defaults_say(int? usual, int? own, int? local, int minutes)
+    {
+        var cache = Process(Options(options => options.DefaultEntryOptions = new() { Expiration = usual * TimeSpan.FromMinutes(1) }));
+        var before = DateTimeOffset.UtcNow;
+        await cache.SetAsync("a", 1, new() { Expiration = own * Hour / 60, LocalCacheExpiration = local * Hour / 60 });
+        var written = (await ExpiryAsync("a")).AddMinutes(-minutes);
+        Assert.InRange(written, before.AddSeconds(-2), DateTimeOffset.UtcNow.AddSeconds(2));
+    }
+
+    [Fact]
+    public async Task A_local_copy_can_end_before_its_entry()
+    {
+        var cache = Process();
+        await cache.SetAsync("a", 1, new() { Expiration = Hour, LocalCacheExpiration = TimeSpan.FromMilliseconds(50) });
+        await Eventually.IsTrueAsync(async () => await ReadAsync<int>(cache, "a", DisableDistributedCache) == 0, "the copy has ended");
+        Assert.Equal(1, await ReadAsync<int>(cache, "a"));
+    }
+
+    [Fact]
+    public async Task Local_entries_of_two_processes_do_not_meet()
+    {
+        var local = Options(static options => options.DefaultEntryOptions = new() { Flags = DisableDistributedCache });
+        HybridCache[] caches = [Process(local), Process(local)];
+        var (other, made) = (Process(), 0);
+        for (var i = 0; i < 10; i++)
+        {
+            Assert.Equal((i % 2) + 1, await caches[i % 2].GetOrCreateAsync("a", _ => ValueTask.FromResult(++made)));
+            await other.SetAsync("b", i); // Takes as long as an announcement would.
+        }
+
+        Assert.Equal(0, await ReadAsync<int>(other, "a"));
+    }
+
+    [Fact]
+    public async Task A_million_bytes_fit()
+    {
+        var (writer, reader, bytes, text) = (Process(), Process(), new byte[1_000_000], new string('é', 500_000));
+        new Random(1).NextBytes(bytes);
+        await writer.SetAsync("bytes", bytes);
+        await writer.SetAsync("text", text);
+        Assert.True((await ReadAsync<byte[]>(reader, "bytes")).AsSpan().SequenceEqual(bytes));
+        Assert.Equal(text, await ReadAsync<string>(reader, "text"));
+    }
+
+    [Theory, InlineData("long key", "v"), InlineData("k", "long value"), InlineData(" ", "v")]
+    public async Task What_exceeds_a_limit_is_returned_but_not_shared(string key, string value)
+    {
+        var cache = Process(Options(static options => (options.MaximumKeyLength, options.MaximumPayloadBytes) = (5, 5)));
+        Assert.Equal(value, await cache.GetOrCreateAsync(key, _ => ValueTask.FromResult(value)));
+        Assert.Null(await ReadAsync<string>(Process(), key));
+    }
+
+    [Fact]
+    public async Task A_record_that_is_no_entry_is_a_miss()
+    {
+        await StoreAsync("a", "nonsense"u8.ToArray());
+        Assert.Equal(7, await Process().GetOrCreateAsync("a", static _ => ValueTask.FromResult(7)));
+    }
+
+    [Theory, InlineData("tag", 2), InlineData("*", 0)]
+    public async Task A_removed_tag_ends_its_entries(string tag, int other)
+    {
+        var cache = Process();
+        await cache.SetAsync("a", 1, tags: ["tag"]);
+        await cache.SetAsync("b", 2);
+        await cache.RemoveByTagAsync(tag);
+        Assert.Equal((0, other), (await ReadAsync<int>(cache, "a"), await ReadAsync<int>(cache, "b")));
+    }
+
+    [Fact]
+    public async Task Callers_of_one_key_share_a_factory_and_its_failure_is_not_kept()
+    {
+        var (cache, calls, result) = (Process(), 0, new TaskCompletionSource<int>());
+        await Assert.ThrowsAsync<IOException>(() => cache.GetOrCreateAsync<int>("a", static _ => throw new IOException()).AsTask());
+        var callers = Enumerable.Range(0, 5).Select(_ => cache.GetOrCreateAsync("a", MakeAsync).AsTask()).ToList();
+        result.SetResult(7);
+        Assert.All(await Task.WhenAll(callers), static value => Assert.Equal(8, value));
+
+        async ValueTask<int> MakeAsync(CancellationToken cancel) => Interlocked.Increment(ref calls) + await result.Task;
+    }
+
+    protected abstract Task<DateTimeOffset> ExpiryAsync(string key);
+
+    protected abstract Task StoreAsync(string key, byte[] bytes);
+
+    private static Action<IServiceCollection> Options(Action<HybridCacheOptions> set) => services => services.Configure(set);
+
+    private static ValueTask<T> ReadAsync<T>(HybridCache cache, string key, HybridCacheEntryFlags flags = None) =>
+        cache.GetOrCreateAsync<T>(key, static _ => throw new InvalidOperationException(), new() { Flags = flags | DisableUnderlyingData });
+
+    public sealed class Ours(SharedCluster shared) : HybridCacheContract
+    {
+        protected override void Add(IServiceCollection services) => shared.AddTo(services).WithHybridCache(prefix: Own);
+
+        protected override async Task<DateTimeOffset> ExpiryAsync(string key) => DateTimeOffset.FromUnixTimeMilliseconds(
+            (await shared.Database.Client.ListAsync(((FlotillaBytes)$"{Own}v2/{key}").Memory, 1)).Document!.Items[0].ExpiresAtMs!.Value);
+
+        protected override Task StoreAsync(string key, byte[] bytes) => shared.Database.PutAsync($"{Own}v2/{key}", bytes).AsTask();
+    }
+
+    public sealed class Microsofts(SharedRedis redis) : HybridCacheContract
+    {
+        protected override void Add(IServiceCollection services) =>
+            services.AddSingleton<IDistributedCache>(redis.Cache(Own)).AddHybridCache();
+
+        protected override async Task<DateTimeOffset> ExpiryAsync(string key) =>
+            new((await redis.Connection.GetDatabase().KeyExpireTimeAsync(Own + key))!.Value);
+
+        protected override Task StoreAsync(string key, byte[] bytes) => redis.Cache(Own).SetAsync(key, bytes);
+    }
+
+    [ImmutableObject(true)]
+    private sealed record Frozen(int Number);
+
+    /// <summary>JSON loses its member.</summary>
+    private sealed class Money
+    {
+        public int Cents { get; private init; }
+
+        public static Money Of(int cents) => new() { Cents = cents };
+    }
+
+    private sealed class MoneyBytes : IHybridCacheSerializer<Money>, IHybridCacheSerializerFactory
+    {
+        public Money Deserialize(ReadOnlySequence<byte> source) => Money.Of(BitConverter.ToInt32(source.ToArray()));
+
+        public void Serialize(Money value, IBufferWriter<byte> target) => target.Write(BitConverter.GetBytes(value.Cents));
+
+        public bool TryCreateSerializer<T>([NotNullWhen(true)] out IHybridCacheSerializer<T>? serializer) =>
+            (serializer = this as IHybridCacheSerializer<T>) is not null;
+    }
+}

@@ -51,26 +51,30 @@ internal sealed class BlockingConnection(HostPort to, Credentials? credentials, 
         return _stream;
     }
 
-    // A blocking connect has no time limit.
+    // A blocking connect has no time limit, hence the thread. A socket that has been non-blocking once may need the pool to wake a read.
     private Socket? TryConnect(IPAddress address)
     {
-        var socket = new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true, Blocking = false };
-        try
+        var socket = new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
+        var connecting = Task.Factory.StartNew(Connects, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+        if (connecting.Wait(timeout) && connecting.Result)
         {
-            socket.Connect(address, to.Port);
-        }
-        catch (SocketException begun)
-        {
-            if (begun.SocketErrorCode is not (SocketError.WouldBlock or SocketError.InProgress)
-                || !socket.Poll(timeout, SelectMode.SelectWrite)
-                || socket.Poll(0, SelectMode.SelectError))
-            {
-                socket.Dispose();
-                return null;
-            }
+            return socket;
         }
 
-        socket.Blocking = true;
-        return socket;
+        socket.Dispose();
+        return null;
+
+        bool Connects()
+        {
+            try
+            {
+                socket.Connect(address, to.Port);
+                return true;
+            }
+            catch (Exception e) when (e is SocketException or ObjectDisposedException)
+            {
+                return false;
+            }
+        }
     }
 }

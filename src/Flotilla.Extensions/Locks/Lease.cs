@@ -96,7 +96,7 @@ internal sealed partial class Lease : IAsyncDisposable
     {
         var sentAt = _store.Time.GetTimestamp();
         var timeout = _store.Lease / 10 < MaxStepTimeout ? _store.Lease / 10 : MaxStepTimeout;
-        if (IsOverdue && !HasRunOut && TryRenew(_store.Lease, timeout))
+        if (IsOverdue && !HasRunOut && !_lost.IsCancellationRequested && TryRenew(_store.Lease, timeout))
         {
             Renewed(sentAt);
         }

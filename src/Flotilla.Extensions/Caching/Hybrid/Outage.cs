@@ -50,8 +50,11 @@ internal sealed partial class Outage(
         Task<bool>? attempt = null;
         try
         {
-            // A write must not overtake a pending one of its key.
-            await (IsOn || pending.TryRead(key, out _) ? throw Unavailable() : TimedAsync(key, attempt = AttemptAsync()));
+            // A write must not overtake a pending one of its key. Callers that want to know the outcome wait as long as the client does.
+            await (pending.TryRead(key, out _) ? throw Unavailable()
+                : options.DefaultEntryOptions.ReThrowDistributedCacheExceptions ? attempt = AttemptAsync()
+                : IsOn ? throw Unavailable()
+                : TimedAsync(key, attempt = AttemptAsync()));
         }
         catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
         {

@@ -44,6 +44,10 @@ namespace Flotilla.Shards;
 ///
 /// Since format level 7:
 ///   Run                  longestValue:varint (bytes, below 2^31)   Redis batch:bytes (Redis.RedisBatch)
+///
+/// Since format level 8:
+///   Expire               ttl:varint
+///   kinds 17, 19 to 21   the kinds 1 and 3 to 5 with KeepsExpiry, also in an Atomic; such an Increment ends with ttl:varint
 /// </code>
 /// Nothing follows the last command. A count of 0 is a time entry, which only advances the log time. Plain commands
 /// look the same in all formats. Each batch has exactly one encoding per format, and the decoder accepts nothing else.
@@ -66,6 +70,7 @@ public static class CommandCodec
     private const byte Retry = 0x20;
     private const byte Until = 0x20; // with ByKey alone
     private const byte KindBits = 0x1F;
+    private const byte Keeping = 0x10;
 
     /// <summary>Encodes a batch into a new buffer. The buffer becomes an entry's payload, so it must never change.</summary>
     /// <param name="stampMs">The entry's stamp, not negative.</param>
@@ -138,6 +143,9 @@ public static class CommandCodec
         return SizeUnchecked(in command);
     }
 
+    /// <summary>The kind as it is encoded.</summary>
+    internal static byte KindOf(in Command command) => (byte)((byte)command.Kind | (command.KeepsExpiry ? Keeping : 0));
+
     private static int SizeUnchecked(in Command command)
     {
         var size = checked(1 + SizeOf(command.WriteIdentity) + (command.NamesKey ? Encoded.BytesSize(command.Key.Length) : 0));
@@ -148,7 +156,9 @@ public static class CommandCodec
             CommandKind.CompareAndSwap =>
                 checked(size + VersionEncoding.SizeOf(command.Expected) + Encoded.VarintSize((ulong)command.TtlMs)
                     + Encoded.BytesSize(command.Value.Length)),
-            CommandKind.Increment => size + Encoded.VarintSize(Encoded.ZigZag(command.Delta)),
+            CommandKind.Increment => size + Encoded.VarintSize(Encoded.ZigZag(command.Delta))
+                + (command.KeepsExpiry ? Encoded.VarintSize((ulong)command.TtlMs) : 0),
+            CommandKind.Expire => size + Encoded.VarintSize((ulong)command.TtlMs),
             CommandKind.CompareAndDelete or CommandKind.Check => size + VersionEncoding.SizeOf(command.Expected),
             CommandKind.LearnKeys or CommandKind.Atomic => checked(size + Encoded.BytesSize(command.Value.Length)),
             CommandKind.RedisBatch =>
@@ -208,7 +218,7 @@ public static class CommandCodec
 
     private static int Write(Span<byte> to, int at, in Command command)
     {
-        to[at] = (byte)((byte)command.Kind | FlagsOf(command.WriteIdentity));
+        to[at] = (byte)(KindOf(in command) | FlagsOf(command.WriteIdentity));
         at = Write(to, at + 1, command.WriteIdentity);
         if (command.NamesKey)
         {
@@ -225,7 +235,10 @@ public static class CommandCodec
                 at = Encoded.WriteVarint(to, at, (ulong)command.TtlMs);
                 return Encoded.WriteBytes(to, at, command.Value.Span);
             case CommandKind.Increment:
-                return Encoded.WriteVarint(to, at, Encoded.ZigZag(command.Delta));
+                at = Encoded.WriteVarint(to, at, Encoded.ZigZag(command.Delta));
+                return command.KeepsExpiry ? Encoded.WriteVarint(to, at, (ulong)command.TtlMs) : at;
+            case CommandKind.Expire:
+                return Encoded.WriteVarint(to, at, (ulong)command.TtlMs);
             case CommandKind.CompareAndDelete or CommandKind.Check:
                 return VersionEncoding.Write(to, at, command.Expected);
             case CommandKind.LearnKeys or CommandKind.Atomic:
@@ -281,9 +294,11 @@ public static class CommandCodec
         var at = reader.At;
         var head = reader.Byte();
         var kind = (CommandKind)(format == 1 ? head : head & KindBits);
-        var last = format == 1 ? CommandKind.CompareAndDelete : format < 5 ? CommandKind.CloseSession : CommandKind.RedisBatch;
+        var keeps = format >= 5 && CommandRules.CanKeepExpiry(kind - Keeping);
+        kind = keeps ? kind - Keeping : kind;
+        var last = format == 1 ? CommandKind.CompareAndDelete : format < 5 ? CommandKind.CloseSession : CommandKind.Expire;
         var isKnown = isInner
-            ? (byte)kind == head && kind is (>= CommandKind.Put and <= CommandKind.CompareAndDelete) or CommandKind.Check
+            ? head <= KindBits && kind is (>= CommandKind.Put and <= CommandKind.CompareAndDelete) or CommandKind.Check
             : kind >= CommandKind.Put && kind <= last && kind != CommandKind.Check;
         if (!isKnown)
         {
@@ -310,7 +325,10 @@ public static class CommandCodec
             case CommandKind.Delete:
                 return new Command(kind, key, default, default, 0, 0, once);
             case CommandKind.Increment:
-                return new Command(kind, key, default, default, 0, Encoded.UnZigZag(reader.Varint(ulong.MaxValue)), once);
+                var (delta, lifeMs) = (Encoded.UnZigZag(reader.Varint(ulong.MaxValue)), keeps ? (long)reader.Varint(long.MaxValue) : 0);
+                return new Command(kind, key, default, default, lifeMs, delta, once) { KeepsExpiry = keeps };
+            case CommandKind.Expire:
+                return new Command(kind, key, default, default, (long)reader.Varint(long.MaxValue), 0, once);
             case CommandKind.CompareAndDelete or CommandKind.Check:
                 return new Command(kind, key, default, reader.Version(), 0, 0, once);
             case CommandKind.LearnKeys:
@@ -332,7 +350,7 @@ public static class CommandCodec
         }
 
         var ttlMs = (long)reader.Varint(long.MaxValue);
-        return new Command(kind, key, reader.Bytes(), expected, ttlMs, 0, once);
+        return new Command(kind, key, reader.Bytes(), expected, ttlMs, 0, once) { KeepsExpiry = keeps };
     }
 
     private static WriteIdentity? ReadOnce(ref EncodedReader<MalformedPayloadException> reader, byte head, byte format)

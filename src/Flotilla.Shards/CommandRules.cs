@@ -14,24 +14,30 @@ internal static class CommandRules
         CommandKind.OpenSession =>
             command.WriteIdentity is WriteIdentity.Opening { Terms.IsValid: true } ? null : "A session must be opened under valid terms.",
         CommandKind.CloseSession => command.WriteIdentity is WriteIdentity.Closing ? null : "The session to close must be named.",
-        (>= CommandKind.Put and <= CommandKind.CompareAndDelete) or CommandKind.LearnKeys or CommandKind.Atomic or CommandKind.RedisBatch =>
+        >= CommandKind.Put and <= CommandKind.Expire and not CommandKind.Check =>
             command.Key.IsEmpty ? "A key must not be empty."
             : command.TtlMs < 0 ? "A time to live must not be negative."
+            : command.KeepsExpiry && !CanKeepExpiry(command.Kind) ? "Only a put or an increment can keep an expiry."
             : command.Kind == CommandKind.LearnKeys && RestoredKeys.Refusal(in command) is { } refusal ? refusal
             : command.WriteIdentity is WriteIdentity.SameWrite or WriteIdentity.NameWanted or WriteIdentity.ByRegister { Name: not null }
-                && command.Kind is not (CommandKind.Put or CommandKind.Delete)
+                && !command.FitsRegisters
                 ? "Only a put or a delete can be a named write of a register."
             : command.WriteIdentity is null ? null : Refusal(command.WriteIdentity),
         _ => $"There is no command kind {(byte)command.Kind}.",
     };
 
+    /// <summary>See <see cref="Command.KeepsExpiry"/>.</summary>
+    public static bool CanKeepExpiry(CommandKind kind) =>
+        kind is CommandKind.Put or CommandKind.CompareAndSwap or CommandKind.PutIfAbsent or CommandKind.Increment;
+
     /// <summary>See <see cref="Command.Level"/>.</summary>
     public static int LevelOf(in Command command) => command.Kind switch
     {
         CommandKind.RedisBatch => FormatLevel.RedisCommands,
-        CommandKind.Atomic => FormatLevel.Batches,
+        CommandKind.Expire => FormatLevel.Expiries,
+        CommandKind.Atomic => AnyKeepsExpiry(in command) ? FormatLevel.Expiries : FormatLevel.Batches,
         CommandKind.LearnKeys when RestoredKeys.Refusal(in command) is null && Chunk.HasBatches(command.Value) => FormatLevel.Batches,
-        _ => FormatLevel.First,
+        _ => command.KeepsExpiry ? FormatLevel.Expiries : FormatLevel.First,
     };
 
     /// <summary>
@@ -41,6 +47,18 @@ internal static class CommandRules
     {
         var limited = command.Kind == CommandKind.RedisBatch ? command with { MaxValueBytes = options.MaxValueBytes } : command;
         return UnderLife(in limited, options);
+    }
+
+    private static bool AnyKeepsExpiry(in Command batch)
+    {
+        try
+        {
+            return AtomicBatch.CommandsOf(in batch).Exists(static command => command.KeepsExpiry);
+        }
+        catch (MalformedPayloadException)
+        {
+            return false; // Replicas of all releases refuse it.
+        }
     }
 
     private static Command UnderLife(in Command command, ReplicaOptions options) => command.WriteIdentity switch

@@ -58,6 +58,12 @@ public enum CommandKind : byte
     /// <see cref="Raft.Membership.FormatLevel.RedisCommands"/>.
     /// </summary>
     RedisBatch = 12,
+
+    /// <summary>
+    /// Gives the record a new version, and <see cref="Command.TtlMs"/> as its time to live. Logs may contain it since format level
+    /// <see cref="Raft.Membership.FormatLevel.Expiries"/>. Not in atomic batches, whose work it would make unbounded.
+    /// </summary>
+    Expire = 13,
 }
 
 /// <summary>
@@ -83,11 +89,16 @@ public readonly record struct Command(
     /// <summary>The longest value that a <see cref="CommandKind.RedisBatch"/> may write. The leader sets it.</summary>
     public int MaxValueBytes { get; init; }
 
+    /// <summary>
+    /// For puts and increments: a record that has an expiry keeps it, and <see cref="TtlMs"/> counts only for other records.
+    /// </summary>
+    public bool KeepsExpiry { get; init; }
+
     /// <summary>Whether the command names a key. The opening and the closing of a session do not.</summary>
     public bool NamesKey => Kind is not (CommandKind.OpenSession or CommandKind.CloseSession);
 
-    /// <summary>Whether the register modes support the command: a put or a delete without a condition.</summary>
-    public bool FitsRegisters => Kind is CommandKind.Put or CommandKind.Delete;
+    /// <summary>Whether the register modes support the command: a put or a delete that does not depend on the record.</summary>
+    public bool FitsRegisters => Kind is CommandKind.Put or CommandKind.Delete && !KeepsExpiry;
 
     /// <summary>The lowest format level at which logs and messages between nodes may contain the command.</summary>
     public int Level => CommandRules.LevelOf(in this);
@@ -116,8 +127,12 @@ public readonly record struct Command(
     public static Command PutIfAbsent(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long ttlMs = 0) =>
         new(CommandKind.PutIfAbsent, key, value, default, ttlMs, 0);
 
-    /// <summary>Adds to a counter.</summary>
-    public static Command Increment(ReadOnlyMemory<byte> key, long delta) => new(CommandKind.Increment, key, default, default, 0, delta);
+    /// <summary>Adds to a counter. One without an expiry gets <paramref name="ttlMs"/>.</summary>
+    public static Command Increment(ReadOnlyMemory<byte> key, long delta, long ttlMs = 0) =>
+        new(CommandKind.Increment, key, default, default, ttlMs, delta) { KeepsExpiry = ttlMs != 0 };
+
+    /// <summary>Sets a record's time to live, or for 0 removes its expiry.</summary>
+    public static Command Expire(ReadOnlyMemory<byte> key, long ttlMs) => new(CommandKind.Expire, key, default, default, ttlMs, 0);
 
     /// <summary>Removes exactly one version.</summary>
     public static Command CompareAndDelete(ReadOnlyMemory<byte> key, Data.Version expected) =>
@@ -164,7 +179,7 @@ public enum ResultCode : byte
     /// <summary>The command was applied, or the record read.</summary>
     Ok = 0,
 
-    /// <summary>No such record, for a read or a delete.</summary>
+    /// <summary>No such record, for a read, a delete or a change of its expiry.</summary>
     NotFound = 1,
 
     /// <summary>
@@ -273,6 +288,9 @@ public enum ResultCode : byte
 /// <param name="Value">The value of a get, or the new number of an increment in decimal; otherwise empty.</param>
 public readonly record struct CommandResult(ResultCode Code, Data.Version Version, ReadOnlyMemory<byte> Value)
 {
+    /// <summary>For a get: when the record expires, in milliseconds since the Unix epoch; 0 for never.</summary>
+    public long ExpiresAtMs { get; init; }
+
     /// <summary>A result that is only a code.</summary>
     public static CommandResult Of(ResultCode code) => new(code, default, default);
 }

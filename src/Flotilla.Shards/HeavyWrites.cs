@@ -6,7 +6,7 @@ using Flotilla.Topology;
 namespace Flotilla.Shards;
 
 /// <summary>
-/// Redis batches that take far more <see cref="Work"/> than their bytes, and wait at the leader for their turn. Every request to a shard
+/// Writes that take far more <see cref="Work"/> than their bytes, and wait at the leader for their turn. Every request to a shard
 /// waits for all that is in its log. So these enter the log in short rounds, and other writes overtake them.
 /// </summary>
 /// <remarks>
@@ -53,6 +53,10 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
                 && RedisBatchCost.MayBeCut(in batch, machine.Records, options.MaxValueBytes);
             mustWait = mustWait || mayBeCut || RedisBatchCost.WorkOf(in batch, machine.Records) >= HeavyWork;
         }
+        else if (command.Kind == CommandKind.Expire && raft.Role == Role.Leader)
+        {
+            mustWait = mustWait || Work.OfExpire(machine.Records, command.Key) >= HeavyWork;
+        }
 
         if (mustWait && _queue.Count > options.MaxWaiting / 2)
         {
@@ -90,7 +94,10 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
             Forget(_queue.Dequeue());
             var command = next.Command;
             DecodedBatch? batch = command.Kind == CommandKind.RedisBatch ? RedisBatchCodec.Decode(command.Value) : null;
-            _roundWork += Math.Max(HeavyWork, batch is null ? 0 : RedisBatchCost.WorkOf(batch.Value, machine.Records));
+            var work = batch is not null ? RedisBatchCost.WorkOf(batch.Value, machine.Records)
+                : command.Kind == CommandKind.Expire ? Work.OfExpire(machine.Records, command.Key)
+                : 0;
+            _roundWork += Math.Max(HeavyWork, work);
             if (next.MayBeCut && raft.Level < FormatLevel.WholeTransactions && RefusalOf(next, batch!.Value, machine) is { } refusal)
             {
                 output.Replies.Add((next.Id, refusal));

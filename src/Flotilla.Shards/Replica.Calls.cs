@@ -101,8 +101,7 @@ public sealed partial class Replica
             // This state may be of an epoch that has ended. So before this refusal the replica must ask the leader. The
             // same holds for the refusal of an expired key if registers do not support the command (IssuedKeys).
             if (refusal.Code == ResultCode.UnsupportedInMode
-                || (refusal is { Code: ResultCode.KeyExpired, Version.IsNone: true }
-                    && proposed.Kind is not (CommandKind.Put or CommandKind.Delete)))
+                || (refusal is { Code: ResultCode.KeyExpired, Version.IsNone: true } && !proposed.FitsRegisters))
             {
                 _unsupported.Add(RegisterCall.Write(id, in proposed, deadline));
             }
@@ -463,8 +462,7 @@ public sealed partial class Replica
         }
 
         var isKeyCarried = command.WriteIdentity is not WriteIdentity.ByKey { Key: var key } || (!runs && LogKeys.TryRead(key.Span, out _));
-        var isCarried = command.Kind is CommandKind.Put or CommandKind.Delete or CommandKind.OpenSession or CommandKind.CloseSession
-            && isKeyCarried;
+        var isCarried = (command.FitsRegisters || !command.NamesKey) && isKeyCarried;
         return !isCarried && command.WriteIdentity is not WriteIdentity.InSession { IsRetry: true }
                 ? CommandResult.Of(ResultCode.UnsupportedInMode)
             : runs && command.WriteIdentity is not null and not WriteIdentity.ByRegister and not WriteIdentity.NameWanted

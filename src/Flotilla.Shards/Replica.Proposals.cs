@@ -40,7 +40,7 @@ public sealed partial class Replica
             _writes.Refuse((command, _) => RefusalForMemory(in command), _output);
         }
 
-        if (Raft.Level < FormatLevel.RedisCommands && Raft.Role == Role.Leader)
+        if (Raft.Level < FormatLevel.Newest && Raft.Role == Role.Leader)
         {
             _writes.Refuse((command, _) => command.Level > Raft.Level ? CommandResult.Of(ResultCode.NeedsUpgrade) : null, _output);
         }

@@ -254,7 +254,7 @@ public sealed partial class Replica
                 _output.Answer(call, NamedAnswer.Named(named.Name));
                 break;
             case RegisterAnswer.Found { Item: var item }:
-                _output.Answer(call, new CommandResult(ResultCode.Ok, item.Stamp.Version, item.Value));
+                _output.Answer(call, new CommandResult(ResultCode.Ok, item.Stamp.Version, item.Value) { ExpiresAtMs = item.ExpiresAtMs });
                 break;
             case RegisterAnswer.Page page:
                 var records = page.Items.Select(static item => new Data.Record(item.Key, item.Value, item.Stamp.Version, item.ExpiresAtMs));

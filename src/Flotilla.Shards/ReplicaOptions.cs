@@ -54,7 +54,9 @@ public sealed record ReplicaOptions
     /// and deletes accept longer keys, so that stored records stay accessible after the limit was lowered.
     /// </summary>
     public static int LongestKeyFor(CommandKind kind, int maxKeyBytes) =>
-        kind is CommandKind.Get or CommandKind.Delete or CommandKind.CompareAndDelete or CommandKind.Check ? LongestKeyBytes : maxKeyBytes;
+        kind is CommandKind.Get or CommandKind.Delete or CommandKind.CompareAndDelete or CommandKind.Check or CommandKind.Expire
+            ? LongestKeyBytes
+            : maxKeyBytes;
 
     /// <summary>Longest value in bytes, up to <see cref="LongestValueBytes"/>. Default 1 MiB.</summary>
     public int MaxValueBytes { get; init; } = 1 << 20;

@@ -76,14 +76,14 @@ public sealed partial class StateMachine
         switch (command.Kind)
         {
             case CommandKind.Put:
-                return Write(command.Key, command.Value, version, ExpiryThere(command.Key), ExpiryOf(command.TtlMs));
+                return Write(command.Key, command.Value, version, ExpiryThere(command.Key), ExpiryAfter(in command));
             case CommandKind.PutIfAbsent:
                 return TryFind(command.Key, out var there)
                     ? new CommandResult(ResultCode.VersionMismatch, there.Version, default)
-                    : Write(command.Key, command.Value, version, there.ExpiresAtMs, ExpiryOf(command.TtlMs));
+                    : Write(command.Key, command.Value, version, there.ExpiresAtMs, ExpiryAfter(in command));
             case CommandKind.CompareAndSwap:
                 return Matches(in command, out var replaced)
-                    ? Write(command.Key, command.Value, version, replaced.ExpiresAtMs, ExpiryOf(command.TtlMs))
+                    ? Write(command.Key, command.Value, version, replaced.ExpiresAtMs, ExpiryAfter(in command))
                     : new CommandResult(ResultCode.VersionMismatch, replaced.Version, default);
             case CommandKind.Delete:
                 return TryFind(command.Key, out var deleted) ? Remove(command.Key, in deleted) : CommandResult.Of(ResultCode.NotFound);
@@ -93,6 +93,11 @@ public sealed partial class StateMachine
                     : new CommandResult(ResultCode.VersionMismatch, removed.Version, default);
             case CommandKind.Increment:
                 return Increment(in command, version, wanted);
+            case CommandKind.Expire:
+                EntryWork += Work.OfExpire(_store, command.Key);
+                return TryFind(command.Key, out var kept)
+                    ? Write(command.Key, kept.KeepValue(), version, kept.ExpiresAtMs, ExpiryOf(command.TtlMs))
+                    : CommandResult.Of(ResultCode.NotFound);
             case CommandKind.LearnKeys:
                 RestoredKeys.Learn(_keys, in command, LogTimeMs);
                 return new CommandResult(ResultCode.Ok, version, default);
@@ -126,7 +131,8 @@ public sealed partial class StateMachine
 
         Utf8Formatter.TryFormat(sum, _number, out var length);
         ReadOnlyMemory<byte> text = wanted ? _number.AsSpan(0, length).ToArray() : _number.AsMemory(0, length);
-        var answer = Write(command.Key, text, version, record.ExpiresAtMs, found ? record.ExpiresAtMs : 0);
+        var expiryMs = found && record.ExpiresAtMs != 0 ? record.ExpiresAtMs : ExpiryOf(command.TtlMs);
+        var answer = Write(command.Key, text, version, record.ExpiresAtMs, expiryMs);
         return wanted ? answer with { Value = text } : answer;
     }
 
@@ -202,6 +208,9 @@ public sealed partial class StateMachine
 
         return _store.TryGet(key.Span, out record) && !IsExpired(record.ExpiresAtMs, LogTimeMs);
     }
+
+    private long ExpiryAfter(in Command put) =>
+        put.KeepsExpiry && TryFind(put.Key, out var there) && there.ExpiresAtMs != 0 ? there.ExpiresAtMs : ExpiryOf(put.TtlMs);
 
     // The expiry time of any record that a write replaces, for the expiry index.
     private long ExpiryThere(ReadOnlyMemory<byte> key) =>

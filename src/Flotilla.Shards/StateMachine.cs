@@ -210,7 +210,7 @@ public sealed partial class StateMachine
         }
 
         expiresAtMs = record.ExpiresAtMs;
-        return new CommandResult(ResultCode.Ok, record.Version, record.KeepValue());
+        return new CommandResult(ResultCode.Ok, record.Version, record.KeepValue()) { ExpiresAtMs = record.ExpiresAtMs };
     }
 
     /// <summary>

@@ -106,7 +106,8 @@ internal sealed class WaitingWrites(ReplicaOptions options)
             return last; // The disk could not begin yet. Until it can, all new writes share one entry.
         }
 
-        if (raft.Role == Role.Leader && IsBehind && _commands.Exists(static command => command.Kind == CommandKind.RedisBatch))
+        if (raft.Role == Role.Leader && IsBehind
+            && _commands.Exists(static command => command.Kind is CommandKind.RedisBatch or CommandKind.Expire))
         {
             return last;
         }

@@ -19,4 +19,8 @@ internal static class Work
     /// the log. But a hash is searched for each field that the command names.
     /// </summary>
     public static long OfRecords(long bytes, int arguments) => bytes * Math.Min(arguments, ManyArguments) / ManyArguments;
+
+    /// <summary>A change of a record's expiry. It finds and writes the value, as PEXPIRE does.</summary>
+    public static long OfExpire(Data.IRecordView records, ReadOnlyMemory<byte> key) =>
+        records.TryGet(key.Span, out var record) ? OfRecords(2L * record.Value.Length, arguments: 3) : 0;
 }

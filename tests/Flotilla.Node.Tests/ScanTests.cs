@@ -39,6 +39,23 @@ public sealed class ScanTests
     }
 
     [SimulatedFact(Seeds = "1")]
+    public async Task A_prefix_with_a_hash_tag_needs_only_its_own_shard()
+    {
+        var cluster = await SimulatedCluster.StartAsync(2, shards: 2, replicas: 1);
+        var gateway = cluster[0].Gateway;
+        var shard = (await gateway.PutAsync("a{b}c", "v")).Shard;
+        await Task.WhenAll(Enumerable.Range(0, 20).Select(i => gateway.WriteAsync($"{{}}{i}", "v")));
+        async Task<ScanAnswer> ScanAsync(string prefix) =>
+            await gateway.ScanAsync(new ScanRequest(default, Bytes(prefix), 100, 1 << 20), CallOptions.Default);
+
+        Assert.Equal(20, (await ScanAsync("{}")).Records.Count);
+        gateway = cluster[cluster.LeaderOf(shard)].Gateway;
+        await cluster[1 - cluster.LeaderOf(shard)].KillAsync();
+        Assert.Single((await ScanAsync("a{b}")).Records);
+        Assert.Equal(ResultCode.NoQuorum, (await ScanAsync("a{b")).Code);
+    }
+
+    [SimulatedFact(Seeds = "1")]
     public async Task Keys_of_one_shard_are_read_together_also_while_they_move_and_others_are_named()
     {
         var cluster = await SimulatedCluster.StartAsync(3);

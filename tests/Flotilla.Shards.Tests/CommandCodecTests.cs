@@ -40,6 +40,15 @@ public sealed class CommandCodecTests
         ]);
 
     [Fact]
+    public void Commands_about_expiries_have_fixed_bytes_and_digests_of_their_own()
+    {
+        var keeping = Command.Put(B("k"), B("v")) with { KeepsExpiry = true };
+        var payload = CommandCodec.Encode(0, [Command.Expire(B("k"), 5), Command.Increment(B("k"), 1, 5), keeping]);
+        Assert.Equal("0D016B05" + "15016B0205" + "11016B000176", Convert.ToHexString(payload.AsSpan(10)));
+        Assert.NotEqual(Command.Put(B("k"), B("v")).Digest(), keeping.Digest());
+    }
+
+    [Fact]
     public void The_format_on_disk_never_changes() =>
         Assert.Equal(
             "05 15CD5B0700000000 06"
@@ -309,7 +318,7 @@ public sealed class CommandCodecTests
         var ttlMs = random.Chance(0.5) ? 0 : RandomLong(ref random) & long.MaxValue;
         var version = new Version(
             (uint)RandomLong(ref random), (uint)RandomLong(ref random), (ulong)RandomLong(ref random), (ulong)RandomLong(ref random));
-        var command = random.Below(7) switch
+        var command = random.Below(10) switch
         {
             0 => Command.Put(key, value, ttlMs),
             1 => Command.Delete(key),
@@ -317,6 +326,9 @@ public sealed class CommandCodecTests
             3 => Command.PutIfAbsent(key, value, ttlMs),
             4 => Command.Increment(key, RandomLong(ref random)),
             5 => Command.Atomic([Command.Put(key, value, ttlMs), Command.Check(key, version), Command.Delete(key)]),
+            6 => Command.Expire(key, ttlMs),
+            7 => Command.Increment(key, RandomLong(ref random), ttlMs),
+            8 => Command.CompareAndSwap(key, version, value, ttlMs) with { KeepsExpiry = true },
             _ => Command.CompareAndDelete(key, version),
         };
         var session = new SessionId(new LogIndex((ulong)RandomLong(ref random)), (uint)RandomLong(ref random));

@@ -24,6 +24,18 @@ public sealed class ExpiryTests
     }
 
     [Fact]
+    public void An_expiry_that_has_passed_is_neither_kept_nor_changed_and_a_removed_one_ends_nothing()
+    {
+        FillWithEarlierExpiries();
+        _log.Apply(1000, [.. "abcd".Select(c => Command.Put(B($"{c}"), B("1"), ttlMs: 100)), Command.Expire(B("d"), 0)]);
+        _log.Apply(
+            2000, Command.Expire(B("a"), 0), Command.Put(B("b"), B("2"), 5) with { KeepsExpiry = true }, Command.Increment(B("c"), 3, 7));
+        Assert.Equal(
+            [("NotFound", 0), ("2", 2005), ("3", 2007), ("1", 0)],
+            "abcd".Select(c => (_log.Get($"{c}"), _log.Machine.Get(B($"{c}")).ExpiresAtMs)));
+    }
+
+    [Fact]
     public void An_expired_record_is_absent_for_every_command_of_the_same_entry()
     {
         // More records are due than one entry removes, so these are still in the store when the commands run.

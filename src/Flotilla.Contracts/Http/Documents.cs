@@ -23,7 +23,7 @@ public sealed record RecordDocument(string? Key, string? KeyBase64, string? Valu
     /// </summary>
     public string? Type { get; init; }
 
-    /// <summary>In listings: when the record expires, in milliseconds since the Unix epoch; absent for never.</summary>
+    /// <summary>When the record expires, in milliseconds since the Unix epoch. Absent for never, and in watches.</summary>
     public long? ExpiresAtMs { get; init; }
 
     /// <summary>In a watch without values: the <see cref="ValueDigest"/> of the value that was put.</summary>

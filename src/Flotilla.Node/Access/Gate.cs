@@ -1,4 +1,6 @@
 using System.Net;
+using System.Text;
+using System.Text.Encodings.Web;
 using Flotilla.Contracts.Security;
 using Flotilla.Machines.Connections;
 
@@ -32,6 +34,8 @@ public sealed record GateRefusal(GateCode Code, string Detail);
 /// <param name="clock">Tells when tokens end; null for that of this machine.</param>
 public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, TimeProvider? clock = null)
 {
+    private const int ShownKeyBytes = 200;
+
     private readonly TimeProvider _clock = clock ?? Machine.Current;
 
     private DateTimeOffset Now => _clock.GetUtcNow();
@@ -134,10 +138,12 @@ public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, Ti
             return null;
         }
 
-        var rights = caller?.User?.Rights ?? [];
+        var (right, rights) = (isWrite ? "write" : "read", caller?.User?.Rights ?? []);
+        var key = Encoding.UTF8.GetString(prefix[..Math.Min(prefix.Length, ShownKeyBytes)]) + (prefix.Length > ShownKeyBytes ? "…" : "");
+        var named = prefix.IsEmpty ? "all keys" : $"\"{JavaScriptEncoder.UnsafeRelaxedJsonEscaping.Encode(key)}\"";
         return Refuse(
             caller, what, prefix.ToArray(),
-            $"may not {(isWrite ? "write" : "read")} this; the rights are: {(rights.Length == 0 ? "none" : string.Join(", ", rights))}");
+            $"needs the right {right} for {named}; the rights are: {(rights.Length == 0 ? "none" : string.Join(", ", rights))}");
     }
 
     /// <summary>

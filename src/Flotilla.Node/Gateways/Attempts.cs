@@ -29,7 +29,7 @@ internal static class Attempts
     public static async ValueTask<Outcome> RemoteAsync(
         PeerSession session, ShardRoute route, Ask ask, int hops, bool anyReplica, bool more = false)
     {
-        if (ask.Command.Level > session.Remote.Release.Newest)
+        if (session.Remote.Release.Newest < Release.Own.Newest && ask.Command.Level > session.Remote.Release.Newest)
         {
             return Outcome.Of(ResultCode.NeedsUpgrade, null, route.Leader.Leader);
         }

@@ -103,7 +103,7 @@ internal sealed class LocalGets
             var result = CommandResult.Of(ResultCode.NotFound);
             if (next < page.Records.Count && page.Records[next] is var record && record.Key.Span.SequenceEqual(_keys[i].Span))
             {
-                result = new CommandResult(ResultCode.Ok, record.Version, record.Value);
+                result = new CommandResult(ResultCode.Ok, record.Version, record.Value) { ExpiresAtMs = record.ExpiresAtMs };
                 next++;
             }
 

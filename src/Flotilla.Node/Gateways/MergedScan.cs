@@ -34,6 +34,12 @@ internal sealed class MergedScan(ClusterState cluster, Func<Ask, ValueTask<Outco
     {
         var pages = new List<PagePart>();
         var wanted = options.Slots ?? SlotSet.All;
+        if (Slot.Hashed(request.Prefix.Span).Length < request.Prefix.Length)
+        {
+            // The prefix has a hash tag, which all its keys share.
+            wanted = wanted.Intersect(SlotSet.Of([Slot.Of(request.Prefix.Span)]));
+        }
+
         if (wanted.IsEmpty)
         {
             return new ScanAnswer(ResultCode.Ok, [], null, default, default, null, null);

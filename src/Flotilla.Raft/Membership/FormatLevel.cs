@@ -59,6 +59,9 @@ public static class FormatLevel
     /// <summary>From this level on, the cursor of a watch says in which groups its positions lie.</summary>
     public const int CursorGroups = 8;
 
+    /// <summary>From this level on, a log may hold writes that keep a record's expiry, or change only that.</summary>
+    public const int Expiries = 8;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = Checksums;
 

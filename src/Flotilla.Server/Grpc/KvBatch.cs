@@ -78,6 +78,7 @@ internal sealed class KvBatch(BatchRequest request, KvCommands reader)
         {
             { Get: { } get } => get.Stale || get.HasForward ? NotHere : reader.Read(get, out command),
             { Put: { } put } => put.Prepare || put.HasForward ? NotHere : reader.Read(put, out command),
+            { Expire: { } expire } => expire.HasForward ? NotHere : reader.Read(expire, out command),
             { Check: { } check } => request.Atomic ? reader.Read(check, out command)
                 : KvStatus.BadRequest("A check is only allowed in an atomic batch. Nothing was written."),
             _ => from.Delete.Prepare || from.Delete.HasForward ? NotHere : reader.Read(from.Delete, out command),
@@ -96,6 +97,7 @@ internal sealed class KvBatch(BatchRequest request, KvCommands reader)
             {
                 { Get: not null } => new BatchResult { Get = KvCommands.Got(answer, new ShownValue(answer.Result.Value, type)) },
                 { Put: { } put } => new BatchResult { Put = KvCommands.Done(put, answer) },
+                { Expire: { } expire } => new BatchResult { Expire = KvCommands.Done(expire, answer) },
                 { Check: not null } => new BatchResult { Check = new CheckResponse() },
                 _ => new BatchResult { Delete = KvCommands.Done(command.Delete, answer) },
             };

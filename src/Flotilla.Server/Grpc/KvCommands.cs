@@ -30,14 +30,17 @@ internal sealed class KvCommands(RequestLimits limits)
             return problem;
         }
 
+        if (RecordRules.TtlMsRefusal(request.TtlMs) is { } badTtl)
+        {
+            return KvStatus.BadRequest(badTtl);
+        }
+
         var key = request.Key.Memory;
         var conditions = (request.ExpectedVersion.Length > 0 ? 1 : 0) + (request.OnlyIfAbsent ? 1 : 0);
         if (request.HasIncrement)
         {
-            command = Command.Increment(key, request.Increment);
-            return conditions > 0 || request.TtlMs > 0 || !request.Value.IsEmpty
-                ? KvStatus.BadRequest("An increment takes no value, no condition and no ttl_ms.")
-                : null;
+            command = Command.Increment(key, request.Increment, (long)request.TtlMs);
+            return conditions > 0 || !request.Value.IsEmpty ? KvStatus.BadRequest("An increment takes no value and no condition.") : null;
         }
 
         if (RecordRules.ValueRefusal(request.Value.Length, limits.MaxValueBytes) is { } tooLong)
@@ -50,12 +53,7 @@ internal sealed class KvCommands(RequestLimits limits)
             return KvStatus.BadRequest("Use either expected_version or only_if_absent, not both.");
         }
 
-        if (RecordRules.TtlMsRefusal(request.TtlMs) is { } badTtl)
-        {
-            return KvStatus.BadRequest(badTtl);
-        }
-
-        command = Command.Put(key, request.Value.Memory, (long)request.TtlMs);
+        command = Command.Put(key, request.Value.Memory, (long)request.TtlMs) with { KeepsExpiry = request.KeepExpiry };
         command = request.OnlyIfAbsent ? ConditionalWrite.Over(command, null) : command;
         return ReadVersion(request.ExpectedVersion, ref command);
     }
@@ -67,6 +65,14 @@ internal sealed class KvCommands(RequestLimits limits)
         return KeyRefusal(request.Key, CommandKind.Delete) ?? ReadVersion(request.ExpectedVersion, ref command);
     }
 
+    /// <summary>Reads an Expire.</summary>
+    public RpcStatus? Read(ExpireRequest request, out Command command)
+    {
+        command = Command.Expire(request.Key.Memory, (long)request.TtlMs);
+        var badTtl = request.HasTtlMs ? RecordRules.TtlMsRefusal(request.TtlMs) : "ttl_ms is missing. 0 removes the expiry.";
+        return badTtl is null ? KeyRefusal(request.Key, CommandKind.Expire) : KvStatus.BadRequest(badTtl);
+    }
+
     /// <summary>Reads a check of an atomic batch.</summary>
     public RpcStatus? Read(CheckRequest request, out Command command)
     {
@@ -76,8 +82,16 @@ internal sealed class KvCommands(RequestLimits limits)
     }
 
     /// <summary>The answer to a read.</summary>
-    public static GetResponse Got(in Answer answer, in ShownValue value) =>
-        new() { Value = UnsafeByteOperations.UnsafeWrap(value.Bytes), Version = answer.Result.Version.ToString(), Type = value.Type ?? "" };
+    public static GetResponse Got(in Answer answer, in ShownValue value) => new()
+    {
+        Value = UnsafeByteOperations.UnsafeWrap(value.Bytes),
+        Version = answer.Result.Version.ToString(),
+        Type = value.Type ?? "",
+        ExpiresAtMs = (ulong)answer.Result.ExpiresAtMs,
+    };
+
+    /// <summary>The answer to a change of an expiry.</summary>
+    public static ExpireResponse Done(ExpireRequest _, Answer answer) => new() { Version = answer.Result.Version.ToString() };
 
     /// <summary>The answer to a put or an increment, or to a request for an idempotency key.</summary>
     public static PutResponse Done(PutRequest request, Answer answer)

@@ -48,6 +48,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             services, "Put", PutRequest.Parser, PutAsync,
             maxBytes: Math.Max(RpcFraming.DefaultMaxMessageBytes, limits.MaxKeyBytes + limits.MaxValueBytes + (64 << 10)));
         Add(services, "Delete", DeleteRequest.Parser, DeleteAsync);
+        Add(services, "Expire", ExpireRequest.Parser, ExpireAsync);
         Add(services, "Batch", BatchRequest.Parser, BatchAsync, maxBytes: MaxBatchBytes);
         Add(services, "Scan", Contracts.Protos.ScanRequest.Parser, ScanAsync);
         Add(services, "AddNode", AddNodeRequest.Parser, AddNodeAsync, RightKind.Operate);
@@ -87,6 +88,10 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         _commands.Read(request, out var command) is { } problem ? new(problem)
         : WriteAsync(request, call, command, request.Prepare, Options(call, request.HasForward, request.Forward), KvCommands.Done);
 
+    private ValueTask<RpcReply<ExpireResponse>> ExpireAsync(ExpireRequest request, RpcCall call) =>
+        _commands.Read(request, out var command) is { } problem ? new(problem)
+        : WriteAsync(request, call, command, prepares: false, Options(call, request.HasForward, request.Forward), KvCommands.Done);
+
     private async ValueTask<RpcReply<TResponse>> WriteAsync<TRequest, TResponse>(
         TRequest request, RpcCall call, Command command, bool prepares, CallOptions how, Func<TRequest, Answer, TResponse> done)
         where TResponse : class, IMessage
@@ -103,7 +108,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         }
 
         var answer = await _gateway.ExecuteAsync(command, how with { IsRetry = isRetry });
-        return answer.Result.Code is ResultCode.Ok or ResultCode.NotFound
+        return answer.Result.Code == ResultCode.Ok || (answer.Result.Code == ResultCode.NotFound && request is DeleteRequest)
             ? KvStatus.Done(done(request, answer), Guarantees.Of(answer))
             : KvStatus.Of(answer);
     }
@@ -203,6 +208,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
                     Value = UnsafeByteOperations.UnsafeWrap(value.Bytes),
                     Version = record.Version.ToString(),
                     Type = value.Type ?? "",
+                    ExpiresAtMs = (ulong)record.ExpiresAtMs,
                 });
         }
 

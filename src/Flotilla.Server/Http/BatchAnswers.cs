@@ -93,6 +93,7 @@ internal static class BatchAnswers
                 if (kind != CommandKind.Check)
                 {
                     writer.WriteString(Version, result.Version.ToString());
+                    RecordAnswers.WriteExpiry(writer, result.ExpiresAtMs);
                 }
             }
         }

@@ -27,6 +27,7 @@ internal sealed class BatchBody(RequestLimits limits)
         IfVersion = 64,
         IfAbsent = 128,
         Increment = 256,
+        KeepExpiry = 512,
     }
 
     /// <summary>The commands, in order.</summary>
@@ -153,7 +154,7 @@ internal sealed class BatchBody(RequestLimits limits)
 
         string? op = null;
         Command command = default;
-        var given = Fields.None;
+        var (given, nulls) = (Fields.None, Fields.None);
         while (reader.Read() && reader.TokenType == JsonTokenType.PropertyName)
         {
             var field = FieldAt(ref reader);
@@ -174,6 +175,7 @@ internal sealed class BatchBody(RequestLimits limits)
                     return Problems.BadRequest;
                 }
 
+                nulls |= field;
                 continue;
             }
 
@@ -184,13 +186,13 @@ internal sealed class BatchBody(RequestLimits limits)
             }
         }
 
-        detail = Refusal(op, given, command);
+        detail = Refusal(op, op is "expire" ? given | (nulls & Fields.TtlSeconds) : given, command);
         if (detail is not null)
         {
             return Problems.BadRequest;
         }
 
-        command = command with { Kind = KindOf(op!) };
+        command = op is "increment" ? Command.Increment(command.Key, command.Delta, command.TtlMs) : command with { Kind = KindOf(op!) };
         detail = RecordRules.KeyRefusal(command.Key.Length, command.Kind, limits.MaxKeyBytes, out var keyRefusal);
         if (detail is not null)
         {
@@ -214,7 +216,7 @@ internal sealed class BatchBody(RequestLimits limits)
         {
             case Fields.Op:
                 op = OpAt(ref reader);
-                detail = op is null ? "\"op\" must be put, delete, increment, get or check." : null;
+                detail = op is null ? "\"op\" must be put, delete, increment, expire, get or check." : null;
                 break;
             case Fields.Key or Fields.KeyBase64:
                 var badKey = JsonBody.ReadBytes(
@@ -248,6 +250,10 @@ internal sealed class BatchBody(RequestLimits limits)
             case Fields.IfAbsent:
                 detail = reader.TokenType != JsonTokenType.True ? "\"ifAbsent\" must be true, or be left out." : null;
                 break;
+            case Fields.KeepExpiry:
+                detail = reader.TokenType is JsonTokenType.True or JsonTokenType.False ? null : JsonBody.BadKeepExpiry;
+                command = command with { KeepsExpiry = reader.TokenType == JsonTokenType.True };
+                break;
             default:
                 var delta = 0L;
                 if (reader.TokenType != JsonTokenType.Number || !reader.TryGetInt64(out delta))
@@ -270,7 +276,7 @@ internal sealed class BatchBody(RequestLimits limits)
         const Fields conditions = Fields.IfVersion | Fields.IfAbsent;
         if (op is null)
         {
-            return "\"op\" is missing: put, delete, increment, get or check.";
+            return "\"op\" is missing: put, delete, increment, expire, get or check.";
         }
 
         if ((given & keys) is not (Fields.Key or Fields.KeyBase64) || command.Key.IsEmpty)
@@ -280,9 +286,10 @@ internal sealed class BatchBody(RequestLimits limits)
 
         var taken = op switch
         {
-            "put" => values | conditions | Fields.TtlSeconds,
+            "put" => values | conditions | Fields.TtlSeconds | Fields.KeepExpiry,
             "delete" => Fields.IfVersion,
-            "increment" => Fields.Increment,
+            "increment" => Fields.Increment | Fields.TtlSeconds,
+            "expire" => Fields.TtlSeconds,
             "check" => conditions,
             _ => Fields.None,
         };
@@ -299,6 +306,7 @@ internal sealed class BatchBody(RequestLimits limits)
             "check" when (given & conditions) is not (Fields.IfVersion or Fields.IfAbsent) =>
                 "One of \"ifVersion\" and \"ifAbsent\" must be given.",
             "increment" when !given.HasFlag(Fields.Increment) => "\"increment\" is missing.",
+            "expire" when !given.HasFlag(Fields.TtlSeconds) => JsonBody.NoTtl,
             _ => null,
         };
     }
@@ -307,7 +315,7 @@ internal sealed class BatchBody(RequestLimits limits)
     {
         "put" => CommandKind.Put,
         "delete" => CommandKind.Delete,
-        "increment" => CommandKind.Increment,
+        "expire" => CommandKind.Expire,
         "check" => CommandKind.Check,
         _ => CommandKind.Get,
     };
@@ -330,6 +338,7 @@ internal sealed class BatchBody(RequestLimits limits)
         : reader.ValueTextEquals("ttlSeconds"u8) ? Fields.TtlSeconds
         : reader.ValueTextEquals("ifVersion"u8) ? Fields.IfVersion
         : reader.ValueTextEquals("ifAbsent"u8) ? Fields.IfAbsent
+        : reader.ValueTextEquals("keepExpiry"u8) ? Fields.KeepExpiry
         : Fields.None;
 
     private static string? OpAt(ref Utf8JsonReader reader) =>
@@ -339,5 +348,6 @@ internal sealed class BatchBody(RequestLimits limits)
         : reader.ValueTextEquals("increment"u8) ? "increment"
         : reader.ValueTextEquals("delete"u8) ? "delete"
         : reader.ValueTextEquals("check"u8) ? "check"
+        : reader.ValueTextEquals("expire"u8) ? "expire"
         : null;
 }

@@ -4,19 +4,20 @@ using System.Text.Json;
 
 namespace Flotilla.Server.Http;
 
-/// <summary>A JSON body: a value to put, or a number to add.</summary>
-internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs, long Increment)
+/// <summary>A JSON body: a value to put, a number to add, or an expiry.</summary>
+internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs, long Increment, bool KeepsExpiry)
 {
-    /// <summary>
-    /// Reads <c>{"value": …}</c> or <c>{"valueBase64": …}</c>, with an optional <c>"ttlSeconds"</c>. Returns null, or the kind of
-    /// problem with a message.
-    /// </summary>
-    public static ProblemKind? TryParsePut(in ReadOnlySequence<byte> body, int maxValueBytes, out JsonBody result, out string? detail) =>
-        TryParse(body, increment: false, maxValueBytes, out result, out detail);
+    /// <summary>The error for a <c>keepExpiry</c> of another type.</summary>
+    public const string BadKeepExpiry = "\"keepExpiry\" must be true or false.";
 
-    /// <summary>Reads <c>{"increment": N}</c>. Returns null, or the kind of problem with a message.</summary>
-    public static ProblemKind? TryParseIncrement(in ReadOnlySequence<byte> body, out JsonBody result, out string? detail) =>
-        TryParse(body, increment: true, 0, out result, out detail);
+    /// <summary>The error for a change of an expiry that names none.</summary>
+    public const string NoTtl = "\"ttlSeconds\" is missing. null removes the expiry.";
+
+    private static readonly Shape Put = new(
+        "{\"value\": \"…\"}", ["value", "valueBase64", "ttlSeconds", "keepExpiry"], "One of \"value\" and \"valueBase64\" must be given.");
+
+    private static readonly Shape Addition = new("{\"increment\": N}", ["increment", "ttlSeconds"], "\"increment\" is missing.");
+    private static readonly Shape Expiry = new("{\"ttlSeconds\": N}", ["ttlSeconds"], NoTtl);
 
     /// <summary>Reads a time to live in seconds from the text of a query.</summary>
     public static bool TryTtl(ReadOnlySpan<char> text, out long ttlMs)
@@ -26,23 +27,23 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
             && RecordRules.TryTtl(seconds, out ttlMs);
     }
 
-    private static ProblemKind? TryParse(
-        in ReadOnlySequence<byte> body, bool increment, int maxValueBytes, out JsonBody result, out string? detail)
+    /// <summary>Reads a body. Returns null, or the kind of problem with a message.</summary>
+    public static ProblemKind? TryParse(
+        in ReadOnlySequence<byte> body, BodyKind kind, int maxValueBytes, out JsonBody result, out string? detail)
     {
         result = default;
         detail = null;
         if (body.IsEmpty)
         {
-            detail = increment
-                ? "The body is missing. It must be {\"increment\": N}."
-                : "The body is missing. It must be {\"value\": \"…\"}; or send raw bytes with Content-Type: application/octet-stream.";
+            var raw = kind == BodyKind.Json ? "; or send raw bytes with Content-Type: application/octet-stream" : "";
+            detail = $"The body is missing. It must be {ShapeOf(kind).Example}{raw}.";
             return Problems.BadRequest;
         }
 
         var reader = body.IsSingleSegment ? new Utf8JsonReader(body.FirstSpan) : new Utf8JsonReader(body);
         try
         {
-            return Walk(ref reader, increment, maxValueBytes, out result, out detail);
+            return Walk(ref reader, kind, maxValueBytes, out result, out detail);
         }
         catch (JsonException e)
         {
@@ -71,30 +72,31 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
     public static string NoUnicode(long at) =>
         $"The text that begins at byte {at + 1} is not valid Unicode. Bytes that are no UTF-8 go as \"valueBase64\".";
 
-    private static ProblemKind? Walk(ref Utf8JsonReader reader, bool increment, int maxValueBytes, out JsonBody result, out string? detail)
+    private static ProblemKind? Walk(ref Utf8JsonReader reader, BodyKind kind, int maxValueBytes, out JsonBody result, out string? detail)
     {
         result = default;
         detail = null;
         reader.Read();
         if (reader.TokenType != JsonTokenType.StartObject)
         {
-            detail = increment ? "The body must be an object: {\"increment\": N}." : "The body must be an object: {\"value\": \"…\"}.";
+            detail = $"The body must be an object: {ShapeOf(kind).Example}.";
             return Problems.BadRequest;
         }
 
         ReadOnlyMemory<byte>? value = null;
         long? ttlMs = null, delta = null;
+        var (keeps, namesTtl) = (false, false);
         while (reader.Read() && reader.TokenType == JsonTokenType.PropertyName)
         {
-            var name = increment ? NameOfIncrement(ref reader) : NameOfPut(ref reader);
+            var name = NameAt(ref reader, ShapeOf(kind).Names);
             if (name is null)
             {
-                detail = $"Unknown property at byte {reader.TokenStartIndex + 1}. "
-                    + $"Known here: {(increment ? "increment" : "value, valueBase64, ttlSeconds")}.";
+                detail = $"Unknown property at byte {reader.TokenStartIndex + 1}. Known here: {string.Join(", ", ShapeOf(kind).Names)}.";
                 return Problems.BadRequest;
             }
 
             reader.Read();
+            namesTtl |= name is "ttlSeconds";
             if (reader.TokenType == JsonTokenType.Null)
             {
                 continue;
@@ -125,6 +127,11 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
 
                 ttlMs = ms;
             }
+            else if (name is "keepExpiry")
+            {
+                keeps = reader.TokenType == JsonTokenType.True;
+                (problem, detail) = keeps || reader.TokenType == JsonTokenType.False ? default : (Problems.BadRequest, BadKeepExpiry);
+            }
             else if (delta is not null || reader.TokenType != JsonTokenType.Number || !reader.TryGetInt64(out var number))
             {
                 detail = "\"increment\" must be one integer of at most 64 bits.";
@@ -143,23 +150,30 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
 
         // Read to the end: anything but white space there is invalid JSON.
         reader.Read();
-        if (increment ? delta is null : value is null)
+        if (kind == BodyKind.Expiry ? !namesTtl : delta is null && value is null)
         {
-            detail = increment ? "\"increment\" is missing." : "One of \"value\" and \"valueBase64\" must be given.";
+            detail = ShapeOf(kind).Incomplete;
             return Problems.BadRequest;
         }
 
-        result = new JsonBody(value ?? default, ttlMs ?? 0, delta ?? 0);
+        result = new JsonBody(value ?? default, ttlMs ?? 0, delta ?? 0, keeps);
         return null;
     }
 
-    private static string? NameOfPut(ref Utf8JsonReader reader) =>
-        reader.ValueTextEquals("value"u8) ? "value"
-        : reader.ValueTextEquals("valueBase64"u8) ? "valueBase64"
-        : reader.ValueTextEquals("ttlSeconds"u8) ? "ttlSeconds"
-        : null;
+    private static Shape ShapeOf(BodyKind kind) => kind switch { BodyKind.Increment => Addition, BodyKind.Expiry => Expiry, _ => Put };
 
-    private static string? NameOfIncrement(ref Utf8JsonReader reader) => reader.ValueTextEquals("increment"u8) ? "increment" : null;
+    private static string? NameAt(ref Utf8JsonReader reader, string[] names)
+    {
+        foreach (var name in names)
+        {
+            if (reader.ValueTextEquals(name))
+            {
+                return name;
+            }
+        }
+
+        return null;
+    }
 
     /// <summary>Reads a property as text, or as base64 if its name ends so. Returns null, or the kind of problem with a message.</summary>
     public static ProblemKind? ReadBytes(
@@ -215,4 +229,6 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
             : RecordRules.ValueRefusal(length, maxBytes);
         return detail is null ? null : Problems.TooLarge;
     }
+
+    private sealed record Shape(string Example, string[] Names, string Incomplete);
 }

@@ -50,7 +50,7 @@ internal sealed class LongRecord
     public static LongRecord OfBytes(ReadOnlyMemory<byte> value) => new(value, Form.Bytes, [], []);
 
     /// <summary>The same JSON as <see cref="RecordAnswers.WriteRecord"/>.</summary>
-    public static LongRecord OfJson(ReadOnlySpan<byte> key, in ShownValue value, string version)
+    public static LongRecord OfJson(ReadOnlySpan<byte> key, in ShownValue value, string version, long expiresAtMs = 0)
     {
         var isText = Utf8.IsValid(value.Bytes.Span);
         var json = JsonScratch.Begin(out var writer);
@@ -59,7 +59,8 @@ internal sealed class LongRecord
         writer.WriteString(isText ? "value"u8 : "valueBase64"u8, ""u8);
         var head = json.Written[..^1].ToArray();
         var type = value.Type is null ? "" : $",\"type\":\"{value.Type}\"";
-        var tail = Encoding.ASCII.GetBytes($"\"{type},\"version\":\"{version}\"}}");
+        var expiry = expiresAtMs == 0 ? "" : $",\"expiresAtMs\":{expiresAtMs}";
+        var tail = Encoding.ASCII.GetBytes($"\"{type},\"version\":\"{version}\"{expiry}}}");
         return new LongRecord(value.Bytes, isText ? Form.Text : Form.Base64, head, tail);
     }
 

@@ -57,6 +57,9 @@ internal enum Parameters
 
     /// <summary><c>heartbeatSeconds</c>: the time between the heartbeats of a watch.</summary>
     HeartbeatSeconds = 65536,
+
+    /// <summary><c>keepExpiry</c>: a put keeps the record's expiry.</summary>
+    KeepExpiry = 131072,
 }
 
 /// <summary>The parameters of one request, split but not decoded.</summary>
@@ -114,6 +117,9 @@ internal ref struct QueryParameters
 
     /// <summary>Raw <c>heartbeatSeconds</c>.</summary>
     public ReadOnlySpan<char> HeartbeatSeconds { get; private set; }
+
+    /// <summary>Raw <c>keepExpiry</c>.</summary>
+    public ReadOnlySpan<char> KeepExpiry { get; private set; }
 
     /// <summary>True if the parameter was given, even with an empty value.</summary>
     public readonly bool Has(Parameters parameter) => (_present & parameter) != Parameters.None;
@@ -183,6 +189,7 @@ internal ref struct QueryParameters
         "node" => Parameters.Node,
         "values" => Parameters.Values,
         "heartbeatSeconds" => Parameters.HeartbeatSeconds,
+        "keepExpiry" => Parameters.KeepExpiry,
         _ => Parameters.None,
     };
 
@@ -192,7 +199,7 @@ internal ref struct QueryParameters
         ReadOnlySpan<string> all =
         [
             "key", "val", "keyBase64", "prefix", "limit", "cursor", "consistency", "forward", "ttlSeconds", "verbose", "shard", "from",
-            "keys", "prepare", "node", "values", "heartbeatSeconds",
+            "keys", "prepare", "node", "values", "heartbeatSeconds", "keepExpiry",
         ];
         foreach (var name in all)
         {
@@ -260,6 +267,9 @@ internal ref struct QueryParameters
                 break;
             case Parameters.HeartbeatSeconds:
                 HeartbeatSeconds = value;
+                break;
+            case Parameters.KeepExpiry:
+                KeepExpiry = value;
                 break;
             default:
                 break;

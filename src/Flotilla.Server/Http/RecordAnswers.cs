@@ -1,3 +1,4 @@
+using System.Globalization;
 using System.Text.Json;
 using System.Text.Unicode;
 using Flotilla.Node;
@@ -62,6 +63,11 @@ internal static class RecordAnswers
             headers["Flotilla-Type"] = value.Type;
         }
 
+        if (result.ExpiresAtMs != 0)
+        {
+            headers["Flotilla-Expires-At-Ms"] = result.ExpiresAtMs.ToString(CultureInfo.InvariantCulture);
+        }
+
         if (Negotiation.PrefersBytes(request.Accept))
         {
             return isLong
@@ -71,11 +77,11 @@ internal static class RecordAnswers
 
         if (isLong)
         {
-            return exchange.Send("application/json", LongRecord.OfJson(key, value, version));
+            return exchange.Send("application/json", LongRecord.OfJson(key, value, version, result.ExpiresAtMs));
         }
 
         var json = JsonScratch.Begin(out var writer);
-        WriteRecord(writer, key, value, version);
+        WriteRecord(writer, key, value, version, result.ExpiresAtMs);
         return exchange.Send(200, json);
     }
 
@@ -140,12 +146,17 @@ internal static class RecordAnswers
         WriteKey(writer, key);
         WriteValue(writer, value);
         writer.WriteString(VersionName, version);
+        WriteExpiry(writer, expiresAtMs);
+        writer.WriteEndObject();
+    }
+
+    /// <summary>Writes <c>"expiresAtMs"</c>, unless it is 0.</summary>
+    public static void WriteExpiry(Utf8JsonWriter writer, long expiresAtMs)
+    {
         if (expiresAtMs != 0)
         {
             writer.WriteNumber("expiresAtMs"u8, expiresAtMs);
         }
-
-        writer.WriteEndObject();
     }
 
     /// <summary>Writes <c>"key"</c>, or <c>"keyBase64"</c>.</summary>

@@ -18,13 +18,16 @@ internal enum BodyKind
     /// <summary><c>{"increment": N}</c>.</summary>
     Increment,
 
+    /// <summary><c>{"ttlSeconds": N}</c>.</summary>
+    Expiry,
+
     /// <summary>Idempotency keys of a backup, for the key's slot.</summary>
     IdempotencyKeys,
 }
 
 /// <summary>A write whose body is not read yet.</summary>
 internal readonly record struct PendingWrite(
-    byte[] Key, Condition Condition, WriteIdentity? WriteIdentity, long TtlMs, CallOptions Call, BodyKind Body);
+    byte[] Key, Condition Condition, WriteIdentity? WriteIdentity, long TtlMs, bool KeepsExpiry, CallOptions Call, BodyKind Body);
 
 /// <content>
 /// Reads bodies. Data stays in the connection's buffer until the body is complete. So a value is copied once, and an incomplete
@@ -113,13 +116,13 @@ internal sealed partial class RecordRoutes
             case BodyKind.Bytes:
                 var value = GC.AllocateUninitializedArray<byte>((int)body.Length);
                 body.CopyTo(value);
-                command = write.Condition.On(Command.Put(write.Key, value, write.TtlMs));
+                command = write.Condition.On(Command.Put(write.Key, value, write.TtlMs) with { KeepsExpiry = write.KeepsExpiry });
                 break;
             case BodyKind.IdempotencyKeys:
                 command = Command.LearnKeys(write.Key, body.ToArray());
                 break;
             case BodyKind.Json:
-                problem = JsonBody.TryParsePut(body, options.MaxValueBytes, out var put, out detail);
+                problem = JsonBody.TryParse(body, write.Body, options.MaxValueBytes, out var put, out detail);
                 if (problem is null && put.TtlMs != 0 && write.TtlMs != 0)
                 {
                     problem = Problems.BadRequest;
@@ -127,10 +130,13 @@ internal sealed partial class RecordRoutes
                 }
 
                 command = write.Condition.On(Command.Put(write.Key, put.Value, Math.Max(put.TtlMs, write.TtlMs)));
+                command = command with { KeepsExpiry = put.KeepsExpiry || write.KeepsExpiry };
                 break;
             default:
-                problem = JsonBody.TryParseIncrement(body, out var increment, out detail);
-                command = Command.Increment(write.Key, increment.Increment);
+                problem = JsonBody.TryParse(body, write.Body, 0, out var change, out detail);
+                command = write.Body == BodyKind.Expiry
+                    ? Command.Expire(write.Key, change.TtlMs)
+                    : Command.Increment(write.Key, change.Increment, change.TtlMs);
                 break;
         }
 
@@ -148,7 +154,10 @@ internal sealed partial class RecordRoutes
         _ => 4096,
     };
 
-    private Task BodyTooLarge(HttpExchange exchange, BodyKind body) => exchange.Fail(Problems.TooLarge, body == BodyKind.Increment
-        ? "The body of an increment is over 4096 bytes. Nothing was written."
-        : RecordRules.ValueOver(options.MaxValueBytes));
+    private Task BodyTooLarge(HttpExchange exchange, BodyKind body) => exchange.Fail(Problems.TooLarge, body switch
+    {
+        BodyKind.Increment => "The body of an increment is over 4096 bytes. Nothing was written.",
+        BodyKind.Expiry => "The body of a PATCH is over 4096 bytes. Nothing was written.",
+        _ => RecordRules.ValueOver(options.MaxValueBytes),
+    });
 }

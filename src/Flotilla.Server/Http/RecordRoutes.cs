@@ -53,7 +53,7 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
     private static Parameters Known(Verbs verb) => verb switch
     {
         Verbs.Get or Verbs.Head => Parameters.Forward | Parameters.Consistency,
-        Verbs.Put => Parameters.Forward | Parameters.TtlSeconds | Parameters.Prepare,
+        Verbs.Put => Parameters.Forward | Parameters.TtlSeconds | Parameters.KeepExpiry | Parameters.Prepare,
         _ => Parameters.Forward | Parameters.Prepare,
     };
 
@@ -88,6 +88,12 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
             return exchange.Fail(Problems.BadRequest, "\"prepare\" must be true, or be left out.");
         }
 
+        var keeps = query.KeepExpiry is "true";
+        if (query.Has(Parameters.KeepExpiry) && !keeps && query.KeepExpiry is not "false")
+        {
+            return exchange.Fail(Problems.BadRequest, JsonBody.BadKeepExpiry);
+        }
+
         if (!TryCondition(exchange, verb, out var condition, out var detail)
             || !TryOnce(exchange, query.Has(Parameters.Prepare), ref call, out var once, out detail)
             || IsNamedAndChecked(condition, once is not null, out detail))
@@ -114,17 +120,18 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
         }
 
         var body = verb == Verbs.Post ? BodyKind.Increment
+            : verb == Verbs.Patch ? BodyKind.Expiry
             : IsOfType(exchange, Bytes) ? BodyKind.Bytes
             : IsOfType(exchange, IdempotencyKeys) ? BodyKind.IdempotencyKeys
             : BodyKind.Json;
         if (body == BodyKind.IdempotencyKeys
-            && (condition.Kind != ConditionKind.None || once is not null || query.Has(Parameters.TtlSeconds)))
+            && (condition.Kind != ConditionKind.None || once is not null || keeps || query.Has(Parameters.TtlSeconds)))
         {
             return exchange.Fail(
                 Problems.BadRequest, "A put of idempotency keys can't have a condition, a time to live or an Idempotency-Key.");
         }
 
-        return ReadBody(exchange, new PendingWrite(key, condition, once, ttlMs, call, body));
+        return ReadBody(exchange, new PendingWrite(key, condition, once, ttlMs, keeps, call, body));
     }
 
     private static bool TryCondition(HttpExchange exchange, Verbs verb, out Condition condition, out string? detail)
@@ -134,9 +141,9 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
             return false;
         }
 
-        if (verb == Verbs.Post && condition.Kind != ConditionKind.None)
+        if (verb is Verbs.Post or Verbs.Patch && condition.Kind != ConditionKind.None)
         {
-            detail = "An increment can't have a condition. Leave out If-Match and If-None-Match.";
+            detail = $"{(verb == Verbs.Post ? "An increment" : "A PATCH")} can't have a condition. Leave out If-Match and If-None-Match.";
         }
 
         if (verb == Verbs.Delete && condition.Kind == ConditionKind.Absent)

@@ -21,6 +21,9 @@ internal enum Verbs
 
     /// <summary>DELETE.</summary>
     Delete = 16,
+
+    /// <summary>PATCH.</summary>
+    Patch = 32,
 }
 
 /// <summary>All routes, in the order of <see cref="Routes.All"/>.</summary>
@@ -186,8 +189,8 @@ internal static class Routes
     [
         new(Route.Unknown, "unknown", Verbs.None, RouteAccess.Open),
         new(Route.Page, "/", Read, RouteAccess.Open),
-        new(Route.Record, "/kv/{key}", Read | Verbs.Put | Verbs.Post | Verbs.Delete, RouteAccess.Records),
-        new(Route.Records, "/kv", Read | Verbs.Put | Verbs.Post | Verbs.Delete, RouteAccess.Records),
+        new(Route.Record, "/kv/{key}", Read | Verbs.Put | Verbs.Post | Verbs.Delete | Verbs.Patch, RouteAccess.Records),
+        new(Route.Records, "/kv", Read | Verbs.Put | Verbs.Post | Verbs.Delete | Verbs.Patch, RouteAccess.Records),
         new(Route.QueryPut, "/put", Verbs.Get | Verbs.Put | Verbs.Post, RouteAccess.Records),
         new(Route.QueryGet, "/get", Read, RouteAccess.Records),
         new(Route.QueryDelete, "/delete", Verbs.Get | Verbs.Delete, RouteAccess.Records),
@@ -279,6 +282,7 @@ internal static class Routes
         "PUT" => Verbs.Put,
         "DELETE" => Verbs.Delete,
         "POST" => Verbs.Post,
+        "PATCH" => Verbs.Patch,
         "HEAD" => Verbs.Head,
         _ => Verbs.None,
     };

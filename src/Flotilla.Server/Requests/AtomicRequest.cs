@@ -24,10 +24,11 @@ internal static class AtomicRequest
                 + "Nothing was written.");
         }
 
-        if (commands.Count < Math.Max(count, 1) || commands.Any(static c => c.Kind == CommandKind.Get))
+        if (commands.Count < Math.Max(count, 1) || commands.Any(static c => c.Kind is CommandKind.Get or CommandKind.Expire))
         {
             return Refused(ResultCode.BadRequest,
-                "An atomic batch has puts, deletes, increments and checks, at least one, and no gets and no gaps. Nothing was written.");
+                "An atomic batch has puts, deletes, increments and checks, at least one, and no gets, no expires and no gaps. "
+                + "Nothing was written.");
         }
 
         var first = commands[0].Key;

@@ -81,7 +81,7 @@ internal static class Problems
         "unsupported_in_mode",
         "The shard's mode does not support this",
         "In the modes quorum and async a shard has put, get, delete and listings, with a time to live: no conditions, "
-            + "increments, atomic batches, watches, Idempotency-Keys and reads of several keys together, "
+            + "increments, kept or changed expiries, atomic batches, watches, Idempotency-Keys and reads of several keys together, "
             + "which need one order of all writes. Nothing was written: leave that out, or switch the shard to raft, sync or chain.");
 
     public static ProblemKind NeedsUpgrade { get; } = new(

@@ -40,7 +40,7 @@ internal ref struct Digest128
     public static UInt128 Of(in Command command)
     {
         var digest = new Digest128(Key0, Key1);
-        digest.Add((ulong)command.Kind);
+        digest.Add(CommandCodec.KindOf(in command));
         digest.Add((ulong)command.TtlMs);
         digest.Add((ulong)command.Delta); // Without MaxValueBytes: another leader may set another limit.
         digest.Add(((ulong)command.Expected.SlotEpoch << 32) | command.Expected.ModeEpoch);

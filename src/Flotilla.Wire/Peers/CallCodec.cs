@@ -225,6 +225,7 @@ internal static class CallCodec
                 Code = (uint)reply.Result.Code,
                 Version = VersionProto.Of(reply.Result.Version),
                 Value = Check.Wrap(reply.Result.Value),
+                ExpiresAtMs = (ulong)reply.Result.ExpiresAtMs,
             };
         }
 
@@ -263,7 +264,10 @@ internal static class CallCodec
         {
             Proto.CallReply.AnswerOneofCase.Result => new CallReply(
                 proto.Id,
-                new CommandResult(Code(proto.Result.Code), VersionProto.Read(proto.Result.Version), proto.Result.Value.Memory),
+                new CommandResult(Code(proto.Result.Code), VersionProto.Read(proto.Result.Version), proto.Result.Value.Memory)
+                {
+                    ExpiresAtMs = Check.NonNegative(proto.Result.ExpiresAtMs),
+                },
                 null, leader, http, detail)
             {
                 Mode = mode,

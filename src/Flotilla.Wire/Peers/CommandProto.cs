@@ -17,8 +17,7 @@ internal static class CommandProto
         {
             CommandKind.OpenSession => command is { Key.IsEmpty: true, WriteIdentity: WriteIdentity.Opening },
             CommandKind.CloseSession => command is { Key.IsEmpty: true, WriteIdentity: WriteIdentity.Closing { Session.Index.Value: > 0 } },
-            (>= CommandKind.Put and <= CommandKind.CompareAndDelete) or CommandKind.LearnKeys or CommandKind.Atomic
-                or CommandKind.RedisBatch =>
+            >= CommandKind.Put and <= CommandKind.Expire and not CommandKind.Check =>
                 !command.Key.IsEmpty
                     && command.TtlMs >= 0
                     && IsSound(command.WriteIdentity)
@@ -38,6 +37,7 @@ internal static class CommandProto
             Expected = VersionProto.Of(command.Expected),
             TtlMs = (ulong)command.TtlMs,
             Delta = command.Delta,
+            KeepsExpiry = command.KeepsExpiry,
         };
         switch (command.WriteIdentity)
         {
@@ -95,8 +95,7 @@ internal static class CommandProto
                 return Command.CloseSession(Read(proto.Closing));
             default:
                 Check.That(
-                    proto.Kind is (>= (uint)CommandKind.Put and <= (uint)CommandKind.CompareAndDelete)
-                        or (uint)CommandKind.LearnKeys or (uint)CommandKind.Atomic or (uint)CommandKind.RedisBatch,
+                    proto.Kind is >= (uint)CommandKind.Put and <= (uint)CommandKind.Expire and not (uint)CommandKind.Check,
                     "a command is of no kind that is known here");
                 var once = OnceOf(proto);
                 Check.That(
@@ -104,7 +103,10 @@ internal static class CommandProto
                     "a command that is neither put nor delete has a register's name");
                 return new Command(
                     (CommandKind)proto.Kind, Check.Key(proto.Key), proto.Value.Memory,
-                    VersionProto.Read(proto.Expected), Check.NonNegative(proto.TtlMs), proto.Delta, once);
+                    VersionProto.Read(proto.Expected), Check.NonNegative(proto.TtlMs), proto.Delta, once)
+                {
+                    KeepsExpiry = proto.KeepsExpiry,
+                };
         }
     }
 
@@ -126,7 +128,7 @@ internal static class CommandProto
         !name.Version.IsNone && name.Version.Counter < HybridClock.End && name.ExpiresAtMs >= 0;
 
     private static bool IsBare(Proto.Command proto) =>
-        proto is { Key.IsEmpty: true, Value.IsEmpty: true, Expected: null, TtlMs: 0, Delta: 0 };
+        proto is { Key.IsEmpty: true, Value.IsEmpty: true, Expected: null, TtlMs: 0, Delta: 0, KeepsExpiry: false };
 
     private static WriteIdentity? OnceOf(Proto.Command proto)
     {

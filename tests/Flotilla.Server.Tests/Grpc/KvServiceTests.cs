@@ -166,7 +166,7 @@ public sealed class KvServiceTests
             new() { Key = key, TtlMs = ulong.MaxValue },
             new() { Key = key, Increment = 1, Value = key },
             new() { Key = key, Increment = 1, OnlyIfAbsent = true },
-            new() { Key = key, Increment = 1, TtlMs = 1 },
+            new() { Key = key, Increment = 1, TtlMs = ulong.MaxValue },
         };
         foreach (var request in bad)
         {

@@ -103,7 +103,7 @@ public sealed class BatchTests
     [InlineData("""{"op":"get","key":"a","keyBase64":"YQ=="}""", "exclude each other")]
     [InlineData("""{"op":"get","keyBase64":"?"}""", "\"keyBase64\" is not base64")]
     [InlineData("""{"key":"a"}""", "\"op\" is missing")]
-    [InlineData("""{"op":"cas","key":"a"}""", "\"op\" must be put, delete, increment, get or check")]
+    [InlineData("""{"op":"cas","key":"a"}""", "\"op\" must be put, delete, increment, expire, get or check")]
     [InlineData("""{"op":"get","key":"a","ttl":5}""", "Unknown property at byte 62")]
     [InlineData("""{"op":"get","key":"\ud800"}""", "not valid Unicode")]
     [InlineData("""["get","a"]""", "must be an object")]

@@ -107,12 +107,13 @@ public sealed class FuzzTests
             var random = new Random(seed);
             var bytes = Body(random);
             var split = Split(bytes, random);
-            var problem = JsonBody.TryParsePut(split, 64, out var put, out var detail);
+            var problem = JsonBody.TryParse(split, BodyKind.Json, 64, out var put, out var detail);
             Assert.True(
                 problem is null == detail is null && (problem is null || problem == Problems.BadRequest || problem == Problems.TooLarge),
                 $"seed {seed}: {detail}");
             Assert.True(
-                problem == JsonBody.TryParsePut(new ReadOnlySequence<byte>(bytes), 64, out _, out _), $"seed {seed}: the cut matters");
+                problem == JsonBody.TryParse(new ReadOnlySequence<byte>(bytes), BodyKind.Json, 64, out _, out _),
+                $"seed {seed}: the cut matters");
             if (problem is null)
             {
                 accepted++;
@@ -124,7 +125,7 @@ public sealed class FuzzTests
                 Assert.True(put.Value.Span.SequenceEqual(expected), $"seed {seed}");
             }
 
-            problem = JsonBody.TryParseIncrement(split, out _, out detail);
+            problem = JsonBody.TryParse(split, BodyKind.Increment, 0, out _, out detail);
             Assert.True(problem is null == detail is null, $"seed {seed}");
         }
 

@@ -111,6 +111,7 @@ public sealed class OpenApiTests
                 ("/users/{name}", "PUT") => """{"rights":["read a/"]}""",
                 ("/config/ring", _) => """{"paused":true}""",
                 ("/kv" or "/kv/{key}", "POST") => """{"increment":1}""",
+                (_, "PATCH") => """{"ttlSeconds":60}""",
                 ("/kv" or "/kv/{key}", "PUT") => """{"value":"1"}""",
                 _ => null,
             };
@@ -136,8 +137,8 @@ public sealed class OpenApiTests
         return result switch
         {
             ResultCode.Indeterminate or ResultCode.SessionExpired => !isRead,
-            ResultCode.NotFound => isRead || path == "/delete" || method == "DELETE",
-            ResultCode.VersionMismatch => method != "POST" || !Reads.Contains(path, StringComparer.Ordinal),
+            ResultCode.NotFound => isRead || path == "/delete" || method is "DELETE" or "PATCH",
+            ResultCode.VersionMismatch => method is not ("POST" or "PATCH") || !Reads.Contains(path, StringComparer.Ordinal),
             _ => true,
         };
     }

@@ -22,8 +22,8 @@ public sealed class RouteTests
     }
 
     [Theory]
-    [InlineData("PATCH", "/kv/a", "GET, HEAD, PUT, POST, DELETE")]
-    [InlineData("OPTIONS", "/kv/a", "GET, HEAD, PUT, POST, DELETE")]
+    [InlineData("TRACE", "/kv/a", "GET, HEAD, PUT, POST, DELETE, PATCH")]
+    [InlineData("OPTIONS", "/kv/a", "GET, HEAD, PUT, POST, DELETE, PATCH")]
     [InlineData("POST", "/status", "GET, HEAD")]
     [InlineData("DELETE", "/get?key=a", "GET, HEAD")]
     [InlineData("PUT", "/delete?key=a", "GET, DELETE")]

@@ -48,11 +48,12 @@ public sealed class PausedApplyTests
     [InlineData("APPEND {a}text x")]
     [InlineData("COPY {a}text {a}copy REPLACE")]
     [InlineData("SETRANGE {a}new 40000 x")]
+    [InlineData("expire")]
     public void A_pipeline_on_a_big_value_takes_many_flushes_and_others_overtake_it(string command)
     {
         var fleet = Filled(3);
         var leader = fleet.Leader;
-        var heavy = Gather(fleet, Enumerable.Repeat(Batch(command), 40));
+        var heavy = Gather(fleet, Enumerable.Repeat(command is "expire" ? Command.Expire(B("{a}text"), 0) : Batch(command), 40));
         var behind = fleet.Execute(leader, Command.Put(B("{a}small"), B("v")));
         var (put, get) = (fleet.Execute(leader, Batch("HSET {b}hash f 1")), fleet.Get(leader, "{a}text"));
         var flushes = 0;

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# What clients notice while a cluster of three nodes and three shards gets three more shards: puts and gets a second with percentiles before,
-# while slots move, and after, and how long the growth took. The load goes on all the time; each phase is a part of it.
+# What clients notice while a cluster of three nodes and three shards gets three more shards: puts and gets a second with percentiles
+# before, while slots move, and after, and how long the growth took. The load goes on all the time; each phase is a part of it.
 #
 #   bench/handoff.sh [RECORDS] [CLIENTS]                      (default: 200000 records of 16 + 100 bytes, 16 clients)
 set -euo pipefail
@@ -18,7 +18,8 @@ load() {
     "${flotilla[@]}" bench --mix mixed --no-fill --keys "$records" --clients "$clients" --duration "$2" --warm-up 2s --output json --op-timeout 5s --endpoint "$endpoint" 2>/dev/null >"$work/$1.json"
 }
 
-# grow: three shards more, one after the other, each until its share has come; how long is left in $work/grow.json, in seconds since the epoch.
+# grow: three shards more, one after the other, each until its share has come; how long is left in $work/grow.json, in seconds since the
+# epoch.
 grow() {
     /usr/bin/python3 - "$endpoint" >"$work/grow.json" <<'P'
 import json, sys, time, urllib.request

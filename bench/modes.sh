@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# What each replication mode costs: puts and gets a second, and how long they take, with three and with five replicas of each of three shards.
-# A new cluster for every line, one after the other on the same machine with the same load; prints the figures for docs/reference/performance.md. Seven minutes, of which most go into warming up: code that runs for the first time is slow.
+# What each replication mode costs: puts and gets a second, and how long they take, with three and with five replicas of each of three
+# shards. A new cluster for every line, one after the other on the same machine with the same load; prints the figures for
+# docs/reference/performance.md. Seven minutes, of which most go into warming up: code that runs for the first time is slow.
 #
 #   bench/modes.sh [CLIENTS] [SECONDS]      (default: 32 clients, 8 s for puts and as long for gets; MODES="raft quorum" for some alone)
 set -euo pipefail

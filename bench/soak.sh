@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Writes at full speed for minutes on end, and shows that log and memory stay bounded, and that no write waits: a line of figures every 15 seconds.
+# Writes at full speed for minutes on end, and shows that log and memory stay bounded, and that no write waits: a line of figures every 15
+# seconds.
 #
 #   bench/soak.sh [MINUTES] [KEYS] [SHARDS] [BYTES]        (default: 10 minutes over 300000 keys of 16 + 100 bytes in 3 shards)
 set -euo pipefail

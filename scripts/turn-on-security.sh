@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Turns TLS and rights on in a running cluster of three real processes, and off again, one node after the other, as docs/operate/security.md says,
-# while `flotilla bench` runs. Then the same with a node killed (-9) at each step. Fails on any client error. Takes about five minutes.
+# Turns TLS and rights on in a running cluster of three real processes, and off again, one node after the other, as docs/operate/security.md
+# says, while `flotilla bench` runs. Then the same with a node killed (-9) at each step. Fails on any client error. Takes about five
+# minutes.
 #
 #   scripts/turn-on-security.sh
 set -euo pipefail

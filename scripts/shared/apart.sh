@@ -1,4 +1,5 @@
-# The usual RPC ports are among those that Linux gives to outgoing connections. One of these could take the port of a node that starts later.
+# The usual RPC ports are among those that Linux gives to outgoing connections. One of these could take the port of a node that starts
+# later.
 keep_rpc_ports='echo 50051-50099 > /proc/sys/net/ipv4/ip_local_reserved_ports'
 
 # apart SCRIPT: runs a script with --inside in a network namespace of its own, or where that is not allowed with this machine's ports.

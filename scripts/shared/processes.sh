@@ -1,4 +1,5 @@
-# The processes that a script has started, kept in a file, so that a later run of it finds them; each script sources this, after it has said:
+# The processes that a script has started, kept in a file, so that a later run of it finds them; each script sources this, after it has
+# said:
 #   pids    the file: a line for each process, with its name, its pid and when it began
 
 # When a process began, so that a number that went to another process since is not taken for it.

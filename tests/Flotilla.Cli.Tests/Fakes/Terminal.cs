@@ -35,8 +35,13 @@ public static class Terminal
         return new CliResult(exit, Encoding.UTF8.GetString(stdout.ToArray()), stderr.ToString(), runner.Node, runner.Router);
     }
 
-    /// <summary>Makes a new temporary directory.</summary>
-    public static string TempDir() => Directory.CreateTempSubdirectory("flotilla-cli-").FullName;
+    /// <summary>Makes a new directory, which is deleted when the tests end.</summary>
+    public static string TempDir()
+    {
+        var path = Directory.CreateTempSubdirectory("flotilla-cli-").FullName;
+        AppDomain.CurrentDomain.ProcessExit += (_, _) => Record.Exception(() => Directory.Delete(path, recursive: true));
+        return path;
+    }
 
     private sealed class Recorder : INodeRunner
     {

@@ -99,8 +99,8 @@ answers() {
     [ "$(curl -s -o answer -w '%{http_code}' "$1")" = "${2:-200}" ]
 }
 
-# apart_in_folder NAME VARIABLE: has this script's other half run apart, in a new folder that is removed afterwards. The folder has the launcher and
-# the scripts, and VARIABLE tells those where to keep data and logs.
+# apart_in_folder NAME VARIABLE: has this script's other half run apart, in a new folder that is removed afterwards. The folder has the
+# launcher and the scripts, and VARIABLE tells those where to keep data and logs.
 apart_in_folder() {
     "$root/flotilla" --version > /dev/null
     folder=$(mktemp -d -t "flotilla-$1-XXXXXX")

@@ -1,3 +1,5 @@
+using System.Runtime.CompilerServices;
+
 namespace Flotilla.Client;
 
 /// <summary>
@@ -21,11 +23,20 @@ public sealed class AtomicBatch
     public AtomicBatch Put(FlotillaBytes key, FlotillaBytes value, TimeSpan? timeToLive = null) =>
         Add(new AtomicStep.Put(key, value, timeToLive));
 
+    /// <summary>Writes a value. See <see cref="PutOptions.KeepExpiry"/>.</summary>
+    [OverloadResolutionPriority(-1)]
+    public AtomicBatch Put(FlotillaBytes key, FlotillaBytes value, bool keepExpiry, TimeSpan? timeToLive = null) =>
+        Add(new AtomicStep.Put(key, value, timeToLive) { KeepExpiry = keepExpiry });
+
     /// <summary>Deletes a record, if there is one.</summary>
     public AtomicBatch Delete(FlotillaBytes key) => Add(new AtomicStep.Delete(key));
 
     /// <summary>Adds to a decimal 64-bit integer. A missing record counts as 0.</summary>
     public AtomicBatch Increment(FlotillaBytes key, long delta = 1) => Add(new AtomicStep.Increment(key, delta));
+
+    /// <summary>Adds to a counter, which gets the time to live unless it has an expiry.</summary>
+    public AtomicBatch Increment(FlotillaBytes key, long delta, TimeSpan? timeToLive) =>
+        Add(new AtomicStep.Increment(key, delta) { TimeToLive = timeToLive });
 
     private AtomicBatch Add(AtomicStep step)
     {
@@ -49,10 +60,14 @@ public abstract record AtomicStep
         internal override BatchCommand Command => BatchCommand.Check(Key.Memory, Version == RecordVersion.None ? null : Version.ToString());
     }
 
-    /// <summary>See <see cref="AtomicBatch.Put"/>.</summary>
+    /// <summary>See <see cref="AtomicBatch.Put(FlotillaBytes, FlotillaBytes, TimeSpan?)"/>.</summary>
     public sealed record Put(FlotillaBytes Key, FlotillaBytes Value, TimeSpan? TimeToLive) : AtomicStep
     {
-        internal override BatchCommand Command => BatchCommand.Put(Key.Memory, Value.Memory, new PutOptions { TimeToLive = TimeToLive });
+        /// <inheritdoc cref="PutOptions.KeepExpiry"/>
+        public bool KeepExpiry { get; init; }
+
+        internal override BatchCommand Command =>
+            BatchCommand.Put(Key.Memory, Value.Memory, new PutOptions { TimeToLive = TimeToLive, KeepExpiry = KeepExpiry });
     }
 
     /// <summary>See <see cref="AtomicBatch.Delete"/>.</summary>
@@ -61,10 +76,13 @@ public abstract record AtomicStep
         internal override BatchCommand Command => BatchCommand.Delete(Key.Memory);
     }
 
-    /// <summary>See <see cref="AtomicBatch.Increment"/>.</summary>
+    /// <summary>See <see cref="AtomicBatch.Increment(FlotillaBytes, long)"/>.</summary>
     public sealed record Increment(FlotillaBytes Key, long Delta) : AtomicStep
     {
-        internal override BatchCommand Command => BatchCommand.Increment(Key.Memory, Delta);
+        /// <summary>The life of a counter that has no expiry yet.</summary>
+        public TimeSpan? TimeToLive { get; init; }
+
+        internal override BatchCommand Command => BatchCommand.Increment(Key.Memory, Delta, TimeToLive);
     }
 }
 

@@ -268,7 +268,8 @@ internal sealed class BatchCall(
     {
         "unknown_route" => commands[index].Op != BatchOp.Check,
         "unsupported_in_mode" => options.ExactlyOnce
-            && commands[index] is { Op: BatchOp.Put or BatchOp.Delete, Options: null or { IfVersion: null, IfAbsent: false } },
+            && commands[index].Op is BatchOp.Put or BatchOp.Delete
+            && commands[index].Options is null or { IfVersion: null, IfAbsent: false, KeepExpiry: false },
 
         // A single invalid command makes the server refuse the whole batch, and must not affect other callers.
         "bad_request" or "too_large" or "forbidden" => OnEnded is not null,

@@ -13,7 +13,7 @@ internal static class BatchJson
     private static readonly JsonWriterOptions Options =
         new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping, SkipValidation = true };
     private static readonly JsonEncodedText[] Ops =
-        [.. new[] { "put", "delete", "increment", "get", "check" }.Select(static op => JsonEncodedText.Encode(op))];
+        [.. new[] { "put", "delete", "increment", "get", "check", "expire" }.Select(static op => JsonEncodedText.Encode(op))];
     private static readonly JsonEncodedText Op = JsonEncodedText.Encode("op");
     private static readonly JsonEncodedText Key = JsonEncodedText.Encode("key");
     private static readonly JsonEncodedText KeyBase64 = JsonEncodedText.Encode("keyBase64");
@@ -119,6 +119,15 @@ internal static class BatchJson
             {
                 writer.WriteNumber("ttlSeconds"u8, life.TotalSeconds);
             }
+            else if (command.Op == BatchOp.Expire)
+            {
+                writer.WriteNull("ttlSeconds"u8);
+            }
+
+            if (options.KeepExpiry)
+            {
+                writer.WriteBoolean("keepExpiry"u8, true);
+            }
 
             if (options.IfVersion is not null)
             {
@@ -151,6 +160,7 @@ internal static class BatchJson
         var status = 0;
         var wasThere = true;
         var isForgotten = false;
+        long? expiresAtMs = null;
         byte[]? value = null;
         string? version = null, type = null, code = null, detail = null;
         while (reader.Read() && reader.TokenType == JsonTokenType.PropertyName)
@@ -180,6 +190,11 @@ internal static class BatchJson
             {
                 reader.Read();
                 type = reader.GetString();
+            }
+            else if (reader.ValueTextEquals("expiresAtMs"u8))
+            {
+                reader.Read();
+                expiresAtMs = reader.GetInt64();
             }
             else if (reader.ValueTextEquals("deleted"u8))
             {
@@ -215,7 +230,7 @@ internal static class BatchJson
 
         if (status == 200 && wasThere)
         {
-            return new BatchResult(CallOutcome.Ok, value, version, null) { Type = type };
+            return new BatchResult(CallOutcome.Ok, value, version, null) { Type = type, ExpiresAt = FlotillaRecord.ExpiryOf(expiresAtMs) };
         }
 
         var error = new CallError(code ?? "not_found", detail ?? "there was no such record", status) { IsForgotten = isForgotten };

@@ -29,6 +29,14 @@ public readonly record struct BatchCommand
     public static BatchCommand Increment(ReadOnlyMemory<byte> key, long delta = 1) =>
         new() { Op = BatchOp.Increment, Key = key, Delta = delta };
 
+    /// <summary>Adds to a counter, which gets the time to live unless it has an expiry.</summary>
+    public static BatchCommand Increment(ReadOnlyMemory<byte> key, long delta, TimeSpan? timeToLive) =>
+        Increment(key, delta) with { Options = timeToLive is null ? null : new PutOptions { TimeToLive = timeToLive } };
+
+    /// <summary>Sets a record's time to live, or for null removes its expiry. Not for atomic batches.</summary>
+    public static BatchCommand Expire(ReadOnlyMemory<byte> key, TimeSpan? timeToLive) =>
+        new() { Op = BatchOp.Expire, Key = key, Options = new PutOptions { TimeToLive = timeToLive } };
+
     /// <summary>
     /// For atomic batches: writes nothing, and makes the batch fail unless the record has this version. Null means that there
     /// must be no record.
@@ -57,6 +65,7 @@ internal enum BatchOp
     Increment,
     Get,
     Check,
+    Expire,
 }
 
 /// <summary>The result of one command of a batch.</summary>
@@ -69,6 +78,9 @@ public readonly record struct BatchResult(CallOutcome Outcome, ReadOnlyMemory<by
 {
     /// <summary>For a get the type of the value, as <see cref="GetResult.Type"/>; null for a string.</summary>
     public string? Type { get; init; }
+
+    /// <summary>For a get, when the record expires, by the cluster's clock; null for never.</summary>
+    public DateTimeOffset? ExpiresAt { get; init; }
 }
 
 /// <summary>The result of an atomic batch.</summary>

@@ -1,29 +1,43 @@
 using System.Globalization;
+using System.Text.RegularExpressions;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
 
 namespace Flotilla.Client;
 
 /// <summary>Reads a connection string: addresses and <c>name=value</c> options, separated by commas (docs/dotnet/client.md).</summary>
-internal static class ConnectionString
+internal static partial class ConnectionString
 {
-    private const string Names = "timeout, connectTimeout, ca, certificate, tokenFile, directRouting, autoBatch, exactlyOnce";
+    private const string Names = "timeout, connectTimeout, ca, certificate, token, tokenFile, directRouting, autoBatch, exactlyOnce";
+    private const string Commas = "separate addresses and options by commas, as in kv1:8001,kv2:8001,timeout=5s";
+    private const string SignIn = "use token, tokenFile or certificate, which also name the user";
+    private const string HttpPort = "name the HTTP port of a node, as in 127.0.0.1:8001";
+
+    /// <summary>The secret part of a token.</summary>
+    [GeneratedRegex(@"(?<=\.)[\w-]{32,}", RegexOptions.None, Timeout.Infinite)]
+    private static partial Regex Secret { get; }
 
     /// <exception cref="FormatException">The text is not valid.</exception>
     /// <exception cref="CredentialsException">A file that it names can't be used.</exception>
-    public static FlotillaClientOptions Parse(string text)
+    public static FlotillaClientOptions Parse(string text, Func<string>? givenToken = null)
     {
         var endpoints = new List<HostPort>();
         var options = new FlotillaClientOptions { Endpoints = endpoints, DirectRouting = true, AutoBatch = true };
-        string? ca = null, certificate = null, token = null;
+        string? ca = null, certificate = null, tokenFile = null, token = null;
         var hasTls = false;
         foreach (var part in text.Split(',', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries))
         {
-            if (part.Split('=', 2, StringSplitOptions.TrimEntries) is not [var name, var value])
+            var words = part.Split('=', 2, StringSplitOptions.TrimEntries);
+            if (words is not [var name, var value] || name.Contains(':', StringComparison.Ordinal))
             {
                 hasTls |= part.StartsWith("https://", StringComparison.OrdinalIgnoreCase);
                 endpoints.Add(Address(part));
                 continue;
+            }
+
+            if (value.AsSpan().ContainsAny(";&=") && !File.Exists(value))
+            {
+                throw Wrong(Commas);
             }
 
             switch (name.ToLowerInvariant())
@@ -35,10 +49,12 @@ internal static class ConnectionString
                 case "exactlyonce": options = options with { ExactlyOnce = Switch(name, value) }; break;
                 case "ca": ca = value; break;
                 case "certificate": certificate = value; break;
-                case "tokenfile": token = value; break;
+                case "tokenfile" when Secret.IsMatch(value) && !File.Exists(value): throw Wrong("a token itself goes into token=");
+                case "tokenfile": tokenFile = value; break;
+                case "token": token = value; break;
 
                 // The value is not shown, since it may be a password that was meant for another system.
-                default: throw Wrong($"there is no option '{name}'; the options are {Names}");
+                default: throw Wrong($"there is no option '{name}'; {AdviceFor(name)}");
             }
         }
 
@@ -47,22 +63,41 @@ internal static class ConnectionString
             throw Wrong("it has no address, such as 127.0.0.1:8001");
         }
 
-        return hasTls || (ca ?? certificate ?? token) is not null
-            ? options with { Credentials = Credentials.FromFiles(ca, certificate, token) }
+        if (new object?[] { tokenFile, token, givenToken }.Count(static source => source is not null) > 1)
+        {
+            throw Wrong("give only one of token, tokenFile and a function for the token");
+        }
+
+        givenToken ??= token is null ? null : () => token;
+        return givenToken is not null ? options with { Credentials = Credentials.FromFiles(ca, certificate).WithToken(givenToken) }
+            : hasTls || (ca ?? certificate ?? tokenFile) is not null
+                ? options with { Credentials = Credentials.FromFiles(ca, certificate, tokenFile) }
             : options;
     }
 
+    // These are the options of StackExchange.Redis and of SQL databases.
+    private static string AdviceFor(string name) => name.ToLowerInvariant() switch
+    {
+        "password" or "pwd" or "user" or "username" or "user id" => SignIn,
+        "ssl" or "tls" or "sslhost" or "encrypt" => "for TLS use ca=FILE, or https:// before the addresses",
+        "server" or "host" or "port" or "endpoint" or "endpoints" or "data source" => "write addresses without a name, as in kv1:8001",
+        "synctimeout" or "asynctimeout" => "use timeout, as in timeout=5s",
+        "abortconnect" or "connectretry" => "leave it out: the client connects at its first call, and again after each failure",
+        "database" or "defaultdatabase" or "prefix" or "instancename" => "give the keys a prefix, such as by AddFlotilla().WithPrefix",
+        _ => $"the options are {Names}",
+    };
+
     private static HostPort Address(string text)
     {
-        if (text.Contains('@', StringComparison.Ordinal))
-        {
-            throw Wrong("an address can't contain a user or a password; use tokenFile or certificate");
-        }
-
-        var isUrl = text.StartsWith("http://", StringComparison.OrdinalIgnoreCase)
-            || text.StartsWith("https://", StringComparison.OrdinalIgnoreCase);
-        return HostPort.TryParse(isUrl ? text.Split("//", 2)[1].TrimEnd('/') : text, out var address, out var problem)
-            ? address
+        var (scheme, rest) = text.Split("://", 2) is [var before, var after] ? (before, after.TrimEnd('/')) : ("http", text);
+        var advice = text.AsSpan().ContainsAny("; \t\n") ? Commas
+            : text[0] is '"' or '\'' ? "leave out the quotes"
+            : scheme.ToLowerInvariant() is not ("http" or "https") ? $"this client speaks HTTP, not {scheme}: {HttpPort}"
+            : rest.Contains('@', StringComparison.Ordinal) ? $"an address can't contain a user or a password; {SignIn}"
+            : rest.AsSpan().ContainsAny("/?=") ? $"an address ends with its port; {Commas}"
+            : null;
+        return advice is not null ? throw Wrong(advice)
+            : HostPort.TryParse(rest, out var address, out var problem) ? address
             : throw Wrong(problem);
     }
 
@@ -84,5 +119,6 @@ internal static class ConnectionString
     private static bool Switch(string name, string value) =>
         bool.TryParse(value, out var isOn) ? isOn : throw Wrong($"{name} is '{value}', and must be true or false");
 
-    private static FormatException Wrong(string problem) => new($"Flotilla's connection string is not valid: {problem}");
+    private static FormatException Wrong(string problem) =>
+        new($"Flotilla's connection string is not valid: {Secret.Replace(problem, "…")}");
 }

@@ -7,6 +7,9 @@ namespace Flotilla.Client;
 /// <content>Many commands in one request.</content>
 public sealed partial class FlotillaClient
 {
+    /// <summary>So many keys fit into a batch, however long they are.</summary>
+    internal const int KeysPerBatch = 160;
+
     /// <summary>
     /// Executes up to 10,000 commands, each with its own result. Commands of one key take effect in their order, others in any
     /// order. Other clients may see some of them done before the rest. Each write takes effect at most once, like a single write.
@@ -55,6 +58,48 @@ public sealed partial class FlotillaClient
             cancel);
     }
 
+    /// <summary>
+    /// Deletes the records whose keys begin with the prefix, page by page. This is not atomic: a record that is written meanwhile may
+    /// stay, and after a failure some are gone. Call it again then.
+    /// </summary>
+    /// <exception cref="ArgumentException">The prefix is empty.</exception>
+    public async ValueTask<DeletePrefixResult> DeletePrefixAsync(ReadOnlyMemory<byte> prefix, CancellationToken cancel = default)
+    {
+        ThrowIfEmpty(prefix);
+        var deleted = 0L;
+        await foreach (var page in ScanAsync(prefix, cancel: cancel))
+        {
+            if (page.Document is null)
+            {
+                return Failed(page.Outcome, page.Error!);
+            }
+
+            foreach (var deletes in page.Document.Items.Select(RecordBytes.KeyOf).Chunk(KeysPerBatch))
+            {
+                var results = await BatchAsync([.. deletes.Select(static key => BatchCommand.Delete(key))], cancel: cancel);
+                deleted += results.Count(static result => result.Outcome == CallOutcome.Ok);
+                if (results.MaxBy(static result => result.Outcome) is { Outcome: > CallOutcome.NotFound } worst)
+                {
+                    return Failed(worst.Outcome, worst.Error!);
+                }
+            }
+        }
+
+        return new DeletePrefixResult(CallOutcome.Ok, deleted, null);
+
+        // The other outcomes promise that nothing was written.
+        DeletePrefixResult Failed(CallOutcome outcome, CallError error) => deleted == 0 ? new(outcome, 0, error)
+            : new(CallOutcome.Unknown, deleted, error with { Message = $"{deleted} records are deleted. Of the next: {error.Message}" });
+    }
+
+    internal static void ThrowIfEmpty(ReadOnlyMemory<byte> prefix)
+    {
+        if (prefix.IsEmpty)
+        {
+            throw new ArgumentException("An empty prefix would delete all records.", nameof(prefix));
+        }
+    }
+
     private static CallError Explained(CallError error) => error.Code is not "unknown_route" ? error
         : error with { Message = "the node asked is of an earlier release, which has no batches: nothing was written" };
 
@@ -64,19 +109,22 @@ public sealed partial class FlotillaClient
         if (command.Op == BatchOp.Get)
         {
             var got = await GetAsync(command.Key, stale, started, cancel);
-            return new BatchResult(got.Outcome, got.Value, got.Version, got.Error) { Type = got.Type };
+            return new BatchResult(got.Outcome, got.Value, got.Version, got.Error) { Type = got.Type, ExpiresAt = got.ExpiresAt };
         }
 
         if (command.Op == BatchOp.Increment)
         {
-            var sum = await IncrementAsync(command.Key, command.Delta, started, cancel);
+            var sum = await IncrementAsync(command.Key, command.Delta, command.Options?.TimeToLive, started, cancel);
             var number = Encoding.ASCII.GetBytes(sum.Value.ToString(CultureInfo.InvariantCulture));
             return new BatchResult(sum.Outcome, sum.Outcome == CallOutcome.Ok ? number : default, null, sum.Error);
         }
 
-        var written = command.Op == BatchOp.Put
-            ? await PutAsync(command.Key, command.Value, command.Options, started, cancel)
-            : await DeleteAsync(command.Key, command.Options?.IfVersion, started, cancel);
+        var written = await (command.Op switch
+        {
+            BatchOp.Put => PutAsync(command.Key, command.Value, command.Options, started, cancel),
+            BatchOp.Expire => ExpireAsync(command.Key, command.Options?.TimeToLive, started, cancel),
+            _ => DeleteAsync(command.Key, command.Options?.IfVersion, started, cancel),
+        });
         return new BatchResult(written.Outcome, default, written.Version, written.Error);
     }
 
@@ -89,7 +137,7 @@ public sealed partial class FlotillaClient
     private static async ValueTask<GetResult> ReadAsync(ValueTask<BatchResult> ending)
     {
         var end = await ending;
-        return new GetResult(end.Outcome, end.Value, end.Version, end.Error) { Type = end.Type };
+        return new GetResult(end.Outcome, end.Value, end.Version, end.Error) { Type = end.Type, ExpiresAt = end.ExpiresAt };
     }
 
     private static async ValueTask<IncrementResult> AddAsync(ValueTask<BatchResult> ending)

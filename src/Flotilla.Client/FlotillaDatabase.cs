@@ -28,11 +28,17 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     public static FlotillaDatabase Connect(string connectionString) => Connect(connectionString, TimeProvider.System);
 
     /// <summary>As <see cref="Connect(string)"/>, with another clock: see <see cref="FlotillaClientOptions.TimeProvider"/>.</summary>
-    public static FlotillaDatabase Connect(string connectionString, TimeProvider timeProvider)
+    public static FlotillaDatabase Connect(string connectionString, TimeProvider timeProvider) =>
+        Connect(connectionString, token: null, timeProvider);
+
+    /// <summary>As <see cref="Connect(string)"/>, with a token that may change.</summary>
+    /// <param name="connectionString">Addresses and options.</param>
+    /// <param name="token">See <see cref="Credentials.WithToken(Func{string})"/>; null for none.</param>
+    /// <param name="timeProvider">See <see cref="FlotillaClientOptions.TimeProvider"/>.</param>
+    public static FlotillaDatabase Connect(string connectionString, Func<string>? token, TimeProvider? timeProvider = null)
     {
         ArgumentNullException.ThrowIfNull(connectionString);
-        ArgumentNullException.ThrowIfNull(timeProvider);
-        return new FlotillaDatabase(ConnectionString.Parse(connectionString) with { TimeProvider = timeProvider });
+        return new(ConnectionString.Parse(connectionString, token) with { TimeProvider = timeProvider ?? TimeProvider.System });
     }
 
     /// <inheritdoc/>
@@ -42,8 +48,28 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         using var call = Begin("GET");
         var got = await Client.GetAsync(key.Memory, stale: false, cancel);
         return IsOk(call, got.Outcome, got.Error, cancel)
-            ? new FlotillaRecord(key, got.Value, VersionOf(got.Version)) { Type = got.Type }
+            ? new FlotillaRecord(key, got.Value, VersionOf(got.Version)) { Type = got.Type, ExpiresAt = got.ExpiresAt }
             : null;
+    }
+
+    /// <inheritdoc/>
+    public async ValueTask<IReadOnlyList<FlotillaRecord?>> GetManyAsync(IEnumerable<FlotillaBytes> keys, CancellationToken cancel = default)
+    {
+        var batches = keys.Chunk(FlotillaClient.KeysPerBatch).ToList();
+        await LeaveContext();
+        var records = new List<FlotillaRecord?>();
+        foreach (var batch in batches)
+        {
+            using var call = Begin("GET_MANY");
+            var results = await Client.BatchAsync([.. batch.Select(static key => BatchCommand.Get(key.Memory))], cancel: cancel);
+            var worst = results.MaxBy(static result => result.Outcome);
+            IsOk(call, worst.Outcome, worst.Error, cancel);
+            records.AddRange(batch.Zip(results, static (key, got) => got.Outcome == CallOutcome.Ok
+                ? new FlotillaRecord(key, got.Value, VersionOf(got.Version)) { Type = got.Type, ExpiresAt = got.ExpiresAt }
+                : null));
+        }
+
+        return records;
     }
 
     /// <inheritdoc/>
@@ -58,14 +84,21 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     }
 
     /// <inheritdoc/>
+    public ValueTask<RecordVersion?> TryPutAsync(
+        FlotillaBytes key, FlotillaBytes value, RecordVersion ifVersion, TimeSpan? timeToLive = null, CancellationToken cancel = default) =>
+        TryPutAsync(key, value, ifVersion, keepExpiry: false, timeToLive, cancel);
+
+    /// <inheritdoc/>
+    [OverloadResolutionPriority(-1)]
     public async ValueTask<RecordVersion?> TryPutAsync(
-        FlotillaBytes key, FlotillaBytes value, RecordVersion ifVersion, TimeSpan? timeToLive = null, CancellationToken cancel = default)
+        FlotillaBytes key, FlotillaBytes value, RecordVersion ifVersion, bool keepExpiry, TimeSpan? timeToLive = null,
+        CancellationToken cancel = default)
     {
         await LeaveContext();
         using var call = Begin("PUT");
         var isNew = ifVersion == RecordVersion.None;
         var condition = new PutOptions { IfAbsent = isNew, IfVersion = isNew ? null : ifVersion.ToString(), TimeToLive = timeToLive };
-        var put = await Client.PutAsync(key.Memory, value.Memory, condition, cancel);
+        var put = await Client.PutAsync(key.Memory, value.Memory, condition with { KeepExpiry = keepExpiry }, cancel);
         return IsOk(call, put.Outcome, put.Error, cancel) ? VersionOf(put.Version) : null;
     }
 
@@ -77,11 +110,34 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         ifVersion == RecordVersion.None ? ValueTask.FromResult(false) : DeleteAsync(key, ifVersion.ToString(), cancel);
 
     /// <inheritdoc/>
-    public async ValueTask<long> IncrementAsync(FlotillaBytes key, long delta = 1, CancellationToken cancel = default)
+    public async ValueTask<long> DeletePrefixAsync(FlotillaBytes prefix, CancellationToken cancel = default)
+    {
+        await LeaveContext();
+        using var call = Begin("DELETE_PREFIX");
+        var end = await Client.DeletePrefixAsync(prefix.Memory, cancel);
+        return IsOk(call, end.Outcome, end.Error, cancel) ? end.Deleted : throw Unexpected(end.Error);
+    }
+
+    /// <inheritdoc/>
+    public async ValueTask<bool> ExpireAsync(FlotillaBytes key, TimeSpan? timeToLive, CancellationToken cancel = default)
+    {
+        await LeaveContext();
+        using var call = Begin("EXPIRE");
+        var changed = await Client.ExpireAsync(key.Memory, timeToLive, cancel);
+        return IsOk(call, changed.Outcome, changed.Error, cancel);
+    }
+
+    /// <inheritdoc/>
+    public ValueTask<long> IncrementAsync(FlotillaBytes key, long delta = 1, CancellationToken cancel = default) =>
+        IncrementAsync(key, delta, timeToLive: null, cancel);
+
+    /// <inheritdoc/>
+    [OverloadResolutionPriority(-1)]
+    public async ValueTask<long> IncrementAsync(FlotillaBytes key, long delta, TimeSpan? timeToLive, CancellationToken cancel = default)
     {
         await LeaveContext();
         using var call = Begin("INCREMENT");
-        var sum = await Client.IncrementAsync(key.Memory, delta, cancel);
+        var sum = await Client.IncrementAsync(key.Memory, delta, timeToLive, cancel);
         return IsOk(call, sum.Outcome, sum.Error, cancel) ? sum.Value : throw Unexpected(sum.Error);
     }
 
@@ -126,6 +182,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
                 yield return new FlotillaRecord(RecordBytes.KeyOf(item), RecordBytes.ValueOf(item), VersionOf(item.Version))
                 {
                     Type = item.Type,
+                    ExpiresAt = FlotillaRecord.ExpiryOf(item.ExpiresAtMs),
                 };
             }
 

@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using System.Text.Json.Serialization.Metadata;
 using Flotilla.Contracts;
 
@@ -16,6 +17,11 @@ public static class FlotillaDatabaseExtensions
         this IFlotillaDatabase database, FlotillaBytes key, JsonTypeInfo<T> type, CancellationToken cancel = default) =>
         await database.GetAsync(key, cancel).ConfigureAwait(false) is { } record ? record.Value.As(type) : default;
 
+    /// <inheritdoc cref="IFlotillaDatabase.GetManyAsync"/>
+    public static ValueTask<IReadOnlyList<FlotillaRecord?>> GetManyAsync(
+        this IFlotillaDatabase database, IEnumerable<string> keys, CancellationToken cancel = default) =>
+        database.GetManyAsync(keys.Select(static key => (FlotillaBytes)key), cancel);
+
     /// <summary>Writes a value as JSON, and returns its version.</summary>
     public static ValueTask<RecordVersion> PutAsync<T>(
         this IFlotillaDatabase database, FlotillaBytes key, T value, JsonTypeInfo<T> type, TimeSpan? timeToLive = null,
@@ -33,17 +39,31 @@ public static class FlotillaDatabaseExtensions
     /// <param name="type">How to read and write the value.</param>
     /// <param name="change">Makes the new value from the present one, which is the type's default if there is no record. It is called
     /// again if another writer was faster.</param>
-    /// <param name="timeToLive">The record's life from now on; null to keep it for ever.</param>
+    /// <param name="timeToLive">The record's life from now on; null removes its expiry.</param>
     /// <param name="cancel">Cancels the call.</param>
-    public static async ValueTask<T> UpdateAsync<T>(
+    public static ValueTask<T> UpdateAsync<T>(
         this IFlotillaDatabase database, FlotillaBytes key, JsonTypeInfo<T> type, Func<T?, T> change, TimeSpan? timeToLive = null,
-        CancellationToken cancel = default)
+        CancellationToken cancel = default) => database.UpdateAsync(key, type, change, keepExpiry: false, timeToLive, cancel);
+
+    /// <summary>
+    /// As the other overload. With <paramref name="keepExpiry"/>, a record that has an expiry keeps it, and the time to live counts only
+    /// for others.
+    /// </summary>
+    [OverloadResolutionPriority(-1)]
+    public static async ValueTask<T> UpdateAsync<T>(
+        this IFlotillaDatabase database, FlotillaBytes key, JsonTypeInfo<T> type, Func<T?, T> change, bool keepExpiry,
+        TimeSpan? timeToLive = null, CancellationToken cancel = default)
     {
         for (var conflicts = 0; ; conflicts++)
         {
             var record = await database.GetAsync(key, cancel).ConfigureAwait(false);
             var changed = change(record is null ? default : record.Value.As(type));
-            var write = database.TryPutAsync(key, FlotillaBytes.Json(changed, type), record?.Version ?? default, timeToLive, cancel);
+            var (value, version) = (FlotillaBytes.Json(changed, type), record?.Version ?? default);
+
+            // A fake may have only the overload without keepExpiry.
+            var write = keepExpiry
+                ? database.TryPutAsync(key, value, version, keepExpiry, timeToLive, cancel)
+                : database.TryPutAsync(key, value, version, timeToLive, cancel);
             if (await write.ConfigureAwait(false) is not null)
             {
                 return changed;

@@ -8,4 +8,19 @@ public sealed record FlotillaRecord(FlotillaBytes Key, FlotillaBytes Value, Reco
 {
     /// <summary><c>hash</c> or <c>hash-base64</c> for a hash of Redis clients, whose value is then JSON. Null for other values.</summary>
     public string? Type { get; init; }
+
+    /// <summary>When the record expires, by the cluster's clock; null for never.</summary>
+    public DateTimeOffset? ExpiresAt { get; init; }
+
+    /// <summary>Compares all but <see cref="ExpiresAt"/>, which follows from the version, and which the writer does not know.</summary>
+    public bool Equals(FlotillaRecord? other) =>
+        other is not null && (Key, Value, Version, Type) == (other.Key, other.Value, other.Version, other.Type);
+
+    /// <inheritdoc/>
+    public override int GetHashCode() => HashCode.Combine(Key, Version);
+
+    // Redis clients can set expiries beyond the year 9999.
+    internal static DateTimeOffset? ExpiryOf(long? unixMs) => unixMs > 0
+        ? DateTimeOffset.FromUnixTimeMilliseconds(Math.Min(unixMs.Value, DateTimeOffset.MaxValue.ToUnixTimeMilliseconds()))
+        : null;
 }

@@ -49,6 +49,9 @@ internal readonly record struct Http1Response(int Status, ReadOnlyMemory<byte> B
 
     /// <summary>The type of the record's value; null for a string.</summary>
     public string? ValueType { get; init; }
+
+    /// <summary>When the record expires; 0 for never.</summary>
+    public long ExpiresAtMs { get; init; }
 }
 
 /// <summary>
@@ -191,6 +194,7 @@ internal sealed class Http1Connection : IDisposable
             {
                 IsRegisterMode = _parser.IsRegisterMode,
                 ValueType = _parser.ValueType,
+                ExpiresAtMs = _parser.ExpiresAtMs,
             };
         }
         catch (Exception cause) when (cause is SocketException or ObjectDisposedException or IOException)

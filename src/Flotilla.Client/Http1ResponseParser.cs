@@ -66,6 +66,9 @@ internal sealed class Http1ResponseParser
     /// <summary>The Flotilla-Type header, or null.</summary>
     public string? ValueType { get; private set; }
 
+    /// <summary>The Flotilla-Expires-At-Ms header, or 0.</summary>
+    public long ExpiresAtMs { get; private set; }
+
     /// <summary>The connection can carry another request.</summary>
     public bool KeepAlive { get; private set; }
 
@@ -104,7 +107,7 @@ internal sealed class Http1ResponseParser
         ETag = null;
         RetryAfter = null;
         IsRegisterMode = null;
-        ValueType = null;
+        (ValueType, ExpiresAtMs) = (null, 0);
         KeepAlive = false;
     }
 
@@ -196,7 +199,7 @@ internal sealed class Http1ResponseParser
             ETag = null;
             RetryAfter = null;
             IsRegisterMode = null;
-            ValueType = null;
+            (ValueType, ExpiresAtMs) = (null, 0);
             return true;
         }
 
@@ -280,6 +283,10 @@ internal sealed class Http1ResponseParser
         else if (Ascii.EqualsIgnoreCase(name, "flotilla-type"u8))
         {
             ValueType = Encoding.ASCII.GetString(value);
+        }
+        else if (Ascii.EqualsIgnoreCase(name, "flotilla-expires-at-ms"u8) && Utf8Parser.TryParse(value, out long expiresAtMs, out _))
+        {
+            ExpiresAtMs = expiresAtMs;
         }
     }
 

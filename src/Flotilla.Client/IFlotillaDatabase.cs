@@ -1,3 +1,6 @@
+using System.Globalization;
+using System.Runtime.CompilerServices;
+
 namespace Flotilla.Client;
 
 /// <summary>
@@ -8,6 +11,8 @@ namespace Flotilla.Client;
 /// A missing record and a condition that does not hold are results. Every other failure is a <see cref="FlotillaException"/>, thrown
 /// after all retries. A write takes effect at most once. A cancelled call throws <see cref="OperationCanceledException"/>; a write may
 /// then have happened.
+/// <para>Members with a body are built from those without, so a fake or a wrapper need not implement them. One that reads the
+/// steps of a batch must heed <see cref="AtomicStep.Put.KeepExpiry"/> and <see cref="AtomicStep.Increment.TimeToLive"/>.</para>
 /// </remarks>
 public interface IFlotillaDatabase
 {
@@ -47,4 +52,54 @@ public interface IFlotillaDatabase
     /// </summary>
     IAsyncEnumerable<FlotillaChange> WatchAsync(
         FlotillaBytes prefix, FlotillaWatchOptions? options = null, CancellationToken cancel = default);
+
+    /// <summary>Reads the record of each key, or null, in the order of the keys. They may be of any shards. This is no snapshot.</summary>
+    async ValueTask<IReadOnlyList<FlotillaRecord?>> GetManyAsync(IEnumerable<FlotillaBytes> keys, CancellationToken cancel = default) =>
+        await keys.ToAsyncEnumerable().Select(GetAsync).ToListAsync(cancel).ConfigureAwait(false);
+
+    /// <summary>
+    /// As the other overload. With <paramref name="keepExpiry"/>, a record that has an expiry keeps it, and the time to live counts only
+    /// for others.
+    /// </summary>
+    [OverloadResolutionPriority(-1)]
+    async ValueTask<RecordVersion?> TryPutAsync(
+        FlotillaBytes key, FlotillaBytes value, RecordVersion ifVersion, bool keepExpiry, TimeSpan? timeToLive = null,
+        CancellationToken cancel = default)
+    {
+        var batch = new AtomicBatch().Check(key, ifVersion).Put(key, value, keepExpiry, timeToLive);
+        return await CommitAsync(batch, cancel).ConfigureAwait(false) is { Committed: true } result ? result.Version : null;
+    }
+
+    /// <summary>Adds to a counter, and returns the sum. The counter gets the time to live unless it has an expiry.</summary>
+    [OverloadResolutionPriority(-1)]
+    async ValueTask<long> IncrementAsync(FlotillaBytes key, long delta, TimeSpan? timeToLive, CancellationToken cancel = default) =>
+        await this.TryAddAsync(key, delta.ToString(CultureInfo.InvariantCulture), timeToLive, cancel).ConfigureAwait(false)
+            ? delta
+            : (await CommitAsync(new AtomicBatch().Increment(key, delta, timeToLive), cancel).ConfigureAwait(false)).Sums[0];
+
+    /// <summary>
+    /// Sets a record's time to live, or for null removes its expiry. The record gets a new version. Returns false if there is none.
+    /// </summary>
+    async ValueTask<bool> ExpireAsync(FlotillaBytes key, TimeSpan? timeToLive, CancellationToken cancel = default)
+    {
+        while (await GetAsync(key, cancel).ConfigureAwait(false) is { } record)
+        {
+            var value = record.Type is null ? record.Value : throw new NotSupportedException($"Implement ExpireAsync for a {record.Type}.");
+            if (await TryPutAsync(key, value, record.Version, timeToLive, cancel).ConfigureAwait(false) is not null)
+            {
+                return true;
+            }
+        }
+
+        return false;
+    }
+
+    /// <inheritdoc cref="FlotillaClient.DeletePrefixAsync"/>
+    /// <returns>How many records were deleted.</returns>
+    async ValueTask<long> DeletePrefixAsync(FlotillaBytes prefix, CancellationToken cancel = default)
+    {
+        FlotillaClient.ThrowIfEmpty(prefix.Memory);
+        var keys = await ScanAsync(prefix, cancel).Select(static record => record.Key).ToListAsync(cancel).ConfigureAwait(false);
+        return await keys.ToAsyncEnumerable().LongCountAsync(DeleteAsync, cancel).ConfigureAwait(false);
+    }
 }

@@ -15,7 +15,7 @@ internal sealed record KvRequest
     /// <summary>The Grpc-Timeout header allows eight digits.</summary>
     private const int LongestTimeoutMs = 99_999_999;
 
-    /// <summary>GET, PUT, POST or DELETE.</summary>
+    /// <summary>GET, PUT, POST, PATCH or DELETE.</summary>
     public required string Method { get; init; }
 
     /// <summary>The key of a <c>/kv/{key}</c> request. If <see cref="Path"/> is set, only its shard matters, for routing.</summary>
@@ -56,6 +56,9 @@ internal sealed record KvRequest
 
     /// <summary>Execute the request only if there is no record.</summary>
     public bool IfAbsent { get; init; }
+
+    /// <summary>See <see cref="PutOptions.KeepExpiry"/>.</summary>
+    public bool KeepsExpiry { get; init; }
 
     /// <summary>
     /// The idempotency key with its parameters, as in the header. All attempts have the same. Null for a write without a key.
@@ -105,6 +108,12 @@ internal sealed record KvRequest
         if (Stale)
         {
             Ascii(to, $"{separator}consistency=stale");
+            separator = '&';
+        }
+
+        if (KeepsExpiry)
+        {
+            Ascii(to, $"{separator}keepExpiry=true");
             separator = '&';
         }
 
@@ -158,7 +167,7 @@ internal sealed record KvRequest
             }
         }
 
-        if (Method is "PUT" or "POST")
+        if (Method is "PUT" or "POST" or "PATCH")
         {
             Ascii(to, "\r\nContent-Type: ");
             Ascii(to, ContentType);

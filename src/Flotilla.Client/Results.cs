@@ -63,6 +63,9 @@ public readonly record struct GetResult(CallOutcome Outcome, ReadOnlyMemory<byte
 {
     /// <inheritdoc cref="RecordDocument.Type"/>
     public string? Type { get; init; }
+
+    /// <summary>When the record expires, by the cluster's clock; null for never.</summary>
+    public DateTimeOffset? ExpiresAt { get; init; }
 }
 
 /// <summary>The result of reading a document.</summary>
@@ -78,6 +81,12 @@ public readonly record struct DocumentResult<T>(CallOutcome Outcome, T? Document
 /// <param name="Error">Null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
 public readonly record struct IncrementResult(CallOutcome Outcome, long Value, CallError? Error);
 
+/// <summary>The result of deleting by prefix.</summary>
+/// <param name="Outcome">How it ended; <see cref="CallOutcome.Unknown"/> for any failure after a record was deleted.</param>
+/// <param name="Deleted">The records that are known to be deleted.</param>
+/// <param name="Error">Null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
+public readonly record struct DeletePrefixResult(CallOutcome Outcome, long Deleted, CallError? Error);
+
 /// <summary>Conditions and lifetime of a write.</summary>
 public sealed record PutOptions
 {
@@ -89,6 +98,9 @@ public sealed record PutOptions
 
     /// <summary>Delete the record after this time; null keeps it.</summary>
     public TimeSpan? TimeToLive { get; init; }
+
+    /// <summary>A record that has an expiry keeps it, and <see cref="TimeToLive"/> counts only for others.</summary>
+    public bool KeepExpiry { get; init; }
 }
 
 /// <summary>Converts keys and values of listings, which are text or base64, to bytes.</summary>

@@ -91,7 +91,7 @@ internal sealed class WriteKeys
 
     /// <summary>Whether a shard in mode quorum or async issues a key for this write.</summary>
     public static bool IsIssuable(KvRequest request) =>
-        request is { IsWrite: true, Path: null, IfMatch: null, IfAbsent: false, Method: "PUT" or "DELETE" };
+        request is { IsWrite: true, Path: null, IfMatch: null, IfAbsent: false, KeepsExpiry: false, Method: "PUT" or "DELETE" };
 
     /// <summary>Stores whether the record's shard is in mode quorum or async; null if the answer does not say.</summary>
     public void Note(KvRequest request, bool? isRegisterMode)

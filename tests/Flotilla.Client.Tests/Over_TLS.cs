@@ -38,6 +38,24 @@ public sealed class Over_TLS : ClientTest, IDisposable
     }
 
     [Fact]
+    public async Task A_token_comes_from_the_connection_string_or_from_a_function_that_may_fail()
+    {
+        await using var server = await FakeServer.StartAsync(tls: _certificates.NodeCredentials());
+        _ = _certificates.Client();
+        var (text, clock, calls) = ($"{server.Address},ca={_certificates.AuthorityFile}", new ManualClock(), 0);
+        using var fixedToken = FlotillaDatabase.Connect(text + ",token=ann.text", clock);
+        await fixedToken.GetAsync("k", Token);
+        Assert.Equal("Bearer ann.text", server.Requests.Last().Headers.Authorization);
+
+        using var changing = FlotillaDatabase.Connect(
+            text, () => ++calls switch { 1 => "ann.first", 2 => throw new TimeoutException(), _ => "ann.last" }, clock);
+        await Eventually.IsTrueAsync(() => changing.Client.Options.Credentials!.Token != "ann.first", "the token changes");
+        await changing.GetAsync("k", Token);
+        Assert.Equal("Bearer ann.last", server.Requests.Last().Headers.Authorization);
+        Assert.Throws<CredentialsException>(() => FlotillaDatabase.Connect(text, static () => "ann.secret\r\nX: 1"));
+    }
+
+    [Fact]
     public async Task A_blocking_renewal_uses_TLS_and_writes_only_over_its_own_value()
     {
         await using var server = await FakeServer.StartAsync(tls: _certificates.NodeCredentials());

@@ -17,6 +17,7 @@ internal static class CommandList
             new GetCommand(),
             new DelCommand(),
             new IncrCommand(),
+            new ExpireCommand(),
             new ScanCommand(),
             new WatchCommand(),
             new SendBatchCommand(),

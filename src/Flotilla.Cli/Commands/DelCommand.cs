@@ -11,18 +11,20 @@ namespace Flotilla.Cli.Commands;
 internal sealed class DelCommand : CliCommand
 {
     private static readonly Flag<string> IfVersion = new("--if-version", "VERSION", "Remove only exactly this version", Readers.SomeText);
+    private static readonly Toggle Prefix = new("--prefix", "Delete all records whose keys begin with KEY") { IsOnlyTyped = true };
 
     private readonly Argument<string> _key = new("KEY") { Description = "The key" };
 
     public DelCommand()
         : base(
             "del",
-            "Deletes a record. Exit code 3 if there was none.",
+            "Deletes a record, or all with a prefix. Exit code 3 if the one record is missing.",
             "flotilla del hello", "removes it",
-            "flotilla del hello --if-version 1.0.42.0", "deletes it only if it has not changed")
+            "flotilla del hello --if-version 1.0.42.0", "deletes it only if it has not changed",
+            "flotilla del --prefix cache/", "deletes them page by page, and prints how many")
     {
         Add(_key);
-        Use(IfVersion);
+        Use(IfVersion, Prefix);
         Use(CommonFlags.Client);
     }
 
@@ -33,6 +35,13 @@ internal sealed class DelCommand : CliCommand
         var json = CommonFlags.Json(invocation);
         var version = invocation.TryGet(IfVersion, out var given) ? VersionText.Check(given) : null;
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
+        if (invocation.Get(Prefix))
+        {
+            return version is null
+                ? await DeleteAllAsync(invocation, client, key)
+                : throw new UsageException("--if-version is for one record, and does not go with --prefix");
+        }
+
         var result = await client.DeleteAsync(Encoding.UTF8.GetBytes(key), version, invocation.Shell.Stop);
         if (json && result.Outcome is (CallOutcome.Ok or CallOutcome.NotFound))
         {
@@ -46,6 +55,26 @@ internal sealed class DelCommand : CliCommand
         }
 
         invocation.Shell.Out.WriteLine("OK");
+        return ExitCode.Done;
+    }
+
+    private static async Task<int> DeleteAllAsync(Invocation invocation, FlotillaClient client, string prefix)
+    {
+        var result = await client.DeletePrefixAsync(Encoding.UTF8.GetBytes(prefix), invocation.Shell.Stop);
+        if (result.Outcome != CallOutcome.Ok)
+        {
+            return CommonFlags.Explain(invocation, result.Outcome, result.Error);
+        }
+
+        if (CommonFlags.Json(invocation))
+        {
+            Json.WriteLine(invocation.Shell.Out, new DeletedPrefixDocument(prefix, result.Deleted));
+        }
+        else
+        {
+            invocation.Shell.Out.WriteLine($"deleted {result.Deleted}");
+        }
+
         return ExitCode.Done;
     }
 }

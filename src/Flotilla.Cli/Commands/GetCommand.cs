@@ -26,7 +26,7 @@ internal sealed class GetCommand : CliCommand
             "get",
             "Prints a key's value, or those of several keys. Linearizable unless --stale is given.",
             "flotilla get hello", "prints the value and a newline; exit code 3 if there is none",
-            "flotilla get hello --output json", "with its version",
+            "flotilla get hello --output json", "with its version and expiry",
             "flotilla get {ann}name {ann}mail", "both at one moment: key, tab, value",
             "flotilla get photo --raw > cat.jpg", "the bytes as they are")
     {
@@ -64,7 +64,8 @@ internal sealed class GetCommand : CliCommand
                 text ? Encoding.UTF8.GetString(result.Value.Span) : null,
                 text ? null : Convert.ToBase64String(result.Value.Span),
                 result.Version ?? "");
-            Json.WriteLine(invocation.Shell.Out, record with { Type = result.Type });
+            Json.WriteLine(
+                invocation.Shell.Out, record with { Type = result.Type, ExpiresAtMs = result.ExpiresAt?.ToUnixTimeMilliseconds() });
             return ExitCode.Done;
         }
 

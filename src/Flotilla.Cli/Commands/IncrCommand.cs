@@ -10,6 +10,9 @@ namespace Flotilla.Cli.Commands;
 /// <summary><c>flotilla incr</c>.</summary>
 internal sealed class IncrCommand : CliCommand
 {
+    private static readonly Flag<TimeSpan> Ttl =
+        new("--ttl", "TIME", "A counter that has no expiry yet expires after this time", ExpireCommand.ReadLife) { IsOnlyTyped = true };
+
     private readonly Argument<string> _key = new("KEY") { Description = "The key of a decimal integer; a missing record counts as 0" };
     private readonly Argument<string?> _delta = new("N")
     {
@@ -22,10 +25,12 @@ internal sealed class IncrCommand : CliCommand
             "incr",
             "Adds to a counter and prints the sum. Concurrent increments all count.",
             "flotilla incr visits", "adds one",
-            "flotilla incr stock -3", "takes three")
+            "flotilla incr stock -3", "takes three",
+            "flotilla incr rate/ann --ttl 1m", "counts for a minute from the first call")
     {
         Add(_key);
         Add(_delta);
+        Use(Ttl);
         Use(CommonFlags.Client);
     }
 
@@ -41,8 +46,9 @@ internal sealed class IncrCommand : CliCommand
             throw new UsageException($"N: a whole number is needed, not '{text}'");
         }
 
+        TimeSpan? life = invocation.TryGet(Ttl, out var ttl) ? ttl : null;
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
-        var result = await client.IncrementAsync(Encoding.UTF8.GetBytes(key), delta, invocation.Shell.Stop);
+        var result = await client.IncrementAsync(Encoding.UTF8.GetBytes(key), delta, life, invocation.Shell.Stop);
         if (result.Outcome != CallOutcome.Ok)
         {
             return CommonFlags.Explain(invocation, result.Outcome, result.Error);

@@ -118,6 +118,11 @@ internal sealed class Invocation
             return (typed, flag.Name);
         }
 
+        if (flag.IsOnlyTyped)
+        {
+            return null;
+        }
+
         if (Shell.Env.Find(flag.EnvironmentName) is { } variable)
         {
             ExactText.Check(variable, ExactText.Environment);

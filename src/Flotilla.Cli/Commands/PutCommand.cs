@@ -11,8 +11,8 @@ namespace Flotilla.Cli.Commands;
 /// <summary><c>flotilla put</c>.</summary>
 internal sealed class PutCommand : CliCommand
 {
-    private static readonly Flag<TimeSpan> Ttl = new(
-        "--ttl", "TIME", "The record expires after this time", Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(36500)));
+    private static readonly Flag<TimeSpan> Ttl = new("--ttl", "TIME", "The record expires after this time", ExpireCommand.ReadLife);
+    private static readonly Toggle KeepExpiry = new("--keep-expiry", "A record that has an expiry keeps it; --ttl counts only for others");
     private static readonly Flag<string> IfVersion = new(
         "--if-version", "VERSION", "Write only over exactly this version (compare-and-swap)", Readers.SomeText);
     private static readonly Toggle IfAbsent = new("--if-absent", "Write only if there is no record");
@@ -39,7 +39,7 @@ internal sealed class PutCommand : CliCommand
     {
         Add(_key);
         Add(_value);
-        Use(Ttl, IfVersion, IfAbsent, FromFile);
+        Use(Ttl, KeepExpiry, IfVersion, IfAbsent, FromFile);
         Use(CommonFlags.Client);
     }
 
@@ -70,6 +70,7 @@ internal sealed class PutCommand : CliCommand
             IfAbsent = invocation.Get(IfAbsent),
             IfVersion = invocation.TryGet(IfVersion, out var version) ? VersionText.Check(version) : null,
             TimeToLive = invocation.TryGet(Ttl, out var ttl) ? ttl : null,
+            KeepExpiry = invocation.Get(KeepExpiry),
         };
         if (options is { IfAbsent: true, IfVersion: not null })
         {
@@ -79,6 +80,12 @@ internal sealed class PutCommand : CliCommand
         var value = fromFile ? await ReadAsync(file, invocation.Shell) : Encoding.UTF8.GetBytes(text!);
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
         var result = await client.PutAsync(Encoding.UTF8.GetBytes(key), value, options, invocation.Shell.Stop);
+        return Report(invocation, key, result);
+    }
+
+    /// <summary>Prints the record's new version or the error. Returns the exit code.</summary>
+    public static int Report(Invocation invocation, string key, WriteResult result)
+    {
         if (result.Outcome != CallOutcome.Ok)
         {
             return CommonFlags.Explain(invocation, result.Outcome, result.Error);

@@ -18,6 +18,9 @@ internal abstract class Flag(string name, string help, bool hidden)
     /// <summary>True if help does not show it.</summary>
     public bool Hidden { get; } = hidden;
 
+    /// <summary>Counts only on the command line, since a variable that is meant for another command would delete records here.</summary>
+    public bool IsOnlyTyped { get; init; }
+
     /// <summary>The environment variable.</summary>
     public string EnvironmentName => "FLOTILLA_" + Name.TrimStart('-').Replace('-', '_').ToUpperInvariant();
 

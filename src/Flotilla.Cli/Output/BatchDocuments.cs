@@ -23,6 +23,8 @@ internal sealed record BatchInput
 
     public double? TtlSeconds { get; init; }
 
+    public bool? KeepExpiry { get; init; }
+
     public string? IfVersion { get; init; }
 
     public bool? IfAbsent { get; init; }
@@ -66,12 +68,17 @@ internal sealed record BatchInput
 
     /// <summary>Reads a command.</summary>
     /// <exception cref="JsonException">A member has a value of the wrong type.</exception>
-    /// <exception cref="FormatException">The version is null, which would remove the condition.</exception>
+    /// <exception cref="FormatException">The version is null, or an expire has no time: these would remove something.</exception>
     public static BatchInput Of(JsonElement command) =>
         command.ValueKind == JsonValueKind.Object && command.TryGetProperty("ifVersion", out var version)
             && version.ValueKind == JsonValueKind.Null
             ? throw new FormatException(BatchBody.NullVersion.TrimEnd('.'))
-            : command.Deserialize(BatchInputJson.Default.BatchInput) ?? new BatchInput();
+            : command.Deserialize(BatchInputJson.Default.BatchInput) switch
+            {
+                { Op: "expire" } when !command.TryGetProperty("ttlSeconds", out _) =>
+                    throw new FormatException(JsonBody.NoTtl.TrimEnd('.')),
+                var input => input ?? new BatchInput(),
+            };
 
     /// <summary>The command.</summary>
     /// <exception cref="FormatException">The command is invalid; the message says what is needed.</exception>
@@ -79,6 +86,7 @@ internal sealed record BatchInput
     {
         // Refuse members that the operation does not use: one could be a condition.
         var others = new BatchInput { Op = Op, Key = Key, KeyBase64 = KeyBase64 };
+        TimeSpan? life = TtlSeconds is { } seconds ? TimeOf(seconds) : null;
         switch (Op)
         {
             case not null when Unknown is not null:
@@ -87,8 +95,10 @@ internal sealed record BatchInput
                 return BatchCommand.Get(KeyBytes());
             case "delete" when this == others with { IfVersion = IfVersion }:
                 return BatchCommand.Delete(KeyBytes(), IfVersion);
-            case "increment" when Increment is { } delta && this == others with { Increment = Increment }:
-                return BatchCommand.Increment(KeyBytes(), delta);
+            case "increment" when Increment is { } delta && this == others with { Increment = Increment, TtlSeconds = TtlSeconds }:
+                return BatchCommand.Increment(KeyBytes(), delta, life);
+            case "expire" when this == others with { TtlSeconds = TtlSeconds }:
+                return BatchCommand.Expire(KeyBytes(), life);
             case "check" when IfVersion is null == IfAbsent is true && this == others with { IfVersion = IfVersion, IfAbsent = IfAbsent }:
                 return BatchCommand.Check(KeyBytes(), IfVersion);
             case "put" when Increment is null && BytesOf(Value, ValueBase64) is { } value
@@ -97,14 +107,15 @@ internal sealed record BatchInput
                 {
                     IfVersion = IfVersion,
                     IfAbsent = IfAbsent ?? false,
-                    TimeToLive = TtlSeconds is { } seconds ? TimeOf(seconds) : null,
+                    TimeToLive = life,
+                    KeepExpiry = KeepExpiry ?? false,
                 };
                 return BatchCommand.Put(KeyBytes(), value, options);
             default:
                 throw new FormatException(
                     "expected \"op\" and \"key\", and no more than goes with them: get; delete with \"ifVersion\"; "
-                    + "increment with \"increment\"; "
-                    + "put with \"value\", \"ttlSeconds\", and \"ifVersion\" or \"ifAbsent\"; check with one of these two");
+                    + "increment with \"increment\" and \"ttlSeconds\"; expire with \"ttlSeconds\"; "
+                    + "put with \"value\", \"ttlSeconds\", \"keepExpiry\", and \"ifVersion\" or \"ifAbsent\"; check with one of these two");
         }
     }
 
@@ -119,7 +130,7 @@ internal sealed record BatchInput
 
 /// <summary>Result of one command of a batch. The status is missing if there was no answer.</summary>
 internal sealed record BatchOutput(
-    int? Status, string? Version, string? Value, string? ValueBase64, string? Type, string? Code, string? Detail)
+    int? Status, string? Version, string? Value, string? ValueBase64, string? Type, long? ExpiresAtMs, string? Code, string? Detail)
 {
     /// <summary>Converts the result of an operation.</summary>
     public static BatchOutput Of(string op, in BatchResult result)
@@ -132,6 +143,7 @@ internal sealed record BatchOutput(
             hasValue && isText ? Encoding.UTF8.GetString(result.Value.Span) : null,
             !hasValue || isText ? null : Convert.ToBase64String(result.Value.Span),
             result.Type,
+            result.ExpiresAt?.ToUnixTimeMilliseconds(),
             result.Error?.Code,
             result.Error?.Message);
     }

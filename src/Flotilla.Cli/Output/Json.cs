@@ -29,11 +29,15 @@ internal static class Json
 /// <summary>Result of an increment.</summary>
 internal sealed record IncrementDocument(string Key, long Value);
 
+/// <summary>Result of deleting by prefix.</summary>
+internal sealed record DeletedPrefixDocument(string Prefix, long Deleted);
+
 /// <summary>Source-generated JSON of the command line's output.</summary>
 [JsonSerializable(typeof(PutResponse))]
 [JsonSerializable(typeof(RecordDocument))]
 [JsonSerializable(typeof(DeleteResponse))]
 [JsonSerializable(typeof(IncrementDocument))]
+[JsonSerializable(typeof(DeletedPrefixDocument))]
 [JsonSerializable(typeof(ChangeDocument))]
 [JsonSerializable(typeof(ShardLifeDocument))]
 [JsonSerializable(typeof(ClusterOverview))]

@@ -19,7 +19,7 @@ public sealed class Credentials
     private readonly string? _authorities;
     private readonly string? _certificate;
     private readonly string? _key;
-    private readonly TokenFile? _token;
+    private readonly TokenSource? _token;
     private CertificateFiles _files;
     private CertificateFile? _trusted;
     private CertificateSet _set;
@@ -27,13 +27,13 @@ public sealed class Credentials
     private string? _mismatch;
     private volatile string? _problem;
 
-    private Credentials(string? authorities, string? certificate, string? key, string? token)
+    private Credentials(string? authorities, string? certificate, string? key, TokenSource? token)
     {
         (_authorities, _certificate, _key) = (authorities, certificate, key);
         _files = CertificateFiles.Read(authorities, certificate, key);
         _set = CertificateSet.Of(_files);
         _trusted = _files.Authorities;
-        _token = token is null ? null : new TokenFile(token);
+        _token = token;
     }
 
     /// <summary>
@@ -98,19 +98,30 @@ public sealed class Credentials
     public static Credentials FromFiles(string? authorities, string? certificate = null, string? token = null)
     {
         var key = certificate is null ? null : Path.ChangeExtension(certificate, ".key");
-        return new Credentials(authorities, certificate, File.Exists(key) ? key : null, token);
+        return new Credentials(authorities, certificate, File.Exists(key) ? key : null, token is null ? null : TokenSource.OfFile(token));
+    }
+
+    /// <summary>The same certificates, with a token that is in no file.</summary>
+    /// <param name="token">Returns the token quickly. It is called now, and then by one request a second at most. If it throws later,
+    /// the earlier token stays in use.</param>
+    /// <exception cref="CredentialsException">The function throws, or returns no token.</exception>
+    public Credentials WithToken(Func<string> token)
+    {
+        ArgumentNullException.ThrowIfNull(token);
+        return new Credentials(_authorities, _certificate, _key, TokenSource.Of(token));
     }
 
     /// <summary>A token for connections without TLS. See <see cref="IsPlain"/>.</summary>
     /// <exception cref="CredentialsException">The file can't be used.</exception>
-    internal static Credentials FromToken(string token) => new(null, null, null, token) { IsPlain = true };
+    internal static Credentials FromToken(string token) => new(null, null, null, TokenSource.OfFile(token)) { IsPlain = true };
 
     /// <summary>The same with a token. A token is sent only with TLS, or to this machine.</summary>
     /// <param name="credentials">The certificates; null for none.</param>
     /// <param name="token">A file with a token.</param>
     /// <exception cref="CredentialsException">A file can't be used.</exception>
     internal static Credentials WithToken(Credentials? credentials, string token) =>
-        credentials is null ? FromToken(token) : new(credentials._authorities, credentials._certificate, credentials._key, token);
+        credentials is null ? FromToken(token)
+            : new(credentials._authorities, credentials._certificate, credentials._key, TokenSource.OfFile(token));
 
     /// <summary>The credentials of a node or router: <c>ca.crt</c>, <c>node.crt</c> and <c>node.key</c> in a folder.</summary>
     /// <param name="folder">The folder.</param>

@@ -1,32 +1,39 @@
 namespace Flotilla.Contracts.Security;
 
-/// <summary>A token in a file. A replaced file counts after a second at most. Thread-safe.</summary>
-internal sealed class TokenFile
+/// <summary>A token in a file, or from the application. A new one counts after a second at most. Thread-safe.</summary>
+internal sealed class TokenSource(Func<string> read)
 {
     private const int ReadEveryMs = 1000;
+    private const int IdleMs = 5000;
 
-    private readonly string _path;
-    private string _token;
+    private readonly Lock _reading = new();
+    private string _token = read();
     private string? _problem;
     private long _readAt = Environment.TickCount64;
 
-    /// <summary>Reads the file.</summary>
+    private long AgeMs => Environment.TickCount64 - Volatile.Read(ref _readAt);
+
     /// <exception cref="CredentialsException">The file can't be read, or holds no token.</exception>
-    public TokenFile(string path) => (_path, _token) = (path, Read(path));
+    public static TokenSource OfFile(string path) => new(() => Checked(() => File.ReadAllText(path), $"{path} should hold"));
+
+    /// <exception cref="CredentialsException">The function throws, or returns no token.</exception>
+    public static TokenSource Of(Func<string> token) => new(() => Checked(token, "The given text should be"));
 
     /// <summary>The present token.</summary>
-    /// <param name="complain">Called once for each new reason why a replaced file can't be used. The earlier token then stays in
+    /// <param name="complain">Called once for each new reason why a new token can't be used. The earlier token then stays in
     /// use.</param>
     public string Read(Action<string>? complain)
     {
-        // One caller reads the file again. The others continue with what is known.
-        var (readAt, now) = (Volatile.Read(ref _readAt), Environment.TickCount64);
-        if (now - readAt >= ReadEveryMs && Interlocked.CompareExchange(ref _readAt, now, readAt) == readAt)
+        // One caller reads it again. The others wait for that only after an idle time, in which the token may have ended.
+        if (AgeMs >= ReadEveryMs && _reading.TryEnter(AgeMs >= IdleMs ? ReadEveryMs : 0))
         {
             try
             {
-                Volatile.Write(ref _token, Read(_path));
-                _problem = null;
+                if (AgeMs >= ReadEveryMs)
+                {
+                    Volatile.Write(ref _token, read());
+                    _problem = null;
+                }
             }
             catch (CredentialsException e)
             {
@@ -36,21 +43,26 @@ internal sealed class TokenFile
                     complain?.Invoke(e.Message);
                 }
             }
+            finally
+            {
+                Volatile.Write(ref _readAt, Environment.TickCount64);
+                _reading.Exit();
+            }
         }
 
         return Volatile.Read(ref _token);
     }
 
-    private static string Read(string path)
+    private static string Checked(Func<string?> text, string demand)
     {
         try
         {
             // Any other character could end the header that contains the token.
-            return File.ReadAllText(path).Trim() is { Length: > 0 } token && !token.AsSpan().ContainsAnyExceptInRange('!', '~')
+            return text()?.Trim() is { Length: > 0 } token && !token.AsSpan().ContainsAnyExceptInRange('!', '~')
                 ? token
-                : throw new CredentialsException($"{path} should hold a token and nothing else, as flotilla user token prints it");
+                : throw new CredentialsException($"{demand} a token and nothing else, as flotilla user token prints it");
         }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        catch (Exception e) when (e is not CredentialsException)
         {
             throw new CredentialsException($"The token can't be read: {e.Message}", e);
         }

@@ -13,6 +13,7 @@ public sealed class Json_output
         ["get"] = "get k",
         ["del"] = "del k",
         ["incr"] = "incr k",
+        ["expire"] = "expire k 1h",
         ["scan"] = "scan",
         ["batch"] = "batch FILE",
         ["load"] = "load FILE",

@@ -6,6 +6,29 @@ namespace Flotilla.Cli.Tests.Commands;
 /// <summary>The commands <c>put</c>, <c>get</c>, <c>del</c>, <c>incr</c> and <c>scan</c>: what they store, print and return.</summary>
 public sealed class Records
 {
+    [Fact]
+    public async Task Expiries_are_kept_and_changed_and_only_a_typed_flag_deletes_by_prefix()
+    {
+        await using var cluster = await RealCluster.StartAsync(1, 1, 1);
+        var env = cluster.Env;
+        (string Line, int Exit, bool Expires)[] steps =
+        [
+            ("incr a/1 --ttl 1h", 0, true), ("put a/1 5 --keep-expiry", 0, true), ("expire a/1 soon", 2, true), ("expire a 1h", 3, true),
+            ("expire a/1 never", 0, false), ("incr a/1", 0, false), ("expire a/1 1h", 0, true), ("del a/", 3, true),
+            ("del --prefix ", 2, true), ("del --prefix a/ --if-version 1.0.1.0", 2, true), ("put a 1", 0, true),
+        ];
+        (env["FLOTILLA_PREFIX"], env["FLOTILLA_TTL"]) = ("on", "1h");
+        foreach (var step in steps)
+        {
+            var exit = (await Terminal.RunAsync(step.Line.Split(' '), env)).Exit;
+            var record = (await Terminal.RunAsync(["get", "a/1", "--output", "json"], env)).Out;
+            Assert.Equal(step, (step.Line, exit, record.Contains("expiresAtMs", StringComparison.Ordinal)));
+        }
+
+        Assert.Equal("deleted 1\n", (await Terminal.RunAsync(["del", "--prefix", "a/"], env)).Out);
+        Assert.Equal("a\t1\n", (await Terminal.RunAsync(["scan", "--prefix", "a"], env)).Out);
+    }
+
     [Theory]
     [InlineData("-5", "put", "k", "-5")]
     [InlineData("-x", "put", "k", "--", "-x")]

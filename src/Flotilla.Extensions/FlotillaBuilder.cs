@@ -8,6 +8,7 @@ using Microsoft.AspNetCore.DataProtection.KeyManagement;
 using Microsoft.AspNetCore.OutputCaching;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.Caching.Hybrid;
+using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;
 using Microsoft.Extensions.Logging;
@@ -17,21 +18,63 @@ namespace Flotilla.Extensions;
 
 /// <summary>
 /// Chooses what an application uses Flotilla for. Each use keeps its records under a prefix. Applications that must not share them
-/// need different prefixes.
+/// call <see cref="WithPrefix"/>.
 /// </summary>
 public sealed class FlotillaBuilder
 {
-    private readonly HealthTargets _targets;
+    private readonly Registration _registration;
 
-    internal FlotillaBuilder(IServiceCollection services, HealthTargets targets) => (Services, _targets) = (services, targets);
+    internal FlotillaBuilder(IServiceCollection services, Registration registration) =>
+        (Services, _registration) = (services, registration);
 
     /// <summary>The application's services.</summary>
     public IServiceCollection Services { get; }
 
+    /// <summary>What <see cref="WithPrefix"/> has set; empty by default.</summary>
+    public string Prefix => _registration.Prefix;
+
+    /// <summary>
+    /// Puts a prefix such as <c>shop/</c> before those of all uses, also of Orleans and of uses that were added earlier. Keys that the
+    /// application gives to <see cref="IFlotillaDatabase"/> stay as they are. After a last letter or digit, a slash is added.
+    /// </summary>
+    public FlotillaBuilder WithPrefix(string prefix)
+    {
+        ArgumentNullException.ThrowIfNull(prefix);
+        prefix = prefix.Contains('{', StringComparison.Ordinal)
+            ? throw new ArgumentException("A brace in the prefix would replace the hash tags of locks and pages.", nameof(prefix))
+            : FlotillaServices.AsFolder(prefix);
+        Unread(nameof(WithPrefix)).Prefix = Prefix is "" || Prefix == prefix
+            ? prefix
+            : throw new InvalidOperationException($"The application has the prefix {Prefix} already.");
+        return this;
+    }
+
+    /// <summary>Signs in with a token that may change.</summary>
+    /// <inheritdoc cref="Contracts.Security.Credentials.WithToken(Func{string})" path="/param"/>
+    public FlotillaBuilder WithToken(Func<string> token)
+    {
+        ArgumentNullException.ThrowIfNull(token);
+        Unread(nameof(WithToken)).Token = token;
+        return this;
+    }
+
+    /// <summary>
+    /// Adds live settings as <see cref="FlotillaServices.AddFlotilla(IConfigurationBuilder, string, string, bool)"/> does, with the
+    /// application's connection, token and prefix. It reads them now.
+    /// </summary>
+    public FlotillaBuilder WithConfiguration(string prefix = "config/", bool optional = false)
+    {
+        var configuration = _registration.Configuration
+            ?? throw new InvalidOperationException("WithConfiguration needs builder.AddFlotilla(), and not services.AddFlotilla().");
+        FlotillaServices.AddSettings(configuration, _registration.Connection, Prefix + prefix, optional, _registration.Token);
+        _registration.HasReadSettings = true;
+        return this;
+    }
+
     /// <summary>Adds <see cref="IDistributedCache"/> and <see cref="IBufferDistributedCache"/>, which sessions use too.</summary>
     public FlotillaBuilder WithDistributedCache(string prefix = "cache/")
     {
-        Services.AddSingleton<IBufferDistributedCache>(provider => NewCache(provider, prefix));
+        Services.AddSingleton<IBufferDistributedCache>(provider => NewCache(provider, Prefix + prefix));
         Services.AddSingleton<IDistributedCache>(static provider => provider.GetRequiredService<IBufferDistributedCache>());
         return Keeps(prefix).NeedsOrder("sliding expiry");
     }
@@ -73,16 +116,18 @@ public sealed class FlotillaBuilder
     /// <summary>Adds <see cref="FlotillaLocks"/>, also as the providers of DistributedLock.</summary>
     public FlotillaBuilder WithLocks(FlotillaLockOptions? options = null)
     {
+        options ??= new FlotillaLockOptions();
         Services.AddSingleton(provider =>
         {
-            var locks = new FlotillaLocks(Database(provider), options, Logger<FlotillaLocks>(provider)) { ReleasesOnDispose = true };
-            _targets.Watches.Enqueue(locks.Watch);
+            var prefixed = options with { Prefix = Prefix + options.Prefix };
+            var locks = new FlotillaLocks(Database(provider), prefixed, Logger<FlotillaLocks>(provider)) { ReleasesOnDispose = true };
+            _registration.Watches.Enqueue(locks.Watch);
             return locks;
         });
         Services.AddSingleton<IDistributedLockProvider>(Locks);
         Services.AddSingleton<IDistributedSemaphoreProvider>(Locks);
         Services.AddSingleton<IDistributedReaderWriterLockProvider>(Locks);
-        return Keeps((options ?? new FlotillaLockOptions()).Prefix).NeedsOrder("locks");
+        return Keeps(options.Prefix).NeedsOrder("locks");
 
         static FlotillaLocks Locks(IServiceProvider provider) => provider.GetRequiredService<FlotillaLocks>();
     }
@@ -94,8 +139,8 @@ public sealed class FlotillaBuilder
     public FlotillaBuilder WithDataProtection(string prefix = "data-protection/")
     {
         Services.AddDataProtection();
-        Services.AddOptions<KeyManagementOptions>()
-            .Configure<IFlotillaDatabase>((options, database) => options.XmlRepository = new FlotillaKeyRepository(database, prefix));
+        Services.AddOptions<KeyManagementOptions>().Configure<IFlotillaDatabase>(
+            (options, database) => options.XmlRepository = new FlotillaKeyRepository(database, Prefix + prefix));
         return Keeps(prefix);
     }
 
@@ -103,7 +148,8 @@ public sealed class FlotillaBuilder
     public FlotillaBuilder WithOutputCache(string prefix = "output/")
     {
         Services.AddOutputCache();
-        Services.Replace(ServiceDescriptor.Singleton<IOutputCacheStore>(provider => new FlotillaOutputCache(Database(provider), prefix)));
+        Services.Replace(ServiceDescriptor.Singleton<IOutputCacheStore>(
+            provider => new FlotillaOutputCache(Database(provider), Prefix + prefix, Logger<FlotillaOutputCache>(provider))));
         return Keeps(prefix).NeedsOrder("the output cache");
     }
 
@@ -114,7 +160,13 @@ public sealed class FlotillaBuilder
     /// <param name="use">What needs them, as the health check names it.</param>
     public FlotillaBuilder NeedsOrder(string use)
     {
-        _targets.Ordered.Enqueue(use);
+        _registration.Ordered.Enqueue(use);
+        return this;
+    }
+
+    internal FlotillaBuilder Beside(IConfigurationBuilder configuration)
+    {
+        _registration.Configuration = configuration;
         return this;
     }
 
@@ -127,15 +179,18 @@ public sealed class FlotillaBuilder
 
     private FusionSetup SetUp(IFusionCacheBuilder fusion, string prefix, bool isHybrid)
     {
-        var setup = new FusionSetup(fusion, prefix, isHybrid);
-        fusion.WithOptions((provider, options) => _targets.Watches.Enqueue(setup.Apply(provider, options)));
+        var setup = new FusionSetup(fusion, isHybrid);
+        fusion.WithOptions((provider, options) => _registration.Watches.Enqueue(setup.Apply(provider, options, Prefix + prefix)));
         Keeps(prefix).NeedsOrder("the hybrid cache");
         return setup;
     }
 
+    private Registration Unread(string method) =>
+        _registration.HasReadSettings ? throw new InvalidOperationException($"Call {method} before WithConfiguration.") : _registration;
+
     private FlotillaBuilder Keeps(string prefix)
     {
-        _targets.Prefixes.Enqueue(prefix);
+        _registration.Prefixes.Enqueue(prefix);
         return this;
     }
 }

@@ -23,7 +23,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     private FlotillaConfigurationProvider(Source source)
     {
         _source = source;
-        _database = FlotillaDatabase.Connect(source.ConnectionString, source.Time);
+        _database = FlotillaDatabase.Connect(source.ConnectionString, source.Token, source.Time);
         Watch = new EndlessWatch(_database, source.Prefix, _ => ReadSoon(), ReadSoon, () => Logger);
         Detached.Start(FollowAsync);
     }
@@ -135,8 +135,12 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     private static partial void LogRefused(ILogger logger, string prefix, Exception failure);
 
     /// <summary>Where the settings are.</summary>
-    internal sealed record Source(string ConnectionString, string Prefix, bool IsOptional, TimeProvider Time) : IConfigurationSource
+    internal sealed record Source(string ConnectionString, string Prefix, bool IsOptional, TimeProvider Time, Func<string>? Token = null)
+        : IConfigurationSource
     {
+        /// <summary>Without the connection string, which may contain a token.</summary>
+        public override string ToString() => $"Flotilla {Prefix}";
+
         /// <inheritdoc/>
         public IConfigurationProvider Build(IConfigurationBuilder builder) => new FlotillaConfigurationProvider(this);
     }

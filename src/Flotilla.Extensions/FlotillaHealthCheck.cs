@@ -5,7 +5,7 @@ using Microsoft.Extensions.Diagnostics.HealthChecks;
 namespace Flotilla.Extensions;
 
 /// <summary>Whether the cluster can serve what this application uses.</summary>
-internal sealed class FlotillaHealthCheck(IFlotillaDatabase database, HealthTargets targets) : IHealthCheck
+internal sealed class FlotillaHealthCheck(IFlotillaDatabase database, Registration registration) : IHealthCheck
 {
     /// <inheritdoc/>
     public async Task<HealthCheckResult> CheckHealthAsync(HealthCheckContext context, CancellationToken cancellationToken = default)
@@ -24,7 +24,7 @@ internal sealed class FlotillaHealthCheck(IFlotillaDatabase database, HealthTarg
         string[] warnings =
         [
             .. config.Nodes.Where(static node => !node.Alive).Select(static node => $"node {node.Id} does not answer"),
-            .. targets.Watches.Select(static watch => watch.Problem).OfType<string>(),
+            .. registration.Watches.Select(static watch => watch.Problem).OfType<string>(),
         ];
         return (ShardProblem(config) ?? await ReadProblemAsync(cancellationToken)) is { } problem
             ? HealthCheckResult.Unhealthy(string.Join("; ", [problem, .. warnings]))
@@ -35,10 +35,10 @@ internal sealed class FlotillaHealthCheck(IFlotillaDatabase database, HealthTarg
     private string? ShardProblem(ConfigDocument config)
     {
         var hasLog = config.Shards.Where(static shard => shard.Slots > 0).ToLookup(static shard => shard.Mode is not ("quorum" or "async"));
-        if (hasLog.Contains(false) && !targets.Ordered.IsEmpty)
+        if (hasLog.Contains(false) && !registration.Ordered.IsEmpty)
         {
             return $"{string.Join(", ", hasLog[false].Select(static shard => $"shard {shard.Id} is in mode {shard.Mode}"))}. "
-                + $"Mode raft, sync or chain is needed for {string.Join(", ", targets.Ordered.Distinct(StringComparer.Ordinal))}";
+                + $"Mode raft, sync or chain is needed for {string.Join(", ", registration.Ordered.Distinct(StringComparer.Ordinal))}";
         }
 
         var leaderless = hasLog[true].Where(static shard => shard.Leader is null).Select(static shard => $"shard {shard.Id} has no leader");
@@ -50,7 +50,8 @@ internal sealed class FlotillaHealthCheck(IFlotillaDatabase database, HealthTarg
     {
         try
         {
-            await Task.WhenAll(targets.Prefixes.Select(prefix => database.GetAsync(prefix + "health", cancel).AsTask()));
+            await Task.WhenAll(
+                registration.Prefixes.Select(prefix => database.GetAsync($"{registration.Prefix}{prefix}health", cancel).AsTask()));
             return null;
         }
         catch (FlotillaException failure)

@@ -4,6 +4,7 @@ using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
 using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
 using OpenTelemetry.Metrics;
 using OpenTelemetry.Trace;
 
@@ -13,14 +14,14 @@ namespace Flotilla.Extensions;
 /// Adds Flotilla to an application. <c>connection</c> is a name under <c>ConnectionStrings</c> in the configuration, or, if it contains a
 /// colon, the connection string itself. Null is the connection that was added before, or else the name <c>flotilla</c>.
 /// </summary>
-public static class FlotillaServices
+public static partial class FlotillaServices
 {
     /// <summary>The name of the health check, and the default name of the connection string.</summary>
     public const string Name = "flotilla";
 
     /// <inheritdoc cref="AddFlotilla(IServiceCollection, string)"/>
     public static FlotillaBuilder AddFlotilla(this IHostApplicationBuilder builder, string? connection = null) =>
-        builder.Services.AddFlotilla(connection);
+        builder.Services.AddFlotilla(connection).Beside(builder.Configuration);
 
     /// <summary>
     /// Adds <see cref="IFlotillaDatabase"/>, a health check, and traces and metrics for OpenTelemetry. An application has one
@@ -28,8 +29,8 @@ public static class FlotillaServices
     /// </summary>
     public static FlotillaBuilder AddFlotilla(this IServiceCollection services, string? connection = null)
     {
-        if (services.FirstOrDefault(static added => added.ServiceType == typeof(HealthTargets))?.ImplementationInstance
-            is HealthTargets earlier)
+        if (services.FirstOrDefault(static added => added.ServiceType == typeof(Registration))?.ImplementationInstance
+            is Registration earlier)
         {
             return (connection ?? earlier.Connection) == earlier.Connection
                 ? new FlotillaBuilder(services, earlier)
@@ -37,15 +38,15 @@ public static class FlotillaServices
                     "AddFlotilla was called with two different connections. For a second cluster use FlotillaDatabase.Connect.");
         }
 
-        var targets = new HealthTargets(connection ?? Name);
-        services.AddSingleton(targets).AddLogging().AddHostedService<FlotillaStart>();
+        var registration = new Registration(connection ?? Name);
+        services.AddSingleton(registration).AddLogging().AddHostedService<FlotillaStart>();
         services.TryAddSingleton(TimeProvider.System);
-        services.TryAddSingleton(provider => Connect(provider.GetService<IConfiguration>(), targets.Connection));
+        services.TryAddSingleton(provider => Connect(provider, registration));
         services.TryAddSingleton<IFlotillaDatabase>(static provider => provider.GetRequiredService<FlotillaDatabase>());
         services.AddHealthChecks().AddCheck<FlotillaHealthCheck>(Name, HealthStatus.Unhealthy, tags: [], TimeSpan.FromSeconds(5));
         services.ConfigureOpenTelemetryTracerProvider(static traces => traces.AddSource(FlotillaDatabase.TelemetryName));
         services.ConfigureOpenTelemetryMeterProvider(static metrics => metrics.AddMeter(FlotillaDatabase.TelemetryName));
-        return new FlotillaBuilder(services, targets);
+        return new FlotillaBuilder(services, registration);
     }
 
     /// <summary>
@@ -57,24 +58,40 @@ public static class FlotillaServices
     /// <param name="prefix">The prefix of the records. If it ends with a letter or a digit, a slash is added.</param>
     /// <param name="optional">Starts without the settings if they can't be read, and adds them later. Default false: throws.</param>
     public static IConfigurationBuilder AddFlotilla(
-        this IConfigurationBuilder configuration, string connection = Name, string prefix = "config/", bool optional = false)
+        this IConfigurationBuilder configuration, string connection = Name, string prefix = "config/", bool optional = false) =>
+        AddSettings(configuration, connection, prefix, optional, token: null);
+
+    internal static IConfigurationBuilder AddSettings(
+        IConfigurationBuilder configuration, string connection, string prefix, bool optional, Func<string>? token)
     {
         ArgumentException.ThrowIfNullOrWhiteSpace(connection);
-
-        // Else config/shop would give the setting ":Title", and take in the records of config/shop2.
-        prefix += prefix is [.., var last] && char.IsLetterOrDigit(last) ? "/" : "";
 
         // A plain builder has no values until it is built.
         using var built = configuration is IConfiguration ? null : configuration.Build() as ConfigurationRoot;
         var text = ConnectionString(configuration as IConfiguration ?? built, connection);
-        return configuration.Add(new FlotillaConfigurationProvider.Source(text, prefix, optional, TimeProvider.System));
+        return configuration.Add(new FlotillaConfigurationProvider.Source(text, AsFolder(prefix), optional, TimeProvider.System, token));
     }
 
-    private static FlotillaDatabase Connect(IConfiguration? configuration, string connection) =>
-        FlotillaDatabase.Connect(ConnectionString(configuration, connection));
+    /// <summary>Adds a missing slash. Else config/shop would give the setting ":Title", and take in the records of config/shop2.</summary>
+    internal static string AsFolder(string prefix) => prefix is [.., var last] && char.IsLetterOrDigit(last) ? prefix + "/" : prefix;
+
+    private static FlotillaDatabase Connect(IServiceProvider services, Registration registration)
+    {
+        var text = ConnectionString(services.GetService<IConfiguration>(), registration.Connection);
+        var database = FlotillaDatabase.Connect(text, registration.Token);
+        var logger = services.GetRequiredService<ILogger<FlotillaDatabase>>();
+        database.Client.Options.Credentials?.Complain = reason => LogOldCredentials(logger, reason);
+        return database;
+    }
+
+    [LoggerMessage(40, LogLevel.Warning, "The earlier token or certificate stays in use: {Reason}")]
+    private static partial void LogOldCredentials(ILogger logger, string reason);
 
     private static string ConnectionString(IConfiguration? configuration, string connection) =>
         connection.Contains(':', StringComparison.Ordinal) ? connection
-        : configuration?.GetConnectionString(connection) ?? throw new InvalidOperationException(
-            $"The configuration has no ConnectionStrings:{connection}. Set it to the addresses of Flotilla, such as 127.0.0.1:8001.");
+        : configuration?.GetConnectionString(connection) is { } text ? text
+        : connection.AsSpan().ContainsAny(",=") ? connection // It lacks its ports, as the parser will say without showing a token.
+        : throw new InvalidOperationException(
+            $"The configuration has no ConnectionStrings:{connection}. Set it to the addresses of Flotilla, such as 127.0.0.1:8001."
+            + (connection is Name ? "" : $" If {connection} is a host, add its port."));
 }

@@ -7,21 +7,25 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Extensions;
 
 /// <summary>Runs when the application starts.</summary>
-internal sealed class FlotillaStart(IServiceProvider services, HealthTargets targets) : IHostedService
+internal sealed class FlotillaStart(IServiceProvider services, Registration registration) : IHostedService
 {
     /// <inheritdoc/>
     public Task StartAsync(CancellationToken cancellationToken)
     {
         // A wrong connection string ends the start, and not the first request.
-        _ = services.GetRequiredService<IFlotillaDatabase>();
+        if (services.GetRequiredService<IFlotillaDatabase>() is FlotillaDatabase { Client.Options.Credentials: null or { Token: null } }
+            && registration.Token is not null)
+        {
+            throw new InvalidOperationException("WithToken can't reach the application's own FlotillaDatabase. Give the token to Connect.");
+        }
 
         // The configuration is built before there are loggers.
         var root = services.GetService<IConfiguration>() as IConfigurationRoot;
         foreach (var provider in root?.Providers.OfType<FlotillaConfigurationProvider>() ?? [])
         {
             provider.Logger = services.GetRequiredService<ILogger<FlotillaConfigurationProvider>>();
-            targets.Ordered.Enqueue("live configuration");
-            targets.Watches.Enqueue(provider.Watch);
+            registration.Ordered.Enqueue("live configuration");
+            registration.Watches.Enqueue(provider.Watch);
         }
 
         return Task.CompletedTask;

@@ -1,12 +1,25 @@
 using System.Collections.Concurrent;
+using Microsoft.Extensions.Configuration;
 
 namespace Flotilla.Extensions;
 
-/// <summary>What an application uses its connection for, as the health check needs to know it. Thread-safe.</summary>
+/// <summary>An application's connection, and what it is used for. The queues are thread-safe.</summary>
 /// <param name="connection">The connection string or its name.</param>
-internal sealed class HealthTargets(string connection)
+internal sealed class Registration(string connection)
 {
     public string Connection => connection;
+
+    /// <summary>Stands before the prefix of each use.</summary>
+    public string Prefix { get; set; } = "";
+
+    /// <summary>Returns the token; null if the connection string names the user.</summary>
+    public Func<string>? Token { get; set; }
+
+    /// <summary>The configuration, if the application was given by its builder.</summary>
+    public IConfigurationBuilder? Configuration { get; set; }
+
+    /// <summary>Settings were read with <see cref="Prefix"/> and <see cref="Token"/>, so these must stay.</summary>
+    public bool HasReadSettings { get; set; }
 
     /// <summary>The uses that need one order of all writes.</summary>
     public ConcurrentQueue<string> Ordered { get; } = [];

@@ -47,9 +47,10 @@ public static class FlotillaOrleans
         IGrainStorageSerializer? serializer = null,
         string? connection = null)
     {
-        Connect(silo.Services, connection, "grain storage").AddGrainStorage(name, (provider, _) => new GrainStorage(
+        var flotilla = Connect(silo.Services, connection, "grain storage");
+        silo.Services.AddGrainStorage(name, (provider, _) => new GrainStorage(
             provider.GetRequiredService<IFlotillaDatabase>(),
-            $"{Service(provider)}grains/{Keys.Part(name)}/",
+            $"{Service(flotilla, provider)}grains/{Keys.Part(name)}/",
             serializer ?? provider.GetRequiredService<IGrainStorageSerializer>(),
             provider.GetRequiredService<IActivatorProvider>()));
         return silo;
@@ -58,22 +59,27 @@ public static class FlotillaOrleans
     /// <summary>Keeps reminders in Flotilla.</summary>
     public static ISiloBuilder UseFlotillaReminders(this ISiloBuilder silo, string? connection = null)
     {
-        Connect(silo.AddReminders().Services, connection, "reminders").AddSingleton<IReminderTable>(
-            static provider => new ReminderTable(provider.GetRequiredService<IFlotillaDatabase>(), $"{Service(provider)}reminders/"));
+        var flotilla = Connect(silo.AddReminders().Services, connection, "reminders");
+        silo.Services.AddSingleton<IReminderTable>(
+            provider => new ReminderTable(provider.GetRequiredService<IFlotillaDatabase>(), $"{Service(flotilla, provider)}reminders/"));
         return silo;
     }
 
-    private static IServiceCollection AddMembership(IServiceCollection services, string? connection) =>
-        Connect(services, connection, "Orleans' membership").AddSingleton<IMembershipTable>(
-            static provider => new MembershipTable(
-                provider.GetRequiredService<IFlotillaDatabase>(), $"{Service(provider)}clusters/", Ids(provider).ClusterId));
+    private static IServiceCollection AddMembership(IServiceCollection services, string? connection)
+    {
+        var flotilla = Connect(services, connection, "Orleans' membership");
+        return services.AddSingleton<IMembershipTable>(provider => new MembershipTable(
+            provider.GetRequiredService<IFlotillaDatabase>(), $"{Service(flotilla, provider)}clusters/", Ids(provider).ClusterId));
+    }
 
     // Orleans passes only exceptions of known namespaces on to the caller of a grain.
-    private static IServiceCollection Connect(IServiceCollection services, string? connection, string use) =>
-        services.AddFlotilla(connection).NeedsOrder(use).Services.Configure<ExceptionSerializationOptions>(
-            static options => options.SupportedNamespacePrefixes.Add(typeof(FlotillaException).Namespace!));
+    private static FlotillaBuilder Connect(IServiceCollection services, string? connection, string use) => services
+        .Configure<ExceptionSerializationOptions>(
+            static options => options.SupportedNamespacePrefixes.Add(typeof(FlotillaException).Namespace!))
+        .AddFlotilla(connection).NeedsOrder(use);
 
     private static ClusterOptions Ids(IServiceProvider provider) => provider.GetRequiredService<IOptions<ClusterOptions>>().Value;
 
-    private static string Service(IServiceProvider provider) => $"orleans/{Keys.Part(Ids(provider).ServiceId)}/";
+    private static string Service(FlotillaBuilder flotilla, IServiceProvider provider) =>
+        $"{flotilla.Prefix}orleans/{Keys.Part(Ids(provider).ServiceId)}/";
 }

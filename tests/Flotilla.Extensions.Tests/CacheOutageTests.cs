@@ -1,10 +1,14 @@
+using Flotilla.Client;
+using Flotilla.Extensions.Caching;
+using Microsoft.AspNetCore.OutputCaching;
 using Microsoft.Extensions.Caching.Memory;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging.Abstractions;
 using ZiggyCreatures.Caching.Fusion;
 
 namespace Flotilla.Extensions.Tests;
 
-/// <summary>A hybrid cache whose process is cut off. Its time limits expire only when the test says so.</summary>
+/// <summary>Caches whose process is cut off. Their time limits expire only when the test says so.</summary>
 public sealed class CacheOutageTests : IDisposable
 {
     private readonly string _own = SharedCluster.NewPrefix();
@@ -18,13 +22,11 @@ public sealed class CacheOutageTests : IDisposable
     {
         _balancer = new Balancer(shared.Cluster.Nodes[0].Address);
         _cutOff = shared.App(
-            flotilla => flotilla.WithHybridCache(
+            flotilla => flotilla.WithOutputCache(_own).WithHybridCache(
                 fusion => Lasting(fusion.WithMemoryCache(_memory).WithOptions(static options => options.AutoRecoveryMaxItems = 5)), _own),
             $"{_balancer.Address},directRouting=false",
             _clock);
         _other = shared.App(flotilla => flotilla.WithHybridCache(Lasting, _own));
-
-        static void Lasting(IFusionCacheBuilder fusion) => fusion.WithDefaultEntryOptions(static entry => entry.SetDurationMin(60));
     }
 
     private IFusionCache Cache => _cutOff.GetRequiredService<IFusionCache>();
@@ -123,6 +125,53 @@ public sealed class CacheOutageTests : IDisposable
 
         await EndsWithAsync("9", null);
     }
+
+    [Fact]
+    public async Task The_output_cache_misses_after_a_second_then_at_once_and_comes_back()
+    {
+        var pages = _cutOff.GetRequiredService<IOutputCacheStore>();
+        await pages.SetAsync("a", [1], null, TimeSpan.FromHours(1), default);
+        _balancer.Close();
+        var read = pages.GetAsync("a", default).AsTask();
+        _clock.Advance(TimeSpan.FromSeconds(1));
+        Assert.Null(await read);
+        Assert.True(pages.GetAsync("a", default).AsTask().IsCompletedSuccessfully);
+        Assert.True(pages.SetAsync("b", [2], null, TimeSpan.FromHours(1), default).AsTask().IsCompletedSuccessfully);
+        _balancer.Open();
+        await Eventually.IsTrueAsync(async () => await pages.GetAsync("a", default) is [1], "the page is served again");
+    }
+
+    [Fact]
+    public async Task A_write_that_fails_does_not_stop_reads()
+    {
+        var database = _other.GetRequiredService<IFlotillaDatabase>();
+        using var closed = new CancellationTokenSource();
+        var breaker = new CircuitBreaker(database, _own, NullLogger.Instance, closed.Token) { MinDuration = TimeSpan.FromHours(1) };
+        Task<int> CallAsync(bool isWrite, Task<int> call) => breaker.CallAsync("a", isWrite, () => call);
+        await Assert.ThrowsAsync<FlotillaException>(() => CallAsync(isWrite: true, Task.FromException<int>(CircuitBreaker.Unavailable())));
+        await Assert.ThrowsAsync<FlotillaException>(() => CallAsync(isWrite: true, Task.FromResult(1)));
+        Assert.Equal(1, await CallAsync(isWrite: false, Task.FromResult(1)));
+        await closed.CancelAsync();
+    }
+
+    [Theory, InlineData("put ", "overloaded"), InlineData("/dead", "no_quorum")]
+    public async Task A_full_node_or_another_shard_that_is_dead_leaves_no_old_value(string refused, string code)
+    {
+        var database = new OwnDatabase(_other.GetRequiredService<IFlotillaDatabase>());
+        await using var app = new ServiceCollection().AddSingleton<IFlotillaDatabase>(database)
+            .AddFlotilla().WithHybridCache(Lasting, _own).Services.BuildServiceProvider();
+        var cache = app.GetRequiredService<IFusionCache>();
+        await Other.SetAsync("a", "old");
+        await Other.SetAsync("dead", "old");
+        database.Refusal = call => call.Contains(refused, StringComparison.Ordinal) ? code : null;
+        await cache.SetAsync("dead", "new");
+        await cache.SetAsync("a", "new");
+        await Eventually.IsTrueAsync(async () => await Other.GetOrDefaultAsync<string>("a") != "old", "the first is gone");
+        database.Refusal = static _ => null;
+        await Eventually.IsTrueAsync(async () => await Other.GetOrDefaultAsync<string>("dead") != "old", "the second is gone");
+    }
+
+    private static void Lasting(IFusionCacheBuilder fusion) => fusion.WithDefaultEntryOptions(static entry => entry.SetDurationMin(60));
 
     private async Task CutAsync(Action cut)
     {

@@ -33,6 +33,60 @@ public sealed partial class DatabaseTests(SharedCluster shared)
         await Assert.ThrowsAnyAsync<ArgumentException>(async () => await _database.GetAsync(_own + '\ud800'));
     }
 
+    [Theory, InlineData(false, 1), InlineData(false, 8), InlineData(true, 1)]
+    public async Task An_expiry_is_shown_kept_changed_and_removed(bool isWrapped, int callers)
+    {
+        IFlotillaDatabase database = isWrapped ? new OwnDatabase(_database) : _database;
+        var (hour, day) = (TimeSpan.FromHours(1), TimeSpan.FromDays(1));
+        await Task.WhenAll(Enumerable.Range(0, callers).Select(i => _own + i).Select(async key =>
+        {
+            async Task<DateTimeOffset?> EndAsync() => (await database.GetAsync(key))!.ExpiresAt;
+            Assert.False(await database.ExpireAsync(key, hour));
+            Assert.Equal(2, await database.IncrementAsync(key, 2, hour));
+            var end = (await EndAsync())!.Value;
+            Assert.Equal(DateTimeOffset.UtcNow + hour, end, hour / 2);
+            Assert.Equal((3, 4), (await database.IncrementAsync(key, 1, day), await database.IncrementAsync(key, 1, default)));
+            Assert.Equal(8, await database.UpdateAsync(key, Json.Default.Int32, static count => 2 * count, keepExpiry: true));
+            Assert.Null(await database.TryPutAsync(key, "0", RecordVersion.None, keepExpiry: true));
+            Assert.Equal(end, (await database.ScanAsync(key).SingleAsync()).ExpiresAt);
+            Assert.Equal(end, (await database.GetManyAsync([key]))[0]!.ExpiresAt);
+
+            Assert.True(await database.ExpireAsync(key, timeToLive: null));
+            Assert.Null(await EndAsync());
+            Assert.True(await database.ExpireAsync(key, day));
+            Assert.True(await EndAsync() > end + hour);
+            await database.UpdateAsync(key, Json.Default.Int32, static count => count, default);
+            Assert.Null(await EndAsync());
+        }));
+    }
+
+    [Fact]
+    public async Task A_hash_stays_one_with_another_expiry_and_may_outlive_the_calendar()
+    {
+        using var redis = await RedisConnection.OpenAsync(shared.RedisPort);
+        await redis.AskAsync("HSET", _own, "a", "b");
+        await redis.AskAsync("PEXPIREAT", _own, $"{long.MaxValue / 2}");
+        Assert.Equal(9999, (await _database.GetAsync(_own))!.ExpiresAt!.Value.Year);
+        await _database.ExpireAsync(_own, timeToLive: null);
+        Assert.True(await _database.GetAsync(_own) is { Type: "hash", ExpiresAt: null });
+    }
+
+    [Theory, InlineData(false, 1100), InlineData(true, 3)]
+    public async Task Many_keys_are_read_in_their_order_and_deleted_by_their_prefix(bool isWrapped, int count)
+    {
+        IFlotillaDatabase database = isWrapped ? new OwnDatabase(_database) : _database;
+        var keys = Enumerable.Range(0, count).Select(i => $"{_own}a/{i},").Append(_own + "a").ToList();
+        await Task.WhenAll(keys.Select(key => database.PutAsync(key, key).AsTask()));
+        var records = await database.GetManyAsync(keys.Concat([_own, keys[0]]));
+        Assert.Equal([.. keys, null, keys[0]], records.Select(static record => record?.Value.ToString()));
+        Assert.Empty(await database.GetManyAsync([]));
+        Assert.Equal((CallOutcome.Failed, "bad_request"), await FailureAsync(async () => await database.GetManyAsync([_own, ""])));
+
+        await Assert.ThrowsAsync<ArgumentException>(async () => await database.DeletePrefixAsync(""));
+        Assert.Equal(count, await database.DeletePrefixAsync(_own + "a/"));
+        Assert.Equal(keys[^1], (await database.ScanAsync(_own).SingleAsync()).Key.ToString());
+    }
+
     [Fact]
     public async Task A_missing_record_and_a_faster_writer_are_results()
     {
@@ -196,7 +250,18 @@ public sealed partial class DatabaseTests(SharedCluster shared)
     [InlineData("kv1:8001,timeout=5000", "such as 500ms")]
     [InlineData("kv1:8001,timeout=0s", "from 1ms")]
     [InlineData("kv1:8001,autoBatch=yes", "true or false")]
-    [InlineData("kv1:8001,password=secret", "no option 'password'")]
+    [InlineData("kv1:8001,password=secret", "no option 'password'; use token")]
+    [InlineData("kv1:8001;kv2:8001", "by commas")]
+    [InlineData("kv1:8001 token=secret", "by commas")]
+    [InlineData("kv1:8001,timeout=5s;token=secret", "by commas")]
+    [InlineData("kv1:8001,ca=ca.crt token=secret", "by commas")]
+    [InlineData("kv1:8001,tokenFile=ann.secret0123456789012345678901234567890123456", "token=")]
+    [InlineData("kv1:8001,token:ann.secret0123456789012345678901234567890123456", "not a port")]
+    [InlineData("Server=kv1:8001", "without a name")]
+    [InlineData("redis://:secret@kv1:6379/0", "HTTP port")]
+    [InlineData("http://kv1:8001/?token=secret", "ends with its port")]
+    [InlineData("kv1:8001,ssl=true", "ca=FILE")]
+    [InlineData("kv1:8001,token=secret,tokenFile=a", "only one")]
     [InlineData("https://ann:secret@kv1:8001", "tokenFile")]
     public void A_wrong_connection_string_says_what_is_wrong_and_shows_no_secret(string text, string problem)
     {

@@ -2,8 +2,13 @@ using System.Collections.Concurrent;
 using System.Text.Json;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
+using Flotilla.Extensions.Locks;
 using Flotilla.Local;
 using Flotilla.Testing.Servers;
+using Microsoft.AspNetCore.DataProtection;
+using Microsoft.AspNetCore.OutputCaching;
+using Microsoft.Extensions.Caching.Distributed;
+using Microsoft.Extensions.Caching.Hybrid;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
@@ -31,6 +36,39 @@ public sealed class HostingTests(SharedCluster shared)
         Assert.Contains(problem, (await Assert.ThrowsAnyAsync<Exception>(() => host.StartAsync())).Message, StringComparison.Ordinal);
         Assert.Throws<InvalidOperationException>(() => new ServiceCollection().AddFlotilla("a").Services.AddFlotilla("b"));
         new ServiceCollection().AddFlotilla("a").Services.AddFlotilla();
+    }
+
+    [Fact]
+    public async Task A_token_reaches_the_database_or_ends_the_start()
+    {
+        await using var app = new ServiceCollection().AddFlotilla(shared.Cluster.ConnectionString)
+            .WithToken(static () => "ann.a").Services.BuildServiceProvider();
+        Assert.Equal("ann.a", app.GetRequiredService<FlotillaDatabase>().Client.Options.Credentials!.Token);
+        await using var own = shared.App(static flotilla => flotilla.WithToken(static () => "ann.a"));
+        await Assert.ThrowsAsync<InvalidOperationException>(() => own.GetServices<IHostedService>().First().StartAsync(default));
+    }
+
+    [Fact]
+    public async Task One_prefix_counts_for_all_uses()
+    {
+        await shared.Database.PutAsync(_own + "config/Title", "own");
+        var builder = Host.CreateEmptyApplicationBuilder(settings: null);
+        builder.Services.AddSingleton(_ => SharedCluster.Connect(shared.Cluster.ConnectionString));
+        var flotilla = builder.AddFlotilla($"{shared.Cluster.ConnectionString},timeout=5m")
+            .WithDistributedCache().WithHybridCache().WithLocks(new() { Lease = TimeSpan.FromHours(1) })
+            .WithPrefix(_own.TrimEnd('/')).WithOutputCache().WithDataProtection().WithConfiguration();
+        Assert.Equal("own", builder.Configuration["Title"]);
+        Assert.Throws<InvalidOperationException>(() => flotilla.WithPrefix("late/"));
+
+        using var host = builder.Build();
+        await host.Services.GetRequiredService<IDistributedCache>().SetAsync("a", [1]);
+        await host.Services.GetRequiredService<HybridCache>().SetAsync("a", 1);
+        await host.Services.GetRequiredService<IOutputCacheStore>().SetAsync("a", [1], null, TimeSpan.FromHours(1), default);
+        await using var held = await host.Services.GetRequiredService<FlotillaLocks>().AcquireAsync("a");
+        host.Services.GetDataProtector("a").Protect("a");
+        Assert.Equal(
+            ["cache", "config", "data-protection", "hybrid", "locks", "output"],
+            await shared.Database.ScanAsync(_own).Select(static record => record.Key.ToString().Split('/')[1]).Distinct().ToListAsync());
     }
 
     [Fact]
@@ -132,7 +170,7 @@ public sealed class HostingTests(SharedCluster shared)
         {
             Time = clock,
         };
-        app.GetRequiredService<HealthTargets>().Watches.Enqueue(refused);
+        app.GetRequiredService<Registration>().Watches.Enqueue(refused);
         refused.Start();
         await Eventually.IsTrueAsync(() => clock.Timers.Count == 2, "the watch was refused, and pauses");
         clock.Advance(TimeSpan.FromSeconds(3));

@@ -1,4 +1,3 @@
-using System.Reflection;
 using Flotilla.Apps;
 using Flotilla.Client;
 using Flotilla.Extensions.Locks;
@@ -156,6 +155,62 @@ public sealed class LockTests(SharedCluster shared)
         Assert.Empty(await shared.Database.ScanAsync(_own).ToListAsync());
     }
 
+    [Theory, InlineData("LLLLLLLL"), InlineData("SSSSSSSS"), InlineData("WWRWWRWR")]
+    public async Task Waiters_of_all_processes_are_served_in_the_order_of_their_arrival(string kinds)
+    {
+        var database = new OwnDatabase(shared.Database);
+        using FlotillaLocks a = Locks(database), b = Locks(database), c = Locks(database);
+        var turns = new List<Task<IDistributedSynchronizationHandle>>();
+        foreach (var (kind, locks) in kinds.Zip([a, b, b, a, c, a, b, c]))
+        {
+            var places = database.Puts("/place");
+            turns.Add(kind switch
+            {
+                'L' => locks.AcquireLockAsync("a").AsTask(),
+                'S' => locks.AcquireSemaphoreAsync("a", 1).AsTask(),
+                'W' => locks.AcquireWriteLockAsync("a").AsTask(),
+                _ => locks.AcquireReadLockAsync("a").AsTask(),
+            });
+            await (turns is [var holder] ? holder : Eventually.IsTrueAsync(() => database.Puts("/place") > places, "it has a place"));
+        }
+
+        await TicketsAsync(3 + kinds.Count(static kind => kind == 'R'));
+        for (; turns.Count > 0; turns.RemoveAt(0))
+        {
+            Assert.Same(turns[0], await Task.WhenAny(turns));
+            await (await turns[0]).DisposeAsync();
+        }
+
+        Assert.Empty(await shared.Database.ScanAsync(_own).ToListAsync());
+    }
+
+    [Fact]
+    public async Task A_ticket_holds_others_back_until_it_ends_and_a_living_waiter_renews_its_own()
+    {
+        using FlotillaLocks first = Locks(), second = Locks();
+        var dead = $"{_own}{{a}}a/wait-l-dead";
+        await shared.Database.PutAsync(dead, "0.0.1.0");
+        Assert.Null(await first.TryAcquireAsync("a"));
+        var leaving = second.AcquireAsync("a");
+        await TicketsAsync(2);
+        var ticket = await shared.Database.ScanAsync(_own).SingleAsync(static record => record.ExpiresAt is not null);
+        await shared.Database.PutAsync(ticket.Key, "");
+        await Eventually.IsTrueAsync(
+            async () =>
+            {
+                _clock.Advance(Lease);
+                return (await shared.Database.GetAsync(ticket.Key))!.Value == ticket.Value;
+            },
+            "it has its place again");
+
+        var waiting = first.AcquireAsync("a");
+        await TicketsAsync(3);
+        second.Dispose();
+        await Assert.ThrowsAsync<ObjectDisposedException>(() => leaving);
+        await shared.Database.ExpireAsync(dead, Millisecond);
+        await (await waiting).DisposeAsync();
+    }
+
     [Fact]
     public async Task A_cancelled_caller_leaves_no_lock_behind()
     {
@@ -240,7 +295,7 @@ public sealed class LockTests(SharedCluster shared)
     [Fact]
     public async Task A_lock_that_was_taken_without_an_answer_is_given_back()
     {
-        using FlotillaLocks first = Locks(LostCommits.Of(shared.Database)), second = Locks();
+        using FlotillaLocks first = Locks(new OwnDatabase(shared.Database) { LosesCommits = true }), second = Locks();
         await Assert.ThrowsAsync<FlotillaException>(() => first.AcquireAsync("a"));
         await (await second.AcquireAsync("a")).DisposeAsync();
     }
@@ -272,7 +327,10 @@ public sealed class LockTests(SharedCluster shared)
     }
 
     private FlotillaLocks Locks(IFlotillaDatabase? database = null) =>
-        new(database ?? shared.Database, new FlotillaLockOptions { Prefix = _own, Lease = Lease }, logger: null, _clock);
+        new(database ?? shared.Database, new FlotillaLockOptions { Prefix = _own, Lease = Lease }, logger: null, _clock, 2 * Lease);
+
+    private Task TicketsAsync(int count) =>
+        Eventually.IsTrueAsync(async () => await shared.Database.ScanAsync($"{_own}{{a}}a/wait-").CountAsync() == count, "the tickets");
 
     private async Task<T> AfterTheWaitAsync<T>(Task<T> waiting)
     {
@@ -282,27 +340,4 @@ public sealed class LockTests(SharedCluster shared)
 
     private async Task<bool> WritesAsync(FlotillaLockHandle handle, string key) =>
         (await shared.Database.CommitAsync(handle.Fenced().Put(key, "x"))).Committed;
-
-#pragma warning disable CA1852, CA2012, MA0053 // The runtime derives the proxy from this class, and passes its tasks as objects.
-    /// <summary>A database whose batches take effect, and then lose their answers.</summary>
-    private class LostCommits : DispatchProxy
-    {
-        private IFlotillaDatabase _real = null!;
-
-        public static IFlotillaDatabase Of(IFlotillaDatabase real)
-        {
-            var proxy = Create<IFlotillaDatabase, LostCommits>();
-            ((LostCommits)proxy)._real = real;
-            return proxy;
-        }
-
-        protected override object? Invoke(MethodInfo? targetMethod, object?[]? args) =>
-            args?[0] is AtomicBatch batch ? LoseAsync(batch) : targetMethod!.Invoke(_real, args);
-
-        private async ValueTask<CommitResult> LoseAsync(AtomicBatch batch)
-        {
-            await _real.CommitAsync(batch);
-            throw new FlotillaException(CallOutcome.Unknown, "timeout", "the answer was lost");
-        }
-    }
 }

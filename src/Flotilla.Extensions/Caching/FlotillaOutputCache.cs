@@ -1,20 +1,29 @@
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
 using Microsoft.AspNetCore.OutputCaching;
+using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Extensions.Caching;
 
 /// <summary>
 /// Keeps each page in <c>page/{digest of its key}</c>, and an empty record <c>tag/TAG/{digest}</c> for each of its tags. They share a
-/// slot and are written atomically, so an eviction finds every page that was stored before it began.
+/// slot and are written atomically, so an eviction finds every page that was stored before it began. In an outage reads miss and
+/// pages are not stored. An eviction throws then, since its caller must know. A write that was sent and not answered in
+/// time may still take effect, like that of a page whose request ends after the eviction.
 /// </summary>
-internal sealed class FlotillaOutputCache(IFlotillaDatabase database, string prefix) : IOutputCacheStore
+internal sealed class FlotillaOutputCache(IFlotillaDatabase database, string prefix, ILogger logger) : IOutputCacheStore
 {
     private const int EvictedTogether = 32;
 
+    private readonly CircuitBreaker _breaker = new(database, prefix + "page/", logger, CancellationToken.None);
+
     /// <inheritdoc/>
-    public async ValueTask<byte[]?> GetAsync(string key, CancellationToken cancellationToken) =>
-        (await database.GetAsync(Page(IdOf(key)), cancellationToken))?.PlainValue().ToArray();
+    public async ValueTask<byte[]?> GetAsync(string key, CancellationToken cancellationToken)
+    {
+        var id = IdOf(key);
+        var page = await TryAsync(id, isWrite: false, cancel => database.GetAsync(Page(id), cancel), cancellationToken);
+        return page?.PlainValue().ToArray();
+    }
 
     /// <inheritdoc/>
     public async ValueTask SetAsync(string key, byte[] value, string[]? tags, TimeSpan validFor, CancellationToken cancellationToken)
@@ -26,7 +35,7 @@ internal sealed class FlotillaOutputCache(IFlotillaDatabase database, string pre
             batch.Put(Tag(tag) + id, "", life);
         }
 
-        await database.CommitAsync(batch, cancellationToken);
+        await TryAsync(id, isWrite: true, cancel => database.CommitAsync(batch, cancel), cancellationToken);
     }
 
     /// <inheritdoc/>
@@ -42,6 +51,20 @@ internal sealed class FlotillaOutputCache(IFlotillaDatabase database, string pre
 
     // The key of a page contains its URL and headers, which may be longer than a key may be.
     private static string IdOf(FlotillaBytes key) => $"{{{ValueDigest.Of(key.Memory.Span)}}}";
+
+    private async Task<T?> TryAsync<T>(string id, bool isWrite, Func<CancellationToken, ValueTask<T>> call, CancellationToken cancel)
+    {
+        using var retries = CancellationTokenSource.CreateLinkedTokenSource(cancel);
+        try
+        {
+            return await _breaker.CallAsync(id, isWrite, () => call(retries.Token).AsTask());
+        }
+        catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
+        {
+            await retries.CancelAsync(); // A late retry could bring back an evicted page.
+            return default;
+        }
+    }
 
     private string Page(string id) => $"{prefix}page/{id}";
 

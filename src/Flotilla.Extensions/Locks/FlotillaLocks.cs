@@ -7,7 +7,7 @@ namespace Flotilla.Extensions.Locks;
 
 /// <summary>
 /// Locks, semaphores, reader-writer locks and elections between processes. Each handle is a <see cref="FlotillaLockHandle"/>. They are
-/// not reentrant, and not fair between processes. Thread-safe; create one for each process.
+/// not reentrant, and serve their waiters in order. Thread-safe; create one for each process.
 /// </summary>
 public sealed partial class FlotillaLocks
     : IDistributedLockProvider, IDistributedSemaphoreProvider, IDistributedReaderWriterLockProvider, IDisposable
@@ -26,12 +26,14 @@ public sealed partial class FlotillaLocks
     {
     }
 
-    /// <summary>With another clock than the database's.</summary>
-    internal FlotillaLocks(IFlotillaDatabase database, FlotillaLockOptions options, ILogger<FlotillaLocks>? logger, TimeProvider time)
+    /// <summary>With another clock than the database's, and another life of tickets.</summary>
+    internal FlotillaLocks(
+        IFlotillaDatabase database, FlotillaLockOptions options, ILogger<FlotillaLocks>? logger, TimeProvider time,
+        TimeSpan? ticketLife = null)
     {
         ArgumentNullException.ThrowIfNull(database);
         _store = new LockStore(database, options.Prefix, options.Lease, time, logger ?? NullLogger<FlotillaLocks>.Instance);
-        _waiters = new Waiters(_store);
+        _waiters = new Waiters(_store with { TicketLife = ticketLife ?? _store.TicketLife });
     }
 
     internal EndlessWatch Watch => _waiters.Watch;
@@ -88,12 +90,12 @@ public sealed partial class FlotillaLocks
     public IDistributedSemaphore CreateSemaphore(string name, int maxCount)
     {
         ArgumentOutOfRangeException.ThrowIfNegativeOrZero(maxCount);
-        return Named(name, maxCount, "seat", $"fence-of-seat-{maxCount - 1}", folder => _store.TrySitAsync(folder, maxCount));
+        return Named(name, maxCount, Claim.Seat, $"fence-of-seat-{maxCount - 1}", folder => _store.TrySitAsync(folder, maxCount));
     }
 
     /// <inheritdoc/>
     public IDistributedReaderWriterLock CreateReaderWriterLock(string name) => new NamedReaderWriterLock(
-        Named(name, int.MaxValue, queue: null, Reader, _store.TryReadAsync),
+        Named(name, int.MaxValue, Claim.Read, Reader, _store.TryReadAsync),
         new NamedLock(name, 1, (timeout, cancel) => WriteAsync(_store.FolderOf(name, Reader), timeout, cancel)));
 
     /// <summary>Ends all waits. Locks that are held stay so, unless this is the service of <c>WithLocks</c>.</summary>
@@ -115,12 +117,12 @@ public sealed partial class FlotillaLocks
         }
     }
 
-    private NamedLock Lock(string name) => Named(name, 1, "lock", LockFence, folder => _store.TryTakeAsync(folder, "lock"));
+    private NamedLock Lock(string name) => Named(name, 1, Claim.Lock, LockFence, folder => _store.TryTakeAsync(folder, "lock"));
 
-    private NamedLock Named(string name, int maxCount, string? queue, string longestPart, Func<string, Task<FlotillaLockHandle?>> take)
+    private NamedLock Named(string name, int maxCount, Claim claim, string longestPart, Func<string, Task<FlotillaLockHandle?>> take)
     {
         var folder = _store.FolderOf(name, longestPart);
-        return new NamedLock(name, maxCount, (timeout, cancel) => WaitAsync(folder, queue, () => take(folder), timeout, cancel));
+        return new NamedLock(name, maxCount, (timeout, cancel) => WaitAsync(folder, claim, () => take(folder), timeout, cancel));
     }
 
     /// <summary>Returns false if the lock was lost before the work had ended.</summary>
@@ -141,10 +143,10 @@ public sealed partial class FlotillaLocks
     }
 
     private async Task<FlotillaLockHandle?> WaitAsync(
-        string folder, string? queue, Func<Task<FlotillaLockHandle?>> take, TimeSpan timeout, CancellationToken cancel)
+        string folder, Claim claim, Func<Task<FlotillaLockHandle?>> take, TimeSpan timeout, CancellationToken cancel)
     {
         FlotillaLockHandle? handle = null;
-        await _waiters.UntilAsync(folder, queue, AttemptAsync, timeout, cancel);
+        await _waiters.UntilAsync(folder, claim, AttemptAsync, timeout, cancel);
         return handle;
 
         async Task<bool> AttemptAsync()
@@ -169,12 +171,12 @@ public sealed partial class FlotillaLocks
         TimeSpan Left() =>
             timeout < TimeSpan.Zero ? timeout : TimeSpan.FromTicks(Math.Max(0, (timeout - _store.Time.GetElapsedTime(began)).Ticks));
 
-        while (await WaitAsync(folder, "writer", () => _store.TryTakeAsync(folder, "writer"), Left(), cancel) is { } handle)
+        while (await WaitAsync(folder, Claim.Write, () => _store.TryTakeAsync(folder, "writer"), Left(), cancel) is { } handle)
         {
             var isAcquired = false;
             try
             {
-                if (!await _waiters.UntilAsync(folder, queue: null, () => _store.HasNoReadersAsync(folder, cancel), Left(), cancel))
+                if (!await _waiters.UntilAsync(folder, claim: null, () => _store.HasNoReadersAsync(folder, cancel), Left(), cancel))
                 {
                     return null;
                 }

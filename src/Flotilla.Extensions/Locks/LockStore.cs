@@ -14,7 +14,7 @@ internal sealed record Seat(string Lease, string? Fence);
 
 /// <summary>
 /// The records of locks, and single attempts to take them. Those of one name are in a folder, <c>PREFIX{TAG}NAME/</c>: <c>lock</c>,
-/// <c>seat-N</c>, <c>writer</c> or <c>reader-ID</c>, and the fences, such as <c>fence-of-lock</c>.
+/// <c>seat-N</c>, <c>writer</c> or <c>reader-ID</c>, the fences, such as <c>fence-of-lock</c>, and each <see cref="Ticket"/>.
 /// </summary>
 internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, TimeSpan Lease, TimeProvider Time, ILogger Logger)
 {
@@ -22,6 +22,9 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
 
     /// <summary>The leases that were taken here, and are still held.</summary>
     public HeldLeases Held { get; } = new(Lease);
+
+    /// <summary>How long a waiter that has died keeps its place.</summary>
+    public TimeSpan TicketLife { get; init; } = TimeSpan.FromSeconds(Math.Min(Lease.TotalSeconds, 6));
 
     /// <summary>The folder of a record.</summary>
     public static string FolderOfKey(string key) => key[..(key.LastIndexOf('/') + 1)];

@@ -1,4 +1,3 @@
-using System.Collections.Concurrent;
 using Flotilla.Client;
 
 namespace Flotilla.Extensions.Locks;
@@ -9,49 +8,53 @@ namespace Flotilla.Extensions.Locks;
 internal sealed class Waiters : IDisposable
 {
     private readonly Lock _gate = new();
-    private readonly Dictionary<string, Line> _lines = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, List<Queue>> _queues = new(StringComparer.Ordinal);
     private readonly CancellationTokenSource _closed = new();
+    private readonly LockStore _store;
 
-    public Waiters(LockStore store) =>
+    public Waiters(LockStore store)
+    {
+        _store = store;
         Watch = new EndlessWatch(store.Database, store.Prefix, Take, WakeAll, () => store.Logger) { Time = store.Time };
+    }
 
     /// <summary>The watch of all locks.</summary>
     public EndlessWatch Watch { get; }
 
     /// <summary>Makes an attempt, and another whenever a record of the folder has gone. Returns false if the time is over first.</summary>
     /// <param name="folder">The folder of the lock.</param>
-    /// <param name="queue">Of the callers that name the same one, only the first makes attempts, since a release lets one in. Null
-    /// for callers that may all succeed.</param>
+    /// <param name="claim">What the caller waits for in its turn; null if it needs no turn.</param>
     /// <param name="attempt">Returns whether it has succeeded.</param>
     /// <param name="timeout">How long to wait; zero for one attempt.</param>
     /// <param name="cancel">Ends the wait with an exception.</param>
-    public async Task<bool> UntilAsync(string folder, string? queue, Func<Task<bool>> attempt, TimeSpan timeout, CancellationToken cancel)
+    public async Task<bool> UntilAsync(string folder, Claim? claim, Func<Task<bool>> attempt, TimeSpan timeout, CancellationToken cancel)
     {
         cancel.ThrowIfCancellationRequested();
         if (timeout == TimeSpan.Zero)
         {
-            return await attempt();
+            return (claim is null || await new Ticket(_store, folder, claim).IsFirstAsync(place: null, cancel)) && await attempt();
         }
 
         using var limit = new CancellationTokenSource(timeout, Watch.Time);
         using var patience = CancellationTokenSource.CreateLinkedTokenSource(cancel, _closed.Token, limit.Token);
-        var line = Enter(folder);
-        var turn = queue is null ? null : line.Turns.GetOrAdd(queue, static _ => new SemaphoreSlim(1));
-        var hasTurn = false;
+        var queue = Enter(folder, claim);
+        var (ticket, turn) = (queue.Ticket, queue.Turn.Wait(0, CancellationToken.None) ? null : queue.Turn.WaitAsync(patience.Token));
         try
         {
-            hasTurn = turn is not null && (turn.Wait(0, CancellationToken.None) || await turn.WaitAsync(Timeout.Infinite, patience.Token));
+            RecordVersion? place = turn is null ? null : await ticket!.DrawAsync(patience.Token);
+            await (turn ?? Task.CompletedTask);
             while (true)
             {
-                var freed = line.Freed;
-                if (await attempt())
+                var freed = queue.Freed;
+                if ((ticket is null || await ticket.IsFirstAsync(place, cancel)) && await attempt())
                 {
                     return true;
                 }
 
                 Watch.Start();
                 patience.Token.ThrowIfCancellationRequested();
-                await freed.WaitAsync(patience.Token);
+                await (ticket is null ? freed.WaitAsync(patience.Token)
+                    : KeepPlaceAsync(ticket, place ??= await ticket.DrawAsync(patience.Token), freed, patience.Token));
             }
         }
         catch (OperationCanceledException)
@@ -62,46 +65,94 @@ internal sealed class Waiters : IDisposable
         }
         finally
         {
-            Leave(folder, line, hasTurn ? turn : null);
+            await patience.CancelAsync();
+            await LeaveAsync(folder, queue, turn ?? Task.CompletedTask);
         }
     }
 
     /// <inheritdoc/>
     public void Dispose()
     {
+        Ticket[] tickets;
+        lock (_gate)
+        {
+            tickets = [.. _queues.Values.SelectMany(static queues => queues, static (_, queue) => queue.Ticket).OfType<Ticket>()];
+        }
+
         _closed.Cancel();
         Watch.Dispose();
-    }
-
-    private Line Enter(string folder)
-    {
-        lock (_gate)
+        if (tickets.Length > 0)
         {
-            var line = _lines.GetValueOrDefault(folder) ?? (_lines[folder] = new Line());
-            line.Count++;
-            return line;
+            // The database may be closed next.
+            Detached.Wait(() => Task.WhenAll(tickets.Select(static ticket => ticket.WithdrawAsync())));
         }
     }
 
-    private void Leave(string folder, Line line, SemaphoreSlim? turn)
+    private async Task KeepPlaceAsync(Ticket ticket, RecordVersion place, Task freed, CancellationToken cancel)
     {
-        turn?.Release();
+        do
+        {
+            await ticket.ShowAsync(place, cancel);
+            await freed.WaitAsync(ticket.UntilRenewal, Watch.Time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+        while (!freed.IsCompleted);
+    }
+
+    private Queue Enter(string folder, Claim? claim)
+    {
         lock (_gate)
         {
-            if (--line.Count == 0)
+            var queues = _queues.GetValueOrDefault(folder) ?? (_queues[folder] = []);
+
+            // Readers may all succeed, so each has a queue of its own.
+            if (claim is null || claim == Claim.Read || queues.Find(other => other.Claim == claim) is not { } queue)
             {
-                _lines.Remove(folder);
+                queues.Add(queue = new Queue(claim, claim is null ? null : new Ticket(_store, folder, claim)));
+            }
+
+            queue.Count++;
+            return queue;
+        }
+    }
+
+    private async Task LeaveAsync(string folder, Queue queue, Task turn)
+    {
+        await turn.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (turn.IsCompletedSuccessfully)
+        {
+            queue.Turn.Release();
+        }
+
+        lock (_gate)
+        {
+            if (--queue.Count > 0)
+            {
+                return;
+            }
+
+            if (_queues[folder].Remove(queue) && _queues[folder].Count == 0)
+            {
+                _queues.Remove(folder);
             }
         }
+
+        await (queue.Ticket?.WithdrawAsync() ?? Task.CompletedTask);
     }
 
     private void Take(FlotillaChange change)
     {
-        if (change.Kind != FlotillaChangeKind.Put)
+        if (change.Kind == FlotillaChangeKind.Put)
         {
-            lock (_gate)
+            return;
+        }
+
+        var key = change.Key.ToString();
+        var folder = LockStore.FolderOfKey(key);
+        lock (_gate)
+        {
+            foreach (var queue in _queues.GetValueOrDefault(folder)?.Where(one => Claim.MayHinder(one.Claim, key[folder.Length..])) ?? [])
             {
-                _lines.GetValueOrDefault(LockStore.FolderOfKey(change.Key.ToString()))?.Wake();
+                queue.Wake();
             }
         }
     }
@@ -110,19 +161,23 @@ internal sealed class Waiters : IDisposable
     {
         lock (_gate)
         {
-            foreach (var line in _lines.Values)
+            foreach (var queue in _queues.Values.SelectMany(static queues => queues))
             {
-                line.Wake();
+                queue.Wake();
             }
         }
     }
 
-    /// <summary>Those who wait for one name.</summary>
-    private sealed class Line
+    /// <summary>Callers of whom only the first makes attempts and shows the ticket, since a release lets one in.</summary>
+    private sealed class Queue(Claim? claim, Ticket? ticket)
     {
         private TaskCompletionSource _freed = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-        public ConcurrentDictionary<string, SemaphoreSlim> Turns { get; } = new(StringComparer.Ordinal);
+        public Claim? Claim => claim;
+
+        public Ticket? Ticket => ticket;
+
+        public SemaphoreSlim Turn { get; } = new(1);
 
         public int Count { get; set; }
 

@@ -34,6 +34,27 @@ public abstract class LockContract : Contract<IDistributedLockProvider>
         Assert.Null(await first.TryAcquireAsync());
     }
 
+    [Fact]
+    public async Task A_semaphore_has_its_count_and_readers_exclude_only_writers()
+    {
+        var provider = Process();
+        var seats = ((IDistributedSemaphoreProvider)provider).CreateSemaphore(Own + "seats", 2);
+        var shared = ((IDistributedReaderWriterLockProvider)provider).CreateReaderWriterLock(Own + "shared");
+        Assert.Throws<ArgumentOutOfRangeException>(() => ((IDistributedSemaphoreProvider)provider).CreateSemaphore("none", 0));
+        await using (await seats.AcquireAsync())
+        await using (await seats.AcquireAsync())
+        await using (await shared.AcquireReadLockAsync())
+        await using (await shared.AcquireReadLockAsync())
+        {
+            Assert.Null(await seats.TryAcquireAsync());
+            Assert.Null(await shared.TryAcquireWriteLockAsync());
+        }
+
+        await using var seat = await seats.AcquireAsync();
+        await using var writer = await shared.AcquireWriteLockAsync();
+        Assert.Null(await shared.TryAcquireReadLockAsync());
+    }
+
     public sealed class Ours(SharedCluster shared) : LockContract
     {
         protected override void Add(IServiceCollection services) =>

@@ -64,7 +64,6 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         Watch.Start();
         Detached.Start(SweepAsync);
         Detached.Start(FollowClearsAsync);
-        Detached.Start(() => RepeatAsync(Outage.ProbeAsync));
         Detached.Start(() => RepeatAsync(Outage.RepeatWritesAsync));
 
         // Copies that are made before the watch has begun must be dropped when it begins. So the cache waits a little.

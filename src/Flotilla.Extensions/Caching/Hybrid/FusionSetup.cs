@@ -7,7 +7,7 @@ using ZiggyCreatures.Caching.Fusion;
 namespace Flotilla.Extensions.Caching.Hybrid;
 
 /// <summary>Puts a FusionCache on Flotilla. This happens when the cache is built, after all choices of the application.</summary>
-internal sealed class FusionSetup(IFusionCacheBuilder fusion, string prefix, bool isHybrid)
+internal sealed class FusionSetup(IFusionCacheBuilder fusion, bool isHybrid)
 {
     private const int DefaultPendingKeys = 100_000;
 
@@ -15,7 +15,7 @@ internal sealed class FusionSetup(IFusionCacheBuilder fusion, string prefix, boo
     public EntrySerializer? Serializer { get; private set; }
 
     /// <summary>Gives the builder its parts. Returns the watch of the records.</summary>
-    public EndlessWatch Apply(IServiceProvider services, FusionCacheOptions options)
+    public EndlessWatch Apply(IServiceProvider services, FusionCacheOptions options, string prefix)
     {
         if (((object?)fusion.DistributedCache ?? fusion.DistributedCacheFactory ?? (object?)fusion.Backplane ?? fusion.BackplaneFactory)
             is not null || fusion.ThrowIfMissingDistributedCache || fusion.ThrowIfMissingBackplane)
@@ -40,10 +40,12 @@ internal sealed class FusionSetup(IFusionCacheBuilder fusion, string prefix, boo
         {
             MaxKeys = options.EnableAutoRecovery ? options.AutoRecoveryMaxItems ?? DefaultPendingKeys : null,
         };
-        var outage = backplane.Outage = new Outage(database, backplane, pending, options, logger)
+        var breaker = new CircuitBreaker(database, backplane.Entries, logger, backplane.Closed)
         {
             MinDuration = options.DistributedCacheCircuitBreakerDuration,
+            OwnTimeout = () => options.DefaultEntryOptions.DistributedCacheHardTimeout,
         };
+        var outage = backplane.Outage = new Outage(breaker, backplane, pending, options);
 
         // These two parts have taken over FusionCache's circuit breaker and auto-recovery, with their options.
         (options.EnableAutoRecovery, options.DistributedCacheCircuitBreakerDuration) = (false, TimeSpan.Zero);

@@ -1,0 +1,114 @@
+using Flotilla.Client;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Extensions.Caching;
+
+/// <summary>
+/// After one read of a cache that the cluster has not served in time, all calls fail at once. After such a write only writes do, since a
+/// full node still serves reads. That lasts until the key's shard answers a read in time. Thread-safe.
+/// </summary>
+internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string prefix, ILogger logger, CancellationToken closed)
+{
+    /// <summary>The time between two attempts in the background.</summary>
+    public static readonly TimeSpan ProbePause = TimeSpan.FromMilliseconds(250);
+
+    private static readonly TimeSpan DefaultTimeout = TimeSpan.FromMilliseconds(800);
+
+    private readonly TimeProvider _time = database.Clock();
+    private readonly Circuit _reads = new("reads and writes");
+    private readonly Circuit _writes = new("writes");
+
+    /// <summary>The least time for which calls fail at once.</summary>
+    public TimeSpan MinDuration { get; init; }
+
+    /// <summary>Returns the application's limit for a call, which counts if it is positive.</summary>
+    public Func<TimeSpan>? OwnTimeout { get; init; }
+
+    /// <summary>Whether reads fail at once.</summary>
+    public bool IsOpen => _reads.IsOpen;
+
+    private TimeSpan Timeout => OwnTimeout?.Invoke() is { Ticks: > 0 } own ? own : DefaultTimeout;
+
+    /// <summary>The failure of a call that has not waited for its answer.</summary>
+    public static FlotillaException Unavailable() => new(
+        CallOutcome.Unknown, "timeout", "timeout: the cluster has not answered the cache in time (a write may still happen)");
+
+    /// <summary>Makes a call about a key under the prefix. A call that takes too long goes on without its caller.</summary>
+    public async Task<T> CallAsync<T>(string key, bool isWrite, Func<Task<T>> start)
+    {
+        var circuit = isWrite ? _writes : _reads;
+        var call = _reads.IsOpen || circuit.IsOpen ? throw Unavailable() : start();
+        try
+        {
+            return await call.WaitAsync(Timeout, _time, CancellationToken.None);
+        }
+        catch (TimeoutException)
+        {
+            Detached.Start(async () => await ((Task)call).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing));
+            Open(circuit, key, "no answer in time");
+            throw Unavailable();
+        }
+        catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
+        {
+            Open(circuit, key, failure.Message);
+            throw;
+        }
+    }
+
+    private void Open(Circuit circuit, string key, string reason)
+    {
+        if (circuit.TryOpen())
+        {
+            LogOpen(logger, prefix, circuit.Calls, reason);
+            Detached.Start(async () =>
+            {
+                await ProbeAsync(key).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                circuit.Close();
+            });
+        }
+    }
+
+    private async Task ProbeAsync(string key)
+    {
+        long began;
+        do
+        {
+            await Task.Delay(MinDuration > ProbePause ? MinDuration : ProbePause, _time, closed);
+            began = _time.GetTimestamp();
+        }
+        while (!await AnswersAsync(key) || _time.GetElapsedTime(began) > Timeout);
+        LogClosed(logger, prefix);
+    }
+
+    private async Task<bool> AnswersAsync(string key)
+    {
+        try
+        {
+            // A missing record of the same slot: a large value might never come in time.
+            var whole = prefix + key;
+            await database.GetAsync(whole.Contains('}', StringComparison.Ordinal) ? whole + "?" : $"{prefix}{{{whole}}}", closed);
+            return true;
+        }
+        catch (FlotillaException failure)
+        {
+            return failure.Outcome == CallOutcome.Failed;
+        }
+    }
+
+    [LoggerMessage(22, LogLevel.Warning, "The cache {Prefix} skips {Calls} until the cluster answers. See flotilla status: {Reason}")]
+    private static partial void LogOpen(ILogger logger, string prefix, string calls, string reason);
+
+    [LoggerMessage(23, LogLevel.Information, "The cache {Prefix} uses the cluster again.")]
+    private static partial void LogClosed(ILogger logger, string prefix);
+
+    private sealed record Circuit(string Calls)
+    {
+        private bool _isOpen;
+
+        public bool IsOpen => Volatile.Read(ref _isOpen);
+
+        public bool TryOpen() => !Interlocked.Exchange(ref _isOpen, true);
+
+        public void Close() => Volatile.Write(ref _isOpen, false);
+    }
+}

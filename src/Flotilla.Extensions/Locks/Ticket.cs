@@ -1,0 +1,95 @@
+using System.Security.Cryptography;
+using Flotilla.Client;
+
+namespace Flotilla.Extensions.Locks;
+
+/// <summary>What a caller waits for.</summary>
+/// <param name="Tickets">How the names of its tickets begin.</param>
+/// <param name="Rivals">The same for the tickets that it must not overtake.</param>
+internal sealed record Claim(string Tickets, string Rivals)
+{
+    public static Claim Lock { get; } = new("wait-l", "wait-l");
+
+    public static Claim Seat { get; } = new("wait-s", "wait-s");
+
+    public static Claim Write { get; } = new("wait-rw", "wait-r");
+
+    public static Claim Read { get; } = new("wait-rr", "wait-rw");
+
+    /// <summary>Whether a record of the folder may stand in a caller's way: any but the ticket of somebody who is no rival.</summary>
+    public static bool MayHinder(Claim? claim, string part) =>
+        !part.StartsWith("wait-", StringComparison.Ordinal)
+        || (claim is not null && part.StartsWith(claim.Rivals, StringComparison.Ordinal));
+}
+
+/// <summary>A record in a lock's folder that tells other processes the place of the first waiter here. For one caller at a time.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A place is the version of a write to the lock's slot. So places have the order of arrival, whatever the clocks show.</item>
+/// <item>Nobody tries to take a lock while a rival's ticket has an earlier place.</item>
+/// <item>A ticket that gets another place also gets another key, since only a record that goes wakes the others.</item>
+/// <item>Tickets decide only the order, never who holds. So they can be short-lived: a waiter that was paused comes back with its
+/// place.</item>
+/// </list>
+/// </remarks>
+internal sealed class Ticket(LockStore store, string folder, Claim claim)
+{
+    private static readonly TimeSpan MaxLeaveTime = TimeSpan.FromSeconds(1);
+
+    private string? _key;
+    private RecordVersion _place;
+    private long _shownAt;
+    private Task _writing = Task.CompletedTask;
+
+    /// <summary>The time until the ticket must be shown again.</summary>
+    public TimeSpan UntilRenewal => TimeSpan.FromTicks(Math.Max(0, ((store.TicketLife / 3) - store.Time.GetElapsedTime(_shownAt)).Ticks));
+
+    /// <summary>Returns a place behind all earlier ones. Leaves no record. Thread-safe.</summary>
+    public async Task<RecordVersion> DrawAsync(CancellationToken cancel) =>
+        (await store.Database.CommitAsync(new AtomicBatch().Put(folder + "place", "").Delete(folder + "place"), cancel)).Version;
+
+    /// <summary>Whether no rival is ahead of a place, or for null whether none waits.</summary>
+    public async Task<bool> IsFirstAsync(RecordVersion? place, CancellationToken cancel) =>
+        !await store.Database.ScanAsync(folder + claim.Rivals, cancel).AnyAsync(
+            other => other.Key.ToString() != _key
+                && RecordVersion.TryParse(other.Value.ToString(), out var its) && (place is not { } own || its < own),
+            cancel);
+
+    /// <summary>Writes the ticket if it has another place or is due. Only the wait is cancelled, so that no write comes late.</summary>
+    public async Task ShowAsync(RecordVersion place, CancellationToken cancel)
+    {
+        await _writing.WaitAsync(cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        cancel.ThrowIfCancellationRequested();
+        var batch = new AtomicBatch();
+        if (_key is null || place != _place)
+        {
+            batch = _key is null ? batch : batch.Delete(_key);
+
+            // No longer than the name of a fence, for which the folder has room.
+            _key = $"{folder}{claim.Tickets}-{RandomNumberGenerator.GetHexString(6, lowercase: true)}";
+        }
+        else if (UntilRenewal > TimeSpan.Zero)
+        {
+            return;
+        }
+
+        (_place, _shownAt) = (place, store.Time.GetTimestamp());
+        _writing = store.Database.CommitAsync(batch.Put(_key, place.ToString(), store.TicketLife), CancellationToken.None).AsTask();
+        await _writing.WaitAsync(cancel);
+    }
+
+    /// <summary>Deletes the ticket. Never throws, and waits only briefly: the ticket also ends by itself.</summary>
+    public async Task WithdrawAsync()
+    {
+        if (_key is { } key)
+        {
+            await DeleteAsync(key).WaitAsync(MaxLeaveTime, store.Time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    private async Task DeleteAsync(string key)
+    {
+        await _writing.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await ((Task)store.Database.DeleteAsync(key).AsTask()).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+    }
+}

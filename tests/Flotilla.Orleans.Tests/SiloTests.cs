@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Net;
 using Flotilla.Client;
+using Flotilla.Extensions;
 using Flotilla.Local;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
@@ -31,6 +32,7 @@ public sealed class SiloTests(ITestOutputHelper output)
         var builder = Host.CreateEmptyApplicationBuilder(settings: null);
         builder.UseOrleansClient(client => client.UseFlotillaClustering(connection)
             .Configure<ClientMessagingOptions>(static calls => calls.ResponseTimeout = Never));
+        builder.AddFlotilla().WithPrefix("shop/");
         using var host = builder.Build();
         await host.StartAsync();
         Assert.Equal(0, await host.Services.GetRequiredService<IGrainFactory>().GetGrain<ICounter>(0).Read());
@@ -43,7 +45,8 @@ public sealed class SiloTests(ITestOutputHelper output)
         using var stop = new CancellationTokenSource();
         var counting = Task.WhenAll(Enumerable.Range(0, 2 * Grains).Select(i => CountAsync(grains, i % Grains, stop.Token)));
         await AllCountAsync();
-        await cluster.KillAsync(await cluster.LeaderOfAsync("orleans/default/clusters/default/table"));
+        Assert.Empty(await first.Services.GetRequiredService<IFlotillaDatabase>().ScanAsync("orleans/").ToListAsync());
+        await cluster.KillAsync(await cluster.LeaderOfAsync("shop/orleans/default/clusters/default/table"));
         await AllCountAsync();
         var own = AddressOf(first);
         var busiest = _acknowledged.Where(write => !write.Silo.Equals(own)).CountBy(static write => write.Silo).MaxBy(static w => w.Value);
@@ -81,6 +84,7 @@ public sealed class SiloTests(ITestOutputHelper output)
             .Configure<SiloMessagingOptions>(static calls => calls.ResponseTimeout = Never)
             .Configure<ClusterMembershipOptions>(static members =>
                 (members.NumMissedProbesLimit, members.TableRefreshTimeout) = (int.MaxValue, TimeSpan.FromMilliseconds(200))));
+        builder.AddFlotilla().WithPrefix("shop/");
         return builder.Build();
     }
 

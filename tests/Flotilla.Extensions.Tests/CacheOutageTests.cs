@@ -113,17 +113,17 @@ public sealed class CacheOutageTests : IDisposable
         await EndsWithAsync("a", null);
     }
 
-    [Fact]
-    public async Task Without_room_for_a_key_all_entries_go()
+    [Theory, InlineData(false), InlineData(true)]
+    public async Task Without_room_for_a_key_or_a_tag_all_entries_go(bool isByTag)
     {
-        await Other.SetAsync("9", "old");
+        await Other.SetAsync("a", "old");
         await CutAsync(_balancer.Close);
-        for (var key = 0; key <= 9; key++)
+        for (var name = 0; name < (isByTag ? 11 : 6); name++)
         {
-            await Cache.RemoveAsync($"{key}");
+            await (isByTag ? Cache.RemoveByTagAsync($"{name}").AsTask() : Cache.RemoveAsync($"{name}").AsTask());
         }
 
-        await EndsWithAsync("9", null);
+        await EndsWithAsync("a", null);
     }
 
     [Fact]

@@ -8,7 +8,7 @@ namespace Flotilla.Server.Console;
 /// </summary>
 internal static class ModeOutlook
 {
-    private const string Refused = "compare-and-swap, put-if-absent, increments, atomic batches, watches";
+    private const string Refused = "compare-and-swap, put-if-absent, increments, kept or changed expiries, atomic batches, watches";
 
     /// <summary>One sentence for each effect; none if clients notice nothing.</summary>
     /// <param name="config">The cluster.</param>

@@ -30,7 +30,7 @@ internal sealed partial class PendingWrites(
     private long _dropped;
     private long _fullUntilMs;
 
-    /// <summary>The most keys, apart from those of tags; null if failed writes are not repeated.</summary>
+    /// <summary>The most keys, and as many more for tags; null if failed writes are not repeated.</summary>
     public int? MaxKeys { get; init; }
 
     /// <summary>Some writes had no room, and all entries are yet to be removed.</summary>
@@ -71,7 +71,7 @@ internal sealed partial class PendingWrites(
         lock (_gate)
         {
             var (now, isTag, earlier) = (backplane.Copies.NowMs, backplane.IsTag(key), _writes.GetValueOrDefault(key));
-            if (!isTag && earlier is null && _writes.Count >= MaxKeys)
+            if (earlier is null && _writes.Count >= (isTag ? 2L : 1L) * MaxKeys)
             {
                 _dropped++;
                 return;

@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Reflection;
 using Flotilla.Client;
 using Flotilla.Testing;
@@ -42,11 +43,21 @@ internal static class CancellingCaller
                     var tasks = Tasks();
                     GC.Collect();
                     GC.WaitForPendingFinalizers();
+                    EmptyBufferPool();
                     answer = $"{Sockets()} {tasks} {Timer.ActiveCount + clock.Timers.Count} {GC.GetTotalMemory(true)} {unobserved}";
                     break;
             }
 
             Console.WriteLine(answer);
+        }
+    }
+
+    // The pool has a buffer of a size once two were returned on one thread, which may first happen in any round.
+    private static void EmptyBufferPool()
+    {
+        for (var size = 16; size <= 4 << 20; size *= 2)
+        {
+            _ = ArrayPool<byte>.Shared.Rent(size);
         }
     }
 

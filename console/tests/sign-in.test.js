@@ -123,7 +123,7 @@ test("Without the right operate the page changes records only, and a refusal has
     await save("user/1", "Bob", other);
     await other.getByText("Saved as version").waitFor();
     await save("price", "0", other);
-    await other.getByText(/user:bob may not/).waitFor();
+    await other.getByText(/user:bob needs the right write for "price"/).waitFor();
     await other.close();
 });
 

@@ -84,7 +84,7 @@ public sealed class BTree : IRecordStore
         return true;
     }
 
-    /// <inheritdoc/>
+    /// <summary>Removes all records, in O(1).</summary>
     public void Clear()
     {
         ThrowIfVisited();
@@ -107,21 +107,6 @@ public sealed class BTree : IRecordStore
         try
         {
             TreeReader.Visit(_writer.Root, prefix, from, ref visitor);
-        }
-        finally
-        {
-            _visits--;
-        }
-    }
-
-    /// <inheritdoc/>
-    public void VisitChanges<TVisitor>(IRecordView older, ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IChangeVisitor
-    {
-        _visits++;
-        try
-        {
-            TreeChanges.Visit(TreeSnapshot.RootOf(older), _writer.Root, from, ref visitor);
         }
         finally
         {

@@ -1,8 +1,8 @@
 namespace Flotilla.Data;
 
 /// <summary>
-/// The storage engine of a replica: records ordered by key, with snapshots. The interface is small, so that an engine for data
-/// larger than memory can replace the tree. There is one writer. Other threads may read snapshots meanwhile.
+/// The records of a replica, ordered by key: all in a <see cref="BTree"/>, or behind a <see cref="Cache.RecordCache"/>. There is one
+/// writer, which may change only keys that it has fetched. Other threads may read snapshots meanwhile.
 /// </summary>
 public interface IRecordStore : IRecordView
 {
@@ -21,9 +21,6 @@ public interface IRecordStore : IRecordView
     /// <summary>Removes a record. Returns true if the key existed.</summary>
     bool Remove(ReadOnlySpan<byte> key);
 
-    /// <summary>Removes all records, in O(1).</summary>
-    void Clear();
-
     /// <summary>An immutable view of the current records, in O(1). It need not be released.</summary>
     IRecordView Snapshot();
 }
@@ -36,6 +33,9 @@ public interface IRecordView
 
     /// <summary>The size of all keys and values in bytes.</summary>
     long Bytes { get; }
+
+    /// <summary>Whether a key may be used now. If not, its record is requested from the disk: ask again after the next answer.</summary>
+    bool Fetch(ReadOnlySpan<byte> key) => true;
 
     /// <summary>
     /// Finds a record. Its memory may be slices of a page. Slices of a snapshot never change. Those of a live store are valid
@@ -58,20 +58,15 @@ public interface IRecordView
         where TVisitor : struct, IRecordVisitor;
 
     /// <summary>
-    /// Visits the differences between <paramref name="older"/>, a snapshot of the same store, and this view. They come in key
-    /// order from <paramref name="from"/> (inclusive) on, until <paramref name="visitor"/> returns false. The time depends on the
-    /// number of changes, not on the size of the store. A live store must not be changed during the visit.
+    /// As <see cref="VisitPrefix"/>, but it ends where records must come from the disk. Then it requests them, and returns the key at
+    /// which to continue. Otherwise it returns null.
     /// </summary>
-    /// <exception cref="ArgumentException"><paramref name="older"/> is not a view of this kind of store.</exception>
-    void VisitChanges<TVisitor>(IRecordView older, ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IChangeVisitor;
-}
-
-/// <summary>Receives the differences between two views, in key order.</summary>
-public interface IChangeVisitor
-{
-    /// <summary>One key with its old and new record; null if there was or is none. Returns false to stop.</summary>
-    bool Visit(in Record? older, in Record? newer);
+    byte[]? VisitKnown<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
+        where TVisitor : struct, IRecordVisitor
+    {
+        VisitPrefix(prefix, from, ref visitor);
+        return null;
+    }
 }
 
 /// <summary>Receives records in key order.</summary>

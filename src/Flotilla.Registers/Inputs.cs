@@ -103,6 +103,9 @@ public abstract record RegisterInput
     /// <summary>Cancels the merge: this replica no longer leads, or the epoch is open again.</summary>
     public sealed record MergeOff : RegisterInput;
 
+    /// <summary>Records of <see cref="EpochTerms.State"/> have come from the disk.</summary>
+    public sealed record Fetched : RegisterInput;
+
     /// <summary>Time has passed.</summary>
     public sealed record Tick : RegisterInput;
 }
@@ -115,7 +118,10 @@ public abstract record RegisterInput
 /// <param name="Self">This replica as a voter; null if it is none, and serves nothing.</param>
 /// <param name="Voters">The number of voters, 1 to 64.</param>
 /// <param name="Slots">The slots that are served, with their slot epochs. They do not change during the epoch.</param>
-/// <param name="State">An immutable view of the state below the overlay, equal at every replica.</param>
+/// <param name="State">
+/// The state below the overlay. Until the seal it is equal at every replica, and only a recovery changes it: that renames versions, but
+/// keeps their order. The host fetches the key of a get.
+/// </param>
 /// <param name="StateTimeMs">The log time of that state. Values that had expired by then do not exist.</param>
 public sealed record EpochTerms(
     RegisterEpoch Epoch,

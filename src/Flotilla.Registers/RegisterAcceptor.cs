@@ -210,6 +210,12 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
 
     public void Receive(Query query, Action<RegisterMessage, ulong> reply)
     {
+        if (!Terms!.State.Fetch(query.Key.Span))
+        {
+            Postpone(query, reply);
+            return;
+        }
+
         var stamp = StampOf(query.Key);
         Item? item = query.WantsItem && stamp > query.Above ? ItemOf(query.Key) : null;
         reply(new QueryReply(query.Epoch, query.Question, stamp, item, HasNoRoom), Overlay.UnsyncedIn(query.Key));
@@ -245,6 +251,15 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
             reply(new MergeReply(query.Epoch, query.Question, items, isLast), _sealedIn);
         }
     }
+
+    // The same as a query that arrives later.
+    private void Postpone(Query query, Action<RegisterMessage, ulong> reply) => context.WhenFetched(() =>
+    {
+        if (Serves(query.Epoch))
+        {
+            Receive(query, reply);
+        }
+    });
 
     private void Close()
     {

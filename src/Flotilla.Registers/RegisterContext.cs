@@ -8,6 +8,7 @@ internal sealed class RegisterContext(RegisterOptions options, ulong boot, Epoch
 {
     private readonly SortedDictionary<(ulong After, ulong Order), Action> _waiting = [];
     private readonly Queue<Action> _ready = new();
+    private readonly List<Action> _fetching = [];
     private List<RegisterRecord> _records = [];
     private List<RegisterEffect> _effects = [];
     private ulong _persists;
@@ -63,6 +64,23 @@ internal sealed class RegisterContext(RegisterOptions options, ulong boot, Epoch
         {
             _waiting.Add((durable, ++_order), then);
         }
+    }
+
+    /// <summary>
+    /// Runs an action when more records of the state have come from the disk. It is dropped if too many wait, so a timer must repeat it.
+    /// </summary>
+    public void WhenFetched(Action then)
+    {
+        if (_fetching.Count < options.MaxCalls)
+        {
+            _fetching.Add(then);
+        }
+    }
+
+    public void Fetched()
+    {
+        _fetching.ForEach(_ready.Enqueue);
+        _fetching.Clear();
     }
 
     public void Persisted(ulong number)

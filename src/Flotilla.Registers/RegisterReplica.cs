@@ -117,6 +117,9 @@ public sealed class RegisterReplica
                 _context.Persisted(persisted.Number.Value);
                 Overlay.Synced(persisted.Number.Value);
                 break;
+            case RegisterInput.Fetched:
+                _context.Fetched();
+                break;
             case RegisterInput.Received { From: var from, Message: var message }:
                 Receive(from, message);
                 break;

@@ -28,7 +28,7 @@ public sealed partial class Replica
     public bool IsPaused => _machine.IsPaused;
 
     /// <summary>The last flush has left committed entries that it could have applied.</summary>
-    public bool IsBehind => _behindSince != Instant.Never;
+    public bool IsBehind => _behindSince != Instant.Never && _machine.Pause != Pause.ForRecords;
 
     /// <summary>Its place among the replicas that are behind, lowest first; 0 for none. Only for <see cref="ApplyTurns"/>.</summary>
     internal long Turn { get; set; }
@@ -37,7 +37,7 @@ public sealed partial class Replica
 
     // Whether the log's state here can't answer a read soon.
     private bool LeavesToOthers(bool stale, Instant now) =>
-        _machine.IsCleared || (!stale && IsBehind && Raft.Role != Role.Leader && now.MsSince(_behindSince) > LongBehindMs);
+        _machine.IsCleared || (!stale && _behindSince < now && Raft.Role != Role.Leader && now.MsSince(_behindSince) > LongBehindMs);
 
     private void Apply(ClockReading clock)
     {
@@ -45,7 +45,9 @@ public sealed partial class Replica
         var (before, work, fetching) = (_machine.LastApplied, 0L, false);
         if (IsPaused)
         {
-            work = budget > 0 ? Apply(_machine.Entry, clock) : 0;
+            // Records that have arrived are used at once, before they can be evicted.
+            var mayResume = _machine.Pause == Pause.ForRecords ? _hasFetched : budget > 0;
+            work = mayResume ? Apply(_machine.Entry, clock) : 0;
         }
         else
         {

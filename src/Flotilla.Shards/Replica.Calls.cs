@@ -19,7 +19,7 @@ namespace Flotilla.Shards;
 /// <item>A linearizable read of the log's state waits for a read index. If an epoch runs by then, the read goes to the
 /// registers instead. So the frozen state below an overlay answers no such read.</item>
 /// <item>Each request is in one place until it is answered: in <c>HeavyWrites</c>, <c>WaitingWrites</c>, <c>WaitingReads</c>,
-/// <c>RegisterHost</c>, <c>HeldCalls</c> (the way or the in-sync set is not known yet) or <c>UnsupportedCalls</c> (the mode may not
+/// <c>RegisterHost</c>, <c>HeldCalls</c> (the way, the in-sync set or its record is unknown) or <c>UnsupportedCalls</c> (the mode may not
 /// support it). It changes its place only if it certainly had no effect. A proposed write stays until its outcome is known or its
 /// deadline passes.</item>
 /// </list>
@@ -204,6 +204,9 @@ public sealed partial class Replica
                 // The name is from an epoch that is over. The write needs a new one.
                 _output.Answer(call, CommandResult.Of(ResultCode.InOtherMode));
                 break;
+            case CallWay.Registers when call is { IsWrite: false, Scan: null } && !_registers.Fetch(call.Command.Key.Span):
+                _fetching.Add(call);
+                break;
             case CallWay.Registers when RefusalForMemory(call.Command) is { } full:
                 _output.Answer(call, full);
                 break;
@@ -219,7 +222,11 @@ public sealed partial class Replica
     // The epoch of this retry is over, and its merge is applied here.
     private void SettleLate(RegisterCall call, Data.Version attempt)
     {
-        if (_machine.WasDone(attempt, call.Command.Key.Span) is { } wasDone)
+        if (!_machine.Store.Fetch(call.Command.Key.Span))
+        {
+            _fetching.Add(call);
+        }
+        else if (_machine.WasDone(attempt, call.Command.Key.Span) is { } wasDone)
         {
             Answer(call, wasDone ? new RegisterAnswer.Written(attempt) : new RegisterAnswer.NotOpen());
         }
@@ -300,8 +307,9 @@ public sealed partial class Replica
             return null;
         }
 
-        if (!Modes.InSyncGate.Holds(Ownership)
-            || (Raft.Role == Role.Leader && !IsPaused && _inSync.HeldByAll(Raft, Ownership, LastApplied) >= LastApplied))
+        var isHeld = !Modes.InSyncGate.Holds(Ownership)
+            || (Raft.Role == Role.Leader && !IsPaused && _inSync.HeldByAll(Raft, Ownership, LastApplied) >= LastApplied);
+        if (isHeld && _machine.KnowsVersionOf(in command))
         {
             return known;
         }
@@ -351,7 +359,7 @@ public sealed partial class Replica
     {
         for (var n = _held.Count; n > 0 && _held.TryTake(out var call); n--)
         {
-            if (call.Retry is { } name && _machine.IsOfLastEpoch(name.Version))
+            if (call.Retry is { } name && _machine.IsOfLastEpoch(name.Version) && _machine.Store.Fetch(call.Command.Key.Span))
             {
                 Answer(call,
                     _machine.Epochs.VersionOf(call.Command.Key.Span).CompareTo(name.Version) >= 0

@@ -1,4 +1,5 @@
 using System.Text;
+using Flotilla.Data;
 using Flotilla.Raft;
 using Flotilla.Shards.Image;
 using Flotilla.Shards.Memory;
@@ -118,7 +119,7 @@ public sealed partial class Replica
         command.Kind switch
         {
             CommandKind.Put or CommandKind.PutIfAbsent or CommandKind.CompareAndSwap or CommandKind.LearnKeys => true,
-            CommandKind.Increment => !_machine.Records.TryGet(command.Key.Span, out _),
+            CommandKind.Increment => !_machine.Store.Fetch(command.Key.Span) || !_machine.Store.TryGet(command.Key.Span, out _),
             CommandKind.Atomic => AtomicBatch.CommandsOf(in command).Exists(inner => MayGrow(in inner)),
             CommandKind.RedisBatch => RedisBatch.CommandsOf(in command).Any(static part => part.Command.Flags.HasFlag(DataFlags.Grows)),
             _ => false,

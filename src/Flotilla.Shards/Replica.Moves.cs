@@ -126,7 +126,9 @@ public sealed partial class Replica
         var proposed = false;
         TakeHeldMessages();
         _moves.HasMemory = !VotersAmong(Memory.Full).Any() && !Raft.ReplicasDiffer;
-        var mayStep = Raft.AcceptsProposals && !IsPaused; // A move copies the records of whole entries.
+
+        // Writes may wait for the disk all the time, and a move must use its own records before they are evicted.
+        var mayStep = Raft.AcceptsProposals && (!IsPaused || _machine.IsFetchingForCommand);
         foreach (var wanted in _moves.Step(
             _machine, Raft.Role == Role.Leader ? Raft.Term : null, mayStep, HeldByAll, clock.Now, _output.Moves))
         {

@@ -127,7 +127,8 @@ public sealed partial class Replica
     public IRecordView Records => _machine.Records;
 
     /// <summary>Commands and reads without an answer; at most <see cref="ReplicaOptions.MaxWaiting"/>.</summary>
-    public int Waiting => _writes.Count + _heavy.Count + _reads.Count + _held.Count + _unsupported.Count + _registers.Calls;
+    public int Waiting =>
+        _writes.Count + _heavy.Count + _reads.Count + _held.Count + _fetching.Count + _unsupported.Count + _registers.Calls;
 
     /// <summary>When <see cref="Tick"/> and <see cref="Flush"/> have work, if nothing else happens before.</summary>
     public Instant NextDeadline
@@ -141,7 +142,7 @@ public sealed partial class Replica
 
             var waiting = Instant.Min(
                 Instant.Min(Instant.Min(_writes.EarliestDeadline, _heavy.EarliestDeadline), _reads.EarliestDeadline),
-                Instant.Min(_held.EarliestDeadline, _unsupported.EarliestDeadline));
+                Instant.Min(Instant.Min(_held.EarliestDeadline, _fetching.EarliestDeadline), _unsupported.EarliestDeadline));
             var doubt = _held.Count > 0 && _inSync.DoubtEndsAt > _now ? _inSync.DoubtEndsAt : Instant.Never;
             var own = Instant.Min(
                 Instant.Min(Instant.Min(doubt, _expiryDeadline), _committed.RetryAt),
@@ -155,7 +156,8 @@ public sealed partial class Replica
     /// A hash of the applied state: equal on replicas with equal <see cref="LastApplied"/>, unless one <see cref="IsPaused"/>. Takes
     /// time linear in the data.
     /// </summary>
-    public ulong StateDigest() => _machine.StateDigest();
+    /// <param name="records">A view of all records, if some are on disk.</param>
+    public ulong StateDigest(IRecordView? records = null) => _machine.StateDigest(records);
 
     /// <summary>
     /// Whether this replica should rather not lead (<see cref="Raft.Raft.Reluctant"/>). It never should without its state.
@@ -276,7 +278,7 @@ public sealed partial class Replica
         if (state.LastApplied > _machine.LastApplied)
         {
             state.Level = Math.Max(_machine.Level, configuration.Level);
-            _machine = state;
+            (_machine, _hasFetched) = (state, true);
             _machine.KeepEvents(_options.EventBytes);
             _logClock.Saw(state.LogTimeMs, clock.Now);
             _snapshots.Installed();
@@ -309,6 +311,7 @@ public sealed partial class Replica
     public ReplicaOutput Flush(ClockReading clock)
     {
         _now = clock.Now;
+        RetryAfterFetch(clock);
         DecideUnsupported(clock);
         RouteHeldCalls(clock);
         ProposeWrites(clock);
@@ -340,7 +343,9 @@ public sealed partial class Replica
         _writes.Expire(_now, _output);
         _reads.Expire(_now, _output);
         _held.Expire(_now, _output);
+        _fetching.Expire(_now, _output);
         _unsupported.Expire(_now, _output);
+        TendCache();
 
         (_output, _lastOutput) = (_lastOutput, _output);
         _output.Clear();

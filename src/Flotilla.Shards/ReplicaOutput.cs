@@ -1,3 +1,4 @@
+using Flotilla.Data.Cache;
 using Flotilla.Raft;
 using Flotilla.Registers;
 using Flotilla.Shards.Epochs;
@@ -15,6 +16,9 @@ public sealed class ReplicaOutput
 
     /// <summary>Answers to commands and gets. The receiver owns the values.</summary>
     public List<(RequestId Id, CommandResult Result)> Replies { get; } = [];
+
+    /// <summary>Records to read from the disk, in any order. Report each with <see cref="Replica.RecordsFetched"/>.</summary>
+    public List<RecordRead> Reads { get; } = [];
 
     /// <summary>Answers to scans.</summary>
     public List<(RequestId Id, ScanPage Page)> Pages { get; } = [];
@@ -60,6 +64,7 @@ public sealed class ReplicaOutput
         RegisterSends.Clear();
         Effects.Clear();
         Replies.Clear();
+        Reads.Clear();
         Pages.Clear();
         Moves.Clear();
     }

@@ -18,7 +18,8 @@ internal static class ScanPages
     private const int RecordOverheadBytes = 96;
 
     /// <summary>Copies the requested records, without those that have expired or belong to other slots.</summary>
-    public static ScanPage Read(IRecordView records, SlotSet slots, long logTimeMs, in ScanRequest request)
+    /// <returns>Null if records must come from the disk. A page is read at one moment, so it then begins again.</returns>
+    public static ScanPage? Read(ChecksummedStore records, SlotSet slots, long logTimeMs, in ScanRequest request)
     {
         if (request.Limit is < 1 or > MaxLimit)
         {
@@ -28,8 +29,15 @@ internal static class ScanPages
         var collector = new Collector(slots, logTimeMs, request);
         if (request.Keys is { } keys)
         {
-            foreach (var key in keys)
+            for (var i = 0; i < keys.Count; i++)
             {
+                var key = keys[i];
+                if (!records.Fetch(key.Span))
+                {
+                    _ = records.Fetch(keys.Take(i + ChecksummedStore.FetchedTogether)); // Not all, since the page may be full before.
+                    return null;
+                }
+
                 if (records.TryGet(key.Span, out var record) && collector.Admits(key.Span, record.Value.Length, record.ExpiresAtMs))
                 {
                     collector.Records.Add(record with { Key = key, Value = record.KeepValue() });
@@ -43,8 +51,8 @@ internal static class ScanPages
             return new ScanPage(ResultCode.Ok, collector.Records, collector.More);
         }
 
-        records.VisitPrefix(request.Prefix.Span, request.From.Span, ref collector);
-        return new ScanPage(ResultCode.Ok, collector.Records, collector.More);
+        return records.VisitKnown(request.Prefix.Span, request.From.Span, ref collector) is null
+            ? new ScanPage(ResultCode.Ok, collector.Records, collector.More) : null;
     }
 
     private struct Collector(SlotSet slots, long logTimeMs, ScanRequest request) : IRecordVisitor

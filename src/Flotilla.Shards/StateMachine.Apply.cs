@@ -3,18 +3,20 @@ using Flotilla.Raft.Membership;
 using Flotilla.Registers.Epochs;
 using Flotilla.Shards.Epochs;
 using Flotilla.Shards.Moves;
+using Flotilla.Shards.Redis;
 using Flotilla.Shards.Watching;
 using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Shards;
 
 /// <content>
-/// <para>Applies an entry, at once or with pauses between its commands.</para>
+/// <para>Applies an entry, at once or with pauses: between its commands, and wherever it needs a record from the disk.</para>
 /// <list type="number">
 /// <item><b>Pauses change no result.</b> Nothing but <see cref="Resume"/> changes a paused machine. So replicas may pause at different
 /// places, and have the same state at the end of the entry.</item>
 /// <item><b>Reads may see a paused machine.</b> It shows the effects of some whole commands of the entry, and nothing of a Redis batch that
-/// has not ended. The entry is committed, so every later linearizable read waits for all of it.</item>
+/// has not ended. The entry is committed, so every later linearizable read waits for all of it. A step that pauses has changed only
+/// records that no linearizable read shows meanwhile: expired, staged, purged, merged or renamed ones.</item>
 /// <item><b>Whatever stands for a log index waits for the end of the entry:</b> <see cref="LastApplied"/>, images, digests, and the
 /// events that watchers may read.</item>
 /// </list>
@@ -23,11 +25,18 @@ public sealed partial class StateMachine
 {
     private readonly List<Command> _batch = [];
     private List<CommandResult>? _results;
+    private IEnumerator<Pause>? _beginning; // all that the entry does before its commands
     private int _next; // in _batch
     private long _pauseAt; // in terms of EntryWork
 
     /// <summary>The entry after <see cref="LastApplied"/> has begun, and <see cref="Resume"/> must continue it.</summary>
-    public bool IsPaused { get; private set; }
+    public bool IsPaused => Pause != Pause.None;
+
+    /// <summary>Why it is paused.</summary>
+    internal Pause Pause { get; private set; }
+
+    /// <summary>It waits for the records of a command. Unlike a paused step, that leaves slots and moves as they are.</summary>
+    internal bool IsFetchingForCommand => Pause == Pause.ForRecords && _beginning is null;
 
     /// <summary>The paused entry.</summary>
     internal Entry Entry { get; private set; }
@@ -56,33 +65,9 @@ public sealed partial class StateMachine
         Events?.Begin(entry.Index);
         LastEpochChange = EpochChange.None;
         _batch.Clear();
-        var records = _store.Count;
-        if (entry.Kind == EntryKind.Configuration)
-        {
-            Adopt(in entry);
-        }
-        else if (entry.Kind == EntryKind.Command && EpochStepCodec.IsStep(entry.Payload.Span))
-        {
-            Apply(EpochStepCodec.Decode(entry.Payload), entry.Index);
-        }
-        else if (entry.Kind == EntryKind.Command && ShardLogCodec.IsStep(entry.Payload.Span))
-        {
-            Apply(ShardLogCodec.Decode(entry.Payload), entry.Index);
-        }
-        else if (entry.Kind == EntryKind.Command)
-        {
-            var stampMs = CommandCodec.Decode(entry.Payload, _batch);
-            if (!Epochs.State.IsRunning)
-            {
-                // A leader stamps entries with max(last stamp, its clock). The maximum here also covers a new leader that did
-                // not know the last stamp.
-                Advance(stampMs, _batch.Count);
-            }
-        }
-
-        (Entry, _results, _next) = (entry, results, 0);
-        EntryWork = entry.Cost + (Math.Max(0, records - _store.Count) * Work.OfRemoval);
-        RunCommands(work);
+        _beginning = Begin(in entry).GetEnumerator();
+        (Entry, _results, _next, EntryWork) = (entry, results, 0, entry.Cost);
+        Continue(work);
     }
 
     /// <summary>Continues the paused entry, and adds to its results.</summary>
@@ -94,32 +79,84 @@ public sealed partial class StateMachine
             throw new InvalidOperationException($"No entry is paused after {LastApplied}.");
         }
 
-        RunCommands(work);
+        Continue(work);
     }
 
-    private void RunCommands(int? work)
+    private static IEnumerable<ReadOnlyMemory<byte>> KeysOf(Command command) => command.Kind switch
+    {
+        CommandKind.Atomic => [command.Key, .. AtomicBatch.CommandsOf(in command).Select(static inner => inner.Key)],
+        CommandKind.RedisBatch when RedisBatchCodec.Decode(command.Value) is var (watched, commands) =>
+        [
+            command.Key, .. watched.Select(static one => one.Key), .. commands.SelectMany(static one => one.Command.KeysOf(one.Arguments)),
+        ],
+        _ => [command.Key],
+    };
+
+    private IEnumerable<Pause> Begin(in Entry entry)
+    {
+        switch (entry.Kind)
+        {
+            case EntryKind.Configuration:
+                return Adopt(in entry);
+            case EntryKind.Command when EpochStepCodec.IsStep(entry.Payload.Span):
+                return Apply(EpochStepCodec.Decode(entry.Payload), entry.Index);
+            case EntryKind.Command when ShardLogCodec.IsStep(entry.Payload.Span):
+                return Apply(ShardLogCodec.Decode(entry.Payload), entry.Index);
+            case EntryKind.Command:
+                // A leader stamps entries with max(last stamp, its clock). The maximum here also covers a new leader that did
+                // not know the last stamp.
+                var stampMs = CommandCodec.Decode(entry.Payload, _batch);
+                return Epochs.State.IsRunning ? [] : Advance(stampMs, _batch.Count);
+            default:
+                return [];
+        }
+    }
+
+    private void Continue(int? work)
+    {
+        var records = _store.Count;
+        _beginning = _beginning?.MoveNext() == true ? _beginning : null;
+        EntryWork += Math.Max(0, records - _store.Count) * Work.OfRemoval;
+        Pause = _beginning?.Current ?? RunCommands(work);
+        if (!IsPaused)
+        {
+            EndEntry();
+        }
+    }
+
+    // A command runs only with all its records in memory. While it waits, those of the next ones are read too.
+    private bool FetchNext() =>
+        _store.Cache is not { IsWhole: false }
+        || _store.Fetch(KeysOf(_batch[_next]))
+        || _store.Fetch(_batch.Skip(_next).Take(ChecksummedStore.FetchedTogether).SelectMany(KeysOf));
+
+    private Pause RunCommands(int? work)
     {
         _pauseAt = EntryWork + work ?? long.MaxValue;
         var (index, isFrozen) = (Entry.Index, Epochs.State.IsRunning);
         while (_next < _batch.Count)
         {
-            var command = _batch[_next];
+            if (!isFrozen && !FetchNext())
+            {
+                return Pause.ForRecords;
+            }
+
+            var (command, digested) = (_batch[_next], _store.DigestedBytes);
             var result = isFrozen ? WhileEpochRuns(in command) : Execute(in command, index, (uint)_next, _results is not null);
             if (_redisBatch is null)
             {
                 _results?.Add(isFrozen || result.Version.Counter == index.Value ? result : Renamed(in result, in command));
-                EntryWork += Work.OfCommand;
+                EntryWork += Work.OfCommand + Work.OfRecords(_store.DigestedBytes - digested, arguments: 1);
                 _next++;
             }
 
             if (EntryWork >= _pauseAt && _next < _batch.Count)
             {
-                IsPaused = true;
-                return;
+                return Pause.ForOthers;
             }
         }
 
-        EndEntry();
+        return Pause.None;
     }
 
     private void EndEntry()
@@ -133,26 +170,30 @@ public sealed partial class StateMachine
     // Releases the payload.
     private void DropEntry()
     {
-        (IsPaused, Entry, _results, _redisBatch, _undecided) = (false, default, null, null, null);
+        (Pause, Entry, _beginning, _results, _redisBatch, _undecided) = (Pause.None, default, null, null, null, null);
         _batch.Clear();
     }
 
-    private void Apply((long StampMs, ShardLogEntry Step) entry, LogIndex index)
+    private IEnumerable<Pause> Apply((long StampMs, ShardLogEntry Step) entry, LogIndex index)
     {
         LastStepTook = false;
         if (entry.Step is ShardLogEntry.SetAccess access)
         {
             // Also while an epoch runs (StateMachine.Epochs.cs).
             LastStepTook = Ownership.SetAccess(access.Version, access.Document);
-            return;
+            yield break;
         }
 
         if (Epochs.State.IsRunning)
         {
-            return;
+            yield break;
         }
 
-        Advance(entry.StampMs, commands: 0);
+        foreach (var pause in Advance(entry.StampMs, commands: 0))
+        {
+            yield return pause;
+        }
+
         var (logTimeMs, mode) = (LogTimeMs, Ownership.Mode);
         LastStepTook = entry.Step is ShardLogEntry.Renew renew
             ? Renew(renew.Above, renew.Id, index)
@@ -171,6 +212,11 @@ public sealed partial class StateMachine
         if (LastStepTook && Events is { } events)
         {
             NoteMove(events, entry.Step);
+        }
+
+        foreach (var pause in _moves.TakeRest())
+        {
+            yield return pause;
         }
     }
 

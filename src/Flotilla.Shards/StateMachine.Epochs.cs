@@ -60,7 +60,7 @@ public sealed partial class StateMachine : IMergeTarget
     /// <summary>What a replica must know of the running epoch. O(1).</summary>
     /// <param name="self">The replica's node.</param>
     public EpochTerms TermsFor(NodeId self) =>
-        Epochs.TermsFor(self.Value, Ownership.Slots, _store.Snapshot(), LogTimeMs) with { Mark = Renewal.Mark };
+        Epochs.TermsFor(self.Value, Ownership.Slots, _store.Live, LogTimeMs) with { Mark = Renewal.Mark };
 
     /// <summary>The kind of epoch of a mode; null for modes that use the log.</summary>
     public static RegisterKind? KindOf(ShardMode mode) => mode switch
@@ -216,15 +216,25 @@ public sealed partial class StateMachine : IMergeTarget
         configuration == ConfigurationIndex && !IsConfigurationJoint
         && !Ownership.HasMoves && Ownership.State == ShardState.Active && KindOf(Ownership.Mode) == kind;
 
-    private void Apply((EpochStep Step, LogIndex Configuration) entry, LogIndex index)
+    private IEnumerable<Pause> Apply((EpochStep Step, LogIndex Configuration) entry, LogIndex index)
     {
+        if (entry.Step is EpochStep.Merge merge && Epochs.Takes(merge))
+        {
+            foreach (var pause in _store.ForEach(merge.Items, static item => item.Key, item => Epochs.Merge(in item)))
+            {
+                yield return pause;
+            }
+
+            entry.Step = merge with { Items = [] };
+        }
+
         var next = Epochs.State.Next;
         LastEpochChange = Epochs.Apply(
             entry.Step, index.Value,
             entry.Step is EpochStep.Open open && MayOpen(open.Kind, entry.Configuration));
         if (LastEpochChange != EpochChange.Ended)
         {
-            return;
+            yield break;
         }
 
         _lastEnd = new LastEnd(Epochs.State.ModeEpoch);
@@ -241,13 +251,13 @@ public sealed partial class StateMachine : IMergeTarget
         }
     }
 
-    private void Adopt(in Entry entry)
+    private IEnumerable<Pause> Adopt(in Entry entry)
     {
         var configuration = ConfigurationCodec.Decode(entry.Payload.Span)
             ?? throw new MalformedPayloadException("it names no configuration", 0);
         ConfigurationIndex = entry.Index;
         IsConfigurationJoint = configuration.IsJoint;
         Level = configuration.Level;
-        RenewAfterRecovery(in entry, configuration);
+        return RenewAfterRecovery(entry, configuration);
     }
 }

@@ -17,35 +17,40 @@ public sealed partial class StateMachine
     /// <param name="maxBytes">The most bytes to keep.</param>
     public void KeepEvents(long maxBytes) => Events = new EventLog(maxBytes, LastApplied, Renewal.EventsFrom);
 
+    /// <summary>False while the record of a write must come from the disk, to tell whether a recovery has renamed its version.</summary>
+    internal bool KnowsVersionOf(in Command command) => Renewal.IsNone || _store.Fetch(command.Key.Span);
+
     // A configuration that begins a recovery. No other entry of this log has such a term (Raft.Recovery.cs).
-    private void RenewAfterRecovery(in Entry entry, Configuration configuration)
+    private IEnumerable<Pause> RenewAfterRecovery(Entry entry, Configuration configuration)
     {
         if (configuration.Level >= FormatLevel.Renewal && Raft.Raft.RecoveredAtMs(LastTerm, entry.Term) is { } askedMs)
         {
-            Begin(Renewal.Next(Epochs.State.ModeEpoch, 0, entry.Term.Value, Math.Max(LogTimeMs, askedMs)), entry.Index);
-            if (configuration.Confirmed is { } confirmed)
+            var renewal = Renewal.Next(Epochs.State.ModeEpoch, 0, entry.Term.Value, Math.Max(LogTimeMs, askedMs));
+            foreach (var pause in configuration.Confirmed is { } confirmed ? Rename(confirmed, renewal) : [])
             {
-                Rename(confirmed);
+                yield return pause;
             }
+
+            Begin(renewal, entry.Index);
         }
     }
 
     // See the remarks of Renewal, 7.
-    private void Rename(LogIndex confirmed)
+    private IEnumerable<Pause> Rename(LogIndex confirmed, Renewal renewal)
     {
-        var doubtful = new DoubtfulRecords(confirmed, LastApplied, Ownership.Slots);
-        _store.Visit([], ref doubtful);
-        foreach (var key in doubtful.Keys)
+        for (byte[]? from = []; from is not null;)
         {
-            _ = _store.TryGet(key, out var record);
-            var version = Renewal.Renamed(record.Version);
-            if (record.Value.Length < Record.LongBytes)
+            var doubtful = new DoubtfulRecords(confirmed, LastApplied, Ownership.Slots);
+            from = _store.VisitKnown([], from, ref doubtful);
+            foreach (var key in doubtful.Keys)
             {
-                _store.Put(key, record.Value.Span, version, record.ExpiresAtMs);
+                _ = _store.TryGet(key, out var record);
+                _store.Put(record with { Key = key, Version = renewal.Renamed(record.Version) });
             }
-            else
+
+            if (from is not null)
             {
-                _store.PutKept(key, record.Value, version, record.ExpiresAtMs);
+                yield return Pause.ForRecords;
             }
         }
 
@@ -55,7 +60,7 @@ public sealed partial class StateMachine
 
     // The stored result of a write, with the version that its record has now.
     private CommandResult Renamed(in CommandResult stored, in Command command) =>
-        !Renewal.IsNone && stored.Code == ResultCode.Ok
+        !Renewal.IsNone && stored.Code == ResultCode.Ok && command.NamesKey
             && _store.TryGet(command.Key.Span, out var record) && Renewal.IsRenamed(record.Version, stored.Version)
             ? stored with { Version = record.Version }
             : stored;

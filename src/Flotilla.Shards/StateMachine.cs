@@ -136,20 +136,19 @@ public sealed partial class StateMachine
     /// <summary>
     /// The records were dropped, because a snapshot will replace this machine. It applies no entries and answers no reads.
     /// </summary>
-    public bool IsCleared { get; private set; }
+    public bool IsCleared => _store.IsCleared;
 
     /// <summary>Drops the records.</summary>
     public void Clear()
     {
         _store.Clear();
-        IsCleared = true;
         DropEntry();
     }
 
-    /// <summary>The current records, in a view that later entries do not change.</summary>
-    internal IRecordView RecordSnapshot() => _store.Snapshot();
+    /// <summary>The same as <see cref="Records"/>.</summary>
+    internal ChecksummedStore Store => _store;
 
-    /// <summary>The current idempotency keys, in such a view.</summary>
+    /// <summary>The current idempotency keys, in a view that later entries do not change.</summary>
     internal KeyImage KeyImage() => _keys.Snapshot();
 
     /// <summary>Open sessions, including expired ones that are not removed yet.</summary>
@@ -189,7 +188,7 @@ public sealed partial class StateMachine
     }
 
     /// <summary>
-    /// Reads a record from the applied state. The value stays valid. A frozen slot only answers
+    /// Reads a record that was fetched. The value stays valid. A frozen slot only answers
     /// <paramref name="stale"/> reads, since the target may already own it.
     /// </summary>
     public CommandResult Get(ReadOnlyMemory<byte> key, bool stale = false) => Get(key, stale, out _);
@@ -218,10 +217,15 @@ public sealed partial class StateMachine
     /// ones unless <paramref name="stale"/>, since the target may already own them. <see cref="ScanPage.Slots"/> names the slots read.
     /// Records expire by the log time, or by <paramref name="nowMs"/> if that is later.
     /// </summary>
-    public ScanPage Scan(in ScanRequest request, bool stale = false, long nowMs = 0)
+    /// <exception cref="InvalidOperationException">Records must come from the disk first.</exception>
+    public ScanPage Scan(in ScanRequest request, bool stale = false, long nowMs = 0) =>
+        TryScan(in request, stale, nowMs) ?? throw new InvalidOperationException("Records were scanned before they were fetched.");
+
+    /// <summary>The same, or null if it has requested records from the disk.</summary>
+    internal ScanPage? TryScan(in ScanRequest request, bool stale, long nowMs)
     {
         var slots = stale ? Ownership.Slots.Slots : Ownership.Served;
-        return ScanPages.Read(_store, slots, Math.Max(LogTimeMs, nowMs), in request) with { Slots = slots };
+        return ScanPages.Read(_store, slots, Math.Max(LogTimeMs, nowMs), in request) is { } page ? page with { Slots = slots } : null;
     }
 
     /// <summary>
@@ -241,7 +245,7 @@ public sealed partial class StateMachine
     /// Also finds results whose key ended only because of a jump of log time, below <see cref="FormatLevel.Outages"/>. Only for
     /// retries, since a client may use a key again after its life.
     /// </param>
-    /// <param name="answer">The stored result.</param>
+    /// <param name="answer">The stored result. Its version is right only if <see cref="KnowsVersionOf"/>.</param>
     internal bool TryRecall(in Command command, bool outlived, out CommandResult answer)
     {
         answer = default;
@@ -254,7 +258,7 @@ public sealed partial class StateMachine
                 || (outlived && _lifetimes.TryRecallOutlived(once, in command, slot, LogTimeMs, out answer)),
             _ => false,
         };
-        answer = Renamed(in answer, in command);
+        answer = isKnown && KnowsVersionOf(in command) ? Renamed(in answer, in command) : answer;
         return isKnown;
     }
 
@@ -262,7 +266,8 @@ public sealed partial class StateMachine
     /// A hash of the whole state: records with versions and expiry times, sessions, idempotency keys, log time and slots.
     /// Equal on all replicas that have applied the same entries, which the simulator checks. Takes time linear in the data.
     /// </summary>
-    public ulong StateDigest()
+    /// <param name="records">A view of all records, if some are on disk.</param>
+    public ulong StateDigest(IRecordView? records = null)
     {
         var visitor = new DigestVisitor(new StableHash(0));
         visitor.Hash.Add((ulong)LogTimeMs);
@@ -283,26 +288,35 @@ public sealed partial class StateMachine
         visitor.Hash.Add(Renewal.EventsFrom);
         _sessions.AddTo(ref visitor.Hash);
         _keys.AddTo(ref visitor.Hash);
-        _store.Visit([], ref visitor);
+        (records ?? _store).Visit([], ref visitor);
         return visitor.Hash.Value;
     }
 
-    private void Advance(long stampMs, int commands)
+    private IEnumerable<Pause> Advance(long stampMs, int commands)
     {
         LogTimeMs = _lifetimes.Advance(LogTimeMs, stampMs);
+        _lifetimes.RemoveExpired(LogTimeMs, commands);
+        return _expiry.NextMs > LogTimeMs ? [] : _store.ForEach(TakeExpired(), static key => key, RemoveExpired);
+    }
+
+    private IEnumerable<byte[]> TakeExpired()
+    {
         for (var n = 0; n < MaxExpiredPerEntry && _expiry.TryTake(LogTimeMs, out var key); n++)
         {
-            if (Events is { } events && _store.TryGet(key.Span, out var record))
-            {
-                events.Add(ShardEventKind.Expire, key.Span, [], record.Version);
-            }
+            yield return key.ToArray();
+        }
+    }
 
-            KeepEnd(key.Span);
-            _store.Remove(key.Span);
-            _removals.Note(key.Span, Epochs.State.ModeEpoch);
+    private void RemoveExpired(byte[] key)
+    {
+        if (Events is { } events && _store.TryGet(key, out var record))
+        {
+            events.Add(ShardEventKind.Expire, key, [], record.Version);
         }
 
-        _lifetimes.RemoveExpired(LogTimeMs, commands);
+        KeepEnd(key);
+        _store.Remove(key);
+        _removals.Note(key, Epochs.State.ModeEpoch);
     }
 
     /// <summary>Whether a record with this expiry time has expired at this log time.</summary>

@@ -6,7 +6,8 @@ namespace Flotilla.Shards;
 /// <summary>
 /// The reads of one replica that have no answer yet. Linearizable reads wait for a read index; all that arrived before
 /// a flush share one (dissertation, section 6.4). Stale reads only wait for their turn. Every read is answered exactly
-/// once, at its deadline at the latest. All refusals are definite, since a refused read has read nothing.
+/// once, at its deadline at the latest. All refusals are definite, since a refused read has read nothing. A read that lacks a record waits
+/// for the disk, and others overtake it.
 /// </summary>
 /// <remarks>
 /// <para>No read shows a record that has expired by this replica's clock, however far the log time lags after an outage, an election,
@@ -29,14 +30,19 @@ internal sealed class WaitingReads(ReplicaOptions options)
 
     private const int ReplyOverheadBytes = 128;
 
+    private const long NotFetched = -1;
+
     private readonly List<Batch> _requested = []; // in the order of the requests
     private readonly Stack<Batch> _pool = new();
+    private readonly Batch _fetchingStale = new();
+    private Batch _fetching = new();
     private Batch _gathered = new();
     private Batch _stale = new();
     private Batch _late = new();
     private long _lateUntilMs;
     private ulong _lastId;
     private bool _isDeferred;
+    private bool _hasFetched;
 
     /// <summary>Reads without an answer.</summary>
     public int Count { get; private set; }
@@ -61,7 +67,7 @@ internal sealed class WaitingReads(ReplicaOptions options)
     }
 
     /// <summary>Whether linearizable reads wait.</summary>
-    public bool HasLinearizable => _gathered.Reads.Count > 0 || _requested.Count > 0 || _late.Reads.Count > 0;
+    public bool HasLinearizable => _gathered.Reads.Count > 0 || _requested.Count > 0 || _late.Reads.Count > 0 || _fetching.Reads.Count > 0;
 
     /// <summary>
     /// Returns and removes all linearizable reads, because the log's state is incomplete while an epoch runs. Raft's
@@ -73,6 +79,8 @@ internal sealed class WaitingReads(ReplicaOptions options)
         _gathered.Clear();
         Divert(_late, into);
         _late.Clear();
+        Divert(_fetching, into);
+        _fetching.Clear();
         foreach (var batch in _requested)
         {
             Divert(batch, into);
@@ -129,6 +137,14 @@ internal sealed class WaitingReads(ReplicaOptions options)
         }
     }
 
+    /// <summary>Records have come from the disk, so the reads that lacked one are tried again.</summary>
+    public void Fetched()
+    {
+        _stale.Reads.InsertRange(_stale.Next, _fetchingStale.Reads);
+        _fetchingStale.Clear();
+        _hasFetched = true;
+    }
+
     /// <summary>Answers reads from the applied state, up to the limit of one flush.</summary>
     /// <param name="machine">The applied state.</param>
     /// <param name="raft">The group.</param>
@@ -138,11 +154,15 @@ internal sealed class WaitingReads(ReplicaOptions options)
     {
         if (_late.Reads.Count > 0 && (machine.LogTimeMs >= _lateUntilMs || nowMs < _lateUntilMs || RefusalOfLate(raft) is not null))
         {
-            _late.ReadIndex = LogIndex.Zero; // Theirs is applied.
-            _requested.Insert(0, _late);
-            _late = _pool.TryPop(out var pooled) ? pooled : new Batch();
+            Repeat(ref _late);
         }
 
+        if (_hasFetched && _fetching.Reads.Count > 0)
+        {
+            Repeat(ref _fetching);
+        }
+
+        _hasFetched = false;
         var (budget, late) = (options.ReadBytesPerFlush, _late.Reads.Count);
         if (_stale.Reads.Count > 0 && Serve(_stale, machine, raft, nowMs, output, ref budget))
         {
@@ -179,6 +199,8 @@ internal sealed class WaitingReads(ReplicaOptions options)
         Expire(_stale, now, output);
         Expire(_gathered, now, output);
         Expire(_late, now, output);
+        Expire(_fetching, now, output);
+        Expire(_fetchingStale, now, output);
         for (var i = _requested.Count - 1; i >= 0; i--)
         {
             var batch = _requested[i];
@@ -194,6 +216,13 @@ internal sealed class WaitingReads(ReplicaOptions options)
     private static ResultCode? RefusalOfLate(Raft.Raft raft) =>
         raft.Role != Role.Leader ? ResultCode.NotLeader : raft.HasRoomToCommit ? null : ResultCode.Overloaded;
 
+    private void Repeat(ref Batch batch)
+    {
+        batch.ReadIndex = LogIndex.Zero; // Theirs is applied.
+        _requested.Insert(0, batch);
+        batch = _pool.TryPop(out var pooled) ? pooled : new Batch();
+    }
+
     // True if no read is left in the batch.
     private bool Serve(Batch batch, StateMachine machine, Raft.Raft raft, long nowMs, ReplicaOutput output, ref int budget)
     {
@@ -208,6 +237,10 @@ internal sealed class WaitingReads(ReplicaOptions options)
             if (dueMs == 0)
             {
                 Count--;
+            }
+            else if (dueMs == NotFetched)
+            {
+                (stale ? _fetchingStale : _fetching).Reads.Add(read);
             }
             else if (RefusalOfLate(raft) is { } code)
             {
@@ -226,9 +259,14 @@ internal sealed class WaitingReads(ReplicaOptions options)
         return batch.Next == batch.Reads.Count;
     }
 
-    // Answers the read and returns 0, or returns the log time that it must wait for.
+    // Answers the read and returns 0, or returns what it must wait for: a log time, or NotFetched.
     private static long TryGet(in Read read, bool stale, long atMs, StateMachine machine, ReplicaOutput output, ref int budget)
     {
+        if (!machine.Store.Fetch(read.Key.Span))
+        {
+            return NotFetched;
+        }
+
         var result = machine.Get(read.Key, stale, out var expiresAtMs);
         var isDue = StateMachine.IsExpired(expiresAtMs, atMs);
         budget -= result.Value.Length;
@@ -244,7 +282,11 @@ internal sealed class WaitingReads(ReplicaOptions options)
     private static long TryScan(
         RequestId id, in ScanRequest request, bool stale, long atMs, StateMachine machine, ReplicaOutput output, ref int budget)
     {
-        var page = machine.Scan(in request, stale, stale ? atMs : 0);
+        if (machine.TryScan(in request, stale, stale ? atMs : 0) is not { } page)
+        {
+            return NotFetched;
+        }
+
         var dueMs = 0L;
         foreach (var record in page.Records)
         {

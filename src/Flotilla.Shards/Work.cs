@@ -22,5 +22,5 @@ internal static class Work
 
     /// <summary>A change of a record's expiry. It finds and writes the value, as PEXPIRE does.</summary>
     public static long OfExpire(Data.IRecordView records, ReadOnlyMemory<byte> key) =>
-        records.TryGet(key.Span, out var record) ? OfRecords(2L * record.Value.Length, arguments: 3) : 0;
+        records.Fetch(key.Span) && records.TryGet(key.Span, out var record) ? OfRecords(2L * record.Value.Length, arguments: 3) : 0;
 }

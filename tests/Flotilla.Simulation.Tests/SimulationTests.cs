@@ -141,6 +141,19 @@ public sealed class SimulationTests
     }
 
     [Fact]
+    [Trait("Hazard", "73")]
+    public void Replicas_that_must_fetch_most_records_from_their_disks_keep_every_promise()
+    {
+        var totals = RunFrom(SimulationOptions.FirstWithCaches, 10);
+        string[] events =
+        [
+            "read", "read for apply", "read for registers", "failed read", "failed checkpoint of records",
+            "accepted move", "step Purge", "epoch Ended", "recovery", "transfer", "installed snapshot",
+        ];
+        Assert.All(events, what => Assert.True(totals.GetValueOrDefault(what) >= 1, $"{what} did not happen"));
+    }
+
+    [Fact]
     [Trait("Hazard", "17")]
     public void A_rolled_back_disk_is_noticed_and_a_second_process_refused_and_neither_loses_anything()
     {

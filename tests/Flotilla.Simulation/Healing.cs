@@ -58,8 +58,13 @@ internal sealed partial class Healing(World world, Workload.Workload workload, O
             LeaveRegisters();
         }
 
-        foreach (var hosted in world.Nodes.SelectMany(n => n.Replicas).Where(r => !IsExcused(r)))
+        foreach (var hosted in world.Nodes.SelectMany(n => n.Replicas).Where(r => !IsExcused(r)).ToList())
         {
+            if (hosted.Replica.IsPaused)
+            {
+                world.Scheduler.RunUntil(world.Scheduler.NowUs + ServeUs, () => !hosted.Replica.IsPaused);
+            }
+
             world.States.Check(hosted);
         }
 

@@ -31,6 +31,12 @@ public sealed record SimulationOptions
     /// <summary>From this seed on clusters have long outages, and clients repeat writes after them.</summary>
     public const ulong FirstWithOutages = 4_000_001;
 
+    /// <summary>From this seed on replicas have only a few of their records in memory, in each kind of run in turn.</summary>
+    public const ulong FirstWithCaches = 4_500_001;
+
+    /// <summary>The largest cache of a replica (<see cref="Nodes.SimulatedRecords"/>); 0 if all records are in memory.</summary>
+    public long CacheBytes { get; init; }
+
     /// <summary>How many nodes the cluster has.</summary>
     public int Nodes { get; init; } = 3;
 
@@ -159,6 +165,13 @@ public sealed record SimulationOptions
     /// <summary>The settings for a seed.</summary>
     public static SimulationOptions For(ulong seed)
     {
+        if (seed >= FirstWithCaches)
+        {
+            ulong[] kinds = [FirstWithMoves, FirstWithRegisters, FirstWithLostMajorities, FirstWithTransfers, FirstWithOutages];
+            var (round, kind) = Math.DivRem(seed - FirstWithCaches, (ulong)kinds.Length);
+            return For(kinds[kind] + round) with { CacheBytes = 1500 };
+        }
+
         var chance = new Chance(seed ^ 0x5EEDF00D);
         var tight = chance.Hit(0.5);
         var other = new Chance(seed ^ 0x5A4B5407);

@@ -3,9 +3,6 @@ namespace Flotilla.Data.Tree;
 /// <summary>An immutable state of the tree. Any thread may read it, also while the tree is written.</summary>
 internal sealed class TreeSnapshot(Node root, long count, long bytes) : IRecordView
 {
-    /// <summary>The root.</summary>
-    public Node Root => root;
-
     /// <inheritdoc/>
     public long Count { get; } = count;
 
@@ -22,14 +19,4 @@ internal sealed class TreeSnapshot(Node root, long count, long bytes) : IRecordV
     /// <inheritdoc/>
     public void VisitPrefix<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
         where TVisitor : struct, IRecordVisitor => TreeReader.Visit(root, prefix, from, ref visitor);
-
-    /// <inheritdoc/>
-    public void VisitChanges<TVisitor>(IRecordView older, ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IChangeVisitor => TreeChanges.Visit(RootOf(older), root, from, ref visitor);
-
-    /// <summary>The root of a view, which must be a snapshot of a tree.</summary>
-    public static Node RootOf(IRecordView view) =>
-        view is TreeSnapshot snapshot
-            ? snapshot.Root
-            : throw new ArgumentException($"A {view.GetType().Name} is no snapshot of a tree.", nameof(view));
 }

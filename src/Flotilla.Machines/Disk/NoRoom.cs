@@ -7,7 +7,7 @@ public static class NoRoom
     private const int PermissionDenied = 13;
     private const int TooManyOpenFilesOfAll = 23;
     private const int TooManyOpenFiles = 24;
-    private const int DiskFull = 28;
+    internal const int DiskFull = 28;
     private const int QuotaExceeded = 122;
 
     /// <summary>

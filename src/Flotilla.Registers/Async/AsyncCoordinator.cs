@@ -173,7 +173,7 @@ internal sealed class AsyncCoordinator : Coordinator
             Context.Answer(
                 waiting.Call,
                 waiting.InVain is not RegisterAnswer.Indeterminate { Name: var name } ? new RegisterAnswer.NotOpen()
-                : merged is null ? waiting.InVain
+                : merged is null || !Terms.State.Fetch(waiting.Key.Span) ? waiting.InVain
                 : merged.VersionOf(waiting.Key.Span).CompareTo(name.Version) >= 0 ? new RegisterAnswer.Written(name.Version)
                 : new RegisterAnswer.NotOpen());
         }

@@ -114,7 +114,7 @@ public sealed class EpochLog(IMergeTarget records, EpochState state) : IMergedSt
             case EpochStep.Reopen reopen when reopen.Epoch == State.Epoch && State is { IsRunning: true, IsSealed: true }:
                 State = State with { Epoch = new RegisterEpoch(index), IsSealed = false, Next = null };
                 return EpochChange.Opened;
-            case EpochStep.Merge merge when merge.Epoch == State.Epoch && State is { IsRunning: true, IsSealed: true }:
+            case EpochStep.Merge merge when Takes(merge):
                 foreach (var item in merge.Items)
                 {
                     Merge(in item);
@@ -199,7 +199,7 @@ public sealed class EpochLog(IMergeTarget records, EpochState state) : IMergedSt
     /// <summary>The description of the current epoch for a replica.</summary>
     /// <param name="self">The replica's name.</param>
     /// <param name="slots">The slots that the shard owns.</param>
-    /// <param name="view">An immutable view of the current records.</param>
+    /// <param name="view">The records.</param>
     /// <param name="timeMs">The log time.</param>
     public EpochTerms TermsFor(string self, SlotEpochs slots, IRecordView view, long timeMs)
     {
@@ -230,7 +230,11 @@ public sealed class EpochLog(IMergeTarget records, EpochState state) : IMergedSt
         return voters.Count is > 0 and <= 64;
     }
 
-    private void Merge(in Item item)
+    /// <summary>Whether a merge has an effect now.</summary>
+    public bool Takes(EpochStep.Merge merge) => merge?.Epoch == State.Epoch && State is { IsRunning: true, IsSealed: true };
+
+    /// <summary>Applies one item of such a merge ahead of its step, for a caller that may have to wait for records in between.</summary>
+    public void Merge(in Item item)
     {
         IsMerging = true;
         var version = records.VersionOf(item.Key.Span);

@@ -186,7 +186,7 @@ internal sealed class QuorumCoordinator : Coordinator
             Finish(
                 operation,
                 operation is not { IsStoring: true, Write: not null } ? new RegisterAnswer.NotOpen()
-                : merged is null ? new RegisterAnswer.Indeterminate(operation.Name)
+                : merged is null || !Terms.State.Fetch(operation.Key.Span) ? new RegisterAnswer.Indeterminate(operation.Name)
                 : merged.VersionOf(operation.Key.Span).CompareTo(operation.Name.Version) >= 0
                     ? new RegisterAnswer.Written(operation.Name.Version)
                 : new RegisterAnswer.NotOpen());

@@ -15,6 +15,11 @@ internal sealed class AsyncScans(RegisterContext context, RegisterAcceptor accep
         var page = scan.Page;
         for (var end = page.Passed + Context.Options.MaxKeysPassed; !page.IsDone && page.Passed < end;)
         {
+            if (Waits(scan))
+            {
+                return;
+            }
+
             var items = new List<Item>();
             var isLast = Acceptor.Overlay.Read(
                 page.Next.Span,

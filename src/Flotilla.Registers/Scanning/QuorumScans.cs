@@ -31,7 +31,7 @@ internal sealed class QuorumScans(
             if (scan.Question != default && scan.Question == reply.Question && scan.Replies[from] is null)
             {
                 scan.Replies[from] = reply;
-                if (scan.Replies.Count(static r => r is not null) >= Majority)
+                if (HasMajority(scan))
                 {
                     Decide(scan);
                 }
@@ -74,6 +74,11 @@ internal sealed class QuorumScans(
             scan.Replies = new RangeReply?[Terms.Voters];
             scan.Tries = 0;
         }
+        else if (HasMajority(scan))
+        {
+            Decide(scan);
+            return;
+        }
 
         var query = new RangeQuery(
             Terms.Epoch,
@@ -114,8 +119,15 @@ internal sealed class QuorumScans(
         }
     }
 
+    private bool HasMajority(Scan scan) => scan.Replies.Count(static r => r is not null) >= Majority;
+
     private void Decide(Scan scan)
     {
+        if (Waits(scan))
+        {
+            return;
+        }
+
         var newest = Merge(scan, out var through);
         var toSettle = scan.Page.Extend(Terms, newest, through, Majority, Context.Now.WallMs);
         (scan.Question, scan.Replies, scan.AskAtUs) = (default, [], Clocks.Never);

@@ -56,6 +56,13 @@ internal sealed class RangePage
 
     private bool _more;
 
+    /// <summary>Whether <see cref="Extend"/> can pass a record of the state, or its end. If not, the next ones are requested.</summary>
+    public bool Fetch(EpochTerms terms)
+    {
+        var first = new KeysOf(1);
+        return terms.State.VisitKnown(_prefix.Span, Next.Span, ref first) is null;
+    }
+
     /// <summary>Continues the page with items of the overlays.</summary>
     /// <param name="terms">The epoch in which they were read.</param>
     /// <param name="overlay">The newest item of each key from <see cref="Next"/> on, in the order of keys.</param>
@@ -69,8 +76,7 @@ internal sealed class RangePage
     {
         var walk = new Walk(this, terms, overlay, through, majority, wallMs);
         var visitor = new Visitor(walk);
-        terms.State.VisitPrefix(_prefix.Span, Next.Span, ref visitor);
-        walk.Finish();
+        walk.Finish(terms.State.VisitKnown(_prefix.Span, Next.Span, ref visitor));
         return walk.ToSettle;
     }
 
@@ -151,11 +157,13 @@ internal sealed class RangePage
         }
 
         /// <summary>Passes the overlay items after the last record of the state.</summary>
-        public void Finish()
+        /// <param name="unknown">From this key on the state is not in memory; null if it was passed as far as needed.</param>
+        public void Finish(byte[]? unknown)
         {
+            bool IsKnown(ReadOnlyMemory<byte> key) => unknown is null || key.Span.SequenceCompareTo(unknown) < 0;
             for (; !_stopped && _at < overlay.Count; _at++)
             {
-                if (!PassHeld(overlay[_at]))
+                if (!IsKnown(overlay[_at].Item.Key) || !PassHeld(overlay[_at]))
                 {
                     break;
                 }
@@ -166,7 +174,11 @@ internal sealed class RangePage
                 return;
             }
 
-            if (through is not { } end)
+            if (unknown is not null && (through is not { } last || !IsKnown(last)))
+            {
+                page.Next = unknown;
+            }
+            else if (through is not { } end)
             {
                 page.IsDone = true;
             }

@@ -12,6 +12,9 @@ internal sealed class Scan(RegisterInput.Scan call, RangePage page)
     /// <summary>The scan has its answer.</summary>
     public bool IsOver { get; set; }
 
+    /// <summary>It waits for records of the state.</summary>
+    public bool IsFetching { get; set; }
+
     /// <summary>When the scan must continue.</summary>
     public long AskAtUs { get; set; } = Clocks.Never;
 
@@ -103,6 +106,26 @@ internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acc
 
     /// <summary>Starts or continues a scan.</summary>
     protected abstract void GoOn(Scan scan);
+
+    /// <summary>Whether a scan must wait for records of the state. It continues when some arrive, or after a pause.</summary>
+    protected bool Waits(Scan scan)
+    {
+        scan.IsFetching = !scan.Page.Fetch(Terms);
+        if (!scan.IsFetching)
+        {
+            return false;
+        }
+
+        AskAt(scan, context.Now.NowUs + (long)(context.Options.SlowRetryMs * 1000));
+        context.WhenFetched(() =>
+        {
+            if (scan.IsFetching)
+            {
+                AskAt(scan, context.Now.NowUs);
+            }
+        });
+        return true;
+    }
 
     protected void AskAt(Scan scan, long us)
     {

@@ -139,6 +139,9 @@ internal sealed class RegisterHost
         }
     }
 
+    /// <summary>While <see cref="IsOpen"/>: whether the record below the overlay is in memory. If not, it is requested.</summary>
+    public bool Fetch(ReadOnlySpan<byte> key) => _registers.Terms!.State.Fetch(key);
+
     /// <summary>Starts a request while <see cref="IsOpen"/>.</summary>
     public void Begin(RegisterCall call, ClockReading clock)
     {

@@ -1,80 +1,66 @@
-using Flotilla.Data;
 using Flotilla.Shards.ExactlyOnce;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Moves;
 
 /// <summary>
-/// Turns the data of a move's slots into chunks for one attempt. It sends the first view of the state whole, then the changes
-/// from view to view, and finally the sessions. It knows each slot's digest as the target will have it after all chunks so far.
+/// Turns the data of a move's slots into chunks for one attempt. It sends all records, then in rounds those that have changed, and
+/// finally the sessions.
 /// </summary>
-/// <remarks>
-/// Changes are found by comparing two views (<see cref="IRecordView.VisitChanges"/>), so the state machine records nothing for
-/// an open move. Memory is limited to the pages that copy-on-write keeps: those written since the last view, during one round.
-/// </remarks>
-internal sealed class MoveContent(SlotEpochs slots)
+internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots)
 {
-    private readonly SlotIndexes _indexes = new(slots.Slots);
-    private readonly UInt128[] _digests = new UInt128[slots.Count];
     private readonly Queue<SlotPass> _passes = [];
     private readonly EncodedWriter _chunk = new(64 << 10);
-    private IRecordView? _view;
     private KeyImage? _keys;
     private UInt128 _sessions;
 
-    /// <summary>Whether all data up to the last view is in chunks that were handed out.</summary>
+    /// <summary>The records. They must hear of every change from now on.</summary>
+    public MovingRecords Records { get; } = new(store, slots);
+
+    /// <summary>The next records must come from the disk.</summary>
+    public bool Waits => _passes.TryPeek(out var pass) && pass.Waits;
+
+    /// <summary>Whether all data up to the last round is in chunks that were handed out.</summary>
     public bool IsDone => _passes.Count == 0 && _chunk.Length == 0;
 
-    /// <summary>Records examined in scans of a whole view.</summary>
+    /// <summary>Records examined in scans of the whole shard.</summary>
     public long Looked { get; private set; }
 
-    /// <summary>Records to examine in these scans.</summary>
+    /// <summary>The records of the shard when these scans began.</summary>
     public long ToLook { get; private set; }
 
     /// <summary>Records and deletions that were sent. A record that changed again counts again.</summary>
     public long Sent { get; private set; }
 
-    /// <summary>Only computes the digests of a view, to compare them with the staged ones.</summary>
-    public void Compare(IRecordView view)
-    {
-        _view = view;
-        ToLook += view.Count;
-        _passes.Enqueue(new RecordScan(view, _indexes, _digests, SlotSet.Empty, Scanned));
-    }
+    /// <summary>Only computes the digests, to compare them with the staged ones.</summary>
+    public void Compare() => Scan(SlotSet.Empty);
 
     /// <summary>Sends all slots whole, to a target that has no data of them.</summary>
-    public void SendAll(IRecordView view, KeyImage keys)
+    public void SendAll(KeyImage keys)
     {
-        _view = view;
-        _keys = keys;
-        ToLook += view.Count;
-        _passes.Enqueue(new RecordScan(view, _indexes, _digests, slots.Slots, Scanned));
-        _passes.Enqueue(new KeyScan(keys, null, _indexes));
+        Scan(slots.Slots);
+        SendNewKeys(keys);
     }
 
     /// <summary>After <see cref="Compare"/>: sends the slots whole whose staged data differs.</summary>
     public void SendDiffering(IReadOnlyList<UInt128> staged, KeyImage keys)
     {
-        _keys = keys;
-        var differ = SlotSet.Where(s => _indexes.IndexOf(s) is >= 0 and var index && staged[index] != _digests[index]);
-        var toReset = SlotSet.Where(s => differ.Contains(s) && staged[_indexes.IndexOf(s)] != 0);
+        var differ = SlotSet.Where(s => Records.Indexes.IndexOf(s) is >= 0 and var index && staged[index] != Records.FirstDigest(index));
+        var toReset = SlotSet.Where(s => differ.Contains(s) && staged[Records.Indexes.IndexOf(s)] != 0);
         _passes.Enqueue(new Resets(toReset));
         if (!differ.IsEmpty)
         {
-            ToLook += _view!.Count;
-            _passes.Enqueue(new RecordScan(_view, _indexes, null, differ, Scanned));
+            Scan(differ);
         }
 
-        _passes.Enqueue(new KeyScan(keys, null, _indexes));
+        SendNewKeys(keys);
     }
 
-    /// <summary>Sends what has changed since the last view.</summary>
-    public void SendChanges(IRecordView view, KeyImage keys)
+    /// <summary>Sends what has changed since the last round.</summary>
+    public void SendChanges(KeyImage keys)
     {
-        _passes.Enqueue(new RecordChanges(_view!, view, _indexes, _digests, n => Sent += n));
-        _passes.Enqueue(new KeyScan(keys, _keys, _indexes));
-        _view = view;
-        _keys = keys;
+        _passes.Enqueue(new RecordChanges(Records, () => Sent++));
+        SendNewKeys(keys);
     }
 
     /// <summary>Sends the sessions.</summary>
@@ -100,6 +86,10 @@ internal sealed class MoveContent(SlotEpochs slots)
             {
                 _passes.Dequeue();
             }
+            else if (pass.Waits)
+            {
+                looks = 0;
+            }
         }
 
         if (_chunk.Length == 0 || (_passes.Count > 0 && _chunk.Length < chunkBytes && _passes.Peek() is not Resets))
@@ -113,11 +103,17 @@ internal sealed class MoveContent(SlotEpochs slots)
     }
 
     /// <summary>The digest of the whole move, after everything was sent.</summary>
-    public UInt128 Digest(long logTimeMs) => ItemDigest.OfMove(slots, _digests, _sessions, logTimeMs);
+    public UInt128 Digest(long logTimeMs) => ItemDigest.OfMove(slots, Records.Digests, _sessions, logTimeMs);
 
-    private void Scanned(int looked, int sent)
+    private void Scan(SlotSet sent)
     {
-        Looked += looked;
-        Sent += sent;
+        ToLook += Records.Store.Count;
+        _passes.Enqueue(new RecordScan(Records, sent, (looked, added) => (Looked, Sent) = (Looked + looked, Sent + added)));
+    }
+
+    private void SendNewKeys(KeyImage keys)
+    {
+        _passes.Enqueue(new KeyScan(keys, _keys, Records.Indexes));
+        _keys = keys;
     }
 }

@@ -15,9 +15,8 @@ namespace Flotilla.Shards.Moves;
 /// answered from the applied state. A move whose target is silent or unwilling is cancelled if it is not frozen yet. A
 /// frozen move is accepted or aborted as soon as the target's log takes one entry. Moves are independent, so a stuck
 /// one delays no other. Only a source's floor waits for its oldest open move to that target.</item>
-/// <item><b>Bounded memory and time.</b> A move holds two views of the records, of which only pages written since the
-/// older one take memory, and a window of chunks plus one. Each step examines a limited number of records per move. The
-/// node's allowance limits the bytes of all moves.</item>
+/// <item><b>Bounded memory and time.</b> A move holds the keys that changed during two rounds, and a window of chunks plus one. Each
+/// step examines a limited number of records per move. The node's allowance limits the bytes of all moves.</item>
 /// </list>
 /// <para>Not thread-safe: the shard loop owns the driver, and calls it on the state machine's thread.</para>
 /// </remarks>
@@ -144,6 +143,8 @@ public sealed class MoveDriver
             next = Instant.Min(next, move.Step(outgoing, machine, now, ref allowance, output));
         }
 
+        machine.Store.Moving.Clear();
+        machine.Store.Moving.AddRange(_moves.Values.Select(static move => move.Records).OfType<MovingRecords>());
         Purge(machine, now, allowance, output);
         NextDeadline = Instant.Min(next, _purge?.At.PlusMs(_options.RetryMs) ?? Instant.Never);
     }

@@ -66,6 +66,9 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
         return _driver is not null;
     }
 
+    /// <summary>Records have come from the disk.</summary>
+    public void Stir() => _isStirred = _driver is not null;
+
     /// <summary>Receives a message about a move.</summary>
     public void Receive(MoveMessage message) => _driver?.Receive(message);
 
@@ -100,6 +103,7 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
         {
             _driver = null;
             _asked.Clear();
+            machine.Store.Moving.Clear();
             return [];
         }
 

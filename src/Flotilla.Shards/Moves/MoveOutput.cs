@@ -36,7 +36,7 @@ public enum MoveStage : byte
     /// <summary>Sends whole slots.</summary>
     Copying,
 
-    /// <summary>Sends changes since the last view.</summary>
+    /// <summary>Sends changes since the last round.</summary>
     CatchingUp,
 
     /// <summary>Waits for the target's promise.</summary>

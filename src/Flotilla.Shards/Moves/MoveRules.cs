@@ -1,4 +1,3 @@
-using Flotilla.Data;
 using Flotilla.Raft;
 using Flotilla.Shards.ExactlyOnce;
 using Flotilla.Shards.Modes;
@@ -48,9 +47,18 @@ namespace Flotilla.Shards.Moves;
 /// and copied sessions. While a slot is staged, the target stores its keys twice.</para>
 /// </remarks>
 internal sealed class MoveRules(
-    IRecordStore store, ExpiryIndex expiry, SessionTable sessions, Lifetimes lifetimes, Ownership ownership)
+    ChecksummedStore store, ExpiryIndex expiry, SessionTable sessions, Lifetimes lifetimes, Ownership ownership)
 {
-    /// <summary>Applies a step.</summary>
+    private IEnumerable<Pause> _rest = [];
+
+    /// <summary>What the last step does to the records, which may have to wait for the disk. It must end before the next step.</summary>
+    public IEnumerable<Pause> TakeRest()
+    {
+        (var rest, _rest) = (_rest, []);
+        return rest;
+    }
+
+    /// <summary>Applies a step, except for <see cref="TakeRest"/>.</summary>
     /// <param name="step">The step.</param>
     /// <param name="index">The index of its entry.</param>
     /// <param name="logTimeMs">The log time; an Accept may raise it.</param>
@@ -74,7 +82,7 @@ internal sealed class MoveRules(
             ShardLogEntry.Accept s => Staged(s.Id, s.Attempt) is { Phase: IncomingPhase.Prepared } move && Accept(move, s, ref logTimeMs),
             ShardLogEntry.Abort s => Abort(s.Id),
             ShardLogEntry.Settle s => Settle(s),
-            ShardLogEntry.Purge s => ownership.Purge.Step(s, store, expiry),
+            ShardLogEntry.Purge s => ownership.Purge.Step(s, store, expiry, out _rest),
             ShardLogEntry.SetState s => SetState(s.State),
             ShardLogEntry.SetRing s => SetRing(s),
             ShardLogEntry.SetMode s => SetMode(s.Mode),
@@ -269,7 +277,6 @@ internal sealed class MoveRules(
                 Slots = step.Slots,
                 Lineages = step.Lineages,
                 Digests = new UInt128[step.Slots.Count],
-                StagedKeys = new StagedKeys?[step.Slots.Count],
             };
             ownership.IncomingById.Add(step.Id, move);
         }
@@ -293,7 +300,7 @@ internal sealed class MoveRules(
             return false;
         }
 
-        staging.Apply(items);
+        _rest = staging.Apply(items);
         move.Chunks++;
         return true;
     }

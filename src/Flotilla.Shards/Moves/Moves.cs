@@ -108,14 +108,14 @@ public sealed class IncomingMove
     /// <summary>The digest of each slot's staged data, by the slot's index. Computed from the records, so not in images.</summary>
     internal UInt128[] Digests { get; set; } = [];
 
-    /// <summary>The staged keys of each slot, by the slot's index, to find its records. Not in images either.</summary>
-    internal StagedKeys?[] StagedKeys { get; set; } = [];
+    /// <summary>The slot (2 bytes) and key of each staged record, to find those of a slot. Not in images either.</summary>
+    internal BTree StagedKeys { get; } = new();
 
     /// <summary>The staged sessions.</summary>
     internal List<CopiedSession> Sessions { get; } = [];
 
     /// <summary>The number of staged records.</summary>
-    public long StagedRecords { get; internal set; }
+    public long StagedRecords => StagedKeys.Count;
 
     internal UInt128 SessionsDigest()
     {
@@ -137,8 +137,7 @@ public sealed class IncomingMove
         Slots = SlotEpochs.Empty;
         Lineages = [];
         Digests = [];
-        StagedKeys = [];
-        StagedRecords = 0;
+        StagedKeys.Clear();
         Sessions.Clear();
     }
 }

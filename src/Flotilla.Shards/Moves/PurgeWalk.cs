@@ -23,10 +23,11 @@ internal sealed class PurgeWalk
     /// <summary>The first key that the walk has not examined; empty between walks.</summary>
     public byte[] At { get; set; } = [];
 
-    /// <summary>Applies a step, if it is the next one.</summary>
+    /// <summary>Applies a step, if it is the next one. The records go as <paramref name="removal"/> is enumerated.</summary>
     /// <returns>False if it has no effect.</returns>
-    public bool Step(ShardLogEntry.Purge step, IRecordStore store, ExpiryIndex expiry)
+    public bool Step(ShardLogEntry.Purge step, IRecordStore store, ExpiryIndex expiry, out IEnumerable<Pause> removal)
     {
+        removal = [];
         var begins = Walking is null && step.Walk == Walk + 1 && step.From.IsEmpty && !Pending.IsEmpty;
         var goesOn = Walking is not null && step.Walk == Walk && step.From.Span.SequenceEqual(At);
         var isLast = step.To.IsEmpty;
@@ -38,14 +39,7 @@ internal sealed class PurgeWalk
         Walk = step.Walk;
         Walking ??= Pending;
         At = step.To.ToArray();
-        var gone = new KeyFinder(Walking, isLast ? null : At);
-        store.Visit(step.From.Span, ref gone);
-        foreach (var (key, expiresAtMs) in gone.Found)
-        {
-            store.Remove(key);
-            expiry.Change(key, expiresAtMs, 0);
-        }
-
+        removal = Remove(Walking, step.From.ToArray(), isLast ? null : At, store, expiry);
         if (isLast)
         {
             Pending = Pending.Except(Walking);
@@ -55,7 +49,10 @@ internal sealed class PurgeWalk
         return true;
     }
 
-    /// <summary>The next step of a walk, which examines this many records, and how many it deletes. Null if no slot waits.</summary>
+    /// <summary>
+    /// The next step of a walk, which examines up to this many records, and how many it deletes. Null if no slot waits, or if the next
+    /// records must come from the disk.
+    /// </summary>
     public ShardLogEntry.Purge? Next(IRecordView records, int looks, out int removes)
     {
         removes = 0;
@@ -66,9 +63,32 @@ internal sealed class PurgeWalk
 
         var from = Walking is null ? [] : At;
         var keys = new KeyAfter(Walking ?? Pending, looks + 1);
-        records.Visit(from, ref keys);
+        var unknown = records.VisitKnown([], from, ref keys);
         removes = keys.Hits;
-        return new ShardLogEntry.Purge(Walking is null ? Walk + 1 : Walk, from, keys.Key);
+        return unknown?.AsSpan().SequenceEqual(from) == true ? null
+            : new ShardLogEntry.Purge(Walking is null ? Walk + 1 : Walk, from, unknown ?? keys.Key);
+    }
+
+    private static IEnumerable<Pause> Remove(SlotSet slots, byte[] from, byte[]? end, IRecordStore store, ExpiryIndex expiry)
+    {
+        while (true)
+        {
+            var gone = new KeyFinder(slots, end);
+            var unknown = store.VisitKnown([], from, ref gone);
+            foreach (var (key, expiresAtMs) in gone.Found)
+            {
+                store.Remove(key);
+                expiry.Change(key, expiresAtMs, 0);
+            }
+
+            if (unknown is null || (end is not null && unknown.AsSpan().SequenceCompareTo(end) >= 0))
+            {
+                yield break;
+            }
+
+            from = unknown;
+            yield return Pause.ForRecords;
+        }
     }
 
     private readonly struct KeyFinder(SlotSet slots, byte[]? end) : IRecordVisitor

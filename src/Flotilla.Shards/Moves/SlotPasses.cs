@@ -8,36 +8,37 @@ namespace Flotilla.Shards.Moves;
 /// <summary>A pass over a part of the data of a move's slots. It can be interrupted anywhere.</summary>
 internal abstract class SlotPass
 {
-    /// <summary>Continues until the chunk has this many bytes, or this many items were examined.</summary>
+    /// <summary>It has requested its next records from the disk.</summary>
+    public bool Waits { get; protected set; }
+
+    /// <summary>Continues until the chunk has this many bytes, this many items were examined, or it <see cref="Waits"/>.</summary>
     /// <returns>True when the pass is complete.</returns>
     public abstract bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks);
 }
 
 /// <summary>
-/// Scans all records of a view, in key order. It adds the records of the move's slots to the slots' digests, and sends
-/// those of some slots. One scan serves all slots, because records are ordered by key and slots are hashes.
+/// Scans all records in key order, and sends those of some slots. The first scan also computes the slots' digests. One scan serves all
+/// slots, because records are ordered by key and slots are hashes.
 /// </summary>
-/// <param name="view">The records.</param>
-/// <param name="slots">The move's slots.</param>
-/// <param name="digests">The digests to add to, by the slot's index; null if they are known.</param>
+/// <param name="records">The records.</param>
 /// <param name="sent">The slots to send; none for a pass that only compares.</param>
 /// <param name="done">Receives the number of records examined, and of those sent.</param>
-internal sealed class RecordScan(IRecordView view, SlotIndexes slots, UInt128[]? digests, SlotSet sent, Action<int, int> done) : SlotPass
+internal sealed class RecordScan(MovingRecords records, SlotSet sent, Action<int, int> done) : SlotPass
 {
     private byte[] _from = [];
 
     public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks)
     {
-        var visitor = new Visitor(slots, digests, sent, chunk, chunkBytes, looks);
-        view.Visit(_from, ref visitor);
+        var visitor = new Visitor(records, sent, chunk, chunkBytes, looks);
+        var unknown = records.Store.VisitKnown([], _from, ref visitor);
+        var next = unknown ?? visitor.Next;
         done(looks - visitor.Looks, visitor.Sent);
-        looks = visitor.Looks;
-        _from = visitor.Next ?? [];
-        return visitor.Next is null;
+        (looks, _from, Waits) = (visitor.Looks, next ?? [], unknown is not null);
+        records.Unscanned = records.Unscanned is null ? null : next;
+        return next is null;
     }
 
-    private struct Visitor(
-        SlotIndexes slots, UInt128[]? digests, SlotSet sent, EncodedWriter chunk, int chunkBytes, int looks) : IRecordVisitor
+    private struct Visitor(MovingRecords records, SlotSet sent, EncodedWriter chunk, int chunkBytes, int looks) : IRecordVisitor
     {
         public int Looks { get; private set; } = looks;
 
@@ -56,15 +57,15 @@ internal sealed class RecordScan(IRecordView view, SlotIndexes slots, UInt128[]?
 
             Looks--;
             var slot = Slot.Of(key);
-            var index = slots.IndexOf(slot);
+            var index = records.Indexes.IndexOf(slot);
             if (index >= 0)
             {
-                if (digests is not null)
+                if (records.Unscanned is not null)
                 {
-                    digests[index] += ItemDigest.OfRecord(key, value, version, expiresAtMs);
+                    records.Digests[index] += ItemDigest.OfRecord(key, value, version, expiresAtMs);
                 }
 
-                if (sent.Contains(slot))
+                if (sent.Contains(slot) && !records.IsChanged(key))
                 {
                     Chunk.Record(chunk, key, value, version, expiresAtMs);
                     Sent++;
@@ -76,63 +77,34 @@ internal sealed class RecordScan(IRecordView view, SlotIndexes slots, UInt128[]?
     }
 }
 
-/// <summary>Sends the differences between two views, counts them, and updates the slots' digests.</summary>
-internal sealed class RecordChanges(IRecordView older, IRecordView newer, SlotIndexes slots, UInt128[] digests, Action<int> done) : SlotPass
+/// <summary>Sends the present state of the keys that have changed so far, and reports each.</summary>
+internal sealed class RecordChanges(MovingRecords records, Action sent) : SlotPass
 {
-    private byte[] _from = [];
+    private readonly BTree _keys = records.TakeChanged();
 
     public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks)
     {
-        var visitor = new Visitor(slots, digests, chunk, chunkBytes, looks);
-        newer.VisitChanges(older, _from, ref visitor);
-        done(visitor.Sent);
-        looks = visitor.Looks;
-        _from = visitor.Next ?? [];
-        return visitor.Next is null;
-    }
-
-    private struct Visitor(SlotIndexes slots, UInt128[] digests, EncodedWriter chunk, int chunkBytes, int looks) : IChangeVisitor
-    {
-        public int Looks { get; private set; } = looks;
-
-        public int Sent { get; private set; }
-
-        public byte[]? Next { get; private set; }
-
-        public bool Visit(in Record? older, in Record? newer)
+        var next = new KeysOf(Math.Min(looks, ChecksummedStore.FetchedTogether));
+        _keys.Visit([], ref next);
+        Waits = !records.Store.Fetch(next.Keys.Select(static key => (ReadOnlyMemory<byte>)key));
+        foreach (var key in next.Keys.TakeWhile(_ => !Waits && chunk.Length < chunkBytes))
         {
-            var key = (newer ?? older)!.Value.Key;
-            if (Looks == 0 || chunk.Length >= chunkBytes)
+            if (records.Store.TryGet(key, out var record))
             {
-                Next = key.ToArray();
-                return false;
-            }
-
-            Looks--;
-            var index = slots.IndexOf(Slot.Of(key.Span));
-            if (index < 0)
-            {
-                return true;
-            }
-
-            Sent++;
-            if (older is { } old)
-            {
-                digests[index] -= ItemDigest.OfRecord(key.Span, old.Value.Span, old.Version, old.ExpiresAtMs);
-            }
-
-            if (newer is { } now)
-            {
-                digests[index] += ItemDigest.OfRecord(key.Span, now.Value.Span, now.Version, now.ExpiresAtMs);
-                Chunk.Record(chunk, key.Span, now.Value.Span, now.Version, now.ExpiresAtMs);
+                Chunk.Record(chunk, key, record.Value.Span, record.Version, record.ExpiresAtMs);
             }
             else
             {
-                Chunk.Gone(chunk, key.Span);
+                Chunk.Gone(chunk, key);
             }
 
-            return true;
+            _keys.Remove(key);
+            records.Sent(key);
+            looks--;
+            sent();
         }
+
+        return _keys.Count == 0;
     }
 }
 

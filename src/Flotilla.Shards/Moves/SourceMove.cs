@@ -12,7 +12,7 @@ namespace Flotilla.Shards.Moves;
 /// <remarks>
 /// <list type="number">
 /// <item>Offer the slots. If an earlier attempt left data, compare it.</item>
-/// <item>Copy a view. Then catch up in rounds: each sends the changes made during the previous one, until a round was small.</item>
+/// <item>Copy the records. Then catch up in rounds: each sends the changes made during the previous one, until one was small.</item>
 /// <item>Get the target's promise to accept, and freeze the slots.</item>
 /// <item>Send the last changes and the sessions, and ask the target to decide.</item>
 /// <item>Cede the slots, or unfreeze them if the target aborted. Tell the target that the move is over.</item>
@@ -39,6 +39,9 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     private Instant _lastSaid;
     private double _retryMs = options.RetryMs;
     private (ShardLogEntry Step, Instant At)? _proposed;
+
+    /// <summary>The records of the present attempt; null if it sends none.</summary>
+    public MovingRecords? Records => Copy?.Content.Records;
 
     private Copy? Copy => (_state as Sending)?.Copy;
 
@@ -75,6 +78,11 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         if (_isStale)
         {
             return Instant.Never; // A later leader of this shard drives the move. This one will learn it from its own log.
+        }
+
+        if (Records is { } records && !machine.Store.Moving.Contains(records))
+        {
+            throw new InvalidOperationException($"Move {id} has not heard of all changes of this state.");
         }
 
         var isThrottled = allowance <= 0 && !MayNotWait(move);
@@ -125,7 +133,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     private Instant NextDeadline(bool isThrottled, Instant now)
     {
         var copy = Copy;
-        if (copy is { Content.IsDone: false } && copy.Unacknowledged.Count < options.Window && !isThrottled)
+        if (copy is { Content: { IsDone: false, Waits: false } } && copy.Unacknowledged.Count < options.Window && !isThrottled)
         {
             return now;
         }
@@ -219,7 +227,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
                 _state = new CatchingUp(copy);
                 break;
             case Sending { Copy: var copy } and (CatchingUp { Copy.Content.IsDone: true } or Preparing or Freezing) when isFrozen:
-                copy.Content.SendChanges(machine.RecordSnapshot(), machine.KeyImage());
+                copy.Content.SendChanges(machine.KeyImage());
                 copy.Content.SendSessions(move.Sessions);
                 _state = new Finishing(copy);
                 break;
@@ -250,14 +258,14 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     // If an earlier attempt left data, it is compared first.
     private static Sending BeginCopy(IReadOnlyList<UInt128> staged, OutgoingMove move, StateMachine machine)
     {
-        var copy = new Copy(move);
+        var copy = new Copy(machine.Store, move);
         if (staged.Count == move.Slots.Count && staged.Any(d => d != 0))
         {
-            copy.Content.Compare(machine.RecordSnapshot());
+            copy.Content.Compare();
             return new Comparing(copy, staged);
         }
 
-        copy.Content.SendAll(machine.RecordSnapshot(), machine.KeyImage());
+        copy.Content.SendAll(machine.KeyImage());
         return new Copying(copy);
     }
 
@@ -271,7 +279,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         {
             _rounds++;
             _state = new CatchingUp(round.Copy, now, _bytesSent);
-            round.Copy.Content.SendChanges(machine.RecordSnapshot(), machine.KeyImage());
+            round.Copy.Content.SendChanges(machine.KeyImage());
         }
     }
 

@@ -39,10 +39,10 @@ internal abstract record SourceState
 }
 
 /// <summary>The data that one attempt sends, and how much of it has arrived.</summary>
-internal sealed class Copy(OutgoingMove move)
+internal sealed class Copy(ChecksummedStore store, OutgoingMove move)
 {
     /// <summary>The data.</summary>
-    public MoveContent Content { get; } = new(move.Slots);
+    public MoveContent Content { get; } = new(store, move.Slots);
 
     /// <summary>How many chunks were sent.</summary>
     public uint Sent { get; set; }

@@ -10,7 +10,7 @@ namespace Flotilla.Shards.Moves;
 /// the shard does not own are invisible. Idempotency keys go into their table. So an Accept moves no data, however much
 /// was staged. Sessions wait in the move.
 /// </summary>
-internal sealed class Staging(IncomingMove move, IRecordStore store, ExpiryIndex expiry, Lifetimes lifetimes, long logTimeMs)
+internal sealed class Staging(IncomingMove move, ChecksummedStore store, ExpiryIndex expiry, Lifetimes lifetimes, long logTimeMs)
 {
     /// <summary>Whether all items belong to the move. Otherwise the chunk has no effect.</summary>
     public bool Fits(List<ChunkItem> items)
@@ -38,36 +38,17 @@ internal sealed class Staging(IncomingMove move, IRecordStore store, ExpiryIndex
     }
 
     /// <summary>Applies the items in order.</summary>
-    public void Apply(List<ChunkItem> items)
+    public IEnumerable<Pause> Apply(List<ChunkItem> items)
     {
-        foreach (var item in items)
+        for (var at = 0; at < items.Count;)
         {
-            switch (item.Kind)
+            var run = items.Skip(at).TakeWhile(static item => item.Kind != ChunkItemKind.Reset).ToList();
+            foreach (var pause in run.Count == 0 ? Reset(items[at].Slot) : store.ForEach(run, static item => item.Key, Apply))
             {
-                case ChunkItemKind.Reset:
-                    Reset(item.Slot);
-                    break;
-                case ChunkItemKind.Record:
-                    Put(item);
-                    break;
-                case ChunkItemKind.Gone:
-                    Remove(item.Slot, item.Key.Span);
-                    break;
-                case ChunkItemKind.Key:
-                    lifetimes.Learn(item.Lane, item.KeyRecord, logTimeMs);
-                    break;
-                case ChunkItemKind.SessionsAnew:
-                    move.Sessions.Clear();
-                    break;
-                case ChunkItemKind.Session:
-                    move.Sessions.Add(item.Session);
-                    break;
-                case ChunkItemKind.Result:
-                    move.Sessions[^1].Results.Add(item.Result);
-                    break;
-                default:
-                    throw new InvalidOperationException($"The codec let item {item.Kind} through.");
+                yield return pause;
             }
+
+            at += Math.Max(1, run.Count);
         }
     }
 
@@ -78,8 +59,6 @@ internal sealed class Staging(IncomingMove move, IRecordStore store, ExpiryIndex
         foreach (var move in moves.Where(m => m.IsUndecided))
         {
             move.Digests = new UInt128[move.Slots.Count];
-            move.StagedKeys = new StagedKeys?[move.Slots.Count];
-            move.StagedRecords = 0;
             foreach (var slot in move.Slots.Slots.Slots())
             {
                 bySlot[slot.Value] = move;
@@ -90,6 +69,33 @@ internal sealed class Staging(IncomingMove move, IRecordStore store, ExpiryIndex
         {
             var visitor = new Restorer(bySlot);
             records.Visit([], ref visitor);
+        }
+    }
+
+    private void Apply(ChunkItem item)
+    {
+        switch (item.Kind)
+        {
+            case ChunkItemKind.Record:
+                Put(item);
+                break;
+            case ChunkItemKind.Gone:
+                Remove(item.Slot, item.Key.Span);
+                break;
+            case ChunkItemKind.Key:
+                lifetimes.Learn(item.Lane, item.KeyRecord, logTimeMs);
+                break;
+            case ChunkItemKind.SessionsAnew:
+                move.Sessions.Clear();
+                break;
+            case ChunkItemKind.Session:
+                move.Sessions.Add(item.Session);
+                break;
+            case ChunkItemKind.Result:
+                move.Sessions[^1].Results.Add(item.Result);
+                break;
+            default:
+                throw new InvalidOperationException($"The codec let item {item.Kind} through.");
         }
     }
 
@@ -104,7 +110,7 @@ internal sealed class Staging(IncomingMove move, IRecordStore store, ExpiryIndex
         }
         else
         {
-            Note(move, index, key);
+            Note(move, item.Slot, key);
             expiry.Change(key, 0, item.ExpiresAtMs);
         }
 
@@ -120,21 +126,18 @@ internal sealed class Staging(IncomingMove move, IRecordStore store, ExpiryIndex
             move.Digests[index] -= ItemDigest.OfRecord(key, old.Value.Span, old.Version, old.ExpiresAtMs);
             expiry.Change(key, old.ExpiresAtMs, 0);
             store.Remove(key);
-            move.StagedRecords--;
-            move.StagedKeys[index]?.NoteGone(store);
+            move.StagedKeys.Remove(StagedKey(slot, key));
         }
     }
 
-    private void Reset(Slot slot)
+    private IEnumerable<Pause> Reset(Slot slot)
     {
-        var index = IndexOf(slot);
-        if (move.StagedKeys[index] is { } staged)
+        var (index, staged) = (IndexOf(slot), new KeysOf());
+        move.StagedKeys.VisitPrefix(StagedKey(slot, []), [], ref staged);
+        var keys = staged.Keys.Select(static key => key[sizeof(ushort)..]);
+        foreach (var pause in store.ForEach(keys, static key => key, key => Remove(slot, key)))
         {
-            move.StagedKeys[index] = null;
-            foreach (var key in staged)
-            {
-                Remove(slot, key);
-            }
+            yield return pause;
         }
 
         if (move.Digests[index] != 0)
@@ -145,11 +148,10 @@ internal sealed class Staging(IncomingMove move, IRecordStore store, ExpiryIndex
 
     private int IndexOf(Slot slot) => move.Slots.Slots.CountBelow(slot);
 
-    private static void Note(IncomingMove move, int index, ReadOnlySpan<byte> key)
-    {
-        (move.StagedKeys[index] ??= new StagedKeys()).Add(key);
-        move.StagedRecords++;
-    }
+    private static byte[] StagedKey(Slot slot, ReadOnlySpan<byte> key) => [(byte)(slot.Value >> 8), (byte)slot.Value, .. key];
+
+    private static void Note(IncomingMove move, Slot slot, ReadOnlySpan<byte> key) =>
+        move.StagedKeys.Put(StagedKey(slot, key), [], Version.None, 0);
 
     private struct Restorer(IncomingMove?[] bySlot) : IRecordVisitor
     {
@@ -159,7 +161,7 @@ internal sealed class Staging(IncomingMove move, IRecordStore store, ExpiryIndex
             if (bySlot[slot.Value] is { } move)
             {
                 var index = move.Slots.Slots.CountBelow(slot);
-                Note(move, index, key);
+                Note(move, slot, key);
                 move.Digests[index] += ItemDigest.OfRecord(key, value, version, expiresAtMs);
             }
 

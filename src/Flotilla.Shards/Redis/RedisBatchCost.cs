@@ -28,7 +28,8 @@ internal static class RedisBatchCost
             longest = Math.Max(longest, OffsetOf(command, arguments));
             for (var at = 1; at < arguments.Count; at++)
             {
-                longest = Math.Max(longest, command.IsKey(at, arguments.Count) ? BytesOf(arguments[at], records) : arguments[at].Length);
+                var bytes = command.IsKey(at, arguments.Count) ? BytesOf(arguments[at], records) : arguments[at].Length;
+                longest = Math.Max(longest, bytes ?? 0);
             }
 
             work += Work.OfRecords(2 * longest, arguments.Count);
@@ -76,11 +77,12 @@ internal static class RedisBatchCost
         return written > RedisBatch.MaxWrittenBytes;
 
         long SizeOf(ReadOnlyMemory<byte> key) =>
-            sizes.TryGetValue(key, out var size) ? size : Math.Max(unknownBytes, BytesOf(key, records));
+            sizes.TryGetValue(key, out var size) ? size : Math.Max(unknownBytes, BytesOf(key, records) ?? ReplicaOptions.LongestValueBytes);
     }
 
-    private static int BytesOf(ReadOnlyMemory<byte> key, IRecordView records) =>
-        records.TryGet(key.Span, out var record) ? record.Value.Length : 0;
+    // Null if the record must come from the disk.
+    private static int? BytesOf(ReadOnlyMemory<byte> key, IRecordView records) =>
+        !records.Fetch(key.Span) ? null : records.TryGet(key.Span, out var record) ? record.Value.Length : 0;
 
     // SETRANGE makes a long value out of nothing.
     private static long OffsetOf(DataCommand command, IReadOnlyList<ReadOnlyMemory<byte>> arguments) =>

@@ -127,7 +127,7 @@ public sealed class OpeningTests
     }
 
     [Fact]
-    public void A_replica_is_told_its_place_and_a_state_that_the_merge_does_not_change()
+    public void A_replica_is_told_its_place_and_a_state_that_only_the_merge_changes()
     {
         _log.Apply(5000, Command.Put(B("k"), B("old")));
         _log.Opened();
@@ -137,9 +137,10 @@ public sealed class OpeningTests
             (terms.Epoch, terms.Origin, terms.Self!.Value, terms.Voters, terms.ModeEpoch, terms.StateTimeMs));
         Assert.Null(_log.Machine.TermsFor(new NodeId("n4")).Self);
         Assert.True(_log.Machine.Ownership.Slots.Equals(terms.Slots));
-        _log.Ended(next: null, _log.Value("k", "new", 9));
+        _log.Apply(6000, Command.Put(B("k"), B("late")));
         Assert.True(terms.State.TryGet(B("k"), out var record));
         Assert.Equal("old", Text(record.Value));
+        _log.Ended(next: null, _log.Value("k", "new", 9));
         Assert.Equal("new", _log.Get("k"));
     }
 

@@ -26,8 +26,6 @@ internal sealed class FaultyStore : IRecordStore
 
     public bool Remove(ReadOnlySpan<byte> key) => _tree.Remove(key);
 
-    public void Clear() => _tree.Clear();
-
     public IRecordView Snapshot() => _tree.Snapshot();
 
     public bool TryGet(ReadOnlySpan<byte> key, out Record record) => _tree.TryGet(key, out record);
@@ -37,7 +35,4 @@ internal sealed class FaultyStore : IRecordStore
 
     public void VisitPrefix<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
         where TVisitor : struct, IRecordVisitor => _tree.VisitPrefix(prefix, from, ref visitor);
-
-    public void VisitChanges<TVisitor>(IRecordView older, ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IChangeVisitor => _tree.VisitChanges(older, from, ref visitor);
 }

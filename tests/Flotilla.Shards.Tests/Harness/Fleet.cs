@@ -111,7 +111,7 @@ internal sealed class Fleet
         recovered = recovered with { SnapshotConfiguration = restored.Configuration };
         node.Replica = new Replica(
             Genesis, node.Id, node.Incarnation, _options, recovered, (ulong)(node.Generation * 31) + node.Incarnation.Value, Clock(node),
-            restored.State is null ? (node.HasDefect ? new FaultyStore() : _model ? new SortedStore() : new BTree()) : null,
+            node.HasDefect ? new FaultyStore() : _model ? new SortedStore() : node.OnDisk?.Cache,
             restored.State, (ulong)node.Generation,
             node.Registers.Recovery());
         // Nothing here reports that a node's heartbeats stopped, so the leader of a quiet group must not die.
@@ -226,7 +226,7 @@ internal sealed class Fleet
         if (node.Replica.LastApplied != node.Compared && !node.Replica.IsPaused)
         {
             node.Compared = node.Replica.LastApplied;
-            CompareStates(node.Replica);
+            CompareStates(node.Replica, node.OnDisk?.All());
         }
 
         return output;
@@ -457,14 +457,14 @@ internal sealed class Fleet
 
     private void After(long microseconds, Action action) => _events.Enqueue(action, (NowMicroseconds + microseconds, _order++));
 
-    private void CompareStates(Replica replica)
+    private void CompareStates(Replica replica, IRecordView? records)
     {
         if (replica.IsMakingWay || MayDiffer)
         {
             return;
         }
 
-        var digest = replica.StateDigest();
+        var digest = replica.StateDigest(records);
         if (!_digests.TryAdd(replica.LastApplied, digest))
         {
             Assert.Equal(_digests[replica.LastApplied], digest);

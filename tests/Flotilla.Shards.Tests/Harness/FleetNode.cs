@@ -1,4 +1,5 @@
 using Flotilla.Raft;
+using Flotilla.Testing.Records;
 
 namespace Flotilla.Shards.Tests.Harness;
 
@@ -38,6 +39,9 @@ internal sealed class FleetNode(NodeId id, Incarnation incarnation)
 
     /// <summary>From its next start on, it keeps its records in a <see cref="FaultyStore"/>.</summary>
     public bool HasDefect { get; set; }
+
+    /// <summary>At its next start, it keeps its records here. The test answers the reads.</summary>
+    public CachedRecords? OnDisk { get; set; }
 
     public Replica? Replica { get; set; }
 

@@ -26,8 +26,6 @@ internal sealed class SortedStore : IRecordStore
 
     public bool Remove(ReadOnlySpan<byte> key) => _records.Remove(key.ToArray());
 
-    public void Clear() => _records.Clear();
-
     public IRecordView Snapshot()
     {
         var copy = new SortedStore();
@@ -59,29 +57,6 @@ internal sealed class SortedStore : IRecordStore
         {
             if (record.Key.Span.SequenceCompareTo(from) >= 0 && record.Key.Span.StartsWith(prefix)
                 && !visitor.Visit(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs))
-            {
-                return;
-            }
-        }
-    }
-
-    public void VisitChanges<TVisitor>(IRecordView older, ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IChangeVisitor
-    {
-        var before = ((SortedStore)older)._records;
-        foreach (
-            var key in before.Keys.Union(
-                _records.Keys, EqualityComparer<byte[]>.Create((a, b) => a.AsSpan().SequenceEqual(b), k => k.Length))
-                .Order(_records.Comparer).ToArray())
-        {
-            Record? old = before.TryGetValue(key, out var o) ? o : null;
-            Record? now = _records.TryGetValue(key, out var n) ? n : null;
-            var isSame = old is { } a
-                && now is { } b
-                && a.Version == b.Version
-                && a.ExpiresAtMs == b.ExpiresAtMs
-                && a.Value.Span.SequenceEqual(b.Value.Span);
-            if (key.AsSpan().SequenceCompareTo(from) >= 0 && !isSame && !visitor.Visit(in old, in now))
             {
                 return;
             }

@@ -119,8 +119,15 @@ internal sealed class Shard
         }
     }
 
-    /// <summary>A copy of the present state, for an old leader that does not know that it was replaced.</summary>
+    /// <summary>A copy of the present state.</summary>
     public StateMachine Copy() => Images.Restored(Machine);
+
+    /// <summary>Continues with a copy. Returns the state of an old leader that does not know that it was replaced.</summary>
+    public StateMachine Fork()
+    {
+        (var old, Machine) = (Machine, Copy());
+        return old;
+    }
 
     private void Append(Entry entry, List<CommandResult>? results)
     {

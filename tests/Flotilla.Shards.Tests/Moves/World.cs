@@ -284,7 +284,7 @@ internal sealed class World
             }
             else if (Chance(0.012 * _trouble * (shard.Machine.Ownership.Frozen.IsEmpty ? 1 : 5)))
             {
-                var known = shard.Copy();
+                var known = shard.Fork();
                 if (shard.Depose(Random.Below(4)) is { } old && Chance(0.5))
                 {
                     _stale.Add((shard, old, known, NowMs + Random.Below(4000)));

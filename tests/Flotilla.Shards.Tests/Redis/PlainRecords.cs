@@ -9,6 +9,7 @@ internal sealed class PlainRecords : IDataRecords
 {
     private readonly SortedDictionary<ReadOnlyMemory<byte>, Record> _records = new(StateMachine.ByKey);
     private ulong _writes;
+    private ReadOnlyMemory<byte>[]? _declared;
 
     public long NowMs { get; set; } = 1_700_000_000_000;
 
@@ -25,17 +26,26 @@ internal sealed class PlainRecords : IDataRecords
         }
         else
         {
+            _declared = [.. command.KeysOf(arguments)];
             command.Run(new DataRun(command, arguments, this, reply));
+            _declared = null;
         }
 
         return reply.Written;
     }
 
     public bool TryFind(ReadOnlyMemory<byte> key, out Record record) =>
-        _records.TryGetValue(key, out record) && !StateMachine.IsExpired(record.ExpiresAtMs, NowMs);
+        _records.TryGetValue(Declared(key), out record) && !StateMachine.IsExpired(record.ExpiresAtMs, NowMs);
 
     public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs) =>
-        _records[key] = new Record(key, value, new Version(1, 0, ++_writes, 0), expiresAtMs);
+        _records[Declared(key)] = new Record(key, value, new Version(1, 0, ++_writes, 0), expiresAtMs);
 
-    public void Remove(ReadOnlyMemory<byte> key) => _records.Remove(key);
+    public void Remove(ReadOnlyMemory<byte> key) => _records.Remove(Declared(key));
+
+    // A replica fetches only the keys that a command declares.
+    private ReadOnlyMemory<byte> Declared(ReadOnlyMemory<byte> key)
+    {
+        Assert.Contains(_declared ?? [key], declared => declared.Span.SequenceEqual(key.Span));
+        return key;
+    }
 }

@@ -79,7 +79,7 @@ internal sealed class ScenarioWorld : StoryWorld
                 break;
             case "cut": // the leader is replaced and does not know it
                 var shard = Of(words[0]);
-                var known = shard.Copy();
+                var known = shard.Fork();
                 _stale[shard.Id.Value] = (shard.Depose(0)!, known);
                 shard.Elect();
                 Say($"{shard.Id} has another leader in {shard.Term}");

@@ -41,7 +41,7 @@ public sealed class OneHistory(bool isOneLog) : Invariant
         {
             at = events.Floor;
             var records = new Records(this, hosted);
-            hosted.Replica.Records.Visit([], ref records);
+            hosted.Records.Visit([], ref records);
         }
 
         if (at == events.End(applied))

@@ -37,7 +37,7 @@ public sealed class SameState : Invariant
     public void Check(HostedReplica hosted)
     {
         var key = (hosted.Genesis.Shard, hosted.Replica.LastApplied, hosted.Log.At(hosted.Replica.LastApplied).Chain);
-        var digest = hosted.Replica.StateDigest();
+        var digest = hosted.Replica.StateDigest(hosted.Records);
         var configuration = hosted.Replica.Raft.ConfigurationAt(key.LastApplied);
         var state = $"{hosted.Name} (log time {hosted.Replica.LogTimeMs}, "
             + $"{hosted.Replica.Records.Count} records of {hosted.Replica.Records.Bytes} bytes)";

@@ -31,7 +31,7 @@ public sealed class SumsStay(World world) : Invariant
                 continue; // The slot is being moved, and may be incomplete here.
             }
 
-            var sum = ledger.Accounts.Sum(account => replica.Records.TryGet(Keys.Bytes(account), out var record)
+            var sum = ledger.Accounts.Sum(account => hosted.Records.TryGet(Keys.Bytes(account), out var record)
                 ? long.Parse(Keys.Text(record.Value), CultureInfo.InvariantCulture)
                 : 0);
             if (sum != 0)

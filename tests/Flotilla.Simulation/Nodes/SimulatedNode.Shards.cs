@@ -35,8 +35,9 @@ public sealed partial class SimulatedNode
     {
         var recovered = store.Recover(hosted.Genesis.Group, _wal!.Recovered(hosted.Genesis.Group));
         var log = ReadLog(hosted.Genesis, recovered);
+        hosted.OnDisk = SimulatedRecords.For(_world, hosted, _chance);
         var restored = recovered.Snapshot is { } snapshot
-            ? SimulatedSnapshots.Load(store, SnapshotInfo.Of(hosted.Genesis.Group, snapshot))
+            ? SimulatedSnapshots.Load(store, SnapshotInfo.Of(hosted.Genesis.Group, snapshot), hosted.OnDisk)
             : default;
         recovered = recovered with
         {
@@ -64,6 +65,7 @@ public sealed partial class SimulatedNode
             recovered,
             _chance.Next(),
             Clock.Read(),
+            hosted.OnDisk?.Cache,
             restored: restored.State,
             boot: (ulong)Boot,
             registers: registers);

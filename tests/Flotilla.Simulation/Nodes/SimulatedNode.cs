@@ -339,6 +339,7 @@ public sealed partial class SimulatedNode
         }
 
         CarryRegisters(hosted, output);
+        hosted.OnDisk?.CarryOut(output);
         foreach (var invariant in _world.Invariants)
         {
             invariant.Stepped(hosted);

@@ -18,10 +18,10 @@ internal sealed class SimulatedSnapshots(World world, SimulatedNode node, Snapsh
     private readonly List<(HostedReplica Hosted, StateImage Image)> _writing = [];
 
     /// <summary>Reads a snapshot's file.</summary>
-    public static (StateMachine? State, Configuration? Configuration) Load(SnapshotStore store, SnapshotInfo info)
+    public static (StateMachine? State, Configuration? Configuration) Load(SnapshotStore store, SnapshotInfo info, SimulatedRecords? into)
     {
         using var reader = store.OpenRead(info);
-        var image = new ImageReader();
+        var image = new ImageReader(into?.Cache);
         while (reader.TryRead(out var block))
         {
             image.Read(block.ToArray());
@@ -147,7 +147,8 @@ internal sealed class SimulatedSnapshots(World world, SimulatedNode node, Snapsh
         {
             var info = receiver.Complete();
             _underWay.Forget(hosted.Genesis.Group);
-            var (state, configuration) = Load(store, info);
+            var records = SimulatedRecords.For(world, hosted, chance);
+            var (state, configuration) = Load(store, info, records);
             hosted.ReceivedLevel = configuration!.Level;
             world.Say(hosted, $"has received snapshot {info.Meta}");
             var loadingUs = chance.Between(100, 300_000);
@@ -164,7 +165,11 @@ internal sealed class SimulatedSnapshots(World world, SimulatedNode node, Snapsh
                 {
                     world.Count("installed snapshot");
                     hosted.Installed++;
-                    node.Post(hosted, (replica, clock) => replica.SnapshotInstalled(info.Meta, state!, configuration!, clock));
+                    node.Post(hosted, (replica, clock) =>
+                    {
+                        replica.SnapshotInstalled(info.Meta, state!, configuration!, clock);
+                        hosted.OnDisk = replica.Cache == records?.Cache ? records : hosted.OnDisk;
+                    });
                 });
             });
         }

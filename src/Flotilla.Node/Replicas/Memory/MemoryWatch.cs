@@ -1,3 +1,4 @@
+using Flotilla.Data;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;

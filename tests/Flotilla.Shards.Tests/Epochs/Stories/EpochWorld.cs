@@ -302,7 +302,7 @@ internal sealed class EpochWorld
         }
 
         var records = new List<string>();
-        foreach (var record in ScanPages.Read(replica.Records, SlotSet.All, replica.LogTimeMs, ScanOf()).Records)
+        foreach (var record in ScanPages.Read((ChecksummedStore)replica.Records, SlotSet.All, replica.LogTimeMs, ScanOf())!.Records)
         {
             records.Add($"{Text(record.Key)}={Text(record.Value)}");
         }

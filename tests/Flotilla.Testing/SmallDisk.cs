@@ -1,48 +1,50 @@
 using System.Diagnostics;
 
-namespace Flotilla.Cluster.Tests.Harness;
+namespace Flotilla.Testing;
 
 /// <summary>
 /// A tmpfs of limited size over one directory, in its own mount namespace. Other processes don't see it, and it needs no rights
 /// beyond those that users have in their own namespaces. A sleeping process keeps the namespace alive, so the data outlives the
 /// node.
 /// </summary>
-internal sealed class SmallDisk : IDisposable
+public sealed class SmallDisk : IDisposable
 {
     private const string Ballast = "ballast";
     private readonly Process _holder;
-    private readonly string _seenFromOutside;
 
     /// <summary>Mounts the disk over a directory, and creates the directory if needed.</summary>
     public SmallDisk(string directory, int mebibytes)
     {
         Directory.CreateDirectory(directory);
-        _holder = Shell.Start(
-            "unshare",
-            [
-                "--map-root-user", "--mount", "sh", "-c",
-                $"mount -t tmpfs -o size={mebibytes}m tmpfs \"$0\" && echo mounted && exec sleep infinity",
-                directory,
-            ]);
+        var script = $"mount -t tmpfs -o size={mebibytes}m tmpfs \"$0\" && echo mounted && exec sleep infinity";
+        _holder = Process.Start(new ProcessStartInfo("unshare", ["--map-root-user", "--mount", "sh", "-c", script, directory])
+        {
+            UseShellExecute = false,
+            RedirectStandardOutput = true,
+            RedirectStandardError = true,
+        })!;
         var said = _holder.StandardOutput.ReadLine();
         if (said != "mounted")
         {
             throw new InvalidOperationException($"no tmpfs could be mounted in a namespace: {_holder.StandardError.ReadToEnd()}");
         }
 
-        _seenFromOutside = $"/proc/{_holder.Id}/root{directory}";
+        SeenFromOutside = $"/proc/{_holder.Id}/root{directory}";
     }
+
+    /// <summary>The path of the disk for this process.</summary>
+    public string SeenFromOutside { get; }
 
     /// <summary>The command prefix that runs a program which sees the disk.</summary>
     public string[] Under =>
         ["nsenter", "--target", $"{_holder.Id}", "--user", "--mount", "--preserve-credentials", $"--wd={WorkTree.Root}"];
 
-    private int FreeMiB => (int)(new DriveInfo(_seenFromOutside).AvailableFreeSpace >> 20);
+    private int FreeMiB => (int)(new DriveInfo(SeenFromOutside).AvailableFreeSpace >> 20);
 
     /// <summary>Fills the disk with a file until this many MiB are left.</summary>
     public void Fill(int leaveMiB)
     {
-        using var file = new FileStream(Path.Combine(_seenFromOutside, Ballast), FileMode.Append, FileAccess.Write);
+        using var file = new FileStream(Path.Combine(SeenFromOutside, Ballast), FileMode.Append, FileAccess.Write);
         for (var mebibyte = new byte[1 << 20]; FreeMiB > leaveMiB;)
         {
             file.Write(mebibyte);
@@ -51,7 +53,7 @@ internal sealed class SmallDisk : IDisposable
     }
 
     /// <summary>Deletes that file.</summary>
-    public void Free() => File.Delete(Path.Combine(_seenFromOutside, Ballast));
+    public void Free() => File.Delete(Path.Combine(SeenFromOutside, Ballast));
 
     /// <inheritdoc/>
     public void Dispose()

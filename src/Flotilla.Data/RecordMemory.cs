@@ -1,4 +1,4 @@
-namespace Flotilla.Shards.Memory;
+namespace Flotilla.Data;
 
 /// <summary>Estimates the memory that records take.</summary>
 public static class RecordMemory

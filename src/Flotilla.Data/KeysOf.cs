@@ -1,10 +1,7 @@
-using Flotilla.Data;
-using Version = Flotilla.Data.Version;
-
-namespace Flotilla.Shards;
+namespace Flotilla.Data;
 
 /// <summary>Collects copies of the visited keys, up to a limit.</summary>
-internal struct KeysOf(int limit = int.MaxValue) : IRecordVisitor
+public readonly struct KeysOf(int limit = int.MaxValue) : IRecordVisitor
 {
     /// <summary>No limit.</summary>
     public KeysOf()
@@ -16,7 +13,7 @@ internal struct KeysOf(int limit = int.MaxValue) : IRecordVisitor
     public List<byte[]> Keys { get; } = [];
 
     /// <inheritdoc/>
-    public readonly bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         Keys.Add(key.ToArray());
         return Keys.Count < limit;

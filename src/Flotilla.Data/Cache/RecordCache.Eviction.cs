@@ -1,0 +1,72 @@
+using System.Numerics;
+
+namespace Flotilla.Data.Cache;
+
+/// <content>
+/// Eviction by the clock algorithm (Corbató, 1968). A hand goes round the keys, and spares a record once if it was fetched by its key. So
+/// a scan does not displace the records in use. The marks are found by a hash, so that a read changes no page. Keys that share a mark
+/// only cost a read.
+/// </content>
+public sealed partial class RecordCache
+{
+    private const int RecordsPerSweep = 64;
+    private const int MarksPerRecord = 4;
+
+    private bool[] _used = new bool[64];
+    private byte[] _hand = [];
+
+    /// <summary>The limit of <see cref="CachedBytes"/>. Only what waiting callers need may exceed it.</summary>
+    public long MaxBytes { get; set; } = long.MaxValue;
+
+    /// <summary>The approximate memory of the tree and the known ranges.</summary>
+    public long CachedBytes => RecordMemory.Of(_tree.Bytes, _tree.Count) + _known.Bytes;
+
+    /// <summary>Evicts records until the cache is within its limit. Memory that it has handed out becomes invalid.</summary>
+    public void Evict()
+    {
+        // The rest of this round, one that takes all marks, and one that takes their records.
+        for (var rounds = 3; rounds > 0 && CachedBytes > MaxBytes;)
+        {
+            var next = _pinned.Around(_hand) is { } pinned ? pinned.To : Sweep(new KeyRange(_hand, _pinned.AtOrAfter(_hand)?.From));
+            rounds -= next is null ? 1 : 0;
+            _hand = next ?? [];
+        }
+    }
+
+    // Passes the first records of a range, and returns where it has stopped.
+    private byte[]? Sweep(KeyRange range)
+    {
+        if (_used.Length < MarksPerRecord * _tree.Count)
+        {
+            _used = new bool[Math.Min(2 * MarksPerRecord * _tree.Count, Array.MaxLength)];
+        }
+
+        var passed = new KeysOf(RecordsPerSweep);
+        range = range.Visit(_tree, ref passed) ? range : range with { To = [.. passed.Keys[^1], 0] };
+        _known.Remove(range);
+        IsWhole = false;
+        foreach (var key in passed.Keys)
+        {
+            ref var isUsed = ref Used(key);
+            if (!isUsed)
+            {
+                _tree.Remove(key);
+            }
+
+            isUsed = false;
+        }
+
+        return range.To;
+    }
+
+    private ref bool Used(ReadOnlySpan<byte> key)
+    {
+        var hash = uint.MaxValue;
+        foreach (var next in key)
+        {
+            hash = BitOperations.Crc32C(hash, next);
+        }
+
+        return ref _used[hash % (uint)_used.Length];
+    }
+}

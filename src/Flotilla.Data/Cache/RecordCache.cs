@@ -1,0 +1,267 @@
+using Flotilla.Data.Tree;
+
+namespace Flotilla.Data.Cache;
+
+/// <summary>
+/// Records on a disk, with a tree of some of them in front (docs/internals/storage.md). It never touches the disk: it hands out reads and
+/// checkpoints. A key is <em>known</em> if its record is in the tree, or if it lies in a known range. Not thread-safe.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>The records are those on the disk, overlaid by the unwritten changes in their order.</item>
+/// <item>Every record in the tree is true, and in a known range the tree has every record. So anything may be evicted, also a changed
+/// record, if its range is forgotten.</item>
+/// <item>Changes stay until their checkpoint is durable, and until every read that began before is answered, since it may have seen the
+/// older disk. Each read refers to them, so the garbage collector sees to that.</item>
+/// <item>No result depends on what is cached. Reading or changing an unknown key throws: it is never taken for missing.</item>
+/// <item>What a waiting caller has fetched stays until the next answer, and longer if it then tries again before the next
+/// eviction. So it gets all that it needs together, however small the cache is.</item>
+/// </list>
+/// </remarks>
+public sealed partial class RecordCache : IRecordStore
+{
+    /// <summary>The longest key, in bytes. Ends of ranges and keys on disk have a few more.</summary>
+    public const int MaxKeyBytes = BTree.MaxKeyBytes - 8;
+
+    /// <summary>More callers wait without a read, so that a hanging disk fills no memory.</summary>
+    internal const int MaxReads = 4096;
+
+    private const int MaxReadBytes = 256 << 10;
+    private const int ReadsPerCache = 8;
+
+    private readonly BTree _tree = new();
+    private readonly RangeSet _known = new();
+    private readonly RangeSet _pinned = new();
+    private readonly BTree _reading = new(); // the names of unanswered reads
+    private readonly List<RecordRead> _reads = [];
+    private ChangeLog _unwritten;
+    private ChangeLog _newest;
+
+    /// <summary>An empty cache in front of a disk with so many records, of so many bytes.</summary>
+    public RecordCache(long count = 0, long bytes = 0)
+    {
+        (Count, Bytes) = (count, bytes);
+        _unwritten = _newest = new ChangeLog();
+        if (count == 0)
+        {
+            Learn(KeyRange.All);
+        }
+    }
+
+    /// <inheritdoc/>
+    public long Count { get; private set; }
+
+    /// <inheritdoc/>
+    public long Bytes { get; private set; }
+
+    /// <summary>Every key is known.</summary>
+    public bool IsWhole { get; private set; }
+
+    /// <inheritdoc/>
+    public bool Fetch(ReadOnlySpan<byte> key)
+    {
+        if (IsWhole)
+        {
+            return true;
+        }
+
+        Used(key) = true;
+        if (Knows(key))
+        {
+            return true;
+        }
+
+        Ask(KeyRange.Of(key), maxBytes: 0);
+        return false;
+    }
+
+    /// <summary>Whether all these keys are known. If not, the others are requested, and the known ones stay meanwhile.</summary>
+    public bool Fetch(IReadOnlyList<ReadOnlyMemory<byte>> keys)
+    {
+        ArgumentNullException.ThrowIfNull(keys);
+        var unknown = keys.Count(key => !Fetch(key.Span));
+        foreach (var key in keys.Where(key => unknown > 0 && key.Length <= MaxKeyBytes))
+        {
+            _pinned.Add(KeyRange.Of(key.Span));
+        }
+
+        return unknown == 0;
+    }
+
+    /// <inheritdoc/>
+    public byte[]? VisitKnown<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
+        where TVisitor : struct, IRecordVisitor
+    {
+        if (IsWhole || prefix.Length > MaxKeyBytes)
+        {
+            _tree.VisitPrefix(prefix, from, ref visitor);
+            return null;
+        }
+
+        // No key is long enough to lie between a start and its first bytes.
+        var range = KeyRange.Of(prefix, from[..Math.Min(from.Length, MaxKeyBytes + 1)]);
+        var known = range.Before(_known.Around(range.From) is { } around ? around.To : range.From);
+        if (!known.Visit(_tree, ref visitor) || known.To is not { } unknown || !range.Reaches(unknown))
+        {
+            return null;
+        }
+
+        _pinned.Add(known);
+        Ask(range with { From = unknown }, Math.Clamp(MaxBytes / ReadsPerCache, 1, MaxReadBytes));
+        return unknown;
+    }
+
+    /// <summary>Hands out the reads that were requested since the last call.</summary>
+    public void TakeReads(List<RecordRead> into)
+    {
+        ArgumentNullException.ThrowIfNull(into);
+        into.AddRange(_reads);
+        _reads.Clear();
+    }
+
+    /// <summary>Takes the answer to a read. All who wait must try again before the next <see cref="Evict"/>.</summary>
+    public void Fill(RecordRead read)
+    {
+        ArgumentNullException.ThrowIfNull(read);
+        var (range, records) = read.Answer;
+        if (read.Cache != this || !_reading.Remove(read.Name))
+        {
+            throw new ArgumentException("This cache does not wait for that read.", nameof(read));
+        }
+
+        foreach (var record in records)
+        {
+            _tree.Put(record);
+        }
+
+        for (var changes = read.Unwritten; changes is not null; changes = changes.Next)
+        {
+            changes.Replay(range, _tree);
+        }
+
+        if (!read.IsOfOneKey || !_tree.TryGet(range.From, out _))
+        {
+            Learn(range);
+        }
+
+        _pinned.Clear();
+    }
+
+    /// <summary>Begins a checkpoint. It copies no records.</summary>
+    public RecordCheckpoint TakeCheckpoint()
+    {
+        if (_newest.Changes.Count > 0)
+        {
+            _newest = _newest.Next = new ChangeLog();
+        }
+
+        return new RecordCheckpoint(_unwritten, _newest, Count, Bytes);
+    }
+
+    /// <summary>The changes of a checkpoint are durable, and later reads of the disk see them.</summary>
+    public void Committed(RecordCheckpoint checkpoint)
+    {
+        ArgumentNullException.ThrowIfNull(checkpoint);
+        while (checkpoint.Includes(_unwritten))
+        {
+            _unwritten = _unwritten.Next!;
+        }
+    }
+
+    /// <summary>The same as <see cref="TakeCheckpoint"/>.</summary>
+    public IRecordView Snapshot() => TakeCheckpoint();
+
+    /// <inheritdoc/>
+    public bool TryGet(ReadOnlySpan<byte> key, out Record record)
+    {
+        if (_tree.TryGet(key, out record))
+        {
+            return true;
+        }
+
+        RequireKnown(key);
+        return false;
+    }
+
+    /// <inheritdoc/>
+    public void Visit<TVisitor>(ReadOnlySpan<byte> from, ref TVisitor visitor)
+        where TVisitor : struct, IRecordVisitor => VisitPrefix([], from, ref visitor);
+
+    /// <inheritdoc/>
+    public void VisitPrefix<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
+        where TVisitor : struct, IRecordVisitor
+    {
+        if (VisitKnown(prefix, from, ref visitor) is not null)
+        {
+            throw new InvalidOperationException("Records were visited before they were fetched.");
+        }
+    }
+
+    /// <inheritdoc/>
+    public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs) =>
+        Put(new Cell.Draft(key, value, version, expiresAtMs, outside: value.Length >= Record.LongBytes));
+
+    /// <inheritdoc/>
+    public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs) =>
+        Put(new Cell.Draft(key, value, version, expiresAtMs));
+
+    /// <inheritdoc/>
+    public bool Remove(ReadOnlySpan<byte> key)
+    {
+        if (!TryGet(key, out _))
+        {
+            return false;
+        }
+
+        if (!IsWhole)
+        {
+            Learn(KeyRange.Of(key));
+        }
+
+        Write(new Cell.Draft(key, [], Version.None, 0, outside: false), isRemoval: true);
+        return true;
+    }
+
+    private void Put(in Cell.Draft draft)
+    {
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(draft.Key.Length, MaxKeyBytes, nameof(draft));
+        RequireKnown(draft.Key);
+        Write(in draft, isRemoval: false);
+    }
+
+    // The key is known, so the totals change as those of the tree do.
+    private void Write(in Cell.Draft draft, bool isRemoval)
+    {
+        var (count, bytes) = (_tree.Count, _tree.Bytes);
+        _newest.Add(in draft, isRemoval).ApplyTo(_tree);
+        Count += _tree.Count - count;
+        Bytes += _tree.Bytes - bytes;
+    }
+
+    private bool Knows(ReadOnlySpan<byte> key) =>
+        IsWhole || key.Length > MaxKeyBytes || _tree.TryGet(key, out _) || _known.Around(key) is not null;
+
+    private void RequireKnown(ReadOnlySpan<byte> key)
+    {
+        if (!Knows(key))
+        {
+            throw new InvalidOperationException("A record was used before it was fetched.");
+        }
+    }
+
+    private void Learn(KeyRange range)
+    {
+        _known.Add(range);
+        IsWhole = _known.Around([]) is { To: null };
+    }
+
+    private void Ask(KeyRange range, long maxBytes)
+    {
+        var read = new RecordRead(this, _unwritten, range, maxBytes);
+        if (_reading.Count < MaxReads && !_reading.TryGet(read.Name, out _))
+        {
+            _reading.Put(read.Name, [], Version.None, 0);
+            _reads.Add(read);
+        }
+    }
+}

@@ -1,0 +1,19 @@
+namespace Flotilla.Data;
+
+/// <summary>What every store can do.</summary>
+public static class RecordStoreExtensions
+{
+    /// <summary>Puts a record that a store has handed out. A long value is shared, since it never changes.</summary>
+    public static void Put(this IRecordStore store, in Record record)
+    {
+        ArgumentNullException.ThrowIfNull(store);
+        if (record.Value.Length < Record.LongBytes)
+        {
+            store.Put(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs);
+        }
+        else
+        {
+            store.PutKept(record.Key.Span, record.Value, record.Version, record.ExpiresAtMs);
+        }
+    }
+}

@@ -1,0 +1,56 @@
+namespace Flotilla.Machines.Disk;
+
+/// <summary>
+/// Values on a disk, ordered by the bytes of their keys. Every call may block. Any thread may read, and one at a time commits. Every
+/// failure is an <see cref="IOException"/>, so a value that can't be read is never missing.
+/// </summary>
+public interface IRecordDisk : IDiskView
+{
+    /// <summary>The size of its files.</summary>
+    long Bytes { get; }
+
+    /// <summary>Too many files wait to be merged. Commits should wait, since each one makes reads slower.</summary>
+    bool IsBehind { get; }
+
+    /// <summary>
+    /// Makes some writes durable, all or none. After <see cref="NoRoom"/> it may be repeated. After any other failure of the disk, later
+    /// commits fail too, since a repeated sync may report success although data is lost.
+    /// </summary>
+    void Commit(Action<IDiskBatch> write);
+
+    /// <summary>The present values, which later commits do not change. Their space stays in use until the view is disposed.</summary>
+    IDiskView TakeView();
+
+    /// <summary>Frees the space of deleted and replaced values, from a key up to another. It rewrites the files of that range.</summary>
+    void Compact(byte[] from, byte[] end);
+
+    /// <summary>Reads all files, to find damage before a client does.</summary>
+    /// <exception cref="DamagedRecordsException">A file is damaged.</exception>
+    void Verify();
+}
+
+/// <summary>Reads an <see cref="IRecordDisk"/>.</summary>
+public interface IDiskView : IDisposable
+{
+    /// <summary>A copy of a value; null if there is none.</summary>
+    byte[]? Find(ReadOnlySpan<byte> key);
+
+    /// <summary>Passes the values from a key up to another to a function, as of one moment and in order, until it returns false.</summary>
+    void Read(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end, Func<ReadOnlySpan<byte>, ReadOnlySpan<byte>, bool> visit);
+}
+
+/// <summary>The writes of one commit. The keys of puts and deletes must rise, or they throw <see cref="ArgumentException"/>.</summary>
+public interface IDiskBatch
+{
+    /// <summary>Adds or replaces a value.</summary>
+    void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value);
+
+    /// <summary>Deletes a value.</summary>
+    void Delete(ReadOnlySpan<byte> key);
+
+    /// <summary>Deletes what earlier commits wrote from a key up to another, in O(1).</summary>
+    void DeleteRange(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end);
+}
+
+/// <summary>A file with records is damaged, missing or too old. No crash explains that, and no retry helps.</summary>
+public sealed class DamagedRecordsException(string message) : IOException(message);

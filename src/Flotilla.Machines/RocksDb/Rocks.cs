@@ -1,0 +1,123 @@
+using System.Runtime.InteropServices;
+
+namespace Flotilla.Machines.RocksDb;
+
+/// <summary>The calls of RocksDB's C interface (<c>rocksdb/c.h</c>). A call that fails sets <c>error</c> to a text.</summary>
+internal static unsafe partial class Rocks
+{
+    private const string Library = "rocksdb";
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_free")]
+    public static partial void Free(nint memory);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_options_create")]
+    public static partial nint CreateOptions();
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_options_destroy")]
+    public static partial void FreeOptions(nint options);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_get_options_from_string", StringMarshalling = StringMarshalling.Utf8)]
+    public static partial void ParseOptions(RocksHandle from, string text, RocksHandle into, ref nint error);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_open", StringMarshalling = StringMarshalling.Utf8)]
+    public static partial nint Open(RocksHandle options, string folder, ref nint error);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_close")]
+    public static partial void Close(nint db);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_property_int", StringMarshalling = StringMarshalling.Utf8)]
+    public static partial int Property(RocksHandle db, string name, out long value);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_compact_range")]
+    public static partial void Compact(RocksHandle db, ReadOnlySpan<byte> from, nint fromBytes, ReadOnlySpan<byte> end, nint endBytes);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_verify_checksum")]
+    public static partial void Verify(RocksHandle db, ref nint error);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_create_snapshot")]
+    public static partial nint CreateSnapshot(RocksHandle db);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_release_snapshot")]
+    public static partial void FreeSnapshot(nint db, nint snapshot);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_readoptions_create")]
+    public static partial nint CreateReadOptions();
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_readoptions_destroy")]
+    public static partial void FreeReadOptions(nint options);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_readoptions_set_snapshot")]
+    public static partial void SetSnapshot(RocksHandle options, RocksHandle snapshot);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_readoptions_set_iterate_upper_bound")]
+    public static partial void SetUpperBound(RocksHandle options, byte* key, nint keyBytes);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_get")]
+    public static partial nint Get(
+        RocksHandle db, RocksHandle options, ReadOnlySpan<byte> key, nint keyBytes, out nint bytes, ref nint error);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_create_iterator")]
+    public static partial nint CreateIterator(RocksHandle db, RocksHandle options);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_iter_destroy")]
+    public static partial void FreeIterator(nint iterator);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_iter_seek")]
+    public static partial void Seek(RocksHandle iterator, ReadOnlySpan<byte> key, nint keyBytes);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_iter_next")]
+    public static partial void Next(RocksHandle iterator);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_iter_valid")]
+    public static partial byte IsValid(RocksHandle iterator);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_iter_key")]
+    public static partial byte* Key(RocksHandle iterator, out nint bytes);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_iter_value")]
+    public static partial byte* Value(RocksHandle iterator, out nint bytes);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_iter_get_error")]
+    public static partial void GetError(RocksHandle iterator, ref nint error);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_envoptions_create")]
+    public static partial nint CreateFileOptions();
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_envoptions_destroy")]
+    public static partial void FreeFileOptions(nint options);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_sstfilewriter_create")]
+    public static partial nint CreateWriter(RocksHandle fileOptions, RocksHandle options);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_sstfilewriter_destroy")]
+    public static partial void FreeWriter(nint writer);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_sstfilewriter_open", StringMarshalling = StringMarshalling.Utf8)]
+    public static partial void OpenFile(RocksHandle writer, string path, ref nint error);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_sstfilewriter_put")]
+    public static partial void Put(
+        RocksHandle writer, ReadOnlySpan<byte> key, nint keyBytes, ReadOnlySpan<byte> value, nint valueBytes, ref nint error);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_sstfilewriter_delete")]
+    public static partial void Delete(RocksHandle writer, ReadOnlySpan<byte> key, nint keyBytes, ref nint error);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_sstfilewriter_delete_range")]
+    public static partial void DeleteRange(
+        RocksHandle writer, ReadOnlySpan<byte> from, nint fromBytes, ReadOnlySpan<byte> end, nint endBytes, ref nint error);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_sstfilewriter_finish")]
+    public static partial void Finish(RocksHandle writer, ref nint error);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_ingestexternalfileoptions_create")]
+    public static partial nint CreateIngestOptions();
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_ingestexternalfileoptions_destroy")]
+    public static partial void FreeIngestOptions(nint options);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_ingestexternalfileoptions_set_move_files")]
+    public static partial void SetMovesFiles(RocksHandle options, byte moves);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_ingest_external_file", StringMarshalling = StringMarshalling.Utf8)]
+    public static partial void Ingest(RocksHandle db, string[] paths, nint count, RocksHandle options, ref nint error);
+}

@@ -1,0 +1,191 @@
+using System.Text.RegularExpressions;
+using Flotilla.Machines.Disk;
+
+namespace Flotilla.Machines.RocksDb;
+
+/// <summary>RocksDB without its log and memtable: a commit is one sorted file, which it ingests (docs/internals/storage.md).</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>Only a folder without sorted files gets a new database.</item>
+/// <item>No file is opened for writing twice. Ingestion links it, so a leftover of a crash may be another name of live data.</item>
+/// <item>A <c>MANIFEST</c> that was cut looks like a crash, and opens at an earlier commit. The caller must check the age.</item>
+/// <item>Ingestion ignores RocksDB's write stop. The caller must heed <see cref="IsBehind"/>.</item>
+/// <item>If the <c>MANIFEST</c> fails, RocksDB deletes the ingested file, although the entry for it may be on disk. So the file stays
+/// under its first name, no commit follows, and the next start puts it back if RocksDB misses it.</item>
+/// <item>A merge deletes what only a snapshot at sequence number 0 sees. So each ingestion is made to raise that number.</item>
+/// </list>
+/// </remarks>
+public sealed partial class RocksDisk : IRecordDisk
+{
+    private const string Unfinished = ".part";
+    private const int ManifestReserveBytes = 1 << 20;
+
+    // Indexes and filters are in pieces and within the cache, so that memory does not grow with the data. The format is pinned, so that
+    // a later library writes nothing that this one can't read.
+    private const string Tables =
+        "format_version=6;filter_policy=bloomfilter:10;cache_index_and_filter_blocks=true;index_type=kTwoLevelIndexSearch;"
+        + "partition_filters=true";
+
+    private const string Settings =
+        "compression=kNoCompression;level0_file_num_compaction_trigger=8;max_background_jobs=2;max_open_files=-1;"
+        + "max_file_opening_threads=1;skip_stats_update_on_db_open=true;stats_dump_period_sec=0;stats_persist_period_sec=0;"
+        + "info_log_level=WARN_LEVEL;max_log_file_size=1048576;keep_log_file_num=2;allow_fallocate=false;write_buffer_size=1048576";
+
+    private readonly string _folder;
+    private readonly FileDisk _files;
+    private readonly RocksHandle _options = new(Rocks.CreateOptions, Rocks.FreeOptions);
+    private readonly RocksHandle _db;
+    private readonly RocksView _present;
+    private IOException? _failure; // after which no commit may follow
+
+    /// <summary>Opens the database in a folder, or creates it.</summary>
+    /// <param name="folder">The folder.</param>
+    /// <param name="cacheBytes">The memory for blocks, indexes and filters. It is outside the heap.</param>
+    /// <exception cref="DamagedRecordsException">A file is damaged or missing.</exception>
+    public RocksDisk(string folder, long cacheBytes)
+    {
+        (_folder, _files) = (folder, new FileDisk(folder));
+        ManifestCheck.Run(folder, _files);
+        nint error = 0;
+        var settings = $"create_if_missing=true;{Settings};block_based_table_factory={{{Tables};block_cache={cacheBytes}}}";
+        Rocks.ParseOptions(_options, settings, _options, ref error);
+        RocksErrors.Check(error, folder);
+        var leftovers = _files.List().Where(static name => name.EndsWith(Unfinished, StringComparison.Ordinal)).ToList();
+        _db = Open(leftovers);
+        _present = new RocksView(folder, _db, snapshot: null);
+        try
+        {
+            // Only now, since RocksDB's lock says that no other process writes them.
+            leftovers.ForEach(_files.Delete);
+        }
+        catch (IOException)
+        {
+            Dispose();
+            throw;
+        }
+    }
+
+    /// <inheritdoc/>
+    public long Bytes => Property("rocksdb.total-sst-files-size");
+
+    /// <inheritdoc/>
+    public bool IsBehind => Property("rocksdb.is-write-stopped") != 0;
+
+    /// <inheritdoc/>
+    public byte[]? Find(ReadOnlySpan<byte> key) => _present.Find(key);
+
+    /// <inheritdoc/>
+    public void Read(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end, Func<ReadOnlySpan<byte>, ReadOnlySpan<byte>, bool> visit) =>
+        _present.Read(from, end, visit);
+
+    /// <inheritdoc/>
+    public IDiskView TakeView() => new RocksView(
+        _folder, _db, new RocksHandle(() => Rocks.CreateSnapshot(_db), view => Rocks.FreeSnapshot(_db.DangerousGetHandle(), view), _db));
+
+    /// <inheritdoc/>
+    public void Commit(Action<IDiskBatch> write)
+    {
+        ArgumentNullException.ThrowIfNull(write);
+        if (_failure is not null)
+        {
+            throw new IOException($"An earlier commit has failed. {_failure.Message}", _failure);
+        }
+
+        var name = $"{Guid.NewGuid():N}{Unfinished}";
+        try
+        {
+            using var file = new SortedFile(_folder, name, _options);
+            write(file);
+            if (!file.IsEmpty)
+            {
+                file.Finish();
+                Ingest(file.Path);
+            }
+        }
+        catch (IOException e) when (!NoRoom.IsCauseOf(e) || e.Message.Contains("/MANIFEST-", StringComparison.Ordinal))
+        {
+            throw _failure = NoRoom.IsCauseOf(e) ? new IOException(e.Message) : e;
+        }
+        finally
+        {
+            if (_failure is null)
+            {
+                _files.Delete(name);
+            }
+        }
+    }
+
+    /// <inheritdoc/>
+    public void Compact(byte[] from, byte[] end)
+    {
+        ArgumentNullException.ThrowIfNull(from);
+        ArgumentNullException.ThrowIfNull(end);
+        Rocks.Compact(_db, from, from.Length, end, end.Length);
+    }
+
+    /// <inheritdoc/>
+    public void Verify()
+    {
+        nint error = 0;
+        Rocks.Verify(_db, ref error);
+        RocksErrors.Check(error, _folder);
+    }
+
+    /// <summary>Closes the database, once no read and no view uses it.</summary>
+    public void Dispose()
+    {
+        _present.Dispose();
+        _db.Dispose();
+        _options.Dispose();
+    }
+
+    [GeneratedRegex(@"\d+\.sst", RegexOptions.NonBacktracking)]
+    private static partial Regex SortedFileName();
+
+    private RocksHandle Open(List<string> leftovers)
+    {
+        try
+        {
+            nint error = 0;
+            var db = new RocksHandle(() => Rocks.Open(_options, _folder, ref error), Rocks.Close, _options);
+            RocksErrors.Check(error, _folder);
+            return db;
+        }
+        catch (DamagedRecordsException e)
+            when (leftovers.Count == 1 && SortedFileName().Match(e.Message) is { Success: true, Value: var missed }
+                && !File.Exists(_files.PathOf(missed)))
+        {
+            // See 5. RocksDB refuses another file, by the size and the unique id in the MANIFEST.
+            _files.Rename(leftovers[0], missed);
+            _files.SyncDirectory();
+            try
+            {
+                return Open([]);
+            }
+            catch (DamagedRecordsException)
+            {
+                _files.Rename(missed, leftovers[0]);
+            }
+
+            throw;
+        }
+    }
+
+    private void Ingest(string path)
+    {
+        if (_files.FreeBytes < ManifestReserveBytes)
+        {
+            throw new IOException($"The disk of {_folder} has no room for more records.", NoRoom.DiskFull);
+        }
+
+        nint error = 0;
+        using var view = TakeView(); // While there is one, the file gets a new sequence number.
+        using var options = new RocksHandle(Rocks.CreateIngestOptions, Rocks.FreeIngestOptions);
+        Rocks.SetMovesFiles(options, 1);
+        Rocks.Ingest(_db, [path], 1, options, ref error);
+        RocksErrors.Check(error, _folder);
+    }
+
+    private long Property(string name) =>
+        Rocks.Property(_db, name, out var value) == 0 ? value : throw new InvalidOperationException($"RocksDB has no property {name}.");
+}

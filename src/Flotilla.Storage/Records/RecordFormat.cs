@@ -1,0 +1,94 @@
+using System.Buffers;
+using System.Buffers.Binary;
+using Flotilla.Data;
+using Flotilla.Machines.Disk;
+using Flotilla.Raft;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Storage.Records;
+
+/// <summary>A part of a store's keys. Append-only: docs/internals/storage.md lists the numbers that are reserved.</summary>
+internal enum KeySpace : byte
+{
+    /// <summary>All of the state that is no record.</summary>
+    Head = 0,
+
+    /// <summary>The records.</summary>
+    Records = 1,
+}
+
+/// <summary>The keys and values of a node's <see cref="IRecordDisk"/>. Numbers in keys are big-endian.</summary>
+/// <remarks><code>
+/// key                                   value
+/// 0:u32      group:u64                  format:u8 (1)  store  index  term  count  bytes  parts   (varints)
+/// store:u32  0:u8 (head)     part:u32   that part of the head
+/// store:u32  1:u8 (records)  key        version (four varints)  expiry:varint (ms; 0 = never)  value
+/// </code></remarks>
+internal static class RecordFormat
+{
+    /// <summary>The number of the keys that say which store each group has.</summary>
+    public const uint Catalog = 0;
+
+    public const int PrefixBytes = sizeof(uint) + 1;
+
+    private const byte Format = 1;
+
+    /// <summary>The lowest key of a store.</summary>
+    public static byte[] Key(uint store) => [(byte)(store >> 24), (byte)(store >> 16), (byte)(store >> 8), (byte)store];
+
+    public static byte[] Key(uint store, KeySpace space, ReadOnlySpan<byte> rest = default) => [.. Key(store), (byte)space, .. rest];
+
+    public static byte[] Key(GroupId group) => [.. Key(Catalog), .. Key((uint)(group.Value >> 32)), .. Key((uint)group.Value)];
+
+    public static byte[] HeadKey(uint store, int part) => Key(store, KeySpace.Head, Key((uint)part));
+
+    public static uint StoreOf(ReadOnlySpan<byte> key) => BinaryPrimitives.ReadUInt32BigEndian(key);
+
+    public static void Write(ArrayBufferWriter<byte> to, in Record record)
+    {
+        var version = record.Version;
+        Write(to, [version.SlotEpoch, version.ModeEpoch, version.Counter, version.Sub, (ulong)record.ExpiresAtMs]);
+        to.Write(record.Value.Span);
+    }
+
+    /// <summary>Reads what stands before a record's value, and leaves the value.</summary>
+    public static (Version Version, long ExpiresAtMs) ReadStamp(ref ReadOnlySpan<byte> bytes) =>
+        (new Version((uint)Next(ref bytes), (uint)Next(ref bytes), Next(ref bytes), Next(ref bytes)), (long)Next(ref bytes));
+
+    public static ReadOnlySpan<byte> Encode(StoredState state)
+    {
+        var to = new ArrayBufferWriter<byte>();
+        Write(to, [Format, state.Store, state.Index.Value, state.Term.Value, (ulong)state.Count, (ulong)state.Bytes, (ulong)state.Parts]);
+        return to.WrittenSpan;
+    }
+
+    public static StoredState ReadState(ReadOnlySpan<byte> key, ReadOnlySpan<byte> bytes) => Next(ref bytes) is not Format and var format
+        ? throw new IOException($"The records have format {format}, and this program knows {Format}. Run the release that wrote them.")
+        : new StoredState(
+            new GroupId(BinaryPrimitives.ReadUInt64BigEndian(key[sizeof(uint)..])), (uint)Next(ref bytes),
+            new LogIndex(Next(ref bytes)), new Term(Next(ref bytes)), (long)Next(ref bytes), (long)Next(ref bytes), (int)Next(ref bytes));
+
+    private static void Write(ArrayBufferWriter<byte> to, ReadOnlySpan<ulong> numbers)
+    {
+        foreach (var number in numbers)
+        {
+            to.Advance(Encoded.WriteVarint(to.GetSpan(Encoded.MaxVarintBytes), 0, number));
+        }
+    }
+
+    private static ulong Next(ref ReadOnlySpan<byte> bytes)
+    {
+        var number = 0UL;
+        for (var i = 0; i < Math.Min(bytes.Length, Encoded.MaxVarintBytes); i++)
+        {
+            number |= (ulong)(bytes[i] & 0x7f) << (7 * i);
+            if (bytes[i] < 0x80)
+            {
+                bytes = bytes[(i + 1)..];
+                return number;
+            }
+        }
+
+        throw new DamagedRecordsException($"A record on disk ends within a number. {Rebuilding.Advice}");
+    }
+}

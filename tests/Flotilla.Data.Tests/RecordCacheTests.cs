@@ -1,0 +1,197 @@
+using Flotilla.Data.Cache;
+using Flotilla.Testing.Records;
+
+namespace Flotilla.Data.Tests;
+
+/// <summary>A cache answers as a plain tree does, or says that it must ask the disk.</summary>
+public sealed class RecordCacheTests
+{
+    private static readonly byte[] Letters = [0, 1, 97, 255];
+
+    [Theory]
+    [InlineData(0)]
+    [InlineData(300)]
+    [InlineData(3000)]
+    [InlineData(long.MaxValue)]
+    [Trait("Hazard", "73")]
+    public void Late_reads_lost_checkpoints_and_evictions_change_no_answer(long maxBytes)
+    {
+        var answers = 0;
+        for (var seed = 0; seed < 8; seed++)
+        {
+            var (random, records, model) = (new Random(seed), new CachedRecords(maxBytes), new BTree());
+            var (cache, later) = (records.Cache, new List<Action>());
+            var key = Key(random);
+            for (var step = 1UL; step < 3000; step++)
+            {
+                key = random.Next(4) == 0 ? Key(random) : key;
+                answers += Use(random, cache, model, key, new Version(1, 0, step, 0));
+                Assert.Equal((model.Count, model.Bytes), (cache.Count, cache.Bytes));
+                if (random.Next(10) == 0)
+                {
+                    Assert.Equal(RecordLines.Of(model, [], key), RecordLines.Of(records.All(), [], key));
+                    Assert.Equal(Line(model, key), Line(records.All(), key));
+                    var checkpoint = cache.TakeCheckpoint();
+                    records.Write(checkpoint);
+                    later.Add(() => cache.Committed(checkpoint));
+                }
+
+                later.AddRange(ReadsOf(cache).Select(read => (Action)(() =>
+                {
+                    read.Execute(records.Stored);
+                    later.Add(() => cache.Fill(read));
+                })));
+                cache.Evict();
+                while (later.Count > 0 && random.Next(5) < 3)
+                {
+                    var action = later[random.Next(later.Count)];
+                    later.Remove(action);
+                    action();
+                }
+            }
+        }
+
+        Assert.InRange(answers, 2000, int.MaxValue);
+    }
+
+    [Fact]
+    public void An_unknown_key_is_never_taken_for_missing()
+    {
+        var cache = new RecordCache(count: 1, bytes: 2);
+        Assert.Throws<InvalidOperationException>(() => cache.TryGet("k"u8, out _));
+        Assert.Throws<InvalidOperationException>(() => cache.Remove("k"u8));
+        Assert.Throws<InvalidOperationException>(() => cache.Put("k"u8, "v"u8, default, 0));
+        Assert.False(cache.Fetch("k"u8) || cache.Fetch("k"u8));
+        var unanswered = Assert.Single(ReadsOf(cache));
+        Assert.Throws<InvalidOperationException>(() => cache.Fill(unanswered));
+        Assert.False(cache.Fetch("k"u8));
+    }
+
+    [Fact]
+    public void A_cache_without_room_still_gives_a_caller_all_that_it_needs_together()
+    {
+        var records = Filled(100, maxBytes: 0);
+        while (RecordLines.Of(records.Cache, [], []) is null)
+        {
+            Assert.Equal(1, records.Serve());
+        }
+
+        Assert.True(records.Cache.IsWhole);
+        Assert.Equal(100, RecordLines.Of(records.Cache, [], [])!.Count);
+        records.Serve();
+        Assert.Equal(0, records.Cache.CachedBytes);
+
+        ReadOnlyMemory<byte>[] keys = [Key(7), Key(70), Key(700)];
+        Assert.False(records.Cache.Fetch(keys));
+        foreach (var read in ReadsOf(records.Cache))
+        {
+            Assert.False(records.Cache.Fetch(keys));
+            records.Cache.Evict();
+            read.Execute(records.Stored);
+            records.Cache.Fill(read);
+        }
+
+        Assert.True(records.Cache.Fetch(keys));
+    }
+
+    [Fact]
+    public void Reads_of_cold_and_missing_keys_stay_within_the_limit_and_displace_few_hot_records()
+    {
+        var (records, random, hotMisses) = (Filled(10_000, maxBytes: 100_000), new Random(1), 0);
+        for (var i = 0; i < 10_000; i++)
+        {
+            hotMisses += records.Cache.Fetch(Key(100 * random.Next(100))) ? 0 : 1;
+            _ = records.Cache.Fetch(Key(random.Next(20_000)));
+            records.Serve();
+            Assert.InRange(records.Cache.CachedBytes, 0, 100_500);
+        }
+
+        Assert.InRange(hotMisses, 1, 500);
+    }
+
+    [Fact]
+    public void A_hanging_disk_gets_a_limited_number_of_reads()
+    {
+        var cache = new RecordCache(count: 1, bytes: 2);
+        Assert.DoesNotContain(Enumerable.Range(0, 2 * RecordCache.MaxReads), i => cache.Fetch(Key(i)));
+        Assert.Equal(RecordCache.MaxReads, ReadsOf(cache).Count);
+    }
+
+    [Fact]
+    public void The_longest_key_is_found_and_longer_ones_are_missing()
+    {
+        var (records, longest, longer) = (new CachedRecords(0), new byte[RecordCache.MaxKeyBytes], new byte[1 << 20]);
+        records.Cache.Put(longest, "v"u8, default, 0);
+        foreach (var (prefix, from, count) in new[] { (longest, longest, 1), ([], longer, 0), (longer, [], 0) })
+        {
+            do
+            {
+                records.Serve();
+            }
+            while (RecordLines.Of(records.Cache, prefix, from) is null);
+            Assert.Equal(count, RecordLines.Of(records.Cache, prefix, from)!.Count);
+        }
+
+        Assert.True(records.Cache.Fetch(longer) && !records.Cache.TryGet(longer, out _));
+    }
+
+    // Returns the number of answers.
+    private static int Use(Random random, RecordCache cache, BTree model, byte[] key, Version version)
+    {
+        var kind = random.Next(5);
+        if (kind == 0)
+        {
+            var (prefix, from) = (key[..^1], random.Next(2) == 0 ? [] : Key(random));
+            var lines = RecordLines.Of(cache, prefix, from);
+            Assert.True(lines is null || lines.SequenceEqual(RecordLines.Of(model, prefix, from)!, StringComparer.Ordinal));
+            return lines is null ? 0 : 1;
+        }
+
+        if (!cache.Fetch(key))
+        {
+            return 0;
+        }
+
+        Assert.Equal(Line(model, key), Line(cache, key));
+        if (kind == 1)
+        {
+            Assert.Equal(model.Remove(key), cache.Remove(key));
+        }
+        else if (kind < 4)
+        {
+            var value = random.GetItems(Letters, random.Next(200) == 0 ? Record.LongBytes : random.Next(30));
+            var record = new Record(key, value, version, random.Next(3));
+            model.Put(record);
+            cache.Put(record);
+        }
+
+        Assert.Equal(Line(model, key), Line(cache, key));
+        return 1;
+    }
+
+    private static CachedRecords Filled(int count, long maxBytes)
+    {
+        var records = new CachedRecords(maxBytes);
+        for (var i = 0; i < count; i++)
+        {
+            records.Cache.Put(Key(i), new byte[50], default, 0);
+        }
+
+        records.Serve();
+        return records;
+    }
+
+    // Some differ only behind their first eight bytes.
+    private static byte[] Key(Random random) => [.. new byte[random.Next(2) * 9], .. random.GetItems(Letters, 1 + random.Next(3))];
+
+    private static byte[] Key(int number) => [(byte)(number >> 8), (byte)number];
+
+    private static List<RecordRead> ReadsOf(RecordCache cache)
+    {
+        var reads = new List<RecordRead>();
+        cache.TakeReads(reads);
+        return reads;
+    }
+
+    private static string? Line(IRecordView view, byte[] key) => view.TryGet(key, out var record) ? RecordLines.Of(record) : null;
+}

@@ -1,0 +1,202 @@
+using System.Diagnostics;
+using System.Globalization;
+using Flotilla.Machines.Disk;
+using Flotilla.Machines.RocksDb;
+using Flotilla.Testing;
+using Flotilla.Testing.Records;
+using Flotilla.Testing.Waiting;
+
+namespace Flotilla.Storage.Tests.Records;
+
+/// <summary>The real RocksDB, also on bad days.</summary>
+public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContract, IDisposable
+{
+    private const int Keys = 60;
+
+    private readonly DirectoryInfo _root = Directory.CreateTempSubdirectory("flotilla-records-");
+
+    private string Folder => Path.Combine(_root.FullName, "records");
+
+    public void Dispose() => _root.Delete(recursive: true);
+
+    protected override IRecordDisk Open() => new RocksDisk(Folder, 1 << 20);
+
+    [Theory]
+    [InlineData("fsync,fdatasync")]
+    [InlineData("link,linkat")]
+    [InlineData("unlink,unlinkat")]
+    [InlineData("write")]
+    [Trait("Hazard", "14")]
+    public void A_kill_during_a_checkpoint_loses_nothing(string calls)
+    {
+        var (acknowledged, kills) = (Prepare(Folder), 0);
+        for (var nth = 1; kills < (Soak.IsOn ? 50 : 2); nth += Soak.IsOn ? 1 : 13)
+        {
+            var (exitCode, lines) = Checkpointer($"{calls}:signal=KILL:when={nth}", count: 1000);
+            Assert.Equal(128 + 9, exitCode);
+            acknowledged = lines.Select(static line => ulong.Parse(line, CultureInfo.InvariantCulture)).LastOrDefault(acknowledged);
+            kills += lines.Length > 0 ? 1 : 0; // The others may have struck during the start.
+            using var disk = Open();
+            Assert.True(new NumberedCheckpoints(disk, Keys).IsWhole(acknowledged), $"killed at call {nth}");
+            Assert.Empty(Directory.GetFiles(Folder, "*.part"));
+        }
+    }
+
+    [Fact]
+    [Trait("Hazard", "9")]
+    public void After_a_failed_sync_no_commit_succeeds_until_the_next_start()
+    {
+        var (acknowledged, repaired) = (Prepare(Folder), false);
+        for (var nth = 12; nth < 40 && (nth < 15 || !repaired); nth++)
+        {
+            var lines = Checkpointer($"fsync,fdatasync:error=EIO:when={nth}", count: 30).Lines;
+            var done = lines.TakeWhile(static line => char.IsDigit(line[0])).ToList();
+            Assert.Contains("Input/output error", lines[done.Count], StringComparison.Ordinal);
+            Assert.All(lines[(done.Count + 1)..], static line => Assert.StartsWith("An earlier commit", line, StringComparison.Ordinal));
+            using var disk = Open();
+            Assert.True(new NumberedCheckpoints(disk, Keys).IsWhole(acknowledged += (ulong)done.Count));
+            repaired |= new NumberedCheckpoints(disk, Keys).Last > acknowledged;
+            acknowledged = new NumberedCheckpoints(disk, Keys).Last;
+        }
+
+        Assert.True(repaired, "no sync of the MANIFEST has failed");
+    }
+
+    [Theory]
+    [InlineData("*.sst")]
+    [InlineData("MANIFEST-*")]
+    [InlineData("CURRENT")]
+    [InlineData("OPTIONS-*")]
+    [InlineData("IDENTITY")]
+    [InlineData("*.log")]
+    [Trait("Hazard", "11")]
+    public void A_file_that_is_missing_cut_or_changed_is_refused_or_not_needed(string pattern)
+    {
+        var good = Path.Combine(_root.FullName, "good");
+        var (last, refused, named, harmless) = (Prepare(good), 0, 0, 0);
+        var name = Path.GetFileName(Directory.GetFiles(good, pattern).Max(StringComparer.Ordinal)!);
+        foreach (var (what, damaged) in DamagesOf(File.ReadAllBytes(Path.Combine(good, name))))
+        {
+            Directory.CreateDirectory(Folder);
+            foreach (var file in new DirectoryInfo(good).GetFiles().Where(file => file.Name != name || damaged is not null))
+            {
+                File.WriteAllBytes(Path.Combine(Folder, file.Name), file.Name == name ? damaged! : File.ReadAllBytes(file.FullName));
+            }
+
+            try
+            {
+                using var disk = Open();
+                Assert.True(new NumberedCheckpoints(disk, Keys).IsWhole(last), what);
+                disk.Verify();
+                harmless++;
+            }
+            catch (DamagedRecordsException e)
+            {
+                // For damage to the properties of a sorted file, RocksDB names only the MANIFEST that lists it.
+                var isNamed = e.Message.Contains(name.Split('-')[0], StringComparison.Ordinal);
+                Assert.True(isNamed || e.Message.Contains("MANIFEST", StringComparison.Ordinal), $"{name} {what}: {e.Message}");
+                named += isNamed ? 1 : 0;
+                refused++;
+            }
+
+            Directory.Delete(Folder, recursive: true);
+        }
+
+        output.WriteLine($"{name}: {refused} refused, {named} of them by name; {harmless} harmless");
+        Assert.InRange(named, refused / 2, refused);
+    }
+
+    [Fact]
+    [Trait("Hazard", "16")]
+    public async Task A_full_disk_refuses_commits_serves_reads_and_takes_commits_again_once_it_has_room()
+    {
+        using var small = new SmallDisk(Folder, mebibytes: 32);
+        using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20);
+        var checkpoints = new NumberedCheckpoints(disk, 10_000);
+        Assert.True(Commits() && Commits() && Commits());
+        small.Fill(leaveMiB: 0);
+        disk.Compact([0], [255]); // A merge meets the full disk too.
+        Assert.False(Commits());
+        Assert.True(checkpoints.IsWhole(3));
+        small.Free();
+        await Eventually.IsTrueAsync(Commits, "RocksDB has noticed the room");
+        Assert.True(checkpoints.IsWhole(4));
+
+        bool Commits()
+        {
+            try
+            {
+                checkpoints.WriteNext();
+                return true;
+            }
+            catch (IOException e) when (NoRoom.IsCauseOf(e))
+            {
+                return false;
+            }
+        }
+    }
+
+    [Fact]
+    public void A_leftover_does_not_replace_another_missing_file()
+    {
+        Prepare(Folder);
+        var files = Directory.GetFiles(Folder, "*.sst").Order(StringComparer.Ordinal).ToList();
+        File.Copy(files[1], Path.Combine(Folder, "left.part"));
+        File.Delete(files[0]);
+        Assert.Contains(files[0], Assert.Throws<DamagedRecordsException>(Open).Message, StringComparison.Ordinal);
+        Assert.False(File.Exists(files[0]));
+    }
+
+    [Fact]
+    public void A_database_is_open_once_and_until_its_last_view_ends()
+    {
+        var disk = Open();
+        Put(disk, "a=1");
+        var view = disk.TakeView();
+        disk.Dispose();
+        Assert.Equal("a=1", Text(view));
+        Assert.Throws<IOException>(Open);
+        view.Dispose();
+        Assert.Throws<ObjectDisposedException>(() => Text(view));
+        Assert.Throws<ObjectDisposedException>(() => disk.Find("a"u8));
+        Open().Dispose();
+    }
+
+    private static IEnumerable<(string What, byte[]? Bytes)> DamagesOf(byte[] file)
+    {
+        yield return ("missing", null);
+        yield return ("longer", [.. file, .. new byte[20].Select(static (_, i) => (byte)(i + 1))]);
+
+        // The end of a file describes the rest.
+        for (var at = file.Length - 1; at >= 0; at -= 1 + ((file.Length - at) / (Soak.IsOn ? 100 : 1)))
+        {
+            yield return ($"cut at {at}", file[..at]);
+            yield return ($"changed at {at}", [.. file[..at], (byte)(file[at] ^ 0x10), .. file[(at + 1)..]]);
+        }
+    }
+
+    private static ulong Prepare(string folder)
+    {
+        using var disk = new RocksDisk(folder, 1 << 20);
+        var checkpoints = new NumberedCheckpoints(disk, Keys);
+        while (checkpoints.Last < 4)
+        {
+            checkpoints.WriteNext();
+        }
+
+        return checkpoints.Last;
+    }
+
+    // Runs the program with a fault in a system call of its main thread.
+    private (int ExitCode, string[] Lines) Checkpointer(string fault, int count)
+    {
+        var program = Path.Combine(AppContext.BaseDirectory, "Flotilla.Checkpointer.dll");
+        string[] arguments = ["-o", "/dev/null", "-e", $"inject={fault}", "dotnet", program, Folder, $"{Keys}", $"{count}"];
+        var start = new ProcessStartInfo("strace", arguments) { UseShellExecute = false, RedirectStandardOutput = true };
+        start.Environment["DOTNET_EnableDiagnostics"] = "0"; // A killed runtime would leave its sockets behind.
+        using var process = Process.Start(start)!;
+        var lines = process.StandardOutput.ReadToEnd().Split('\n', StringSplitOptions.RemoveEmptyEntries);
+        process.WaitForExit();
+        return (process.ExitCode, lines);
+    }
+}

@@ -1,0 +1,79 @@
+using Flotilla.Data.Cache;
+using Flotilla.Machines.Disk;
+using Flotilla.Raft;
+using Flotilla.Storage.Records;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Testing.Records;
+
+/// <summary>
+/// Checkpoints of two groups whose content follows from their number. Each changes a third of the records. So a check needs only the
+/// disk, and finds a checkpoint that is there in part.
+/// </summary>
+public sealed class NumberedCheckpoints(IRecordDisk disk, int keys)
+{
+    private const int Stripes = 3;
+    private static readonly GroupId[] Groups = [new(1), new(2)];
+
+    private readonly RecordStores _stores = new(disk);
+
+    /// <summary>The number of the last checkpoint on the disk; 0 for none.</summary>
+    public ulong Last => _stores.Recover(Groups[0], LogIndex.Zero)?.Index.Value ?? 0;
+
+    /// <summary>Writes the next checkpoint. Every fifth one moves a group to a new store, as a received snapshot does.</summary>
+    public void WriteNext()
+    {
+        var number = Last + 1;
+        _stores.Commit(Array.ConvertAll(Groups, group =>
+        {
+            var (cache, store) = (After(number - 1), _stores.Recover(group, LogIndex.Zero)?.Store);
+            if (store is null || number % 5 == group.Value)
+            {
+                store = _stores.Create();
+                _stores.Import(store.Value, cache.TakeCheckpoint());
+            }
+
+            cache.Committed(cache.TakeCheckpoint());
+            Change(cache, number);
+            return new ReplicaCheckpoint(group, store.Value, new LogIndex(number), new Term(1), Head(number), cache.TakeCheckpoint());
+        }));
+    }
+
+    /// <summary>Whether the disk has exactly its last checkpoint, both by key and in a scan.</summary>
+    /// <exception cref="DamagedRecordsException">It is damaged, or older than the acknowledged checkpoint.</exception>
+    public bool IsWhole(ulong acknowledged) => Array.TrueForAll(Groups, group =>
+    {
+        var (state, expected) = (_stores.Recover(group, new LogIndex(acknowledged))!, After(Last));
+        var found = new RecordCache(state.Count, state.Bytes).TakeCheckpoint().Over(_stores.RecordsOf(state.Store));
+        return (state.Index.Value, state.Count, state.Bytes) == (Last, expected.Count, expected.Bytes)
+            && _stores.HeadOf(group).SelectMany(static part => part).SequenceEqual(Head(Last).SelectMany(static part => part))
+            && Enumerable.Range(0, keys).All(key => found.TryGet(Key(key), out _) == expected.TryGet(Key(key), out _))
+            && RecordLines.Of(found)!.SequenceEqual(RecordLines.Of(expected)!, StringComparer.Ordinal);
+    });
+
+    private static byte[][] Head(ulong number) => [.. Enumerable.Repeat(BitConverter.GetBytes(number), 1 + (int)(number % 3))];
+
+    private static byte[] Key(int key) => BitConverter.GetBytes(key);
+
+    private RecordCache After(ulong last)
+    {
+        var records = new RecordCache();
+        for (var number = Math.Max(last, Stripes) - Stripes + 1; number <= last; number++)
+        {
+            Change(records, number);
+        }
+
+        return records;
+    }
+
+    private void Change(RecordCache records, ulong number)
+    {
+        var value = new byte[200];
+        value.AsSpan().Fill((byte)number);
+        for (var key = (int)(number % Stripes); key < keys; key += Stripes)
+        {
+            records.Put(Key(key), value, new Version(1, 0, number, (ulong)key), key);
+            _ = (number + (ulong)key) % 7 == 0 && records.Remove(Key(key));
+        }
+    }
+}

@@ -10,6 +10,9 @@ switch (args)
     case ["snapshot", var directory]:
         DiskBench.In(directory, DiskBench.Snapshot);
         break;
+    case ["records", var directory]:
+        DiskBench.In(directory, RecordsBench.Run);
+        break;
     case ["tree"]:
         _ = TreeBench.Run(50_000);
         Console.WriteLine(TreeBench.Run(1_000_000));
@@ -31,7 +34,7 @@ switch (args)
         await new MessageBench(encodes: true).RunAsync();
         break;
     default:
-        await Console.Error.WriteLineAsync("usage: Flotilla.Bench log DIRECTORY|snapshot DIRECTORY|tree|apply|registers|messages");
+        await Console.Error.WriteLineAsync("usage: Flotilla.Bench log|snapshot|records DIRECTORY, or tree|apply|registers|messages");
         return 2;
 }
 

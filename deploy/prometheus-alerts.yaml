@@ -60,7 +60,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory for data"
-          description: "At 95 % it takes no new records. Add nodes and shards, give it more memory, or delete records."
+          description: "At 95 % it takes no new records. Give it more memory, or finish the upgrade. See docs/operate/plan.md."
 
       - alert: FlotillaMemoryFull
         expr: flotilla_memory_used_bytes / flotilla_memory_budget_bytes > 0.95
@@ -68,7 +68,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} takes no new records: its memory is full"
-          description: "Delete records, or start the node with more memory (--memory). See docs/operate/plan.md."
+          description: "Start the node with more memory (--memory), or finish the upgrade. See docs/operate/plan.md."
 
       - alert: FlotillaDiskNearlyFull
         expr: flotilla_disk_free_bytes < 4 * flotilla_disk_reserve_bytes

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Three nodes of 256 MiB each are filled to the brim, restarted, emptied and filled again, under
-# `flotilla bench --exactly-once`; then the same with one node that has half the memory of the others, and with one that
-# comes back with too little. Prints what the processes take. Fails if one dies, on a lost record, and on a history that
+# Three nodes of 256 MiB each get three times as much data, and are restarted, emptied and filled again, under
+# `flotilla bench --exactly-once`. Then a node that has missed it all
+# comes back with 128 MiB. Prints what the processes take. Fails if one dies, on a lost record, and on a history that
 # is not linearizable. Takes about three minutes a mode.
 #
 #   scripts/full-memory.sh [MODE …]          (default: raft quorum)

@@ -11,7 +11,7 @@ switch (args)
         DiskBench.In(directory, DiskBench.Snapshot);
         break;
     case ["records", var directory]:
-        DiskBench.In(directory, RecordsBench.Run);
+        RecordsBench.Run(directory);
         break;
     case ["tree"]:
         _ = TreeBench.Run(50_000);

@@ -38,9 +38,9 @@ internal static class TreeBench
 
         Array.Sort(keys, static (a, b) => a.AsSpan().SequenceCompareTo(b));
         heap = Measure.HeapBytes();
-        var loader = new BTreeLoader();
-        Array.ForEach(keys, key => loader.Add(key, value, new Version(1, 0, 1, 0), 0));
-        var loadedOverhead = OverheadSince(heap, loader.Finish());
+        var inOrder = new BTree();
+        Array.ForEach(keys, key => inOrder.Put(key, value, new Version(1, 0, 1, 0), 0));
+        var loadedOverhead = OverheadSince(heap, inOrder);
         GC.KeepAlive(keys);
 
         return $"{tree.Count:N0} records of {KeyBytes} + {ValueBytes} bytes: {records / inserts.TotalSeconds:N0} inserts and "

@@ -159,6 +159,12 @@ export interface Sample {
     /** Bytes of all files in the data directory, and free bytes of its disk; in `total`: of the fullest disk. */
     diskUsed: number;
     diskFree: number;
+    memoryCache: number;
+    unwritten: number;
+    recordsOnDisk: number;
+    room: number;
+    cacheHits: number;
+    cacheMisses: number;
 }
 
 /** The last hour, oldest first; each value belongs to `step` milliseconds. A node's gap is null. */

@@ -16,7 +16,7 @@ public readonly record struct Ask(Command Command, ShardId Shard, bool Stale, bo
     /// <summary>The page wanted, of a shard's records; null for a command.</summary>
     public ScanRequest? Page { get; init; }
 
-    /// <summary>Asked before a long value from another node is kept, with its length; null to keep any. Only for gets.</summary>
+    /// <summary>Asked before a long value from another node or the disk is kept, with its length; null to keep any. For gets.</summary>
     public Func<int, bool>? TryHold { get; init; }
 
     /// <summary>It may change something.</summary>
@@ -42,6 +42,9 @@ public readonly record struct Outcome(CommandResult Result, ScanPage? Page, Node
 
     /// <summary>Another node answered.</summary>
     public bool IsRemote { get; init; }
+
+    /// <summary>Its value is from a cache that evicts, so soon only this outcome may keep it in memory.</summary>
+    public bool IsEvictable { get; init; }
 
     /// <summary>Only a code, with words.</summary>
     public static Outcome Of(ResultCode code, string? detail, NodeId leader = default) => new(CommandResult.Of(code), null, leader, detail);

@@ -12,7 +12,7 @@ namespace Flotilla.Data;
 /// through a channel or a lock. Results of <see cref="TryGet"/> and of visits of the tree itself are valid until its next change.
 /// Changing the tree during its own visit throws <see cref="InvalidOperationException"/>.
 /// </remarks>
-public sealed class BTree : IRecordStore
+public sealed class BTree : IRecordStore, IKeyIndex
 {
     /// <summary>The longest key, in bytes. Options limit the keys of clients further.</summary>
     public const int MaxKeyBytes = 16 * 1024;
@@ -26,18 +26,7 @@ public sealed class BTree : IRecordStore
     {
     }
 
-    internal BTree(TreeLimits limits)
-        : this(limits, Leaf.Empty(TreeWriter.FirstEdit), 0, 0)
-    {
-    }
-
-    /// <summary>A tree over nodes of the first edit, which it owns.</summary>
-    internal BTree(TreeLimits limits, Node root, long count, long bytes)
-    {
-        _writer = new TreeWriter(limits, root);
-        Count = count;
-        Bytes = bytes;
-    }
+    internal BTree(TreeLimits limits) => _writer = new TreeWriter(limits, Leaf.Empty(TreeWriter.FirstEdit));
 
     /// <inheritdoc/>
     public long Count { get; private set; }
@@ -84,6 +73,10 @@ public sealed class BTree : IRecordStore
         return true;
     }
 
+    void IKeyIndex.Add(ReadOnlySpan<byte> key) => Put(key, [], Version.None, 0);
+
+    void IKeyIndex.Delete(ReadOnlySpan<byte> key) => Remove(key);
+
     /// <summary>Removes all records, in O(1).</summary>
     public void Clear()
     {
@@ -119,6 +112,14 @@ public sealed class BTree : IRecordStore
     {
         _writer.BeginEdit();
         return new TreeSnapshot(_writer.Root, Count, Bytes);
+    }
+
+    /// <summary>As <see cref="PutKept"/>, also for a shorter value that is a whole array.</summary>
+    internal void PutOutside(in Record record)
+    {
+        ThrowIfInvalid(record.Key.Span);
+        var replaced = _writer.PutKept(record.Key.Span, record.Value, record.Version, record.ExpiresAtMs, out var oldValueLength);
+        CountPut(replaced, record.Key.Length, record.Value.Length, oldValueLength);
     }
 
     /// <summary>Checks and measures the whole structure, for tests. Throws if anything is wrong.</summary>

@@ -23,6 +23,13 @@ public interface IRecordStore : IRecordView
 
     /// <summary>An immutable view of the current records, in O(1). It need not be released.</summary>
     IRecordView Snapshot();
+
+    /// <summary>As <see cref="Put"/>, for a key that is certainly missing. It need not be fetched.</summary>
+    void Insert(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs) =>
+        Put(key, value, version, expiresAtMs);
+
+    /// <summary>An index that is kept where the records are. Call it once for each space.</summary>
+    IKeyIndex OpenIndex(KeySpace space) => new BTree();
 }
 
 /// <summary>A readable view of records, ordered by key: bytewise, unsigned, and a prefix before longer keys.</summary>
@@ -36,6 +43,9 @@ public interface IRecordView
 
     /// <summary>Whether a key may be used now. If not, its record is requested from the disk: ask again after the next answer.</summary>
     bool Fetch(ReadOnlySpan<byte> key) => true;
+
+    /// <summary>The same without a request.</summary>
+    bool Knows(ReadOnlySpan<byte> key) => true;
 
     /// <summary>
     /// Finds a record. Its memory may be slices of a page. Slices of a snapshot never change. Those of a live store are valid

@@ -19,8 +19,12 @@ public interface IBackups
 /// <param name="Code">Ok; NotLeader if no replica on this node could answer; BadRequest if there is no such shard; NoQuorum,
 /// Overloaded.</param>
 /// <param name="ClusterId">The cluster.</param>
-/// <param name="Image">The state; null unless Ok. It keeps all its records in memory, so drop it once it is written.</param>
+/// <param name="Image">The state; null unless Ok. Reading its records may block.</param>
 /// <param name="Leader">The shard's leader, if known.</param>
 /// <param name="LeaderHttp">The leader's HTTP address, or null.</param>
 /// <param name="Detail">For an error: an explanation for users, or null.</param>
-public sealed record BackupAnswer(ResultCode Code, ulong ClusterId, StateImage? Image, NodeId Leader, string? LeaderHttp, string? Detail);
+public sealed record BackupAnswer(ResultCode Code, ulong ClusterId, StateImage? Image, NodeId Leader, string? LeaderHttp, string? Detail)
+{
+    /// <summary>Keeps the records of <see cref="Image"/> on the disk. Dispose it once they are read.</summary>
+    public IDisposable? View { get; init; }
+}

@@ -98,7 +98,7 @@ public readonly record struct Answer(CommandResult Result, ShardId Shard, NodeId
     /// <summary>The answer is the state of some replica, and may be stale. Otherwise it is linearizable.</summary>
     public bool IsStale { get; init; }
 
-    /// <summary>The long value came from another node, so only this answer keeps it in memory. Otherwise the record does.</summary>
+    /// <summary>The long value came from another node or may be evicted, so only this answer keeps it in memory.</summary>
     public bool HoldsValue { get; init; }
 }
 
@@ -112,6 +112,9 @@ public sealed record ScanAnswer(
     string? LeaderHttp,
     string? Detail)
 {
+    /// <summary>For <see cref="ScanRequest.Counts"/>: the number of all records; null if only a listing can tell.</summary>
+    public long? Count { get; init; }
+
     /// <summary>
     /// The modes of the shards that were read, each once, in the order of <see cref="ShardMode"/>. For a refusal: the mode of the
     /// shard that refused, as far as this process knows.
@@ -161,7 +164,23 @@ public sealed record ClusterView(
 }
 
 /// <summary>The memory of a node for data, in bytes (docs/operate/plan.md).</summary>
-public sealed record MemoryView(long Used, long Budget);
+public sealed record MemoryView(long Used, long Budget)
+{
+    /// <summary>The part of <see cref="Used"/> that caches records, and gives way to anything else.</summary>
+    public long Cache { get; init; }
+
+    /// <summary>The part of <see cref="Used"/> that holds changes until their checkpoint.</summary>
+    public long Unwritten { get; init; }
+
+    /// <summary>The size of the files with the records.</summary>
+    public long OnDisk { get; init; }
+
+    /// <summary>By how much the records may grow: on the disk, and in memory too until an upgrade is finished.</summary>
+    public long Room { get; init; }
+
+    /// <summary>The reads so far that found all in memory, and those that waited for the disk.</summary>
+    public (long Hits, long Misses) Lookups { get; init; }
+}
 
 /// <summary>A node. Addresses are <c>HOST:PORT</c>; null if not known yet, or off.</summary>
 public sealed record NodeView(NodeId Node, string? Http, string Rpc, string? Resp, bool Alive)
@@ -275,9 +294,6 @@ public sealed record ReplicaView(
 
     /// <summary>Its group is idle: heartbeats between nodes replace its own.</summary>
     public bool IsQuiet { get; init; }
-
-    /// <summary>Bytes of a snapshot that it needs but that do not fit in the node's memory; else 0.</summary>
-    public long UnaffordableBytes { get; init; }
 
     /// <summary>The open register epoch as this replica sees it, or null.</summary>
     public EpochView? Epoch { get; init; }

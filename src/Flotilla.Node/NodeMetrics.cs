@@ -67,6 +67,15 @@ internal static class NodeMetrics
         "flotilla_snapshot_write_seconds", "s", "Time to write one shard's snapshot to its file.",
         advice: new InstrumentAdvice<double> { HistogramBucketBoundaries = [0.01, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30] });
 
+    /// <summary>Seconds that one commit of checkpoints took.</summary>
+    public static readonly Histogram<double> CheckpointSeconds = Meter.CreateHistogram<double>(
+        "flotilla_checkpoint_seconds", "s", "Time to write the changed records to the disk, with the wait for merges of its files.",
+        advice: new InstrumentAdvice<double> { HistogramBucketBoundaries = [0.01, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30] });
+
+    /// <summary>Reads of records and ranges from the disk.</summary>
+    public static readonly Counter<long> RecordReads = Counter(
+        "flotilla_record_reads_total", "{read}", "Reads of a record or a range from the disk, also for writes, expiry and moves.");
+
     /// <summary>Bytes written to the write-ahead log.</summary>
     public static readonly Counter<long> WalBytes = Counter(
         "flotilla_wal_appended_bytes_total", "By", "Bytes written to the write-ahead log.");

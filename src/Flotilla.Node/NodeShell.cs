@@ -105,7 +105,7 @@ public sealed partial class NodeShell : IAsyncDisposable
         var watches = new WatchServer();
         _gateway = new Gateway(_cluster, _transport, views, options.RequestTimeout, _log);
         _requests = new RequestServer(_cluster, _transport, watches);
-        Backups = new BackupServer(_cluster, options.RequestTimeout);
+        Backups = new BackupServer(_cluster, _replicas.Records.Writer, options.RequestTimeout);
         Watches = new Watches(_cluster, new WatchSources(_cluster, _transport, watches), options.MaxWatches, options.RequestTimeout, _log);
 
         _operations = new NodeOperations(options, state, _transport, _cluster, _gossip, _replicas, views, _gateway, _log);
@@ -232,6 +232,11 @@ public sealed partial class NodeShell : IAsyncDisposable
             _operations.KeepAtEnd();
             await _replicas.StopLogAsync();
             await EndStreamsAsync();
+            if (!Failed.IsCompleted)
+            {
+                _replicas.Records.Writer.WriteLast(_replicas.Host.Replicas);
+            }
+
             _saver.KeepAtEnd();
             _log.NodeStopped(_options.NodeId);
         }

@@ -4,6 +4,7 @@ using Flotilla.Shards;
 using Flotilla.Storage;
 using Flotilla.Storage.Checkpoints;
 using Flotilla.Storage.Identity;
+using Flotilla.Storage.Records;
 using Flotilla.Storage.Snapshots;
 using Microsoft.Extensions.Logging.Abstractions;
 
@@ -36,6 +37,9 @@ public sealed record NodeState(
 {
     /// <summary>Files that reveal a rollback of this data directory or of another node's.</summary>
     public required RollbackFiles Rollback { get; init; }
+
+    /// <summary>The records of its replicas.</summary>
+    public required RecordStores Records { get; init; }
 
     /// <summary>Whether the data directory is still where the node opened it.</summary>
     public Func<bool> IsInPlace { get; init; } = static () => true;

@@ -17,10 +17,15 @@ namespace Flotilla.Raft;
 /// <item>Each chunk names its file by a random id, so chunks of different files are never mixed (hazard 25).</item>
 /// <item>While a file is being sent, the leader keeps it and the log after it, until the follower has caught up with what was
 /// written meanwhile. So one snapshot is enough, however long the transfer takes (hazard 28).</item>
+/// <item>A checkpoint is a durable state without a file. It frees the log as a snapshot does, and replaces the files up to it. The host
+/// then writes a file only for a follower (<see cref="LacksSnapshot"/>), and the log after that file stays from its beginning.</item>
 /// </list>
 /// </content>
 public sealed partial class Raft
 {
+    /// <summary>A transfer that has come far outlasts a longer silence: 8 s more for each GiB.</summary>
+    private const int SentBytesPerMsOfPatience = 128 << 10;
+
     private readonly List<SnapshotMeta> _snapshots = []; // Oldest first. All except the newest are being sent.
     private SnapshotMeta? _receiving;
     private long _received;
@@ -33,6 +38,20 @@ public sealed partial class Raft
 
     /// <summary>A follower could not verify the newest snapshot, so it is no longer sent. The host should take a new one.</summary>
     public bool SnapshotIsSuspect { get; private set; }
+
+    /// <summary>The last entry of the newest checkpoint; 0 for none.</summary>
+    public LogIndex CheckpointIndex { get; private set; }
+
+    /// <summary>The last entry that a snapshot or a checkpoint holds.</summary>
+    public LogIndex SavedIndex => LogIndex.Max(CheckpointIndex, Snapshot?.Index ?? LogIndex.Zero);
+
+    /// <summary>A follower needs a snapshot, and there is none to send.</summary>
+    public bool LacksSnapshot => Sendable is null && IsSnapshotAwaited(ElectionTimeoutMs);
+
+    /// <summary>The last entry of the snapshot that the host is writing; null while it writes none.</summary>
+    public LogIndex? SnapshotUnderWay { get; set; }
+
+    private SnapshotMeta? Sendable => Snapshot is { } newest && newest.Index >= Log.Base.Index && !SnapshotIsSuspect ? newest : null;
 
     private Instant SnapshotDeadline
     {
@@ -49,6 +68,15 @@ public sealed partial class Raft
 
             return next;
         }
+    }
+
+    /// <summary>The state after an entry is durable, so the log behind it can be deleted.</summary>
+    public void CheckpointTaken(LogIndex index, Instant now)
+    {
+        _now = now;
+        Invariant.Require(index <= CommitIndex, "a checkpoint holds committed entries only");
+        CheckpointIndex = LogIndex.Max(CheckpointIndex, index);
+        Compact();
     }
 
     /// <summary>A snapshot of this replica's own state is durable, so the log behind it can be deleted.</summary>
@@ -176,7 +204,15 @@ public sealed partial class Raft
             return;
         }
 
-        _snapshots.Add(snapshot);
+        if (snapshot.IsCheckpoint)
+        {
+            CheckpointIndex = snapshot.Index;
+        }
+        else
+        {
+            _snapshots.Add(snapshot);
+        }
+
         _applied = snapshot.Index;
         var configuration = recovered.SnapshotConfiguration ?? Configuration;
         if (Log.TermAt(snapshot.Index) != snapshot.Term)
@@ -214,9 +250,30 @@ public sealed partial class Raft
         DropUnusedSnapshots();
     }
 
+    private bool IsSnapshotAwaited(double silenceMs)
+    {
+        foreach (var follower in _followers)
+        {
+            if (AwaitsSnapshot(follower, silenceMs))
+            {
+                return true;
+            }
+        }
+
+        return false;
+    }
+
+    private bool AwaitsSnapshot(Follower follower, double silenceMs) =>
+        follower.Transfer is null
+        && follower.Next <= Log.Base.Index
+        && !follower.HasNoRoom
+        && !IsOnOtherSide(follower.Id)
+        && _now.MsSince(follower.LastHeard) < silenceMs;
+
     private void DropUnusedSnapshots()
     {
-        for (var i = _snapshots.Count - 2; i >= 0; i--)
+        var keepsNewest = SavedIndex > CheckpointIndex || (Sendable is not null && IsSnapshotAwaited(_options.SnapshotTimeoutMs));
+        for (var i = _snapshots.Count - (keepsNewest ? 2 : 1); i >= 0; i--)
         {
             if (!_followers.Exists(follower => follower.Transfer?.Snapshot == _snapshots[i]))
             {
@@ -233,12 +290,14 @@ public sealed partial class Raft
     /// </summary>
     private void Compact()
     {
-        if (Snapshot is not { } snapshot || snapshot.Index <= Log.Base.Index)
+        DropUnusedSnapshots();
+        var saved = LogIndex.Min(Sendable?.Index ?? SavedIndex, _followers.Count > 0 ? SnapshotUnderWay ?? SavedIndex : SavedIndex);
+        if (saved <= Log.Base.Index)
         {
             return;
         }
 
-        var through = LogIndex.Min(snapshot.Index, LogIndex.Max(_unwanted, Log.BeforeLast(_options.LogTailBytes)));
+        var through = LogIndex.Min(saved, LogIndex.Max(_unwanted, Log.BeforeLast(_options.LogTailBytes)));
         if (_followers.Count > 0)
         {
             var tooFar = Log.BeforeLast(_options.MaxLagBytes);
@@ -272,14 +331,9 @@ public sealed partial class Raft
     {
         foreach (var follower in _followers)
         {
-            if (follower.Transfer is null
-                && follower.Next <= Log.Base.Index
-                && !SnapshotIsSuspect
-                && !follower.HasNoRoom
-                && !IsOnOtherSide(follower.Id)
-                && _now.MsSince(follower.LastHeard) < ElectionTimeoutMs)
+            if (AwaitsSnapshot(follower, ElectionTimeoutMs) && Sendable is { } snapshot)
             {
-                follower.BeginSnapshot(Snapshot!, _now);
+                follower.BeginSnapshot(snapshot, _now);
             }
 
             if (follower.Transfer is not { } transfer || transfer.Reading || _now < transfer.NextAt)
@@ -287,8 +341,12 @@ public sealed partial class Raft
                 continue;
             }
 
-            if (_now.MsSince(transfer.LastAnswer) > _options.SnapshotTimeoutMs)
+            // A follower without room for the file must not keep the log here for ever. It is offered a later one.
+            var isRefused = transfer.Offset == 0 && _unwanted > transfer.Snapshot.Index && CheckpointIndex > transfer.Snapshot.Index
+                && _now.MsSince(transfer.Began) > _options.SnapshotTimeoutMs;
+            if (isRefused || _now.MsSince(transfer.LastAnswer) > _options.SnapshotTimeoutMs + (transfer.Offset / SentBytesPerMsOfPatience))
             {
+                SnapshotIsSuspect |= isRefused && transfer.Snapshot == Snapshot;
                 follower.EndSnapshot();
                 DropUnusedSnapshots();
             }

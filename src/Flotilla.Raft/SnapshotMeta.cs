@@ -10,6 +10,9 @@ namespace Flotilla.Raft;
 /// <param name="Bytes">The file's length.</param>
 public sealed record SnapshotMeta(LogIndex Index, Term Term, ulong Id, long Bytes)
 {
+    /// <summary>It stands for a checkpoint, which has no file. Only in <see cref="RaftRecovery"/>.</summary>
+    public bool IsCheckpoint { get; init; }
+
     /// <inheritdoc/>
     public override string ToString() => $"{Index}/{Term}";
 }

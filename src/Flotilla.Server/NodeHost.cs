@@ -181,6 +181,8 @@ public sealed partial class NodeHost : IAsyncDisposable
         DataDirectoryException or WalCorruptException or WalFormatException
             or SnapshotCorruptException or SnapshotFormatException or SnapshotMissingException
             or CheckpointCorruptException or CheckpointFormatException or CheckpointMissingException or GenesisException => failure.Message,
+        DamagedRecordsException => $"{failure.Message} {Rebuilding.Advice}",
+        DllNotFoundException => failure.Message,
         IOException or UnauthorizedAccessException =>
             $"The data directory {options.DataDir} can't be used: {NoRoom.ReasonOf(failure).TrimEnd('.')}. Mend that, and start again.",
         _ => null,
@@ -254,14 +256,16 @@ public sealed partial class NodeHost : IAsyncDisposable
 
         genesis = genesis with { Members = [.. genesis.Members.Select(CurrentAddress)] };
         _starts = "loads its records";
+        var records = await AsideAsync(_directory.OpenRecords);
         _shell = await AsideAsync(() => new NodeShell(
             _options,
             new NodeState(
                 genesis, flags, _directory.Identity.Known, _directory.Identity.HasEntered, _directory.Incarnation, _directory.BootNumber,
-                _wal, _directory.OpenSnapshots(_wal), _directory.OpenCheckpoints(_wal), () => disk.FreeBytes, _directory.Topology,
+                _wal, _directory.OpenSnapshots(_wal, records), _directory.OpenCheckpoints(_wal), () => disk.FreeBytes, _directory.Topology,
                 _directory.Identity.LateShards, _directory.Host, _directory.Identity.Retired, _directory.Retire)
             {
                 Rollback = rollback,
+                Records = records,
                 Level = _directory.Identity.Level,
                 KeepLevel = _directory.ReachLevel,
                 IsInPlace = () => _directory.IsInPlace,

@@ -20,9 +20,7 @@ namespace Flotilla.Shards;
 internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRecordStore
 {
     /// <summary>How many records or commands are fetched together, so that their reads overlap.</summary>
-    public const int FetchedTogether = 32;
-
-    private IRecordStore _records = store;
+    public const int FetchedTogether = 64;
 
     // A sum, so that the order of changes within an entry does not count.
     private ulong _changes;
@@ -31,44 +29,60 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public ulong Checksum { get; private set; } = checksum;
 
     /// <inheritdoc/>
-    public long Count => _records.Count;
+    public long Count => store.Count;
 
     /// <inheritdoc/>
-    public long Bytes => _records.Bytes;
-
-    /// <summary>The live records, for a reader that keeps them through <see cref="Clear"/>.</summary>
-    public IRecordView Live => _records;
+    public long Bytes => store.Bytes;
 
     /// <summary>The bytes of replaced and removed values that moves have read so far.</summary>
     public long DigestedBytes { get; private set; }
 
-    /// <summary>The store, if it is a cache.</summary>
-    public RecordCache? Cache => _records as RecordCache;
+    /// <summary>The number of records in each slot.</summary>
+    public SlotCounts Counts { get; set; } = new();
 
-    /// <summary>The records were dropped, so none can be fetched.</summary>
-    public bool IsCleared { get; private set; }
+    /// <summary>The store, if it is a cache.</summary>
+    public RecordCache? Cache => store as RecordCache;
 
     /// <summary>The moves that this replica drives. They hear of every change. Not part of the state.</summary>
     public List<MovingRecords> Moving { get; } = [];
 
+    /// <summary>Likewise, the ranges of scans that wait for the disk.</summary>
+    public List<EmptyRange> EmptyRanges { get; } = [];
+
     /// <inheritdoc/>
-    public bool Fetch(ReadOnlySpan<byte> key) => Cache?.Fetch(key) ?? !IsCleared;
+    public bool Fetch(ReadOnlySpan<byte> key) => Cache?.Fetch(key) ?? true;
+
+    /// <inheritdoc/>
+    public bool Knows(ReadOnlySpan<byte> key) => store.Knows(key);
 
     /// <summary>See <see cref="RecordCache.Fetch(IReadOnlyList{ReadOnlyMemory{byte}})"/>.</summary>
     public bool Fetch(IEnumerable<ReadOnlyMemory<byte>> keys) =>
-        Cache is { IsWhole: false } cache ? cache.Fetch([.. keys.Where(static key => !key.IsEmpty)]) : !IsCleared;
+        Cache is not { IsWhole: false } cache || cache.Fetch([.. keys.Where(static key => !key.IsEmpty)]);
 
-    /// <summary>Passes items to an action, in order and a few at a time, once their records are in memory.</summary>
+    /// <summary>Requests records that are needed soon. They may be evicted before, so long ones fill no memory.</summary>
+    public void Prefetch(IEnumerable<ReadOnlyMemory<byte>> keys)
+    {
+        foreach (var key in Cache is { IsWhole: false } ? keys : [])
+        {
+            _ = key.IsEmpty || Fetch(key.Span);
+        }
+    }
+
+    /// <summary>Passes items to an action in order, each once its record is in memory.</summary>
     public IEnumerable<Pause> ForEach<T>(IEnumerable<T> items, Func<T, ReadOnlyMemory<byte>> keyOf, Action<T> action)
     {
         foreach (var some in items.Chunk(FetchedTogether))
         {
-            while (!Fetch(some.Select(keyOf)))
+            Prefetch(some.Select(keyOf));
+            foreach (var item in some)
             {
-                yield return Pause.ForRecords;
-            }
+                while (keyOf(item) is { IsEmpty: false } key && !Fetch(key.Span))
+                {
+                    yield return Pause.ForRecords;
+                }
 
-            Array.ForEach(some, action);
+                action(item);
+            }
         }
     }
 
@@ -99,14 +113,18 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         Note(key, value, version, expiresAtMs); // First, since the spans may be of the store.
-        _records.Put(key, value, version, expiresAtMs);
+        var before = Count;
+        store.Put(key, value, version, expiresAtMs);
+        CountIfNew(key, before);
     }
 
     /// <inheritdoc/>
     public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
     {
         Note(key, value.Span, version, expiresAtMs);
-        _records.PutKept(key, value, version, expiresAtMs);
+        var before = Count;
+        store.PutKept(key, value, version, expiresAtMs);
+        CountIfNew(key, before);
     }
 
     /// <inheritdoc/>
@@ -114,31 +132,37 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     {
         TellMoves(key, [], version: null, 0);
         var change = StableHash.Mix(Crc32C.Compute(0, key));
-        var existed = _records.Remove(key);
+        var (slot, existed) = (Slot.Of(key), store.Remove(key));
+        Counts.Add(slot, existed ? -1 : 0);
         _changes += existed ? change : 0;
         return existed;
     }
 
-    /// <summary>Drops the records.</summary>
-    public void Clear() => (_records, IsCleared) = (new BTree(), true);
+    /// <inheritdoc/>
+    public IRecordView Snapshot() => store.Snapshot();
 
     /// <inheritdoc/>
-    public IRecordView Snapshot() => _records.Snapshot();
-
-    /// <inheritdoc/>
-    public bool TryGet(ReadOnlySpan<byte> key, out Record record) => _records.TryGet(key, out record);
+    public bool TryGet(ReadOnlySpan<byte> key, out Record record) => store.TryGet(key, out record);
 
     /// <inheritdoc/>
     public void Visit<TVisitor>(ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IRecordVisitor => _records.Visit(from, ref visitor);
+        where TVisitor : struct, IRecordVisitor => store.Visit(from, ref visitor);
 
     /// <inheritdoc/>
     public void VisitPrefix<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IRecordVisitor => _records.VisitPrefix(prefix, from, ref visitor);
+        where TVisitor : struct, IRecordVisitor => store.VisitPrefix(prefix, from, ref visitor);
 
     /// <inheritdoc/>
     public byte[]? VisitKnown<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IRecordVisitor => IsCleared ? from.ToArray() : _records.VisitKnown(prefix, from, ref visitor);
+        where TVisitor : struct, IRecordVisitor => store.VisitKnown(prefix, from, ref visitor);
+
+    private void CountIfNew(ReadOnlySpan<byte> key, long before)
+    {
+        if (Count > before)
+        {
+            Counts.Add(Slot.Of(key), 1);
+        }
+    }
 
     private void TellMoves(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version? version, long expiresAtMs)
     {
@@ -151,6 +175,11 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     private void Note(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         TellMoves(key, value, version, expiresAtMs);
+        foreach (var range in EmptyRanges)
+        {
+            range.Note(key);
+        }
+
         var hash = new StableHash(((ulong)Crc32C.Compute(0, key) << 32) | Crc32C.Compute(0, value));
         hash.Add(((ulong)version.SlotEpoch << 32) | version.ModeEpoch);
         hash.Add(version.Counter);

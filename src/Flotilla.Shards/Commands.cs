@@ -310,6 +310,12 @@ public readonly record struct ScanRequest(ReadOnlyMemory<byte> From, ReadOnlyMem
     /// sorted. Missing records are left out. <c>From</c> and <c>Prefix</c> are then ignored. Null for a scan.
     /// </summary>
     public IReadOnlyList<ReadOnlyMemory<byte>>? Keys { get; init; }
+
+    /// <summary>Also asks for <see cref="ScanPage.Count"/>.</summary>
+    public bool Counts { get; init; }
+
+    /// <summary>A range without keys.</summary>
+    public static ScanRequest Nothing { get; } = new(From: new byte[] { 1 }, Prefix: new byte[] { 0 }, Limit: 1, MaxBytes: 1);
 }
 
 /// <summary>One page of a scan.</summary>
@@ -323,4 +329,7 @@ public sealed record ScanPage(ResultCode Code, IReadOnlyList<Record> Records, bo
     /// the pages of two shards. So pages of several shards are complete only if together they cover every slot.
     /// </summary>
     public SlotSet Slots { get; init; } = SlotSet.Empty;
+
+    /// <summary>The number of all records in these slots, if it was asked for and is known without reading them.</summary>
+    public long? Count { get; init; }
 }

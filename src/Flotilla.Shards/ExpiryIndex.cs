@@ -1,67 +1,60 @@
 using System.Buffers.Binary;
 using Flotilla.Data;
+using Flotilla.Data.Cache;
 using Flotilla.Topology;
-using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards;
 
 /// <summary>
 /// The keys that will expire, ordered by expiry time and then by key, so that all replicas delete them in the same
 /// order. A rewritten or deleted key leaves the index at once. Otherwise a key that is often rewritten with a long time
-/// to live would leave many entries. The index is a tree, so it is compact and quick to rebuild from a snapshot.
+/// to live would leave many entries.
 /// </summary>
 /// <remarks>
-/// Keys of <see cref="Held"/> slots must not expire. When such a key falls due, it is <em>parked</em>, so that it does not
-/// block the keys behind it. When its slot is released, the key returns to the index. Parking has no visible effect: the next
-/// key taken is always the first that is due and not held. So an index that was rebuilt from a snapshot gives the same keys.
+/// Keys of <see cref="Held"/> slots must not expire. When such a key falls due, it is <em>skipped</em>, so that it does not block the
+/// keys behind it. When a slot is released, the search begins again. Skipping has no visible effect: the next key taken is always the
+/// first that is due and not held. So an index that was just opened gives the same keys.
 /// </remarks>
-internal sealed class ExpiryIndex
+/// <param name="entries">Each is an expiry time, 8 bytes big-endian, and a record's key.</param>
+internal sealed class ExpiryIndex(IKeyIndex entries)
 {
-    /// <summary>The longest key that can expire, in bytes.</summary>
-    public const int MaxKeyBytes = BTree.MaxKeyBytes - sizeof(long) - sizeof(ushort);
+    /// <summary>The longest key that fits into the indexes, in bytes.</summary>
+    public const int MaxKeyBytes = RecordCache.MaxKeyBytes - Moves.StagedKeys.PrefixBytes;
 
     private const int SmallBytes = 256;
 
-    private readonly BTree _due = new(); // key: expiry time, 8 bytes big-endian, then the record's key
-    private readonly BTree _parked = new(); // key: slot, 2 bytes big-endian, then as above
-    private SlotSet _held = SlotSet.Empty;
-    private long _nextMs = long.MaxValue;
-    private bool _nextIsKnown = true;
-    private First _first = new();
+    private static readonly byte[] End = [byte.MaxValue];
+
+    private byte[] _from = []; // Only skipped entries lie below it.
+    private bool _isAtFirst; // _from is an entry, or the end.
+    private long _skippedMs; // the time of the last skipped entry
 
     /// <summary>How many keys have an expiry.</summary>
-    public long Count => _due.Count + _parked.Count;
+    public long Count => entries.Count;
 
     /// <summary>Slots whose keys must not be taken.</summary>
     public SlotSet Held
     {
-        get => _held;
+        get;
         set
         {
-            var letGo = _parked.Count == 0 ? SlotSet.Empty : _held.Except(value);
-            _held = value;
-            foreach (var slot in letGo.Slots())
+            if (_skippedMs > 0 && !field.Except(value).IsEmpty)
             {
-                Unpark(slot);
-            }
-        }
-    }
-
-    /// <summary>The log time at which the first key expires, without parked keys; <see cref="long.MaxValue"/> if there is none.</summary>
-    public long NextMs
-    {
-        get
-        {
-            if (!_nextIsKnown)
-            {
-                _due.Visit([], ref _first);
-                _nextMs = _due.Count == 0 ? long.MaxValue : _first.AtMs;
-                _nextIsKnown = true;
+                (_from, _isAtFirst, _skippedMs) = ([], false, 0);
             }
 
-            return _nextMs;
+            field = value;
         }
-    }
+    } = SlotSet.Empty;
+
+    /// <summary>
+    /// The log time at which the first key expires, without skipped ones. <see cref="long.MaxValue"/> if there is none, and while it must
+    /// come from the disk.
+    /// </summary>
+    public long NextMs => FindFirst() && _from != End ? BinaryPrimitives.ReadInt64BigEndian(_from) : long.MaxValue;
+
+    /// <summary>False if certainly no key is left to take at this log time.</summary>
+    public bool MayBeDue(long logTimeMs) => !FindFirst() || (_from != End && NextMs <= logTimeMs);
 
     /// <summary>Changes a key's expiry time; 0 means "never" or "no record". The key is copied if it is kept.</summary>
     public void Change(ReadOnlySpan<byte> key, long oldMs, long newMs)
@@ -72,94 +65,59 @@ internal sealed class ExpiryIndex
         }
 
         var length = sizeof(long) + key.Length;
-        var due = length <= SmallBytes ? stackalloc byte[length] : new byte[length];
-        key.CopyTo(due[sizeof(long)..]);
+        var entry = length <= SmallBytes ? stackalloc byte[length] : new byte[length];
+        key.CopyTo(entry[sizeof(long)..]);
         if (oldMs != 0)
         {
-            BinaryPrimitives.WriteInt64BigEndian(due, oldMs);
-            if (!_due.Remove(due) && _parked.Count > 0)
-            {
-                _parked.Remove(Parked(Slot.Of(key), due));
-            }
-
-            _nextIsKnown &= oldMs > _nextMs;
+            BinaryPrimitives.WriteInt64BigEndian(entry, oldMs);
+            entries.Delete(entry);
+            _isAtFirst &= !entry.SequenceEqual(_from);
         }
 
         if (newMs != 0)
         {
-            BinaryPrimitives.WriteInt64BigEndian(due, newMs);
-            _due.Put(due, [], Version.None, 0);
-            _nextMs = _nextIsKnown ? Math.Min(_nextMs, newMs) : _nextMs;
+            BinaryPrimitives.WriteInt64BigEndian(entry, newMs);
+            entries.Add(entry);
+            if (entry.SequenceCompareTo(_from) < 0 && !(newMs <= _skippedMs && Held.Contains(Slot.Of(key))))
+            {
+                (_from, _isAtFirst) = (entry.ToArray(), true);
+            }
         }
     }
 
-    /// <summary>
-    /// Removes and returns the first key that has expired at <paramref name="logTimeMs"/> and is not held. Its memory
-    /// is valid until the next call.
-    /// </summary>
-    public bool TryTake(long logTimeMs, out ReadOnlyMemory<byte> key)
+    /// <summary>Removes and returns the first keys that have expired and are not held, as far as the index is in memory.</summary>
+    public List<byte[]> Take(long logTimeMs, int limit)
     {
-        while (_due.Count > 0 && NextMs <= logTimeMs)
+        var keys = new List<byte[]>();
+        while (keys.Count < limit && FindFirst() && MayBeDue(logTimeMs))
         {
-            _due.Visit([], ref _first);
-            _due.Remove(_first.Due.Span);
-            _nextIsKnown = false;
-            key = _first.Due[sizeof(long)..];
-            if (_held.IsEmpty || Slot.Of(key.Span) is var slot && !_held.Contains(slot))
+            var key = _from[sizeof(long)..];
+            if (Held.IsEmpty || !Held.Contains(Slot.Of(key)))
             {
-                return true;
+                entries.Delete(_from);
+                keys.Add(key);
+            }
+            else
+            {
+                _skippedMs = Math.Max(_skippedMs, NextMs);
             }
 
-            _parked.Put(Parked(slot, _first.Due.Span), [], Version.None, 0);
+            (_from, _isAtFirst) = ([.. _from, 0], false);
         }
 
-        key = default;
-        return false;
+        return keys;
     }
 
-    private static byte[] Parked(Slot slot, ReadOnlySpan<byte> due)
+    /// <summary>Makes <see cref="NextMs"/> exact. False if it has requested entries from the disk.</summary>
+    public bool FindFirst()
     {
-        var parked = new byte[sizeof(ushort) + due.Length];
-        BinaryPrimitives.WriteUInt16BigEndian(parked, slot.Value);
-        due.CopyTo(parked.AsSpan(sizeof(ushort)));
-        return parked;
-    }
-
-    private void Unpark(Slot slot)
-    {
-        var keys = new KeysOf();
-        _parked.VisitPrefix(Parked(slot, []), [], ref keys);
-        foreach (var parked in keys.Keys)
+        if (!_isAtFirst)
         {
-            _parked.Remove(parked);
-            _due.Put(parked.AsSpan(sizeof(ushort)), [], Version.None, 0);
-            _nextIsKnown = false;
-        }
-    }
-
-    // Keeps a copy of the first key of a visit.
-    private struct First : IRecordVisitor
-    {
-        private byte[] _buffer = new byte[64];
-
-        public First()
-        {
+            var first = new KeysOf(1);
+            var unknown = entries.Count == 0 ? null : entries.VisitKnown([], _from, ref first);
+            (_from, _isAtFirst) = (unknown ?? first.Keys.FirstOrDefault(End), unknown is null);
         }
 
-        public ReadOnlyMemory<byte> Due { get; private set; }
-
-        public readonly long AtMs => BinaryPrimitives.ReadInt64BigEndian(Due.Span);
-
-        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
-        {
-            if (_buffer.Length < key.Length)
-            {
-                _buffer = new byte[key.Length * 2];
-            }
-
-            key.CopyTo(_buffer);
-            Due = _buffer.AsMemory(0, key.Length);
-            return false;
-        }
+        return _isAtFirst;
     }
 }

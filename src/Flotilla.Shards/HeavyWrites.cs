@@ -16,6 +16,8 @@ namespace Flotilla.Shards;
 /// <item>A round has one write at least. Once it is full, the next one begins when the whole log up to it is applied.</item>
 /// <item>Below <see cref="FormatLevel.WholeTransactions"/>, a Redis batch that may be cut begins a round. All earlier writes to its slot
 /// are applied then. So its records show whether it will run to its end, and otherwise it is refused.</item>
+/// <item>A batch whose records are on disk waits until their sizes are known. Every replica needs them all in memory at once, so it is
+/// refused if they are too large. In the log it would end the nodes again at each start.</item>
 /// </list>
 /// </remarks>
 internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
@@ -26,6 +28,8 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
     private readonly Queue<Waiter> _queue = new();
     private readonly Dictionary<Slot, int> _slots = []; // how many wait for each
     private long _roundWork;
+    private long _lightWork; // of the writes that did not wait, and are not proposed yet
+    private bool _awaitsRecords;
     private LogIndex? _roundEnd = LogIndex.Zero; // null while a part of the round is not proposed yet
 
     /// <summary>Writes without an answer.</summary>
@@ -34,30 +38,37 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
     /// <summary>A time not after the earliest deadline of the waiting writes.</summary>
     public Instant EarliestDeadline { get; private set; } = Instant.Never;
 
+    /// <summary>The most bytes of the records that one batch names.</summary>
+    public long MaxBatchBytes { get; set; } = long.MaxValue;
+
     private long MaxRoundWork => (long)FlushesPerRound * options.ApplyBytesPerFlush;
 
     private long HeavyWork => Math.Max(1, options.ApplyBytesPerFlush / HeavyPerFlush);
 
     /// <summary>Whether the next flush can release a write.</summary>
-    public bool IsDue(LogIndex applied) => _queue.Count > 0 && (_roundWork < MaxRoundWork || _roundEnd <= applied);
+    public bool IsDue(LogIndex applied) => _queue.Count > 0 && !_awaitsRecords && (_roundWork < MaxRoundWork || _roundEnd <= applied);
 
     /// <summary>Takes a write if it must wait, or refuses it if too many do. Its memory must not change until its answer.</summary>
     public bool TryHold(RequestId id, in Command command, Instant deadline, Raft.Raft raft, StateMachine machine, ReplicaOutput output)
     {
         var mustWait = _queue.Count > 0 && command.NamesKey && _slots.ContainsKey(Slot.Of(command.Key.Span));
-        var mayBeCut = false;
+        var (mayBeCut, work) = (false, 0L);
         if (command.Kind == CommandKind.RedisBatch && raft.Role == Role.Leader)
         {
             var batch = RedisBatchCodec.Decode(command.Value);
             mayBeCut = raft.Level == FormatLevel.RedisCommands && batch.Commands.Count > 1
                 && RedisBatchCost.MayBeCut(in batch, machine.Records, options.MaxValueBytes);
-            mustWait = mustWait || mayBeCut || RedisBatchCost.WorkOf(in batch, machine.Records) >= HeavyWork;
+            work = RedisBatchCost.WorkOf(in batch, machine.Records);
         }
         else if (command.Kind == CommandKind.Expire && raft.Role == Role.Leader)
         {
-            mustWait = mustWait || Work.OfExpire(machine.Records, command.Key) >= HeavyWork;
+            work = Work.OfExpire(machine.Records, command.Key);
         }
 
+        var named = ToMeasure(in command, raft, machine);
+        mustWait |= mayBeCut || work >= HeavyWork || (work > 0 && _lightWork >= MaxRoundWork)
+            || named?.TryMeasure(machine.Store, LimitOf(raft)) == false || named?.Bytes > LimitOf(raft);
+        _lightWork += mustWait ? 0 : work;
         if (mustWait && _queue.Count > options.MaxWaiting / 2)
         {
             output.Replies.Add((id, CommandResult.Of(ResultCode.Overloaded))); // The other half stays free for other requests.
@@ -81,9 +92,16 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
             Refuse(now, ResultCode.Overloaded, output);
         }
 
-        _roundWork = _roundEnd <= machine.LastApplied ? 0 : _roundWork;
+        (_roundWork, _awaitsRecords) = (_roundEnd <= machine.LastApplied ? 0 : _roundWork, false);
         while (_roundWork < MaxRoundWork && _queue.TryPeek(out var next))
         {
+            next.Named ??= ToMeasure(next.Command, raft, machine); // Only now, since earlier writes may have made them longer.
+            _awaitsRecords = next.Named?.TryMeasure(machine.Store, LimitOf(raft)) == false;
+            if (_awaitsRecords)
+            {
+                return;
+            }
+
             _roundEnd = null;
             if (next is { MayBeCut: true, BeginsRound: false })
             {
@@ -97,8 +115,12 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
             var work = batch is not null ? RedisBatchCost.WorkOf(batch.Value, machine.Records)
                 : command.Kind == CommandKind.Expire ? Work.OfExpire(machine.Records, command.Key)
                 : 0;
-            _roundWork += Math.Max(HeavyWork, work);
-            if (next.MayBeCut && raft.Level < FormatLevel.WholeTransactions && RefusalOf(next, batch!.Value, machine) is { } refusal)
+            _roundWork += Math.Max(HeavyWork, Math.Max(work, Work.OfRecords(next.Named?.Bytes ?? 0, arguments: 6)));
+            if (next.Named?.Bytes > LimitOf(raft))
+            {
+                output.Replies.Add((next.Id, new CommandResult(ResultCode.Overloaded, new(0, 0, (ulong)MaxBatchBytes, 0), default)));
+            }
+            else if (next.MayBeCut && raft.Level < FormatLevel.WholeTransactions && RefusalOf(next, batch!.Value, machine) is { } refusal)
             {
                 output.Replies.Add((next.Id, refusal));
             }
@@ -112,6 +134,7 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
     /// <summary>Call it after writes were proposed. If some were refused, so are those here, which must not overtake them.</summary>
     public void Proposed(Raft.Raft raft, ReplicaOutput output)
     {
+        _lightWork = writes.HasGathered ? _lightWork : 0;
         if ((raft.Role == Role.Leader ? writes.Refusal : ResultCode.NotLeader) is { } code)
         {
             Refuse(Instant.Never, code, output);
@@ -132,6 +155,14 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
         machine.SlotRefusal(waiter.Slot, stale: false)
         ?? (!machine.TryRecall(waiter.Command, outlived: false, out _) && RedisBatchCost.MayBeCut(in batch, machine.Records, 0)
             ? CommandResult.Of(ResultCode.NeedsUpgrade) : null);
+
+    // Before that level all records fit into memory.
+    private long LimitOf(Raft.Raft raft) => raft.Level >= FormatLevel.RecordsOnDisk ? MaxBatchBytes : long.MaxValue;
+
+    // Null if the whole shard is in memory, and fits there at every replica.
+    private NamedRecords? ToMeasure(in Command command, Raft.Raft raft, StateMachine machine) =>
+        command.Kind is CommandKind.RedisBatch or CommandKind.Atomic or CommandKind.Expire && raft.Role == Role.Leader
+        && (machine.Store.Cache is { IsWhole: false } || machine.Records.Bytes / 2 > MaxBatchBytes) ? new NamedRecords(in command) : null;
 
     private void Refuse(Instant until, ResultCode code, ReplicaOutput output)
     {
@@ -163,5 +194,7 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
     private sealed record Waiter(RequestId Id, Command Command, Slot Slot, Instant Deadline, bool MayBeCut)
     {
         public bool BeginsRound { get; set; }
+
+        public NamedRecords? Named { get; set; }
     }
 }

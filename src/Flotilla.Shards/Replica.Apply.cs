@@ -28,16 +28,16 @@ public sealed partial class Replica
     public bool IsPaused => _machine.IsPaused;
 
     /// <summary>The last flush has left committed entries that it could have applied.</summary>
-    public bool IsBehind => _behindSince != Instant.Never && _machine.Pause != Pause.ForRecords;
+    public bool IsBehind => _behindSince != Instant.Never && _machine.Pause != Pause.ForRecords && !AwaitsCheckpoint;
 
     /// <summary>Its place among the replicas that are behind, lowest first; 0 for none. Only for <see cref="ApplyTurns"/>.</summary>
     internal long Turn { get; set; }
 
-    private bool HasUnapplied => !_machine.IsCleared && _machine.LastApplied < Raft.CommitIndex;
+    private bool HasUnapplied => _machine.LastApplied < Raft.CommitIndex;
 
     // Whether the log's state here can't answer a read soon.
     private bool LeavesToOthers(bool stale, Instant now) =>
-        _machine.IsCleared || (!stale && _behindSince < now && Raft.Role != Role.Leader && now.MsSince(_behindSince) > LongBehindMs);
+        !stale && _behindSince < now && Raft.Role != Role.Leader && now.MsSince(_behindSince) > LongBehindMs;
 
     private void Apply(ClockReading clock)
     {
@@ -51,11 +51,16 @@ public sealed partial class Replica
         }
         else
         {
-            while (work < budget && !fetching && !IsPaused && HasUnapplied)
+            while (work < budget && !fetching && !IsPaused && HasUnapplied && !AwaitsCheckpoint)
             {
                 fetching = !_committed.TryTake(Raft, LastApplied.Next, (int)(budget - work), _now, _output.Effects, out var entry);
                 work += fetching ? 0 : Apply(entry, clock);
             }
+        }
+
+        if (_machine.IsFetchingForCommand)
+        {
+            _committed.Ahead(Raft, LastApplied.Next).ForEach(_machine.Prefetch);
         }
 
         _committed.Forget();
@@ -86,7 +91,9 @@ public sealed partial class Replica
         if (!IsPaused)
         {
             Raft.NoteChecksum(_machine.Checksum);
-            _snapshots.Applied(Math.Max(entry.Cost, _machine.EntryWork / WorkPerSnapshotByte));
+            var cost = Math.Max(entry.Cost, _machine.EntryWork / WorkPerSnapshotByte);
+            _snapshots.Applied(cost);
+            _checkpoints.Applied(cost);
             if (_wantsResults)
             {
                 AnswerWrites();

@@ -26,7 +26,7 @@ public sealed partial class Replica
     /// </summary>
     public bool AwaitsRecovery => Flotilla.Raft.Raft.RecoveredAtMs(LastTerm, Raft.Term) is not null;
 
-    private bool MayRead => !_machine.IsCleared && !AwaitsRecovery;
+    private bool MayRead => !AwaitsRecovery;
 
     /// <summary>The slots that the ring assigns to this shard; it postpones offers of others. All slots until this is set.</summary>
     public SlotSet MeantSlots
@@ -125,7 +125,8 @@ public sealed partial class Replica
     {
         var proposed = false;
         TakeHeldMessages();
-        _moves.HasMemory = !VotersAmong(Memory.Full).Any() && !Raft.ReplicasDiffer;
+        _moves.HasMemory = !VotersAmong(Memory.Full).Any() && (Memory.LowOnDisk.Count == 0 || !VotersAmong(Memory.LowOnDisk).Any())
+            && !Raft.ReplicasDiffer;
 
         // Writes may wait for the disk all the time, and a move must use its own records before they are evicted.
         var mayStep = Raft.AcceptsProposals && (!IsPaused || _machine.IsFetchingForCommand);

@@ -29,6 +29,7 @@ public sealed partial class Replica
     private void ProposeWrites(ClockReading clock)
     {
         _writes.IsBehind = IsBehind;
+        _writes.AwaitsDisk = Lag >= CheckpointLag.HoldsWrites;
         _heavy.Release(Raft, _machine, clock.Now, _output);
         if (Raft.ReplicasDiffer && Raft.Role == Role.Leader)
         {

@@ -1,6 +1,9 @@
 using Flotilla.Data.Cache;
+using Flotilla.Raft;
+using Flotilla.Raft.Membership;
 using Flotilla.Registers;
 using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Image;
 
 namespace Flotilla.Shards;
 
@@ -10,17 +13,61 @@ namespace Flotilla.Shards;
 /// </content>
 public sealed partial class Replica
 {
+    /// <summary>About the size of an idempotency key or a result in a head.</summary>
+    private const int HeadBytesPerResult = 40;
+
     private readonly HeldCalls _fetching = new(); // requests for the registers
+    private readonly CheckpointSchedule _checkpoints;
     private bool _hasFetched;
+    private bool _evictsMore;
 
     /// <summary>The cache in front of the records on disk; null if all are in memory. Another one after a snapshot was installed.</summary>
-    public RecordCache? Cache => _machine.Store.Cache;
+    public CachedStore? Cache => _machine.Store.Cache?.Store;
+
+    /// <summary>Its durable state is its last checkpoint. Otherwise it is a snapshot, which an earlier release could load.</summary>
+    public bool HasCheckpoints => Cache is not null && _machine.Level >= FormatLevel.RecordsOnDisk;
+
+    /// <summary>The node sets this before a flush.</summary>
+    public CheckpointLag Lag { get; set; }
+
+    /// <summary>
+    /// The most bytes of the records that one batch names. A larger one gets <see cref="ResultCode.Overloaded"/>, with this number as the
+    /// counter of its version. The node sets this.
+    /// </summary>
+    public long MaxBatchBytes { get => _heavy.MaxBatchBytes; set => _heavy.MaxBatchBytes = value; }
+
+    /// <summary>The reads so far that found all in memory, and those that waited for the disk.</summary>
+    public (long Hits, long Misses) Lookups => _reads.Lookups;
+
+    /// <summary>A checkpoint is being written.</summary>
+    public bool WritesCheckpoint => _checkpoints.IsUnderWay;
+
+    /// <summary>About how many bytes a checkpoint writes beside the changes.</summary>
+    public long HeadBytes => (_machine.IdempotencyKeyCount + _machine.RecordedResultCount) * HeadBytesPerResult;
+
+    // Only where a checkpoint can begin, or it would wait for ever.
+    private bool AwaitsCheckpoint => Lag == CheckpointLag.HoldsEntries && _machine.MayTakeImage;
+
+    /// <summary>The checkpoint for a clean stop; null if the last one is enough, or if there can be none now.</summary>
+    public StateCheckpoint? TakeLastCheckpoint() =>
+        HasCheckpoints && _machine.MayTakeImage && LastApplied > Raft.CheckpointIndex ? TakeCheckpoint(withEvents: true) : null;
+
+    /// <summary><see cref="ReplicaOutput.Checkpoint"/> is durable. Null if it has failed; the next one has its changes too.</summary>
+    public void CheckpointTaken(StateCheckpoint? checkpoint, ClockReading clock)
+    {
+        _checkpoints.Ended(checkpoint is not null, clock.Now);
+        checkpoint?.Changes.Committed();
+        if (checkpoint?.Head is not null)
+        {
+            Raft.CheckpointTaken(checkpoint.Index, clock.Now);
+        }
+    }
 
     /// <summary>One of <see cref="ReplicaOutput.Reads"/> has succeeded.</summary>
     public void RecordsFetched(RecordRead read)
     {
         ArgumentNullException.ThrowIfNull(read);
-        if (read.Cache == Cache)
+        if (read.Cache.Store == Cache)
         {
             read.Cache.Fill(read);
             _hasFetched = true;
@@ -45,10 +92,34 @@ public sealed partial class Replica
         _fetching.Emptied();
     }
 
+    private void Save()
+    {
+        if (_snapshots.IsDue(Raft, LastApplied, HasCheckpoints, _now))
+        {
+            _snapshots.Begun();
+            (_output.Image, Raft.SnapshotUnderWay) = (TakeImage(), LastApplied);
+        }
+
+        // A start would have to import a snapshot that is newer than the checkpoint.
+        var replacesSnapshot = HasCheckpoints && (Raft.SnapshotUnderWay ?? Raft.SavedIndex) > Raft.CheckpointIndex;
+        _checkpoints.Asked |= !WritesCheckpoint && (replacesSnapshot || Lag != CheckpointLag.None);
+        if (Cache is not null && LastApplied > LogIndex.Zero && _checkpoints.IsDue(Records.Bytes, HeadBytes, _now))
+        {
+            _output.Checkpoint = TakeCheckpoint(withEvents: _checkpoints.IsUnhurried(_now));
+            _checkpoints.Begun(Records.Bytes);
+        }
+    }
+
+    private StateCheckpoint TakeCheckpoint(bool withEvents)
+    {
+        var image = TakeImage();
+        return new StateCheckpoint(LastApplied, LastTerm, image.Changes!, HasCheckpoints ? new Head(image, _machine, withEvents) : null);
+    }
+
     private void TendCache()
     {
-        _hasFetched = false;
+        Cache?.MaxBytes = Math.Min(Cache.MaxBytes, _options.MaxCacheBytes);
+        (_hasFetched, _evictsMore) = (false, Cache?.Evict() == false);
         Cache?.TakeReads(_output.Reads);
-        Cache?.Evict();
     }
 }

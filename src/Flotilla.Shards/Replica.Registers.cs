@@ -108,8 +108,8 @@ public sealed partial class Replica
 
     /// <summary>
     /// The applied state for a backup, in O(1). Any thread may read it afterwards. Null while a register epoch runs, because the state
-    /// lacks its writes; the leader then ends the epoch, so repeat the call there. Also null while a snapshot replaces the state, and
-    /// while this replica <see cref="IsPaused"/>.
+    /// lacks its writes; the leader then ends the epoch, so repeat the call there. Also null while this
+    /// replica <see cref="IsPaused"/>.
     /// </summary>
     public StateImage? TakeBackup()
     {

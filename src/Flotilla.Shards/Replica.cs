@@ -51,7 +51,6 @@ public sealed partial class Replica
     private ReplicaOutput _lastOutput = new();
 
     private Instant _now;
-    private bool _isReluctant;
 
     /// <summary>Starts a replica from its disk. It applies entries up to the commit hint through <see cref="Effect.Fetch"/>.</summary>
     /// <param name="genesis">The shard.</param>
@@ -87,6 +86,7 @@ public sealed partial class Replica
         _machine = restored ?? new StateMachine(store ?? new BTree(), genesis.Slots, genesis.Mode, genesis.Ring, genesis.Level);
         _machine.KeepEvents(options.EventBytes);
         _snapshots = new SnapshotSchedule(options);
+        _checkpoints = new CheckpointSchedule(options, _machine.Records.Bytes);
         _writes = new WaitingWrites(options);
         _heavy = new HeavyWrites(options, _writes);
         _reads = new WaitingReads(options);
@@ -135,7 +135,7 @@ public sealed partial class Replica
     {
         get
         {
-            if (IsBehind || MayProposeMore || (_reads.More && MayRead) || _registersGoOn || _unsupported.IsDue(LastApplied))
+            if (IsBehind || _evictsMore || MayProposeMore || (_reads.More && MayRead) || _registersGoOn || _unsupported.IsDue(LastApplied))
             {
                 return _now;
             }
@@ -146,7 +146,7 @@ public sealed partial class Replica
             var doubt = _held.Count > 0 && _inSync.DoubtEndsAt > _now ? _inSync.DoubtEndsAt : Instant.Never;
             var own = Instant.Min(
                 Instant.Min(Instant.Min(doubt, _expiryDeadline), _committed.RetryAt),
-                _machine.MayTakeImage ? _snapshots.RetryAt : Instant.Never);
+                _machine.MayTakeImage ? Instant.Min(_snapshots.RetryAt, _checkpoints.NextAt) : Instant.Never);
             var registers = Instant.Min(_registers.NextDeadline, _epochs.NextDeadline);
             return Instant.Min(Instant.Min(Instant.Min(Raft.NextDeadline, _moves.NextDeadline), registers), Instant.Min(waiting, own));
         }
@@ -158,19 +158,6 @@ public sealed partial class Replica
     /// </summary>
     /// <param name="records">A view of all records, if some are on disk.</param>
     public ulong StateDigest(IRecordView? records = null) => _machine.StateDigest(records);
-
-    /// <summary>
-    /// Whether this replica should rather not lead (<see cref="Raft.Raft.Reluctant"/>). It never should without its state.
-    /// </summary>
-    public bool Reluctant
-    {
-        get => _isReluctant;
-        set
-        {
-            _isReluctant = value;
-            Raft.Reluctant = value || IsMakingWay;
-        }
-    }
 
     /// <summary>Whether the disk is full (<see cref="Raft.Raft.HasNoRoom"/>, <see cref="Registers.RegisterReplica.HasNoRoom"/>).</summary>
     public bool HasNoRoom
@@ -190,11 +177,6 @@ public sealed partial class Replica
     public void Receive(NodeId from, Incarnation incarnation, Message message, ClockReading clock)
     {
         HeardOf(from, incarnation, clock);
-        if (message is InstallSnapshot { Offset: 0 } offer && !HasMemoryFor(offer))
-        {
-            return; // The same as a lost message: the leader asks again.
-        }
-
         Raft.Receive(from, incarnation, message, clock.Now);
     }
 
@@ -221,8 +203,8 @@ public sealed partial class Replica
     /// <summary>Hands over leadership; without a target, to any voter (<see cref="Raft.Raft.TransferLeadership"/>).</summary>
     public bool TransferLeadership(NodeId target, ClockReading clock) => Raft.TransferLeadership(target, clock.Now);
 
-    /// <summary>Takes a snapshot at the next flush, whatever the length of the log.</summary>
-    public void AskForSnapshot() => _snapshots.Asked = true;
+    /// <summary>Saves the state at the next flush, whatever the length of the log: as a checkpoint, or else as a snapshot.</summary>
+    public void AskForSnapshot() => _snapshots.Asked = _checkpoints.Asked = true;
 
     /// <summary>Another replica writes a snapshot to the same disk. This one waits, unless its snapshot was asked for.</summary>
     public bool OthersWriteSnapshots
@@ -239,8 +221,12 @@ public sealed partial class Replica
     public bool LetGo(LogIndex through, LogIndex older, ClockReading clock)
     {
         Raft.LetGo(older, clock.Now);
-        var held = Raft.Snapshot?.Index ?? LogIndex.Zero;
-        _snapshots.Asked |= held < through && held < _machine.LastApplied;
+        var held = Raft.SavedIndex;
+        if (held < through && held < _machine.LastApplied)
+        {
+            AskForSnapshot();
+        }
+
         return through <= LogIndex.Max(held, _machine.LastApplied);
     }
 
@@ -248,6 +234,7 @@ public sealed partial class Replica
     public void SnapshotTaken(SnapshotMeta? snapshot, ClockReading clock)
     {
         _snapshots.Ended(snapshot is not null, clock.Now);
+        Raft.SnapshotUnderWay = null;
         if (snapshot is not null)
         {
             Raft.SnapshotTaken(snapshot, clock.Now);
@@ -285,7 +272,6 @@ public sealed partial class Replica
             Raft.NoteChecksum(state.Checksum);
         }
 
-        Raft.Reluctant = _isReluctant; // The replica has its state again.
         Raft.SnapshotInstalled(snapshot, configuration, clock.Now);
         if (ReferenceEquals(state, _machine))
         {
@@ -328,10 +314,9 @@ public sealed partial class Replica
 
         TakeRegisterEffects(clock);
 
-        if (_machine.MayTakeImage && _snapshots.IsDue(Raft, _machine.LastApplied, _now))
+        if (_machine.MayTakeImage)
         {
-            _snapshots.Begun();
-            _output.Image = TakeImage();
+            Save();
         }
 
         // Deadlines come last, so that every request is answered if it can be.

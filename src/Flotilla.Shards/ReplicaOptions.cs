@@ -83,9 +83,12 @@ public sealed record ReplicaOptions
     public int ReadBytesPerFlush { get; init; } = 8 << 20;
 
     /// <summary>
-    /// A snapshot is taken after this many bytes of applied entries, but not before a quarter of the last snapshot's size. Default 16 MiB.
+    /// A checkpoint or a snapshot is taken after this many bytes of applied entries, or more if it is large. Default 16 MiB.
     /// </summary>
     public long SnapshotLogBytes { get; init; } = 16L << 20;
+
+    /// <summary>The largest cache of records, in bytes. By default only the memory of the node limits it.</summary>
+    public long MaxCacheBytes { get; init; } = long.MaxValue;
 
     /// <summary>The pause after a snapshot that could not be written. Milliseconds, default 10,000.</summary>
     public int SnapshotRetryMs { get; init; } = 10_000;

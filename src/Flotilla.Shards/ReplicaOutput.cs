@@ -35,6 +35,9 @@ public sealed class ReplicaOutput
     /// </summary>
     public StateImage? Image { get; internal set; }
 
+    /// <summary>A checkpoint to write; null if none is due. Report <see cref="Replica.CheckpointTaken"/> afterwards.</summary>
+    public StateCheckpoint? Checkpoint { get; internal set; }
+
     /// <summary>
     /// Register records for the disk; null for none. Append them in one piece, after the <see cref="Effects"/> of this
     /// and all earlier outputs, and sync. Then report <see cref="Replica.RegistersPersisted"/>.
@@ -60,6 +63,7 @@ public sealed class ReplicaOutput
     internal void Clear()
     {
         Image = null;
+        Checkpoint = null;
         RegisterPersist = null;
         RegisterSends.Clear();
         Effects.Clear();

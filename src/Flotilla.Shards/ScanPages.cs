@@ -17,9 +17,16 @@ internal static class ScanPages
 
     private const int RecordOverheadBytes = 96;
 
+    /// <summary>What a page has passed stays in memory while it waits for the disk. So it passes no more that is left out.</summary>
+    private const int MaxLeftOutBytes = 1 << 20;
+
+    /// <summary>More than there are pages at once. Those of scans that have ended early are the oldest.</summary>
+    private const int MaxEmptyRanges = 256;
+
     /// <summary>Copies the requested records, without those that have expired or belong to other slots.</summary>
     /// <returns>Null if records must come from the disk. A page is read at one moment, so it then begins again.</returns>
-    public static ScanPage? Read(ChecksummedStore records, SlotSet slots, long logTimeMs, in ScanRequest request)
+    /// <remarks>If it has left out too much, it ends early. Without a record it can't, and notes the range as empty instead.</remarks>
+    public static ScanPage? Read(ChecksummedStore records, SlotSet slots, long logTimeMs, in ScanRequest request, ref EmptyRange? empty)
     {
         if (request.Limit is < 1 or > MaxLimit)
         {
@@ -34,7 +41,8 @@ internal static class ScanPages
                 var key = keys[i];
                 if (!records.Fetch(key.Span))
                 {
-                    _ = records.Fetch(keys.Take(i + ChecksummedStore.FetchedTogether)); // Not all, since the page may be full before.
+                    _ = records.Fetch(keys.Take(i + 1));
+                    records.Prefetch(keys.Skip(i).Take(ChecksummedStore.FetchedTogether)); // Not all, since the page may be full before.
                     return null;
                 }
 
@@ -51,8 +59,20 @@ internal static class ScanPages
             return new ScanPage(ResultCode.Ok, collector.Records, collector.More);
         }
 
-        return records.VisitKnown(request.Prefix.Span, request.From.Span, ref collector) is null
-            ? new ScanPage(ResultCode.Ok, collector.Records, collector.More) : null;
+        var from = empty is not null && records.EmptyRanges.Remove(empty) && empty.Slots.Equals(slots) ? empty.End : request.From;
+        var unknown = records.VisitKnown(request.Prefix.Span, from.Span, ref collector);
+        var endsEarly = unknown is not null && collector.LeftOutBytes > MaxLeftOutBytes;
+        from = endsEarly && collector.Records.Count == 0 ? unknown : from;
+        empty = unknown is null || from.Equals(request.From) ? null : new EmptyRange(request, slots) { End = from };
+        if (empty is not null)
+        {
+            records.EmptyRanges.Add(empty);
+            records.EmptyRanges.RemoveRange(0, Math.Max(0, records.EmptyRanges.Count - MaxEmptyRanges));
+        }
+
+        return unknown is null || (endsEarly && collector.Records.Count > 0)
+            ? new ScanPage(ResultCode.Ok, collector.Records, collector.More || endsEarly)
+            : null;
     }
 
     private struct Collector(SlotSet slots, long logTimeMs, ScanRequest request) : IRecordVisitor
@@ -63,6 +83,8 @@ internal static class ScanPages
         public List<Record> Records { get; } = new(request.Keys?.Count ?? 0);
 
         public bool More { get; private set; }
+
+        public long LeftOutBytes { get; private set; }
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
@@ -83,12 +105,34 @@ internal static class ScanPages
         {
             if (StateMachine.IsExpired(expiresAtMs, logTimeMs) || !slots.Contains(Slot.Of(key)))
             {
+                LeftOutBytes += key.Length + valueBytes + RecordOverheadBytes;
                 return false;
             }
 
             _bytes += key.Length + valueBytes + RecordOverheadBytes;
             More = Records.Count == request.Limit || (Records.Count > 0 && _bytes > _maxBytes);
             return !More;
+        }
+    }
+}
+
+/// <summary>A scan has found no record of these slots before a key.</summary>
+internal sealed class EmptyRange(ScanRequest scan, SlotSet slots)
+{
+    private readonly byte[] _from = scan.From.ToArray();
+    private readonly byte[] _prefix = scan.Prefix.ToArray();
+
+    public SlotSet Slots => slots;
+
+    public required ReadOnlyMemory<byte> End { get; set; }
+
+    /// <summary>A record is written. The range stays empty, so the page is still of one moment.</summary>
+    public void Note(ReadOnlySpan<byte> key)
+    {
+        if (key.SequenceCompareTo(End.Span) < 0 && key.SequenceCompareTo(_from) >= 0 && key.StartsWith(_prefix)
+            && slots.Contains(Slot.Of(key)))
+        {
+            End = key.ToArray();
         }
     }
 }

@@ -4,7 +4,8 @@ namespace Flotilla.Shards;
 
 /// <summary>
 /// Decides when a replica takes a snapshot: after enough bytes of log, on request, or when a follower could not verify
-/// the last one. One snapshot is under way at a time, and a failed one is repeated after a pause.
+/// the last one. One snapshot is under way at a time, and a failed one is repeated after a pause. A replica with checkpoints takes one
+/// only for a follower.
 /// </summary>
 /// <remarks>
 /// Replicas on one disk take turns (<see cref="OthersWrite"/>), because shards with equal load would all be due at once.
@@ -36,8 +37,14 @@ internal sealed class SnapshotSchedule(ReplicaOptions options)
     public void Installed() => _bytes = 0;
 
     /// <summary>Whether to take a snapshot now, of the state after <paramref name="applied"/>.</summary>
-    public bool IsDue(Raft.Raft raft, LogIndex applied, Instant now)
+    public bool IsDue(Raft.Raft raft, LogIndex applied, bool hasCheckpoints, Instant now)
     {
+        if (hasCheckpoints)
+        {
+            RetryAt = now < _notBefore ? _notBefore : Instant.Never;
+            return !_isUnderWay && now >= _notBefore && raft.LacksSnapshot;
+        }
+
         // A restart loads the snapshot and applies the log after it. Per byte, applying takes about four times as long as loading.
         // So the log grows to a quarter of the snapshot, and snapshots write at most four times as many bytes as the log.
         var due = _bytes >= Math.Max(options.SnapshotLogBytes, (raft.Snapshot?.Bytes ?? 0) / 4)

@@ -27,6 +27,7 @@ public sealed partial class StateMachine
     private List<CommandResult>? _results;
     private IEnumerator<Pause>? _beginning; // all that the entry does before its commands
     private int _next; // in _batch
+    private int _prefetched; // likewise
     private long _pauseAt; // in terms of EntryWork
 
     /// <summary>The entry after <see cref="LastApplied"/> has begun, and <see cref="Resume"/> must continue it.</summary>
@@ -66,7 +67,7 @@ public sealed partial class StateMachine
         LastEpochChange = EpochChange.None;
         _batch.Clear();
         _beginning = Begin(in entry).GetEnumerator();
-        (Entry, _results, _next, EntryWork) = (entry, results, 0, entry.Cost);
+        (Entry, _results, _next, _prefetched, EntryWork) = (entry, results, 0, 0, entry.Cost);
         Continue(work);
     }
 
@@ -82,7 +83,19 @@ public sealed partial class StateMachine
         Continue(work);
     }
 
-    private static IEnumerable<ReadOnlyMemory<byte>> KeysOf(Command command) => command.Kind switch
+    /// <summary>Requests the records of a later entry, so that a backlog of short entries does not wait for one read each.</summary>
+    internal void Prefetch(Entry entry)
+    {
+        if (entry.Kind == EntryKind.Command && !EpochStepCodec.IsStep(entry.Payload.Span) && !ShardLogCodec.IsStep(entry.Payload.Span))
+        {
+            var commands = new List<Command>();
+            _ = CommandCodec.Decode(entry.Payload, commands);
+            _store.Prefetch(commands.SelectMany(KeysOf).Take(ChecksummedStore.FetchedTogether));
+        }
+    }
+
+    /// <summary>The keys whose records a command needs. Some may come twice.</summary>
+    internal static IEnumerable<ReadOnlyMemory<byte>> KeysOf(Command command) => command.Kind switch
     {
         CommandKind.Atomic => [command.Key, .. AtomicBatch.CommandsOf(in command).Select(static inner => inner.Key)],
         CommandKind.RedisBatch when RedisBatchCodec.Decode(command.Value) is var (watched, commands) =>
@@ -125,10 +138,20 @@ public sealed partial class StateMachine
     }
 
     // A command runs only with all its records in memory. While it waits, those of the next ones are read too.
-    private bool FetchNext() =>
-        _store.Cache is not { IsWhole: false }
-        || _store.Fetch(KeysOf(_batch[_next]))
-        || _store.Fetch(_batch.Skip(_next).Take(ChecksummedStore.FetchedTogether).SelectMany(KeysOf));
+    private bool FetchNext()
+    {
+        if (_store.Cache is not { IsWhole: false } || (_batch[_next] is { Kind: not (CommandKind.Atomic or CommandKind.RedisBatch) } one
+            ? one.Key.IsEmpty || _store.Fetch(one.Key.Span)
+            : _store.Fetch(KeysOf(_batch[_next]))))
+        {
+            return true;
+        }
+
+        var (from, end) = (Math.Max(_prefetched, _next + 1), _next + ChecksummedStore.FetchedTogether);
+        _store.Prefetch(_batch.Take(from..end).SelectMany(KeysOf));
+        _prefetched = end;
+        return false;
+    }
 
     private Pause RunCommands(int? work)
     {
@@ -164,12 +187,8 @@ public sealed partial class StateMachine
         _store.EndEntry(Entry, LogTimeMs, counts: Level >= FormatLevel.Checksums);
         LastApplied = Entry.Index;
         LastTerm = Entry.Term;
-        DropEntry();
-    }
 
-    // Releases the payload.
-    private void DropEntry()
-    {
+        // Releases the payload.
         (Pause, Entry, _beginning, _results, _redisBatch, _undecided) = (Pause.None, default, null, null, null, null);
         _batch.Clear();
     }

@@ -52,7 +52,7 @@ public sealed partial class StateMachine : IMergeTarget
     /// <summary>
     /// False in a pause. Also during a merge and until its end is forgotten, because an image would lack the tombstones (hazard 51).
     /// </summary>
-    public bool MayTakeImage => !Epochs.IsMerging && !IsCleared && !IsPaused;
+    public bool MayTakeImage => !Epochs.IsMerging && !IsPaused;
 
     /// <summary>Whether an Open of this kind would have an effect if it were the next entry.</summary>
     public bool MayOpen(RegisterKind kind) => !Epochs.State.IsRunning && MayOpen(kind, ConfigurationIndex);
@@ -60,7 +60,7 @@ public sealed partial class StateMachine : IMergeTarget
     /// <summary>What a replica must know of the running epoch. O(1).</summary>
     /// <param name="self">The replica's node.</param>
     public EpochTerms TermsFor(NodeId self) =>
-        Epochs.TermsFor(self.Value, Ownership.Slots, _store.Live, LogTimeMs) with { Mark = Renewal.Mark };
+        Epochs.TermsFor(self.Value, Ownership.Slots, _store, LogTimeMs) with { Mark = Renewal.Mark };
 
     /// <summary>The kind of epoch of a mode; null for modes that use the log.</summary>
     public static RegisterKind? KindOf(ShardMode mode) => mode switch

@@ -13,9 +13,9 @@ public sealed partial class StateMachine
     /// <summary>The last renewal of versions here, or none.</summary>
     public Renewal Renewal { get; private set; }
 
-    /// <summary>Begins to keep events for watchers, from the next entry on.</summary>
+    /// <summary>Keeps events for watchers: those of its head, and all from the next entry on.</summary>
     /// <param name="maxBytes">The most bytes to keep.</param>
-    public void KeepEvents(long maxBytes) => Events = new EventLog(maxBytes, LastApplied, Renewal.EventsFrom);
+    public void KeepEvents(long maxBytes) => (Events ??= new EventLog(maxBytes, LastApplied, Renewal.EventsFrom)).MaxBytes = maxBytes;
 
     /// <summary>False while the record of a write must come from the disk, to tell whether a recovery has renamed its version.</summary>
     internal bool KnowsVersionOf(in Command command) => Renewal.IsNone || _store.Fetch(command.Key.Span);
@@ -38,7 +38,7 @@ public sealed partial class StateMachine
     // See the remarks of Renewal, 7.
     private IEnumerable<Pause> Rename(LogIndex confirmed, Renewal renewal)
     {
-        for (byte[]? from = []; from is not null;)
+        for (byte[]? from = confirmed < LastApplied ? [] : null; from is not null;)
         {
             var doubtful = new DoubtfulRecords(confirmed, LastApplied, Ownership.Slots);
             from = _store.VisitKnown([], from, ref doubtful);

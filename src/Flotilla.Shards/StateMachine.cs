@@ -45,17 +45,18 @@ public sealed partial class StateMachine
         IRecordStore store, IReadOnlyList<Slot> slots, ShardMode mode = ShardMode.Raft, int ring = Ring.First,
         int level = FormatLevel.First)
         : this(
-            store, new ExpiryIndex(), new Ownership(First(slots)) { Mode = mode, RingVersion = ring },
+            store ?? throw new ArgumentNullException(nameof(store)),
+            new ExpiryIndex(store.OpenIndex(KeySpace.Expiry)), new StagedKeys(store.OpenIndex(KeySpace.Staged)),
+            new Ownership(First(slots)) { Mode = mode, RingVersion = ring },
             new SessionTable(), new IdempotencyTable(), LogIndex.Zero, Term.Zero, 0,
             (EpochState.None, LogIndex.Zero, false))
     {
-        ArgumentNullException.ThrowIfNull(store);
         Level = level;
     }
 
     /// <summary>The state from an image. The machine takes over all parts.</summary>
     internal StateMachine(
-        IRecordStore store, ExpiryIndex expiry, Ownership ownership, SessionTable sessions, IdempotencyTable keys,
+        IRecordStore store, ExpiryIndex expiry, StagedKeys staged, Ownership ownership, SessionTable sessions, IdempotencyTable keys,
         LogIndex lastApplied, Term lastTerm, long logTimeMs,
         (EpochState State, LogIndex Configuration, bool IsJoint) epochs, Renewal renewal = default, ulong checksum = 0)
     {
@@ -73,12 +74,7 @@ public sealed partial class StateMachine
         ConfigurationIndex = epochs.Configuration;
         IsConfigurationJoint = epochs.IsJoint;
         Renewal = renewal;
-        _moves = new MoveRules(_store, expiry, sessions, _lifetimes, ownership);
-        if (ownership.IncomingById.Count > 0)
-        {
-            Staging.Restore(ownership.Incoming, store);
-        }
-
+        _moves = new MoveRules(_store, expiry, staged, sessions, _lifetimes, ownership);
         expiry.Held = ownership.Held;
     }
 
@@ -133,18 +129,6 @@ public sealed partial class StateMachine
     /// </summary>
     public IRecordView Records => _store;
 
-    /// <summary>
-    /// The records were dropped, because a snapshot will replace this machine. It applies no entries and answers no reads.
-    /// </summary>
-    public bool IsCleared => _store.IsCleared;
-
-    /// <summary>Drops the records.</summary>
-    public void Clear()
-    {
-        _store.Clear();
-        DropEntry();
-    }
-
     /// <summary>The same as <see cref="Records"/>.</summary>
     internal ChecksummedStore Store => _store;
 
@@ -177,11 +161,13 @@ public sealed partial class StateMachine
             throw new InvalidOperationException("No image may be taken in the middle of an entry, or of the merge of a register epoch.");
         }
 
+        var changes = _store.Cache?.Store?.TakeCheckpoint();
         var epochs = EpochStateCodec.Encode(Epochs.State, ConfigurationIndex, IsConfigurationJoint);
         return new(
-            LastApplied, LastTerm, LogTimeMs, configuration, epochs, _store.Snapshot(),
+            LastApplied, LastTerm, LogTimeMs, configuration, epochs, changes?.Records ?? _store.Snapshot(),
             Ownership.Slots, Ownership.Encoded, _sessions.Snapshot(), _sessions.ResultCount, _keys.Snapshot())
         {
+            Changes = changes,
             Renewal = forBackup ? default : Renewal,
             Checksum = forBackup ? 0 : _store.Checksum,
         };
@@ -218,14 +204,20 @@ public sealed partial class StateMachine
     /// Records expire by the log time, or by <paramref name="nowMs"/> if that is later.
     /// </summary>
     /// <exception cref="InvalidOperationException">Records must come from the disk first.</exception>
-    public ScanPage Scan(in ScanRequest request, bool stale = false, long nowMs = 0) =>
-        TryScan(in request, stale, nowMs) ?? throw new InvalidOperationException("Records were scanned before they were fetched.");
+    public ScanPage Scan(in ScanRequest request, bool stale = false, long nowMs = 0)
+    {
+        EmptyRange? empty = null;
+        return TryScan(in request, stale, nowMs, ref empty) ?? throw new InvalidOperationException("Records were not fetched for a scan.");
+    }
 
     /// <summary>The same, or null if it has requested records from the disk.</summary>
-    internal ScanPage? TryScan(in ScanRequest request, bool stale, long nowMs)
+    internal ScanPage? TryScan(in ScanRequest request, bool stale, long nowMs, ref EmptyRange? empty)
     {
         var slots = stale ? Ownership.Slots.Slots : Ownership.Served;
-        return ScanPages.Read(_store, slots, Math.Max(LogTimeMs, nowMs), in request) is { } page ? page with { Slots = slots } : null;
+        nowMs = Math.Max(LogTimeMs, nowMs);
+        return (!request.Counts || _expiry.FindFirst()) && ScanPages.Read(_store, slots, nowMs, in request, ref empty) is { } page
+            ? page with { Slots = slots, Count = request.Counts && !_expiry.MayBeDue(nowMs) ? _store.Counts.Of(slots) : null }
+            : null;
     }
 
     /// <summary>
@@ -296,14 +288,20 @@ public sealed partial class StateMachine
     {
         LogTimeMs = _lifetimes.Advance(LogTimeMs, stampMs);
         _lifetimes.RemoveExpired(LogTimeMs, commands);
-        return _expiry.NextMs > LogTimeMs ? [] : _store.ForEach(TakeExpired(), static key => key, RemoveExpired);
+        return _expiry.MayBeDue(LogTimeMs) ? RemoveExpired() : [];
     }
 
-    private IEnumerable<byte[]> TakeExpired()
+    private IEnumerable<Pause> RemoveExpired()
     {
-        for (var n = 0; n < MaxExpiredPerEntry && _expiry.TryTake(LogTimeMs, out var key); n++)
+        for (var left = MaxExpiredPerEntry; left > 0 && _expiry.MayBeDue(LogTimeMs);)
         {
-            yield return key.ToArray();
+            var keys = _expiry.Take(LogTimeMs, left);
+            var waits = keys.Count == 0 && _expiry.MayBeDue(LogTimeMs);
+            left -= keys.Count;
+            foreach (var pause in waits ? [Pause.ForRecords] : _store.ForEach(keys, static key => key, RemoveExpired))
+            {
+                yield return pause;
+            }
         }
     }
 

@@ -47,6 +47,9 @@ internal sealed class WaitingReads(ReplicaOptions options)
     /// <summary>Reads without an answer.</summary>
     public int Count { get; private set; }
 
+    /// <summary>The answered reads that found all in memory, and those that waited for the disk.</summary>
+    public (long Hits, long Misses) Lookups { get; private set; }
+
     /// <summary>A time not after the earliest deadline of the waiting reads.</summary>
     public Instant EarliestDeadline { get; private set; } = Instant.Never;
 
@@ -184,6 +187,11 @@ internal sealed class WaitingReads(ReplicaOptions options)
         }
 
         _requested.RemoveRange(kept, _requested.Count - kept);
+        if (Count == 0)
+        {
+            machine.Store.EmptyRanges.Clear();
+        }
+
         _isDeferred = (budget <= 0 && Count > 0) || _late.Reads.Count > late;
     }
 
@@ -230,17 +238,18 @@ internal sealed class WaitingReads(ReplicaOptions options)
         while (batch.Next < batch.Reads.Count && budget > 0)
         {
             ref readonly var read = ref batch.Open[0];
-            var atMs = Math.Min(read.FirstTryMs, nowMs);
+            var (atMs, empty) = (Math.Min(read.FirstTryMs, nowMs), read.Empty);
             var dueMs = read.Scan is { } request
-                ? TryScan(read.Id, in request, stale, atMs, machine, output, ref budget)
+                ? TryScan(read.Id, in request, ref empty, stale, atMs, machine, output, ref budget)
                 : TryGet(in read, stale, atMs, machine, output, ref budget);
             if (dueMs == 0)
             {
                 Count--;
+                Lookups = read.HasMissed ? (Lookups.Hits, Lookups.Misses + 1) : (Lookups.Hits + 1, Lookups.Misses);
             }
             else if (dueMs == NotFetched)
             {
-                (stale ? _fetchingStale : _fetching).Reads.Add(read);
+                (stale ? _fetchingStale : _fetching).Reads.Add(read with { HasMissed = true, Empty = empty });
             }
             else if (RefusalOfLate(raft) is { } code)
             {
@@ -280,14 +289,15 @@ internal sealed class WaitingReads(ReplicaOptions options)
     }
 
     private static long TryScan(
-        RequestId id, in ScanRequest request, bool stale, long atMs, StateMachine machine, ReplicaOutput output, ref int budget)
+        RequestId id, in ScanRequest request, ref EmptyRange? empty, bool stale, long atMs,
+        StateMachine machine, ReplicaOutput output, ref int budget)
     {
-        if (machine.TryScan(in request, stale, stale ? atMs : 0) is not { } page)
+        if (machine.TryScan(in request, stale, stale ? atMs : 0, ref empty) is not { } page)
         {
             return NotFetched;
         }
 
-        var dueMs = 0L;
+        var dueMs = request.Counts && !stale && machine.NextExpiryMs <= atMs && machine.LogTimeMs < atMs ? atMs : 0;
         foreach (var record in page.Records)
         {
             budget -= record.Key.Length + record.Value.Length + ReplyOverheadBytes;
@@ -361,6 +371,12 @@ internal sealed class WaitingReads(ReplicaOptions options)
     {
         /// <summary>The clock when the read was first found to be late.</summary>
         public long FirstTryMs { get; init; } = long.MaxValue;
+
+        /// <summary>It has waited for the disk.</summary>
+        public bool HasMissed { get; init; }
+
+        /// <summary>What a scan need not read again.</summary>
+        public EmptyRange? Empty { get; init; }
     }
 
     private sealed class Batch

@@ -51,6 +51,9 @@ internal sealed class WaitingWrites(ReplicaOptions options)
     /// </summary>
     public bool IsBehind { get; set; }
 
+    /// <summary>Too many changes wait for a checkpoint, so nothing is proposed.</summary>
+    public bool AwaitsDisk { get; set; }
+
     /// <summary>Why the log did not take all writes of the last <see cref="Propose"/>; null if it refused none.</summary>
     public ResultCode? Refusal { get; private set; }
 
@@ -98,10 +101,10 @@ internal sealed class WaitingWrites(ReplicaOptions options)
 
         if (now >= EarliestDeadline)
         {
-            Refuse((_, deadline) => deadline <= now ? CommandResult.Of(ResultCode.NoQuorum) : null, output);
+            Refuse((_, end) => end <= now ? CommandResult.Of(AwaitsDisk ? ResultCode.Overloaded : ResultCode.NoQuorum) : null, output);
         }
 
-        if (raft.Role == Raft.Role.Leader && raft.PersistsUnderWay > 0 && _gatheredBytes < options.MaxEntryBytes)
+        if (raft.Role == Raft.Role.Leader && (AwaitsDisk || (raft.PersistsUnderWay > 0 && _gatheredBytes < options.MaxEntryBytes)))
         {
             return last; // The disk could not begin yet. Until it can, all new writes share one entry.
         }

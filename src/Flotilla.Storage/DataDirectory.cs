@@ -1,9 +1,11 @@
 using System.Text;
 using Flotilla.Machines.Disk;
 using Flotilla.Raft;
+using Flotilla.Raft.Membership;
 using Flotilla.Shards;
 using Flotilla.Storage.Checkpoints;
 using Flotilla.Storage.Identity;
+using Flotilla.Storage.Records;
 using Flotilla.Storage.Snapshots;
 
 namespace Flotilla.Storage;
@@ -35,16 +37,18 @@ public sealed record DataDirectoryOptions
 /// increments the boot number.
 /// </summary>
 /// <remarks>Contents: <c>identity.json</c>, <c>topology</c>, <c>promises</c>, <c>lock</c>, <c>pid</c>, <c>wal/</c>,
-/// <c>snapshots/</c>.</remarks>
+/// <c>records/</c>, <c>snapshots/</c>.</remarks>
 public sealed class DataDirectory : IDisposable
 {
     private const string WalFolder = "wal";
     private const string SnapshotFolder = "snapshots";
+    private const string RecordFolder = "records";
     private const string LockName = "lock";
     private const string PidName = "pid";
 
     private readonly IDisposable _lock;
     private readonly IDirectory _disk;
+    private IRecordDisk? _records;
 
     private DataDirectory(
         string path,
@@ -128,7 +132,7 @@ public sealed class DataDirectory : IDisposable
 
         try
         {
-            var aside = RollbackFiles.MoveAside(disk, [WalFolder, SnapshotFolder]);
+            var aside = RollbackFiles.MoveAside(disk, [WalFolder, SnapshotFolder, RecordFolder]);
             var walDisk = disk.Folder(WalFolder);
             var snapshotDisk = disk.Folder(SnapshotFolder);
             disk.SyncDirectory();
@@ -178,34 +182,54 @@ public sealed class DataDirectory : IDisposable
         return wal;
     }
 
+    /// <summary>Opens the records, which stay open as long as this directory. The next commit deletes those of retired shards.</summary>
+    /// <exception cref="DamagedRecordsException">A file is damaged.</exception>
+    public RecordStores OpenRecords()
+    {
+        var folder = _disk.Folder(RecordFolder);
+        _disk.SyncDirectory();
+        var stores = new RecordStores(_records = folder.OpenRecords(), Incarnation);
+        foreach (var shard in Identity.Retired)
+        {
+            stores.Remove(shard.Group);
+        }
+
+        return stores;
+    }
+
     /// <summary>
-    /// Opens the snapshots, and checks for each group that they fit the log (<see cref="SnapshotStore.Recover"/>). If the log
-    /// begins after the end of every snapshot, it refuses to start and says what to do. It deletes replaced snapshots and all
-    /// data of retired shards, also in the log.
+    /// Opens the snapshots. It deletes those that are replaced, and all data of retired shards, also in the log.
     /// </summary>
-    /// <exception cref="SnapshotMissingException">A snapshot is missing.</exception>
     /// <exception cref="SnapshotCorruptException">A snapshot is damaged.</exception>
     /// <exception cref="SnapshotFormatException">A snapshot has a format version that this program does not know.</exception>
-    public SnapshotStore OpenSnapshots(Wal wal)
+    public SnapshotStore OpenSnapshots(Wal wal, RecordStores records)
     {
+        ArgumentNullException.ThrowIfNull(records);
         ArgumentNullException.ThrowIfNull(wal);
         var retired = Identity.Retired.Select(static shard => shard.Group).ToHashSet();
-        var snapshots = SnapshotStore.Open(SnapshotDisk, new SnapshotOptions { Retired = retired });
+        var snapshots = SnapshotStore.Open(
+            SnapshotDisk, new SnapshotOptions { Retired = retired, CheckpointOf = group => records.StateOf(group)?.Index ?? default });
         foreach (var group in wal.Groups.ToArray())
         {
             if (retired.Contains(group))
             {
                 wal.Forget(group); // Stopped before all of it was removed. Durable with whatever is written next.
             }
-            else
+            else if (Identity.Level < FormatLevel.RecordsOnDisk && records.StateOf(group) is null)
             {
-                _ = snapshots.Recover(group, wal.Recovered(group));
+                _ = snapshots.Recover(group, wal.Recovered(group)); // Names the missing file.
             }
         }
 
         foreach (var group in snapshots.Groups)
         {
             snapshots.Retire(group);
+        }
+
+        // The imports of this start need the room of earlier ones.
+        if (snapshots.Groups.Any(group => snapshots.Latest(group) is not null))
+        {
+            records.Reclaim();
         }
 
         return snapshots;
@@ -316,8 +340,12 @@ public sealed class DataDirectory : IDisposable
     /// <exception cref="IOException">It is unknown whether the disk has the change.</exception>
     public void ReachLevel(int level) => Change(Identity with { Level = level });
 
-    /// <summary>Unlocks the directory.</summary>
-    public void Dispose() => _lock.Dispose();
+    /// <summary>Closes the records, and unlocks the directory.</summary>
+    public void Dispose()
+    {
+        _records?.Dispose();
+        _lock.Dispose();
+    }
 
     /// <summary>
     /// Reads and checks the identity in a directory, and durably increments the boot number. Creates an identity in an empty

@@ -1,7 +1,7 @@
 namespace Flotilla.Storage;
 
 /// <summary>The advice at the end of each message about damage that no crash causes.</summary>
-internal static class Rebuilding
+public static class Rebuilding
 {
     /// <summary>The steps to rebuild the node.</summary>
     public const string Advice =

@@ -10,13 +10,13 @@ using Flotilla.Linearizability;
 namespace Flotilla.Cluster.Tests;
 
 /// <summary>
-/// Fills the memory of small nodes while <c>flotilla bench --exactly-once</c> runs, and checks its history: no node dies, and no
+/// Gives small nodes thrice their memory while <c>flotilla bench --exactly-once</c> runs, and checks its history: no node dies, and no
 /// write is lost. FLOTILLA_MEMORY_MIB sets the memory of a node (128 by default), and FLOTILLA_MEMORY_MODES the modes.
 /// <c>scripts/full-memory.sh</c> sets both.
 /// </summary>
 public sealed class FullMemoryTests(ITestOutputHelper output)
 {
-    private const int ValueBytes = 4000;
+    private const int ValueBytes = 16_000;
     private const int KeepOneOf = 20;
 
     private static readonly int MemoryMiB =
@@ -28,7 +28,7 @@ public sealed class FullMemoryTests(ITestOutputHelper output)
 
     [Theory(SkipType = typeof(Soak), SkipUnless = nameof(Soak.IsOn), Skip = Soak.Why)]
     [MemberData(nameof(Modes))]
-    public async Task Nodes_are_filled_to_the_brim_emptied_restarted_and_filled_again_and_lose_nothing(string mode)
+    public async Task Nodes_are_filled_beyond_their_memory_emptied_restarted_and_filled_again_and_lose_nothing(string mode)
     {
         await using var cluster = new TestCluster(3, "--mode", mode);
         await StartAsync(cluster, MemoryMiB, MemoryMiB, MemoryMiB);
@@ -38,7 +38,6 @@ public sealed class FullMemoryTests(ITestOutputHelper output)
         Tell(cluster, "full");
         await EverythingIsThereAsync(cluster, stored);
 
-        // A full node restarts while the others are full too.
         await RestartAsync(cluster, cluster.Nodes[1]);
         await EverythingIsThereAsync(cluster, stored);
 
@@ -49,22 +48,8 @@ public sealed class FullMemoryTests(ITestOutputHelper output)
         await EndAsync(cluster, load, stored);
     }
 
-    [Theory(SkipType = typeof(Soak), SkipUnless = nameof(Soak.IsOn), Skip = Soak.Why)]
-    [MemberData(nameof(Modes))]
-    public async Task A_node_with_half_the_memory_of_the_others_is_named_and_lives(string mode)
-    {
-        await using var cluster = new TestCluster(3, "--mode", mode);
-        await StartAsync(cluster, MemoryMiB * 2, MemoryMiB * 2, MemoryMiB);
-        using var load = new Bench(cluster);
-        var stored = new ConcurrentDictionary<string, int>(StringComparer.Ordinal);
-        var refusal = await FillAsync(cluster, stored, 1);
-        Assert.StartsWith($"the memory of {cluster.Nodes[2].Id} is full", refusal, StringComparison.Ordinal);
-        await RestartAsync(cluster, cluster.Nodes[2]);
-        await EndAsync(cluster, load, stored);
-    }
-
     [Fact(SkipType = typeof(Soak), SkipUnless = nameof(Soak.IsOn), Skip = Soak.Why)]
-    public async Task A_node_that_comes_back_with_too_little_memory_for_what_the_others_hold_says_so_and_lives()
+    public async Task A_node_that_comes_back_with_the_least_memory_gets_all_that_the_others_hold()
     {
         await using var cluster = new TestCluster(3);
         await StartAsync(cluster, 256, 256, 256);
@@ -74,20 +59,23 @@ public sealed class FullMemoryTests(ITestOutputHelper output)
         await FillAsync(cluster, stored, 1);
         small.Under = ["env", "FLOTILLA_MEMORY=128MiB"];
         cluster.Start(small);
-        await Eventually.IsTrueAsync(
-            async () =>
-                (await small.StatusAsync())?.Warnings?
-                    .Any(static warning =>
-                        warning.Contains("has no memory: its replica here stays behind", StringComparison.Ordinal))
-                    == true,
-            () => $"it says what it lacks memory for\n{small.Said}");
-        await EverythingIsThereAsync(cluster, stored);
-        Tell(cluster, "behind");
-        await small.StopAsync();
-        small.Under = [];
-        cluster.Start(small);
         await cluster.ConvergedAsync();
         await EverythingIsThereAsync(cluster, stored);
+    }
+
+    [Fact(SkipType = typeof(Soak), SkipUnless = nameof(Soak.IsOn), Skip = Soak.Why)]
+    public async Task The_smallest_heap_takes_short_and_long_values_in_turn()
+    {
+        await using var cluster = new TestCluster(1);
+        await StartAsync(cluster, 128);
+        using var client = Client(cluster);
+        for (var round = 0; round < 10; round++)
+        {
+            var (value, clients) = round % 2 == 0 ? (new byte[1000], 64) : (new byte[600_000], 4);
+            var options = new ParallelOptions { MaxDegreeOfParallelism = clients, CancellationToken = Cancel };
+            await Parallel.ForAsync(0, 50_000_000 / value.Length, options, async (n, _) => Assert.Equal(
+                CallOutcome.Ok, (await client.PutAsync(Encoding.UTF8.GetBytes($"k{n}"), value, cancel: Cancel)).Outcome));
+        }
     }
 
     private static async Task StartAsync(TestCluster cluster, params int[] memoryMiB)
@@ -112,37 +100,23 @@ public sealed class FullMemoryTests(ITestOutputHelper output)
         Tell(cluster, "at the end");
     }
 
-    /// <summary>
-    /// Puts records until each of several clients was refused for ten seconds. Returns the message of the last refusal.
-    /// </summary>
-    private async Task<string> FillAsync(TestCluster cluster, ConcurrentDictionary<string, int> stored, int round)
+    private async Task FillAsync(TestCluster cluster, ConcurrentDictionary<string, int> stored, int round)
     {
         var watch = Stopwatch.StartNew();
-        using var client = Client(cluster, 10);
-        var refusal = "";
-        await Parallel.ForAsync(0, 8, new ParallelOptions { MaxDegreeOfParallelism = 8, CancellationToken = Cancel }, async (worker, _) =>
+        using var client = Client(cluster);
+        var clients = new ParallelOptions { MaxDegreeOfParallelism = 16, CancellationToken = Cancel };
+        await Parallel.ForAsync(0, (3L * MemoryMiB << 20) / ValueBytes, clients, async (n, _) =>
         {
-            for (var (n, isFull) = (0, false); !isFull; n++)
+            var key = string.Create(CultureInfo.InvariantCulture, $"fill/{round}-{n}");
+            var put = await client.PutAsync(Encoding.UTF8.GetBytes(key), ValueOf(key, round), cancel: Cancel);
+            if (put.Outcome != CallOutcome.Ok)
             {
-                var key = string.Create(CultureInfo.InvariantCulture, $"fill/{round}-{worker}-{n}");
-                var put = await client.PutAsync(Encoding.UTF8.GetBytes(key), ValueOf(key, round), cancel: Cancel);
-                Assert.True(put.Outcome is CallOutcome.Ok or CallOutcome.Unavailable, $"{key}: {put.Outcome} {put.Error}\n{Said(cluster)}");
-                if (put.Outcome == CallOutcome.Ok)
-                {
-                    stored[key] = round;
-                }
-                else
-                {
-                    Assert.True(
-                        put.Error!.Message.StartsWith("the memory of", StringComparison.Ordinal),
-                        $"{key}: {put.Error}\n{Said(cluster)}");
-                    refusal = put.Error.Message;
-                    isFull = true;
-                }
+                Assert.Fail($"{key}: {put.Outcome} {put.Error}\n{Said(cluster)}");
             }
+
+            stored[key] = round;
         });
-        output.WriteLine($"full with {stored.Count} records after {watch.Elapsed.TotalSeconds:F0} s: {refusal}");
-        return refusal;
+        output.WriteLine($"{stored.Count} records after {watch.Elapsed.TotalSeconds:F0} s");
     }
 
     private async Task EmptyAsync(TestCluster cluster, ConcurrentDictionary<string, int> stored)
@@ -214,12 +188,12 @@ public sealed class FullMemoryTests(ITestOutputHelper output)
             '\n',
             cluster.Nodes.Select(static node => $"{node.Id} (runs: {node.IsRunning}):\n{node.Said}"));
 
-    private static FlotillaClient Client(TestCluster cluster, int timeoutSeconds = 20) =>
+    private static FlotillaClient Client(TestCluster cluster) =>
         new(new FlotillaClientOptions
         {
             Endpoints = [.. cluster.Endpoints.Where((_, i) => cluster.Nodes[i].IsRunning)],
             Spread = true,
-            Timeout = TimeSpan.FromSeconds(timeoutSeconds),
+            Timeout = TimeSpan.FromSeconds(20),
         });
 
     private static CancellationToken Cancel => TestContext.Current.CancellationToken;

@@ -31,14 +31,14 @@ public sealed class RecordCacheTests
                 {
                     Assert.Equal(RecordLines.Of(model, [], key), RecordLines.Of(records.All(), [], key));
                     Assert.Equal(Line(model, key), Line(records.All(), key));
-                    var checkpoint = cache.TakeCheckpoint();
+                    var checkpoint = records.Store.TakeCheckpoint();
                     records.Write(checkpoint);
-                    later.Add(() => cache.Committed(checkpoint));
+                    later.Add(checkpoint.Committed);
                 }
 
                 later.AddRange(ReadsOf(cache).Select(read => (Action)(() =>
                 {
-                    read.Execute(records.Stored);
+                    records.Execute(read);
                     later.Add(() => cache.Fill(read));
                 })));
                 cache.Evict();
@@ -87,7 +87,7 @@ public sealed class RecordCacheTests
         {
             Assert.False(records.Cache.Fetch(keys));
             records.Cache.Evict();
-            read.Execute(records.Stored);
+            records.Execute(read);
             records.Cache.Fill(read);
         }
 
@@ -133,6 +133,20 @@ public sealed class RecordCacheTests
         }
 
         Assert.True(records.Cache.Fetch(longer) && !records.Cache.TryGet(longer, out _));
+    }
+
+    [Fact]
+    public void A_long_value_that_is_rewritten_waits_for_its_checkpoint_only_once()
+    {
+        var records = new CachedRecords(0);
+        for (var length = 10_000; length < 10_100; length++)
+        {
+            records.Cache.Put("k"u8, new byte[length], default, 0);
+        }
+
+        Assert.InRange(records.Cache.UnwrittenBytes, 10_000, 20_000);
+        records.Serve();
+        Assert.Equal((true, 10_099, 0L), (records.All().TryGet("k"u8, out var last), last.Value.Length, records.Cache.UnwrittenBytes));
     }
 
     // Returns the number of answers.

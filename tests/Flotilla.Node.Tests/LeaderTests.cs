@@ -63,7 +63,7 @@ public sealed class LeaderTests
     public async Task A_node_that_comes_back_leads_again_what_it_is_meant_to_lead_first_and_not_before_its_disk_has_room()
     {
         var cluster = await StartAsync(3);
-        var disk = cluster[0].Host.Disk;
+        var (disk, firsts) = (cluster[0].Host.Disk, cluster[0].Gateway.View.Shards.Select(static shard => shard.Voters[0]).ToList());
         await cluster[0].StopAsync();
         disk.CapacityBytes = disk.UsedBytes + 1000;
         await cluster[0].StartAsync();
@@ -71,7 +71,8 @@ public sealed class LeaderTests
         await Claim.ThroughoutAsync(15, () => !cluster.Log.Has(2202, "node n1"), "no shard is handed over to a full disk");
         disk.CapacityBytes = 100L << 30;
         await MovesInDueTimeAsync(cluster, Shard, 0);
-        await Claim.WithinAsync(0.01, () => IsSpread(cluster[0]), "every shard is led by its first voter");
+        await Claim.WithinAsync(
+            0.01, () => cluster[0].Gateway.View.Shards.Select(static shard => shard.Leader).SequenceEqual(firsts), "the first voters lead");
         Assert.Equal("v", await cluster[0].Gateway.ReadAsync("k"));
     }
 

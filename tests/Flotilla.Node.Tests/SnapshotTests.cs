@@ -1,4 +1,5 @@
 using Flotilla.Node.Tests.Clusters;
+using Flotilla.Raft.Membership;
 using Flotilla.Testing;
 
 namespace Flotilla.Node.Tests;
@@ -78,7 +79,7 @@ public sealed class SnapshotTests
     [SimulatedFact]
     public async Task A_snapshot_damaged_in_its_middle_refuses_the_start_with_the_file_the_offset_and_the_next_command()
     {
-        var node = (await SmallSnapshotsAsync(shards: 1))[0];
+        var node = (await SmallSnapshotsAsync(shards: 1, FormatLevel.RecordsOnDisk - 1))[0];
         await node.Gateway.WriteKeysAsync(100, Value);
         await Claim.PassAsync(1);
         await node.StopAsync();
@@ -90,14 +91,17 @@ public sealed class SnapshotTests
         Assert.Matches($@"(?s)/data/{file}.*offset \d+: the block of \d+ bytes.*flotilla remove-node", refused.Message);
     }
 
-    private static Task<SimulatedCluster> SmallSnapshotsAsync(int shards) => SimulatedCluster.StartAsync(3, shards, change: o => o with
+    private static Task<SimulatedCluster> SmallSnapshotsAsync(int shards, int level = FormatLevel.Newest) =>
+        SimulatedCluster.StartAsync(3, shards, change: o => Small(o) with { Level = level });
+
+    private static NodeOptions Small(NodeOptions o) => o with
     {
         Replica = o.Replica with
         {
             SnapshotLogBytes = 100_000,
             Raft = o.Replica.Raft with { LogTailBytes = 0, LogCacheBytes = 64 << 10, SnapshotChunkBytes = 64 << 10 },
         },
-    });
+    };
 
     /// <summary>The story fails if a log ever has more files than its length allows, besides the last, a spare and a free one.</summary>
     private static async Task<SimulatedCluster> StartWithBoundAsync(int nodes, int shards, int segment, int share)

@@ -107,19 +107,35 @@ public sealed class ColdRecordTests
     }
 
     [Fact]
-    [Trait("Hazard", "34")]
-    public void A_replica_that_has_dropped_its_records_for_a_snapshot_does_not_say_that_a_write_never_happened()
+    public void A_scan_passes_many_hidden_records_in_little_memory_and_is_still_of_one_moment()
     {
-        var fleet = Fleet.Led(3);
-        Switch(fleet, ShardMode.Quorum);
-        var put = Command.Put(B("k"), B("v"));
-        var retry = put with { WriteIdentity = new WriteIdentity.SameWrite(new RegisterName(Written(fleet, put), 0)) };
-        Switch(fleet, ShardMode.Raft);
-        var follower = fleet.Nodes.First(node => node != fleet.Leader);
-        Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(follower, retry)).Code);
+        var records = new CachedRecords(200_000);
+        var (store, slots) = (new ChecksummedStore(records.Cache, 0), Topology.SlotSet.All);
+        for (var key = 0; key < 500; key++)
+        {
+            store.Put(B($"m{key}"), new byte[10_000], default, expiresAtMs: 1);
+        }
 
-        Assert.True(follower.Replica!.MakeWayFor(new SnapshotMeta(Id: 1, Index: new LogIndex(1000), Term: new Term(1), Bytes: 1)));
-        Assert.Equal(ResultCode.Indeterminate, fleet.Result(fleet.Execute(follower, retry)).Code);
+        store.Put("z"u8, [], default, 0);
+        Assert.Equal("z", Keys(Scan(writes: false)));
+        Assert.Equal("a …", Keys(Scan(writes: true)));
+
+        ScanPage Scan(bool writes)
+        {
+            for (EmptyRange? empty = null; ; Assert.InRange(records.Cache.CachedBytes, 0, 1_200_000))
+            {
+                records.Serve();
+                if (writes && empty is not null && store.Fetch("a"u8))
+                {
+                    store.Put("a"u8, [], default, 0);
+                }
+
+                if (ScanPages.Read(store, slots, logTimeMs: 2, ScanOf(), ref empty) is { } page)
+                {
+                    return page;
+                }
+            }
+        }
     }
 
     private static Data.Version Written(Fleet fleet, Command write) => fleet.Result(fleet.Execute(fleet.Leader, write)).Version;
@@ -145,7 +161,7 @@ public sealed class ColdRecordTests
         Switch(fleet, mode);
         foreach (var node in fleet.Nodes)
         {
-            node.OnDisk!.Cache.MaxBytes = 0;
+            node.OnDisk!.Store.MaxBytes = 0;
             node.OnDisk.Serve();
         }
 
@@ -164,7 +180,7 @@ public sealed class ColdRecordTests
             while (_withheld is [var (node, read), ..])
             {
                 _withheld.RemoveAt(0);
-                read.Execute(node.OnDisk!.Stored);
+                node.OnDisk!.Execute(read);
                 node.Replica!.RecordsFetched(read);
                 fleet.Step(node);
             }

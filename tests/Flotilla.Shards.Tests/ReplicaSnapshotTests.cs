@@ -68,29 +68,6 @@ public sealed class ReplicaSnapshotTests
     }
 
     [Fact]
-    public void A_received_snapshot_takes_the_place_of_the_state_and_does_not_stand_beside_it()
-    {
-        var fleet = Fleet.Led(3, Small);
-        Put(fleet, 40);
-        var away = fleet.Nodes.First(node => node != fleet.Leader);
-        fleet.Until(() => away.Replica!.Records.Count == 40);
-        Fleet.Isolate(away);
-        fleet.Run(500);
-        Put(fleet, 100);
-        Fleet.Rejoin(away);
-        fleet.Until(() => away.Replica!.IsMakingWay);
-        Assert.Equal((0, 0), (away.Replica!.Records.Count, away.SnapshotsInstalled));
-        Assert.Equal(ResultCode.NotLeader, fleet.Result(fleet.Get(away, "k7", stale: true)).Code);
-        Assert.Null(away.Replica.TakeBackup());
-        away.Replica.Reluctant = false;
-        Assert.True(away.Replica.Raft.Reluctant, "without its state it should not lead");
-        Put(fleet, 3);
-        fleet.Until(() => away.Replica.LastApplied == fleet.Leader.Replica!.LastApplied);
-        Assert.Equal((1, false, false), (away.SnapshotsInstalled, away.Replica.IsMakingWay, away.Replica.Raft.Reluctant));
-        Assert.Equal(fleet.Leader.Replica!.StateDigest(), away.Replica.StateDigest());
-    }
-
-    [Fact]
     public void A_received_snapshot_that_the_replica_has_gone_beyond_is_kept_and_not_loaded()
     {
         var fleet = Fleet.Led(3);
@@ -98,69 +75,12 @@ public sealed class ReplicaSnapshotTests
         var node = fleet.Nodes.First(node => node != fleet.Leader);
         fleet.Until(() => node.Replica!.Records.Count == 40);
         var replica = node.Replica!;
-        var overtaken = new SnapshotMeta(new LogIndex(replica.LastApplied.Value - 1), replica.LastTerm, Id: 7, Bytes: 100);
-        Assert.False(replica.MakeWayFor(overtaken));
-        replica.SnapshotOvertaken(overtaken, fleet.Clock(node));
-        Assert.Equal((overtaken, 40, false), (replica.Raft.Snapshot, replica.Records.Count, replica.IsMakingWay));
-        Assert.True(replica.MakeWayFor(overtaken with { Index = replica.LastApplied.Next }));
-        Assert.Equal((0, true), (replica.Records.Count, replica.IsMakingWay));
-    }
-
-    [Fact]
-    public void A_snapshot_that_finds_no_memory_is_not_received_and_the_others_go_on()
-    {
-        var fleet = Fleet.Led(3, Small);
-        Put(fleet, 10);
-        var away = fleet.Nodes.First(node => node != fleet.Leader);
-        fleet.Until(() => away.Replica!.Records.Count == 10);
-        Fleet.Isolate(away);
-        fleet.Run(500);
-        Put(fleet, 100);
-        away.Replica!.MemoryRoom = 2000; // 30 more records take 3000.
-        Fleet.Rejoin(away);
-        fleet.Until(() => away.Replica.Unaffordable is not null);
-        Put(fleet, 100);
-        Assert.Equal((10, 0), (away.Replica.Records.Count, away.SnapshotsInstalled));
-        Assert.Equal(away.Replica.Raft.Term, fleet.Leader.Replica!.Raft.Term);
-        away.Replica.MemoryRoom = 10_000;
-        fleet.Until(() => away.Replica.Records.Count == 40);
-        Assert.Equal((null, 1), (away.Replica.Unaffordable, away.SnapshotsInstalled));
-    }
-
-    [Fact]
-    public void A_snapshot_of_small_records_needs_the_memory_of_the_records_and_not_of_its_file()
-    {
-        var fleet = Fleet.Led(3, Small);
-        var away = fleet.Nodes.First(node => node != fleet.Leader);
-        Fleet.Isolate(away);
-        fleet.Run(500);
-        for (var i = 0; i < 400; i++)
-        {
-            Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B($"{i}"), B("v")))).Code);
-        }
-
-        away.Replica!.MemoryRoom = 12_000; // The file is smaller, but its 400 records take 17,000.
-        Fleet.Rejoin(away);
-        fleet.Until(() => away.Replica.Unaffordable is not null);
-        Assert.InRange(away.Replica.Unaffordable!.Bytes, 1, 12_000);
-        away.Replica.MemoryRoom = 20_000;
-        fleet.Until(() => away.Replica.Records.Count == 400);
-    }
-
-    [Fact]
-    public void A_snapshot_as_large_as_the_state_here_fits_a_full_node()
-    {
-        var fleet = Fleet.Led(3, Small);
-        Put(fleet, 40);
-        var away = fleet.Nodes.First(node => node != fleet.Leader);
-        fleet.Until(() => away.Replica!.Records.Count == 40);
-        Fleet.Isolate(away);
-        fleet.Run(500);
-        Put(fleet, 100);
-        away.Replica!.MemoryRoom = 200;
-        Fleet.Rejoin(away);
-        fleet.Until(() => away.Replica.LastApplied == fleet.Leader.Replica!.LastApplied);
-        Assert.Equal((null, 1), (away.Replica.Unaffordable, away.SnapshotsInstalled));
+        var overtaken = new SnapshotMeta(replica.LastApplied, replica.LastTerm, Id: 7, Bytes: 100);
+        var state = Image.Images.Read(Image.Images.Blocks(replica.TakeBackup()!)).Machine;
+        Put(fleet, 3);
+        fleet.Until(() => replica.LastApplied == fleet.Leader.Replica!.LastApplied);
+        replica.SnapshotInstalled(overtaken, state, replica.Raft.Configuration, fleet.Clock(node));
+        Assert.Equal((overtaken, fleet.Leader.Replica!.StateDigest()), (replica.Raft.Snapshot, replica.StateDigest()));
     }
 
     [Fact]

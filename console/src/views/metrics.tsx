@@ -79,7 +79,29 @@ const charts: {
         of: [
             ["RAM", s => s.memoryResident],
             ["data", s => s.memoryUsed],
+            ["cache", s => s.memoryCache],
         ],
+    },
+    {
+        title: "Cache hits a second",
+        about: "Reads that found their records in memory, and those that waited for the disk.",
+        format: count,
+        of: [
+            ["hits", s => s.cacheHits],
+            ["misses", s => s.cacheMisses],
+        ],
+    },
+    {
+        title: "Records on disk",
+        about: "The size of their files, without the log.",
+        format: bytes,
+        of: [["files", s => s.recordsOnDisk]],
+    },
+    {
+        title: "Checkpoint lag",
+        about: "Changes that are only in the log and in memory. If they stay high, writes wait for the disk.",
+        format: bytes,
+        of: [["unwritten", s => s.unwritten]],
     },
 ];
 

@@ -72,7 +72,7 @@ internal static class NodeFlags
     /// <summary>The memory of a node.</summary>
     public static Flag<long> Memory { get; } = new(
         "--memory", "SIZE",
-        "Memory of the process; new records are refused before it is full [default: all memory of the container or machine]",
+        "Memory of the process; most of it caches the records on disk [default: all memory of the container or machine]",
         Readers.Size(HeapLimit.LeastMemory, 1L << 50));
 
     private static Flag<long> SegmentSize { get; } = new(

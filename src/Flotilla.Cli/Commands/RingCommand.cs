@@ -27,7 +27,7 @@ internal sealed class RingCommand : CliCommand
         : base(
             "ring",
             "Shows the share of slots of each shard, or upgrades the ring of an older cluster. "
-            + "Shows first how much will move and whether it fits in memory, and asks.",
+            + "Shows first how much will move and whether it fits on the nodes, and asks.",
             "flotilla ring", "slots of each shard, and running moves",
             "flotilla ring upgrade", "shows what will move, and asks",
             "flotilla ring upgrade --pause", "pauses the moves until the next `flotilla ring upgrade`")

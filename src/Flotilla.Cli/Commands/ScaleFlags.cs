@@ -25,8 +25,12 @@ internal static class ScaleFlags
         Readers.OrOff(Readers.Time(TimeSpan.FromMicroseconds(100), TimeSpan.FromMinutes(1))), "off");
 
     private static Flag<double?> Memory { get; } = new(
-        "--memory-share", "SHARE|off", "The largest share of its memory for data that a node should use",
+        "--memory-share", "SHARE|off", "The largest share of its memory for data that a node should use beside its cache",
         Readers.OrOff(Readers.Fraction(0.01, 1)), "0.75");
+
+    private static Flag<double?> Disk { get; } = new(
+        "--disk-share", "SHARE|off", "The largest share of their room on the disks that the records should take",
+        Readers.OrOff(Readers.Fraction(0.01, 1)), "0.5");
 
     private static Flag<int?> Keys { get; } = new(
         "--keys-per-shard", "N|off", "Records that a shard should hold at most",
@@ -41,7 +45,7 @@ internal static class ScaleFlags
         Readers.Time(TimeSpan.Zero, Longest), "5m");
 
     /// <summary>All flags except <see cref="AutoScale"/>.</summary>
-    public static IReadOnlyList<Flag> Rules { get; } = [MaxNodes, Requests, P99, Memory, Keys, After, CoolDown];
+    public static IReadOnlyList<Flag> Rules { get; } = [MaxNodes, Requests, P99, Memory, Disk, Keys, After, CoolDown];
 
     /// <summary>Whether <see cref="AutoScale"/> is given. Warns of rules without it.</summary>
     public static bool IsOn(Invocation invocation)
@@ -72,6 +76,7 @@ internal static class ScaleFlags
             Requests = invocation.Get(Requests),
             P99 = invocation.Get(P99),
             Memory = invocation.Get(Memory),
+            Disk = invocation.Get(Disk),
             Keys = invocation.Get(Keys),
             For = invocation.Get(After),
             CoolDown = invocation.Get(CoolDown),

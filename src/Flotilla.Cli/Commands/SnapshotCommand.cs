@@ -14,7 +14,7 @@ internal sealed class SnapshotCommand : CliCommand
     public SnapshotCommand()
         : base(
             "snapshot",
-            "Makes leaders write snapshots, so that old log can be deleted. Leaders also do so by themselves.",
+            "Makes leaders save their state, so that old log can be deleted. Leaders also do so by themselves.",
             "flotilla snapshot", "every shard",
             "flotilla snapshot 2", "only shard 2")
     {

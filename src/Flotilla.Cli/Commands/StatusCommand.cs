@@ -72,10 +72,10 @@ internal sealed class StatusCommand : CliCommand
         var grid = new Grid(
             $"cluster {overview.ClusterId}, asked {(overview.Router ? "router" : "node")} {overview.Asked}, "
                 + $"format level {overview.FormatLevel}",
-            "node", "http", "rpc", "alive", "leads", "replicas", "keys", "memory", "release")
+            "node", "http", "rpc", "alive", "leads", "replicas", "keys", "memory", "release", "on disk", "hits")
         {
-            Spare = ["release", "rpc"],
-            Caption = "memory: what data takes of its limit; the process takes more",
+            Spare = ["release", "rpc", "hits", "on disk"],
+            Caption = "memory: what data takes of its limit; hits: reads that needed no disk",
         };
         foreach (var node in overview.Nodes)
         {
@@ -89,7 +89,9 @@ internal sealed class StatusCommand : CliCommand
             grid.Add(
                 node.Id, node.Http ?? "-", node.Rpc ?? "-", alive, Text(node.Leads), node.Answers ? Text(node.Replicas) : "-",
                 node.Answers ? About(node.Keys, node.Approximate) : "-",
-                node.Memory is { Budget: > 0 } memory ? $"{memory.Used * 100 / memory.Budget}%" : "-", node.Release ?? "-");
+                node.Memory is { Budget: > 0 } memory ? $"{memory.Used * 100 / memory.Budget}%" : "-", node.Release ?? "-",
+                node.Memory?.Storage is { } files ? $"{(files.OnDisk + (1 << 20) - 1) >> 20} MiB" : "-",
+                node.Memory?.Storage is { } read && read.Hits + read.Misses > 0 ? $"{read.Hits * 100 / (read.Hits + read.Misses)}%" : "-");
         }
 
         return grid;

@@ -80,10 +80,11 @@ internal sealed record ShardLook(int Number)
 /// <param name="Requests">Requests a second of all nodes together, including those that the load keeps from an answer.</param>
 /// <param name="P99">The 99th percentile of the latency of reads or writes, whichever is higher.</param>
 /// <param name="Keys">Number of records, without their copies; null while all replicas of a shard are silent.</param>
-/// <param name="MemoryUsed">Memory that data takes on a node, in bytes, on average.</param>
+/// <param name="MemoryUsed">Memory that data takes on a node beside its cache, in bytes, on average.</param>
 /// <param name="MemoryBudget">Memory that data may take on a node, in bytes.</param>
+/// <param name="DiskShare">The share of their room on the disks that the records take.</param>
 internal sealed record LoadLook(
-    double Requests, TimeSpan P99 = default, long? Keys = 0, double MemoryUsed = 0, double MemoryBudget = 0);
+    double Requests, TimeSpan P99 = default, long? Keys = 0, double MemoryUsed = 0, double MemoryBudget = 0, double DiskShare = 0);
 
 /// <summary>Sorts nodes in the order in which they are added: n2 before n10.</summary>
 internal sealed class NodeOrder : IComparer<string>

@@ -179,6 +179,12 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
             needs.Add(new(nodes, "--memory-share", $"data takes {Show(100 * used)} % of its memory"));
         }
 
+        if (rules.Disk is { } disk)
+        {
+            var nodes = Count(serving * load.DiskShare / (disk * share));
+            needs.Add(new(nodes, "--disk-share", $"records take {Show(100 * load.DiskShare)} % of their room on the disks"));
+        }
+
         if (rules.P99 is { } limit)
         {
             // The latency with fewer nodes can't be computed. Remove one node, and the next one after a cool-down.

@@ -21,6 +21,9 @@ internal sealed record ScaleRules
     /// <summary>The share of its memory for data that a node may use, from 0 to 1.</summary>
     public double? Memory { get; init; }
 
+    /// <summary>The share of their room on the disks that the records may take, from 0 to 1.</summary>
+    public double? Disk { get; init; }
+
     /// <summary>Records in each shard.</summary>
     public int? Keys { get; init; }
 

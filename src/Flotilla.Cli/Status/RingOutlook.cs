@@ -6,15 +6,15 @@ using Flotilla.Topology.Ownership;
 
 namespace Flotilla.Cli.Status;
 
-/// <summary>What an upgrade of the ring would move, and whether the nodes have enough memory for it.</summary>
+/// <summary>What an upgrade of the ring would move, and whether the nodes have enough room for it.</summary>
 /// <param name="Shards">Changes by shard.</param>
-/// <param name="Nodes">Memory by node.</param>
+/// <param name="Nodes">Room by node.</param>
 internal sealed record RingOutlook(IReadOnlyList<ShardFlow> Shards, IReadOnlyList<NodeOutlook> Nodes)
 {
     /// <summary>Total number of slots that would move.</summary>
     public int Moving => Shards.Sum(static flow => flow.Out.Slots);
 
-    /// <summary>Asks the nodes for the size of their replicas and their memory.</summary>
+    /// <summary>Asks the nodes for the size of their replicas and their room.</summary>
     public static async Task<RingOutlook> CollectAsync(
         FlotillaClient client, StatusDocument status, CancellationToken cancel)
     {
@@ -41,7 +41,7 @@ internal sealed record RingOutlook(IReadOnlyList<ShardFlow> Shards, IReadOnlyLis
                 flow => flow.In.Bytes * Math.Min(flow.In.Slots, limits.Moves * limits.SlotsPerMove) / flow.In.Slots);
             return new NodeOutlook(
                 node.Id, Math.Max(0, grows) + atOnce,
-                node.Memory is { } memory ? Math.Max(0, memory.Budget - memory.Used) : null);
+                node.Memory is { } memory ? memory.Storage?.Room ?? Math.Max(0, memory.Budget - memory.Used) : null);
         });
         return new RingOutlook(flows, [.. nodes]);
     }
@@ -53,13 +53,13 @@ internal sealed record RingOutlook(IReadOnlyList<ShardFlow> Shards, IReadOnlyLis
 
 /// <summary>A node.</summary>
 /// <param name="Node">Its name.</param>
-/// <param name="Needs">The most memory that it needs for moves, in bytes, beyond what it uses now.</param>
+/// <param name="Needs">The most room that it needs for moves, in bytes, beyond what it uses now.</param>
 /// <param name="Free">Bytes by which its data may grow; null if it did not report that.</param>
 internal sealed record NodeOutlook(string Node, long Needs, long? Free)
 {
-    /// <summary>Whether its memory is large enough, in words.</summary>
+    /// <summary>Whether it has the room, in words.</summary>
     public string Fits =>
         Free is not { } free
             ? "unknown: it does not answer"
-            : Needs <= free ? "yes" : "no: start it with more memory (--memory), or its slots wait";
+            : Needs <= free ? "yes" : "no: give it a larger disk, or its slots wait";
 }

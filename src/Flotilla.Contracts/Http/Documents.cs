@@ -182,7 +182,20 @@ public sealed record RaftStatusDocument(string Node, IReadOnlyList<ReplicaDocume
 }
 
 /// <summary>The memory that a node's data uses, and its limit, in bytes (docs/operate/plan.md).</summary>
-public sealed record MemoryDocument(long Used, long Budget);
+public sealed record MemoryDocument(long Used, long Budget)
+{
+    /// <summary>The node's records on disk; null from releases that keep all in memory.</summary>
+    public StorageDocument? Storage { get; init; }
+}
+
+/// <summary>A node's records on disk, and their cache. Sizes are in bytes.</summary>
+/// <param name="OnDisk">The size of their files.</param>
+/// <param name="Room">By how much they may grow.</param>
+/// <param name="Cache">The memory that caches them.</param>
+/// <param name="Unwritten">The memory of changes that wait for a checkpoint.</param>
+/// <param name="Hits">Reads since the start that found all in memory.</param>
+/// <param name="Misses">Those that waited for the disk.</param>
+public sealed record StorageDocument(long OnDisk, long Room, long Cache, long Unwritten, long Hits, long Misses);
 
 /// <summary>
 /// A replica on the answering node. <paramref name="Role"/> is leader, follower, candidate, learner, or removed if it is no

@@ -36,17 +36,27 @@ public readonly struct Change
         }
     }
 
-    /// <summary>Makes the same change in a store.</summary>
-    public void ApplyTo(IRecordStore store)
+    /// <summary>A later change of the same log replaces this one, so nobody will read it. Returns the bytes that this frees.</summary>
+    internal int DropValue()
     {
-        ArgumentNullException.ThrowIfNull(store);
+        (var bytes, _outside!.Value) = (_outside.Value.Length, default);
+        return bytes;
+    }
+
+    /// <summary>Makes the same change in a tree. A value outside of the page is shared.</summary>
+    internal void ApplyTo(BTree tree)
+    {
         if (IsRemoval)
         {
-            store.Remove(Key);
+            tree.Remove(Key);
+        }
+        else if (_outside is null)
+        {
+            tree.Put(Record);
         }
         else
         {
-            store.Put(Record);
+            tree.PutOutside(Record);
         }
     }
 }

@@ -9,14 +9,19 @@ namespace Flotilla.Data.Cache;
 internal sealed class ChangeLog
 {
     private const int PageBytes = 64 << 10;
+    private const int BytesBesideCell = 80; // in the list and the index
 
     private readonly List<Change> _changes = [];
     private readonly BTree _index = new(); // The counter of a key's version is the number of its last change.
+    private readonly BTree _outside = new(); // The same, at once, for the values outside of the pages.
     private int _indexed;
     private byte[] _page = [];
     private int _used;
 
     public IReadOnlyList<Change> Changes => _changes;
+
+    /// <summary>Its approximate memory.</summary>
+    public long Bytes { get; private set; }
 
     /// <summary>The later changes; null while this log takes them.</summary>
     public ChangeLog? Next { get; set; }
@@ -28,8 +33,16 @@ internal sealed class ChangeLog
             (_page, _used) = (new byte[Math.Max(draft.Length, Math.Min(2 * _page.Length, PageBytes))], 0);
         }
 
+        if (draft.IsOutside)
+        {
+            // A short command may rewrite a long value, again and again.
+            Bytes -= _outside.TryGet(draft.Key, out var earlier) ? _changes[(int)earlier.Version.Counter].DropValue() : 0;
+            _outside.Put(draft.Key, [], new Version(0, 0, (ulong)_changes.Count, 0), 0);
+        }
+
         _changes.Add(new Change(_page, _used, in draft, isRemoval));
         _used += draft.Length;
+        Bytes += draft.Length + BytesBesideCell + (draft.IsOutside ? draft.Value.Length : 0);
         return _changes[^1];
     }
 

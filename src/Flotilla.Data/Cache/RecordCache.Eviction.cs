@@ -11,6 +11,7 @@ public sealed partial class RecordCache
 {
     private const int RecordsPerSweep = 64;
     private const int MarksPerRecord = 4;
+    private const int SweepsPerCall = 128;
 
     private bool[] _used = new bool[64];
     private byte[] _hand = [];
@@ -21,16 +22,29 @@ public sealed partial class RecordCache
     /// <summary>The approximate memory of the tree and the known ranges.</summary>
     public long CachedBytes => RecordMemory.Of(_tree.Bytes, _tree.Count) + _known.Bytes;
 
+    /// <summary>The same if it had all records.</summary>
+    public long WholeBytes => RecordMemory.Of(Bytes, Count);
+
     /// <summary>Evicts records until the cache is within its limit. Memory that it has handed out becomes invalid.</summary>
-    public void Evict()
+    /// <returns>False if it has stopped early, so that its thread is not held up.</returns>
+    public bool Evict()
     {
         // The rest of this round, one that takes all marks, and one that takes their records.
-        for (var rounds = 3; rounds > 0 && CachedBytes > MaxBytes;)
+        for (int rounds = 3, sweeps = 0; rounds > 0 && CachedBytes > MaxBytes;)
         {
-            var next = _pinned.Around(_hand) is { } pinned ? pinned.To : Sweep(new KeyRange(_hand, _pinned.AtOrAfter(_hand)?.From));
+            if (sweeps == SweepsPerCall)
+            {
+                return _pinned.Bytes > 0; // Then an answer from the disk brings the next call.
+            }
+
+            var pinned = _pinned.Around(_hand);
+            sweeps += pinned is null ? 1 : 0;
+            var next = pinned is { } range ? range.To : Sweep(new KeyRange(_hand, _pinned.AtOrAfter(_hand)?.From));
             rounds -= next is null ? 1 : 0;
             _hand = next ?? [];
         }
+
+        return true;
     }
 
     // Passes the first records of a range, and returns where it has stopped.

@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using Flotilla.Data.Tree;
 
 namespace Flotilla.Data.Cache;
@@ -12,13 +13,13 @@ namespace Flotilla.Data.Cache;
 /// <item>Every record in the tree is true, and in a known range the tree has every record. So anything may be evicted, also a changed
 /// record, if its range is forgotten.</item>
 /// <item>Changes stay until their checkpoint is durable, and until every read that began before is answered, since it may have seen the
-/// older disk. Each read refers to them, so the garbage collector sees to that.</item>
+/// older disk. A read that outlasts two checkpoints is ignored instead, so that one which hangs fills no memory.</item>
 /// <item>No result depends on what is cached. Reading or changing an unknown key throws: it is never taken for missing.</item>
 /// <item>What a waiting caller has fetched stays until the next answer, and longer if it then tries again before the next
 /// eviction. So it gets all that it needs together, however small the cache is.</item>
 /// </list>
 /// </remarks>
-public sealed partial class RecordCache : IRecordStore
+public sealed partial class RecordCache : IRecordStore, IKeyIndex
 {
     /// <summary>The longest key, in bytes. Ends of ranges and keys on disk have a few more.</summary>
     public const int MaxKeyBytes = BTree.MaxKeyBytes - 8;
@@ -36,12 +37,16 @@ public sealed partial class RecordCache : IRecordStore
     private readonly List<RecordRead> _reads = [];
     private ChangeLog _unwritten;
     private ChangeLog _newest;
+    private long _frozenBytes;
+    private StrongBox<ChangeLog?> _forReads; // those that begin now
+    private StrongBox<ChangeLog?> _forEarlierReads = new();
 
     /// <summary>An empty cache in front of a disk with so many records, of so many bytes.</summary>
     public RecordCache(long count = 0, long bytes = 0)
     {
         (Count, Bytes) = (count, bytes);
         _unwritten = _newest = new ChangeLog();
+        _forReads = new(_unwritten);
         if (count == 0)
         {
             Learn(KeyRange.All);
@@ -53,6 +58,15 @@ public sealed partial class RecordCache : IRecordStore
 
     /// <inheritdoc/>
     public long Bytes { get; private set; }
+
+    /// <summary>The store to which it belongs; null if it stands alone.</summary>
+    public CachedStore? Store { get; internal init; }
+
+    /// <summary>Its part of the store's keys.</summary>
+    public KeySpace Space { get; internal init; } = KeySpace.Records;
+
+    /// <summary>The approximate memory of the changes that are not durable yet.</summary>
+    public long UnwrittenBytes => _frozenBytes + _newest.Bytes;
 
     /// <summary>Every key is known.</summary>
     public bool IsWhole { get; private set; }
@@ -79,8 +93,14 @@ public sealed partial class RecordCache : IRecordStore
     public bool Fetch(IReadOnlyList<ReadOnlyMemory<byte>> keys)
     {
         ArgumentNullException.ThrowIfNull(keys);
-        var unknown = keys.Count(key => !Fetch(key.Span));
-        foreach (var key in keys.Where(key => unknown > 0 && key.Length <= MaxKeyBytes))
+        var unknown = 0;
+        for (var i = 0; i < keys.Count; i++)
+        {
+            unknown += Fetch(keys[i].Span) ? 0 : 1;
+        }
+
+        // A single key is used as soon as it arrives.
+        foreach (var key in unknown > 0 && keys.Count > 1 ? keys.Where(static key => key.Length <= MaxKeyBytes) : [])
         {
             _pinned.Add(KeyRange.Of(key.Span));
         }
@@ -111,6 +131,15 @@ public sealed partial class RecordCache : IRecordStore
         return unknown;
     }
 
+    /// <summary>Requests the next unknown records, if all of them fit. So data that fits is in memory soon after a start.</summary>
+    public void WarmUp()
+    {
+        if (!IsWhole && WholeBytes + (WholeBytes / 16) + _known.Bytes < MaxBytes)
+        {
+            Ask(new KeyRange(_known.Around([])?.To ?? [], null), MaxReadBytes);
+        }
+    }
+
     /// <summary>Hands out the reads that were requested since the last call.</summary>
     public void TakeReads(List<RecordRead> into)
     {
@@ -129,12 +158,18 @@ public sealed partial class RecordCache : IRecordStore
             throw new ArgumentException("This cache does not wait for that read.", nameof(read));
         }
 
+        read.Forget();
+        if (read.Unwritten.Value is null)
+        {
+            return;
+        }
+
         foreach (var record in records)
         {
             _tree.Put(record);
         }
 
-        for (var changes = read.Unwritten; changes is not null; changes = changes.Next)
+        for (var changes = read.Unwritten.Value; changes is not null; changes = changes.Next)
         {
             changes.Replay(range, _tree);
         }
@@ -144,7 +179,11 @@ public sealed partial class RecordCache : IRecordStore
             Learn(range);
         }
 
-        _pinned.Clear();
+        _forEarlierReads.Value = _reading.Count > 0 ? _forEarlierReads.Value : null;
+        if (_pinned.Bytes > 0)
+        {
+            _pinned.Clear();
+        }
     }
 
     /// <summary>Begins a checkpoint. It copies no records.</summary>
@@ -152,6 +191,7 @@ public sealed partial class RecordCache : IRecordStore
     {
         if (_newest.Changes.Count > 0)
         {
+            _frozenBytes += _newest.Bytes;
             _newest = _newest.Next = new ChangeLog();
         }
 
@@ -164,7 +204,15 @@ public sealed partial class RecordCache : IRecordStore
         ArgumentNullException.ThrowIfNull(checkpoint);
         while (checkpoint.Includes(_unwritten))
         {
+            _frozenBytes -= _unwritten.Bytes;
             _unwritten = _unwritten.Next!;
+        }
+
+        if (_forReads.Value != _unwritten)
+        {
+            _forEarlierReads.Value = null;
+            (_forEarlierReads, _forReads) = (_forReads, new(_unwritten));
+            _forEarlierReads.Value = _reading.Count > 0 ? _forEarlierReads.Value : null;
         }
     }
 
@@ -199,7 +247,7 @@ public sealed partial class RecordCache : IRecordStore
 
     /// <inheritdoc/>
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs) =>
-        Put(new Cell.Draft(key, value, version, expiresAtMs, outside: value.Length >= Record.LongBytes));
+        Put(new Cell.Draft(key, value, version, expiresAtMs, outside: IsOutside(value)));
 
     /// <inheritdoc/>
     public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs) =>
@@ -222,6 +270,38 @@ public sealed partial class RecordCache : IRecordStore
         return true;
     }
 
+    /// <inheritdoc/>
+    public void Insert(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    {
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(key.Length, MaxKeyBytes, nameof(key));
+        var change = _newest.Add(new Cell.Draft(key, value, version, expiresAtMs, IsOutside(value)), isRemoval: false);
+        if (Knows(key))
+        {
+            change.ApplyTo(_tree);
+        }
+
+        (Count, Bytes) = (Count + 1, Bytes + key.Length + value.Length);
+    }
+
+    /// <inheritdoc/>
+    public IKeyIndex OpenIndex(KeySpace space) => Store is null ? new BTree() : Store.Spaces.First(cache => cache.Space == space);
+
+    void IKeyIndex.Add(ReadOnlySpan<byte> key) => Insert(key, [], Version.None, 0);
+
+    void IKeyIndex.Delete(ReadOnlySpan<byte> key)
+    {
+        _newest.Add(new Cell.Draft(key, [], Version.None, 0, outside: false), isRemoval: true).ApplyTo(_tree);
+        (Count, Bytes) = (Count - 1, Bytes - key.Length);
+    }
+
+    void IKeyIndex.Clear()
+    {
+        _tree.Clear();
+        (Count, Bytes) = (0, 0);
+    }
+
+    private static bool IsOutside(ReadOnlySpan<byte> value) => value.Length > TreeLimits.Default.InlineValueBytes;
+
     private void Put(in Cell.Draft draft)
     {
         ArgumentOutOfRangeException.ThrowIfGreaterThan(draft.Key.Length, MaxKeyBytes, nameof(draft));
@@ -238,7 +318,8 @@ public sealed partial class RecordCache : IRecordStore
         Bytes += _tree.Bytes - bytes;
     }
 
-    private bool Knows(ReadOnlySpan<byte> key) =>
+    /// <inheritdoc/>
+    public bool Knows(ReadOnlySpan<byte> key) =>
         IsWhole || key.Length > MaxKeyBytes || _tree.TryGet(key, out _) || _known.Around(key) is not null;
 
     private void RequireKnown(ReadOnlySpan<byte> key)
@@ -257,7 +338,7 @@ public sealed partial class RecordCache : IRecordStore
 
     private void Ask(KeyRange range, long maxBytes)
     {
-        var read = new RecordRead(this, _unwritten, range, maxBytes);
+        var read = new RecordRead(this, _forReads, range, maxBytes);
         if (_reading.Count < MaxReads && !_reading.TryGet(read.Name, out _))
         {
             _reading.Put(read.Name, [], Version.None, 0);

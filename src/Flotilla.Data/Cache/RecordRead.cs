@@ -1,3 +1,5 @@
+using System.Runtime.CompilerServices;
+
 namespace Flotilla.Data.Cache;
 
 /// <summary>
@@ -9,14 +11,14 @@ public sealed class RecordRead
     private readonly long _maxBytes; // 0 for one key
     private (KeyRange Range, List<Record> Records)? _answer;
 
-    internal RecordRead(RecordCache cache, ChangeLog unwritten, KeyRange range, long maxBytes) =>
+    internal RecordRead(RecordCache cache, StrongBox<ChangeLog?> unwritten, KeyRange range, long maxBytes) =>
         (Cache, Unwritten, Range, _maxBytes) = (cache, unwritten, range, maxBytes);
 
     /// <summary>The cache that asks.</summary>
     public RecordCache Cache { get; }
 
-    /// <summary>The oldest changes that the disk may have lacked when this read began.</summary>
-    internal ChangeLog Unwritten { get; }
+    /// <summary>The oldest changes that the disk may have lacked when this read began; null if they were given up.</summary>
+    internal StrongBox<ChangeLog?> Unwritten { get; }
 
     internal KeyRange Range { get; }
 
@@ -31,32 +33,37 @@ public sealed class RecordRead
 
     /// <summary>Reads the disk. If that throws, nothing has changed.</summary>
     /// <param name="disk">The cache's records on disk, at any moment since it asked.</param>
-    public void Execute(IStoredRecords disk)
+    /// <returns>About the size of the answer.</returns>
+    public long Execute(IStoredRecords disk)
     {
         ArgumentNullException.ThrowIfNull(disk);
         if (IsOfOneKey)
         {
             _answer = (Range, disk.TryGet(Range.From, out var found) ? [found] : []);
-            return;
+            return found.Value.Length;
         }
 
         var copier = new Copier(_maxBytes);
         disk.Visit(Range.From, Range.To, ref copier);
         _answer = (copier.HasRoom ? Range : Range with { To = [.. copier.Records[^1].Key.Span, 0] }, copier.Records);
+        return copier.Bytes;
     }
+
+    /// <summary>Frees the answer, once the cache has it.</summary>
+    internal void Forget() => _answer = null;
 
     private struct Copier(long maxBytes) : IRecordVisitor
     {
-        private long _bytes;
+        public long Bytes { get; private set; }
 
         public List<Record> Records { get; } = [];
 
-        public readonly bool HasRoom => _bytes < maxBytes;
+        public readonly bool HasRoom => Bytes < maxBytes;
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
             Records.Add(new Record(key.ToArray(), value.ToArray(), version, expiresAtMs));
-            _bytes += key.Length + value.Length + RecordMemory.BytesBesideRecord;
+            Bytes += key.Length + value.Length + RecordMemory.BytesBesideRecord;
             return HasRoom;
         }
     }

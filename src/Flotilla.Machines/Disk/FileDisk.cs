@@ -1,4 +1,6 @@
 using System.IO.Enumeration;
+using Flotilla.Machines.Linux;
+using Flotilla.Machines.RocksDb;
 using Microsoft.Win32.SafeHandles;
 
 namespace Flotilla.Machines.Disk;
@@ -30,6 +32,9 @@ public sealed class FileDisk : IDirectory
 
     /// <inheritdoc/>
     public IDirectory Folder(string name) => new FileDisk(PathOf(name));
+
+    /// <inheritdoc/>
+    public IRecordDisk OpenRecords() => new RocksDisk(PathOf(""), HeapLimit.BlockCacheOf(LinuxMachine.Instance.HeapBytes));
 
     /// <inheritdoc/>
     public void MoveFolder(string name, string into) => Guarded((From: PathOf(name), To: Path.Combine(_root, into, name)), static paths =>

@@ -9,6 +9,10 @@ public interface IDirectory : IDisk
     /// <summary>Opens a folder, or creates it. A new one is durable after <see cref="IDisk.SyncDirectory"/>.</summary>
     IDirectory Folder(string name);
 
+    /// <summary>Opens the sorted values whose files are in this directory, or begins without any.</summary>
+    /// <exception cref="DamagedRecordsException">A file is damaged or missing.</exception>
+    IRecordDisk OpenRecords();
+
     /// <summary>Moves a folder into another one. Does nothing if it is missing here, or already there.</summary>
     void MoveFolder(string name, string into);
 

@@ -6,6 +6,9 @@ namespace Flotilla.Machines.Disk;
 /// </summary>
 public interface IRecordDisk : IDiskView
 {
+    /// <summary>About the most space that merges of files need for a while.</summary>
+    const long MergeBytes = 512 << 20;
+
     /// <summary>The size of its files.</summary>
     long Bytes { get; }
 
@@ -21,12 +24,8 @@ public interface IRecordDisk : IDiskView
     /// <summary>The present values, which later commits do not change. Their space stays in use until the view is disposed.</summary>
     IDiskView TakeView();
 
-    /// <summary>Frees the space of deleted and replaced values, from a key up to another. It rewrites the files of that range.</summary>
-    void Compact(byte[] from, byte[] end);
-
-    /// <summary>Reads all files, to find damage before a client does.</summary>
-    /// <exception cref="DamagedRecordsException">A file is damaged.</exception>
-    void Verify();
+    /// <summary>Frees the space of deleted and replaced values. It may rewrite all files. If it fails, it has freed less.</summary>
+    void Compact(CancellationToken cancellation);
 }
 
 /// <summary>Reads an <see cref="IRecordDisk"/>.</summary>

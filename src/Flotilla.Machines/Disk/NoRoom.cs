@@ -7,8 +7,10 @@ public static class NoRoom
     private const int PermissionDenied = 13;
     private const int TooManyOpenFilesOfAll = 23;
     private const int TooManyOpenFiles = 24;
-    internal const int DiskFull = 28;
     private const int QuotaExceeded = 122;
+
+    /// <summary>The <see cref="Exception.HResult"/> of a full disk.</summary>
+    public const int DiskFull = 28;
 
     /// <summary>
     /// The file would exceed this process's limit (<c>ulimit -f</c>). .NET does not report it as an <see cref="IOException"/>.

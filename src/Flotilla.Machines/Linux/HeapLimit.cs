@@ -11,11 +11,14 @@ public static partial class HeapLimit
     /// <summary>The least memory that a node needs, in bytes.</summary>
     public const long LeastMemory = 128L << 20;
 
-    /// <summary>Bytes outside the heap of any node: 60 MiB of program files, the runtime, compiled code, and the kernel's part.</summary>
-    private const long Outside = 96L << 20;
+    /// <summary>Bytes outside the heap of any node: 75 MiB of program files, the runtime, compiled code, and RocksDB's buffers.</summary>
+    private const long Outside = 136L << 20;
 
     /// <summary>The memory in bytes for each of several nodes on this machine, if each is a process.</summary>
     public static long ShareOf(int nodes) => Math.Max(LeastMemory, GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / nodes);
+
+    /// <summary>The cache of RocksDB beside a heap of this size. It needs little more than its indexes and filters.</summary>
+    public static long BlockCacheOf(long heapBytes) => heapBytes / 16;
 
     /// <summary>Applies the limit. Call it once, before the node starts.</summary>
     /// <param name="memory">The process's memory in bytes; null for all memory of the container or machine.</param>
@@ -30,6 +33,12 @@ public static partial class HeapLimit
             memory = there;
         }
 
+        if (Environment.ProcessorCount == 1)
+        {
+            OneProcessor(log);
+        }
+
+        HeapHeadroom.Keep();
         if ((memory ?? there) is { } bytes)
         {
             AppContext.SetData("GCHeapHardLimit", (ulong)HeapOf(bytes));
@@ -41,7 +50,7 @@ public static partial class HeapLimit
     /// The heap's part of a process's memory: three quarters, or less for small nodes, because they need as much outside the heap
     /// as large ones.
     /// </summary>
-    internal static long HeapOf(long memory) => memory - Math.Max(memory / 4, Math.Min(Outside, memory / 8 * 3));
+    internal static long HeapOf(long memory) => memory - Math.Max(memory / 4, Math.Min(Outside + BlockCacheOf(memory), memory / 8 * 3));
 
     /// <summary>
     /// The memory of the container or machine, computed from the runtime's limits at its start. Null if somebody has set a limit
@@ -61,4 +70,10 @@ public static partial class HeapLimit
         Message = "--memory is {Memory} MiB, but the container or machine has only {There} MiB, so the node uses that. "
             + "Raise the container's limit, or lower --memory.")]
     private static partial void LessMemoryThere(ILogger log, long memory, long there);
+
+    [LoggerMessage(
+        EventId = 2014, Level = LogLevel.Warning,
+        Message = "With one processor, .NET uses a garbage collector that may end a busy node although its memory is not full. "
+            + "Start the node with DOTNET_PROCESSOR_COUNT=2 in its environment.")]
+    private static partial void OneProcessor(ILogger log);
 }

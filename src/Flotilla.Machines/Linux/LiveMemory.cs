@@ -52,7 +52,8 @@ internal sealed class LiveMemory(Func<long> records) : IMemoryMeter
         GC.Collect(GC.MaxGeneration, GCCollectionMode.Forced, blocking: _collection <= 0);
     }
 
-    private static GCMemoryInfo LastFull()
+    /// <summary>The last collection of the whole heap.</summary>
+    public static GCMemoryInfo LastFull()
     {
         var blocking = GC.GetGCMemoryInfo(GCKind.FullBlocking);
         var background = GC.GetGCMemoryInfo(GCKind.Background);

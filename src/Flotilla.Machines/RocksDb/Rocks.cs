@@ -7,6 +7,8 @@ internal static unsafe partial class Rocks
 {
     private const string Library = "rocksdb";
 
+    static Rocks() => NativeLibrary.SetDllImportResolver(typeof(Rocks).Assembly, static (name, _, _) => name == Library ? Load() : 0);
+
     [LibraryImport(Library, EntryPoint = "rocksdb_free")]
     public static partial void Free(nint memory);
 
@@ -31,8 +33,11 @@ internal static unsafe partial class Rocks
     [LibraryImport(Library, EntryPoint = "rocksdb_compact_range")]
     public static partial void Compact(RocksHandle db, ReadOnlySpan<byte> from, nint fromBytes, ReadOnlySpan<byte> end, nint endBytes);
 
-    [LibraryImport(Library, EntryPoint = "rocksdb_verify_checksum")]
-    public static partial void Verify(RocksHandle db, ref nint error);
+    [LibraryImport(Library, EntryPoint = "rocksdb_disable_manual_compaction")]
+    public static partial void EndCompactions(RocksHandle db);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_readoptions_set_fill_cache")]
+    public static partial void SetFillsCache(RocksHandle options, byte fills);
 
     [LibraryImport(Library, EntryPoint = "rocksdb_create_snapshot")]
     public static partial nint CreateSnapshot(RocksHandle db);
@@ -120,4 +125,25 @@ internal static unsafe partial class Rocks
 
     [LibraryImport(Library, EntryPoint = "rocksdb_ingest_external_file", StringMarshalling = StringMarshalling.Utf8)]
     public static partial void Ingest(RocksHandle db, string[] paths, nint count, RocksHandle options, ref nint error);
+
+    // Beside the program, or one folder up: Flotilla.Local has two builds of the program.
+    private static nint Load()
+    {
+        var machine = $"linux-{RuntimeInformation.ProcessArchitecture.ToString().ToLowerInvariant()}";
+        var isMusl = RuntimeInformation.RuntimeIdentifier.Contains("musl", StringComparison.Ordinal) || File.Exists("/etc/alpine-release");
+        var name = $"runtimes/{machine}/native/librocksdb{(isMusl ? "-musl" : "")}.so";
+        var folder = new DirectoryInfo(AppContext.BaseDirectory);
+        var path = Path.Combine(folder.FullName, name);
+        try
+        {
+            return NativeLibrary.Load(!File.Exists(path) && folder.Name == machine ? Path.Combine(folder.Parent!.FullName, name) : path);
+        }
+        catch (DllNotFoundException e)
+        {
+            throw new DllNotFoundException(
+                "RocksDB can't be loaded. A node needs the program's folder 'runtimes', x64 or arm64, and glibc 2.34 or musl. "
+                + e.Message.Trim().Split('\n')[^1],
+                e);
+        }
+    }
 }

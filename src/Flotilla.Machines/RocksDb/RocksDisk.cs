@@ -19,6 +19,7 @@ public sealed partial class RocksDisk : IRecordDisk
 {
     private const string Unfinished = ".part";
     private const int ManifestReserveBytes = 1 << 20;
+    private const int PlentyOfFiles = 100_000;
 
     // Indexes and filters are in pieces and within the cache, so that memory does not grow with the data. The format is pinned, so that
     // a later library writes nothing that this one can't read.
@@ -27,7 +28,8 @@ public sealed partial class RocksDisk : IRecordDisk
         + "partition_filters=true";
 
     private const string Settings =
-        "compression=kNoCompression;level0_file_num_compaction_trigger=8;max_background_jobs=2;max_open_files=-1;"
+        "compression=kNoCompression;level0_file_num_compaction_trigger=8;max_background_jobs=2;"
+        + "level0_slowdown_writes_trigger=24;level0_stop_writes_trigger=24;target_file_size_base=16777216;max_compaction_bytes=268435456;"
         + "max_file_opening_threads=1;skip_stats_update_on_db_open=true;stats_dump_period_sec=0;stats_persist_period_sec=0;"
         + "info_log_level=WARN_LEVEL;max_log_file_size=1048576;keep_log_file_num=2;allow_fallocate=false;write_buffer_size=1048576";
 
@@ -47,7 +49,9 @@ public sealed partial class RocksDisk : IRecordDisk
         (_folder, _files) = (folder, new FileDisk(folder));
         ManifestCheck.Run(folder, _files);
         nint error = 0;
-        var settings = $"create_if_missing=true;{Settings};block_based_table_factory={{{Tables};block_cache={cacheBytes}}}";
+        var files = Machine.Current.MaxOpenFiles is < PlentyOfFiles and var few ? few / 16 : -1; // Connections take the others.
+        var settings = $"create_if_missing=true;max_open_files={files};{Settings};"
+            + $"block_based_table_factory={{{Tables};block_cache={cacheBytes}}}";
         Rocks.ParseOptions(_options, settings, _options, ref error);
         RocksErrors.Check(error, folder);
         var leftovers = _files.List().Where(static name => name.EndsWith(Unfinished, StringComparison.Ordinal)).ToList();
@@ -116,19 +120,10 @@ public sealed partial class RocksDisk : IRecordDisk
     }
 
     /// <inheritdoc/>
-    public void Compact(byte[] from, byte[] end)
+    public void Compact(CancellationToken cancellation)
     {
-        ArgumentNullException.ThrowIfNull(from);
-        ArgumentNullException.ThrowIfNull(end);
-        Rocks.Compact(_db, from, from.Length, end, end.Length);
-    }
-
-    /// <inheritdoc/>
-    public void Verify()
-    {
-        nint error = 0;
-        Rocks.Verify(_db, ref error);
-        RocksErrors.Check(error, _folder);
+        using var registration = cancellation.Register(() => Rocks.EndCompactions(_db));
+        Rocks.Compact(_db, default, 0, default, 0);
     }
 
     /// <summary>Closes the database, once no read and no view uses it.</summary>

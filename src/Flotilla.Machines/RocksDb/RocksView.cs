@@ -43,6 +43,7 @@ internal sealed unsafe class RocksView : IDiskView
         {
             using var options = NewOptions();
             Rocks.SetUpperBound(options, bound, end.Length);
+            Rocks.SetFillsCache(options, 0);
             using var iterator = new RocksHandle(() => Rocks.CreateIterator(_db, options), Rocks.FreeIterator, options);
             for (Rocks.Seek(iterator, from, from.Length); Rocks.IsValid(iterator) != 0; Rocks.Next(iterator))
             {

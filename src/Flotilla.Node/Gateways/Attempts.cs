@@ -44,7 +44,7 @@ internal static class Attempts
         {
             ForwardOutcome.Answered when reply.Result.Value.Length > RequestMemory.Small
                 && ask.TryHold?.Invoke(reply.Result.Value.Length) == false =>
-                Outcome.Of(ResultCode.Overloaded, "too many long values are under way here; read fewer at once", leader),
+                Outcome.Of(ResultCode.Overloaded, LocalAttempt.TooManyValues, leader),
             ForwardOutcome.Answered => new Outcome(reply.Result, reply.Page, reply.Leader.IsNone ? leader : reply.Leader, reply.Detail)
             {
                 Mode = reply.Mode,

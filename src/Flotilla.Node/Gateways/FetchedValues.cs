@@ -3,7 +3,7 @@ using Flotilla.Node.Replicas.Memory;
 namespace Flotilla.Node.Gateways;
 
 /// <summary>
-/// Counts the long values that other nodes have sent for the gets of one batch, until its last answer is there. A few bytes can ask for
+/// Counts the long values that other nodes or the disk have sent for the gets of one batch, until its end. A few bytes can ask for
 /// gigabytes, and the batch's caller sees their lengths only at the end. Thread-safe.
 /// </summary>
 /// <param name="memory">The memory of all batches.</param>

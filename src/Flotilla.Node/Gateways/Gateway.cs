@@ -327,7 +327,7 @@ internal sealed class Gateway : IGateway, IDisposable
         {
             Mode = outcome.Mode ?? route?.Facts.Mode,
             IsStale = (isRead && options.Stale) || outcome.Mode == ShardMode.Async,
-            HoldsValue = outcome.IsRemote || outcome.Mode is ShardMode.Quorum or ShardMode.Async,
+            HoldsValue = outcome.IsRemote || outcome.IsEvictable || outcome.Mode is ShardMode.Quorum or ShardMode.Async,
         };
     }
 

@@ -107,7 +107,7 @@ internal sealed class LocalGets
                 next++;
             }
 
-            answer(_gets[i].Index, _route, new Outcome(result, null, outcome.Leader, null) { Mode = outcome.Mode });
+            answer(_gets[i].Index, _route, outcome with { Result = result, Page = null, Detail = null });
         }
     }
 }

@@ -93,6 +93,7 @@ internal sealed class MergedScan(ClusterState cluster, Func<Ask, ValueTask<Outco
                     return new ScanAnswer(ResultCode.Ok, merged, next, default, default, null, null)
                     {
                         Modes = [.. modes],
+                        Count = pages.Aggregate((long?)0, static (sum, part) => part.Slots is null ? sum + part.Page.Count : null),
                         IsStale = options.Stale || modes.Contains(ShardMode.Async),
                     };
                 }

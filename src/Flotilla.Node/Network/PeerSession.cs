@@ -38,6 +38,8 @@ internal sealed partial class PeerSession : IPublicationStream
     private long _suspectedAtUs;
     private volatile int _memoryPercent;
     private long _memoryBudget;
+    private long _diskRoom = long.MaxValue;
+    private long _toldRoom;
     private int _toldPercent;
     private int _toldLateness;
 
@@ -75,6 +77,9 @@ internal sealed partial class PeerSession : IPublicationStream
 
     /// <summary>The budget for <see cref="MemoryPercent"/> in bytes; 0 if unknown.</summary>
     public long MemoryBudget => Volatile.Read(ref _memoryBudget);
+
+    /// <summary>By how many bytes the records on the other side's disk may grow; unlimited if unknown.</summary>
+    public long DiskRoom => Volatile.Read(ref _diskRoom);
 
     /// <summary>
     /// How far the other side's clock is ahead of this one, in milliseconds, as far as the answers to pings prove it; null if unknown.
@@ -169,18 +174,18 @@ internal sealed partial class PeerSession : IPublicationStream
     /// <summary>Sends a heartbeat of one of this process's loops. It may be dropped.</summary>
     public void SendHeartbeat(uint loop) => Say(loop, static (queue, loop) => queue.AddHeartbeat(loop));
 
-    /// <summary>Tells the other side how full this node's memory is, if that has changed.</summary>
-    public void TellMemory(int percent, long budget)
+    /// <summary>Tells the other side how full this node's memory and disk are, if that has changed.</summary>
+    public void TellRoom(int percent, long budget, long diskRoom)
     {
         lock (_gate)
         {
-            if (_closed || _toldPercent == percent)
+            if (_closed || (_toldPercent == percent && Math.Abs(diskRoom - _toldRoom) <= diskRoom / 32))
             {
                 return;
             }
 
-            _toldPercent = percent;
-            _queue.SetMemory(percent, budget);
+            (_toldPercent, _toldRoom) = (percent, diskRoom);
+            _queue.SetRoom(percent, budget, diskRoom);
         }
 
         _signal.Set();

@@ -24,8 +24,12 @@ internal sealed class OverlayBound(
     /// <summary>Bytes that a key takes besides its own and its value's: version, expiry, and its place in the tree.</summary>
     private const int BytesPerKey = 64;
 
+    private const double FreeEveryMs = 10_000;
+
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan PauseWhileTheyGrow = TimeSpan.FromMilliseconds(50);
+
+    private Instant _freesAt;
 
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
@@ -44,7 +48,11 @@ internal sealed class OverlayBound(
             : $"what was written to shards in the modes quorum and async since their epochs began takes {maxBytes >> 20} MiB of memory "
                 + $"at node {node}, and more is not allowed. Nothing was written. As soon as all their replicas answer it goes into "
                 + "their logs, and writes go on";
-        var due = bytes > maxBytes / 4 * 3 ? overlays : bytes > maxBytes / 2 ? overlays[..1] : [];
+
+        // Deletes free a low disk only after the end of their epoch.
+        var needsRoom = replicas is { NoWritesBecause: not null, IsFull: false } && NodeClock.Now >= _freesAt && bytes > 0;
+        _freesAt = needsRoom ? NodeClock.Now.PlusMs(FreeEveryMs) : _freesAt;
+        var due = needsRoom || bytes > maxBytes / 4 * 3 ? overlays : bytes > maxBytes / 2 ? overlays[..1] : [];
         await Task.WhenAll(due.Select(overlay => changes.RenewEpochAsync(overlay.Shard, overlay.Epoch)));
         return bytes > maxBytes / 8 ? PauseWhileTheyGrow : Pause;
     }

@@ -1,10 +1,12 @@
 using System.Collections.Concurrent;
 using Flotilla.Contracts.Http;
+using Flotilla.Machines.Sockets;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
+using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
 using Flotilla.Raft.Identity;
 using Flotilla.Raft.Membership;
@@ -12,11 +14,10 @@ using Flotilla.Raft.Quiet;
 using Flotilla.Shards.Memory;
 using Flotilla.Shards.Moves;
 using Flotilla.Topology;
-using ShardKey = Flotilla.Topology.Descriptors.ShardKey;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Peers.Reports;
-using Flotilla.Machines.Sockets;
 using Microsoft.Extensions.Logging;
+using ShardKey = Flotilla.Topology.Descriptors.ShardKey;
 
 namespace Flotilla.Node.Replicas;
 
@@ -39,6 +40,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     private readonly HeardPulses _heard = new();
     private readonly LatenessWatch _lateness;
     private readonly MoveCourier _courier;
+    private readonly StallWatch _stalls;
     private volatile string? _noRegisterWritesBecause;
 
     /// <summary>Creates the replicas that this node had or begins with. Nothing runs before <see cref="Start"/>.</summary>
@@ -60,6 +62,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         _disk = new DiskWatch(options.NodeId, state.FreeBytes, DiskWatch.ReserveFor(options.Wal), log)
         {
             IsInPlace = state.IsInPlace,
+            MeasureRecords = () => state.Records.Disk.Bytes,
             Tell = isLow => cluster.SetReluctance(Reluctance.HasNoRoom, isLow),
         };
         _wal = new WalWriter(state.Wal, fail, () => _disk.HasRoomFor(options.Wal.SegmentBytes), new LogUpkeep(
@@ -67,16 +70,23 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         {
             SpareTried = _disk.SpareTried,
         };
+        Records = new LocalRecords(state.Records, _disk, state.Obstacles, fail);
         _snapshots = new SnapshotWorker(state.Snapshots, state.Checkpoints, _wal.EndCheckpoint, _disk.HasRoomFor, fail, log)
         {
+            Records = Records,
             Haste = () => _wal.Haste,
-            Obstacles = state.Obstacles,
         };
-        Host = new ReplicaHost(options, budget, state, cluster, loops, new LoopServices(_wal, _snapshots, _heard, _lateness, this), log);
-        Memory = new MemoryWatch(options.NodeId, budget, () => Host.Replicas, network, log);
+        var services = new LoopServices(_wal, _snapshots, Records, _heard, _lateness, this);
+        Host = new ReplicaHost(options, budget, state, cluster, loops, services, log);
+        Records.Writer.KeepLevel = () => Host.TryKeepLevel(FormatLevel.RecordsOnDisk);
+        Memory = new MemoryWatch(options.NodeId, budget, () => Host.Replicas, network, log)
+        {
+            Disk = () => (_disk.RecordBytes, _disk.Room),
+        };
         _courier = new MoveCourier(cluster, network, Host.Of);
         Handover = new Handover(cluster, network, Host.Loops);
-        state.Obstacles.Add(() => new[] { _disk.Refusal }.OfType<string>().Concat(Memory.Warnings)
+        _stalls = new StallWatch(cluster, Records.Readers, Host, Handover);
+        state.Obstacles.Add(() => new[] { _disk.Refusal, Memory.Warning, _stalls.Warning, _snapshots.Warning }.OfType<string>()
             .Select(static text => new StatusProblem(StatusProblem.Warning, text)));
         gossip.Begin(Host.Recover());
         foreach (var member in Host.KnownMembers())
@@ -87,6 +97,9 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
 
     /// <summary>The replicas.</summary>
     public ReplicaHost Host { get; }
+
+    /// <summary>Their records on disk.</summary>
+    public LocalRecords Records { get; }
 
     /// <summary>How full this node's memory is, and that of others.</summary>
     public MemoryWatch Memory { get; }
@@ -116,10 +129,15 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     /// <inheritdoc/>
     public bool IsFull => _disk.IsFull;
 
+    /// <inheritdoc/>
+    public bool CannotRead => _stalls.ReadsHang;
+
     /// <summary>How late this process reacts, in milliseconds.</summary>
     public int LatenessMs => _lateness.OwnMs;
 
     MemoryLevels ILoopHost.Memory => Memory.Levels;
+
+    long ILoopHost.MaxBatchBytes => Memory.SmallestBudget / 4;
 
     /// <summary>
     /// Starts the loops and the log's writer. The disk is checked first, because a node with a full disk should not lead.
@@ -139,6 +157,8 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         }
 
         Memory.Start(_state.Obstacles, _fail);
+        Records.Start();
+        _stalls.Start(_state.Obstacles, _fail);
     }
 
     /// <summary>Ends the loops. Requests without an answer get indeterminate or not_leader.</summary>
@@ -150,6 +170,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         }
 
         await _snapshots.DisposeAsync();
+        await Records.DisposeAsync();
     }
 
     /// <summary>Syncs and ends the log. Call it after <see cref="StopLoopsAsync"/>; the log may be closed afterwards.</summary>
@@ -170,6 +191,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     {
         await _disk.DisposeAsync();
         await Memory.DisposeAsync();
+        await _stalls.DisposeAsync();
     }
 
     /// <summary>A heartbeat of another node's loop has arrived.</summary>
@@ -213,8 +235,6 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             Host.Receive(from, envelope);
         }
     }
-
-    long ILoopHost.MemoryFor(HostedReplica hosted) => Memory.RoomFor(hosted);
 
     void ILoopHost.Send(List<OutboundMessage> messages) => _network.Send(messages);
 

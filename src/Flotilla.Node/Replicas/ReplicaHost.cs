@@ -12,6 +12,7 @@ using Flotilla.Shards;
 using Flotilla.Shards.Epochs;
 using Flotilla.Storage.Checkpoints;
 using Flotilla.Storage.Identity;
+using Flotilla.Storage.Records;
 using Flotilla.Storage.Snapshots;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -79,9 +80,9 @@ internal sealed class ReplicaHost
         ];
         _level = state.Level;
         _retired = [.. state.Retired.Select(static shard => shard.Group)];
+        var limits = budget.Loop with { CheckpointBytes = budget.CheckpointBytes / loops.All.Count };
         _loops = [.. loops.All.Select((loop, i) => new ShardLoop(
-            loop, budget.Loop, services,
-            new QuietShards(options.NodeId, options.Replica.Raft, (uint)i, services.Heard, services.Host.Beat)))];
+            loop, limits, services, new QuietShards(options.NodeId, options.Replica.Raft, (uint)i, services.Heard, services.Host.Beat)))];
         _fail = services.Host.Fail;
     }
 
@@ -117,6 +118,7 @@ internal sealed class ReplicaHost
             .Where(shard =>
                 VotersOf(shard).Contains(_options.NodeId)
                 || known.Contains(shard.Group)
+                || _state.Records.StateOf(shard.Group) is not null
                 || _state.Snapshots.Latest(shard.Group) is not null)
             .Concat(late)
             .Select(static shard => shard.Group)
@@ -134,15 +136,16 @@ internal sealed class ReplicaHost
             if (hosts.Contains(shard.Group))
             {
                 var snapshot = loaded.GetValueOrDefault(shard.Group);
-                var recovered = _state.Snapshots.Recover(shard.Group, _state.Wal.Recovered(shard.Group)) with
+                var recovered = _state.Wal.Recovered(shard.Group) with
                 {
+                    Snapshot = snapshot?.Meta,
                     SnapshotConfiguration = snapshot?.Configuration,
                     Registers = _state.Wal.RegisterNumbers(shard.Group).Last,
                     Promises = promises.GetValueOrDefault(shard.Group) ?? [],
                     IsRolledBack = _state.Rollback.Reason is not null,
                     AcceptsRollback = _options.AcceptRollback,
                 };
-                var hosted = Make(shard, hosts.Count, recovered, clock, snapshot?.State, registers.GetValueOrDefault(shard.Group));
+                var hosted = Make(shard, hosts.Count, recovered, clock, snapshot?.Machine, registers.GetValueOrDefault(shard.Group));
                 _replicas.Add(shard.Group, hosted);
                 _cluster.Host(shard.Group, hosted);
                 hosted.Loop.Add(hosted);
@@ -153,10 +156,14 @@ internal sealed class ReplicaHost
         return shards;
     }
 
-    /// <summary>Loads all snapshots in parallel, because this is the longest part of a start.</summary>
-    private Dictionary<GroupId, LoadedSnapshot> Load(IEnumerable<GroupId> groups) => Machine.Current
-        .Map(groups.Select(_state.Snapshots.Latest).OfType<SnapshotInfo>(), info => LoadedSnapshot.Read(_state.Snapshots, info))
-        .ToDictionary(static snapshot => snapshot.Info.Group);
+    /// <summary>Loads all states in parallel, because imports of snapshots are the longest part of a start.</summary>
+    private Dictionary<GroupId, LoadedState?> Load(IEnumerable<GroupId> groups)
+    {
+        var bytes = _budget.CheckpointBytes / Machine.Current.ProcessorCount;
+        var logs = groups.ToDictionary(static group => group, _state.Wal.Recovered);
+        return Machine.Current.Map(logs, log => (log.Key, LoadedState.Recover(_state.Records, _state.Snapshots, log.Key, log.Value, bytes)))
+            .ToDictionary();
+    }
 
     /// <summary>The members that the replicas here know. Call it before the loops start.</summary>
     public IEnumerable<Member> KnownMembers() => _replicas.Values.SelectMany(static hosted => hosted.Replica.Raft.Configuration.Members);
@@ -349,14 +356,16 @@ internal sealed class ReplicaHost
     }
 
     /// <summary>Stores durably the highest format level of any replica here.</summary>
-    public void KeepLevel()
+    public void KeepLevel() => _ = TryKeepLevel(Replicas
+        .Select(static hosted => hosted.Configuration)
+        .Where(static found => found.IsCommitted)
+        .Select(static found => found.Configuration.Level)
+        .DefaultIfEmpty(FormatLevel.First)
+        .Max());
+
+    /// <summary>Stores durably that a replica has reached a format level. False if the disk has failed.</summary>
+    public bool TryKeepLevel(int level)
     {
-        var level = Replicas
-            .Select(static hosted => hosted.Configuration)
-            .Where(static found => found.IsCommitted)
-            .Select(static found => found.Configuration.Level)
-            .DefaultIfEmpty(FormatLevel.First)
-            .Max();
         lock (_gate)
         {
             if (level > _level && Keep(() => _state.KeepLevel(level)))
@@ -364,6 +373,8 @@ internal sealed class ReplicaHost
                 _level = level;
                 _log.LevelIsReached(level);
             }
+
+            return level <= _level;
         }
     }
 
@@ -448,7 +459,8 @@ internal sealed class ReplicaHost
                 recovered,
                 (ulong)Machine.Current.Random.NextInt64(),
                 clock,
-                restored: restored,
+                restored is null ? _state.Records.Create().Records : null,
+            restored,
                 boot: _state.BootNumber,
                 registers: registers)
             {

@@ -8,6 +8,8 @@ internal sealed class SnapshotTransfer(SnapshotMeta snapshot, Instant now)
 {
     public SnapshotMeta Snapshot { get; } = snapshot;
 
+    public Instant Began { get; } = now;
+
     /// <summary>The offset of the next chunk, as the follower requested it.</summary>
     public long Offset { get; private set; }
 

@@ -37,7 +37,8 @@ internal sealed record NumbersSection(long Time, SamplePart Total, IReadOnlyDict
 internal sealed record SamplePart(
     double Reads, double Writes, double Errors, double Excess,
     long ReadP50, long ReadP99, long WriteP50, long WriteP99, long Sync, long UnderWay, long QueuedBytes,
-    long? Keys, long? Bytes, long MemoryResident, long MemoryUsed, long MemoryBudget, long DiskUsed, long DiskFree);
+    long? Keys, long? Bytes, long MemoryResident, long MemoryUsed, long MemoryBudget, long DiskUsed, long DiskFree,
+    long MemoryCache, long Unwritten, long RecordsOnDisk, long Room, double CacheHits, double CacheMisses);
 
 /// <summary>A series for each field of <see cref="SamplePart"/>, by the field's name.</summary>
 internal sealed record PastSection(

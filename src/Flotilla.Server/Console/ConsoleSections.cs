@@ -44,6 +44,12 @@ internal static class ConsoleSections
         ("memoryBudget", static sample => sample.MemoryBudget),
         ("diskUsed", static sample => sample.DiskUsed),
         ("diskFree", static sample => sample.DiskFree),
+        ("memoryCache", static sample => sample.MemoryCache),
+        ("unwritten", static sample => sample.Unwritten),
+        ("recordsOnDisk", static sample => sample.RecordsOnDisk),
+        ("room", static sample => sample.Room),
+        ("cacheHits", static sample => sample.CacheHits),
+        ("cacheMisses", static sample => sample.CacheMisses),
     ];
 
     /// <summary>Health, problems, nodes, shards and moves.</summary>
@@ -228,7 +234,9 @@ internal static class ConsoleSections
         Rate(reads, sample), Rate(writes, sample), Rate(sample.Errors, sample), Rate(sample.Excess, sample),
         sample.Reads.Percentile(0.5), sample.Reads.Percentile(0.99), sample.Writes.Percentile(0.5), sample.Writes.Percentile(0.99),
         sample.LongestSync, sample.InFlight, sample.QueuedBytes, sample.Keys, sample.Bytes,
-        sample.MemoryResident, sample.MemoryUsed, sample.MemoryBudget, sample.DiskUsed, sample.DiskFree);
+        sample.MemoryResident, sample.MemoryUsed, sample.MemoryBudget, sample.DiskUsed, sample.DiskFree,
+        sample.MemoryCache, sample.Unwritten, sample.RecordsOnDisk, sample.Room,
+        Rate(sample.CacheHits, sample), Rate(sample.CacheMisses, sample));
 
     private static double Rate(long count, NodeSample sample) => Math.Round(count / (double)sample.Seconds, 1);
 
@@ -254,6 +262,12 @@ internal static class ConsoleSections
             MemoryUsed = samples.Sum(static sample => sample.MemoryUsed),
             MemoryBudget = samples.Sum(static sample => sample.MemoryBudget),
             DiskUsed = samples.Sum(static sample => sample.DiskUsed),
+            MemoryCache = samples.Sum(static sample => sample.MemoryCache),
+            Unwritten = samples.Sum(static sample => sample.Unwritten),
+            RecordsOnDisk = samples.Sum(static sample => sample.RecordsOnDisk),
+            Room = samples.Sum(static sample => sample.Room),
+            CacheHits = samples.Sum(static sample => sample.CacheHits),
+            CacheMisses = samples.Sum(static sample => sample.CacheMisses),
             DiskFree = samples.Where(static sample => sample.DiskFree > 0).Select(static sample => sample.DiskFree).DefaultIfEmpty(0).Min(),
         };
         return Of(all, samples.Sum(static sample => sample.ServedReads), samples.Sum(static sample => sample.ServedWrites)) with

@@ -39,7 +39,7 @@ internal static class ShardPreview
         return new PreviewPart(
             tightest is null
                 ? amount
-                : $"{amount} That does not fit into the memory of {tightest}: give it more (--memory), or add a node.",
+                : $"{amount} That does not fit on {tightest}: give it a larger disk, or add a node.",
             tightest is null, moving.Slots, moving.Records, moving.Bytes,
             [.. flows.Where(flow => flow.Shard != subject && flow.In.Slots + flow.Out.Slots > 0).Select(flow => edit is RingEdit.Add
                 ? new FlowPart(flow.Shard.Value, subject.Value, flow.Out.Slots, flow.Out.Records, flow.Out.Bytes)
@@ -62,13 +62,14 @@ internal static class ShardPreview
     }
 
     /// <summary>
-    /// The node that would run out of memory; null if none would. The nodes of a new shard are not known yet, so it must fit on any node.
+    /// The node that would run out of room; null if none would. The nodes of a new shard are not known yet, so it must fit on any node.
     /// </summary>
     private static string? TightestOf(ClusterView view, IReadOnlyList<ProcessReport> reports, IReadOnlyList<ShardFlow> flows)
     {
         foreach (var process in reports.Where(static process => !process.IsRouter && process.Report.Latest.MemoryBudget > 0))
         {
-            var room = (process.Report.Latest.MemoryBudget * 95 / 100) - process.Report.Latest.MemoryUsed;
+            var latest = process.Report.Latest;
+            var room = latest.Room > 0 ? latest.Room : (latest.MemoryBudget * 95 / 100) - latest.MemoryUsed;
             var comes = flows.Where(
                 flow =>
                     view.Shards.FirstOrDefault(shard => shard.Shard == flow.Shard) is not { } known || known.Voters.Contains(process.Name))

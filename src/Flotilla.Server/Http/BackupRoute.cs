@@ -15,7 +15,7 @@ namespace Flotilla.Server.Http;
 /// <summary><c>GET /backup?shard=N</c>: the state of one shard, as frames of a backup (docs/internals/storage.md).</summary>
 internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, Credentials? credentials, ILogger logger)
 {
-    /// <summary>Each backup holds the memory of its snapshot and takes processor time from clients.</summary>
+    /// <summary>Each backup keeps old records on the disk, and takes processor time from clients.</summary>
     private const int MaxAtOnce = 2;
 
     /// <summary>
@@ -81,6 +81,7 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
         try
         {
             var answer = await from.TakeAsync(shard);
+            using var view = answer.View;
             if (answer.Image is null)
             {
                 var kind = Problems.Of(answer.Code);
@@ -118,7 +119,8 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
         var block = new ArrayBufferWriter<byte>(ImageWriter.MaxBlockBytes);
         var (count, bytes) = (0L, 0L);
         frames.Write(output, BackupFrameKind.Shard, new BackupShard(clusterId, shard.Value).Encode());
-        while (blocks.TryWrite(block))
+        using var disk = Machine.Current.StartThread("backup");
+        while (await disk.Run(() => Task.FromResult(blocks.TryWrite(block))))
         {
             if (exchange.HasLostRights())
             {
@@ -147,7 +149,7 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
 
     [LoggerMessage(
         1013, LogLevel.Error,
-        "Internal error in a backup of shard {Shard}: the client was disconnected and can ask another node. "
-        + "Please report it with this line.")]
+        "A backup of shard {Shard} has failed: the client was disconnected and can ask another node. "
+        + "Unless the disk is the cause, please report it with this line.")]
     private static partial void LogBroken(ILogger logger, Exception exception, ShardId shard);
 }

@@ -60,7 +60,10 @@ internal static class ClusterDocuments
     };
 
     private static MemoryDocument? Memory(ClusterView view) =>
-        view.Memory is { } memory ? new MemoryDocument(memory.Used, memory.Budget) : null;
+        view.Memory is not { } memory ? null : new MemoryDocument(memory.Used, memory.Budget)
+        {
+            Storage = new(memory.OnDisk, memory.Room, memory.Cache, memory.Unwritten, memory.Lookups.Hits, memory.Lookups.Misses),
+        };
 
     // Earlier releases of `flotilla status` read these, and find the problems of the cluster by themselves.
     private static IReadOnlyList<string>? Warnings(ClusterView view) =>

@@ -1,4 +1,6 @@
+using Flotilla.Machines;
 using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
 using Flotilla.Shards;
 
 namespace Flotilla.Server.Http;
@@ -6,6 +8,9 @@ namespace Flotilla.Server.Http;
 /// <summary>Routes that read or write one record: <c>/kv/{key}</c> and <c>/kv?keyBase64=</c>.</summary>
 internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions options)
 {
+    private const int MemoryPatienceMs = 5000;
+    private const int MemoryPauseMs = 20;
+
     private const string Bytes = "application/octet-stream";
 
     /// <summary>
@@ -182,14 +187,24 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
         return type.Count == 1 && type[0].AsSpan().StartsWith(wanted, StringComparison.OrdinalIgnoreCase);
     }
 
-    private Task Get(HttpExchange exchange, byte[] key, CallOptions call)
+    private async Task Get(HttpExchange exchange, byte[] key, CallOptions call)
     {
-        var pending = gateway.GetAsync(key, call);
-        return pending.IsCompletedSuccessfully ? RecordAnswers.Got(exchange, key, pending.Result) : GetSlowly(exchange, key, pending);
-    }
+        var answer = await gateway.GetAsync(key, call);
+        var bytes = LongRecord.HeldBytes + answer.Result.Value.Length;
+        if (answer is { HoldsValue: true, Result.Value.Length: > RequestMemory.Small } && !exchange.Permit.TryHold(bytes))
+        {
+            // It waits for memory without the value, and then reads again.
+            answer = default;
+            for (var ms = 0; ms < MemoryPatienceMs && !exchange.ClientIsGone && !exchange.Permit.TryHold(bytes); ms += MemoryPauseMs)
+            {
+                await Machine.Current.Delay(MemoryPauseMs);
+            }
 
-    private static async Task GetSlowly(HttpExchange exchange, byte[] key, ValueTask<Answer> pending) =>
-        await RecordAnswers.Got(exchange, key, await pending);
+            answer = await gateway.GetAsync(key, call);
+        }
+
+        await RecordAnswers.Got(exchange, key, answer);
+    }
 
     private Task Execute(HttpExchange exchange, in Command command, in Condition condition, CallOptions call)
     {

@@ -90,7 +90,7 @@ internal sealed class ClusterMetrics : IDisposable
         Gauge("flotilla_shard_applied_index", null, "The last entry that the replica has applied.", r => (long)r.LastApplied.Value);
         Gauge("flotilla_shard_last_log_index", null, "The last entry in the replica's log.", r => (long)r.LastLogIndex.Value);
         Gauge(
-            "flotilla_shard_snapshot_index", null, "The last entry that the replica's snapshot covers.", r => (long)r.SnapshotIndex.Value);
+            "flotilla_shard_snapshot_index", null, "The last entry of its checkpoint or snapshot.", r => (long)r.SnapshotIndex.Value);
         Gauge("flotilla_shard_has_leader", null, "1 if the replica knows a leader.", r => r.Leader.IsNone ? 0 : 1);
         Gauge("flotilla_shard_admitted", null, "1 if the replica may vote and acknowledge.", r => r.Admitted ? 1 : 0);
         Gauge("flotilla_shard_keys", null, "Records that the replica holds.", r => r.Keys);
@@ -103,7 +103,20 @@ internal sealed class ClusterMetrics : IDisposable
             "Moves of slots from (out) and to (in) the shards led here that are not settled, by stage.");
         _meter.CreateObservableGauge(
             "flotilla_memory_used_bytes", () => Memory(static memory => memory.Used), "By",
-            "Memory that the node's data takes, garbage left out.");
+            "Memory that the node's data takes, with the cache and without garbage.");
+        _meter.CreateObservableGauge(
+            "flotilla_cache_bytes", () => Memory(static memory => memory.Cache), "By", "Memory that caches records from the disk.");
+        _meter.CreateObservableCounter(
+            "flotilla_cache_hits_total", () => _gateway.View.Memory?.Lookups.Hits ?? 0, "{read}",
+            "Gets and pages that found all their records in memory, in the modes with a log.");
+        _meter.CreateObservableCounter(
+            "flotilla_cache_misses_total", () => _gateway.View.Memory?.Lookups.Misses ?? 0, "{read}",
+            "Gets and pages that waited for the disk, in the modes with a log.");
+        _meter.CreateObservableGauge(
+            "flotilla_checkpoint_lag_bytes", () => Memory(static memory => memory.Unwritten), "By",
+            "Memory of the changes that are in the log, and in no checkpoint yet.");
+        _meter.CreateObservableGauge(
+            "flotilla_records_disk_bytes", () => Memory(static memory => memory.OnDisk), "By", "Size of the files with the records.");
         _meter.CreateObservableGauge(
             "flotilla_memory_budget_bytes", () => Memory(static memory => memory.Budget), "By",
             "Memory that the node's data may take; at 95 % of it the node takes no more records.");

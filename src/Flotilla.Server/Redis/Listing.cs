@@ -52,6 +52,11 @@ internal sealed class Listing
         return page is { Code: ResultCode.Ok, Next: null } && at + 1 < _prefixes.Count ? page with { Next = _prefixes[at + 1] } : page;
     }
 
+    /// <summary>Asks the shards for their counts; null if the client sees only some keys.</summary>
+    public async ValueTask<ScanAnswer?> CountAsync() => _prefixes is [{ IsEmpty: true }]
+        ? await _client.Served.Gateway.ScanAsync(ScanRequest.Nothing with { Counts = true }, _client.Options with { Slots = Slots })
+        : null;
+
     /// <summary>Reads all pages, or until <paramref name="isEnough"/>. Returns the first error.</summary>
     public async ValueTask<string?> ForEachPageAsync(
         Func<IReadOnlyList<Record>, ValueTask<string?>> take, Func<bool>? isEnough = null, ReadOnlyMemory<byte> first = default)

@@ -130,6 +130,12 @@ internal static class ListingCommands
     /// <summary>Answers with the number of records.</summary>
     public static async ValueTask CountAsync(RedisClient client, Listing listing)
     {
+        if (await listing.CountAsync() is { } counted and ({ Count: not null } or { Code: not ResultCode.Ok }))
+        {
+            await (counted.Count is { } all ? client.ReplyWith(all) : client.Fail(RedisErrors.Of(counted.Code, counted.Detail)));
+            return;
+        }
+
         var count = 0L;
         var problem = await listing.ForEachPageAsync(records =>
         {

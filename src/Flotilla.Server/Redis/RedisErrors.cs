@@ -50,10 +50,8 @@ internal static class RedisErrors
     /// <summary>For a result.</summary>
     public static string Of(ResultCode code, string? detail)
     {
-        // Shards have one code for all that is full. Only the remedy tells a disk from memory, also if another release names it.
         var kind = Problems.Of(code);
-        var isDisk = code == ResultCode.Overloaded && detail?.Contains("Free space", StringComparison.Ordinal) == true;
-        return $"{(isDisk ? "MISCONF" : kind.Redis)} {detail ?? kind.Detail}";
+        return $"{kind.Redis} {detail ?? kind.Detail}";
     }
 
     /// <summary>The code with which an error begins.</summary>
@@ -67,7 +65,7 @@ internal static class RedisErrors
 
     /// <summary>Whether an error with this code comes from the state of the cluster, so that the same command may succeed later.</summary>
     public static bool IsTransient(string word) =>
-        RepeatsPipeline(word) || word is "UNAVAILABLE" or "UNCERTAIN" or "OOM" or "MISCONF" or "LOADING" or "MOVED";
+        RepeatsPipeline(word) || word is "UNAVAILABLE" or "UNCERTAIN" or "OOM" or "LOADING" or "MOVED";
 
     /// <summary>Whether a write with this result has taken effect, or may have.</summary>
     public static bool MayHaveHappened(ResultCode code) => code is ResultCode.Ok or ResultCode.Indeterminate or ResultCode.SessionExpired;

@@ -46,9 +46,6 @@ internal static class ImageFormat
 
     /// <summary>The first bytes of every image, after the number and kind of its first block.</summary>
     public static ReadOnlySpan<byte> Magic => "FLSI"u8;
-
-    /// <summary>The number and kind of the first block, and <see cref="Magic"/>.</summary>
-    public static ReadOnlySpan<byte> Beginning => "\0\u0001FLSI"u8;
 }
 
 /// <summary>The content of a block.</summary>

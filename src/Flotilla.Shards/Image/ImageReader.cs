@@ -40,11 +40,10 @@ public sealed class ImageReader
     private readonly long _nowMs;
 
     /// <summary>Creates a reader at the first block.</summary>
-    /// <param name="store">An empty store for the records, which the reader takes over. Null for the copy-on-write
-    /// tree, which is then built with full leaves.</param>
+    /// <param name="store">An empty store for the records, which the reader takes over. Null for a tree.</param>
     public ImageReader(IRecordStore? store = null)
     {
-        _records = new RecordLoader(store);
+        _records = new RecordLoader(store ?? new BTree());
     }
 
     private ImageReader(ImageRecordHandler? handler, Action<RestoredKey>? keyHandler, long nowMs)
@@ -52,7 +51,7 @@ public sealed class ImageReader
         _passes = true;
         _keyHandler = keyHandler;
         _nowMs = nowMs;
-        _records = new RecordLoader(null, passes: true, handler is null ? null : (key, value, version, expiresAtMs) =>
+        _records = new RecordLoader(new BTree(), passes: true, handler is null ? null : (key, value, version, expiresAtMs) =>
         {
             if (OwnedSlots.Contains(Slot.Of(key)))
             {
@@ -70,26 +69,6 @@ public sealed class ImageReader
     /// </summary>
     public static ImageReader Passing(ImageRecordHandler? handler, Action<RestoredKey>? keyHandler = null, long nowMs = 0) =>
         new(handler, keyHandler, nowMs);
-
-    /// <summary>The number of records in an image, from the first bytes of its file; 0 if they do not contain it.</summary>
-    public static long RecordsIn(ReadOnlyMemory<byte> beginning)
-    {
-        var at = beginning.Span.IndexOf(ImageFormat.Beginning);
-        if (at < 0)
-        {
-            return 0;
-        }
-
-        try
-        {
-            var reader = new EncodedReader<MalformedImageException>(beginning[(at + ImageFormat.Beginning.Length)..]);
-            return Header.ReadCounts(ref reader).Records;
-        }
-        catch (MalformedImageException)
-        {
-            return 0;
-        }
-    }
 
     /// <summary>Whether the last block was read.</summary>
     public bool IsComplete => _isComplete;
@@ -154,11 +133,12 @@ public sealed class ImageReader
         var kind = (BlockKind)reader.Byte();
         reader.Require(MayFollow(kind), $"a block of kind {kind} cannot follow one of kind {_last?.ToString() ?? "none"}");
         _last = kind;
-        if (kind is not (BlockKind.Header or BlockKind.Slots or BlockKind.Ownership))
+        if (_ownership is null && kind is not (BlockKind.Header or BlockKind.Slots or BlockKind.Ownership))
         {
-            _ownership ??= _header.Format < 3
+            _ownership = _header.Format < 3
                 ? new Ownership(_slots)
                 : OwnershipCodec.Decode(_ownershipBytes.WrittenMemory, _slots, _header.Format);
+            _records.Expect(_ownership);
         }
 
         var from = reader.At;
@@ -294,8 +274,9 @@ public sealed class ImageReader
         }
 
         _machine = new StateMachine(
-            _records.Finish(), _records.Due, _ownership!, _sessions, _keys,
+            _records.Store, _records.Due, _records.Staged, _ownership!, _sessions, _keys,
             _header.LastApplied, _header.LastTerm, _header.LogTimeMs, _header.Epochs, _header.Renewal, _header.Checksum);
+        _machine.Store.Counts = _records.Counts;
     }
 
     private readonly record struct Header(
@@ -334,7 +315,7 @@ public sealed class ImageReader
         }
 
         /// <summary>Reads the fields between magic and configuration.</summary>
-        public static Header ReadCounts(ref EncodedReader<MalformedImageException> reader)
+        private static Header ReadCounts(ref EncodedReader<MalformedImageException> reader)
         {
             var format = reader.Byte();
             reader.Require(

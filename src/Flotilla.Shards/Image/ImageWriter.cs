@@ -1,4 +1,5 @@
 using System.Buffers;
+using Flotilla.Data;
 
 namespace Flotilla.Shards.Image;
 
@@ -21,18 +22,24 @@ public sealed class ImageWriter
     private readonly SessionBlocks _sessions;
     private readonly KeyBlocks _keys;
     private readonly RecordBlocks _records;
+    private readonly long _recordCount;
     private int _next; // in Order
     private int _ownershipAt;
     private long _number;
 
     /// <summary>Creates a writer at the first block.</summary>
     public ImageWriter(StateImage image)
+        : this(image ?? throw new ArgumentNullException(nameof(image)), image.Records)
     {
-        ArgumentNullException.ThrowIfNull(image);
-        _image = image;
+    }
+
+    /// <summary>The same with other records.</summary>
+    internal ImageWriter(StateImage image, IRecordView records)
+    {
+        (_image, _recordCount) = (image, records.Count);
         _sessions = new SessionBlocks(image.Sessions);
         _keys = new KeyBlocks(image.Keys);
-        _records = new RecordBlocks(image.Records);
+        _records = new RecordBlocks(records);
     }
 
     /// <summary>Writes exactly the next block to <paramref name="to"/>. False if there is none.</summary>
@@ -84,7 +91,7 @@ public sealed class ImageWriter
         at = Encoded.WriteVarint(to, at, (uint)_image.Sessions.Length);
         at = Encoded.WriteVarint(to, at, (ulong)_image.ResultCount);
         at = Encoded.WriteVarint(to, at, (ulong)_image.Keys.Count);
-        at = Encoded.WriteVarint(to, at, (ulong)_image.Records.Count);
+        at = Encoded.WriteVarint(to, at, (ulong)_recordCount);
         at = Encoded.WriteBytes(to, at, _image.Configuration.Span);
         at = Encoded.WriteBytes(to, at, _image.Epochs);
         at = _image.Checksum == 0 ? at : Encoded.WriteVarint(to, at, _image.Checksum);

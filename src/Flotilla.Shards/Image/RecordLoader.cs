@@ -1,4 +1,6 @@
 using Flotilla.Data;
+using Flotilla.Shards.Moves;
+using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Image;
@@ -11,12 +13,12 @@ namespace Flotilla.Shards.Image;
 public delegate void ImageRecordHandler(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs);
 
 /// <summary>
-/// Adds records in key order to a store, or to a new tree if there is none, and notes when they expire. With
-/// <paramref name="passes"/> it keeps nothing, and only passes each record to <paramref name="handler"/>.
+/// Adds records in key order to a store, and computes what follows from them, so that images need not contain it: the indexes, and the
+/// digests of staged slots. With <paramref name="passes"/> it keeps nothing, and only passes each record to <paramref name="handler"/>.
 /// </summary>
-internal sealed class RecordLoader(IRecordStore? store, bool passes = false, ImageRecordHandler? handler = null)
+internal sealed class RecordLoader(IRecordStore store, bool passes = false, ImageRecordHandler? handler = null)
 {
-    private readonly BTreeLoader? _tree = store is null && !passes ? new BTreeLoader() : null;
+    private IncomingMove[] _moves = [];
     private byte[] _last = new byte[64];
     private int _lastBytes; // 0 before the first key, since no key is empty
 
@@ -24,7 +26,23 @@ internal sealed class RecordLoader(IRecordStore? store, bool passes = false, Ima
     public long Count { get; private set; }
 
     /// <summary>The records' expiry times.</summary>
-    public ExpiryIndex Due { get; } = new();
+    public ExpiryIndex Due { get; } = new(store.OpenIndex(KeySpace.Expiry));
+
+    /// <summary>The records of open moves.</summary>
+    public StagedKeys Staged { get; } = new(store.OpenIndex(KeySpace.Staged));
+
+    /// <summary>The number of records in each slot.</summary>
+    public SlotCounts Counts { get; } = new();
+
+    /// <summary>The store.</summary>
+    public IRecordStore Store => store;
+
+    /// <summary>Names the shard's moves, before the first record.</summary>
+    public void Expect(Ownership ownership)
+    {
+        _moves = [.. ownership.Incoming.Where(static move => move.IsUndecided)];
+        Array.ForEach(_moves, static move => move.Digests = new UInt128[move.Slots.Count]);
+    }
 
     /// <summary>Whether this key may come next.</summary>
     public bool IsNext(ReadOnlySpan<byte> key) => key.SequenceCompareTo(_last.AsSpan(0, _lastBytes)) > 0;
@@ -36,18 +54,9 @@ internal sealed class RecordLoader(IRecordStore? store, bool passes = false, Ima
         {
             handler?.Invoke(key, value, version, expiresAtMs);
         }
-        else if (_tree is not null)
-        {
-            _tree.Add(key, value, version, expiresAtMs);
-        }
         else
         {
-            store!.Put(key, value, version, expiresAtMs);
-        }
-
-        if (!passes)
-        {
-            Due.Change(key, 0, expiresAtMs);
+            Keep(key, value, version, expiresAtMs);
         }
 
         if (_last.Length < key.Length)
@@ -60,6 +69,19 @@ internal sealed class RecordLoader(IRecordStore? store, bool passes = false, Ima
         Count++;
     }
 
-    /// <summary>The store with all records. The loader must not be used afterwards.</summary>
-    public IRecordStore Finish() => _tree?.Finish() ?? store!;
+    private void Keep(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    {
+        store.Insert(key, value, version, expiresAtMs);
+        Due.Change(key, 0, expiresAtMs);
+        var slot = Slot.Of(key);
+        Counts.Add(slot, 1);
+        foreach (var move in _moves)
+        {
+            if (move.Slots.Slots.Contains(slot))
+            {
+                Staged.Add(move, slot, key);
+                move.Digests[move.Slots.Slots.CountBelow(slot)] += ItemDigest.OfRecord(key, value, version, expiresAtMs);
+            }
+        }
+    }
 }

@@ -1,4 +1,5 @@
 using Flotilla.Data;
+using Flotilla.Data.Cache;
 using Flotilla.Raft;
 using Flotilla.Shards.ExactlyOnce;
 using Flotilla.Topology;
@@ -6,9 +7,9 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Image;
 
 /// <summary>
-/// The whole state of a state machine after one entry. It is taken without a pause: it only needs the root of the tree
-/// and references to sessions and pages of idempotency keys, and later changes copy these first. Immutable, so any
-/// thread may read it. It keeps its contents in memory, so drop it once it is written.
+/// The whole state of a state machine after one entry. It is taken without a pause: it only needs references to changed
+/// records, sessions and pages of idempotency keys, which later entries leave as they are. Any thread may read it. It keeps its contents in
+/// memory, so drop it once it is written.
 /// </summary>
 public sealed class StateImage
 {
@@ -62,7 +63,10 @@ public sealed class StateImage
     /// <summary>The running checksum of the applied entries; 0 for none.</summary>
     internal ulong Checksum { get; init; }
 
-    /// <summary>The records.</summary>
+    /// <summary>The changes that the disk lacks; null if all records are in memory.</summary>
+    public StoreCheckpoint? Changes { get; internal init; }
+
+    /// <summary>The records. With <see cref="Changes"/>, they can be read only <see cref="RecordCheckpoint.Over"/> a disk.</summary>
     public IRecordView Records { get; }
 
     /// <summary>The owned slots.</summary>

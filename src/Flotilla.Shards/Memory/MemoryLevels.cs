@@ -35,6 +35,13 @@ public sealed class MemoryLevels
     /// <summary>The full nodes that are far above their budget, in order.</summary>
     public IReadOnlyList<NodeId> Overfull { get; }
 
+    /// <summary>The nodes whose disks are down to their reserve.</summary>
+    public IReadOnlyList<NodeId> LowOnDisk { get; private init; } = [];
+
+    /// <summary>The same with other low disks. Returns this object if nothing changes.</summary>
+    public MemoryLevels WithLowDisks(IReadOnlyList<NodeId> nodes) =>
+        nodes.SequenceEqual(LowOnDisk) ? this : new(Full, Overfull) { LowOnDisk = nodes };
+
     /// <summary>The new levels after reports from the live nodes. Returns this object if nothing changes.</summary>
     /// <param name="reports">Each live node with the used percentage of its budget. A node without a report does not count as full.</param>
     public MemoryLevels After(IEnumerable<(NodeId Node, int Percent)> reports)
@@ -57,6 +64,6 @@ public sealed class MemoryLevels
 
         full.Sort();
         overfull.Sort();
-        return full.SequenceEqual(Full) && overfull.SequenceEqual(Overfull) ? this : new MemoryLevels(full, overfull);
+        return full.SequenceEqual(Full) && overfull.SequenceEqual(Overfull) ? this : new(full, overfull) { LowOnDisk = LowOnDisk };
     }
 }

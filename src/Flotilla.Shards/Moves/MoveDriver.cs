@@ -66,7 +66,7 @@ public sealed class MoveDriver
     }
 
     /// <summary>
-    /// Whether this shard's nodes have memory for more records. Otherwise no move to this shard begins, and staging
+    /// Whether this shard's nodes have memory and disk for more records. Otherwise no move to this shard begins, and staging
     /// waits. Slots that are already frozen still arrive.
     /// </summary>
     public bool HasMemory

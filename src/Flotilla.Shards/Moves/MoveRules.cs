@@ -47,7 +47,7 @@ namespace Flotilla.Shards.Moves;
 /// and copied sessions. While a slot is staged, the target stores its keys twice.</para>
 /// </remarks>
 internal sealed class MoveRules(
-    ChecksummedStore store, ExpiryIndex expiry, SessionTable sessions, Lifetimes lifetimes, Ownership ownership)
+    ChecksummedStore store, ExpiryIndex expiry, StagedKeys staged, SessionTable sessions, Lifetimes lifetimes, Ownership ownership)
 {
     private IEnumerable<Pause> _rest = [];
 
@@ -101,6 +101,10 @@ internal sealed class MoveRules(
         {
             ownership.Recount();
             expiry.Held = ownership.Held;
+            if (ownership.Staged.IsEmpty)
+            {
+                staged.Clear();
+            }
         }
 
         return done;
@@ -294,7 +298,7 @@ internal sealed class MoveRules(
         }
 
         var items = Chunk.Read(step.Items);
-        var staging = new Staging(move, store, expiry, lifetimes, logTimeMs);
+        var staging = new Staging(move, store, expiry, staged, lifetimes, logTimeMs);
         if (!staging.Fits(items))
         {
             return false;

@@ -1,4 +1,3 @@
-using Flotilla.Data;
 using Flotilla.Raft;
 using Flotilla.Topology;
 
@@ -108,14 +107,11 @@ public sealed class IncomingMove
     /// <summary>The digest of each slot's staged data, by the slot's index. Computed from the records, so not in images.</summary>
     internal UInt128[] Digests { get; set; } = [];
 
-    /// <summary>The slot (2 bytes) and key of each staged record, to find those of a slot. Not in images either.</summary>
-    internal BTree StagedKeys { get; } = new();
-
     /// <summary>The staged sessions.</summary>
     internal List<CopiedSession> Sessions { get; } = [];
 
     /// <summary>The number of staged records.</summary>
-    public long StagedRecords => StagedKeys.Count;
+    public long StagedRecords { get; internal set; }
 
     internal UInt128 SessionsDigest()
     {
@@ -137,7 +133,7 @@ public sealed class IncomingMove
         Slots = SlotEpochs.Empty;
         Lineages = [];
         Digests = [];
-        StagedKeys.Clear();
+        StagedRecords = 0;
         Sessions.Clear();
     }
 }

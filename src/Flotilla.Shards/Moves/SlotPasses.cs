@@ -86,8 +86,9 @@ internal sealed class RecordChanges(MovingRecords records, Action sent) : SlotPa
     {
         var next = new KeysOf(Math.Min(looks, ChecksummedStore.FetchedTogether));
         _keys.Visit([], ref next);
-        Waits = !records.Store.Fetch(next.Keys.Select(static key => (ReadOnlyMemory<byte>)key));
-        foreach (var key in next.Keys.TakeWhile(_ => !Waits && chunk.Length < chunkBytes))
+        records.Store.Prefetch(next.Keys.Select(static key => (ReadOnlyMemory<byte>)key));
+        Waits = false;
+        foreach (var key in next.Keys.TakeWhile(key => chunk.Length < chunkBytes && !(Waits = !records.Store.Fetch(key))))
         {
             if (records.Store.TryGet(key, out var record))
             {

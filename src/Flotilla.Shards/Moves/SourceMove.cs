@@ -22,6 +22,9 @@ namespace Flotilla.Shards.Moves;
 /// </remarks>
 internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, Term term, Instant start)
 {
+    private const int CostOfItem = 128;
+    private const int BytesPerCost = 8;
+
     private const double SoonestMs = 5;
 
     private MoveAttempt _attempt = new(term, 1);
@@ -345,11 +348,13 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     // small. And nobody serves frozen slots.
     private bool MayNotWait(OutgoingMove move) => move.Phase == OutgoingPhase.Frozen || _state is CatchingUp;
 
+    // The allowance is in bytes of small records. A large one costs far less for each byte.
     private void Emit(OutgoingMove move, uint number, byte[] items, ref long allowance, MoveOutput output)
     {
         output.Messages.Add((move.TargetShard, move.Target, new MoveMessage.Data(id, shard, _attempt, number, items)));
-        output.Spent += items.Length;
-        allowance -= items.Length;
+        var cost = Math.Min(items.Length, (Chunk.Read(items).Count * CostOfItem) + (items.Length / BytesPerCost));
+        output.Spent += cost;
+        allowance -= cost;
     }
 
     private void End(OutgoingMove move, StateMachine machine, Instant now, MoveOutput output)

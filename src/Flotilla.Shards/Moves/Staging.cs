@@ -10,7 +10,8 @@ namespace Flotilla.Shards.Moves;
 /// the shard does not own are invisible. Idempotency keys go into their table. So an Accept moves no data, however much
 /// was staged. Sessions wait in the move.
 /// </summary>
-internal sealed class Staging(IncomingMove move, ChecksummedStore store, ExpiryIndex expiry, Lifetimes lifetimes, long logTimeMs)
+internal sealed class Staging(
+    IncomingMove move, ChecksummedStore store, ExpiryIndex expiry, StagedKeys staged, Lifetimes lifetimes, long logTimeMs)
 {
     /// <summary>Whether all items belong to the move. Otherwise the chunk has no effect.</summary>
     public bool Fits(List<ChunkItem> items)
@@ -52,26 +53,6 @@ internal sealed class Staging(IncomingMove move, ChecksummedStore store, ExpiryI
         }
     }
 
-    /// <summary>Computes what is staged for the open moves from the records, so that images need not contain it twice.</summary>
-    public static void Restore(IEnumerable<IncomingMove> moves, IRecordView records)
-    {
-        var bySlot = new IncomingMove?[Slot.Count];
-        foreach (var move in moves.Where(m => m.IsUndecided))
-        {
-            move.Digests = new UInt128[move.Slots.Count];
-            foreach (var slot in move.Slots.Slots.Slots())
-            {
-                bySlot[slot.Value] = move;
-            }
-        }
-
-        if (bySlot.AsSpan().ContainsAnyExcept((IncomingMove?)null))
-        {
-            var visitor = new Restorer(bySlot);
-            records.Visit([], ref visitor);
-        }
-    }
-
     private void Apply(ChunkItem item)
     {
         switch (item.Kind)
@@ -110,7 +91,7 @@ internal sealed class Staging(IncomingMove move, ChecksummedStore store, ExpiryI
         }
         else
         {
-            Note(move, item.Slot, key);
+            staged.Add(move, item.Slot, key);
             expiry.Change(key, 0, item.ExpiresAtMs);
         }
 
@@ -126,18 +107,20 @@ internal sealed class Staging(IncomingMove move, ChecksummedStore store, ExpiryI
             move.Digests[index] -= ItemDigest.OfRecord(key, old.Value.Span, old.Version, old.ExpiresAtMs);
             expiry.Change(key, old.ExpiresAtMs, 0);
             store.Remove(key);
-            move.StagedKeys.Remove(StagedKey(slot, key));
+            staged.Delete(move, slot, key);
         }
     }
 
     private IEnumerable<Pause> Reset(Slot slot)
     {
-        var (index, staged) = (IndexOf(slot), new KeysOf());
-        move.StagedKeys.VisitPrefix(StagedKey(slot, []), [], ref staged);
-        var keys = staged.Keys.Select(static key => key[sizeof(ushort)..]);
-        foreach (var pause in store.ForEach(keys, static key => key, key => Remove(slot, key)))
+        var index = IndexOf(slot);
+        for (byte[] from = []; staged.Next(move, slot, from) is var keys && keys is not [];)
         {
-            yield return pause;
+            from = keys is null ? from : [.. keys[^1], 0];
+            foreach (var pause in keys is null ? [Pause.ForRecords] : store.ForEach(keys, static key => key, key => Remove(slot, key)))
+            {
+                yield return pause;
+            }
         }
 
         if (move.Digests[index] != 0)
@@ -147,25 +130,4 @@ internal sealed class Staging(IncomingMove move, ChecksummedStore store, ExpiryI
     }
 
     private int IndexOf(Slot slot) => move.Slots.Slots.CountBelow(slot);
-
-    private static byte[] StagedKey(Slot slot, ReadOnlySpan<byte> key) => [(byte)(slot.Value >> 8), (byte)slot.Value, .. key];
-
-    private static void Note(IncomingMove move, Slot slot, ReadOnlySpan<byte> key) =>
-        move.StagedKeys.Put(StagedKey(slot, key), [], Version.None, 0);
-
-    private struct Restorer(IncomingMove?[] bySlot) : IRecordVisitor
-    {
-        public readonly bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
-        {
-            var slot = Slot.Of(key);
-            if (bySlot[slot.Value] is { } move)
-            {
-                var index = move.Slots.Slots.CountBelow(slot);
-                Note(move, slot, key);
-                move.Digests[index] += ItemDigest.OfRecord(key, value, version, expiresAtMs);
-            }
-
-            return true;
-        }
-    }
 }

@@ -14,7 +14,7 @@ public sealed record LedShard(ShardId Shard, Configuration Configuration, bool I
 /// <param name="Node">The node.</param>
 /// <param name="Incarnation">Its data directory.</param>
 /// <param name="Address">The address for its peers.</param>
-/// <param name="Room">The bytes for which it has memory.</param>
+/// <param name="Room">The bytes for which it has room.</param>
 public sealed record LivingNode(NodeId Node, Incarnation Incarnation, string Address, long Room = long.MaxValue);
 
 /// <summary>

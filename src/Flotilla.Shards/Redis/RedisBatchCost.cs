@@ -82,7 +82,7 @@ internal static class RedisBatchCost
 
     // Null if the record must come from the disk.
     private static int? BytesOf(ReadOnlyMemory<byte> key, IRecordView records) =>
-        !records.Fetch(key.Span) ? null : records.TryGet(key.Span, out var record) ? record.Value.Length : 0;
+        !records.Knows(key.Span) ? null : records.TryGet(key.Span, out var record) ? record.Value.Length : 0;
 
     // SETRANGE makes a long value out of nothing.
     private static long OffsetOf(DataCommand command, IReadOnlyList<ReadOnlyMemory<byte>> arguments) =>

@@ -27,7 +27,6 @@ public sealed class EventLog
     private const ShardEventKind LongPut = (ShardEventKind)0x81;
 
     private readonly ulong _offset;
-    private readonly long _maxBytes;
     private volatile Segment _head;
     private Segment _tail;
     private long _bytes;
@@ -43,14 +42,14 @@ public sealed class EventLog
     public EventLog(long maxBytes, LogIndex from, ulong offset = 0)
     {
         _offset = offset;
-        _maxBytes = maxBytes;
+        MaxBytes = maxBytes;
         _entry = Counted(from);
         _last = End(from);
         _head = _tail = new Segment([], _last);
     }
 
     /// <summary>The most bytes to keep.</summary>
-    public long MaxBytes => _maxBytes;
+    public long MaxBytes { get; internal set; }
 
     /// <summary>Events before this position are no longer kept. Any thread.</summary>
     public EventPosition Floor => _head.Before;
@@ -60,6 +59,28 @@ public sealed class EventLog
 
     /// <summary>Bytes in memory, including free room in the last segment. Only for the writer's thread.</summary>
     public long Bytes => _bytes;
+
+    /// <summary>All events, for the next process. Their memory never changes. The last part is empty, and says where they end.</summary>
+    internal List<SavedEvents> Save()
+    {
+        var saved = new List<SavedEvents>();
+        for (var segment = _head; segment is not null; segment = segment.Next)
+        {
+            saved.Add(new SavedEvents(segment.Before, segment.Bytes.AsMemory(0, segment.Length), segment.LongValue));
+        }
+
+        return [.. saved, new SavedEvents(_last, default, default)];
+    }
+
+    /// <summary>Adds the next part of <see cref="Save"/> to a log that nobody uses yet.</summary>
+    internal void Restore(SavedEvents saved)
+    {
+        var segment = new Segment(saved.Segment.ToArray(), saved.Before) { Length = saved.Segment.Length };
+        segment.LongValue = saved.LongValue.ToArray();
+        _head = _bytes == 0 ? segment : _head;
+        _tail = _tail.Next = segment;
+        (_last, _bytes) = (saved.Before, _bytes + saved.Segment.Length + saved.LongValue.Length);
+    }
 
     /// <summary>Starts the events of an entry.</summary>
     internal void Begin(LogIndex entry)
@@ -258,7 +279,7 @@ public sealed class EventLog
 
     private void DropOldest()
     {
-        while (_bytes > _maxBytes && _head != _tail)
+        while (_bytes > MaxBytes && _head != _tail)
         {
             _bytes -= _head.Bytes.Length + _head.LongValue.Length;
             _head = _head.Next!;
@@ -330,3 +351,6 @@ public sealed class EventLog
             new InvalidOperationException($"A replica's events are damaged in memory: {what} at {offset}.");
     }
 }
+
+/// <summary>A segment of an <see cref="EventLog"/>. Heads contain it, so its encoding is a format.</summary>
+internal sealed record SavedEvents(EventPosition Before, ReadOnlyMemory<byte> Segment, ReadOnlyMemory<byte> LongValue);

@@ -1,28 +1,20 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using Flotilla.Data;
+using Flotilla.Data.Cache;
 using Flotilla.Machines.Disk;
 using Flotilla.Raft;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Storage.Records;
 
-/// <summary>A part of a store's keys. Append-only: docs/internals/storage.md lists the numbers that are reserved.</summary>
-internal enum KeySpace : byte
-{
-    /// <summary>All of the state that is no record.</summary>
-    Head = 0,
-
-    /// <summary>The records.</summary>
-    Records = 1,
-}
-
 /// <summary>The keys and values of a node's <see cref="IRecordDisk"/>. Numbers in keys are big-endian.</summary>
 /// <remarks><code>
 /// key                                   value
-/// 0:u32      group:u64                  format:u8 (1)  store  index  term  count  bytes  parts   (varints)
+/// 0:u32      group:u64                  format:u8 (1)  owner  store  index  term  (space  count  bytes) …   (varints)
 /// store:u32  0:u8 (head)     part:u32   that part of the head
 /// store:u32  1:u8 (records)  key        version (four varints)  expiry:varint (ms; 0 = never)  value
+/// store:u32  2:u8, 5:u8      entry      the same, all 0: ExpiryIndex and StagedKeys say what an entry is
 /// </code></remarks>
 internal static class RecordFormat
 {
@@ -58,15 +50,34 @@ internal static class RecordFormat
     public static ReadOnlySpan<byte> Encode(StoredState state)
     {
         var to = new ArrayBufferWriter<byte>();
-        Write(to, [Format, state.Store, state.Index.Value, state.Term.Value, (ulong)state.Count, (ulong)state.Bytes, (ulong)state.Parts]);
+        Write(to, [Format, state.Owner.Value, state.Store, state.Index.Value, state.Term.Value]);
+        foreach (var size in state.Sizes)
+        {
+            Write(to, [(ulong)size.Space, (ulong)size.Count, (ulong)size.Bytes]);
+        }
+
         return to.WrittenSpan;
     }
 
     public static StoredState ReadState(ReadOnlySpan<byte> key, ReadOnlySpan<byte> bytes) => Next(ref bytes) is not Format and var format
         ? throw new IOException($"The records have format {format}, and this program knows {Format}. Run the release that wrote them.")
         : new StoredState(
-            new GroupId(BinaryPrimitives.ReadUInt64BigEndian(key[sizeof(uint)..])), (uint)Next(ref bytes),
-            new LogIndex(Next(ref bytes)), new Term(Next(ref bytes)), (long)Next(ref bytes), (long)Next(ref bytes), (int)Next(ref bytes));
+            new GroupId(BinaryPrimitives.ReadUInt64BigEndian(key[sizeof(uint)..])), new Incarnation(Next(ref bytes)),
+                (uint)Next(ref bytes),
+                new LogIndex(Next(ref bytes)),
+                new Term(Next(ref bytes)),
+                ReadSizes(bytes));
+
+    private static List<SpaceSize> ReadSizes(ReadOnlySpan<byte> bytes)
+    {
+        var sizes = new List<SpaceSize>();
+        while (!bytes.IsEmpty)
+        {
+            sizes.Add(new SpaceSize((KeySpace)Next(ref bytes), (long)Next(ref bytes), (long)Next(ref bytes)));
+        }
+
+        return sizes;
+    }
 
     private static void Write(ArrayBufferWriter<byte> to, ReadOnlySpan<ulong> numbers)
     {
@@ -89,6 +100,6 @@ internal static class RecordFormat
             }
         }
 
-        throw new DamagedRecordsException($"A record on disk ends within a number. {Rebuilding.Advice}");
+        throw new DamagedRecordsException("A record on disk ends within a number.");
     }
 }

@@ -1,12 +1,13 @@
 using System.Buffers;
 using System.Collections.Concurrent;
+using Flotilla.Data;
 using Flotilla.Data.Cache;
 using Flotilla.Machines.Disk;
 using Flotilla.Raft;
 
 namespace Flotilla.Storage.Records;
 
-/// <summary>The states of all replicas of a node on one <see cref="IRecordDisk"/>. One thread at a time, which may block.</summary>
+/// <summary>The states of all replicas of a node on one <see cref="IRecordDisk"/>. Thread-safe. Reads and commits block.</summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A replica's changes, its head and the index of its last entry are one commit (hazard 14).</item>
@@ -18,136 +19,174 @@ namespace Flotilla.Storage.Records;
 /// </remarks>
 public sealed class RecordStores
 {
-    private readonly IRecordDisk _disk;
-    private readonly Dictionary<GroupId, StoredState> _states = [];
-    private readonly HashSet<uint> _headless = [];
+    /// <summary>More than a key takes on disk beside its bytes and those of its value.</summary>
+    private const int BytesBesideKey = 32;
+
+    private readonly Lock _gate = new(); // of commits
+    private readonly Incarnation _owner;
+    private readonly ConcurrentDictionary<GroupId, StoredState> _states = [];
+    private readonly ConcurrentDictionary<uint, (IReadOnlyList<SpaceSize> Sizes, long HeadBytes)> _stores = []; // all that are not dropped
     private readonly SortedSet<uint> _abandoned = []; // dropped with the next commit, since a full disk must not prevent a start
+    private readonly HashSet<GroupId> _removed = []; // likewise
     private readonly ConcurrentDictionary<uint, bool> _dropped = [];
+    private readonly Func<uint, bool> _isDropped;
     private uint _lastStore;
 
     /// <summary>Finds the states on a disk. It reads no records, and writes nothing.</summary>
-    public RecordStores(IRecordDisk disk)
+    /// <exception cref="DamagedRecordsException">The disk is damaged, or another data directory has written it.</exception>
+    public RecordStores(IRecordDisk disk, Incarnation owner = default)
     {
         ArgumentNullException.ThrowIfNull(disk);
-        _disk = disk;
+        (Disk, _owner, _isDropped) = (disk, owner, IsDropped);
         disk.Read(RecordFormat.Key(RecordFormat.Catalog), RecordFormat.Key(RecordFormat.Catalog + 1), (key, value) =>
         {
             var state = RecordFormat.ReadState(key, value);
-            return _states.TryAdd(state.Group, state);
+            (_states[state.Group], _stores[state.Store]) = (state, (state.Sizes, 0));
+            return state.Owner == owner ? true : throw new DamagedRecordsException("The folder 'records' is of another data directory.");
         });
-        var used = _states.Values.Select(static state => state.Store).ToHashSet();
         while (StoreAfter(_lastStore) is { } store)
         {
             _abandoned.Add(_lastStore = store);
         }
 
-        _abandoned.ExceptWith(used);
-        _lastStore = used.Append(_lastStore).Max();
+        _abandoned.ExceptWith(_stores.Keys);
+        _lastStore = _stores.Keys.Append(_lastStore).Max();
     }
+
+    /// <summary>The disk.</summary>
+    public IRecordDisk Disk { get; }
+
+    /// <summary>About the size of the disk's files if they had nothing that is deleted or replaced.</summary>
+    public long LiveBytes =>
+        _stores.Values.Sum(static store => store.HeadBytes + store.Sizes.Sum(static size => size.Bytes + (size.Count * BytesBesideKey)));
+
+    /// <summary>Drops the stores that were given up, and waits until their space is free. Without room for that, they stay.</summary>
+    public void Reclaim()
+    {
+        try
+        {
+            Commit();
+            Disk.Compact(CancellationToken.None);
+        }
+        catch (IOException e) when (NoRoom.IsCauseOf(e))
+        {
+            // Whoever needs the room says so.
+        }
+    }
+
+    /// <summary>The last checkpoint of a group; null if it has none.</summary>
+    public StoredState? StateOf(GroupId group) => _states.GetValueOrDefault(group);
 
     /// <summary>The state from which a group's log continues; null if it has none, and needs none.</summary>
     /// <exception cref="DamagedRecordsException">The log has released entries that the state lacks.</exception>
-    public StoredState? Recover(GroupId group, LogIndex logBase)
+    public StoredState? Recover(GroupId group, LogIndex logBase) =>
+        (StateOf(group)?.Index ?? LogIndex.Zero) is var index && index >= logBase
+            ? StateOf(group)
+            : throw new DamagedRecordsException(
+                $"The log of group {group} begins behind entry {logBase}, but its records end at entry {index}. "
+                + "The folder 'records' was replaced, or its file MANIFEST was cut, or a snapshot is missing.");
+
+    /// <summary>Reads the head of a state, before its next checkpoint.</summary>
+    public IEnumerable<byte[]> HeadOf(StoredState state)
     {
-        var state = _states.GetValueOrDefault(group);
-        return (state?.Index ?? LogIndex.Zero) is var index && index >= logBase ? state : throw new DamagedRecordsException(
-            $"The log of group {group} begins behind entry {logBase}, but its records end at entry {index}. "
-            + $"Their folder was replaced, or its file MANIFEST was cut. {Rebuilding.Advice}");
+        for (var number = 0; Disk.Find(RecordFormat.HeadKey(state.Store, number)) is { } part; number++)
+        {
+            _stores[state.Store] = (state.Sizes, (number == 0 ? 0 : _stores[state.Store].HeadBytes) + part.Length);
+            yield return part;
+        }
     }
 
-    /// <summary>Reads the head of a group's present state.</summary>
-    public IEnumerable<byte[]> HeadOf(GroupId group) => Enumerable.Range(0, _states[group].Parts).Select(part =>
-        _disk.Find(RecordFormat.HeadKey(_states[group].Store, part))
-        ?? throw new DamagedRecordsException($"Part {part} of the state of group {group} is missing. {Rebuilding.Advice}"));
-
-    /// <summary>The records of a store. Any thread. Once a commit begins to drop it, reads fail where they would find nothing.</summary>
-    /// <param name="store">The store.</param>
+    /// <summary>The records behind a cache. Once a commit begins to drop its store, reads fail where they would find nothing.</summary>
+    /// <param name="cache">The cache.</param>
     /// <param name="view">A view that was taken before this call, and keeps the records; null for the present ones.</param>
-    public StoredRecords RecordsOf(uint store, IDiskView? view = null) =>
-        new(view ?? _disk, store, view is null || _dropped.ContainsKey(store) ? _dropped.ContainsKey : null);
-
-    /// <summary>The number of a new and empty store.</summary>
-    public uint Create()
+    public StoredRecords RecordsOf(RecordCache cache, IDiskView? view = null)
     {
-        _headless.Add(++_lastStore);
-        return _lastStore;
+        var store = cache?.Store?.Number ?? throw new ArgumentException("The cache belongs to no store.", nameof(cache));
+        return new(view ?? Disk, store, cache.Space, view is null || IsDropped(store) ? _isDropped : null);
     }
 
-    /// <summary>Writes records into a new store, so that a large state need not fit into memory.</summary>
-    public void Import(uint store, RecordCheckpoint records)
+    /// <summary>Whether a commit has begun to drop a store.</summary>
+    public bool IsDropped(uint store) => _dropped.ContainsKey(store);
+
+    /// <summary>A new and empty store. It does not block.</summary>
+    public CachedStore Create()
     {
-        ArgumentNullException.ThrowIfNull(records);
-        Invariant.Require(_headless.Contains(store), "only a store without a head changes without one");
-        Commit([], batch => Write(batch, store, records));
+        var store = new CachedStore(Interlocked.Increment(ref _lastStore));
+        _stores[store.Number] = ([], 0);
+        return store;
     }
 
-    /// <summary>A new store will get no head. The next commit drops it.</summary>
+    /// <summary>A store gets no more checkpoints. The next commit drops it, unless it has a head: then the next head does.</summary>
     public void Abandon(uint store)
     {
-        Invariant.Require(_headless.Remove(store), "only a store without a head is abandoned");
-        _abandoned.Add(store);
+        lock (_gate)
+        {
+            if (_states.Values.All(state => state.Store != store) && _stores.TryRemove(store, out _))
+            {
+                _abandoned.Add(store);
+            }
+        }
+    }
+
+    /// <summary>The next commit deletes the state of a group, which never returns.</summary>
+    public void Remove(GroupId group)
+    {
+        lock (_gate)
+        {
+            if (_states.TryRemove(group, out var state))
+            {
+                _removed.Add(group);
+                Abandon(state.Store);
+            }
+        }
     }
 
     /// <summary>Makes the checkpoints of some groups durable, all or none.</summary>
     public void Commit(params IReadOnlyList<ReplicaCheckpoint> checkpoints)
     {
-        var steps = checkpoints.Select(next => (Old: _states.GetValueOrDefault(next.Group), Next: next)).ToList();
-        foreach (var (old, next) in steps)
+        lock (_gate)
         {
-            Invariant.Require(old?.Store == next.Store || _headless.Contains(next.Store), "a dropped store never returns");
-            Invariant.Require(old is null || old.Index <= next.Index, "checkpoints are written in their order");
+            var states = checkpoints.Where(static next => next.Head is not null).ToDictionary(
+                static next => next.Group, next => new StoredState(next.Group, _owner, next.Store, next.Index, next.Term, next.Sizes));
+            var dropped = _abandoned.Concat(checkpoints.Select(ReplacedBy).OfType<uint>()).ToList();
+            var headBytes = new Dictionary<uint, long>();
+            Disk.Commit(batch =>
+            {
+                WriteCatalog(batch, states, dropped);
+                foreach (var next in checkpoints.OrderBy(static next => next.Store))
+                {
+                    headBytes[next.Store] = WriteHead(batch, next);
+                    WriteChanges(batch, next);
+                }
+            });
+            foreach (var next in checkpoints)
+            {
+                _stores[next.Store] = (next.Sizes, headBytes[next.Store]);
+            }
+
+            states.Values.ToList().ForEach(state => _states[state.Group] = state);
+            dropped.ForEach(store => _stores.TryRemove(store, out _));
+            _abandoned.Clear();
+            _removed.Clear();
         }
+    }
 
-        var replaced = steps.Where(static step => step.Old is { } old && old.Store != step.Next.Store);
-        Commit(replaced.Select(static step => step.Old!.Store), batch =>
+    /// <summary>Reads about so many bytes from a key on, to find damage. Returns the key at which to continue; null at the end.</summary>
+    public byte[]? Check(byte[] from, long bytes)
+    {
+        byte[]? next = null;
+        Disk.Read(from, RecordFormat.Key(uint.MaxValue), (key, value) =>
         {
-            foreach (var next in checkpoints.OrderBy(static next => next.Group.Value))
-            {
-                batch.Put(RecordFormat.Key(next.Group), RecordFormat.Encode(next.State));
-            }
-
-            foreach (var (old, next) in steps.OrderBy(static step => step.Next.Store))
-            {
-                WriteHead(batch, next, partsBefore: old?.Store == next.Store ? old.Parts : 0);
-                Write(batch, next.Store, next.Records);
-            }
+            next = bytes > 0 ? null : key.ToArray();
+            bytes -= key.Length + value.Length + BytesBesideKey;
+            return next is null;
         });
-        foreach (var (_, next) in steps)
-        {
-            _states[next.Group] = next.State;
-            _headless.Remove(next.Store);
-        }
+        return next;
     }
 
-    /// <summary>Deletes the state of a group, if it has one.</summary>
-    public void Remove(GroupId group)
+    private static void Write(IDiskBatch batch, byte[] prefix, RecordCheckpoint records)
     {
-        if (_states.TryGetValue(group, out var state))
-        {
-            Commit([state.Store], batch => batch.Delete(RecordFormat.Key(group)));
-            _states.Remove(group);
-        }
-    }
-
-    /// <summary>Frees the space of what was deleted in a store, or of a dropped store. Any thread.</summary>
-    public void Compact(uint store) => _disk.Compact(RecordFormat.Key(store), RecordFormat.Key(store + 1));
-
-    private static void WriteHead(IDiskBatch batch, ReplicaCheckpoint checkpoint, int partsBefore)
-    {
-        for (var part = 0; part < checkpoint.Head.Count; part++)
-        {
-            batch.Put(RecordFormat.HeadKey(checkpoint.Store, part), checkpoint.Head[part]);
-        }
-
-        for (var part = checkpoint.Head.Count; part < partsBefore; part++)
-        {
-            batch.Delete(RecordFormat.HeadKey(checkpoint.Store, part));
-        }
-    }
-
-    private static void Write(IDiskBatch batch, uint store, RecordCheckpoint records)
-    {
-        var (prefix, bytes) = (RecordFormat.Key(store, KeySpace.Records), new ArrayBufferWriter<byte>());
+        var bytes = new ArrayBufferWriter<byte>();
         foreach (var change in records.Changes)
         {
             bytes.ResetWrittenCount();
@@ -166,25 +205,74 @@ public sealed class RecordStores
         }
     }
 
-    private void Commit(IEnumerable<uint> dropped, Action<IDiskBatch> write)
+    // The store that a checkpoint drops, if any.
+    private uint? ReplacedBy(ReplicaCheckpoint next)
     {
-        _disk.Commit(batch =>
-        {
-            foreach (var store in dropped.Concat(_abandoned))
-            {
-                _dropped[store] = true;
-                batch.DeleteRange(RecordFormat.Key(store), RecordFormat.Key(store + 1));
-            }
+        var old = StateOf(next.Group);
+        Invariant.Require(_stores.ContainsKey(next.Store), "a dropped store never returns");
+        Invariant.Require(next.Head is not null || old?.Store != next.Store, "only a store without a head changes without one");
+        Invariant.Require(next.Head is null || old is null || old.Index <= next.Index, "checkpoints are written in their order");
+        return next.Head is not null && old?.Store != next.Store ? old?.Store : null;
+    }
 
-            write(batch);
-        });
-        _abandoned.Clear();
+    private void WriteCatalog(IDiskBatch batch, Dictionary<GroupId, StoredState> states, List<uint> dropped)
+    {
+        foreach (var store in dropped)
+        {
+            _dropped[store] = true;
+            batch.DeleteRange(RecordFormat.Key(store), RecordFormat.Key(store + 1));
+        }
+
+        foreach (var group in states.Keys.Union(_removed).OrderBy(static group => group.Value))
+        {
+            if (states.TryGetValue(group, out var state))
+            {
+                batch.Put(RecordFormat.Key(group), RecordFormat.Encode(state));
+            }
+            else
+            {
+                batch.Delete(RecordFormat.Key(group));
+            }
+        }
+    }
+
+    private long WriteHead(IDiskBatch batch, ReplicaCheckpoint next)
+    {
+        var (parts, bytes) = (0, 0L);
+        foreach (var part in next.Head ?? [])
+        {
+            batch.Put(RecordFormat.HeadKey(next.Store, parts++), part.Span);
+            bytes += part.Length;
+        }
+
+        for (; Disk.Find(RecordFormat.HeadKey(next.Store, parts)) is not null; parts++)
+        {
+            batch.Delete(RecordFormat.HeadKey(next.Store, parts));
+        }
+
+        return bytes;
+    }
+
+    private void WriteChanges(IDiskBatch batch, ReplicaCheckpoint next)
+    {
+        foreach (var (cache, changes) in next.Changes.Spaces)
+        {
+            var prefix = RecordFormat.Key(next.Store, cache.Space);
+            if (changes.Count > 0)
+            {
+                Write(batch, prefix, changes);
+            }
+            else if (_stores[next.Store].Sizes.Any(size => size.Space == cache.Space && size.Count > 0))
+            {
+                batch.DeleteRange(prefix, RecordFormat.Key(next.Store, cache.Space + 1));
+            }
+        }
     }
 
     private uint? StoreAfter(uint store)
     {
         uint? next = null;
-        _disk.Read(RecordFormat.Key(store + 1), RecordFormat.Key(uint.MaxValue), (key, _) =>
+        Disk.Read(RecordFormat.Key(store + 1), RecordFormat.Key(uint.MaxValue), (key, _) =>
         {
             next = RecordFormat.StoreOf(key);
             return false;

@@ -9,15 +9,16 @@ public sealed class StoredRecords : IStoredRecords
 {
     private readonly IDiskView _disk;
     private readonly uint _store;
+    private readonly KeySpace _space;
     private readonly Func<uint, bool>? _isDropped;
 
-    internal StoredRecords(IDiskView disk, uint store, Func<uint, bool>? isDropped) =>
-        (_disk, _store, _isDropped) = (disk, store, isDropped);
+    internal StoredRecords(IDiskView disk, uint store, KeySpace space, Func<uint, bool>? isDropped) =>
+        (_disk, _store, _space, _isDropped) = (disk, store, space, isDropped);
 
     /// <inheritdoc/>
     public bool TryGet(ReadOnlySpan<byte> key, out Record record)
     {
-        if (_disk.Find(RecordFormat.Key(_store, KeySpace.Records, key)) is not { } bytes)
+        if (_disk.Find(RecordFormat.Key(_store, _space, key)) is not { } bytes)
         {
             RequireStore();
             record = default;
@@ -36,8 +37,8 @@ public sealed class StoredRecords : IStoredRecords
     {
         var copy = visitor;
         _disk.Read(
-            RecordFormat.Key(_store, KeySpace.Records, from),
-            end is null ? RecordFormat.Key(_store, KeySpace.Records + 1) : RecordFormat.Key(_store, KeySpace.Records, end),
+            RecordFormat.Key(_store, _space, from),
+            end is null ? RecordFormat.Key(_store, _space + 1) : RecordFormat.Key(_store, _space, end),
             (key, value) =>
             {
                 var (version, expiresAtMs) = RecordFormat.ReadStamp(ref value);

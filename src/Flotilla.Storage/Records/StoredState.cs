@@ -1,27 +1,37 @@
+using System.Buffers;
 using Flotilla.Data.Cache;
 using Flotilla.Raft;
+using Flotilla.Shards.Image;
 
 namespace Flotilla.Storage.Records;
 
 /// <summary>The state of a replica on disk, after one entry of its log.</summary>
 /// <param name="Group">The replica's group.</param>
+/// <param name="Owner">The data directory that wrote it.</param>
 /// <param name="Store">The number with which all its keys begin.</param>
 /// <param name="Index">The entry.</param>
 /// <param name="Term">Its term.</param>
-/// <param name="Count">The number of records.</param>
-/// <param name="Bytes">The size of their keys and values.</param>
-/// <param name="Parts">The number of parts of its head.</param>
-public sealed record StoredState(GroupId Group, uint Store, LogIndex Index, Term Term, long Count, long Bytes, int Parts);
+/// <param name="Sizes">The sizes of its records and indexes.</param>
+public sealed record StoredState(GroupId Group, Incarnation Owner, uint Store, LogIndex Index, Term Term, IReadOnlyList<SpaceSize> Sizes);
 
-/// <summary>What brings a <see cref="StoredState"/> to a later entry.</summary>
+/// <summary>What brings a store to a later entry.</summary>
 /// <param name="Group">The replica's group.</param>
-/// <param name="Store">Its store, or a new one that replaces it.</param>
 /// <param name="Index">The entry.</param>
 /// <param name="Term">Its term.</param>
-/// <param name="Head">All of the state that is no record, in parts. Not interpreted here.</param>
-/// <param name="Records">The records.</param>
+/// <param name="Changes">The changes of the group's store, or of a new one.</param>
+/// <param name="Head">The rest of the state, in parts that are not interpreted here. Null if a new store gets no head yet.</param>
 public sealed record ReplicaCheckpoint(
-    GroupId Group, uint Store, LogIndex Index, Term Term, IReadOnlyList<byte[]> Head, RecordCheckpoint Records)
+    GroupId Group, LogIndex Index, Term Term, StoreCheckpoint Changes, IEnumerable<ReadOnlyMemory<byte>>? Head)
 {
-    internal StoredState State => new(Group, Store, Index, Term, Records.Count, Records.Bytes, Head.Count);
+    internal uint Store => Changes.Store.Number;
+
+    internal SpaceSize[] Sizes =>
+        [.. Changes.Spaces.Select(static one => new SpaceSize(one.Cache.Space, one.Checkpoint.Count, one.Checkpoint.Bytes))];
+
+    /// <summary>That of a replica. Its head is encoded in a buffer while it is written.</summary>
+    public static ReplicaCheckpoint Of(GroupId group, StateCheckpoint state, ArrayBufferWriter<byte> buffer)
+    {
+        ArgumentNullException.ThrowIfNull(state);
+        return new(group, state.Index, state.Term, state.Changes, state.Head?.Encode(buffer));
+    }
 }

@@ -14,10 +14,10 @@ internal static class SnapshotCatalog
     internal const string ReceivedExtension = ".part";
 
     /// <summary>
-    /// Adds the snapshots to <paramref name="files"/> by group and index, and deletes those of <paramref name="retired"/> groups.
+    /// Adds the snapshots to <paramref name="files"/> by group and index, and deletes those that are retired or in a checkpoint.
     /// Throws as <see cref="SnapshotStore.Open"/> does.
     /// </summary>
-    public static void Load(IDisk disk, SortedDictionary<ulong, List<SnapshotFile>> files, IReadOnlySet<GroupId> retired)
+    public static void Load(IDisk disk, SortedDictionary<ulong, List<SnapshotFile>> files, SnapshotOptions options)
     {
         var byGroup = new SortedDictionary<ulong, List<SnapshotInfo>>();
         foreach (var name in disk.List())
@@ -28,7 +28,7 @@ internal static class SnapshotCatalog
             }
             else if (SnapshotInfo.TryParse(name, out var info))
             {
-                if (retired.Contains(info.Group))
+                if (options.Retired.Contains(info.Group) || info.Index <= options.CheckpointOf(info.Group))
                 {
                     disk.Delete(name);
                     continue;

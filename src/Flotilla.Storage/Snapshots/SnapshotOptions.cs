@@ -13,4 +13,7 @@ public sealed record SnapshotOptions
 
     /// <summary>Retired groups. Their files are deleted without reading them when the directory is opened.</summary>
     public IReadOnlySet<GroupId> Retired { get; init; } = new HashSet<GroupId>();
+
+    /// <summary>Returns the last entry of a group's durable checkpoint, or 0. Snapshots up to there are not needed for a start.</summary>
+    public Func<GroupId, LogIndex> CheckpointOf { get; init; } = static _ => LogIndex.Zero;
 }

@@ -14,8 +14,8 @@ namespace Flotilla.Storage.Snapshots;
 /// <list type="number">
 /// <item>A file is synced before it gets its final name. So a file with the extension <c>.snap</c> is complete, unless it was
 /// damaged later.</item>
-/// <item>Callers release or reset the log only behind a complete snapshot, and the newest snapshot of a group is never deleted.
-/// So at a start there is one that reaches the start of the log. <see cref="Recover"/> checks this.</item>
+/// <item>Callers release or reset the log only behind a complete snapshot or a checkpoint, and the newest of these is never
+/// deleted. So at a start there is one that reaches the start of the log. <see cref="Recover"/> checks this.</item>
 /// <item>Deletions are not synced. If a crash restores a deleted snapshot, it holds committed state, and is deleted again.</item>
 /// </list>
 /// </remarks>
@@ -29,13 +29,14 @@ public sealed class SnapshotStore
     private readonly SortedDictionary<ulong, List<SnapshotFile>> _files = [];
     private readonly Dictionary<GroupId, PartialSnapshot> _partials = [];
     private readonly Leftovers _leftovers;
+    private readonly Func<GroupId, LogIndex> _checkpointOf;
     private SplitMix64 _ids;
 
-    private SnapshotStore(IDisk disk, ulong idSeed)
+    private SnapshotStore(IDisk disk, SnapshotOptions options)
     {
-        _disk = disk;
+        (_disk, _checkpointOf) = (disk, options.CheckpointOf);
         _leftovers = new Leftovers(disk);
-        _ids = new SplitMix64(idSeed);
+        _ids = new SplitMix64(options.IdSeed ?? Machine.Current.UniqueNumber());
     }
 
     /// <summary>The groups with a snapshot, ordered by id.</summary>
@@ -50,15 +51,21 @@ public sealed class SnapshotStore
         }
     }
 
-    /// <summary>The size of all complete snapshots in bytes, including replaced ones that are not deleted yet.</summary>
+    /// <summary>
+    /// The size of all complete snapshots in bytes, including replaced ones that are not deleted yet. The log's writer asks, so it does not
+    /// wait while a large file is deleted.
+    /// </summary>
     public long DiskBytes
     {
         get
         {
-            lock (_lock)
+            if (_lock.TryEnter())
             {
-                return _files.Values.Sum(static files => files.Sum(static f => f.Info.Bytes));
+                field = _files.Values.Sum(static files => files.Sum(static f => f.Info.Bytes));
+                _lock.Exit();
             }
+
+            return field;
         }
     }
 
@@ -72,9 +79,9 @@ public sealed class SnapshotStore
     public static SnapshotStore Open(IDisk disk, SnapshotOptions? options = null)
     {
         ArgumentNullException.ThrowIfNull(disk);
-        var seed = options?.IdSeed ?? Machine.Current.UniqueNumber();
-        var store = new SnapshotStore(disk, seed);
-        SnapshotCatalog.Load(disk, store._files, options?.Retired ?? new HashSet<GroupId>());
+        options ??= new SnapshotOptions();
+        var store = new SnapshotStore(disk, options);
+        SnapshotCatalog.Load(disk, store._files, options);
         return store;
     }
 
@@ -186,16 +193,20 @@ public sealed class SnapshotStore
 
     /// <summary>
     /// Deletes an unneeded snapshot, or the received part of it, as <see cref="Retire"/> does. Does nothing if it is not here.
-    /// Never deletes the newest snapshot of a group, because the log may start behind it.
+    /// Never deletes the newest snapshot of a group before a checkpoint replaces it, because the log may start behind it.
     /// </summary>
-    public void Drop(SnapshotInfo info)
+    /// <param name="info">The snapshot.</param>
+    /// <param name="isUnused">Its replica has never heard of it, so it may go even if it is the newest.</param>
+    public void Drop(SnapshotInfo info, bool isUnused = false)
     {
         ArgumentNullException.ThrowIfNull(info);
         PartialSnapshot? parked;
         lock (_lock)
         {
             var files = FilesOf(info.Group);
-            if (files.Find(f => f.Info == info) is { } file && files.Exists(f => f != file && !f.IsRetired && f.Info.Index >= info.Index))
+            if (files.Find(f => f.Info == info) is { } file
+                && (isUnused || info.Index <= _checkpointOf(info.Group)
+                    || files.Exists(f => f != file && !f.IsRetired && f.Info.Index >= info.Index)))
             {
                 file.IsRetired = true;
             }

@@ -74,6 +74,7 @@ internal static class CallCodec
                     Prefix = Check.Wrap(request.Scan.Prefix),
                     Limit = (uint)request.Scan.Limit,
                     MaxBytes = (uint)request.Scan.MaxBytes,
+                    Counts = request.Scan.Counts,
                 };
                 proto.Scan.Keys.AddRange((request.Scan.Keys ?? []).Select(static key => Check.Wrap(key)));
                 break;
@@ -127,7 +128,11 @@ internal static class CallCodec
                 var maxBytes = Check.Between(proto.Scan.MaxBytes, 1, MaxScanBytes, "the size of a scan is out of range");
                 return CallRequest.ScanPage(
                     proto.Id, shard, hops, timeoutMs,
-                    new ScanRequest(proto.Scan.From.Memory, proto.Scan.Prefix.Memory, limit, maxBytes) { Keys = KeysOf(proto.Scan) },
+                    new ScanRequest(proto.Scan.From.Memory, proto.Scan.Prefix.Memory, limit, maxBytes)
+                    {
+                        Keys = KeysOf(proto.Scan),
+                        Counts = proto.Scan.Counts,
+                    },
                     proto.Stale);
             case Proto.CallRequest.CallOneofCase.Watch:
                 return new(proto.Id, shard, hops, timeoutMs, false, CallKind.Watch, default, default, default)
@@ -281,6 +286,11 @@ internal static class CallCodec
     private static Proto.Page ToProto(ScanPage page)
     {
         var proto = new Proto.Page { Code = (uint)page.Code, More = page.More, Slots = SlotBits.Of(page.Slots) };
+        if (page.Count is { } count)
+        {
+            proto.Count = (ulong)count;
+        }
+
         foreach (var record in page.Records)
         {
             proto.Records.Add(new Proto.Record
@@ -309,7 +319,11 @@ internal static class CallCodec
                 Check.Key(record.Key), record.Value.Memory, VersionProto.Read(record.Version), Check.NonNegative(record.ExpiresAtMs));
         }
 
-        return new ScanPage(Code(proto.Code), records, proto.More) { Slots = SlotBits.Read(proto.Slots) };
+        return new ScanPage(Code(proto.Code), records, proto.More)
+        {
+            Slots = SlotBits.Read(proto.Slots),
+            Count = proto.HasCount ? Check.NonNegative(proto.Count) : null,
+        };
     }
 
     private static ResultCode Code(uint code)

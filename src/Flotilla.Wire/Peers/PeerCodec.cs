@@ -28,6 +28,7 @@ public static class PeerCodec
             ClusterId = frame.ClusterId,
             MemoryPercent = frame.MemoryPercent,
             MemoryBudget = frame.MemoryBudget,
+            DiskRoom = frame.DiskRoom,
             LatenessMs = frame.LatenessMs,
             Ping = frame.Ping,
             Pong = frame.Pong,
@@ -125,6 +126,7 @@ public static class PeerCodec
         into.ClusterId = proto.ClusterId;
         into.MemoryPercent = proto.MemoryPercent;
         into.MemoryBudget = proto.MemoryBudget;
+        into.DiskRoom = proto.DiskRoom;
         into.LatenessMs = proto.LatenessMs;
         into.Ping = proto.Ping;
         into.Pong = proto.Pong;

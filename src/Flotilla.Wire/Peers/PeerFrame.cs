@@ -82,6 +82,9 @@ public sealed class PeerFrame
     /// </summary>
     public ulong MemoryBudget { get; set; }
 
+    /// <summary>Likewise, by how many bytes the records on its disk may grow.</summary>
+    public ulong DiskRoom { get; set; }
+
     /// <summary>How late the sender's loops react, in milliseconds; 1 for not at all, and 0 if the frame doesn't say.</summary>
     public uint LatenessMs { get; set; }
 
@@ -134,6 +137,7 @@ public sealed class PeerFrame
         Publications.Clear();
         MemoryPercent = 0;
         MemoryBudget = 0;
+        DiskRoom = 0;
         LatenessMs = 0;
         ReportFrom = 0;
         Report = null;

@@ -16,8 +16,8 @@ public sealed class Views
         var result = await Terminal.RunAsync("status", "--endpoint", server.Url);
         Assert.Equal(0, result.Exit);
         var lines = result.Out.Split('\n');
-        Assert.Equal("#node\thttp\trpc\talive\tleads\treplicas\tkeys\tmemory\trelease", lines[0]);
-        Assert.Equal($"n1\t{server.Address}\t127.0.0.1:50051\tyes\t1\t2\t17\t-\t-", lines[1]);
+        Assert.Equal("#node\thttp\trpc\talive\tleads\treplicas\tkeys\tmemory\trelease\ton disk\thits", lines[0]);
+        Assert.Equal($"n1\t{server.Address}\t127.0.0.1:50051\tyes\t1\t2\t17\t-\t-\t-\t-", lines[1]);
         Assert.StartsWith("n2\t", lines[2], StringComparison.Ordinal);
         Assert.Contains("\tno\t", lines[2], StringComparison.Ordinal);
         Assert.Equal("#shard\tstate\tmode\tleader\tterm\tvoters\tin sync\tslots\tkeys\tcommit\tlag", lines[4]);
@@ -100,7 +100,7 @@ public sealed class Views
         };
         var result = await Terminal.RunAsync("status", "--endpoint", server.Url);
         var lines = result.Out.Split('\n');
-        Assert.EndsWith("\t~32\t-\t-", lines[1], StringComparison.Ordinal);
+        Assert.EndsWith("\t~32\t-\t-\t-\t-", lines[1], StringComparison.Ordinal);
         Assert.Equal("1\tactive\tasync (sealing)\tn1\t7\tn1 n2\t-\t8192\t~25\t120\tn1:20 n2:?", lines[5]);
         Assert.Equal("2\tactive\tquorum\t-\t3\tn1 n2\t-\t8192\t~7\t5\tn2:?", lines[6]);
         Assert.Contains("Shard 1: leaving async waits for n2", result.Err, StringComparison.Ordinal);

@@ -48,10 +48,11 @@ public sealed class Deciding
     [Fact]
     public void Every_measure_counts()
     {
-        var rules = Rules with { Requests = null, P99 = TimeSpan.FromMilliseconds(50), Memory = 0.5, Keys = 100 };
+        var rules = Rules with { Requests = null, P99 = TimeSpan.FromMilliseconds(50), Memory = 0.5, Disk = 0.5, Keys = 100 };
         Assert.Equal(4, Of(new(0, P99: TimeSpan.FromMilliseconds(51))));
         Assert.Equal(5, Of(new(0, MemoryUsed: 80, MemoryBudget: 100)));
         Assert.Equal(4, Of(new(0, Keys: 301)));
+        Assert.Equal(4, Of(new(0, DiskShare: 0.6)));
         Assert.Null(Of(new(0, P99: TimeSpan.FromMilliseconds(50), Keys: 300, MemoryUsed: 50, MemoryBudget: 100)));
 
         int? Of(LoadLook load) => ScaleDecision.Of(Cluster(3, 3) with { Load = [load, load, load] }, rules).Wish?.Nodes;

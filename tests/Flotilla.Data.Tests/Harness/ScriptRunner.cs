@@ -163,13 +163,13 @@ internal static class ScriptRunner
 
     private static BTree Reloaded(IRecordView view, TreeLimits limits)
     {
-        var loader = new BTreeLoader(limits);
+        var tree = new BTree(limits);
         foreach (var record in Model.Gather(view, [], []))
         {
-            loader.Add(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs);
+            tree.Put(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs);
         }
 
-        return loader.Finish();
+        return tree;
     }
 
     private static void MustBe(bool expected, bool actual, string what)

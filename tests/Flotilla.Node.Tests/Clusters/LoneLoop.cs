@@ -1,13 +1,16 @@
 using Flotilla.Machines.Sockets;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.Memory;
 using Flotilla.Storage;
 using Flotilla.Storage.Checkpoints;
+using Flotilla.Storage.Records;
 using Flotilla.Storage.Snapshots;
 using Flotilla.Testing;
+using Flotilla.Testing.Records;
 using Flotilla.Topology;
 using Microsoft.Extensions.Logging.Abstractions;
 
@@ -19,6 +22,7 @@ internal sealed class LoneLoop : IDisposable
     private readonly Wal _wal;
     private readonly WalWriter _writer;
     private readonly SnapshotWorker _snapshots;
+    private readonly LocalRecords _records;
     private readonly EventLoops _loops = new(1);
     private readonly NoNode _node = new();
     private readonly NodeId[] _voters;
@@ -29,14 +33,19 @@ internal sealed class LoneLoop : IDisposable
         _wal = Wal.Open(new SimulatedDisk(), new WalOptions { SegmentBytes = 1 << 20 });
         _writer = new WalWriter(
             _wal, _node.Fail, static () => true, new LogUpkeep(1 << 20, 0, static () => 0, static () => long.MaxValue));
+        var disk = new DiskWatch(voters[0], static () => long.MaxValue, 0, NullLogger.Instance);
+        _records = new(new RecordStores(new SimulatedRecordDisk(new SimulatedDisk())), disk, new(NullLogger.Instance), _node.Fail);
         var files = new SimulatedDisk();
         _snapshots = new SnapshotWorker(
             SnapshotStore.Open(files), CheckpointStore.Open(files),
             _writer.EndCheckpoint, static _ => true,
-            _node.Fail, NullLogger.Instance);
+            _node.Fail, NullLogger.Instance)
+        {
+            Records = _records,
+        };
         Loop = new ShardLoop(
             _loops.Next(), LoopLimits.Default,
-            new LoopServices(_writer, _snapshots, new HeardPulses(), new LatenessWatch(voters[0]), _node),
+            new LoopServices(_writer, _snapshots, _records, new HeardPulses(), new LatenessWatch(voters[0]), _node),
             new QuietShards(voters[0], new RaftOptions(), 0, new HeardPulses(), static (_, _) => { }));
         _voters = voters;
         Hosted = Make(new GroupId(1));
@@ -63,7 +72,9 @@ internal sealed class LoneLoop : IDisposable
             new ShardId(1), group, _voters, [.. Enumerable.Range(0, Slot.Count).Select(s => new Slot((ushort)s))]);
         return new HostedReplica(
             Loop, shard, _voters[0],
-            new Replica(shard, _voters[0], new Incarnation(1), new ReplicaOptions(), RaftRecovery.Empty, 1, NodeClock.Read()));
+            new Replica(
+                shard, _voters[0], new Incarnation(1), new ReplicaOptions(), RaftRecovery.Empty, 1, NodeClock.Read(),
+                _records.Stores.Create().Records));
     }
 
     public void Start()
@@ -102,6 +113,7 @@ internal sealed class LoneLoop : IDisposable
     {
         await Loop.StopAsync();
         await _snapshots.DisposeAsync();
+        await _records.DisposeAsync();
         await _writer.StopAsync();
         _loops.Dispose();
         _wal.Dispose();

@@ -16,6 +16,10 @@ internal sealed class NoNode : ILoopHost
 
     public bool IsDiskLow { get; set; }
 
+    public bool CannotRead => false;
+
+    public long MaxBatchBytes => long.MaxValue;
+
     public string? NoWritesBecause => IsDiskLow ? "the disk is low" : null;
 
     public string? NoRegisterWritesBecause => null;
@@ -25,8 +29,6 @@ internal sealed class NoNode : ILoopHost
     public bool IsFull => false;
 
     public MemoryLevels Memory => MemoryLevels.None;
-
-    public long MemoryFor(HostedReplica hosted) => long.MaxValue;
 
     public void Send(List<OutboundMessage> messages)
     {

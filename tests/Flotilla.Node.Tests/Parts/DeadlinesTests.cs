@@ -1,3 +1,4 @@
+using Flotilla.Data.Cache;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
 using Flotilla.Shards;
@@ -49,7 +50,8 @@ public sealed class DeadlinesTests
     internal static HostedReplica Make(int number)
     {
         var shard = new ShardGenesis(new ShardId((ushort)number), new GroupId((ulong)number), [Node], [new Slot(1)]);
-        var replica = new Replica(shard, Node, new Incarnation(1), new ReplicaOptions(), RaftRecovery.Empty, 1, NodeClock.Read());
+        var replica = new Replica(
+            shard, Node, new Incarnation(1), new ReplicaOptions(), RaftRecovery.Empty, 1, NodeClock.Read(), new CachedStore(1).Records);
         return new HostedReplica(loop: null!, shard, Node, replica);
     }
 }

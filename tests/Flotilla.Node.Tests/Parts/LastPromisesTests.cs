@@ -34,10 +34,13 @@ public sealed class LastPromisesTests : IDisposable
         using var goOn = new ManualResetEventSlim();
         var disk = new SlowRenames(new FileDisk(_path), goOn);
         using var loops = new Machines.Sockets.EventLoops(1);
+        var records = directory.OpenRecords();
         var state = new NodeState(
-            flags.Compute(), flags, [], HasEntered: false, directory.Incarnation, directory.BootNumber, wal, directory.OpenSnapshots(wal),
+            flags.Compute(), flags, [], HasEntered: false, directory.Incarnation, directory.BootNumber, wal,
+            directory.OpenSnapshots(wal, records),
             directory.OpenCheckpoints(wal), static () => long.MaxValue, directory.Topology, [], directory.Host, [], directory.Retire)
         {
+            Records = records,
             Rollback = new RollbackFiles(disk, directory.Incarnation),
         };
         await using var shell = new NodeShell(options, state, loops, NullLoggerFactory.Instance);

@@ -45,7 +45,7 @@ public sealed class ShardLoopTests
         loop.Start();
         var late = loop.Make(new GroupId(2));
         var isReluctant = new TaskCompletionSource<bool>();
-        loop.Loop.Inbox.Post(LoopInput.ForAct(late, (replica, _) => isReluctant.SetResult(replica.Reluctant)));
+        loop.Loop.Inbox.Post(LoopInput.ForAct(late, (replica, _) => isReluctant.SetResult(replica.Raft.Reluctant)));
         loop.Loop.Add(late);
         Assert.True(await isReluctant.Task.Within(AtOnce));
     }

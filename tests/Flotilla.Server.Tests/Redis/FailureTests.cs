@@ -64,7 +64,7 @@ public sealed class FailureTests : RedisTest
     [InlineData(ResultCode.SlotMoving, null, "-TRYAGAIN", "-UNAVAILABLE")]
     [InlineData(ResultCode.ReplicaUnavailable, null, "-NOREPLICAS", "-UNAVAILABLE")]
     [InlineData(ResultCode.Overloaded, "the memory of n1 is full", "-OOM", "-OOM")]
-    [InlineData(ResultCode.Overloaded, "the disks of n1 are full. Free space there", "-MISCONF", "-MISCONF")]
+    [InlineData(ResultCode.Overloaded, "the disks of n1 are full. Free space there", "-OOM", "-OOM")]
     public async Task No_error_makes_a_library_repeat_a_pipeline_with_a_write(ResultCode code, string? detail, string alone, string first)
     {
         var client = await StartAsync();

@@ -406,12 +406,6 @@ internal sealed class Fleet
             Later(node, SnapshotMicroseconds / 2, (replica, clock) =>
             {
                 node.Snapshot = node.Snapshot?.Index > store.Snapshot.Index ? node.Snapshot : store.Snapshot;
-                if (!replica.MakeWayFor(store.Snapshot))
-                {
-                    replica.SnapshotOvertaken(store.Snapshot, clock);
-                    return;
-                }
-
                 Later(node, SnapshotMicroseconds / 2, (replica, clock) =>
                 {
                     node.SnapshotsInstalled++;
@@ -459,7 +453,7 @@ internal sealed class Fleet
 
     private void CompareStates(Replica replica, IRecordView? records)
     {
-        if (replica.IsMakingWay || MayDiffer)
+        if (MayDiffer)
         {
             return;
         }

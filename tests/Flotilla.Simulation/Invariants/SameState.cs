@@ -25,7 +25,7 @@ public sealed class SameState : Invariant
         }
 
         var applied = hosted.Replica.LastApplied;
-        if (_seen.GetValueOrDefault(hosted) != applied && applied.Value % OneIn == 0 && !hosted.Replica.IsMakingWay)
+        if (_seen.GetValueOrDefault(hosted) != applied && applied.Value % OneIn == 0)
         {
             Check(hosted);
         }

@@ -18,7 +18,7 @@ public sealed class SumsStay(World world) : Invariant
     public override void Stepped(HostedReplica hosted)
     {
         var replica = hosted.Replica;
-        if (replica.IsMakingWay || _seen.GetValueOrDefault(hosted) == replica.LastApplied)
+        if (_seen.GetValueOrDefault(hosted) == replica.LastApplied)
         {
             return;
         }

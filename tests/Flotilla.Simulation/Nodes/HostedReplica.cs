@@ -21,11 +21,8 @@ public sealed class HostedReplica(SimulatedNode node, ShardGenesis genesis)
     /// <summary>The replica; a new one after each start of the node.</summary>
     public Replica Replica { get; private set; } = null!;
 
-    /// <summary>The disk behind its cache; null if all records are in memory.</summary>
-    public SimulatedRecords? OnDisk { get; set; }
-
     /// <summary>All its records, wherever they are.</summary>
-    public IRecordView Records => Replica.Cache is null ? Replica.Records : OnDisk!.All();
+    public IRecordView Records => Replica.Cache is null ? Replica.Records : node.Records!.All(Replica.Cache.TakeCheckpoint());
 
     /// <summary>The format level of a snapshot that is on disk and not installed yet; 0 if there is none.</summary>
     public int ReceivedLevel { get; set; }

@@ -2,6 +2,7 @@ using Flotilla.Registers;
 using Flotilla.Shards;
 using Flotilla.Simulation.Moves;
 using Flotilla.Storage.Checkpoints;
+using Flotilla.Storage.Records;
 using Flotilla.Storage.Snapshots;
 using Flotilla.Topology.Gossip;
 
@@ -33,12 +34,13 @@ public sealed partial class SimulatedNode
 
     private void StartReplica(HostedReplica hosted, SnapshotStore store)
     {
-        var recovered = store.Recover(hosted.Genesis.Group, _wal!.Recovered(hosted.Genesis.Group));
+        var (group, found) = (hosted.Genesis.Group, _wal!.Recovered(hosted.Genesis.Group));
+        var loaded = Records is null ? null : LoadedState.Recover(Records.Stores, store, group, found, SimulatedRecords.ImportBytes);
+        var recovered = Records is null ? store.Recover(group, found) : found with { Snapshot = loaded?.Meta };
         var log = ReadLog(hosted.Genesis, recovered);
-        hosted.OnDisk = SimulatedRecords.For(_world, hosted, _chance);
-        var restored = recovered.Snapshot is { } snapshot
-            ? SimulatedSnapshots.Load(store, SnapshotInfo.Of(hosted.Genesis.Group, snapshot), hosted.OnDisk)
-            : default;
+        var restored = Records is null && store.Latest(group) is { } snapshot
+            ? SimulatedSnapshots.Load(store, snapshot, null)
+            : (State: loaded?.Machine, loaded?.Configuration);
         recovered = recovered with
         {
             SnapshotConfiguration = restored.Configuration,
@@ -65,7 +67,7 @@ public sealed partial class SimulatedNode
             recovered,
             _chance.Next(),
             Clock.Read(),
-            hosted.OnDisk?.Cache,
+            Records?.Stores.Create().Records,
             restored: restored.State,
             boot: (ulong)Boot,
             registers: registers);

@@ -92,6 +92,9 @@ public sealed partial class SimulatedNode
     /// <summary>The highest format level that the process knows to be committed in a shard.</summary>
     public int Level { get; set; } = FormatLevel.First;
 
+    /// <summary>Its records on disk; null in runs that have all records in memory.</summary>
+    public SimulatedRecords? Records { get; private set; }
+
     /// <summary>How often it was started.</summary>
     public int Boot { get; private set; }
 
@@ -111,8 +114,13 @@ public sealed partial class SimulatedNode
             Owner = Incarnation.Value,
             GenerationSeed = _chance.Next(),
         });
-        var store = _store = SnapshotStore.Open(
-            Disk.Folder("snapshots"), new SnapshotOptions { IdSeed = _chance.Next(), Retired = _retired.Keys.ToHashSet() });
+        Records = _world.Options.CacheBytes == 0 ? null : new SimulatedRecords(_world, this, _chance.Fork());
+        var store = _store = SnapshotStore.Open(Disk.Folder("snapshots"), new SnapshotOptions
+        {
+            IdSeed = _chance.Next(),
+            Retired = _retired.Keys.ToHashSet(),
+            CheckpointOf = group => Records?.Stores.StateOf(group)?.Index ?? default,
+        });
         Boot++;
         _checkpoints = CheckpointStore.Open(Disk.Folder("snapshots"), (ulong)Boot, _retired.Keys.ToHashSet());
         ForgetRetired();
@@ -261,7 +269,7 @@ public sealed partial class SimulatedNode
     {
         foreach (var hosted in Replicas)
         {
-            Post(hosted, (replica, _) => replica.Reluctant = reluctant);
+            Post(hosted, (replica, _) => replica.Raft.Reluctant = reluctant);
         }
     }
 
@@ -272,7 +280,7 @@ public sealed partial class SimulatedNode
     {
         foreach (var hosted in Replicas)
         {
-            Post(hosted, (replica, _) => replica.Reluctant = replica.HasNoRoom = full);
+            Post(hosted, (replica, _) => replica.Raft.Reluctant = replica.HasNoRoom = full);
         }
     }
 
@@ -339,7 +347,7 @@ public sealed partial class SimulatedNode
         }
 
         CarryRegisters(hosted, output);
-        hosted.OnDisk?.CarryOut(output);
+        Records?.CarryOut(hosted, output);
         foreach (var invariant in _world.Invariants)
         {
             invariant.Stepped(hosted);
@@ -351,7 +359,7 @@ public sealed partial class SimulatedNode
             _snapshots!.Write(hosted, image);
         }
 
-        var busy = output.Image is not null
+        var busy = output.Image is not null || output.Checkpoint is not null
             || output.RegisterPersist is not null
             || inbox.Count + output.Effects.Count + output.Replies.Count + output.Pages.Count + output.RegisterSends.Count > 0;
         foreach (var (id, result) in output.Replies)

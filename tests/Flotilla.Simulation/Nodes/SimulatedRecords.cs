@@ -1,85 +1,129 @@
+using System.Buffers;
 using Flotilla.Data;
 using Flotilla.Data.Cache;
+using Flotilla.Raft;
 using Flotilla.Shards;
+using Flotilla.Shards.Image;
+using Flotilla.Storage.Records;
 using Flotilla.Testing.Records;
 
 namespace Flotilla.Simulation.Nodes;
 
 /// <summary>
-/// The disk behind a replica's tiny cache, until a start or a snapshot replaces both. Reads fail, or end late and in any order. A
-/// checkpoint may fail, or overtake a read that has seen the older records.
+/// The records of one process on its disk, behind tiny caches. Reads fail, or end late and in any order. A checkpoint may fail, lose power
+/// at any step, or overtake a read that has seen the older records.
 /// </summary>
-public sealed class SimulatedRecords(World world, HostedReplica hosted, Chance chance)
+public sealed class SimulatedRecords(World world, SimulatedNode node, Chance chance)
 {
-    private readonly CachedRecords _records = new(chance.Hit(0.3) ? 0 : chance.Between(0, world.Options.CacheBytes));
-    private readonly int _boot = hosted.Node.Boot;
-    private bool _isWriting;
+    /// <summary>An import takes several commits.</summary>
+    public const int ImportBytes = 1000;
 
-    /// <summary>The cache.</summary>
-    public RecordCache Cache => _records.Cache;
+    private readonly int _boot = node.Boot + 1;
+    private readonly ArrayBufferWriter<byte> _buffer = new();
+    private readonly List<(HostedReplica Hosted, StateCheckpoint Checkpoint)> _writing = [];
 
-    /// <summary>New and empty records; null in runs without caches.</summary>
-    public static SimulatedRecords? For(World world, HostedReplica hosted, Chance chance) =>
-        world.Options.CacheBytes == 0 ? null : new(world, hosted, chance.Fork());
+    /// <summary>The stores.</summary>
+    public RecordStores Stores { get; } = new(new SimulatedRecordDisk(node.Disk.Folder("records")), node.Incarnation);
 
-    /// <summary>All present records.</summary>
-    public IRecordView All() => _records.All();
+    /// <summary>The size of each cache.</summary>
+    public long CacheBytes { get; } = chance.Hit(0.3) ? 0 : chance.Between(0, world.Options.CacheBytes);
+
+    /// <summary>All records of a checkpoint that was just taken.</summary>
+    public IRecordView All(StoreCheckpoint taken) => taken.Records.Over(Stores.RecordsOf(taken.Store.Records, Stores.Disk.TakeView()));
 
     /// <summary>Carries out what a flush wants from the disk.</summary>
-    public void CarryOut(ReplicaOutput output)
+    public void CarryOut(HostedReplica hosted, ReplicaOutput output)
     {
-        if (output.Image?.Records is RecordCheckpoint ofImage)
+        hosted.Replica.Cache!.MaxBytes = CacheBytes;
+        if (output.Image is { } image)
         {
-            _ = _records.All(ofImage); // Makes them readable.
+            _ = All(image.Changes!); // Makes them readable.
         }
 
         foreach (var read in output.Reads)
         {
             world.Count(hosted.Replica.IsPaused ? "read for apply" : hosted.Replica.ServesByRegisters ? "read for registers" : "read");
-            Later(() => Read(read));
+            Later(hosted, () => Read(hosted, read));
         }
 
-        if (!_isWriting && chance.Hit(0.3) && Cache.TakeCheckpoint() is { Changes.Count: > 0 } checkpoint)
+        if (output.Checkpoint is { } checkpoint)
         {
-            _isWriting = true;
-            Later(() => Write(checkpoint));
+            _writing.Add((hosted, checkpoint));
+            Later(hosted, () => Write(hosted, checkpoint));
+        }
+        else if (hosted.Replica is { WritesCheckpoint: false, Lag: CheckpointLag.None, Cache.UnwrittenBytes: > 0 } && chance.Hit(0.05))
+        {
+            node.Post(hosted, (replica, _) => replica.Lag = (CheckpointLag)chance.Below(4));
         }
     }
 
-    private void Read(RecordRead read)
+    /// <summary>The process is about to end, perhaps while it writes a checkpoint.</summary>
+    public void Interrupt()
     {
-        _records.Disk.FailsReads = chance.Hit(0.05);
+        foreach (var hosted in node.Replicas.Where(_ => chance.Hit(0.5)))
+        {
+            if ((_writing.Find(one => one.Hosted == hosted).Checkpoint ?? hosted.Replica.TakeLastCheckpoint()) is { } checkpoint)
+            {
+                world.Count("torn checkpoint of records");
+                node.Disk.PowerOffAfter(chance.Below(7));
+                _ = TryCommit(hosted.Genesis.Group, checkpoint);
+                return;
+            }
+        }
+    }
+
+    private void Read(HostedReplica hosted, RecordRead read)
+    {
+        var disk = (SimulatedRecordDisk)Stores.Disk;
+        disk.OnRead = chance.Hit(0.05) ? static () => throw new IOException("The simulated read has failed.") : null;
         try
         {
-            read.Execute(_records.Stored);
-            Later(() => hosted.Node.Post(hosted, (replica, _) => replica.RecordsFetched(read)));
+            read.Execute(Stores.RecordsOf(read.Cache));
+            Later(hosted, () => node.Post(hosted, (replica, _) => replica.RecordsFetched(read)));
         }
         catch (IOException)
         {
             world.Count("failed read");
-            Later(() => Read(read));
+            if (!Stores.IsDropped(read.Cache.Store!.Number))
+            {
+                Later(hosted, () => Read(hosted, read));
+            }
         }
+
+        disk.OnRead = null;
     }
 
-    private void Write(RecordCheckpoint checkpoint)
+    private void Write(HostedReplica hosted, StateCheckpoint checkpoint)
     {
-        (_isWriting, _records.Disk.IsFull) = (false, chance.Hit(0.1));
+        _writing.Remove((hosted, checkpoint));
+        var isWritten = !chance.Hit(0.05) && TryCommit(hosted.Genesis.Group, checkpoint);
+        world.Count(isWritten ? "checkpoint of records" : "failed checkpoint of records");
+        Later(hosted, () => node.Post(hosted, (replica, clock) =>
+        {
+            replica.CheckpointTaken(isWritten ? checkpoint : null, clock);
+            replica.Lag = CheckpointLag.None;
+        }));
+    }
+
+    private bool TryCommit(GroupId group, StateCheckpoint checkpoint)
+    {
         try
         {
-            _records.Write(checkpoint);
-            Later(() => Cache.Committed(checkpoint));
+            Stores.Commit(ReplicaCheckpoint.Of(group, checkpoint, _buffer));
+            return true;
         }
         catch (IOException)
         {
-            world.Count("failed checkpoint of records");
+            return false;
         }
     }
 
-    private void Later(Action action) => world.Scheduler.After(chance.Exponential(chance.Hit(0.02) ? 10_000 : 50), () =>
-    {
-        if (hosted.Node.Up && hosted.Node.Boot == _boot && !hosted.IsGone)
+    private void Later(HostedReplica hosted, Action action) =>
+        world.Scheduler.After(chance.Exponential(chance.Hit(0.02) ? 10_000 : 50), () =>
         {
-            action();
-        }
-    });
+            if (node.Up && node.Boot == _boot && !hosted.IsGone)
+            {
+                action();
+            }
+        });
 }

@@ -3,6 +3,7 @@ using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Shards;
 using Flotilla.Shards.Image;
+using Flotilla.Storage.Records;
 using Flotilla.Storage.Snapshots;
 using Flotilla.Testing;
 using Flotilla.Topology;
@@ -20,8 +21,15 @@ internal sealed class SimulatedSnapshots(World world, SimulatedNode node, Snapsh
     /// <summary>Reads a snapshot's file.</summary>
     public static (StateMachine? State, Configuration? Configuration) Load(SnapshotStore store, SnapshotInfo info, SimulatedRecords? into)
     {
+        if (into is not null)
+        {
+            using var import = new SnapshotImport(into.Stores, store, info, SimulatedRecords.ImportBytes);
+            var loaded = import.Finish();
+            return (loaded.Machine, loaded.Configuration);
+        }
+
         using var reader = store.OpenRead(info);
-        var image = new ImageReader(into?.Cache);
+        var image = new ImageReader();
         while (reader.TryRead(out var block))
         {
             image.Read(block.ToArray());
@@ -107,6 +115,7 @@ internal sealed class SimulatedSnapshots(World world, SimulatedNode node, Snapsh
     /// <summary>The process is about to end, perhaps while it writes an image.</summary>
     public void Interrupt(SimulatedDisk disk)
     {
+        node.Records?.Interrupt();
         if (_writing.Count > 0 && chance.Hit(0.5))
         {
             world.Count("torn snapshot");
@@ -147,31 +156,15 @@ internal sealed class SimulatedSnapshots(World world, SimulatedNode node, Snapsh
         {
             var info = receiver.Complete();
             _underWay.Forget(hosted.Genesis.Group);
-            var records = SimulatedRecords.For(world, hosted, chance);
-            var (state, configuration) = Load(store, info, records);
+            var (state, configuration) = Load(store, info, node.Records);
             hosted.ReceivedLevel = configuration!.Level;
             world.Say(hosted, $"has received snapshot {info.Meta}");
-            var loadingUs = chance.Between(100, 300_000);
-            node.Post(hosted, (replica, clock) =>
+            After(hosted, chance.Between(100, 300_000), () => node.Post(hosted, (replica, clock) =>
             {
-                if (!replica.MakeWayFor(info.Meta))
-                {
-                    world.Count("overtaken snapshot");
-                    replica.SnapshotOvertaken(info.Meta, clock);
-                    return;
-                }
-
-                After(hosted, loadingUs, () =>
-                {
-                    world.Count("installed snapshot");
-                    hosted.Installed++;
-                    node.Post(hosted, (replica, clock) =>
-                    {
-                        replica.SnapshotInstalled(info.Meta, state!, configuration!, clock);
-                        hosted.OnDisk = replica.Cache == records?.Cache ? records : hosted.OnDisk;
-                    });
-                });
-            });
+                world.Count(info.Index > replica.LastApplied ? "installed snapshot" : "overtaken snapshot");
+                hosted.Installed += info.Index > replica.LastApplied ? 1 : 0;
+                replica.SnapshotInstalled(info.Meta, state!, configuration!, clock);
+            }));
         }
         catch (IOException e)
         {

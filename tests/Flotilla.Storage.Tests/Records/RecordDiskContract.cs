@@ -1,8 +1,10 @@
 using System.Text;
+using Flotilla.Data;
 using Flotilla.Data.Cache;
 using Flotilla.Machines.Disk;
 using Flotilla.Raft;
 using Flotilla.Storage.Records;
+using Flotilla.Testing;
 using Flotilla.Testing.Records;
 using Version = Flotilla.Data.Version;
 
@@ -26,7 +28,7 @@ public abstract class RecordDiskContract
             disk.Commit(static batch => batch.Delete("a"u8));
             disk.Commit(static _ => { });
             Put(disk, "c=4", "d=5");
-            disk.Compact([0], [255]);
+            disk.Compact(CancellationToken.None);
             Assert.Equal("a=1 b= c=3", Text(view));
             Assert.Equal("1"u8.ToArray(), view.Find("a"u8));
         }
@@ -79,49 +81,58 @@ public abstract class RecordDiskContract
     public void The_largest_records_come_back_as_they_were()
     {
         using var disk = Open();
-        var (stores, cache) = (new RecordStores(disk), new RecordCache());
+        var stores = new RecordStores(disk);
+        var cache = stores.Create().Records;
         cache.Put(Enumerable.Repeat(byte.MaxValue, RecordCache.MaxKeyBytes).ToArray(), new byte[3 << 20], Version.Never, long.MaxValue);
         cache.Put([0], [], Version.None, 0);
-        var checkpoint = Checkpoint(stores.Create(), 1, cache);
+        var checkpoint = Checkpoint(cache, 1);
         stores.Commit(checkpoint);
-        cache.Committed(checkpoint.Records);
+        checkpoint.Changes.Committed();
         Assert.Empty(cache.TakeCheckpoint().Changes);
-        Assert.Equal(RecordLines.Of(cache), RecordLines.Of(cache.TakeCheckpoint().Over(stores.RecordsOf(checkpoint.Store))));
+        Assert.Equal(RecordLines.Of(cache), RecordLines.Of(cache.TakeCheckpoint().Over(stores.RecordsOf(cache))));
     }
 
     [Fact]
     public void Replaced_unfinished_and_removed_stores_leave_nothing_and_never_return()
     {
         using var disk = Open();
-        var (stores, cache) = (new RecordStores(disk), new RecordCache());
-        cache.Put("k"u8, new byte[1 << 20], default, 0);
-        uint[] numbers = [stores.Create(), stores.Create(), stores.Create(), stores.Create()];
-        Array.ForEach(numbers, store => stores.Import(store, cache.TakeCheckpoint()));
-        stores.Abandon(numbers[2]);
-        stores.Commit(Checkpoint(numbers[0], 1, cache));
-        stores.Commit(Checkpoint(numbers[1], 2, cache));
-        Assert.All([1, 3], kept => Assert.True(stores.RecordsOf(numbers[kept]).TryGet("k"u8, out _)));
-        Assert.All([0, 2], dropped => Assert.Throws<IOException>(() => stores.RecordsOf(numbers[dropped]).TryGet("k"u8, out _)));
-        Assert.Throws<InvalidOperationException>(() => stores.Commit(Checkpoint(numbers[0], 3, cache)));
-        Assert.Throws<InvalidOperationException>(() => stores.Commit(Checkpoint(numbers[1], 1, cache)));
+        var stores = new RecordStores(disk);
+        var caches = Enumerable.Range(0, 4).Select(_ => stores.Create().Records).ToList();
+        caches.ForEach(static cache => cache.Put("k"u8, new byte[1 << 20], default, 0));
+        caches.ForEach(cache => stores.Commit(Checkpoint(cache, 1) with { Head = null }));
+        stores.Abandon(caches[2].Store!.Number);
+        stores.Commit(Checkpoint(caches[0], 1));
+        stores.Commit(Checkpoint(caches[1], 2));
+        Assert.All([1, 3], kept => Assert.True(stores.RecordsOf(caches[kept]).TryGet("k"u8, out _)));
+        Assert.All([0, 2], dropped => Assert.Throws<IOException>(() => stores.RecordsOf(caches[dropped]).TryGet("k"u8, out _)));
+        Assert.Throws<InvalidOperationException>(() => stores.Commit(Checkpoint(caches[0], 3)));
+        Assert.Throws<InvalidOperationException>(() => stores.Commit(Checkpoint(caches[1], 1)));
+        Assert.Throws<DamagedRecordsException>(() => new RecordStores(disk, new Incarnation(7)));
 
         stores = new RecordStores(disk);
-        Assert.DoesNotContain(stores.Create(), numbers);
+        Assert.Equal(5u, stores.Create().Number);
         stores.Remove(Group);
-        Array.ForEach(numbers, stores.Compact);
+        stores.Commit();
+        disk.Compact(CancellationToken.None);
         Assert.Equal("", Text(disk));
         Assert.InRange(disk.Bytes, 0, 20_000);
     }
 
     [Fact]
-    public void The_format_stays()
+    public void The_format_stays_and_a_cleared_index_leaves_nothing()
     {
         using var disk = Open();
-        var (stores, cache) = (new RecordStores(disk), new RecordCache());
+        var stores = new RecordStores(disk, new Incarnation(7));
+        var cache = stores.Create().Records;
         cache.Put("k"u8, "v"u8, new Version(1, 2, 300, 4), 5);
-        stores.Commit(Checkpoint(stores.Create(), 9, cache));
+        cache.OpenIndex(KeySpace.Expiry).Add("e"u8);
+        cache.OpenIndex(KeySpace.Staged).Add("s"u8);
+        stores.Commit(Checkpoint(cache, 8));
+        cache.OpenIndex(KeySpace.Staged).Clear();
+        stores.Commit(Checkpoint(cache, 9));
         Assert.Equal(
-            "00000000FFFFFFFFFFFFFFFF=01010901010201 000000010000000000=AA 00000001016B=0102AC02040576",
+            "00000000FFFFFFFFFFFFFFFF=0107010901010102020101050000 000000010000000000=AA 00000001016B=0102AC02040576 "
+                + "000000010265=0000000000",
             Text(disk, show: Convert.ToHexString));
     }
 
@@ -140,16 +151,14 @@ public abstract class RecordDiskContract
         return string.Join(' ', pairs);
     }
 
-    private static ReplicaCheckpoint Checkpoint(uint store, ulong index, RecordCache cache) =>
-        new(Group, store, new LogIndex(index), new Term(1), [[0xAA]], cache.TakeCheckpoint());
+    private static ReplicaCheckpoint Checkpoint(RecordCache cache, ulong index) =>
+        new(Group, new LogIndex(index), new Term(1), cache.Store!.TakeCheckpoint(), [new byte[] { 0xAA }]);
 }
 
 /// <summary>The stand-in.</summary>
-public sealed class SimulatedRecordDiskTests : RecordDiskContract, IDisposable
+public sealed class SimulatedRecordDiskTests : RecordDiskContract
 {
-    private readonly SimulatedRecordDisk _disk = new();
+    private readonly SimulatedDisk _disk = new();
 
-    public void Dispose() => _disk.Dispose();
-
-    protected override IRecordDisk Open() => _disk;
+    protected override IRecordDisk Open() => new SimulatedRecordDisk(_disk);
 }

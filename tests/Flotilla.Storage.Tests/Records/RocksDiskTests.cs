@@ -2,6 +2,7 @@ using System.Diagnostics;
 using System.Globalization;
 using Flotilla.Machines.Disk;
 using Flotilla.Machines.RocksDb;
+using Flotilla.Storage.Records;
 using Flotilla.Testing;
 using Flotilla.Testing.Records;
 using Flotilla.Testing.Waiting;
@@ -87,7 +88,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
             {
                 using var disk = Open();
                 Assert.True(new NumberedCheckpoints(disk, Keys).IsWhole(last), what);
-                disk.Verify();
+                Assert.Null(new RecordStores(disk).Check([], long.MaxValue));
                 harmless++;
             }
             catch (DamagedRecordsException e)
@@ -115,7 +116,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
         var checkpoints = new NumberedCheckpoints(disk, 10_000);
         Assert.True(Commits() && Commits() && Commits());
         small.Fill(leaveMiB: 0);
-        disk.Compact([0], [255]); // A merge meets the full disk too.
+        disk.Compact(CancellationToken.None); // A merge meets the full disk too.
         Assert.False(Commits());
         Assert.True(checkpoints.IsWhole(3));
         small.Free();

@@ -24,7 +24,7 @@ public sealed class SnapshotDirectoryTests : IDisposable
         using (var directory = DataDirectory.Open(Options()))
         using (var wal = directory.OpenLog(LogOptions))
         {
-            var store = directory.OpenSnapshots(wal);
+            var store = directory.OpenSnapshots(wal, directory.OpenRecords());
             wal.Append(Small.G, Workload.Persist(Workload.Entries(1, 3, 40, 10)));
             wal.Sync();
             _ = Small.Write(store, 20);
@@ -37,7 +37,7 @@ public sealed class SnapshotDirectoryTests : IDisposable
         using (var directory = DataDirectory.Open(Options()))
         using (var wal = directory.OpenLog(LogOptions))
         {
-            var store = directory.OpenSnapshots(wal);
+            var store = directory.OpenSnapshots(wal, directory.OpenRecords());
             Assert.Equal(info, store.Latest(Small.G));
             Small.AssertHolds(store, info, Small.Blocks(30, 5, 200_000));
             Assert.Equal([info.FileName], directory.SnapshotDisk.List());
@@ -50,7 +50,7 @@ public sealed class SnapshotDirectoryTests : IDisposable
         using (var directory = DataDirectory.Open(Options()))
         using (var wal = directory.OpenLog(LogOptions))
         {
-            var e = Assert.Throws<SnapshotMissingException>(() => directory.OpenSnapshots(wal));
+            var e = Assert.Throws<SnapshotMissingException>(() => directory.OpenSnapshots(wal, directory.OpenRecords()));
             Assert.Contains(
                 Path.Combine(DataPath, "snapshots", "feed000000000042-00000000000000000025-*"), e.Message, StringComparison.Ordinal);
         }
@@ -65,7 +65,7 @@ public sealed class SnapshotDirectoryTests : IDisposable
         using (var directory = DataDirectory.Open(Options()))
         using (var wal = directory.OpenLog(LogOptions))
         {
-            var store = directory.OpenSnapshots(wal);
+            var store = directory.OpenSnapshots(wal, directory.OpenRecords());
             directory.Host(new LateShard(new ShardId(7), Small.G, CreatedHere: true));
             directory.Host(new LateShard(new ShardId(8), new GroupId(8), CreatedHere: false));
             wal.Append(Small.G, Workload.Persist(Workload.Entries(1, 3, 40, 10)));
@@ -82,7 +82,7 @@ public sealed class SnapshotDirectoryTests : IDisposable
         {
             using var directory = DataDirectory.Open(Options());
             using var wal = directory.OpenLog(LogOptions);
-            var store = directory.OpenSnapshots(wal);
+            var store = directory.OpenSnapshots(wal, directory.OpenRecords());
             Assert.Equal([retired], directory.Identity.Retired);
             Assert.Equal([new ShardId(8)], directory.Identity.LateShards.Select(static late => late.Shard));
             Assert.Null(store.Latest(Small.G));

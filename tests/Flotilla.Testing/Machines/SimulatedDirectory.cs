@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using Flotilla.Machines.Disk;
+using Flotilla.Testing.Records;
 
 namespace Flotilla.Testing.Machines;
 
@@ -31,6 +32,8 @@ internal sealed class SimulatedDirectory(SimulatedProcess process, SimulatedDisk
     public string PathOf(string name) => $"{path}/{NameOf(name)}";
 
     public IDirectory Folder(string name) => new SimulatedDirectory(process, Disk, path, NameOf(name));
+
+    public IRecordDisk OpenRecords() => process.Host.Records = new SimulatedRecordDisk(this);
 
     public void MoveFolder(string name, string into)
     {

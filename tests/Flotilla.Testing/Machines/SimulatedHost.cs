@@ -1,4 +1,5 @@
 using System.Net;
+using Flotilla.Testing.Records;
 
 namespace Flotilla.Testing.Machines;
 
@@ -21,6 +22,9 @@ public sealed class SimulatedHost
 
     /// <summary>Its disk. Every directory that a process opens is the root of it.</summary>
     public SimulatedDisk Disk { get; set; } = NewDisk();
+
+    /// <summary>The records that a process has opened last.</summary>
+    public SimulatedRecordDisk? Records { get; internal set; }
 
     /// <summary>The lines of its log files, by path.</summary>
     public Dictionary<string, List<string>> Logs { get; } = new(StringComparer.Ordinal);

@@ -8,44 +8,52 @@ namespace Flotilla.Testing.Records;
 public sealed class CachedRecords
 {
     private readonly RecordStores _stores;
-    private readonly uint _store;
 
     /// <summary>Begins without records.</summary>
     public CachedRecords(long maxBytes)
     {
         _stores = new RecordStores(Disk);
-        _store = _stores.Create();
-        Cache.MaxBytes = maxBytes;
+        Store = _stores.Create();
+        Store.MaxBytes = Cache.MaxBytes = maxBytes;
     }
 
-    /// <summary>The cache.</summary>
-    public RecordCache Cache { get; } = new();
+    /// <summary>The caches.</summary>
+    public CachedStore Store { get; }
+
+    /// <summary>That of the records.</summary>
+    public RecordCache Cache => Store.Records;
 
     /// <summary>The disk.</summary>
-    public SimulatedRecordDisk Disk { get; } = new();
+    public SimulatedRecordDisk Disk { get; } = new(new SimulatedDisk());
 
-    /// <summary>The records of the checkpoints that were written.</summary>
-    public StoredRecords Stored => _stores.RecordsOf(_store);
+    /// <summary>All records, in a view that does not change.</summary>
+    public IRecordView All() => Cache.TakeCheckpoint().Over(_stores.RecordsOf(Cache, Disk.TakeView()));
 
-    /// <summary>All records of a checkpoint that was just taken, or else of a new one, in a view that does not change.</summary>
-    public IRecordView All(RecordCheckpoint? checkpoint = null) =>
-        (checkpoint ?? Cache.TakeCheckpoint()).Over(_stores.RecordsOf(_store, Disk.TakeView()));
+    /// <summary>Reads the checkpoints that were written.</summary>
+    public void Execute(RecordRead read) => read.Execute(_stores.RecordsOf(read.Cache));
 
     /// <summary>Writes a checkpoint, and does not tell the cache yet.</summary>
-    public void Write(RecordCheckpoint checkpoint) => _stores.Import(_store, checkpoint);
+    public void Write(StoreCheckpoint checkpoint) => _stores.Commit(new ReplicaCheckpoint(default, default, default, checkpoint, null));
 
     /// <summary>Writes all changes, evicts, and answers all reads. Returns their number.</summary>
     public int Serve()
     {
-        var (checkpoint, reads) = (Cache.TakeCheckpoint(), new List<RecordRead>());
-        Write(checkpoint);
-        Cache.Committed(checkpoint);
-        Cache.TakeReads(reads);
-        Cache.Evict();
+        var (checkpoint, reads) = (Store.TakeCheckpoint(), new List<RecordRead>());
+        if (Store.UnwrittenBytes > 0)
+        {
+            Write(checkpoint);
+            checkpoint.Committed();
+        }
+
+        while (!Store.Evict())
+        {
+        }
+
+        Store.TakeReads(reads);
         foreach (var read in reads)
         {
-            read.Execute(Stored);
-            Cache.Fill(read);
+            Execute(read);
+            read.Cache.Fill(read);
         }
 
         return reads.Count;

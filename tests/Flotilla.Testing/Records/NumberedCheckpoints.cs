@@ -26,16 +26,13 @@ public sealed class NumberedCheckpoints(IRecordDisk disk, int keys)
         var number = Last + 1;
         _stores.Commit(Array.ConvertAll(Groups, group =>
         {
-            var (cache, store) = (After(number - 1), _stores.Recover(group, LogIndex.Zero)?.Store);
-            if (store is null || number % 5 == group.Value)
-            {
-                store = _stores.Create();
-                _stores.Import(store.Value, cache.TakeCheckpoint());
-            }
-
-            cache.Committed(cache.TakeCheckpoint());
-            Change(cache, number);
-            return new ReplicaCheckpoint(group, store.Value, new LogIndex(number), new Term(1), Head(number), cache.TakeCheckpoint());
+            var old = number % 5 == group.Value ? null : _stores.StateOf(group);
+            var store = After(number - 1, old is null ? _stores.Create() : new CachedStore(old.Store));
+            var before = new ReplicaCheckpoint(group, new LogIndex(number), new Term(1), store.TakeCheckpoint(), Head: null);
+            _stores.Commit(old is null ? [before] : []);
+            before.Changes.Committed();
+            Change(store.Records, number);
+            return before with { Changes = store.TakeCheckpoint(), Head = [.. Head(number)] };
         }));
     }
 
@@ -43,10 +40,11 @@ public sealed class NumberedCheckpoints(IRecordDisk disk, int keys)
     /// <exception cref="DamagedRecordsException">It is damaged, or older than the acknowledged checkpoint.</exception>
     public bool IsWhole(ulong acknowledged) => Array.TrueForAll(Groups, group =>
     {
-        var (state, expected) = (_stores.Recover(group, new LogIndex(acknowledged))!, After(Last));
-        var found = new RecordCache(state.Count, state.Bytes).TakeCheckpoint().Over(_stores.RecordsOf(state.Store));
-        return (state.Index.Value, state.Count, state.Bytes) == (Last, expected.Count, expected.Bytes)
-            && _stores.HeadOf(group).SelectMany(static part => part).SequenceEqual(Head(Last).SelectMany(static part => part))
+        var (state, expected) = (_stores.Recover(group, new LogIndex(acknowledged))!, After(Last, new CachedStore(0)).Records);
+        var cache = new CachedStore(state.Store, state.Sizes).Records;
+        var found = cache.TakeCheckpoint().Over(_stores.RecordsOf(cache));
+        return (state.Index.Value, found.Count, found.Bytes) == (Last, expected.Count, expected.Bytes)
+            && _stores.HeadOf(state).SelectMany(static part => part).SequenceEqual(Head(Last).SelectMany(static part => part))
             && Enumerable.Range(0, keys).All(key => found.TryGet(Key(key), out _) == expected.TryGet(Key(key), out _))
             && RecordLines.Of(found)!.SequenceEqual(RecordLines.Of(expected)!, StringComparer.Ordinal);
     });
@@ -55,15 +53,14 @@ public sealed class NumberedCheckpoints(IRecordDisk disk, int keys)
 
     private static byte[] Key(int key) => BitConverter.GetBytes(key);
 
-    private RecordCache After(ulong last)
+    private CachedStore After(ulong last, CachedStore store)
     {
-        var records = new RecordCache();
         for (var number = Math.Max(last, Stripes) - Stripes + 1; number <= last; number++)
         {
-            Change(records, number);
+            Change(store.Records, number);
         }
 
-        return records;
+        return store;
     }
 
     private void Change(RecordCache records, ulong number)

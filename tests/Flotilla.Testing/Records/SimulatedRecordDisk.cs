@@ -1,34 +1,63 @@
+using System.Security.Cryptography;
 using Flotilla.Data;
 using Flotilla.Machines.Disk;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Testing.Records;
 
-/// <summary>A tree that stands for RocksDB. The same contract tests run against both. One thread.</summary>
+/// <summary>
+/// A tree that stands for RocksDB. The same contract tests run against both. Each commit is a file, so it meets the faults of its disk at
+/// every step. One thread.
+/// </summary>
 public sealed class SimulatedRecordDisk : IRecordDisk
 {
-    private const int NoSpace = 28;
+    private const string Unfinished = "commit.part";
+    private const int MaxFiles = 32;
 
     private readonly BTree _values = new();
+    private readonly IDisk _disk;
+    private readonly List<string> _files;
 
-    /// <summary>Commits fail, as on a full disk.</summary>
-    public bool IsFull { get; set; }
+    /// <summary>Opens the values in a folder.</summary>
+    public SimulatedRecordDisk(IDisk disk)
+    {
+        _disk = disk;
+        _files = [.. disk.List().Where(static name => name != Unfinished)];
+        foreach (var name in _files)
+        {
+            using var file = disk.Open(name);
+            var bytes = new byte[file.Length];
+            _ = file.Read(0, bytes);
+            Apply(name, bytes);
+        }
 
-    /// <summary>Reads fail, except those of views. A range fails after its first value.</summary>
-    public bool FailsReads { get; set; }
+        disk.SyncDirectory();
+    }
+
+    /// <summary>Called before a key is read, and after each value of a range, but not for views and commits. It may throw.</summary>
+    public Action? OnRead { get; set; }
 
     /// <inheritdoc/>
-    public long Bytes => _values.Bytes;
+    public long Bytes { get; private set; }
 
     /// <inheritdoc/>
-    public bool IsBehind => false;
+    public bool IsBehind { get; set; }
 
     /// <inheritdoc/>
-    public byte[]? Find(ReadOnlySpan<byte> key) => FailsReads ? throw ReadFailure() : new View(_values).Find(key);
+    public byte[]? Find(ReadOnlySpan<byte> key)
+    {
+        OnRead?.Invoke();
+        return new View(_values).Find(key);
+    }
 
     /// <inheritdoc/>
     public void Read(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end, Func<ReadOnlySpan<byte>, ReadOnlySpan<byte>, bool> visit) =>
-        TakeView().Read(from, end, (key, value) => visit(key, value) && (FailsReads ? throw ReadFailure() : true));
+        new View(_values).Read(from, end, (key, value) =>
+        {
+            var goesOn = visit(key, value);
+            OnRead?.Invoke();
+            return goesOn;
+        });
 
     /// <inheritdoc/>
     public IDiskView TakeView() => new View(_values.Snapshot());
@@ -36,36 +65,102 @@ public sealed class SimulatedRecordDisk : IRecordDisk
     /// <inheritdoc/>
     public void Commit(Action<IDiskBatch> write)
     {
-        var batch = new Batch(TakeView());
+        (var batch, var onRead, OnRead) = (new Batch(new View(_values)), OnRead, null);
         write(batch);
-        if (IsFull)
+        OnRead = onRead;
+        if (_files.Count >= MaxFiles)
         {
-            throw new IOException("The simulated disk is full.", NoSpace);
+            Compact(default);
         }
 
-        batch.Deleted.ForEach(key => _values.Remove(key));
-        batch.Written.ForEach(put => _values.Put(put.Key, put.Value, Version.None, 0));
+        Write(batch, isWhole: false);
     }
 
     /// <inheritdoc/>
-    public void Compact(byte[] from, byte[] end)
+    public void Compact(CancellationToken cancellation)
     {
-        // A tree frees space at once.
-    }
-
-    /// <inheritdoc/>
-    public void Verify()
-    {
-        // It has no files to damage.
+        var all = new Batch(new View(_values));
+        new View(_values).Read([], [byte.MaxValue], (key, value) =>
+        {
+            all.Put(key, value);
+            return true;
+        });
+        try
+        {
+            Write(all, isWhole: true);
+            _files[..^1].ForEach(_disk.Delete);
+            _files.RemoveRange(0, _files.Count - 1);
+        }
+        catch (IOException)
+        {
+            // The old files stay.
+        }
     }
 
     /// <inheritdoc/>
     public void Dispose()
     {
-        // The values stay for the next process.
+        // No file stays open.
     }
 
-    private static IOException ReadFailure() => new("The simulated read has failed.");
+    private static uint ChecksumOf(ReadOnlySpan<byte> bytes) => BitConverter.ToUInt32(SHA256.HashData(bytes));
+
+    // file = isWhole:u8  (keyBytes:i32  key  valueBytes:i32 (-1: deleted)  value) …  checksum:u32
+    private void Write(Batch batch, bool isWhole)
+    {
+        using var content = new MemoryStream();
+        using var writer = new BinaryWriter(content);
+        writer.Write(isWhole);
+        foreach (var (key, value) in batch.Deleted.Select(static key => (key, (byte[]?)null)).Concat(batch.Written))
+        {
+            writer.Write([.. BitConverter.GetBytes(key.Length), .. key, .. BitConverter.GetBytes(value?.Length ?? -1), .. value ?? []]);
+        }
+
+        writer.Write(ChecksumOf(content.ToArray()));
+        var (bytes, name) = (content.ToArray(), $"{(_files is [.., var last] ? int.Parse(last[..6], provider: null) + 1 : 1):D6}.sst");
+        _disk.Delete(Unfinished);
+        try
+        {
+            using var file = _disk.Open(Unfinished);
+            file.Write(0, bytes);
+            file.Sync();
+        }
+        catch (IOException)
+        {
+            _disk.Delete(Unfinished);
+            throw;
+        }
+
+        _disk.Rename(Unfinished, name);
+        _disk.SyncDirectory();
+        _files.Add(name);
+        Apply(name, bytes);
+    }
+
+    private void Apply(string name, byte[] bytes)
+    {
+        if (bytes.Length < 5 || ChecksumOf(bytes.AsSpan(..^4)) != BitConverter.ToUInt32(bytes.AsSpan(^4)))
+        {
+            throw new DamagedRecordsException($"The records are damaged: {_disk.PathOf(name)}.");
+        }
+
+        using var reader = new BinaryReader(new MemoryStream(bytes));
+        if (reader.ReadBoolean())
+        {
+            _values.Clear();
+            Bytes = 0;
+        }
+
+        for (Bytes += bytes.Length; reader.BaseStream.Position < bytes.Length - 4;)
+        {
+            var (key, length) = (reader.ReadBytes(reader.ReadInt32()), reader.ReadInt32());
+            _values.Remove(key);
+            if (length >= 0)
+            {
+                _values.Put(key, reader.ReadBytes(length), Version.None, 0);
+            }
+        }
+    }
 
     private sealed class View(IRecordView values) : IDiskView
     {
@@ -95,7 +190,7 @@ public sealed class SimulatedRecordDisk : IRecordDisk
 
         public List<byte[]> Deleted { get; } = [];
 
-        public List<(byte[] Key, byte[] Value)> Written { get; } = [];
+        public List<(byte[] Key, byte[]? Value)> Written { get; } = [];
 
         public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => Written.Add((Next(key), value.ToArray()));
 

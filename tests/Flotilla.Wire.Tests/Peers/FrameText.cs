@@ -27,6 +27,7 @@ internal static class FrameText
         Append(text, frame.MemoryPercent);
         Append(text, frame.LatenessMs);
         Append(text, frame.MemoryBudget);
+        Append(text, frame.DiskRoom);
         Append(text, frame.ReportFrom);
         Append(text, frame.Report);
         return text.ToString();

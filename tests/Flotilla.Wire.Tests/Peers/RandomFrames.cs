@@ -106,6 +106,12 @@ internal sealed class RandomFrames(int seed)
         Errors = _random.Next(),
         Excess = _random.Next(),
         DiskFree = _random.NextInt64(1L << 50),
+        MemoryCache = _random.NextInt64(1L << 50),
+        Unwritten = _random.NextInt64(1L << 50),
+        RecordsOnDisk = _random.NextInt64(1L << 50),
+        Room = _random.NextInt64(1L << 50),
+        CacheHits = _random.NextInt64(1L << 50),
+        CacheMisses = _random.NextInt64(1L << 50),
     };
 
     public Hello Hello()

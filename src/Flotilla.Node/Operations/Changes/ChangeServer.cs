@@ -350,7 +350,8 @@ internal sealed class ChangeServer(
         {
             return (
                 new ChangeReply(ChangeCode.Refused, known),
-                $"it takes {bytes >> 20} MiB of memory, and {id} has {room >> 20} MiB left for data: start that node with more (--memory)");
+                $"it takes {bytes >> 20} MiB, and {id} has room for {room >> 20} MiB: "
+                    + "give that node a larger disk, or more memory (--memory) if an upgrade is not finished");
         }
 
         return replica.AddMember(id, node.Incarnation, node.Rpc ?? change.Address ?? "", clock) switch
@@ -449,7 +450,7 @@ internal sealed class ChangeServer(
 
     private static (ChangeReply Reply, string? Detail) Snapshot(Replica replica, LogIndex upTo)
     {
-        var taken = replica.Raft.Snapshot?.Index ?? LogIndex.Zero;
+        var taken = replica.Raft.SavedIndex;
         var wanted = upTo == LogIndex.Zero ? replica.LastApplied : upTo;
         if (taken >= wanted)
         {

@@ -28,8 +28,16 @@ internal sealed class ShardCreation(ClusterState cluster, PeerTransport transpor
             var (node, answer) = await ChooseAsync(shard, address);
             if (answer is null)
             {
-                // Only once: if the answer is lost, another node might be chosen, and the shard would exist twice.
+                // Only this node: if the answer is lost, another node might be chosen, and the shard would exist twice.
+                var again = NodeClock.Now.PlusMs(Patience.TotalMilliseconds);
                 var (code, detail) = await AskAsync(shard, node);
+                while (code == ChangeCode.Unreachable && node != cluster.Self && NodeClock.Now < again)
+                {
+                    // The first stream to a new node ends if both sides have dialled.
+                    await Machine.Current.Delay(PollMs);
+                    (code, detail) = await AskAsync(shard, node) is { Code: ChangeCode.Done } done ? done : (code, detail);
+                }
+
                 return code == ChangeCode.Done
                     ? new ShardAnswer(code, shard, "joining", node, $"shard {shard} is created at {node}")
                     : Refused(shard, code, detail);

@@ -44,6 +44,7 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
     private readonly Queue<Incident> _incidents = [];
     private Dictionary<HostedReplica, (long Reads, long Writes)> _answered = [];
     private NodeSample? _latest;
+    private (long Hits, long Misses) _lookups;
     private IReadOnlyList<ReplicaSample> _replicas = [];
     private IReadOnlyList<StatusProblem> _problems = [];
     private IReadOnlyList<NodeId> _silent = [];
@@ -149,6 +150,7 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
     {
         var (reads, writes, errors, refused, late) = sources.Calls.Take();
         var inFlight = sources.InFlight();
+        (var before, _lookups) = (_lookups, view.Memory?.Lookups ?? default);
         return new NodeSample(time, 1)
         {
             Reads = reads,
@@ -167,6 +169,12 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
             MemoryBudget = view.Memory?.Budget ?? 0,
             DiskUsed = sources.Disk().Used,
             DiskFree = sources.Disk().Free,
+            MemoryCache = view.Memory?.Cache ?? 0,
+            Unwritten = view.Memory?.Unwritten ?? 0,
+            RecordsOnDisk = view.Memory?.OnDisk ?? 0,
+            Room = view.Memory is { } memory ? Math.Max(1, memory.Room) : 0,
+            CacheHits = Math.Max(0, _lookups.Hits - before.Hits),
+            CacheMisses = Math.Max(0, _lookups.Misses - before.Misses),
         };
     }
 

@@ -189,7 +189,7 @@ internal sealed class ShardController(
         return gossip.RingToldBy(new ShardKey(shard, route.Group.Value)) == view.Ring.Digest ? route.Group : null;
     }
 
-    /// <summary>How many slots of a replica fit in the memory of each voter of another shard.</summary>
+    /// <summary>How many slots of a replica fit on each voter of another shard.</summary>
     private int Fits(ReplicaView from, ShardId shard)
     {
         var room = cluster.Table.Of(shard) is { } route

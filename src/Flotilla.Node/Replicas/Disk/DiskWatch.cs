@@ -7,9 +7,10 @@ namespace Flotilla.Node.Replicas.Disk;
 
 /// <summary>
 /// Guards against a full disk (hazard 16). Checks the free space once a second, and ten times as often when there is little.
-/// - Below the reserve the disk is <em>low</em>. The node hands over leadership and accepts no new writes. Its followers still
-///   store entries of other leaders, and its registers still store writes.
-/// - Below half of the reserve it is <em>full</em>. Replicas then store no new entries or register writes, and no snapshot or
+/// - Below the reserve the disk is <em>low</em>. The node hands over leadership and accepts no new records. Its followers still
+///   store entries of other leaders, and its registers those of others. This reserve includes room for merges of the records' files,
+///   without which deletes would free nothing.
+/// - Below half of the log's reserve it is <em>full</em>. Replicas store no new entries or register writes, and no snapshot or
 ///   segment begins that would reduce the free space below that. The rest is for what a replica must always be able to write:
 ///   terms, votes and no-ops, and a segment for them.
 /// - A quota, a file limit or a lack of inodes may stop the log although there is free space. If the log's next segment can't be
@@ -43,6 +44,15 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     /// <summary>Whether the data directory is still where the node opened it.</summary>
     public Func<bool> IsInPlace { get; init; } = static () => true;
 
+    /// <summary>Returns the size of the records' files.</summary>
+    public Func<long> MeasureRecords { get; init; } = static () => 0;
+
+    /// <summary>That size at the last check.</summary>
+    public long RecordBytes { get; private set; }
+
+    /// <summary>How many bytes may be written before the disk is low.</summary>
+    public long Room => Math.Max(0, FreeBytes - LowBytes);
+
     /// <summary>Told at each check whether the disk is low.</summary>
     public Action<bool> Tell { get; init; } = static _ => { };
 
@@ -70,6 +80,8 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     public static long ReserveFor(WalOptions options) => 4 * options.SegmentBytes;
 
     private long Floor => reserve / 2;
+
+    private long LowBytes => reserve + Math.Min(RecordBytes, IRecordDisk.MergeBytes);
 
     // The last check did not know yet whether the log can grow.
     private bool IsNews => _noRoom is not null != _refused;
@@ -103,7 +115,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
     {
         Look();
-        return new(TimeSpan.FromMilliseconds(IsNews ? 0 : _refused || FreeBytes < 2 * reserve ? PeriodWithLittleRoomMs : PeriodMs));
+        return new(TimeSpan.FromMilliseconds(IsNews ? 0 : _refused || Room < reserve ? PeriodWithLittleRoomMs : PeriodMs));
     }
 
     private void Look()
@@ -120,11 +132,12 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
         }
 
         Obstacles.Try("reading the free disk space", () => FreeBytes = freeBytes());
+        RecordBytes = MeasureRecords();
         var free = FreeBytes;
 
         // The limits for leaving a state are higher, so that the state does not flap.
         var (wasLow, wasFull, refusal) = (IsLow, _isFull, _noRoom);
-        var isLow = refusal is not null || free < (wasLow ? reserve + (reserve / 4) : reserve);
+        var isLow = refusal is not null || free < (wasLow ? LowBytes + (reserve / 4) : LowBytes);
         var isFull = (refusal is not null && _logIsHalfWritten?.Invoke() == true) || free < (wasFull ? Floor + (Floor / 4) : Floor);
         if (refusal is not null && !_refused)
         {
@@ -132,7 +145,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
         }
         else if (refusal is null && isLow && !wasLow)
         {
-            log.DiskLow(free, reserve);
+            log.DiskLow(free, LowBytes);
         }
 
         if (refusal is null && isFull && !wasFull)
@@ -160,7 +173,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
         _refusal = isLow ? Words(refusal, isFull) : null;
         _isFull = isFull;
         Tell(isLow);
-        NodeMetrics.SawDisk(free, reserve, isLow);
+        NodeMetrics.SawDisk(free, LowBytes, isLow);
 
         // Repeat it at each check. This node may have become leader since, or a handover may have failed.
         if (IsLow)
@@ -189,11 +202,11 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
 
     private string Words(string? refusal, bool isFull)
     {
-        var also = isFull ? ", and keeps nothing that others write, either" : ", but for shards in the modes quorum and async";
+        var also = isFull ? ", and keeps nothing that others write, either" : "";
         return refusal is null
-            ? $"the disk of node {node} is nearly full: it takes no writes before there are {ShowMiB(reserve + (reserve / 4))} MiB "
-                + $"free again{also}. Nothing was written. Free space where its data directory lies, or give it a larger disk; "
-                + "it goes on by itself"
+            ? $"the disk of node {node} is nearly full: it takes no records before there are {ShowMiB(LowBytes + (reserve / 4))} MiB "
+                + $"free again{also}. Nothing was written. Free space where its data directory lies"
+                + $"{(isFull ? "" : ", or delete records")}; it goes on by itself"
             : $"the log of node {node} can't grow since {refusal}: it takes no writes until it can{also}. Nothing was written. It goes "
                 + "on by itself";
     }

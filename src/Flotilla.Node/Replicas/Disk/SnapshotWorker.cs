@@ -1,10 +1,13 @@
 using System.Buffers;
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
 using Flotilla.Registers;
 using Flotilla.Shards.Image;
 using Flotilla.Storage.Checkpoints;
+using Flotilla.Storage.Records;
 using Flotilla.Storage.Snapshots;
 using Flotilla.Topology;
 using Flotilla.Wire.Log;
@@ -14,9 +17,9 @@ using Microsoft.Extensions.Logging.Abstractions;
 namespace Flotilla.Node.Replicas.Disk;
 
 /// <summary>
-/// Reads and writes snapshots for the loops: writes images, reads pieces to send, stores received pieces, and loads complete
-/// snapshots. It also writes checkpoints of registers to their own files. It has two threads, so that transfers never wait for
-/// images. Each result goes to the replica's loop as an input. If the disk fails here, only a snapshot is lost.
+/// Reads and writes snapshots for the loops: writes images, reads pieces to send, stores received pieces, and imports complete
+/// snapshots. It also writes checkpoints of registers to their own files. It has three threads, so that transfers wait for neither images
+/// nor imports. Each result goes to the replica's loop as an input. If the disk fails here, only a snapshot is lost.
 /// </summary>
 internal sealed class SnapshotWorker : IAsyncDisposable
 {
@@ -25,7 +28,8 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     /// </summary>
     private const double WriteBytesPerMs = 32 << 10;
 
-    private const string Loading = "loading a received snapshot";
+    /// <summary>A little longer than the pause before a failed snapshot is repeated.</summary>
+    private const double WarningMs = 11_000;
 
     private static readonly TimeSpan PauseAfterFailure = TimeSpan.FromMilliseconds(500);
 
@@ -37,7 +41,10 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     private readonly ILogger _log;
     private readonly WorkLane _images;
     private readonly WorkLane _transfers;
+    private readonly WorkLane _imports;
     private readonly SnapshotTransfers _underWay; // Only for the thread of transfers.
+    private readonly HashSet<ulong> _installed = []; // The ids of snapshots; only for the thread of imports.
+    private volatile Tuple<string, Instant>? _failure;
 
     /// <param name="store">The snapshots' files.</param>
     /// <param name="checkpoints">The checkpoints' files.</param>
@@ -64,33 +71,49 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         _log = log;
         _images = new WorkLane("snapshot-writer", Failed);
         _transfers = new WorkLane("snapshot-transfers", Failed);
+        _imports = new WorkLane("snapshot-imports", Failed);
     }
 
-    /// <summary>Gets the failures that are tried again.</summary>
-    public Obstacles Obstacles { get; init; } = new(NullLogger.Instance);
+    /// <summary>The records that snapshots come from and go to.</summary>
+    public required LocalRecords Records { get; init; }
 
     /// <summary>How many times faster than usual files may be written, because the log waits for them.</summary>
     public Func<double> Haste { get; init; } = static () => 1;
 
+    /// <summary>For operators: why a snapshot has failed lately, or null. Any thread.</summary>
+    public string? Warning => _failure is (var text, var at) && NodeClock.Now.MsSince(at) < WarningMs ? text : null;
+
     /// <summary>An image or a checkpoint is being written, or waits to be. Any thread.</summary>
     public bool IsWriting => _images.IsBusy;
 
-    /// <summary>Writes an image to a durable file.</summary>
-    public void Write(HostedReplica hosted, StateImage image) => _images.Add(async () =>
+    /// <summary>Writes an image to a durable file. On the loop that has just taken it.</summary>
+    public void Write(HostedReplica hosted, StateImage image) => Write(hosted, image, Records.Writer.OpenAsync(image));
+
+    private void Write(HostedReplica hosted, StateImage image, Task<IDisposable> opening) => _images.Add(async () =>
     {
+        await _images.WaitAsync(opening);
+        using var view = await opening;
         var start = Machine.Current.GetTimestamp();
         SnapshotMeta? taken = null;
         try
         {
             var info = await WriteImageAsync(hosted.Genesis.Group, image, start);
-            taken = info.Meta;
+            (taken, _failure) = (info.Meta, null);
             var took = Machine.Current.GetElapsedTime(start);
             NodeMetrics.SnapshotSeconds.Record(took.TotalSeconds);
             _log.SnapshotTaken(hosted.Genesis.Shard, info.Index.Value, info.Bytes, took);
         }
+        catch (DamagedRecordsException e)
+        {
+            Records.Fail(e);
+        }
         catch (IOException e)
         {
             _log.SnapshotFailed(hosted.Genesis.Shard, e.Message);
+            _failure = new(
+                $"shard {hosted.Genesis.Shard} can't write a snapshot, so a replica may lag: {e.Message} "
+                    + "Check that disk, or let another node lead (flotilla transfer-leader)",
+                NodeClock.Now);
         }
 
         Tell(hosted, (replica, clock) => replica.SnapshotTaken(taken, clock));
@@ -147,24 +170,24 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         Tell(hosted, (replica, clock) => replica.SnapshotRead(read.To, read.Snapshot.Id, read.Offset, data, crc, clock));
     });
 
-    /// <summary>Stores a received piece. After the last one, the snapshot is verified, made durable and loaded.</summary>
+    /// <summary>Stores a received piece. After the last one, the snapshot is verified, made durable and imported.</summary>
     public void Store(HostedReplica hosted, Effect.StoreSnapshot store) => _transfers.Add(async () =>
     {
         var id = store.Snapshot.Id;
         try
         {
-            var receiver = _underWay.ReceiverOf(hosted.Genesis.Group, store.Snapshot, RequireRoom);
+            var receiver = _underWay.ReceiverOf(hosted.Genesis.Group, store.Snapshot, bytes => RequireRoom(2 * bytes)); // With its import.
             _ = receiver.Write(store.Offset, store.Data.Span, store.Crc); // NextOffset contains the result.
             var next = receiver.NextOffset;
             Tell(hosted, (replica, clock) => replica.SnapshotStored(id, next, clock));
             if (receiver.IsWhole)
             {
-                await InstallAsync(hosted, receiver);
+                Import(hosted, receiver);
             }
         }
         catch (IOException e)
         {
-            _log.SnapshotNotStored(hosted.Genesis.Shard, e.Message);
+            NotStored(hosted, e);
             _underWay.Forget(hosted.Genesis.Group)?.Dispose();
             await _transfers.PauseAsync(PauseAfterFailure);
             Tell(hosted, (replica, clock) => replica.SnapshotStored(id, 0, clock));
@@ -187,6 +210,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     {
         await _images.DisposeAsync();
         await _transfers.DisposeAsync();
+        await _imports.DisposeAsync();
         _underWay.GiveUp();
     }
 
@@ -231,76 +255,74 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     {
         if (!_hasRoomFor(bytes))
         {
-            throw new IOException($"The disk has no room for {bytes} bytes of a snapshot beside what it reserves for the log.");
+            throw new IOException(
+                $"The disk has no room for {bytes} bytes of a snapshot beside what it reserves for the log.", NoRoom.DiskFull);
         }
     }
 
-    private async Task InstallAsync(HostedReplica hosted, SnapshotReceiver receiver)
+    // The replica goes on with its old state meanwhile.
+    private void Import(HostedReplica hosted, SnapshotReceiver receiver)
     {
         var info = receiver.Complete();
         _underWay.Forget(hosted.Genesis.Group)?.Dispose();
-        if (await MakesWayAsync(hosted, info.Meta) is not { } makesWay)
+        _imports.Add(async () =>
         {
-            return; // The node is stopping. It finds the file at its next start.
-        }
-
-        if (!makesWay)
-        {
-            Tell(hosted, (replica, clock) => replica.SnapshotOvertaken(info.Meta, clock));
-            return;
-        }
-
-        var loaded = await LoadAsync(info);
-        _log.SnapshotReceived(hosted.Genesis.Shard, info.Index.Value, info.Bytes);
-        Tell(hosted, (replica, clock) => replica.SnapshotInstalled(info.Meta, loaded.State, loaded.Configuration, clock));
-    }
-
-    /// <summary>
-    /// Makes the replica drop its state, so that memory need not hold two. Returns false if the replica is already beyond the
-    /// snapshot, and null if its loop has ended.
-    /// </summary>
-    private async Task<bool?> MakesWayAsync(HostedReplica hosted, SnapshotMeta snapshot)
-    {
-        var done = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
-
-        // If the replica was deleted meanwhile, this is harmless.
-        if (!hosted.Loop.Inbox.Post(LoopInput.ForRun(() => done.SetResult(hosted.Replica.MakeWayFor(snapshot)))))
-        {
-            return null;
-        }
-
-        await _transfers.WaitAsync(done.Task);
-        return await done.Task;
-    }
-
-    /// <summary>Loads the snapshot. The replica has dropped its state, so the node can't continue without this file.</summary>
-    private async Task<LoadedSnapshot> LoadAsync(SnapshotInfo info)
-    {
-        try
-        {
-            while (true)
+            try
             {
-                try
-                {
-                    var loaded = LoadedSnapshot.Read(_store, info);
-                    Obstacles.End(Loading);
-                    return loaded;
-                }
-                catch (IOException e) when (NoRoom.IsCauseOf(e))
-                {
-                    // The file is intact, but this process may not open it now.
-                    Obstacles.Note(Loading, e);
-                    await _transfers.PauseAsync(PauseAfterFailure);
-                }
+                Install(hosted, await ImportAsync(info));
+                _installed.Add(info.Id);
             }
-        }
-        catch (IOException e)
+            catch (IOException e) when (NoRoom.IsCauseOf(e) || _store.Find(info.Group, info.Id) is null)
+            {
+                // The file must go, or the next start would have to import it.
+                NotStored(hosted, e);
+                _store.Drop(info, isUnused: !_installed.Contains(info.Id));
+                Records.Writer.Tidy();
+                Tell(hosted, (replica, clock) => replica.SnapshotStored(info.Id, 0, clock));
+            }
+            catch (IOException e)
+            {
+                Records.Fail(e);
+            }
+        });
+    }
+
+    private async Task<LoadedState> ImportAsync(SnapshotInfo info)
+    {
+        using var import = new SnapshotImport(Records.Stores, _store, info, MemoryBudget.OfProcess.CheckpointBytes);
+        for (var start = Machine.Current.GetTimestamp(); !import.IsDone; import.Continue())
         {
-            throw new NodeFailedException(
-                $"The snapshot {info.FileName}, which was just received, can't be read back: {e.Message} "
-                    + "The node stops. Check the disk, and start it again.",
-                e);
+            await _imports.PauseAsync(TimeSpan.FromMilliseconds(import.Bytes / WriteBytesPerMs) - Machine.Current.GetElapsedTime(start));
+            while (Records.Stores.Disk.IsBehind)
+            {
+                await _imports.PauseAsync(PauseAfterFailure);
+            }
+
+            _imports.Stopping.ThrowIfCancellationRequested();
+            RequireRoom(info.Bytes - import.Bytes);
         }
+
+        return import.Finish();
+    }
+
+    private void NotStored(HostedReplica hosted, IOException cause)
+    {
+        _log.SnapshotNotStored(hosted.Genesis.Shard, cause.Message);
+        _failure = new($"a replica of shard {hosted.Genesis.Shard} lags, since it can't store a snapshot: {cause.Message}", NodeClock.Now);
+    }
+
+    private void Install(HostedReplica hosted, LoadedState loaded)
+    {
+        _log.SnapshotReceived(hosted.Genesis.Shard, loaded.Meta.Index.Value, loaded.Meta.Bytes);
+        _failure = null;
+        var unused = loaded.Store;
+        Tell(hosted, (replica, clock) =>
+        {
+            var before = replica.Cache!;
+            replica.SnapshotInstalled(loaded.Meta, loaded.Machine, loaded.Configuration, clock);
+            unused = replica.Cache == before ? unused : before;
+        });
+        hosted.Loop.Inbox.Post(LoopInput.ForRun(() => Records.Writer.Abandon(unused))); // Also if the replica is gone.
     }
 
     private static void Tell(HostedReplica hosted, Action<Shards.Replica, Shards.ClockReading> what) =>

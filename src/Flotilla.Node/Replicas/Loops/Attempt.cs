@@ -1,5 +1,6 @@
 using Flotilla.Calls;
 using Flotilla.Machines.Sockets;
+using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Wire.Peers;
@@ -36,14 +37,19 @@ internal abstract class Attempt(in Ask ask)
 /// <param name="leader">The shard's leader as the gateway knows it, for the outcome.</param>
 internal sealed class LocalAttempt(in Ask ask, NodeId leader = default) : Attempt(in ask)
 {
+    public const string TooManyValues = "too many long values are under way here; read fewer at once";
+
     private readonly Completion<Outcome> _outcome = new();
 
     /// <summary>The outcome; await it once.</summary>
     public ValueTask<Outcome> Outcome => _outcome.Result;
 
     /// <inheritdoc/>
-    public override void Complete(in Outcome outcome) =>
-        _outcome.Set(outcome with { Leader = leader, Detail = outcome.Detail ?? Refusal(outcome.Result.Code) });
+    public override void Complete(in Outcome outcome) => _outcome.Set(
+        outcome is { IsEvictable: true, Result.Value.Length: > RequestMemory.Small and var bytes }
+            && Kind == CallKind.Get && Ask.TryHold?.Invoke(bytes) == false
+            ? Calls.Outcome.Of(ResultCode.Overloaded, TooManyValues, leader)
+            : outcome with { Leader = leader, Detail = outcome.Detail ?? Refusal(outcome.Result.Code) });
 
     private string? Refusal(ResultCode code) => code switch
     {

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Disk;
+using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Raft.Quorum;
@@ -27,7 +28,6 @@ internal sealed partial class HostedReplica : ILocalReplica
     private volatile LeaderElsewhere? _preferred;
     private volatile StrongBox<(Configuration, bool)> _configuration;
     private volatile Configuration _members;
-    private long _arriving;
     private Refusing? _refusing;
     private RefusedWrites? _refused;
 
@@ -38,6 +38,7 @@ internal sealed partial class HostedReplica : ILocalReplica
         Loop = loop;
         Genesis = genesis;
         Replica = replica;
+        Cache.Note(replica);
         News = new ShardNews(genesis, replica);
         Feed = new WatchFeed(replica.Events, replica.LastApplied);
         ShowEvents();
@@ -92,7 +93,7 @@ internal sealed partial class HostedReplica : ILocalReplica
         ShowEvents();
         var mode = Replica.Ownership.Mode;
         (AnswersIn, _mode) = (_mode == ShardMode.Async ? ShardMode.Async : mode, mode);
-        NoteArriving();
+        Cache.Note(Replica);
         return Output;
     }
 
@@ -112,11 +113,8 @@ internal sealed partial class HostedReplica : ILocalReplica
         }
     }));
 
-    /// <summary>Bytes that the records here will grow by when the snapshot that is arriving is installed. Any thread.</summary>
-    public long ArrivingBytes => Volatile.Read(ref _arriving);
-
-    /// <summary>Updates <see cref="ArrivingBytes"/> after a message or a flush.</summary>
-    public void NoteArriving() => Volatile.Write(ref _arriving, Replica.ArrivingBytes);
+    /// <summary>The size and the limit of its cache. Any thread.</summary>
+    public CacheGauge Cache { get; } = new();
 
     /// <summary>What of it is on the disk. Only for the log's writer.</summary>
     public ReplicaOnDisk OnDisk { get; } = new();
@@ -236,7 +234,7 @@ internal sealed partial class HostedReplica : ILocalReplica
             raft.CommitIndex,
             Replica.LastApplied,
             raft.Log.LastIndex,
-            raft.Snapshot?.Index ?? LogIndex.Zero,
+            raft.SavedIndex,
             configuration.Voters,
             configuration.Learners,
             raft.Admitted,
@@ -250,7 +248,6 @@ internal sealed partial class HostedReplica : ILocalReplica
             raft.Role == Role.Leader ? News.Moves : null)
         {
             IsQuiet = raft.IsQuiet,
-            UnaffordableBytes = Replica.Unaffordable?.Bytes ?? 0,
             IsRolledBack = raft.IsRolledBack,
             Rollback = raft.Rollback,
             IsChecked = raft.IsChecked,

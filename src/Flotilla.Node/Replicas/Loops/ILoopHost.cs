@@ -22,11 +22,14 @@ internal interface ILoopHost
     /// <summary>The replicas of this node can't store new entries.</summary>
     bool IsFull { get; }
 
+    /// <summary>The disk does not answer reads of records.</summary>
+    bool CannotRead { get; }
+
     /// <summary>The living nodes without memory for more records.</summary>
     MemoryLevels Memory { get; }
 
-    /// <summary>How many bytes the records of a replica here may grow by before the process is in danger.</summary>
-    long MemoryFor(HostedReplica hosted);
+    /// <summary>See <see cref="Shards.Replica.MaxBatchBytes"/>.</summary>
+    long MaxBatchBytes { get; }
 
     /// <summary>
     /// Sends messages to peers in order, and the answers that wait for them; may drop them. It must not keep the list.

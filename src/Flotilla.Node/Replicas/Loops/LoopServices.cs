@@ -1,8 +1,9 @@
 using Flotilla.Node.Replicas.Disk;
+using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
 using Flotilla.Registers;
-using Flotilla.Shards.Moves;
 using Flotilla.Shards.Memory;
+using Flotilla.Shards.Moves;
 using Flotilla.Topology;
 
 namespace Flotilla.Node.Replicas.Loops;
@@ -19,12 +20,17 @@ internal readonly record struct LoopLimits(InboxBound Calls, InboxBound Messages
     /// come from as many coordinators as there are voters, a few for each request that one has under way.
     /// </summary>
     public static LoopLimits Default => new(new(32_768, 64L << 20), new(32_768, 128L << 20), new(131_072, 128L << 20));
+
+    /// <summary>See <see cref="UnwrittenChanges"/>.</summary>
+    public long CheckpointBytes { get; init; } = 64 << 20;
 }
 
 /// <summary>The parts of the node that a shard loop uses.</summary>
 /// <param name="Wal">Writes the log.</param>
 /// <param name="Snapshots">Writes, reads and loads snapshots.</param>
+/// <param name="Records">Reads records, and writes checkpoints.</param>
 /// <param name="Heard">The heartbeats from other nodes.</param>
 /// <param name="Lateness">How late this process and the others react.</param>
 /// <param name="Host">All else.</param>
-internal sealed record LoopServices(WalWriter Wal, SnapshotWorker Snapshots, HeardPulses Heard, LatenessWatch Lateness, ILoopHost Host);
+internal sealed record LoopServices(
+    WalWriter Wal, SnapshotWorker Snapshots, LocalRecords Records, HeardPulses Heard, LatenessWatch Lateness, ILoopHost Host);

@@ -12,14 +12,15 @@ internal sealed partial class ShardLoop
     private static void Answer(HostedReplica hosted)
     {
         var output = hosted.Output;
+        var outcome = default(Outcome) with { Mode = hosted.AnswersIn, IsEvictable = hosted.Cache.WholeBytes > hosted.Cache.MaxBytes };
         foreach (var (id, result) in output.Replies)
         {
-            hosted.Calls.Remove(id)?.Complete(new Outcome(result, null, default, Words(hosted, in result)) { Mode = hosted.AnswersIn });
+            hosted.Calls.Remove(id)?.Complete(outcome with { Result = result, Detail = Words(hosted, in result) });
         }
 
         foreach (var (id, page) in output.Pages)
         {
-            hosted.Calls.Remove(id)?.Complete(new Outcome(default, page, default, null) { Mode = hosted.AnswersIn });
+            hosted.Calls.Remove(id)?.Complete(outcome with { Page = page });
         }
     }
 
@@ -42,6 +43,12 @@ internal sealed partial class ShardLoop
         {
             return $"the replicas of shard {hosted.Genesis.Shard} differ, so it takes no writes. Nothing was written. "
                 + "flotilla status names them, and says what to do";
+        }
+
+        if (result is { Code: ResultCode.Overloaded, Version.Counter: > 0 and var limit })
+        {
+            return $"the records that this batch names have more than {limit >> 20} MiB, and must all be in memory at once. "
+                + "Nothing was written. Name fewer, or start the nodes with more memory (--memory)";
         }
 
         if (result.Code is not (ResultCode.NoRoom or ResultCode.ReplicaUnavailable or ResultCode.Overloaded) || result.Value.IsEmpty)

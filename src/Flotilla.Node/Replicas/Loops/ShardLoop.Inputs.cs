@@ -53,13 +53,7 @@ internal sealed partial class ShardLoop
                     break;
                 case LoopInputKind.Message:
                     _quiet.BeforeMessage(target);
-                    if (input.Payload is InstallSnapshot)
-                    {
-                        replica.MemoryRoom = _services.Host.MemoryFor(target);
-                    }
-
                     replica.Receive(input.Peer, new Incarnation(input.Number), (Message)input.Payload!, clock);
-                    target.NoteArriving();
                     break;
                 case LoopInputKind.RegisterMessage:
                     replica.Receive(input.Peer, new Incarnation(input.Number), (RegisterMessage)input.Payload!, clock);
@@ -134,6 +128,8 @@ internal sealed partial class ShardLoop
         // The log deletes the group after all of its writes.
         _job.Forgets.Add(target.Genesis.Group);
         _services.Snapshots.Remove(target);
+        _services.Records.Writer.Remove(target);
+        _unwritten.Note(target);
     }
 
     private void Begin(HostedReplica target, Attempt call, ClockReading clock)
@@ -149,6 +145,7 @@ internal sealed partial class ShardLoop
         switch (call.Kind)
         {
             case CallKind.Command:
+                target.Replica.MaxBatchBytes = _services.Host.MaxBatchBytes;
                 target.Replica.Execute(id, ask.Command, ask.Deadline, clock);
                 break;
             case CallKind.Get:
@@ -163,7 +160,8 @@ internal sealed partial class ShardLoop
     /// <summary>Refuses requests that the shard's log can't accept, or that this replica can't serve with new data.</summary>
     private bool FailsInLog(HostedReplica target, Attempt call, ClockReading clock)
     {
-        if (call.Kind == CallKind.Command && _services.Host.NoWritesBecause is { } refusal)
+        if (call.Kind == CallKind.Command && _services.Host.NoWritesBecause is { } refusal
+            && (_services.Host.IsFull || target.Replica.MayGrow(call.Ask.Command)))
         {
             // Nothing was written. If other nodes have room, this node no longer leads, and the gateway finds the new leader.
             call.Fail(target.Replica.Raft.Role == Role.Leader ? ResultCode.Overloaded : ResultCode.NotLeader, refusal);
@@ -182,7 +180,7 @@ internal sealed partial class ShardLoop
 
         if (call is { Kind: not CallKind.Command, Ask.Stale: false }
             && target.Replica.Raft.Role != Role.Leader
-            && (target.Replica.HasNoRoom || _services.Wal.Hangs(clock.Now)))
+            && (target.Replica.HasNoRoom || _services.Wal.Hangs(clock.Now) || _services.Host.CannotRead))
         {
             // This replica may have to store new entries or a new term first, and would wait for its disk. The leader need not wait.
             call.Fail(ResultCode.NotLeader);

@@ -50,8 +50,8 @@ internal sealed partial class ShardLoop
 
     /// <summary>
     /// Refuses requests that another voter can serve better. These are writes for which this node has no memory, and in mode async
-    /// reads while the disk is full, because new writes are missing here. Stale reads are served. Registers check the disk for
-    /// writes themselves.
+    /// reads while the disk is full, because new writes are missing here. Stale reads are served. A low disk takes no puts, so
+    /// that deletes find room. Registers check for a full one themselves.
     /// </summary>
     private bool FailsInRegisters(HostedReplica target, Attempt call)
     {
@@ -60,6 +60,7 @@ internal sealed partial class ShardLoop
             call is { Kind: CallKind.Command, Ask.Command.WriteIdentity: null or WriteIdentity.ByRegister or WriteIdentity.NameWanted };
         var refusal = isNewWrite
             ? _services.Host.NoRegisterWritesBecause
+                ?? (call.Ask.Command.Kind == CommandKind.Put && !_services.Host.IsFull ? _services.Host.NoWritesBecause : null)
             : call is { Kind: not CallKind.Command, Ask.Stale: false }
                 && target.Replica is { HasNoRoom: true, Ownership.Mode: ShardMode.Async }
                     ? "its disk is full"

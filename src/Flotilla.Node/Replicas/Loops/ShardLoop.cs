@@ -1,6 +1,7 @@
 using Flotilla.Machines.Sockets;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Disk;
+using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.Memory;
@@ -52,6 +53,7 @@ internal sealed partial class ShardLoop : ILoopWork
     public ShardLoop(EventLoop loop, LoopLimits limits, LoopServices services, QuietShards quiet)
     {
         _quiet = quiet;
+        _unwritten = new UnwrittenChanges(limits.CheckpointBytes);
         _touch = Touch;
         _loop = loop;
         _inbox = new Inbox(limits.Calls, limits.Messages, limits.Registers, loop.Wake);
@@ -201,7 +203,7 @@ internal sealed partial class ShardLoop : ILoopWork
         {
             // A quiet replica may have to wake because of the change.
             Touch(hosted);
-            hosted.Replica.Reluctant = isReluctant;
+            hosted.Replica.Raft.Reluctant = isReluctant;
             hosted.Replica.HasNoRoom = isFull;
             hosted.Replica.Memory = memory;
             hosted.Replica.Raft.Lateness = lateness;
@@ -236,6 +238,7 @@ internal sealed partial class ShardLoop : ILoopWork
     private void FlushTouched(ClockReading clock)
     {
         _touched.RemoveAll(static hosted => hosted.IsGone);
+        LimitRecords();
         _turns.Begin(_touched, static hosted => hosted.Replica);
         foreach (var hosted in _touched)
         {
@@ -256,11 +259,7 @@ internal sealed partial class ShardLoop : ILoopWork
                 _services.Host.Send(output.Moves);
             }
 
-            if (output.Image is { } image)
-            {
-                _services.Snapshots.Write(hosted, image);
-            }
-
+            CarryRecords(hosted, output, clock.Now);
             var reconfigured = hosted.News.TakeReconfigured();
 
             hosted.Publish(clock.Now, changed || reconfigured || hosted.IsViewBehind);
@@ -280,6 +279,7 @@ internal sealed partial class ShardLoop : ILoopWork
             }
         }
 
+        WriteCheckpoints();
         if (!_job.IsEmpty)
         {
             _job.Loop = _callsBegun - _callsBefore <= FewCalls ? _loop : null;

@@ -22,6 +22,12 @@ public sealed record MemoryBudget(long HeapBytes)
     /// <summary>The limit for live data. The rest is for garbage, requests under way, snapshots and the next start.</summary>
     public long DataBytes => HeapBytes - Math.Max(HeapBytes / 4, Math.Min(LeastReserve, HeapBytes / 2));
 
+    /// <summary>Caches fill the live data up to here. Evicted records are garbage, which the collector needs room for.</summary>
+    public long CachingBytes => DataBytes / 100 * 70;
+
+    /// <summary>The most changes of all replicas before their checkpoints are due.</summary>
+    public long CheckpointBytes => AtMost(256L << 20, 24);
+
     /// <summary>The limit for requests and answers under way with clients.</summary>
     public long RequestBytes => AtMost(256L << 20, 8);
 

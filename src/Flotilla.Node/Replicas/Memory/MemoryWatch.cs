@@ -8,8 +8,8 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Replicas.Memory;
 
 /// <summary>
-/// Guards against full memory (docs/operate/plan.md). It measures how much of its budget this node uses, tells the other nodes, and knows
-/// which nodes are full. The replicas decide what to refuse.
+/// Gives the memory that is left to the caches, and guards against full memory (docs/operate/plan.md). It measures how much of its budget
+/// this node uses, tells the other nodes, and knows which nodes are full. The replicas decide what to refuse.
 /// </summary>
 internal sealed class MemoryWatch : PeriodicTask
 {
@@ -18,14 +18,14 @@ internal sealed class MemoryWatch : PeriodicTask
 
     private readonly NodeId _node;
     private readonly long _budget;
+    private readonly long _cachingBytes;
     private readonly Func<IReadOnlyCollection<HostedReplica>> _replicas;
     private readonly IMemoryMeter _live;
     private readonly PeerTransport _transport;
     private readonly ILogger _log;
     private volatile MemoryLevels _levels = MemoryLevels.None;
     private volatile int _percent;
-    private long _bytes;
-    private long _measuredRecords;
+    private volatile MemoryView _view;
 
     /// <param name="node">This node.</param>
     /// <param name="budget">The node's limits.</param>
@@ -41,9 +41,10 @@ internal sealed class MemoryWatch : PeriodicTask
         : base("the check of the memory")
     {
         _node = node;
-        _budget = budget.DataBytes;
+        (_budget, _cachingBytes, _view) = (budget.DataBytes, budget.CachingBytes, new MemoryView(0, budget.DataBytes));
         _replicas = replicas;
-        _live = Machine.Current.MeasureMemory(() => RecordBytes(replicas()));
+        SmallestBudget = _budget;
+        _live = Machine.Current.MeasureMemory(() => replicas().Sum(HeldBy));
         _transport = transport;
         _log = log;
     }
@@ -52,40 +53,27 @@ internal sealed class MemoryWatch : PeriodicTask
     public MemoryLevels Levels => _levels;
 
     /// <summary>The bytes in use, and their limit. Any thread.</summary>
-    public MemoryView View => new(Volatile.Read(ref _bytes), _budget);
+    public MemoryView View => _view;
 
-    /// <summary>
-    /// How many bytes the records of one replica here may grow by before the process is in danger. Snapshots that are arriving for
-    /// other replicas are subtracted. Any thread.
-    /// </summary>
-    public long RoomFor(HostedReplica replica)
-    {
-        // A snapshot that was installed since the last check is neither arriving nor measured, so count it here.
-        var unmeasured = Math.Max(0, RecordBytes(_replicas()) - Volatile.Read(ref _measuredRecords));
-        return ((MemoryLevels.OverfullPercent - _percent) * (_budget / 100)) - unmeasured
-            - _replicas().Where(other => other != replica).Sum(static other => other.ArrivingBytes);
-    }
+    /// <summary>The least memory for data of this node and those that are connected. Any thread.</summary>
+    public long SmallestBudget { get => Volatile.Read(ref field); private set; }
 
-    /// <summary>How many bytes a node's data may grow by before it is full; unlimited if the node has not reported. Any thread.</summary>
+    /// <summary>Returns the size of the records on disk, and by how much it may grow.</summary>
+    public required Func<(long Bytes, long Room)> Disk { get; init; }
+
+    /// <summary>How many bytes of records may come to a node; unlimited if the node has not reported. Any thread.</summary>
     public long RoomAt(NodeId node)
     {
-        var (percent, budget) = node == _node ? (_percent, _budget)
-            : _transport.LinkOf(node)?.Session is { MemoryBudget: > 0 } session ? (session.MemoryPercent, session.MemoryBudget)
-            : (0, long.MaxValue);
-        return Math.Max(0, MemoryLevels.FullPercent - percent) * (budget / 100);
+        var (percent, budget, diskRoom) = node == _node ? (_percent, _budget, Disk().Room)
+            : _transport.LinkOf(node)?.Session is { MemoryBudget: > 0 } peer ? (peer.MemoryPercent, peer.MemoryBudget, peer.DiskRoom)
+            : (0, long.MaxValue, long.MaxValue);
+        return _replicas().Any(static hosted => hosted.Cache.HasCheckpoints)
+            ? diskRoom / 2 // Records that arrive are on the disk twice for a while.
+            : Math.Min(diskRoom / 2, Math.Max(0, MemoryLevels.FullPercent - percent) * (budget / 100));
     }
 
-    /// <summary>Warnings for operators. Any thread.</summary>
-    public IEnumerable<string> Warnings => _replicas()
-        .Where(static hosted => hosted.View.UnaffordableBytes > 0)
-        .Select(hosted =>
-            $"shard {hosted.Genesis.Shard} takes {hosted.View.UnaffordableBytes >> 20} MiB, for which node {_node} has no memory: "
-                + "its replica here stays behind. Start the node with more memory (--memory), or remove it from the shard")
-        .Prepend(Fullness)
-        .OfType<string>();
-
-    // Null while there is room.
-    private string? Fullness => _percent < MemoryLevels.WarningPercent
+    /// <summary>A warning for operators; null while there is room. Any thread.</summary>
+    public string? Warning => _percent < MemoryLevels.WarningPercent
         ? null
         : $"node {_node} uses {_percent} % of its memory for data ({_budget >> 20} MiB){(_levels.Full.Contains(_node)
             ? ": no shard with a replica there takes new records"
@@ -95,54 +83,83 @@ internal sealed class MemoryWatch : PeriodicTask
     /// <inheritdoc/>
     protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
     {
-        var records = RecordBytes(_replicas());
-        var percent = Measure();
+        var (percent, smallest) = (Measure(), _budget);
         var reports = new List<(NodeId, int)> { (_node, percent) };
+        List<NodeId> low = Disk().Room == 0 ? [_node] : [];
         foreach (var link in _transport.Links)
         {
             if (link is { IsRouter: false, Session: { } session })
             {
-                session.TellMemory(percent, _budget);
+                session.TellRoom(percent, _budget, Disk().Room);
+                smallest = session.MemoryBudget > 0 ? Math.Min(smallest, session.MemoryBudget) : smallest;
                 if (_transport.IsAlive(link.Peer))
                 {
                     reports.Add((link.Peer, session.MemoryPercent));
+                    low.AddRange(session.DiskRoom == 1 ? [link.Peer] : []); // A frame says 1 for none.
                 }
             }
         }
 
         var (before, wasFull) = (_percent, _levels.Full.Contains(_node));
-        (_percent, _levels) = (percent, _levels.After(reports));
-        Volatile.Write(ref _measuredRecords, records);
+        (_percent, _levels, SmallestBudget) = (percent, _levels.After(reports).WithLowDisks(low), smallest);
         Say(before, wasFull);
         return ValueTask.FromResult<TimeSpan?>(reports.Exists(static report => report.Item2 >= 50) ? PauseWithLittleRoom : Pause);
     }
 
     /// <summary>The approximate bytes of a replica's records, including the overlay of a register epoch.</summary>
-    public static long BytesOf(ReplicaView replica) =>
-        RecordMemory.Of(replica.Bytes, replica.Keys) + (replica.Epoch is { } epoch ? RecordMemory.Of(epoch.Bytes, epoch.Keys) : 0);
+    public static long BytesOf(ReplicaView replica) => RecordMemory.Of(replica.Bytes, replica.Keys) + OverlayOf(replica);
 
-    private static long RecordBytes(IReadOnlyCollection<HostedReplica> replicas)
+    private static long OverlayOf(ReplicaView replica) => replica.Epoch is { } epoch ? RecordMemory.Of(epoch.Bytes, epoch.Keys) : 0;
+
+    private static long HeldBy(HostedReplica hosted) => hosted.Cache.CachedBytes + hosted.Cache.UnwrittenBytes + OverlayOf(hosted.View);
+
+    // Equal shares, but what a small replica does not need goes to the others. What none needs is for their growth.
+    private static void Share(long bytes, IReadOnlyCollection<HostedReplica> replicas)
     {
-        var bytes = 0L;
-        foreach (var hosted in replicas)
+        var needs = replicas.Select(static hosted => (hosted, Bytes: hosted.Cache.WholeBytes / 8 * 9))
+            .OrderBy(static one => one.Bytes).ToList();
+        var (left, spare) = (needs.Count, Math.Max(0, bytes - needs.Sum(static one => one.Bytes)));
+        foreach (var (hosted, need) in needs)
         {
-            bytes += BytesOf(hosted.View);
+            var (cache, share) = (hosted.Cache, Math.Min(need + (spare / needs.Count), bytes / left--));
+            (cache.MaxBytes, bytes) = (share, bytes - share);
+            if (cache.CachedBytes > share || (share >= need && cache.CachedBytes < cache.WholeBytes))
+            {
+                hosted.Loop.Inbox.Post(LoopInput.ForHost(hosted)); // It evicts or warms up in a flush.
+            }
         }
-
-        return bytes;
     }
 
     private int Measure()
     {
-        var bytes = _live.Read();
-        if (PercentOf(bytes) >= MemoryLevels.RoomPercent)
+        var caches = _replicas().Select(static hosted => hosted.Cache).ToList();
+        var (bytes, cached, unwritten) =
+            (_live.Read(), caches.Sum(static cache => cache.CachedBytes), caches.Sum(static cache => cache.UnwrittenBytes));
+        var allowed = Math.Max(_cachingBytes / 16, _cachingBytes - Math.Max(0, bytes - cached));
+        Share(allowed, _replicas());
+
+        // Until an upgrade is finished, all records count. The earlier release must be able to load them.
+        var earlier = caches.FindAll(static cache => !cache.HasCheckpoints);
+        var others = bytes - cached;
+        cached = Math.Clamp(cached - earlier.Sum(static cache => cache.CachedBytes), 0, allowed); // The rest is being evicted.
+        bytes = Math.Max(0, others + cached + earlier.Sum(static cache => cache.WholeBytes - cache.UnwrittenBytes));
+
+        // Neither the cache nor the changes make a node full, since both have their own limits.
+        var percent = PercentOf(bytes - cached - unwritten + earlier.Sum(static cache => cache.UnwrittenBytes));
+        if (percent >= MemoryLevels.RoomPercent || (allowed < _cachingBytes / 3 && caches.Sum(static cache => cache.WholeBytes) > allowed))
         {
             _live.Collect();
-            bytes = _live.Read();
         }
 
-        Volatile.Write(ref _bytes, bytes);
-        return PercentOf(bytes);
+        _view = new MemoryView(bytes, _budget)
+        {
+            Cache = cached,
+            Unwritten = unwritten,
+            OnDisk = Disk().Bytes,
+            Room = earlier.Count > 0 ? RoomAt(_node) : Disk().Room,
+            Lookups = (caches.Sum(static cache => cache.Lookups.Hits), caches.Sum(static cache => cache.Lookups.Misses)),
+        };
+        return percent;
     }
 
     private int PercentOf(long bytes) => (int)Math.Clamp(bytes * 100 / _budget, 1, 1000);

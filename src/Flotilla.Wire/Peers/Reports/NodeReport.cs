@@ -83,6 +83,24 @@ public sealed record NodeSample(long Time, int Seconds)
     /// <summary>Free bytes on the disk of the log.</summary>
     public long DiskFree { get; init; }
 
+    /// <summary>The part of <see cref="MemoryUsed"/> that caches records.</summary>
+    public long MemoryCache { get; init; }
+
+    /// <summary>The part of it that holds changes until their checkpoint.</summary>
+    public long Unwritten { get; init; }
+
+    /// <summary>The part of <see cref="DiskUsed"/> that holds records.</summary>
+    public long RecordsOnDisk { get; init; }
+
+    /// <summary>By how many bytes the records may grow, at least 1; 0 from earlier releases.</summary>
+    public long Room { get; init; }
+
+    /// <summary>Reads that found all in memory.</summary>
+    public long CacheHits { get; init; }
+
+    /// <summary>Reads that waited for the disk.</summary>
+    public long CacheMisses { get; init; }
+
     /// <summary>Joins consecutive periods: requests are added up, states are those at the end.</summary>
     /// <param name="parts">At least one, oldest first.</param>
     public static NodeSample Of(IReadOnlyList<NodeSample> parts) => parts[^1] with
@@ -95,6 +113,8 @@ public sealed record NodeSample(long Time, int Seconds)
         ServedWrites = parts.Sum(static part => part.ServedWrites),
         Errors = parts.Sum(static part => part.Errors),
         Excess = parts.Sum(static part => part.Excess),
+        CacheHits = parts.Sum(static part => part.CacheHits),
+        CacheMisses = parts.Sum(static part => part.CacheMisses),
         LongestSync = parts.Max(static part => part.LongestSync),
     };
 }

@@ -302,7 +302,9 @@ internal sealed class EpochWorld
         }
 
         var records = new List<string>();
-        foreach (var record in ScanPages.Read((ChecksummedStore)replica.Records, SlotSet.All, replica.LogTimeMs, ScanOf())!.Records)
+        EmptyRange? empty = null;
+        var page = ScanPages.Read((ChecksummedStore)replica.Records, SlotSet.All, replica.LogTimeMs, ScanOf(), ref empty);
+        foreach (var record in page!.Records)
         {
             records.Add($"{Text(record.Key)}={Text(record.Value)}");
         }

@@ -26,7 +26,7 @@ public sealed class WholeRun
     private WholeRun(ulong seed)
     {
         World = new SimulatedWorld(checked((int)seed));
-        Settings = RunSettings.Draw(Random);
+        Settings = RunSettings.Draw(Random) with { CacheBytes = seed % 2 == 0 ? long.MaxValue : 4 << 10 };
         Shards = [.. Enumerable.Range(1, Settings.Shards)];
     }
 
@@ -182,6 +182,9 @@ internal sealed record RunSettings(
     /// <summary>The most by which a wall clock is wrong.</summary>
     public static readonly TimeSpan ClockError = TimeSpan.FromMilliseconds(100);
 
+    /// <summary>The cache of each replica. Half of the runs have most records on disk only.</summary>
+    public long CacheBytes { get; init; }
+
     internal IReadOnlyList<ShardMode> Modes =>
         UsesQuorum ? [ShardMode.Raft, ShardMode.Quorum] : [ShardMode.Raft, ShardMode.Sync, ShardMode.Chain];
 
@@ -197,6 +200,7 @@ internal sealed record RunSettings(
         Replica = options.Replica with
         {
             SnapshotLogBytes = SnapshotLogBytes,
+            MaxCacheBytes = CacheBytes,
             Raft = options.Replica.Raft with { LogTailBytes = (int)SnapshotLogBytes },
         },
     };

@@ -1,0 +1,89 @@
+namespace Flotilla.Data.Cache;
+
+/// <summary>The caches of one replica's records and indexes. They share a limit and their checkpoints. Not thread-safe.</summary>
+public sealed class CachedStore
+{
+    /// <summary>If not everything fits, each index gets this part of the memory.</summary>
+    private const int IndexShare = 16;
+
+    private readonly RecordCache _expiry;
+    private readonly RecordCache _staged;
+
+    /// <summary>Empty caches in front of a store on disk.</summary>
+    /// <param name="number">The store.</param>
+    /// <param name="sizes">What it has. A space that is not named is empty.</param>
+    public CachedStore(uint number, params IReadOnlyList<SpaceSize> sizes)
+    {
+        Number = number;
+        Spaces = [Records = Open(KeySpace.Records), _expiry = Open(KeySpace.Expiry), _staged = Open(KeySpace.Staged)];
+
+        RecordCache Open(KeySpace space)
+        {
+            var size = sizes.FirstOrDefault(size => size.Space == space);
+            return new RecordCache(size.Count, size.Bytes) { Store = this, Space = space };
+        }
+    }
+
+    /// <summary>The number with which its keys on disk begin.</summary>
+    public uint Number { get; }
+
+    /// <summary>The cache of the records.</summary>
+    public RecordCache Records { get; }
+
+    /// <summary>All its caches, in the order of their spaces.</summary>
+    public IReadOnlyList<RecordCache> Spaces { get; }
+
+    /// <inheritdoc cref="RecordCache.MaxBytes"/>
+    public long MaxBytes { get; set; } = long.MaxValue;
+
+    /// <inheritdoc cref="RecordCache.CachedBytes"/>
+    public long CachedBytes => Records.CachedBytes + _expiry.CachedBytes + _staged.CachedBytes;
+
+    /// <inheritdoc cref="RecordCache.WholeBytes"/>
+    public long WholeBytes => Records.WholeBytes + _expiry.WholeBytes + _staged.WholeBytes;
+
+    /// <inheritdoc cref="RecordCache.UnwrittenBytes"/>
+    public long UnwrittenBytes => Records.UnwrittenBytes + _expiry.UnwrittenBytes + _staged.UnwrittenBytes;
+
+    /// <inheritdoc cref="RecordCache.Evict"/>
+    public bool Evict()
+    {
+        _staged.MaxBytes = MaxBytes / IndexShare;
+        _expiry.MaxBytes = Math.Max(MaxBytes / IndexShare, MaxBytes - Records.WholeBytes - _staged.CachedBytes);
+        var isDone = _staged.Evict() & _expiry.Evict();
+        Records.MaxBytes = Math.Max(0, MaxBytes - _expiry.CachedBytes - _staged.CachedBytes);
+        return Records.Evict() && isDone;
+    }
+
+    /// <summary>Hands out the reads that were requested since the last call, and those that warm the caches up.</summary>
+    public void TakeReads(List<RecordRead> into)
+    {
+        Records.WarmUp();
+        _expiry.WarmUp();
+        Records.TakeReads(into);
+        _expiry.TakeReads(into);
+        _staged.TakeReads(into);
+    }
+
+    /// <inheritdoc cref="RecordCache.TakeCheckpoint"/>
+    public StoreCheckpoint TakeCheckpoint() => new(this, [.. Spaces.Select(static cache => (cache, cache.TakeCheckpoint()))]);
+}
+
+/// <summary>The number of keys in a space, and the bytes of these keys and their values.</summary>
+public readonly record struct SpaceSize(KeySpace Space, long Count, long Bytes);
+
+/// <summary>The checkpoints of all caches of a store, at one moment.</summary>
+public sealed record StoreCheckpoint(CachedStore Store, IReadOnlyList<(RecordCache Cache, RecordCheckpoint Checkpoint)> Spaces)
+{
+    /// <summary>That of the records.</summary>
+    public RecordCheckpoint Records => Spaces[0].Checkpoint;
+
+    /// <summary>Tells the caches that it is durable. Only for their thread.</summary>
+    public void Committed()
+    {
+        foreach (var (cache, checkpoint) in Spaces)
+        {
+            cache.Committed(checkpoint);
+        }
+    }
+}

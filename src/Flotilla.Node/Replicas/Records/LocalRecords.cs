@@ -1,0 +1,54 @@
+using Flotilla.Machines.Disk;
+using Flotilla.Node.Replicas.Disk;
+using Flotilla.Storage;
+using Flotilla.Storage.Records;
+
+namespace Flotilla.Node.Replicas.Records;
+
+/// <summary>The records of this node on its disk, with the threads that use them (docs/internals/storage.md). Thread-safe.</summary>
+internal sealed class LocalRecords : IAsyncDisposable
+{
+    private readonly Obstacles _obstacles;
+    private readonly Action<Exception> _fatal;
+    private readonly RecordUpkeep _upkeep;
+
+    /// <param name="stores">The records.</param>
+    /// <param name="disk">The state of their disk.</param>
+    /// <param name="obstacles">Gets the failures that are tried again.</param>
+    /// <param name="fatal">Called when the node can't continue.</param>
+    public LocalRecords(RecordStores stores, DiskWatch disk, Obstacles obstacles, Action<Exception> fatal)
+    {
+        (Stores, _obstacles, _fatal) = (stores, obstacles, fatal);
+        Readers = new RecordReaders(stores, obstacles, Fail);
+        Writer = new RecordWriter(stores, disk.IsInPlace, obstacles, Fail);
+        _upkeep = new RecordUpkeep(stores, Writer, disk, Fail);
+    }
+
+    public RecordStores Stores { get; }
+
+    public RecordReaders Readers { get; }
+
+    public RecordWriter Writer { get; }
+
+    /// <summary>Starts the upkeep.</summary>
+    public void Start() => _upkeep.Start(_obstacles, _fatal);
+
+    /// <summary>Ends the node, and says what to do.</summary>
+    public void Fail(Exception cause) => _fatal(new NodeFailedException(
+        cause switch
+        {
+            DamagedRecordsException => $"{cause.Message} {Rebuilding.Advice}",
+            IOException => $"{cause.Message} The node stops. Its log has every write. Check the disk, and start it again.",
+            _ => $"Internal error with the records on disk ({cause.GetType().Name}: {cause.Message}). "
+                + "The node stops. Start it again, and report this with the log.",
+        },
+        cause));
+
+    /// <summary>Ends the threads.</summary>
+    public async ValueTask DisposeAsync()
+    {
+        Readers.Dispose();
+        await _upkeep.DisposeAsync();
+        await Writer.DisposeAsync();
+    }
+}

@@ -1,0 +1,205 @@
+using Flotilla.Data.Cache;
+using Flotilla.Machines;
+using Flotilla.Machines.Disk;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Raft;
+using Flotilla.Storage.Records;
+
+namespace Flotilla.Node.Replicas.Records;
+
+/// <summary>
+/// Threads that read records for the loops. A failed read is repeated, so it never counts as a missing record. A damaged file ends the
+/// node. Thread-safe.
+/// </summary>
+internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Action<Exception> failed) : IDisposable
+{
+    /// <summary>An SSD needs several reads at once.</summary>
+    private const int MaxThreads = 8;
+
+    /// <summary>Waking a thread costs more than a read from the kernel's cache, so reads of keys go together.</summary>
+    private const int ReadsPerJob = 16;
+
+    /// <summary>Answers are handed over once they have this size, so that they can be used and evicted.</summary>
+    private const int AnswerBytes = 256 << 10;
+
+    /// <summary>No read begins while answers of this size wait for their loops.</summary>
+    private const int MaxUnusedBytes = 2 << 20;
+
+    private const string Reading = "reading records from the disk";
+    private const int PauseAfterFailureMs = 200;
+
+    private readonly Lock _gate = new();
+    private readonly Queue<LinkedListNode<Job>> _waiting = new();
+    private readonly LinkedList<Job> _unanswered = new(); // oldest first
+    private readonly List<Executor> _threads = [];
+    private readonly Stack<Executor> _idle = new();
+    private volatile bool _hasEnded;
+    private long _unusedBytes;
+
+    /// <summary>How long the oldest read has no answer, in milliseconds.</summary>
+    public double LongestWaitMs
+    {
+        get
+        {
+            lock (_gate)
+            {
+                return _unanswered.First is { } oldest ? NodeClock.Now.MsSince(oldest.Value.Since) : 0;
+            }
+        }
+    }
+
+    /// <summary>Reads for a replica, which gets the answers as inputs.</summary>
+    public void Read(HostedReplica hosted, List<RecordRead> reads, Instant now)
+    {
+        NodeMetrics.RecordReads.Add(reads.Count);
+        lock (_gate)
+        {
+            foreach (var some in reads.Chunk(ReadsPerJob))
+            {
+                Begin(_unanswered.AddLast(new Job(hosted, now) { Reads = some }));
+            }
+        }
+    }
+
+    /// <summary>Ends the threads. It does not wait for a read that hangs.</summary>
+    public void Dispose()
+    {
+        lock (_gate)
+        {
+            _hasEnded = true;
+            _threads.ForEach(static thread => thread.Dispose());
+        }
+    }
+
+    private void Begin(LinkedListNode<Job> job)
+    {
+        lock (_gate)
+        {
+            _waiting.Enqueue(job);
+            Wake(usedBytes: 0);
+        }
+    }
+
+    private void Wake(long usedBytes)
+    {
+        lock (_gate)
+        {
+            if (Interlocked.Add(ref _unusedBytes, -usedBytes) >= MaxUnusedBytes || _waiting.Count == 0)
+            {
+                return;
+            }
+
+            if (_idle.Count == 0 && _threads.Count < MaxThreads && !_hasEnded)
+            {
+                _threads.Add(Machine.Current.StartThread("record-reader"));
+                _idle.Push(_threads[^1]);
+            }
+
+            if (_idle.TryPop(out var thread))
+            {
+                thread.Post(() => Work(thread));
+            }
+        }
+    }
+
+    private void Work(Executor thread)
+    {
+        while (Take(thread) is { } job)
+        {
+            try
+            {
+                Execute(job);
+            }
+            catch (IOException) when (stores.IsDropped(job.Value.Reads[0].Cache.Store!.Number))
+            {
+                End(job); // Its replica has another store by now, or is gone.
+            }
+            catch (IOException e) when (e is not DamagedRecordsException)
+            {
+                obstacles.Note(Reading, e);
+                _ = RepeatAsync(job);
+            }
+            catch (Exception e)
+            {
+                if (!_hasEnded)
+                {
+                    failed(e);
+                }
+            }
+        }
+    }
+
+    private LinkedListNode<Job>? Take(Executor thread)
+    {
+        lock (_gate)
+        {
+            if (!_hasEnded && _unusedBytes < MaxUnusedBytes && _waiting.TryDequeue(out var job))
+            {
+                return job;
+            }
+
+            _idle.Push(thread);
+            return null;
+        }
+    }
+
+    private void Execute(LinkedListNode<Job> job)
+    {
+        var (hosted, reads, count, bytes) = (job.Value.Hosted, job.Value.Reads, 0, 0L);
+        for (; count < reads.Count && bytes < AnswerBytes; count++)
+        {
+            bytes += reads[count].Execute(stores.RecordsOf(reads[count].Cache));
+        }
+
+        job.Value.Reads = reads[count..];
+        Interlocked.Add(ref _unusedBytes, bytes);
+        hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) =>
+        {
+            foreach (var read in reads[..count])
+            {
+                replica.RecordsFetched(read);
+            }
+        }));
+        hosted.Loop.Inbox.Post(LoopInput.ForRun(() => Wake(bytes)));
+        if (count == reads.Count)
+        {
+            End(job);
+        }
+        else
+        {
+            Begin(job);
+        }
+    }
+
+    // One by one, so that a bad block holds up only those who need it.
+    private async Task RepeatAsync(LinkedListNode<Job> job)
+    {
+        await Machine.Current.Delay(PauseAfterFailureMs);
+        lock (_gate)
+        {
+            foreach (var read in job.Value.Reads)
+            {
+                Begin(_unanswered.AddBefore(job, job.Value with { Reads = new[] { read }, HasFailed = true }));
+            }
+
+            End(job);
+        }
+    }
+
+    private void End(LinkedListNode<Job> job)
+    {
+        lock (_gate)
+        {
+            _unanswered.Remove(job);
+            if (_unanswered.Count == 0 || (job.Value.HasFailed && !_unanswered.Any(static other => other.HasFailed)))
+            {
+                obstacles.End(Reading);
+            }
+        }
+    }
+
+    private sealed record Job(HostedReplica Hosted, Instant Since, bool HasFailed = false)
+    {
+        public required ArraySegment<RecordRead> Reads { get; set; }
+    }
+}

@@ -1,0 +1,81 @@
+using Flotilla.Machines;
+using Flotilla.Machines.Disk;
+using Flotilla.Node.Replicas.Disk;
+using Flotilla.Raft;
+using Flotilla.Storage.Records;
+
+namespace Flotilla.Node.Replicas.Records;
+
+/// <summary>
+/// Gets the space of deleted records back, which RocksDB does only while it gets writes. And reads all records slowly, once a day, to
+/// find a damaged file while the other replicas are still whole.
+/// </summary>
+/// <param name="stores">The records.</param>
+/// <param name="writer">Says whether they change.</param>
+/// <param name="disk">Says whether the disk is nearly full.</param>
+/// <param name="failed">Gets damage.</param>
+internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, DiskWatch disk, Action<Exception> failed)
+    : PeriodicTask("the check of the records on disk")
+{
+    private const long CheckedBytesPerLook = 16 << 20;
+    private const double CheckEveryMs = 24 * 3_600_000;
+    private const double FirstCheckMs = 60_000;
+
+    /// <summary>Longer than the time between the checkpoints of a node that gets writes.</summary>
+    private const double IdleMs = 15_000;
+
+    /// <summary>Less garbage is not worth a compaction.</summary>
+    private const long LeastGarbage = 1 << 20;
+
+    private static readonly TimeSpan Pause = TimeSpan.FromSeconds(4);
+
+    private Instant _checkAt = NodeClock.Now.PlusMs(FirstCheckMs);
+    private byte[] _unchecked = [];
+    private Instant _idleAt;
+    private long _seenChanges;
+    private long _compactedChanges = -1;
+    private long _mostLiveBytes; // since the last compaction
+
+    /// <inheritdoc/>
+    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    {
+        var (compacts, checks) = (IsCompactionDue() && !writer.HasViews && disk.IsInPlace(), NodeClock.Now >= _checkAt);
+        if (compacts || checks)
+        {
+            using var thread = Machine.Current.StartThread("record-upkeep");
+            await thread.Run(compacts ? () => Compact(stop) : Check);
+        }
+
+        return Pause;
+    }
+
+    // A compaction may rewrite everything. So it must free a third, unless records were deleted to make room.
+    private bool IsCompactionDue()
+    {
+        var (changes, live) = (writer.Changes, stores.LiveBytes);
+        _idleAt = changes == _seenChanges ? _idleAt : NodeClock.Now.PlusMs(IdleMs);
+        var slack = NodeClock.Now >= _idleAt || disk.IsLow ? LeastGarbage : IRecordDisk.MergeBytes;
+        (_seenChanges, _mostLiveBytes) = (changes, Math.Max(_mostLiveBytes, live));
+        return (changes != _compactedChanges && stores.Disk.Bytes > live + (live / 2) + slack)
+            || (disk.IsLow && live < _mostLiveBytes - (_mostLiveBytes / 32));
+    }
+
+    private void Compact(CancellationToken stop)
+    {
+        (_compactedChanges, _mostLiveBytes) = (_seenChanges, 0);
+        stores.Disk.Compact(stop);
+    }
+
+    private void Check()
+    {
+        try
+        {
+            _unchecked = stores.Check(_unchecked, CheckedBytesPerLook) ?? [];
+            _checkAt = _unchecked.Length == 0 ? NodeClock.Now.PlusMs(CheckEveryMs) : _checkAt;
+        }
+        catch (DamagedRecordsException e)
+        {
+            failed(e);
+        }
+    }
+}

@@ -1,0 +1,144 @@
+using System.Buffers;
+using Flotilla.Data.Cache;
+using Flotilla.Machines;
+using Flotilla.Machines.Disk;
+using Flotilla.Node.Replicas.Disk;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Shards.Image;
+using Flotilla.Storage.Records;
+
+namespace Flotilla.Node.Replicas.Records;
+
+/// <summary>Writes the checkpoints of all replicas, on one thread and in the order of the calls. Thread-safe.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A replica hears of its checkpoint only after the commit has returned. So its log is released only behind durable state.</item>
+/// <item>After a lack of room the replica takes another checkpoint. Any other failure ends the node, as one of the log does.</item>
+/// <item>A view that a loop asks for has none of that loop's later checkpoints.</item>
+/// </list>
+/// </remarks>
+internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Obstacles obstacles, Action<Exception> failed)
+    : IAsyncDisposable
+{
+    private const string Writing = "writing records to the disk";
+
+    private static readonly TimeSpan PauseForMerges = TimeSpan.FromMilliseconds(20);
+
+    private readonly WorkLane _lane = new("record-writer", failed);
+    private readonly ArrayBufferWriter<byte> _buffer = new();
+    private long _changes;
+    private int _views;
+
+    /// <summary>Makes earlier releases refuse the directory, before a head replaces their snapshot. False if it has failed.</summary>
+    public Func<bool> KeepLevel { get; set; } = static () => true;
+
+    /// <summary>Rises whenever there may be more garbage on the disk.</summary>
+    public long Changes => Volatile.Read(ref _changes);
+
+    /// <summary>A view keeps old records on the disk.</summary>
+    public bool HasViews => Volatile.Read(ref _views) > 0;
+
+    /// <summary>Writes checkpoints as one commit, and tells their replicas.</summary>
+    public void Write(IReadOnlyList<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch) => _lane.Add(async () =>
+    {
+        var start = Machine.Current.GetTimestamp();
+        while (stores.Disk.IsBehind)
+        {
+            await _lane.PauseAsync(PauseForMerges);
+        }
+
+        var isWritten = TryCommit(batch);
+        NodeMetrics.CheckpointSeconds.Record(Machine.Current.GetElapsedTime(start).TotalSeconds);
+        foreach (var (hosted, taken) in batch)
+        {
+            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, clock) => replica.CheckpointTaken(isWritten ? taken : null, clock)));
+        }
+    });
+
+    /// <summary>Saves the next start the work of applying the log. Call it once the loops and this writer have ended.</summary>
+    public void WriteLast(IEnumerable<HostedReplica> replicas)
+    {
+        try
+        {
+            var batch = replicas.Select(static hosted => (hosted, Checkpoint: hosted.Replica.TakeLastCheckpoint()!));
+            _ = TryCommit([.. batch.Where(static one => one.Checkpoint is not null)]);
+        }
+        catch (IOException e)
+        {
+            obstacles.Note(Writing, e); // The log has everything.
+        }
+    }
+
+    /// <summary>Makes the records of an image readable until the result is disposed. Call it on the loop that has just taken it.</summary>
+    public Task<IDisposable> OpenAsync(StateImage image)
+    {
+        var opened = new TaskCompletionSource<IDisposable>(TaskCreationOptions.RunContinuationsAsynchronously);
+        _lane.Add(() =>
+        {
+            var view = stores.Disk.TakeView();
+            _ = image.Changes!.Records.Over(stores.RecordsOf(image.Changes.Store.Records, view));
+            Interlocked.Increment(ref _views);
+            opened.SetResult(new OpenView(view, this));
+        });
+        return opened.Task;
+    }
+
+    /// <summary>No replica uses a store any more.</summary>
+    public void Abandon(CachedStore store) => _lane.Add(() =>
+    {
+        stores.Abandon(store.Number);
+        _ = TryCommit([]);
+    });
+
+    /// <summary>Deletes the stores that were given up.</summary>
+    public void Tidy() => _lane.Add(() => TryCommit([]));
+
+    /// <summary>Deletes the records of a replica that is gone. On its loop.</summary>
+    public void Remove(HostedReplica hosted)
+    {
+        _lane.Add(() => stores.Remove(hosted.Genesis.Group));
+        Abandon(hosted.Replica.Cache!);
+    }
+
+    /// <summary>Ends the thread after the present commit.</summary>
+    public ValueTask DisposeAsync() => _lane.DisposeAsync();
+
+    private bool TryCommit(IReadOnlyList<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch)
+    {
+        try
+        {
+            if (!isInPlace())
+            {
+                return false; // The open files stay readable, so that an operator can take a backup.
+            }
+
+            if (batch.Any(static one => one.Checkpoint.Head is not null) && !KeepLevel())
+            {
+                return false;
+            }
+
+            stores.Commit([.. batch.Select(one => ReplicaCheckpoint.Of(one.Hosted.Genesis.Group, one.Checkpoint, _buffer))]);
+            Interlocked.Increment(ref _changes);
+            obstacles.End(Writing);
+            return true;
+        }
+        catch (IOException e) when (NoRoom.IsCauseOf(e) || !isInPlace())
+        {
+            if (batch.Count > 0)
+            {
+                obstacles.Note(Writing, e);
+            }
+
+            return false;
+        }
+    }
+
+    private sealed class OpenView(IDiskView view, RecordWriter writer) : IDisposable
+    {
+        public void Dispose()
+        {
+            view.Dispose();
+            Interlocked.Decrement(ref writer._views);
+        }
+    }
+}

@@ -1,0 +1,41 @@
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Shards;
+
+namespace Flotilla.Node.Replicas.Records;
+
+/// <summary>
+/// Bounds the changes of one loop's replicas that wait in memory. Their checkpoints begin together, so that they make one large file. A
+/// replica with few changes is neither asked nor held up. Only for the loop's thread.
+/// </summary>
+/// <param name="maxDueBytes">Checkpoints are due at this size at the latest.</param>
+internal sealed class UnwrittenChanges(long maxDueBytes)
+{
+    /// <summary>The changes may be so many times those of one checkpoint.</summary>
+    public const int MaxCheckpoints = 3;
+
+    private const long DueBytes = 24 << 20;
+
+    private readonly Dictionary<HostedReplica, (long Bytes, long HeadBytes, int Writes)> _noted = [];
+    private (long Bytes, long HeadBytes, int Writes) _sum;
+
+    /// <summary>Whether checkpoints should begin.</summary>
+    public bool AreDue => _sum.Writes == 0 && _sum.Bytes >= Math.Min(maxDueBytes, DueBytes + _sum.HeadBytes);
+
+    /// <summary>A replica had an input or a flush.</summary>
+    public void Note(HostedReplica hosted)
+    {
+        var (replica, old) = (hosted.Replica, _noted.GetValueOrDefault(hosted));
+        var (bytes, head, writes) = _noted[hosted] =
+            hosted.IsGone ? default : (replica.Cache!.UnwrittenBytes, replica.HeadBytes, replica.WritesCheckpoint ? 1 : 0);
+        _sum = (_sum.Bytes + bytes - old.Bytes, _sum.HeadBytes + head - old.HeadBytes, _sum.Writes + writes - old.Writes);
+        _ = hosted.IsGone && _noted.Remove(hosted);
+    }
+
+    /// <summary>What a replica should do in its next flush.</summary>
+    public CheckpointLag LagOf(HostedReplica hosted) =>
+        4 * _noted.Count * hosted.Replica.Cache!.UnwrittenBytes <= _sum.Bytes ? CheckpointLag.None
+        : _sum.Bytes >= MaxCheckpoints * maxDueBytes ? CheckpointLag.HoldsEntries
+        : _sum.Bytes >= (MaxCheckpoints - 0.5) * maxDueBytes ? CheckpointLag.HoldsWrites
+        : AreDue ? CheckpointLag.Due
+        : CheckpointLag.None;
+}

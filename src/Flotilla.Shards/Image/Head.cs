@@ -1,0 +1,139 @@
+using System.Buffers;
+using Flotilla.Data;
+using Flotilla.Data.Cache;
+using Flotilla.Raft;
+using Flotilla.Shards.Moves;
+using Flotilla.Shards.Watching;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Image;
+
+/// <summary>All of a replica's state that is neither a record nor an index. Each checkpoint writes it anew. Immutable.</summary>
+/// <remarks><code>
+/// head   = the blocks of an image without records (ImageFormat), then parts of these kinds:
+/// staged = 1:u8  source:varint  begin:varint  records:varint  digest:u128 for each slot      (one for each undecided incoming move)
+/// events = 2:u8  through:varint  next:varint  segment:bytes  longValue:bytes                 (oldest first; may be left out)
+/// counts = 3:u8  (slot:varint  records:varint) …
+/// </code></remarks>
+public sealed class Head
+{
+    private const byte StagedPart = 1;
+    private const byte EventsPart = 2;
+    private const byte CountsPart = 3;
+
+    private readonly StateImage _image;
+    private readonly (MoveId Id, long Records, UInt128[] Digests)[] _staged;
+    private readonly List<SavedEvents> _events;
+    private readonly KeyValuePair<ushort, long>[] _counts;
+
+    internal Head(StateImage image, StateMachine machine, bool withEvents)
+    {
+        var moves = machine.Ownership.Incoming.Where(static move => move.IsUndecided);
+        (_image, _counts) = (image, machine.Store.Counts.ToArray());
+        _staged = [.. moves.Select(static move => (move.Id, move.StagedRecords, move.Digests.ToArray()))];
+        _events = withEvents ? machine.Events!.Save() : [];
+    }
+
+    /// <summary>The complete image of a head and its store. It reads no records.</summary>
+    /// <exception cref="MalformedImageException">A part is malformed.</exception>
+    public static ImageReader Read(IEnumerable<byte[]> parts, CachedStore store)
+    {
+        ArgumentNullException.ThrowIfNull(parts);
+        ArgumentNullException.ThrowIfNull(store);
+        var image = new ImageReader(store.Records);
+        foreach (var part in parts)
+        {
+            if (image.IsComplete)
+            {
+                Read(part, image.Machine);
+            }
+            else
+            {
+                image.Read(part);
+            }
+        }
+
+        return image;
+    }
+
+    /// <summary>Encodes the parts. Each is valid until the next one.</summary>
+    public IEnumerable<ReadOnlyMemory<byte>> Encode(ArrayBufferWriter<byte> buffer)
+    {
+        buffer.ResetWrittenCount();
+        for (var blocks = new ImageWriter(_image, new BTree()); blocks.TryWrite(buffer); buffer.ResetWrittenCount())
+        {
+            yield return buffer.WrittenMemory;
+        }
+
+        var part = new EncodedWriter();
+        part.Byte(CountsPart);
+        foreach (var (slot, records) in _counts)
+        {
+            part.Varint(slot);
+            part.Varint((ulong)records);
+        }
+
+        yield return part.Written;
+        foreach (var (id, records, digests) in _staged)
+        {
+            Begin(StagedPart, id.Source.Value, id.Begin.Value);
+            part.Varint((ulong)records);
+            Array.ForEach(digests, part.UInt128);
+            yield return part.Written;
+        }
+
+        foreach (var (before, segment, longValue) in _events)
+        {
+            Begin(EventsPart, before.Through.Value, before.Next);
+            part.Bytes(segment.Span);
+            part.Bytes(longValue.Span);
+            yield return part.Written;
+        }
+
+        void Begin(byte kind, ulong first, ulong second)
+        {
+            part.Clear();
+            part.Byte(kind);
+            part.Varint(first);
+            part.Varint(second);
+        }
+    }
+
+    private static void Read(byte[] part, StateMachine machine)
+    {
+        var reader = new EncodedReader<MalformedImageException>(part);
+        var kind = reader.Byte();
+        if (kind == CountsPart)
+        {
+            while (reader.Remaining > 0)
+            {
+                machine.Store.Counts.Add(new Slot((ushort)reader.Varint(Slot.Count - 1)), (long)reader.Varint(long.MaxValue));
+            }
+
+            return;
+        }
+
+        var (first, second) = (reader.Varint(ulong.MaxValue), reader.Varint(ulong.MaxValue));
+        if (kind == EventsPart)
+        {
+            var saved = new SavedEvents(new EventPosition(new LogIndex(first), (uint)second), reader.Bytes(), reader.Bytes());
+            (machine.Events ??= new EventLog(long.MaxValue, machine.LastApplied, machine.Renewal.EventsFrom)).Restore(saved);
+            return;
+        }
+
+        var move = machine.Ownership.IncomingById.GetValueOrDefault(new MoveId(new GroupId(first), new LogIndex(second)));
+        reader.Require(kind == StagedPart && move is not null, "a part of the head is unknown");
+        move!.StagedRecords = (long)reader.Varint(long.MaxValue);
+        foreach (ref var digest in move.Digests.AsSpan())
+        {
+            digest = reader.UInt128();
+        }
+    }
+}
+
+/// <summary>What brings a replica's store on disk to the state after an entry.</summary>
+/// <param name="Index">The entry.</param>
+/// <param name="Term">Its term.</param>
+/// <param name="Changes">The changed records and indexes.</param>
+/// <param name="Head">Null below <see cref="Raft.Membership.FormatLevel.RecordsOnDisk"/>, where the store ends with the process.</param>
+public sealed record StateCheckpoint(LogIndex Index, Term Term, StoreCheckpoint Changes, Head? Head);

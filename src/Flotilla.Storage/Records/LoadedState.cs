@@ -1,0 +1,60 @@
+using Flotilla.Data.Cache;
+using Flotilla.Raft;
+using Flotilla.Raft.Membership;
+using Flotilla.Shards;
+using Flotilla.Shards.Image;
+using Flotilla.Storage.Snapshots;
+
+namespace Flotilla.Storage.Records;
+
+/// <summary>A replica's state, whose records are in a store on disk.</summary>
+/// <param name="Meta">The snapshot or checkpoint that it came from.</param>
+/// <param name="Machine">The state machine. It belongs to the receiver.</param>
+/// <param name="Store">Its store.</param>
+/// <param name="Configuration">The group's configuration at that index.</param>
+public sealed record LoadedState(SnapshotMeta Meta, StateMachine Machine, CachedStore Store, Configuration Configuration)
+{
+    /// <summary>
+    /// The state from which a group's log continues after a start; null if it needs none. That is its checkpoint, which loads at once. A
+    /// snapshot is left only if it is newer, and then it is imported.
+    /// </summary>
+    /// <exception cref="IOException">The state is damaged or older than the log's beginning, or the disk has no room.</exception>
+    public static LoadedState? Recover(RecordStores stores, SnapshotStore snapshots, GroupId group, RaftRecovery log, long commitBytes)
+    {
+        ArgumentNullException.ThrowIfNull(stores);
+        ArgumentNullException.ThrowIfNull(snapshots);
+        ArgumentNullException.ThrowIfNull(log);
+        if (snapshots.Latest(group) is { } snapshot)
+        {
+            _ = snapshots.Recover(group, log);
+            using var import = new SnapshotImport(stores, snapshots, snapshot, commitBytes);
+            return import.Finish();
+        }
+
+        if (stores.Recover(group, log.Base.Index) is not { } state)
+        {
+            return null;
+        }
+
+        var (store, name) = (new CachedStore(state.Store, state.Sizes), $"The checkpoint of group {group}");
+        try
+        {
+            var meta = new SnapshotMeta(state.Index, state.Term, Id: 0, Bytes: 0) { IsCheckpoint = true };
+            return Of(meta, Head.Read(stores.HeadOf(state), store), store, name);
+        }
+        catch (MalformedImageException e)
+        {
+            throw Unreadable(name, e.Message);
+        }
+    }
+
+    internal static LoadedState Of(SnapshotMeta meta, ImageReader image, CachedStore store, string name) =>
+        !image.IsComplete || image.Machine.LastApplied != meta.Index
+            ? throw Unreadable(name, "the image in it is cut short or is of another index")
+            : new(meta, image.Machine, store, ConfigurationCodec.Decode(image.Configuration.Span)
+                ?? throw Unreadable(name, "the configuration in it can't be read"));
+
+    internal static SnapshotFormatException Unreadable(string name, string what) => new(
+        $"{name} can't be used: {what}. It was written by a newer or a broken program. Run the release that wrote it. "
+        + $"Or else: {Rebuilding.Advice}");
+}

@@ -117,6 +117,14 @@ public sealed class RecordsOnDiskTests
         await Claim.WithinAsync(1.3, () => !leader.Warns(), "the warnings end");
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_read_that_finds_no_memory_is_repeated()
+    {
+        var (node, reads) = ((await FilledAsync(1))[0], 0);
+        node.Host.Records!.OnRead = () => GC.KeepAlive(new byte[++reads > 1 ? 1 : int.MaxValue]); // No array is so long.
+        Assert.True(await node.Gateway.HasKeysAsync(Keys, Value) && reads > 1);
+    }
+
     [SimulatedTheory(Seeds = "1"), InlineData(true, 0.1), InlineData(false, 65)]
     public async Task Damage_ends_the_node_with_the_file_and_the_remedy_even_if_no_client_meets_it(bool isRead, double seconds)
     {

@@ -148,7 +148,15 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         var (hosted, reads, count, bytes) = (job.Value.Hosted, job.Value.Reads, 0, 0L);
         for (; count < reads.Count && bytes < AnswerBytes; count++)
         {
-            bytes += reads[count].Execute(stores.RecordsOf(reads[count].Cache));
+            try
+            {
+                bytes += reads[count].Execute(stores.RecordsOf(reads[count].Cache));
+            }
+            catch (OutOfMemoryException e)
+            {
+                // Of threads that allocate long values at the heap's limit, one may fail although a collection makes room.
+                throw new IOException("There was no memory for a record.", e);
+            }
         }
 
         job.Value.Reads = reads[count..];

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Ten times as much data as --memory, in values of 1 KiB. It needs 25 GB of disk.
+# Ten times as much data as --memory, in values of 1 KiB. It needs 25 GB of disk. STRIDE=1 writes in key order, which is faster.
 #
-#   bench/large.sh node [RECORDS]      one node with 512 MiB: load, reads, three overwrites, delete (5,000,000: half an hour)
+#   bench/large.sh node [RECORDS]      one node with 512 MiB: load, reads, three overwrites, delete (5,000,000: 40 minutes)
 #   bench/large.sh cluster [RECORDS]   three with 256 MiB, under clients: backup, new replica, new shard; then a restore (2,500,000)
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -11,12 +11,12 @@ start_alone() {
     took=$(printf '%.1f' "$(until_serving "$began")")
 }
 
-# each_record set|del RECORDS [BYTES]: in a scattered order. A value is its key's number, padded with zeros.
+# each_record set|del RECORDS [BYTES]: scattered, or with STRIDE=1 in key order. A value is its key's number, padded with zeros.
 each_record() {
-    awk -v verb="$1" -v n="$2" -v bytes="${3:-14}" 'BEGIN {
+    awk -v verb="$1" -v n="$2" -v stride="${STRIDE:-1000003}" -v bytes="${3:-14}" 'BEGIN {
         for (i = 14; i < bytes; i++) zeros = zeros "0"
         for (i = 0; i < n; i++) {
-            k = (i * 1000003) % n
+            k = (i * stride) % n
             if (verb == "del") printf "*2\r\n$3\r\nDEL\r\n$18\r\nkey:%014d\r\n", k
             else printf "*3\r\n$3\r\nSET\r\n$18\r\nkey:%014d\r\n$%d\r\n%s%014d\r\n", k, bytes, zeros, k
         }

@@ -1,4 +1,5 @@
 # For large.sh and releases.sh, after nodes.sh: numbered records through the Redis port of the first node. Needs redis-tools.
+# shellcheck disable=SC2034 # Those scripts use the variables.
 resp=18431
 endpoint=(--endpoint "http://127.0.0.1:${http[0]}")
 any='key:00__rand_int__' # with -r RECORDS

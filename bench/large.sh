@@ -22,7 +22,8 @@ step() {
 
 read_back() {
     "${flotilla[@]}" scan --prefix key: "${endpoint[@]}" |
-        awk '$1 == sprintf("key:%014d", NR - 1) && length($2) == 1024 && substr($2, 1011) == substr($1, 5) { right++ } END { print right + 0 " of " NR " are right" }'
+        awk '$1 == sprintf("key:%014d", NR - 1) && length($2) == 1024 && substr($2, 1011) == substr($1, 5) { right++ }
+            END { print right + 0 " of " NR " are right" }'
 }
 
 # gets NAME KEY RANGE: after a first run, which fills the cache.
@@ -63,7 +64,9 @@ rate_during() {
     echo "$(echo "($(metric flotilla_calls_total) - $calls) / ($EPOCHREALTIME - $began)" | bc) a second"
 }
 
-until_replicated() { until [ "$(curl -s "http://127.0.0.1:${http[2]}/metrics" | awk '/^flotilla_shard_keys/ { n += $NF } END { printf "%.0f", n }')" -ge "$records" ]; do sleep 1; done; }
+keys_of_third() { curl -s "http://127.0.0.1:${http[2]}/metrics" | awk '/^flotilla_shard_keys/ { n += $NF } END { printf "%.0f", n }'; }
+
+until_replicated() { until [ "$(keys_of_third)" -ge "$records" ]; do sleep 1; done; }
 
 until_moved() {
     local still=0

@@ -66,7 +66,8 @@ disk() { du -sm "$work/n$(($1 + 1))/$2" | cut -f1; }
 show_nodes() {
     local i
     for i in "${!pids[@]}"; do
-        printf '  n%d: RSS %4d MiB, peak %4d MiB, disk %4d MiB (log %d, records %d)\n' $((i + 1)) "$(rss "$i")" "$(peak "$i")" "$(disk "$i" .)" "$(disk "$i" wal)" "$(disk "$i" records)"
+        printf '  n%d: RSS %4d MiB, peak %4d MiB, disk %4d MiB (log %d, records %d)\n' \
+            $((i + 1)) "$(rss "$i")" "$(peak "$i")" "$(disk "$i" .)" "$(disk "$i" wal)" "$(disk "$i" records)"
     done
 }
 

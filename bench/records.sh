@@ -28,10 +28,16 @@ each_record() {
 ticks() { local pid; for pid in "${pids[@]}"; do cat "/proc/$pid/stat"; done | awk '{ sum += $14 + $15 } END { print sum }'; }
 
 # disk_ticks: the part of the first node's time that went into checkpoints and merges.
-disk_ticks() { { cat "/proc/${pids[0]}"/task/*/stat 2>/dev/null || true; } | awk '$2 ~ /rocksdb|record-writer/ { sum += $14 + $15 } END { print sum + 0 }'; }
+disk_ticks() {
+    { cat "/proc/${pids[0]}"/task/*/stat 2>/dev/null || true; } |
+        awk '$2 ~ /rocksdb|record-writer/ { sum += $14 + $15 } END { print sum + 0 }'
+}
 
 # metric NAME: its sum at the first node.
-metric() { curl -s "http://127.0.0.1:${http[0]}/metrics" | awk -v name="$1" '$1 == name || index($1, name "{") == 1 { sum += $NF } END { printf "%.0f\n", sum }'; }
+metric() {
+    curl -s "http://127.0.0.1:${http[0]}/metrics" |
+        awk -v name="$1" '$1 == name || index($1, name "{") == 1 { sum += $NF } END { printf "%.0f\n", sum }'
+}
 
 # measure NAME REQUESTS ARGUMENT...: runs redis-benchmark, which ends at the first error.
 measure() {

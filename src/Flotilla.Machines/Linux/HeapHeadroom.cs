@@ -1,34 +1,37 @@
-using System.Diagnostics.CodeAnalysis;
-
 namespace Flotilla.Machines.Linux;
 
-/// <summary>Keeps the last part of the heap's limit free for large arrays. Its finalizer runs after each garbage collection.</summary>
+/// <summary>Keeps the heap within <see cref="HeapLimit.Bytes"/>, by compacting it shortly before.</summary>
 /// <remarks>
-/// Evicted records let the heap grow to its limit. The runtime then compacts it, but keeps the freed regions for small objects. So the next
-/// large array would end the node with an <see cref="OutOfMemoryException"/>, although half of the heap is empty. This compacts a little
-/// earlier, in the one way that returns those regions.
+/// Evicted records let the heap grow to its limit. The runtime's own limit can't do this job: a large array that meets it may get an
+/// <see cref="OutOfMemoryException"/> although half of the heap is garbage. So that one is higher, and only ends a node that leaks.
 /// </remarks>
-internal sealed class HeapHeadroom
+internal static class HeapHeadroom
 {
     private const long MaxBytes = 48 << 20;
-
-    private HeapHeadroom()
-    {
-    }
-
-    [SuppressMessage("Design", "MA0055", Justification = "Nothing else runs after each collection.")]
-    ~HeapHeadroom()
-    {
-        var heap = GC.GetGCMemoryInfo();
-        var (limit, taken) = (heap.TotalAvailableMemoryBytes, heap.TotalCommittedBytes);
-        if (limit - taken < Math.Min(limit / 4, MaxBytes) && taken - LiveMemory.LastFull().PromotedBytes > limit / 4)
-        {
-            GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
-        }
-
-        Keep();
-    }
+    private const int BusyPauseMs = 10;
+    private const int IdlePauseMs = 100;
+    private const int BusyBytes = 256 << 10;
 
     /// <summary>Begins, for the life of the process.</summary>
-    public static void Keep() => _ = new HeapHeadroom();
+    public static void Keep() => new Thread(Watch) { Name = "heap-headroom", IsBackground = true }.Start();
+
+    private static void Watch()
+    {
+        for (var before = 0L; ;)
+        {
+            var (heap, limit, allocated) = (GC.GetGCMemoryInfo(), HeapLimit.Bytes, GC.GetTotalAllocatedBytes());
+
+            // Large arrays can fill the heap without any collection in between.
+            var since = GC.GetTotalMemory(forceFullCollection: false) - (heap.HeapSizeBytes - heap.FragmentedBytes);
+            var room = limit - heap.TotalCommittedBytes - Math.Max(since, Math.Min(limit / 4, MaxBytes));
+            if (room < 0 && heap.TotalCommittedBytes + since - LiveMemory.LastFull().PromotedBytes > limit / 4)
+            {
+                // Only this mode returns the freed regions.
+                GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
+            }
+
+            Thread.Sleep(allocated - before > BusyBytes && room < 2 * MaxBytes ? BusyPauseMs : IdlePauseMs);
+            before = allocated;
+        }
+    }
 }

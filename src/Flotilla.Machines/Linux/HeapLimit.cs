@@ -14,6 +14,12 @@ public static partial class HeapLimit
     /// <summary>Bytes outside the heap of any node: 75 MiB of program files, the runtime, compiled code, and RocksDB's buffers.</summary>
     private const long Outside = 136L << 20;
 
+    /// <summary>The runtime's own limit is higher by this (<see cref="HeapHeadroom"/>).</summary>
+    private const long Slack = 96L << 20;
+
+    /// <summary>The limit of the heap in this process.</summary>
+    public static long Bytes { get => field > 0 ? field : GC.GetGCMemoryInfo().TotalAvailableMemoryBytes; private set; }
+
     /// <summary>The memory in bytes for each of several nodes on this machine, if each is a process.</summary>
     public static long ShareOf(int nodes) => Math.Max(LeastMemory, GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / nodes);
 
@@ -41,7 +47,8 @@ public static partial class HeapLimit
         HeapHeadroom.Keep();
         if ((memory ?? there) is { } bytes)
         {
-            AppContext.SetData("GCHeapHardLimit", (ulong)HeapOf(bytes));
+            Bytes = HeapOf(bytes);
+            AppContext.SetData("GCHeapHardLimit", (ulong)(Bytes + Slack));
             GC.RefreshMemoryLimit();
         }
     }

@@ -45,7 +45,7 @@ internal sealed class LinuxMachine : Machine
     public override (TimeSpan User, TimeSpan System) ProcessorTime =>
         Environment.CpuUsage is var usage ? (usage.UserTime, usage.PrivilegedTime) : default;
 
-    public override long HeapBytes => GC.GetGCMemoryInfo().TotalAvailableMemoryBytes;
+    public override long HeapBytes => HeapLimit.Bytes;
 
     public override long ResidentBytes => Environment.WorkingSet;
 

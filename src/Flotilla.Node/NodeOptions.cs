@@ -3,6 +3,7 @@ using Flotilla.Contracts.Security;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Shards;
+using Flotilla.Shards.Redis;
 using Flotilla.Storage;
 using Flotilla.Topology.Descriptors;
 
@@ -31,6 +32,9 @@ public sealed record NodeOptions
 
     /// <summary>If another process uses one of these two ports, the node runs without it. Default false: it does not start.</summary>
     public bool RespIfFree { get; init; }
+
+    /// <summary>Database 0 of the clients of <see cref="Resp"/>. Null, the default, for the sharded key space.</summary>
+    public RedisDatabase? RespDatabase { get; init; }
 
     /// <summary>How many loops step the replicas, and serve other nodes and Redis clients. Default one for four processors.</summary>
     public int Loops { get; init; } = Machines.Sockets.EventLoops.UsualCount;

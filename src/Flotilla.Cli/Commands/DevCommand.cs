@@ -49,7 +49,7 @@ internal sealed class DevCommand : CliCommand
             "flotilla dev --data-dir /tmp/other --http-base 18000 --rpc-base 18050 --router-port 18000", "beside another cluster")
     {
         Use(Nodes, NodeFlags.Shards, NodeFlags.Replicas, NodeFlags.Mode, NodeCommand.HealAfter);
-        Use(DataDir, HttpBase, RpcBase, RespBase, RouterPort, ReadyWithin, Secure);
+        Use(DataDir, HttpBase, RpcBase, RespBase, NodeCommand.RespDatabase, RouterPort, ReadyWithin, Secure);
         Use([ScaleFlags.AutoScale, .. ScaleFlags.Rules]);
         Use(NodeFlags.Tuning);
     }
@@ -74,9 +74,11 @@ internal sealed class DevCommand : CliCommand
         var began = earlier ?? given;
         var firstNodes = earlier?.Members.Count ?? nodes;
         var healAfter = invocation.WrittenAnywhere(NodeCommand.HealAfter);
+        var database = invocation.Get(NodeCommand.RespDatabase);
         string[] tuning =
         [
             .. healAfter is null ? Array.Empty<string>() : [NodeCommand.HealAfter.Name, healAfter],
+            .. database is null ? Array.Empty<string>() : [NodeCommand.RespDatabase.Name, database.Name],
             .. invocation.Has(NodeFlags.Memory) ? Array.Empty<string>() : [NodeFlags.Memory.Name, memory],
             .. NodeFlags.GivenTuning(invocation),
         ];

@@ -4,6 +4,7 @@ using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Raft;
 using Flotilla.Shards;
+using Flotilla.Shards.Redis;
 using Flotilla.Storage.Identity;
 
 namespace Flotilla.Cli.Commands;
@@ -22,6 +23,10 @@ internal sealed class NodeCommand : CliCommand
         "--resp", "HOST:PORT|off", "Address for Redis clients", Readers.OrOff<HostPort>(Readers.Address), "off");
     private static readonly Flag<HostPort?> RespCluster = new(
         "--resp-cluster", "HOST:PORT|off", "Address for clients of a Redis Cluster", Readers.OrOff<HostPort>(Readers.Address), "off");
+    internal static readonly Flag<RedisDatabase?> RespDatabase = new(
+        "--resp-database", "NAME",
+        "The Redis database that clients get as number 0, except on the cluster port; the same on each node. 0 is the sharded one",
+        Readers.Database, "0");
     internal static readonly Toggle RespIfFree = new(
         "--resp-if-free", "Runs without a port for Redis clients that is in use", hidden: true);
     private static readonly Flag<string> DataDir = new("--data-dir", "DIR", "Data directory; created if missing", Readers.SomeText);
@@ -86,7 +91,7 @@ internal sealed class NodeCommand : CliCommand
             NodeName, Http, Rpc, DataDir, InitialCluster, Token, NodeFlags.Shards, NodeFlags.Replicas, NodeFlags.Mode, Forward, HealAfter,
             NodeFlags.Insecure);
         Use(GrpcPort, HttpPort, Host, GrpcPeers, HttpPeers);
-        Use(Resp, RespCluster, RespIfFree, ShardsPerNode, Join, AcceptRollback, ExitWithInput);
+        Use(Resp, RespCluster, RespDatabase, RespIfFree, ShardsPerNode, Join, AcceptRollback, ExitWithInput);
         Use(JoinToken);
         Use(SecurityFlags.All);
         Use(NodeFlags.Tuning);
@@ -155,6 +160,11 @@ internal sealed class NodeCommand : CliCommand
             invocation.WarnOfUnused([JoinToken], "--join HOST:RPC");
         }
 
+        if (invocation.Get(Resp) is null)
+        {
+            invocation.WarnOfUnused([RespDatabase], "--resp HOST:PORT");
+        }
+
         Secrets.Check(invocation.Shell, invocation.TryGet(JoinToken, out var secret) ? secret : null, "token", always: true);
         security.CheckReach(
             invocation,
@@ -175,6 +185,7 @@ internal sealed class NodeCommand : CliCommand
         {
             Resp = invocation.Get(Resp),
             RespCluster = invocation.Get(RespCluster),
+            RespDatabase = invocation.Get(RespDatabase),
             RespIfFree = invocation.Get(RespIfFree),
             ShardsPerNode = perNode,
             Shards = perNode is { } each && !entering.Enters ? each * options.InitialCluster.Count : options.Shards,

@@ -1,5 +1,6 @@
 using System.Globalization;
 using Flotilla.Contracts;
+using Flotilla.Shards.Redis;
 
 namespace Flotilla.Cli.Flags;
 
@@ -25,6 +26,13 @@ internal static class Readers
     {
         (value, expected) = (text, "something that is not empty is needed");
         return text.Length > 0;
+    }
+
+    /// <summary>The name of a Redis database. 0 is the sharded key space, and gives null.</summary>
+    public static bool Database(string text, out RedisDatabase? value, out string expected)
+    {
+        (value, expected) = (RedisDatabase.Named(text), "a name of 1 to 64 letters, digits, '.', '_' or '-' is needed");
+        return value is not null || text == "0";
     }
 
     /// <summary>A whole number in a range.</summary>

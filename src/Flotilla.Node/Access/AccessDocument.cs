@@ -44,6 +44,9 @@ internal sealed record StoredUser
     /// <summary>The tokens, as <see cref="StoredToken"/> writes them; the newest is the last one.</summary>
     public IReadOnlyList<string> Tokens { get; init; } = [];
 
+    /// <summary>The name of <see cref="AccessUser.RedisDatabase"/>, or null.</summary>
+    public string? RedisDatabase { get; init; }
+
     /// <summary>Members of later releases.</summary>
     [JsonExtensionData]
     public IDictionary<string, JsonElement>? More { get; set; }

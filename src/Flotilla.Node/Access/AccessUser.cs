@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using System.Security.Cryptography;
+using Flotilla.Shards.Redis;
 
 namespace Flotilla.Node.Access;
 
@@ -13,6 +14,7 @@ public sealed class AccessUser
         // A right of a later release allows nothing here.
         Rights = [.. user.Rights.Select(static text => Right.Parse(text, out _)).OfType<Right>()];
         Tokens = [.. user.Tokens.Select(StoredToken.Parse).OfType<StoredToken>()];
+        RedisDatabase = user.RedisDatabase is { } name ? RedisDatabase.Named(name) : null;
     }
 
     /// <summary>The name.</summary>
@@ -23,6 +25,9 @@ public sealed class AccessUser
 
     /// <summary>The tokens; the newest is the last one. Some may have ended.</summary>
     public ImmutableArray<StoredToken> Tokens { get; }
+
+    /// <summary>Database 0 of the user's Redis connections; null for that of the port.</summary>
+    public RedisDatabase? RedisDatabase { get; }
 
     /// <summary>Whether the user has a right for the whole cluster.</summary>
     public bool Has(RightKind kind) => Rights.Any(right => right.Kind == kind);

@@ -34,7 +34,7 @@ public sealed class Caller
     internal DateTimeOffset? Ends { get; init; }
 
     /// <summary>The user; null for processes of the cluster, for nobody, and for a name that has no rights.</summary>
-    internal AccessUser? User { get; init; }
+    public AccessUser? User { get; internal init; }
 
     /// <summary>The token, which is a secret; null for none.</summary>
     internal string? Token { get; }

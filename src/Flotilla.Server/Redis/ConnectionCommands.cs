@@ -64,10 +64,21 @@ internal static class ConnectionCommands
         return default;
     }
 
-    private static ValueTask Select(RedisClient client, RespCommand command) =>
-        !RespInteger.TryParse(command[1].Span, out var number) ? client.Fail(DataErrors.NotInteger)
-        : number == 0 ? client.ReplyOk()
-        : client.Fail(client.Ends.IsCluster ? "ERR SELECT is not allowed in cluster mode" : "ERR DB index is out of range");
+    private static ValueTask Select(RedisClient client, RespCommand command)
+    {
+        if (!RespInteger.TryParse(command[1].Span, out var number))
+        {
+            return client.Fail(DataErrors.NotInteger);
+        }
+
+        if (number < 0 || number >= client.DatabaseCount)
+        {
+            return client.Fail(client.Ends.IsCluster ? "ERR SELECT is not allowed in cluster mode" : "ERR DB index is out of range");
+        }
+
+        client.DatabaseNumber = (int)number;
+        return client.ReplyOk();
+    }
 
     private static ValueTask Auth(RedisClient client, RespCommand command) =>
         command.Count > 3 ? client.Fail(DataErrors.Syntax)

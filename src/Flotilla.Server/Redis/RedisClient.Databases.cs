@@ -5,6 +5,42 @@ namespace Flotilla.Server.Redis;
 /// <content>Which database the client's commands are about.</content>
 internal sealed partial class RedisClient
 {
-    /// <summary>Its database; null for the sharded key space.</summary>
-    public RedisDatabase? Database { get; set; }
+    private static readonly RedisDatabase?[] Numbered =
+        [.. Enumerable.Range(0, RedisDatabase.Numbers).Select(static number => RedisDatabase.Named($"{number}"))];
+
+    private (string? Name, RedisDatabase? Database) _signedIn;
+
+    /// <summary>Its database; null for the sharded key space. The same object as long as the database is the same.</summary>
+    public RedisDatabase? Database => DatabaseOf(DatabaseNumber);
+
+    /// <summary>The number that <c>SELECT</c> has chosen. Any thread may read it.</summary>
+    public int DatabaseNumber { get; set; }
+
+    /// <summary>How many databases it can select.</summary>
+    public int DatabaseCount => Ends.IsCluster ? 1 : RedisDatabase.Numbers;
+
+    /// <summary>Its user's setting when it signed in. A later change must not split a pipeline or a transaction.</summary>
+    private RedisDatabase? UserDatabase
+    {
+        get
+        {
+            if (_caller?.User is { } user && user.Name != _signedIn.Name)
+            {
+                _signedIn = (user.Name, user.RedisDatabase);
+            }
+
+            return _signedIn.Database;
+        }
+    }
+
+    /// <summary>The database that a number means for this client; null for the sharded key space.</summary>
+    public RedisDatabase? DatabaseOf(int number) =>
+        number > 0 ? Numbered[number] : Ends.IsCluster ? null : UserDatabase ?? _server.Options.Database;
+
+    /// <summary>Returns to the database of a new connection.</summary>
+    public void ResetDatabase() => (DatabaseNumber, _signedIn) = (0, default);
+
+    private string? ClusterPortRefusal(RedisCommand entry) => entry.AsksShards && UserDatabase is { } database
+        ? $"ERR user {User} has the database {database.Name}, and the cluster port has only the sharded one: use the port of --resp"
+        : null;
 }

@@ -2,6 +2,7 @@ using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
 using Flotilla.Machines.Sockets;
 using Flotilla.Node.Access;
+using Flotilla.Shards.Redis;
 
 namespace Flotilla.Server.Redis;
 
@@ -16,6 +17,9 @@ public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(li
 
     /// <summary>The address that speaks Redis Cluster; null for none.</summary>
     public HostPort? ListenAsCluster { get; init; }
+
+    /// <summary>Database 0 at <see cref="Listen"/>, unless a user has its own. Null, the default, for the sharded key space.</summary>
+    public RedisDatabase? Database { get; init; }
 
     /// <summary>If another process uses a port, do without it instead of failing.</summary>
     public bool IfFree { get; init; }

@@ -102,11 +102,11 @@ internal static class ServerCommands
         var server = client.Server;
         (string Name, object? Value)[] settings =
         [
-            ("appendonly", "yes"), ("appendfsync", "always"), ("cluster-enabled", client.Ends.IsCluster ? "yes" : "no"), ("databases", 1),
+            ("appendonly", "yes"), ("appendfsync", "always"), ("cluster-enabled", client.Ends.IsCluster ? "yes" : "no"),
             ("maxclients", server.Connections.Most), ("maxmemory", client.Served.Gateway.View.Memory?.Budget),
             ("maxmemory-policy", "noeviction"), ("notify-keyspace-events", ""), ("port", client.Ends.To.Port),
             ("proto-max-bulk-len", server.Options.MaxValueBytes), ("replica-read-only", "yes"), ("save", ""), ("slave-read-only", "yes"),
-            ("timeout", 0),
+            ("timeout", 0), ("databases", client.DatabaseCount),
         ];
         var patterns = DataRequests.ArgumentsOf(command)[2..];
         var found = Array.FindAll(settings, one => one.Value is not null && Array.Exists(patterns, pattern => Matches(pattern, one.Name)));

@@ -16,7 +16,7 @@ namespace Flotilla.Machines;
 /// (docs/internals/simulator.md). An analyzer bans every other way to these things from the node (<c>BannedSymbols.Machine.txt</c>).
 /// Thread-safe.
 /// </summary>
-/// <remarks>Timestamps are nanoseconds since about the start of the process.</remarks>
+/// <remarks>Timestamps are nanoseconds since about the start of the process, including times when the machine was suspended.</remarks>
 public abstract class Machine : TimeProvider
 {
     [ThreadStatic]

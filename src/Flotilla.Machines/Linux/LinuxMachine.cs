@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Net;
 using System.Runtime.ExceptionServices;
 using System.Security.Cryptography;
@@ -13,10 +12,8 @@ namespace Flotilla.Machines.Linux;
 /// <summary>The machine that this process runs on.</summary>
 internal sealed class LinuxMachine : Machine
 {
-    private static readonly double NsPerTick = 1e9 / Stopwatch.Frequency;
-
     // Counting from here keeps the numbers small, and so the doubles exact.
-    private readonly long _origin = Stopwatch.GetTimestamp();
+    private readonly long _origin = BootClock.NowNs();
 
     public static LinuxMachine Instance { get; } = new();
 
@@ -51,7 +48,7 @@ internal sealed class LinuxMachine : Machine
 
     public override long MaxOpenFiles => OpenFiles.Limit;
 
-    public override long GetTimestamp() => (long)((Stopwatch.GetTimestamp() - _origin) * NsPerTick);
+    public override long GetTimestamp() => BootClock.NowNs() - _origin;
 
     public override ITimer After(TimeSpan time, Action action) => CreateTimer(Guarded, action, time, Timeout.InfiniteTimeSpan);
 

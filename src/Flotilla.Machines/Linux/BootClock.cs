@@ -1,0 +1,27 @@
+using System.Diagnostics;
+using System.Runtime.InteropServices;
+
+namespace Flotilla.Machines.Linux;
+
+/// <summary>
+/// <c>CLOCK_BOOTTIME</c>: a monotonic clock that also counts while the machine is suspended. <see cref="Stopwatch"/> does not, so a
+/// leader's lease would outlast the suspension (hazard 33).
+/// </summary>
+internal static partial class BootClock
+{
+    private const int ClockBoottime = 7;
+
+    /// <summary>Nanoseconds since the machine started. Other systems than Linux run no nodes, and use the framework's clock.</summary>
+    public static long NowNs() =>
+        !OperatingSystem.IsLinux() ? Stopwatch.GetElapsedTime(0).Ticks * TimeSpan.NanosecondsPerTick
+        : GetTime(ClockBoottime, out var time) == 0 ? (time.Seconds * 1_000_000_000L) + time.Nanoseconds
+        : throw new PlatformNotSupportedException("This kernel has no CLOCK_BOOTTIME.");
+
+    [LibraryImport("libc", EntryPoint = "clock_gettime")]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    [SuppressGCTransition]
+    private static partial int GetTime(int clock, out TimeSpec time);
+
+    [StructLayout(LayoutKind.Sequential)]
+    private readonly record struct TimeSpec(nint Seconds, nint Nanoseconds);
+}

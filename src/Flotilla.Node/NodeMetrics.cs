@@ -148,6 +148,12 @@ internal static class NodeMetrics
     public static readonly Counter<long> MovedRecords = Counter(
         "flotilla_moved_records_total", "{record}", "Records that moves brought to shards which this node leads.");
 
+    /// <summary>Read indexes that leaders here have given by a lease.</summary>
+    public static readonly Counter<long> LeaseReads = Counter(
+        "flotilla_lease_reads_total",
+        "{read}",
+        "Reads that this node confirmed by a lease, without asking other nodes. Reads of a shard that arrive together count once.");
+
     /// <summary>Bytes of records and sessions that shards led here have sent to other shards.</summary>
     public static readonly Counter<long> MovedBytes = Counter(
         "flotilla_moved_bytes_total",

@@ -137,6 +137,9 @@ public readonly record struct Instant(long Microseconds) : IComparable<Instant>
     /// <summary>The earlier of the two.</summary>
     public static Instant Min(Instant a, Instant b) => a.Microseconds <= b.Microseconds ? a : b;
 
+    /// <summary>The later of the two.</summary>
+    public static Instant Max(Instant a, Instant b) => a.Microseconds >= b.Microseconds ? a : b;
+
     /// <summary>Ordered by time.</summary>
     public static bool operator <(Instant a, Instant b) => a.Microseconds < b.Microseconds;
 

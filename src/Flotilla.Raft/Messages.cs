@@ -25,6 +25,12 @@ public abstract record Message(Term Term)
 
     /// <summary>In these replies: how the sender compares with the leader.</summary>
     public Comparison Comparison { get; init; }
+
+    /// <summary>
+    /// Names a lease by the leader's time of its request (<c>Raft.Lease.cs</c>); default for none. A heartbeat requests the lease, and
+    /// its reply grants it. <see cref="TimeoutNow"/> and the vote requests of a transfer say that it has ended.
+    /// </summary>
+    public Instant Lease { get; init; }
 }
 
 /// <summary>

@@ -93,6 +93,12 @@ public sealed partial class Raft
 
     private void StartPreVote()
     {
+        if (_now < BoundUntil)
+        {
+            _electionDeadline = BoundUntil.PlusMs(RandomMs(HintSpreadMs));
+            return;
+        }
+
         RestartCandidateTimer();
         if (IsRemoved || !MayCampaign || LacksRecovery)
         {
@@ -131,7 +137,7 @@ public sealed partial class Raft
         CountPreVotes();
     }
 
-    private void Campaign(bool transfer)
+    private void Campaign(bool transfer, Instant endedLease = default)
     {
         FailForwardedReads();
         Role = Role.Candidate;
@@ -152,7 +158,11 @@ public sealed partial class Raft
             {
                 Send(
                     member.Id,
-                    new RequestVote(Term, PreVote: false, Log.LastIndex, Log.LastTerm, transfer) { Promise = PromiseOf(member.Id) },
+                    new RequestVote(Term, PreVote: false, Log.LastIndex, Log.LastTerm, transfer)
+                    {
+                        Promise = PromiseOf(member.Id),
+                        Lease = endedLease
+                    },
                     PendingHardState);
             }
         }

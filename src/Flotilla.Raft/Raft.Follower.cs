@@ -52,6 +52,7 @@ public sealed partial class Raft
             new AppendEntriesReply(Term, true, match, default, default, default, request.Round, HasNoRoom)
             {
                 Registers = Registers,
+                Lease = Grant(request.Lease),
                 Checksum = _checksum,
                 Comparison = WithLeader
             },

@@ -273,7 +273,7 @@ public sealed partial class Raft
             default);
     }
 
-    private void SendHeartbeat(Follower follower)
+    private void SendHeartbeat(Follower follower, Instant lease = default)
     {
         follower.LastSent = _now;
 
@@ -289,6 +289,7 @@ public sealed partial class Raft
                 Held = Held,
                 Registers = Registers,
                 Checksum = _checksum,
+                Lease = lease,
                 Promise = PromiseOf(follower.Id)
             },
             default);
@@ -313,6 +314,7 @@ public sealed partial class Raft
             if (follower.Flow != Flow.Snapshot || reply.MatchIndex >= Log.Base.Index)
             {
                 follower.Acknowledged(reply.MatchIndex);
+                NoteGrant(follower, reply.Lease);
                 DropUnusedSnapshots();
                 MaybeCommit();
                 MaybeFinishTransfer(follower);

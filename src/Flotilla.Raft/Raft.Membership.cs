@@ -236,7 +236,7 @@ public sealed partial class Raft
         {
             if (MostUpToDate([]) is { } heir)
             {
-                Send(heir.Id, new TimeoutNow(Term), default);
+                SendTimeoutNow(heir.Id);
             }
 
             BecomeFollower(Term, default);

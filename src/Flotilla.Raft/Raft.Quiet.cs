@@ -16,8 +16,8 @@ namespace Flotilla.Raft;
 /// <para><b>Safety.</b> Being quiet changes no term, vote, entry, commit index or read index. It stops three timers: the leader's
 /// heartbeats, its CheckQuorum, and the followers' elections. No promise depends on a timer, and elections are safe whenever they
 /// start. A deposed leader that does not know it cannot answer requests: a read needs a majority's answer to a round that begins
-/// after the read (<c>Raft.Reads.cs</c>), and a write needs a majority. A lease, if there were one, would have to end when its
-/// leader becomes quiet (hazard 32).</para>
+/// after the read (<c>Raft.Reads.cs</c>), and a write needs a majority. A lease ends by the clock, without a timer, and node
+/// heartbeats do not renew it (<c>Raft.Lease.cs</c>).</para>
 /// <para><b>Why no group sleeps for ever:</b></para>
 /// <list type="number">
 /// <item>A quiet follower depends only on the node heartbeats of the loop and the process in which its leader ran when it asked

@@ -52,6 +52,7 @@ public sealed partial class Raft
     /// <summary>
     /// Requests a linearizable read index. The result is exactly one <see cref="Effect.ReadReady"/> or
     /// <see cref="Effect.ReadFailed"/>. One id may stand for many waiting reads. Ids are never reused.
+    /// The host must read <paramref name="now"/> after all these reads have arrived, because a lease relies on it (<c>Raft.Lease.cs</c>).
     /// </summary>
     public void RequestRead(ulong id, Instant now)
     {
@@ -157,19 +158,24 @@ public sealed partial class Raft
             return;
         }
 
-        foreach (var read in _roundReads)
+        Complete(_roundReads, _roundIndex);
+    }
+
+    private void Complete(List<WaitingRead> reads, LogIndex index)
+    {
+        foreach (var read in reads)
         {
             if (read.From.IsNone)
             {
-                _readyReads.Add((read.Id, _roundIndex));
+                _readyReads.Add((read.Id, index));
             }
             else
             {
-                Send(read.From, new ReadIndexReply(Term, read.Id, true, _roundIndex), default);
+                Send(read.From, new ReadIndexReply(Term, read.Id, true, index), default);
             }
         }
 
-        _roundReads.Clear();
+        reads.Clear();
     }
 
     /// <summary>On a follower: asks the leader for a read index, unless a request is in progress.</summary>

@@ -67,7 +67,7 @@ public sealed partial class Raft
         if (_transfer is { Told: false } transfer && transfer.Target == follower.Id && follower.Match == Log.LastIndex)
         {
             transfer.Told = true;
-            Send(follower.Id, new TimeoutNow(Term), default);
+            SendTimeoutNow(follower.Id);
         }
     }
 
@@ -125,11 +125,11 @@ public sealed partial class Raft
         Configuration.Find(id) is { Suffrage: Membership.Suffrage.Voter or Membership.Suffrage.Incoming }
         && !(IsOnOtherSide(id) && Configuration.IsVoter(_self));
 
-    private void OnTimeoutNow()
+    private void OnTimeoutNow(TimeoutNow request)
     {
         if (Role == Role.Follower && MayCampaign && !DiskIsStalled && !Reluctant)
         {
-            Campaign(transfer: true);
+            Campaign(transfer: true, request.Lease);
         }
     }
 }

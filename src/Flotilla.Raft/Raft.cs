@@ -101,6 +101,7 @@ public sealed partial class Raft
         _witnesses = new Witnesses(options);
         BeginCheck();
 
+        _startBindsUntil = IsEmpty || Level < FormatLevel.Leases ? default : now.PlusMs(GrantMs);
         _leadsFirst = IsEmpty && voters.Count > 0 && (options.LowestLeadsFirst ? voters.Min() : voters[0]) == self;
         _announced = (Role.Follower, Term, default);
 
@@ -158,7 +159,7 @@ public sealed partial class Raft
                 : Role == Role.Leader ? LeaderDeadline
                 : IsQuiet ? Instant.Never
                 : _electionDeadline;
-            return Instant.Min(Instant.Min(next, ReadDeadline), CommitHintDeadline);
+            return Instant.Min(Instant.Min(next, ReadDeadline), Instant.Min(CommitHintDeadline, PostponedDeadline));
         }
     }
 
@@ -169,6 +170,7 @@ public sealed partial class Raft
     {
         _now = now;
         WakeIfDue();
+        ReceivePostponed();
         if (IsRolledBack)
         {
             // A rolled-back replica does not take part.
@@ -258,6 +260,12 @@ public sealed partial class Raft
             Remember(from, incarnation, message);
         }
 
+        NoteEndOfLease(message);
+        if (TryPostpone(from, incarnation, message))
+        {
+            return;
+        }
+
         if (message.Term > Term && !FromTheFuture(from, message))
         {
             return;
@@ -294,8 +302,8 @@ public sealed partial class Raft
             case InstallSnapshotReply reply:
                 OnInstallSnapshotReply(from, reply);
                 break;
-            case TimeoutNow:
-                OnTimeoutNow();
+            case TimeoutNow request:
+                OnTimeoutNow(request);
                 break;
             case GoQuiet request:
                 OnGoQuiet(from, incarnation, request);
@@ -356,7 +364,8 @@ public sealed partial class Raft
     /// </summary>
     /// <remarks>
     /// If the peer was the leader, this replica no longer protects it from other candidates, and starts its own election sooner.
-    /// Elections are safe whenever they start, so a wrong hint costs at most one needless election.
+    /// Elections are safe whenever they start, so a wrong hint costs at most one needless election. A lease that this replica has
+    /// granted still binds it.
     /// </remarks>
     public void PeerGone(NodeId peer, Instant now)
     {
@@ -378,6 +387,7 @@ public sealed partial class Raft
         _taken.Clear();
         if (Role == Role.Leader)
         {
+            ReadByLease();
             StartReadRound();
             SendAppends();
             SendSnapshots();

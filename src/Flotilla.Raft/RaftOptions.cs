@@ -115,6 +115,12 @@ public sealed record RaftOptions
 
     /// <summary>A read that got no read index after this long fails. Milliseconds, default 1000.</summary>
     public int ReadTimeoutMs { get; init; } = 1000;
+
+    /// <summary>
+    /// This replica serves reads by a lease while it leads, and grants leases while it follows. Reads then depend on the clocks
+    /// (<c>Raft.Lease.cs</c>). Members may differ in this; a lease needs the leader and a majority. Default false.
+    /// </summary>
+    public bool ReadsByLease { get; init; }
 }
 
 /// <summary>What a replica finds on its disk when it starts.</summary>

@@ -141,6 +141,30 @@ public sealed class SimulationTests
     }
 
     [Fact]
+    [Trait("Hazard", "33")]
+    public void Without_leases_reads_are_linearizable_whatever_the_clocks_do()
+    {
+        var totals = RunFrom(SimulationOptions.FirstWithBrokenClocks, 6);
+        string[] events = ["stopped clock", "crawling clock", "racing clock", "reading leader deposed", "reading leader suspended"];
+        Assert.All(events, what => Assert.True(totals.GetValueOrDefault(what) >= 1, $"{what} did not happen"));
+    }
+
+    [Fact]
+    [Trait("Hazard", "32")]
+    [Trait("Hazard", "33")]
+    public void No_leader_is_replaced_during_its_lease_while_clocks_drift_by_a_tenth()
+    {
+        var totals = RunFrom(SimulationOptions.FirstWithLeases, 12);
+        string[] events =
+        [
+            "reading leader deposed", "reading leader suspended", "voters restarted at once", "deaf leader transfers", "late TimeoutNow",
+            "add", "remove", "recovery", "quiet", "switch to Chain",
+        ];
+        Assert.All(events, what => Assert.True(totals.GetValueOrDefault(what) >= 1, $"{what} did not happen"));
+        Assert.True(totals["step with a lease"] > 10_000, $"{totals["step with a lease"]} steps with a lease");
+    }
+
+    [Fact]
     [Trait("Hazard", "73")]
     public void Replicas_that_must_fetch_most_records_from_their_disks_keep_every_promise()
     {

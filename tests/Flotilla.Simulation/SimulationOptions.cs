@@ -34,6 +34,18 @@ public sealed record SimulationOptions
     /// <summary>From this seed on replicas have only a few of their records in memory, in each kind of run in turn.</summary>
     public const ulong FirstWithCaches = 4_500_001;
 
+    /// <summary>From this seed on monotonic clocks crawl, race and stand still, in several kinds of runs in turn.</summary>
+    public const ulong FirstWithBrokenClocks = 4_700_001;
+
+    /// <summary>From this seed on leaders serve reads by leases, in the same kinds of runs.</summary>
+    public const ulong FirstWithLeases = 4_800_001;
+
+    /// <summary>Monotonic clocks have any rate, also 0 (<see cref="Faults.ClockStrikes"/>).</summary>
+    public bool BrokenClocks { get; init; }
+
+    /// <summary>Most starts of a replica are with <see cref="RaftOptions.ReadsByLease"/>.</summary>
+    public bool Leases { get; init; }
+
     /// <summary>The largest cache of a replica (<see cref="Nodes.SimulatedRecords"/>); 0 if all records are in memory.</summary>
     public long CacheBytes { get; init; }
 
@@ -165,6 +177,11 @@ public sealed record SimulationOptions
     /// <summary>The settings for a seed.</summary>
     public static SimulationOptions For(ulong seed)
     {
+        if (seed >= FirstWithBrokenClocks)
+        {
+            return WithClockStrikes(seed, leases: seed >= FirstWithLeases);
+        }
+
         if (seed >= FirstWithCaches)
         {
             ulong[] kinds = [FirstWithMoves, FirstWithRegisters, FirstWithLostMajorities, FirstWithTransfers, FirstWithOutages];
@@ -313,6 +330,14 @@ public sealed record SimulationOptions
             FirstLevel = seed % 3 == 0 ? FormatLevel.Newest : options.Registers ? FormatLevel.Access : FormatLevel.First,
             RingUpgradeUs = options.Moves && !mixed && ring.Hit(0.6) ? ring.Between(500_000, 10_000_000) : 0,
         };
+    }
+
+    private static SimulationOptions WithClockStrikes(ulong seed, bool leases)
+    {
+        ulong[] kinds = [1, 5_002, FirstWithMoves, FirstWithModes, FirstWithRegisters, FirstWithLostMajorities];
+        var (round, kind) = Math.DivRem(seed - (leases ? FirstWithLeases : FirstWithBrokenClocks), (ulong)kinds.Length);
+        var options = For(kinds[kind] + round) with { Leases = leases, BrokenClocks = !leases };
+        return options.MixedReleases ? options : options with { FirstRing = Ring.Newest, FirstLevel = FormatLevel.Newest };
     }
 
     // Limits are small, so that each one is reached sometimes. In some runs epochs are soon renewed, because their overlays are full.

@@ -88,6 +88,11 @@ public sealed class World
             Invariants = [.. Invariants, Releases];
         }
 
+        if (options.Leases)
+        {
+            Invariants = [.. Invariants, new LeasesAreKept(this)];
+        }
+
         if (options.Transfers)
         {
             Ledgers = Ledger.Find(this);
@@ -200,6 +205,9 @@ public sealed class World
     /// <summary>Called when a coordinator sends an item to another replica to store it.</summary>
     public Action<HostedReplica, ReadOnlyMemory<byte>>? Storing { get; set; }
 
+    /// <summary>The last <see cref="TimeoutNow"/> that was sent; null before the first.</summary>
+    public (HostedReplica From, NodeId To, Message Message)? LastTimeoutNow { get; private set; }
+
     /// <summary>How often a clock was set ahead, for whatever reason.</summary>
     public int Leaps { get; set; }
 
@@ -286,6 +294,7 @@ public sealed class World
             Say(from, $"-> {to} {Transcript.Describe(message)}");
         }
 
+        LastTimeoutNow = message is TimeoutNow ? (from, to, message) : LastTimeoutNow;
         var sentUs = Scheduler.NowUs;
         Network.Send(sender.Number, receiver.Number, () =>
         {

@@ -49,6 +49,13 @@ internal static class NodeFlags
         Readers.OneOf("by-load", "spread"),
         "by-load");
 
+    private static Flag<string> Reads { get; } = new(
+        "--reads", "majority|lease",
+        "A leader asks a majority before each read, or relies on a lease, which is faster but needs clocks that never stop; "
+            + "give all nodes the same value",
+        Readers.OneOf("majority", "lease"),
+        "majority");
+
     private static Flag<TimeSpan> ElectionTimeout { get; } = new(
         "--election-timeout", "TIME",
         "A follower starts an election after this time without a message from the leader, or up to twice as long. "
@@ -104,7 +111,7 @@ internal static class NodeFlags
     public static IReadOnlyList<Flag> Tuning { get; } =
     [
         ElectionTimeout, Heartbeat, DiskStall, RequestTimeout, Memory, SegmentSize, MaxKey, MaxValue, MaxEntry, MaxWaiting, MaxUncommitted,
-        LogCache, Leaders,
+        LogCache, Leaders, Reads,
         AllowedHosts,
     ];
 
@@ -165,6 +172,7 @@ internal static class NodeFlags
                     ElectionTimeoutMs = election,
                     LongestElectionTimeoutMs = invocation.Has(ElectionTimeout) ? election : RaftOptions.LongestByDefaultMs,
                     HeartbeatMs = heartbeat,
+                    ReadsByLease = invocation.Get(Reads) == "lease",
                     DiskStallMs = Milliseconds(invocation.Get(DiskStall)),
                     MaxUncommittedBytes = (int)Math.Min(int.MaxValue, invocation.Get(MaxUncommitted)),
                     LogCacheBytes = (int)Math.Min(int.MaxValue, invocation.Get(LogCache)),

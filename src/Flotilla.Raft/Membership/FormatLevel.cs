@@ -62,6 +62,9 @@ public static class FormatLevel
     /// <summary>From this level on, a log may hold writes that keep a record's expiry, or change only that.</summary>
     public const int Expiries = 8;
 
+    /// <summary>From this level on, a restarted voter waits for the end of a lease, so leaders may serve reads by one.</summary>
+    public const int Leases = 8;
+
     /// <summary>From this level on, checkpoints replace a replica's snapshot file, and its records may exceed the memory.</summary>
     public const int RecordsOnDisk = 8;
 

@@ -50,6 +50,9 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     /// <summary>The newest read round that the follower has confirmed.</summary>
     public ulong Round { get; private set; }
 
+    /// <summary>When the leader requested the newest lease that the follower has granted; default if there is none.</summary>
+    public Instant Lease { get; set; }
+
     /// <summary>
     /// In <see cref="Flow.Probe"/>: a probe was sent and is unanswered. If it is lost, replication continues with the reply to
     /// the next heartbeat, which also works as a probe.

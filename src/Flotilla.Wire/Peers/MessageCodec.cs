@@ -22,6 +22,7 @@ internal static class MessageCodec
             Checksum = message.Checksum.Value,
             Compared = message.Comparison.Index.Value,
             Agreement = (uint)message.Comparison.Agreement,
+            Lease = message.Lease.Microseconds,
         };
         if (message.Promise is { Incarnation.IsNone: false } promise)
         {
@@ -148,6 +149,7 @@ internal static class MessageCodec
             Registers = proto.Registers,
             Checksum = new Checksum(new LogIndex(proto.Applied), proto.Checksum),
             Comparison = new Comparison(new LogIndex(proto.Compared), (Agreement)proto.Agreement),
+            Lease = new Instant(proto.Lease),
         });
     }
 

@@ -20,7 +20,8 @@ public sealed class Node_flags
         var node = (await Terminal.RunAsync([.. Plain, "--initial-cluster", "A=127.0.0.1:50051,B=127.0.0.1:50052",
             "--shards", "5", "--replicas", "2", "--forward", "off", "--heal-after", "off",
             "--election-timeout", "1s", "--heartbeat", "100ms", "--segment-size", "8MiB", "--max-value", "2MiB",
-            "--request-timeout", "2s", "--mode", "raft", "--resp", "off", "--join", "off"])).Node!;
+            "--request-timeout", "2s", "--mode", "raft", "--resp", "off", "--join", "off", "--reads", "lease"])).Node!;
+        Assert.True(node.Replica.Raft.ReadsByLease);
         Assert.Equal(
             (new NodeId("A"), "127.0.0.1:8001", "127.0.0.1:50051", "data/A"),
             (node.NodeId, node.Http.ToString(), node.Rpc.ToString(), node.DataDir));
@@ -155,6 +156,7 @@ public sealed class Node_flags
     [InlineData("from 1024 to 4194304 bytes", "--max-entry", "5MiB")]
     [InlineData("from 1048576 to 1073741824 bytes", "--segment-size", "2GiB")]
     [InlineData("from 1 to 7", "--replicas", "8")]
+    [InlineData("lease", "--reads", "fast")]
     [InlineData("on or off", "--forward", "maybe")]
     [InlineData("there is no flag '--shrads'; did you mean '--shards'", "--shrads", "3")]
     public async Task What_makes_no_sense_is_a_usage_error(string said, params string[] more)

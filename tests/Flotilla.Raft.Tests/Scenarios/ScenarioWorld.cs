@@ -209,6 +209,9 @@ internal sealed class ScenarioWorld : StoryWorld
             case "reads":
                 At(words[1]).Options = At(words[1]).Options with { NewestLevel = (int)Number(words[2]) };
                 break;
+            case "lease" or "no-lease":
+                Each(words, host => host.Options = host.Options with { ReadsByLease = words[0] == "lease" });
+                break;
             case "raise":
                 var level = (int)Number(words[2]);
                 Say(At(words[1]).Raft!.RaiseLevel(
@@ -258,6 +261,7 @@ internal sealed class ScenarioWorld : StoryWorld
                 "snapshot-chunk-bytes" => _options with { SnapshotChunkBytes = value },
                 "snapshot-bytes-per-second" => _options with { SnapshotBytesPerSecond = value },
                 "log-cache-bytes" => _options with { LogCacheBytes = value },
+                "level" => _options with { FirstLevel = value },
                 "listen-ms" => _options with { ListenMs = value },
                 "quiet-after-ms" => WithNodeHeartbeats(value),
                 "seed" => Seeded((ulong)value),

@@ -7,7 +7,10 @@ namespace Flotilla.Raft.Tests.Scenarios;
 /// <summary>Prints messages and effects in transcripts.</summary>
 internal static class Text
 {
-    public static string Of(Message message) => message switch
+    public static string Of(Message message) =>
+        message.Lease == default ? Bare(message) : $"{Bare(message)} lease={message.Lease.Microseconds / 1000}";
+
+    private static string Bare(Message message) => message switch
     {
         RequestVote m =>
             $"{(m.PreVote ? "PreVote" : "RequestVote")} {m.Term} last={m.LastLogIndex}/{m.LastLogTerm}{(m.Transfer ? " transfer" : "")}",

@@ -75,6 +75,11 @@ public sealed class Nemesis
             _mix.AddRange(Enumerable.Repeat<Action>(new Outages(world, _chance.Fork()).Begin, 1 + (_mix.Count / 8)));
         }
 
+        if (world.Options.Leases || world.Options.BrokenClocks)
+        {
+            _mix.AddRange(Enumerable.Repeat<Action>(new ClockStrikes(world, workload, _chance.Fork(), Stopped).Begin, 1 + _mix.Count));
+        }
+
         // Figure 8 of the Raft paper needs many elections, and leaders that send one old entry at a time.
         if (world.Options.Replica.Raft.MaxAppendBytes == 1 && _chance.Hit(0.7))
         {

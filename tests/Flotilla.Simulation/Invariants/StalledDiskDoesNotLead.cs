@@ -22,7 +22,7 @@ public sealed class StalledDiskDoesNotLead(Scheduler scheduler, RaftOptions opti
     public override void Sending(HostedReplica hosted, NodeId to, Message message)
     {
         if (message is RequestVoteReply { PreVote: true, Granted: true }
-            && scheduler.NowUs - hosted.OwedSinceUs > options.DiskStallMs * UsPerSlowMs)
+            && scheduler.NowUs - Math.Max(hosted.OwedSinceUs, hosted.Node.Clock.SlowUntilUs) > options.DiskStallMs * UsPerSlowMs)
         {
             throw Broken(
                 $"{hosted.Name} grants {to} a pre-vote though its disk has acknowledged nothing "

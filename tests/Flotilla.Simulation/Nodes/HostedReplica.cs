@@ -71,6 +71,9 @@ public sealed class HostedReplica(SimulatedNode node, ShardGenesis genesis)
     /// <summary>How many steps in a row did nothing and requested another one at once.</summary>
     public int IdleSteps { get; set; }
 
+    /// <summary>It was started with <see cref="RaftOptions.ReadsByLease"/>.</summary>
+    public bool ReadsByLease { get; set; }
+
     /// <summary>Node and shard, for messages to people.</summary>
     public string Name => $"{node.Id}/s{genesis.Shard}";
 

@@ -58,7 +58,9 @@ public sealed partial class SimulatedNode
             invariant.Recovered(hosted, registers, Boot == 1 || Wiped || _isRolledBack);
         }
 
-        var options = _world.Options.Replica with { Raft = _world.Options.Replica.Raft with { NewestLevel = NewestLevel } };
+        hosted.ReadsByLease = _world.Options.Leases && _chance.Hit(0.85);
+        var raft = _world.Options.Replica.Raft with { NewestLevel = NewestLevel, ReadsByLease = hosted.ReadsByLease };
+        var options = _world.Options.Replica with { Raft = raft };
         var replica = new Replica(
             hosted.Genesis,
             Id,

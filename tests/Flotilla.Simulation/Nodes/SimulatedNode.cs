@@ -98,8 +98,8 @@ public sealed partial class SimulatedNode
     /// <summary>How often it was started.</summary>
     public int Boot { get; private set; }
 
-    /// <summary>When it was last stopped, continued or started. Answers may be late for some time after that.</summary>
-    public long DisturbedAtUs { get; private set; }
+    /// <summary>When it was last stopped, continued or started, or had a slow clock. Answers may be late for a while after that.</summary>
+    public long DisturbedAtUs { get => Math.Max(field, Clock.SlowUntilUs); private set; }
 
     /// <summary>A batch is being written to the disk.</summary>
     public bool Syncing => _syncing;

@@ -130,6 +130,7 @@ internal sealed class RandomFrames(int seed)
     {
         Promise = Chance(30) ? new Promise(new Incarnation(Number() | 1), new(Number()), new(Number()), Number()) : default,
         Registers = Chance(30) ? Number() : 0,
+        Lease = new Instant(Chance(30) ? (long)(Number() >> 1) : 0),
         Checksum = Chance(30) ? new Checksum(new(Number()), Number() | 1) : default,
         Comparison = Chance(30) ? new Comparison(new(Number()), (Agreement)_random.Next(1, 4)) : default,
     };

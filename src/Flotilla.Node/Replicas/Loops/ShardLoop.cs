@@ -150,6 +150,7 @@ internal sealed partial class ShardLoop : ILoopWork
 
         try
         {
+            // Leases need this order: the clock is read after the inputs have arrived.
             Step(_inbox.Take(), NodeClock.Read());
             _inbox.Release();
         }
@@ -243,7 +244,13 @@ internal sealed partial class ShardLoop : ILoopWork
         foreach (var hosted in _touched)
         {
             hosted.Replica.OthersWriteSnapshots = _services.Snapshots.IsWriting;
+            var leaseReads = hosted.Replica.Raft.LeaseReads;
             var output = hosted.Flush(clock);
+            if (hosted.Replica.Raft.LeaseReads > leaseReads)
+            {
+                NodeMetrics.LeaseReads.Add(hosted.Replica.Raft.LeaseReads - leaseReads);
+            }
+
             var changed = hosted.LostItsMembership;
             foreach (var effect in output.Effects)
             {

@@ -26,7 +26,7 @@ public sealed class WholeRun
     private WholeRun(ulong seed)
     {
         World = new SimulatedWorld(checked((int)seed));
-        Settings = RunSettings.Draw(Random) with { CacheBytes = seed % 2 == 0 ? long.MaxValue : 4 << 10 };
+        Settings = RunSettings.Draw(Random) with { CacheBytes = seed % 2 == 0 ? long.MaxValue : 4 << 10, ReadsByLease = seed % 3 == 0 };
         Shards = [.. Enumerable.Range(1, Settings.Shards)];
     }
 
@@ -185,6 +185,9 @@ internal sealed record RunSettings(
     /// <summary>The cache of each replica. Half of the runs have most records on disk only.</summary>
     public long CacheBytes { get; init; }
 
+    /// <summary>The nodes run with <c>--reads lease</c>.</summary>
+    public bool ReadsByLease { get; init; }
+
     internal IReadOnlyList<ShardMode> Modes =>
         UsesQuorum ? [ShardMode.Raft, ShardMode.Quorum] : [ShardMode.Raft, ShardMode.Sync, ShardMode.Chain];
 
@@ -201,7 +204,7 @@ internal sealed record RunSettings(
         {
             SnapshotLogBytes = SnapshotLogBytes,
             MaxCacheBytes = CacheBytes,
-            Raft = options.Replica.Raft with { LogTailBytes = (int)SnapshotLogBytes },
+            Raft = options.Replica.Raft with { LogTailBytes = (int)SnapshotLogBytes, ReadsByLease = ReadsByLease },
         },
     };
 }

@@ -119,6 +119,8 @@ export interface Replica {
     /** Calls a second that this node's clients made to the shard, over the last seconds. */
     reads: number;
     writes: number;
+    /** The shard's Redis databases with records: the numbered ones and the largest others. */
+    databases: { name: string; keys: number; bytes: number }[];
 }
 
 /** One second of the whole cluster. */

@@ -161,6 +161,9 @@ public sealed record ClusterView(
 
     /// <summary>How far an upgrade of the cluster is; null while no shard is known.</summary>
     public UpgradeView? Upgrade { get; init; }
+
+    /// <summary>The upgrade to Redis databases is finished. One shard shows that, since new shards begin at the first level.</summary>
+    public bool HasRedisDatabases => Shards.Any(static shard => shard.Level >= FormatLevel.RedisDatabases);
 }
 
 /// <summary>The memory of a node for data, in bytes (docs/operate/plan.md).</summary>
@@ -291,6 +294,15 @@ public sealed record ReplicaView(
 
     /// <summary>The voters for whose answer that check waits. The replica takes no part meanwhile.</summary>
     public IReadOnlyList<NodeId> AwaitedWitnesses { get; init; } = [];
+
+    /// <summary>Those of its records that belong to Redis databases.</summary>
+    public long DatabaseKeys { get; init; }
+
+    /// <summary>See <see cref="Replica.Databases"/>.</summary>
+    public IReadOnlyList<DatabaseSize> Databases { get; init; } = [];
+
+    /// <summary>See <see cref="Replica.SendsLargeSlot"/>.</summary>
+    public bool SendsLargeSlot { get; init; }
 
     /// <summary>Its group is idle: heartbeats between nodes replace its own.</summary>
     public bool IsQuiet { get; init; }

@@ -11,7 +11,7 @@ public interface IShardProbes
     /// <summary>The key's shard lacks a leader or a majority, and does not answer. So a request may wait for long.</summary>
     bool MayWait(ReadOnlySpan<byte> key);
 
-    /// <summary>The records of a shard, and those of them with an expiry; null if this node has no replica that votes.</summary>
+    /// <summary>A shard's records outside Redis databases, and those with an expiry; null if no replica here votes.</summary>
     (long Keys, long Expiring)? CountKeys(ShardId shard);
 
     /// <summary>

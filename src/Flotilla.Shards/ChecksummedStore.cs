@@ -2,6 +2,7 @@ using Flotilla.Data;
 using Flotilla.Data.Cache;
 using Flotilla.Raft;
 using Flotilla.Shards.Moves;
+using Flotilla.Shards.Redis;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
@@ -37,7 +38,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <summary>The bytes of replaced and removed values that moves have read so far.</summary>
     public long DigestedBytes { get; private set; }
 
-    /// <summary>The number of records in each slot.</summary>
+    /// <summary>The records and bytes in each slot.</summary>
     public SlotCounts Counts { get; set; } = new();
 
     /// <summary>The store, if it is a cache.</summary>
@@ -113,18 +114,18 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         Note(key, value, version, expiresAtMs); // First, since the spans may be of the store.
-        var before = Count;
+        var before = BeginChange(key, RecordCount.Of(key, value, expiresAtMs));
         store.Put(key, value, version, expiresAtMs);
-        CountIfNew(key, before);
+        EndChange(before);
     }
 
     /// <inheritdoc/>
     public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
     {
         Note(key, value.Span, version, expiresAtMs);
-        var before = Count;
+        var before = BeginChange(key, RecordCount.Of(key, value.Span, expiresAtMs));
         store.PutKept(key, value, version, expiresAtMs);
-        CountIfNew(key, before);
+        EndChange(before);
     }
 
     /// <inheritdoc/>
@@ -132,8 +133,8 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     {
         TellMoves(key, [], version: null, 0);
         var change = StableHash.Mix(Crc32C.Compute(0, key));
-        var (slot, existed) = (Slot.Of(key), store.Remove(key));
-        Counts.Add(slot, existed ? -1 : 0);
+        var (before, existed) = (BeginChange(key, default), store.Remove(key));
+        EndChange(before);
         _changes += existed ? change : 0;
         return existed;
     }
@@ -156,13 +157,21 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public byte[]? VisitKnown<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
         where TVisitor : struct, IRecordVisitor => store.VisitKnown(prefix, from, ref visitor);
 
-    private void CountIfNew(ReadOnlySpan<byte> key, long before)
+    // Only databases count expiries, and so need the old record. The change of a slot follows from the store's totals.
+    private (Slot Slot, long Count, long Bytes) BeginChange(ReadOnlySpan<byte> key, RecordCount next)
     {
-        if (Count > before)
+        var slot = Slot.Of(key);
+        if (key.StartsWith(RedisDatabase.Mark))
         {
-            Counts.Add(Slot.Of(key), 1);
+            var before = store.TryGet(key, out var old) ? RecordCount.Of(key, old.Value.Span, old.ExpiresAtMs) : default;
+            Counts.Databases.Add(slot, key, next.Minus(before));
         }
+
+        return (slot, Count, Bytes);
     }
+
+    private void EndChange((Slot Slot, long Count, long Bytes) before) =>
+        Counts.Add(before.Slot, Count - before.Count, Bytes - before.Bytes);
 
     private void TellMoves(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version? version, long expiresAtMs)
     {

@@ -311,8 +311,11 @@ public readonly record struct ScanRequest(ReadOnlyMemory<byte> From, ReadOnlyMem
     /// </summary>
     public IReadOnlyList<ReadOnlyMemory<byte>>? Keys { get; init; }
 
-    /// <summary>Also asks for <see cref="ScanPage.Count"/>.</summary>
+    /// <summary>Also asks for <see cref="ScanPage.Count"/>. If <c>Prefix</c> is that of a Redis database, only its records count.</summary>
     public bool Counts { get; init; }
+
+    /// <summary>The count leaves out the records of Redis databases.</summary>
+    public bool CountsNoDatabases { get; init; }
 
     /// <summary>A range without keys.</summary>
     public static ScanRequest Nothing { get; } = new(From: new byte[] { 1 }, Prefix: new byte[] { 0 }, Limit: 1, MaxBytes: 1);

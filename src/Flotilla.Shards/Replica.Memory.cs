@@ -1,6 +1,7 @@
 using System.Text;
 using Flotilla.Data;
 using Flotilla.Raft;
+using Flotilla.Raft.Membership;
 using Flotilla.Shards.Image;
 using Flotilla.Shards.Memory;
 using Flotilla.Shards.Redis;
@@ -38,6 +39,13 @@ public sealed partial class Replica
 
     /// <summary>How many of the <see cref="Records"/> have an expiry.</summary>
     public long ExpiringKeys => _machine.ExpiringKeys;
+
+    /// <summary>Those of the <see cref="Records"/> that belong to Redis databases.</summary>
+    public RecordCount InDatabases => _machine.Level < FormatLevel.RedisDatabases ? default : _machine.Store.Counts.Databases.Total;
+
+    /// <summary>The shard's Redis databases that have records: the numbered ones and the largest others, 64 at most.</summary>
+    public IReadOnlyList<DatabaseSize> Databases() =>
+        _machine.Level < FormatLevel.RedisDatabases ? [] : _machine.Store.Counts.Databases.Shown(Ownership.Slots.Slots);
 
     // Overloaded, with the names of the full voters; null if the command may be executed.
     private CommandResult? RefusalForMemory(in Command command)

@@ -86,6 +86,13 @@ public sealed partial class Replica
         }
     }
 
+    /// <summary>The room that the records of a slot take, in bytes.</summary>
+    public long BytesOf(Slot slot) => _machine.Store.Counts.BytesOf(slot);
+
+    /// <summary>A large slot is moving away. Another leader would have to send it again.</summary>
+    public bool SendsLargeSlot =>
+        !Ownership.Leaving.IsEmpty && Ownership.Leaving.Slots().Any(slot => _options.Moves.IsLarge(slot, _machine.Store));
+
     /// <summary>Allows this many more bytes to be sent to other shards, or purged. The rate of these calls throttles moves.</summary>
     public void AllowMoveBytes(long bytes) => _moves.Allow(bytes, _options.MaxMoveAllowance);
 

@@ -1,23 +1,66 @@
 using System.Runtime.InteropServices;
+using Flotilla.Data;
+using Flotilla.Shards.Image;
+using Flotilla.Shards.Redis;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards;
 
-/// <summary>The number of records in each slot. So a shard can count its own records while it also has those of a move.</summary>
+/// <summary>The records and bytes in each slot. So a shard can count its own records while it also has those of a move.</summary>
 internal sealed class SlotCounts
 {
-    private readonly Dictionary<ushort, long> _counts = [];
+    private readonly Dictionary<ushort, (long Records, long Bytes)> _counts = [];
 
-    public void Add(Slot slot, long records)
+    /// <summary>Those of the records that belong to Redis databases.</summary>
+    public DatabaseCounts Databases { get; } = new();
+
+    public void Add(Slot slot, long records, long bytes)
     {
-        if (records != 0 && (CollectionsMarshal.GetValueRefOrAddDefault(_counts, slot.Value, out _) += records) == 0)
+        if (records != 0 || bytes != 0)
         {
-            _counts.Remove(slot.Value);
+            ref var count = ref CollectionsMarshal.GetValueRefOrAddDefault(_counts, slot.Value, out _);
+            count = (count.Records + records, count.Bytes + bytes);
+            if (count.Records == 0)
+            {
+                _counts.Remove(slot.Value);
+            }
         }
     }
 
-    public long Of(SlotSet slots) => _counts.Sum(count => slots.Contains(new Slot(count.Key)) ? count.Value : 0);
+    /// <summary>The <see cref="ScanPage.Count"/> of a page that covers these slots.</summary>
+    public long? Of(SlotSet slots, in ScanRequest request) => RedisDatabase.PrefixLength(request.Prefix.Span) > 0
+        ? Databases.KeysOf(request.Prefix.Span)
+        : _counts.Sum(count => slots.Contains(new Slot(count.Key)) ? count.Value.Records : 0)
+            - (request.CountsNoDatabases ? Databases.KeysIn(slots) : 0);
 
-    /// <summary>A copy of the slots that have records, in any order.</summary>
-    public KeyValuePair<ushort, long>[] ToArray() => [.. _counts];
+    /// <summary>The room that a slot's records take.</summary>
+    public long BytesOf(Slot slot) => _counts.TryGetValue(slot.Value, out var count) ? RecordMemory.Of(count.Bytes, count.Records) : 0;
+
+    /// <summary>Encodes all counts for a <see cref="Head"/>.</summary>
+    public byte[] ToArray()
+    {
+        var to = new EncodedWriter();
+        to.Varint((ulong)_counts.Count);
+        foreach (var (slot, (records, bytes)) in _counts)
+        {
+            to.Varint(slot);
+            to.Varint((ulong)records);
+            to.Varint((ulong)bytes);
+        }
+
+        Databases.Write(to);
+        return to.ToArray();
+    }
+
+    /// <summary>Adds what <see cref="ToArray"/> has encoded.</summary>
+    public void Read(ReadOnlyMemory<byte> encoded)
+    {
+        var from = new EncodedReader<MalformedImageException>(encoded);
+        for (var left = from.Int32(0, Slot.Count); left > 0; left--)
+        {
+            Add(new Slot((ushort)from.Varint(Slot.Count - 1)), (long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue));
+        }
+
+        Databases.Read(ref from);
+    }
 }

@@ -216,7 +216,7 @@ public sealed partial class StateMachine
         var slots = stale ? Ownership.Slots.Slots : Ownership.Served;
         nowMs = Math.Max(LogTimeMs, nowMs);
         return (!request.Counts || _expiry.FindFirst()) && ScanPages.Read(_store, slots, nowMs, in request, ref empty) is { } page
-            ? page with { Slots = slots, Count = request.Counts && !_expiry.MayBeDue(nowMs) ? _store.Counts.Of(slots) : null }
+            ? page with { Slots = slots, Count = request.Counts && !_expiry.MayBeDue(nowMs) ? _store.Counts.Of(slots, in request) : null }
             : null;
     }
 

@@ -106,7 +106,47 @@ export function ShardsView(props: { rest: string }) {
                 <span class="replica candidate">C</span> candidate, asking for votes <span class="replica gone">?</span>{" "}
                 does not answer. {plural(shown.length, "shard")} shown.
             </p>
+            <Databases replicas={shown.map(shard => byShard.get(shard.shard) ?? [])} />
         </>
+    );
+}
+
+/** The Redis databases of some shards, by the replica of each that has applied most. */
+function Databases(props: { replicas: Replica[][] }) {
+    const databases = props.replicas
+        .flatMap(ofShard => ofShard.toSorted((a, b) => b.applied - a.applied).slice(0, 1))
+        .flatMap(replica => replica.databases.map(database => ({ ...database, shard: replica.shard })))
+        .toSorted((a, b) => byName(a.name, b.name));
+    if (databases.length === 0) {
+        return null;
+    }
+
+    return (
+        <section aria-label="Redis databases">
+            <h2>Redis databases</h2>
+            <div class="scroll" tabIndex={0} role="region" aria-label="Table of Redis databases">
+                <table>
+                    <thead>
+                        <tr>
+                            <th>Database</th>
+                            <th class="number">Shard</th>
+                            <th class="number">Keys</th>
+                            <th class="number">Size</th>
+                        </tr>
+                    </thead>
+                    <tbody>
+                        {databases.map(database => (
+                            <tr key={`${database.shard} ${database.name}`}>
+                                <th scope="row">{database.name}</th>
+                                <td class="number">{database.shard}</td>
+                                <td class="number">{compact(database.keys)}</td>
+                                <td class="number">{bytes(database.bytes)}</td>
+                            </tr>
+                        ))}
+                    </tbody>
+                </table>
+            </div>
+        </section>
     );
 }
 

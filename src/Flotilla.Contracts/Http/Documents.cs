@@ -215,7 +215,14 @@ public sealed record ReplicaDocument(
     bool Admitted,
     long Keys,
     long Bytes,
-    EpochDocument? Epoch = null);
+    EpochDocument? Epoch = null)
+{
+    /// <summary>The shard's Redis databases with records: the numbered ones and the largest others, up to 64. Absent for none.</summary>
+    public IReadOnlyList<DatabaseDocument>? Databases { get; init; }
+}
+
+/// <summary>A Redis database. <paramref name="Bytes"/> is the size of its keys and values.</summary>
+public sealed record DatabaseDocument(string Name, long Keys, long Bytes);
 
 /// <summary>
 /// A register epoch (docs/internals/registers.md), as one replica sees it. <paramref name="Index"/> is the log entry that began it.

@@ -15,13 +15,22 @@ public sealed record UserDocument(string Name, IReadOnlyList<string> Rights, int
     /// Absent if none does.</summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public IReadOnlyList<string?>? Ends { get; init; }
+
+    /// <summary>Database 0 of the user's Redis connections; absent for that of the port.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public string? RedisDatabase { get; init; }
 }
 
 /// <summary>
 /// Body of <c>PUT /users/{name}</c>: all rights that the user has from now on. A right is <c>read PREFIX</c>, <c>write PREFIX</c>
 /// (which includes reading), <c>operate</c> or <c>admin</c>. Without a prefix it is for all keys.
 /// </summary>
-public sealed record RightsDocument(IReadOnlyList<string> Rights);
+public sealed record RightsDocument(IReadOnlyList<string> Rights)
+{
+    /// <summary>Database 0 of the user's new Redis connections; <c>0</c> for that of the port. If absent, it stays as it is.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public string? RedisDatabase { get; init; }
+}
 
 /// <summary>Body of <c>POST /users/{name}/token</c>; it may be missing.</summary>
 /// <param name="TtlSeconds">After this time the token ends by itself; null for never.</param>
@@ -50,7 +59,12 @@ public sealed record StoredUsersDocument(IReadOnlyList<StoredUserDocument>? User
 /// <param name="Name">The name.</param>
 /// <param name="Rights">The rights, as in <see cref="RightsDocument"/>.</param>
 /// <param name="Tokens">The SHA-256 of each token in base64, or <c>HASH MADE ENDS</c> in seconds since the Unix epoch, 0 for never.</param>
-public sealed record StoredUserDocument(string Name, IReadOnlyList<string> Rights, IReadOnlyList<string>? Tokens);
+public sealed record StoredUserDocument(string Name, IReadOnlyList<string> Rights, IReadOnlyList<string>? Tokens)
+{
+    /// <summary>As in <see cref="UserDocument"/>.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public string? RedisDatabase { get; init; }
+}
 
 /// <summary>Source-generated JSON for the documents of users: camelCase.</summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase)]

@@ -53,11 +53,12 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     private IEnumerable<string> Valid(StoredUser? user) =>
         (user?.Tokens ?? []).Where(text => StoredToken.Parse(text)?.IsValidAt(Now) != false);
 
-    /// <summary>Creates a user, or replaces the rights of one.</summary>
-    public Task<UserChange> SetAsync(string name, IReadOnlyList<Right> rights, TimeSpan patience) =>
+    /// <summary>Creates a user, or replaces the rights of one. The database is as in <see cref="RightsDocument"/>.</summary>
+    public Task<UserChange> SetAsync(string name, IReadOnlyList<Right> rights, TimeSpan patience, string? redisDatabase = null) =>
         ChangeAsync(name, patience, (_, user) => (user ?? new StoredUser { Name = name }) with
         {
             Rights = [.. rights.Select(static right => right.ToString())],
+            RedisDatabase = redisDatabase == "0" ? null : redisDatabase ?? user?.RedisDatabase,
         });
 
     /// <summary>
@@ -153,7 +154,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
                 return NeedsUpgrade("tokens that end by themselves");
             }
 
-            edit.Put(new StoredUser { Name = user.Name, Rights = user.Rights, Tokens = valid });
+            edit.Put(new StoredUser { Name = user.Name, Rights = user.Rights, Tokens = valid, RedisDatabase = user.RedisDatabase });
         }
 
         if (!edit.HasPages && backup.Revoked is { Count: > 0 })
@@ -175,7 +176,8 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     /// <summary>Why no certificate can be revoked yet; null if it can.</summary>
     public ChangeAnswer? RefusalToRevoke => !access.State.IsKnown ? Unknown : access.HasPages ? null : NeedsUpgrade("revoked certificates");
 
-    private static ChangeAnswer NeedsUpgrade(string what) => new(
+    /// <summary>The refusal of something that earlier releases would ignore.</summary>
+    public static ChangeAnswer NeedsUpgrade(string what) => new(
         ChangeCode.NeedsUpgrade, [],
         $"Nodes of earlier releases don't know {what}: finish the upgrade first, with flotilla upgrade finish. Nothing was changed.");
 

@@ -2,6 +2,7 @@ using Flotilla.Calls;
 using Flotilla.Node.Cluster;
 using Flotilla.Raft;
 using Flotilla.Shards;
+using Flotilla.Shards.Redis;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 
@@ -93,7 +94,8 @@ internal sealed class MergedScan(ClusterState cluster, Func<Ask, ValueTask<Outco
                     return new ScanAnswer(ResultCode.Ok, merged, next, default, default, null, null)
                     {
                         Modes = [.. modes],
-                        Count = pages.Aggregate((long?)0, static (sum, part) => part.Slots is null ? sum + part.Page.Count : null),
+                        Count = RedisDatabase.PrefixLength(request.Prefix.Span) > 0 ? pages[0].Page.Count
+                            : pages.Aggregate((long?)0, static (sum, part) => part.Slots is null ? sum + part.Page.Count : null),
                         IsStale = options.Stale || modes.Contains(ShardMode.Async),
                     };
                 }

@@ -1,6 +1,7 @@
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
 using Flotilla.Raft;
+using Flotilla.Shards;
 using Flotilla.Shards.Epochs;
 
 namespace Flotilla.Server.Http;
@@ -58,6 +59,10 @@ internal static class ClusterDocuments
         Role.Learner => "learner",
         _ => "candidate",
     };
+
+    /// <summary>Redis databases as shown to clients.</summary>
+    public static DatabaseDocument[] Databases(IReadOnlyList<DatabaseSize> databases) =>
+        Map(databases, static one => new DatabaseDocument(one.Name, one.Count.Keys, one.Count.Bytes));
 
     private static MemoryDocument? Memory(ClusterView view) =>
         view.Memory is not { } memory ? null : new MemoryDocument(memory.Used, memory.Budget)
@@ -124,7 +129,10 @@ internal static class ClusterDocuments
         replica.Admitted,
         replica.Keys,
         replica.Bytes,
-        replica.Epoch is { } epoch ? Epoch(epoch) : null);
+        replica.Epoch is { } epoch ? Epoch(epoch) : null)
+    {
+        Databases = replica.Databases.Count > 0 ? Databases(replica.Databases) : null,
+    };
 
     // After sealing, the switch waits for no more replicas. A missing one was not read.
     private static EpochDocument Epoch(EpochView epoch) => new(

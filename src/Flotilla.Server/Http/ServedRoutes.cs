@@ -26,7 +26,7 @@ internal sealed class ServedRoutes(
 
     private readonly WatchRoute _watch = new(served.Watches, options, logger, stopping);
 
-    private readonly UserRoutes _users = new(served.Users);
+    private readonly UserRoutes _users = new(served.Users, served.Gateway);
 
     private readonly ConsoleRoutes _console = new(served, options, logger, stopping);
 

@@ -6,13 +6,15 @@ using Flotilla.Contracts.Security;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Shards;
+using Flotilla.Shards.Redis;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Server.Http;
 
 /// <summary>Routes for users, their rights and their tokens (docs/operate/security.md).</summary>
 /// <param name="users">Carries out the changes; null if this process can't.</param>
-internal sealed class UserRoutes(UserChanges? users)
+/// <param name="gateway">Knows the format level.</param>
+internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
 {
     private const string Root = "/users/";
     private const string TokenEnd = "/token";
@@ -43,6 +45,7 @@ internal sealed class UserRoutes(UserChanges? users)
         return new UserDocument(user.Name, [.. user.Rights.Select(static right => right.ToString())], valid.Length)
         {
             Ends = Array.Exists(valid, static token => token.Ends is not null) ? [.. valid.Select(static token => Time(token.Ends))] : null,
+            RedisDatabase = user.RedisDatabase?.Name,
         };
     }
 
@@ -90,9 +93,20 @@ internal sealed class UserRoutes(UserChanges? users)
             return (null, problem);
         }
 
-        exchange.Act = $"{name}: {string.Join(", ", rights)}";
-        return (await users!.SetAsync(name, rights, Patience), null);
+        var database = document.RedisDatabase;
+        if (DatabaseRefusal(database) is { } refusal)
+        {
+            return refusal;
+        }
+
+        exchange.Act = $"{name}: {string.Join(", ", rights)}" + (database is null ? "" : $"; Redis database {database}");
+        return (await users!.SetAsync(name, rights, Patience, database), null);
     }
+
+    private (UserChange? Change, string? Problem)? DatabaseRefusal(string? name) => name is null or "0" ? null
+        : RedisDatabase.Named(name) is null ? (null, $"\"redisDatabase\" must be a name of {RedisDatabase.NameRule}. \"0\" removes it.")
+        : gateway.View.HasRedisDatabases ? null
+        : (new UserChange(UserChanges.NeedsUpgrade("Redis databases"), null), null);
 
     private async Task<(UserChange? Change, string? Problem)> AddTokenAsync(HttpExchange exchange, string name)
     {
@@ -144,6 +158,11 @@ internal sealed class UserRoutes(UserChanges? users)
             if (user is not { Name: { } name } || !Genesis.IsNodeId(name) || RightsOf(user.Rights, out problem) is null)
             {
                 return (null, problem ?? Needed);
+            }
+
+            if (DatabaseRefusal(user.RedisDatabase) is { } refusal)
+            {
+                return refusal;
             }
         }
 

@@ -3,6 +3,7 @@ using System.Security.Cryptography;
 using System.Text;
 using Flotilla.Node;
 using Flotilla.Node.Operations.Meters;
+using Flotilla.Shards;
 using Flotilla.Topology;
 using Flotilla.Wire.Resp;
 using Field = (string Name, object? Value);
@@ -107,13 +108,15 @@ internal static class InfoCommand
                 + $"rejected_calls={counts.Rejected},failed_calls={counts.Failed}");
     }
 
-    /// <summary>The keys that <c>DBSIZE</c> would count, from the counters of one replica of each shard.</summary>
+    /// <summary>The keys that <c>DBSIZE</c> would count in each database, from the counters of one replica of each shard.</summary>
     private static async ValueTask<Field[]> KeyspaceAsync(RedisClient client)
     {
         var (served, view) = (client.Served, client.Served.Gateway.View);
         var shards = view.Shards.Where(shard => shard.Ranges is [var (first, _), ..]
             && (!client.Ends.IsCluster || client.Masters.Of(new Slot((ushort)first)).IsSelf)).ToArray();
-        var counts = Array.ConvertAll(shards, shard => served.Probes?.CountKeys(shard.Shard));
+        var counts = Array.ConvertAll(shards, shard => served.Probes?.CountKeys(shard.Shard) is { } here
+            ? new ShardKeys(here.Keys, here.Expiring, view.Local.FirstOrDefault(replica => replica.Shard == shard.Shard)?.Databases ?? [])
+            : null);
         var isLost = Array.Exists(shards, shard => !shard.Voters.Except(view.Silent).Any());
         for (var looks = 0; Array.IndexOf(counts, null) >= 0; looks++)
         {
@@ -133,14 +136,21 @@ internal static class InfoCommand
             counts = [.. counts.Zip(shards, (known, shard) => known ?? CountOf(shard.Shard, told))];
         }
 
-        var (keys, expiring) = (counts.Sum(static one => one!.Value.Keys), counts.Sum(static one => one!.Value.Expiring));
-        return [("db0", keys == 0 ? null : $"keys={keys},expires={expiring},avg_ttl=0")];
+        var sharded = new RecordCount(counts.Sum(static one => one!.Keys), counts.Sum(static one => one!.Expiring), Bytes: 0);
+        return [.. Enumerable.Range(0, client.DatabaseCount).Select(LineOf)];
+
+        Field LineOf(int number)
+        {
+            var (keys, expiring, _) = client.DatabaseOf(number) is not { } database ? sharded
+                : counts.SelectMany(static one => one!.Databases).FirstOrDefault(one => one.Name == database.Name).Count;
+            return ($"db{number}", keys == 0 ? null : $"keys={keys},expires={expiring},avg_ttl=0");
+        }
     }
 
-    private static (long Keys, long Expiring)? CountOf(ShardId shard, IReadOnlyList<ProcessReport> reports) =>
+    private static ShardKeys? CountOf(ShardId shard, IReadOnlyList<ProcessReport> reports) =>
         reports.Where(static process => process.AgeMs < ReportMs).SelectMany(static process => process.Report.Replicas)
             .Where(replica => replica.Shard == shard && !replica.IsRemoved).MaxBy(static replica => replica.Applied) is { } newest
-            ? (newest.Keys, newest.ExpiringKeys) : null;
+            ? new(newest.Keys - newest.DatabaseKeys, newest.ExpiringKeys, newest.Databases) : null;
 
     private static Field[] Bytes(string name, long bytes)
     {
@@ -149,4 +159,7 @@ internal static class InfoCommand
     }
 
     private static string Fixed(double number, int decimals) => number.ToString($"F{decimals}", CultureInfo.InvariantCulture);
+
+    /// <summary>A shard's part of the sharded database, and its other databases.</summary>
+    private sealed record ShardKeys(long Keys, long Expiring, IReadOnlyList<DatabaseSize> Databases);
 }

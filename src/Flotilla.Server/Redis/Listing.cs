@@ -1,13 +1,14 @@
 using Flotilla.Data;
 using Flotilla.Node;
 using Flotilla.Shards;
+using Flotilla.Shards.Redis;
 using Flotilla.Topology;
 
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// The records that a client sees under a prefix, page by page in the order of keys: those that it has the right for, and on the cluster
-/// port those of this node's slots, since such clients ask every master and add up the answers.
+/// The records that a client sees under a prefix, page by page in the order of keys: those of one database that it has the right for. On
+/// the cluster port they are those of this node's slots, since such clients ask every master and add up the answers.
 /// </summary>
 internal sealed class Listing
 {
@@ -17,19 +18,46 @@ internal sealed class Listing
     /// <summary>The most bytes of a page.</summary>
     public const int PageBytes = 1 << 20;
 
+    /// <summary>The next database often follows at once, so a page behind a database is short.</summary>
+    private const int RecordsBehindDatabase = 16;
+
+    private static readonly ScanAnswer NeedsUpgrade = new(
+        ResultCode.BadRequest, [], null, default, default, null,
+        "Redis databases need format level 8: finish the upgrade first, with flotilla upgrade finish");
+
     private readonly RedisClient _client;
+    private readonly ReadOnlyMemory<byte> _database; // Its prefix; empty for the sharded one.
+    private readonly bool _isInDatabase; // Also if a pattern in the sharded one spells out a database's prefix.
     private readonly IReadOnlyList<ReadOnlyMemory<byte>> _prefixes; // In order; none begins with another.
 
-    /// <summary>Lists what the client may read, or with <paramref name="isWrite"/> what it may write.</summary>
-    public Listing(RedisClient client, ReadOnlyMemory<byte> prefix = default, bool isWrite = false)
+    /// <summary>Lists what the client may read in its database.</summary>
+    public Listing(RedisClient client, ReadOnlyMemory<byte> prefix = default)
+        : this(client, client.Database, prefix, isWrite: false)
     {
-        _client = client;
+    }
+
+    /// <summary>Lists what the client may read in a database, or with <paramref name="isWrite"/> what it may write.</summary>
+    public Listing(RedisClient client, RedisDatabase? database, ReadOnlyMemory<byte> prefix, bool isWrite)
+    {
+        (_client, _database) = (client, database?.Prefix ?? default);
+        prefix = RecordKeyOf(prefix);
+        _isInDatabase = RedisDatabase.PrefixLength(prefix.Span) > 0;
         _prefixes = client.Served.Gate?.PrefixesFor(client.Caller!, isWrite, prefix) ?? [prefix];
+        IsForbidden = client.Served.Gate is { Mode: AuthMode.On } && client.Caller!.User?.May(isWrite, _prefixes[0].Span) == false;
         Slots = client.Ends.IsCluster ? client.Masters.Own : null;
     }
 
+    /// <summary>The client has the right for none of the records.</summary>
+    public bool IsForbidden { get; }
+
     /// <summary>Only the records of these slots; null for all.</summary>
     public SlotSet? Slots { get; init; }
+
+    /// <summary>A record's key as the client knows it.</summary>
+    public ReadOnlyMemory<byte> KeyOf(Record record) => record.Key[_database.Length..];
+
+    /// <summary>The key of the record that a client's key names.</summary>
+    public ReadOnlyMemory<byte> RecordKeyOf(ReadOnlyMemory<byte> key) => RedisDatabase.KeyOf(_database, key);
 
     /// <summary>Reads a page. It may be empty although more follow.</summary>
     public async ValueTask<ScanAnswer> ReadAsync(ReadOnlyMemory<byte> from, int count)
@@ -47,15 +75,33 @@ internal sealed class Listing
             return DataRequests.TooManyPages;
         }
 
+        count = !_isInDatabase && from.Span.StartsWith(RedisDatabase.Mark) && from.Span[^1] == '~'
+            ? Math.Min(count, RecordsBehindDatabase) : count;
         var page = await _client.Served.Gateway.ScanAsync(
             new ScanRequest(from, _prefixes[at], count, PageBytes), _client.Options with { Slots = Slots });
+
+        // Only now is the node sure to know the shards and their format level.
+        page = page.Code != ResultCode.Ok ? page
+            : !_client.HasDatabases ? (_database.IsEmpty ? page : NeedsUpgrade)
+            : _isInDatabase ? page
+            : WithoutDatabases(page);
         return page is { Code: ResultCode.Ok, Next: null } && at + 1 < _prefixes.Count ? page with { Next = _prefixes[at + 1] } : page;
     }
 
-    /// <summary>Asks the shards for their counts; null if the client sees only some keys.</summary>
-    public async ValueTask<ScanAnswer?> CountAsync() => _prefixes is [{ IsEmpty: true }]
-        ? await _client.Served.Gateway.ScanAsync(ScanRequest.Nothing with { Counts = true }, _client.Options with { Slots = Slots })
-        : null;
+    /// <summary>Asks the shards for their counts; null if only a listing can tell, as when the client sees only some keys.</summary>
+    public async ValueTask<ScanAnswer?> CountAsync()
+    {
+        var hasDatabases = _client.HasDatabases;
+        if (_prefixes is not [var only] || only.Length > _database.Length || (_isInDatabase && !hasDatabases))
+        {
+            return null;
+        }
+
+        var nothing = _isInDatabase ? ScanRequest.Nothing with { Prefix = _database, From = Behind(_database.Span) } : ScanRequest.Nothing;
+        var answer = await _client.Served.Gateway.ScanAsync(
+            nothing with { Counts = true, CountsNoDatabases = hasDatabases }, _client.Options with { Slots = Slots });
+        return hasDatabases == _client.HasDatabases ? answer : null;
+    }
 
     /// <summary>Reads all pages, or until <paramref name="isEnough"/>. Returns the first error.</summary>
     public async ValueTask<string?> ForEachPageAsync(
@@ -79,4 +125,14 @@ internal sealed class Listing
 
         return null;
     }
+
+    /// <summary>The first key behind all that have a database's prefix: '~' follows '}'.</summary>
+    private static byte[] Behind(ReadOnlySpan<byte> prefix) => [.. prefix[..^1], (byte)'~'];
+
+    /// <summary>Drops the records of databases. If the page ends within a database, the next one begins behind it.</summary>
+    private static ScanAnswer WithoutDatabases(ScanAnswer page) => page with
+    {
+        Records = [.. page.Records.Where(static record => RedisDatabase.PrefixLength(record.Key.Span) == 0)],
+        Next = page.Next is { } next && RedisDatabase.PrefixLength(next.Span) is > 0 and var end ? Behind(next.Span[..end]) : page.Next,
+    };
 }

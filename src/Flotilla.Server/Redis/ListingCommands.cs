@@ -76,7 +76,8 @@ internal static class ListingCommands
             return;
         }
 
-        var page = await new Listing(client, Glob.PrefixOf(pattern)).ReadAsync(from, (int)Math.Min(count, Listing.PageRecords));
+        var listing = new Listing(client, Glob.PrefixOf(pattern));
+        var page = await listing.ReadAsync(from, (int)Math.Min(count, Listing.PageRecords));
         if (page.Code != ResultCode.Ok)
         {
             reply.WriteError(RedisErrors.Of(page.Code, page.Detail));
@@ -84,14 +85,14 @@ internal static class ListingCommands
         }
 
         var found = page.Records
-            .Where(record => Glob.Matches(pattern.Span, record.Key.Span) && (type is null || NameOf(record) == type))
+            .Where(record => Glob.Matches(pattern.Span, listing.KeyOf(record).Span) && (type is null || NameOf(record) == type))
             .ToArray();
         reply.WriteArrayHeader(2);
         reply.WriteBulkString(page.Next is { } next ? $"{client.Server.Cursors.Add(next, cursor, client.Served.Broadcast)}" : "0");
         reply.WriteArrayHeader(found.Length);
         foreach (var record in found)
         {
-            reply.WriteBulkString(record.Key.Span);
+            reply.WriteBulkString(listing.KeyOf(record).Span);
         }
     }
 
@@ -119,8 +120,8 @@ internal static class ListingCommands
         ValueTask<string?> Take(IReadOnlyList<Record> records)
         {
             // Copies, because a key would keep its record in memory.
-            var found = records.Where(record => Glob.Matches(pattern.Span, record.Key.Span))
-                .Take((int)Math.Min(most - keys.Count, records.Count)).Select(static record => record.Key.ToArray()).ToList();
+            var found = records.Select(listing.KeyOf).Where(key => Glob.Matches(pattern.Span, key.Span))
+                .Take((int)Math.Min(most - keys.Count, records.Count)).Select(static key => key.ToArray()).ToList();
             keys.AddRange(found);
             return new(client.TryHold(found.Sum(static key => (long)key.Length + KeyOverhead)) ? null
                 : "OOM there are too many keys for one reply: use SCAN");
@@ -149,20 +150,20 @@ internal static class ListingCommands
     private static async ValueTask RandomKeyAsync(RedisClient client, RespCommand command)
     {
         var listing = new Listing(client);
-        ReadOnlyMemory<byte> key = default;
-        var problem = await listing.ForEachPageAsync(Choose, () => !key.IsEmpty, Machine.Current.Secret(8))
-            ?? await listing.ForEachPageAsync(Choose, () => !key.IsEmpty);
-        if (problem is null && key.IsEmpty)
+        ReadOnlyMemory<byte>? key = null;
+        var problem = await listing.ForEachPageAsync(Choose, () => key is not null, listing.RecordKeyOf(Machine.Current.Secret(8)))
+            ?? await listing.ForEachPageAsync(Choose, () => key is not null);
+        if (problem is null && key is null)
         {
             client.Reply.WriteNull();
             return;
         }
 
-        await (problem is null ? client.ReplyWith(key) : client.Fail(problem));
+        await (problem is null ? client.ReplyWith(key!.Value) : client.Fail(problem));
 
         ValueTask<string?> Choose(IReadOnlyList<Record> records)
         {
-            key = records[Machine.Current.Random.Next(records.Count)].Key;
+            key = listing.KeyOf(records[Machine.Current.Random.Next(records.Count)]);
             return default;
         }
     }
@@ -177,17 +178,32 @@ internal static class ListingCommands
             return;
         }
 
-        var hasDeleted = false;
-        var problem = await new Listing(client, isWrite: true).ForEachPageAsync(async records =>
+        var (hasDeleted, problem) = (false, (string?)null);
+        foreach (var listing in ToFlush(client, isAll: ConnectionCommands.Is(command[0], "flushall")))
+        {
+            problem ??= await listing.ForEachPageAsync(DeleteAsync);
+        }
+
+        await (problem is null ? client.ReplyOk()
+            : client.Fail(hasDeleted ? $"UNCERTAIN only a part of the keys was deleted: {problem}" : problem));
+
+        async ValueTask<string?> DeleteAsync(IReadOnlyList<Record> records)
         {
             var answers = await client.Served.Gateway.ExecuteManyAsync(
                 [.. records.Select(static record => Command.Delete(record.Key))], client.Options);
             hasDeleted |= Array.Exists(answers, static answer => RedisErrors.MayHaveHappened(answer.Result.Code));
             var failed = Array.Find(answers, static answer => answer.Result.Code is not (ResultCode.Ok or ResultCode.NotFound));
             return failed.Result.Code == ResultCode.Ok ? null : RedisErrors.Of(in failed);
-        });
-        await (problem is null ? client.ReplyOk()
-            : client.Fail(hasDeleted ? $"UNCERTAIN only a part of the keys was deleted: {problem}" : problem));
+        }
+    }
+
+    /// <summary>The client's database, and perhaps the others that it can select and write. Named ones belong to other clients.</summary>
+    private static IEnumerable<Listing> ToFlush(RedisClient client, bool isAll)
+    {
+        var own = new Listing(client, client.Database, default, isWrite: true);
+        var others = Enumerable.Range(0, isAll ? client.DatabaseCount : 0).Where(number => number != client.DatabaseNumber)
+            .Select(number => new Listing(client, client.DatabaseOf(number), default, isWrite: true));
+        return others.Where(other => !other.IsForbidden && client.HasDatabases).Prepend(own);
     }
 
     private static string NameOf(Record record) => RecordTypes.Of(record.Value.Span).ToString().ToLowerInvariant();

@@ -16,10 +16,13 @@ internal sealed partial class RedisClient
     /// <summary>The number that <c>SELECT</c> has chosen. Any thread may read it.</summary>
     public int DatabaseNumber { get; set; }
 
+    /// <summary>The upgrade to databases is finished. Until then their prefixes mean nothing. Cheap once it is true.</summary>
+    public bool HasDatabases => field = field || Served.Gateway.View.HasRedisDatabases;
+
     /// <summary>How many databases it can select.</summary>
     public int DatabaseCount => Ends.IsCluster ? 1 : RedisDatabase.Numbers;
 
-    /// <summary>Its user's setting when it signed in. A later change must not split a pipeline or a transaction.</summary>
+    /// <summary>Its user's setting when it was first needed. A later change must not split a pipeline or a transaction.</summary>
     private RedisDatabase? UserDatabase
     {
         get

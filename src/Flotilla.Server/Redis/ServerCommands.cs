@@ -35,6 +35,10 @@ internal static class ServerCommands
             "acl", [],
             new RedisCommand("acl|whoami", 2, ["noscript", "loading", "stale"], static (client, _) => client.ReplyWith(client.User))),
         new("wait", 3, ["noscript"], WaitAsync),
+        new("move", 3, ["fast"], static (client, _) => client.Fail(
+            "ERR MOVE is not supported, because databases may be on different shards: write the key there, and delete it here")),
+        new("swapdb", 3, ["fast"], static (client, _) => client.Fail(
+            "ERR SWAPDB is not supported, because databases may be on different shards: let the clients select the other one")),
     ];
 
     /// <summary>Whether a pattern in any case matches a name in small letters.</summary>

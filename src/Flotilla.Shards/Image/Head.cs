@@ -13,18 +13,19 @@ namespace Flotilla.Shards.Image;
 /// head   = the blocks of an image without records (ImageFormat), then parts of these kinds:
 /// staged = 1:u8  source:varint  begin:varint  records:varint  digest:u128 for each slot      (one for each undecided incoming move)
 /// events = 2:u8  through:varint  next:varint  segment:bytes  longValue:bytes                 (oldest first; may be left out)
-/// counts = 3:u8  (slot:varint  records:varint) …
+/// counts = 4:u8  bytes, which are:  slots:varint  (slot:varint  records:varint  bytes:varint) for each  database …
+/// database = slot:varint  name:bytes (empty: all others of the slot)  records:varint  expiring:varint  bytes:varint
 /// </code></remarks>
 public sealed class Head
 {
     private const byte StagedPart = 1;
     private const byte EventsPart = 2;
-    private const byte CountsPart = 3;
+    private const byte CountsPart = 4;
 
     private readonly StateImage _image;
     private readonly (MoveId Id, long Records, UInt128[] Digests)[] _staged;
     private readonly List<SavedEvents> _events;
-    private readonly KeyValuePair<ushort, long>[] _counts;
+    private readonly byte[] _counts;
 
     internal Head(StateImage image, StateMachine machine, bool withEvents)
     {
@@ -67,12 +68,7 @@ public sealed class Head
 
         var part = new EncodedWriter();
         part.Byte(CountsPart);
-        foreach (var (slot, records) in _counts)
-        {
-            part.Varint(slot);
-            part.Varint((ulong)records);
-        }
-
+        part.Bytes(_counts);
         yield return part.Written;
         foreach (var (id, records, digests) in _staged)
         {
@@ -105,11 +101,7 @@ public sealed class Head
         var kind = reader.Byte();
         if (kind == CountsPart)
         {
-            while (reader.Remaining > 0)
-            {
-                machine.Store.Counts.Add(new Slot((ushort)reader.Varint(Slot.Count - 1)), (long)reader.Varint(long.MaxValue));
-            }
-
+            machine.Store.Counts.Read(reader.Bytes());
             return;
         }
 

@@ -31,7 +31,7 @@ internal sealed class RecordLoader(IRecordStore store, bool passes = false, Imag
     /// <summary>The records of open moves.</summary>
     public StagedKeys Staged { get; } = new(store.OpenIndex(KeySpace.Staged));
 
-    /// <summary>The number of records in each slot.</summary>
+    /// <summary>The records and bytes in each slot.</summary>
     public SlotCounts Counts { get; } = new();
 
     /// <summary>The store.</summary>
@@ -74,7 +74,8 @@ internal sealed class RecordLoader(IRecordStore store, bool passes = false, Imag
         store.Insert(key, value, version, expiresAtMs);
         Due.Change(key, 0, expiresAtMs);
         var slot = Slot.Of(key);
-        Counts.Add(slot, 1);
+        Counts.Add(slot, 1, key.Length + value.Length);
+        Counts.Databases.Add(slot, key, RecordCount.Of(key, value, expiresAtMs));
         foreach (var move in _moves)
         {
             if (move.Slots.Slots.Contains(slot))

@@ -1,3 +1,5 @@
+using Flotilla.Topology;
+
 namespace Flotilla.Shards.Moves;
 
 /// <summary>Times and sizes of moves. They may differ between nodes, because no decision depends on them.</summary>
@@ -18,6 +20,12 @@ public sealed record MoveOptions
 
     /// <summary>The most records that one Purge step examines. Default 4096.</summary>
     public int PurgeLooks { get; init; } = 4096;
+
+    /// <summary>From this size on, a slot is sent and purged faster, and never dropped in one entry. Default 16 MiB.</summary>
+    public long LargeSlotBytes { get; init; } = 16 << 20;
+
+    /// <summary>How many times faster that is. A slot moves only as a whole, so a new leader must begin it again. Default 8.</summary>
+    public int LargeSlotSpeedup { get; init; } = 8;
 
     /// <summary>
     /// The slots are frozen after a round of catching up that sent no more than this. Bytes, default 64 KiB. It doubles
@@ -46,4 +54,6 @@ public sealed record MoveOptions
     /// If the target acknowledges no data of frozen slots for this long, the source asks it to abort the move. Milliseconds, default 2,000.
     /// </summary>
     public double FrozenMs { get; init; } = 2000;
+
+    internal bool IsLarge(Slot slot, ChecksummedStore store) => store.Counts.BytesOf(slot) >= LargeSlotBytes;
 }

@@ -75,6 +75,7 @@ internal static class CallCodec
                     Limit = (uint)request.Scan.Limit,
                     MaxBytes = (uint)request.Scan.MaxBytes,
                     Counts = request.Scan.Counts,
+                    CountsNoDatabases = request.Scan.CountsNoDatabases,
                 };
                 proto.Scan.Keys.AddRange((request.Scan.Keys ?? []).Select(static key => Check.Wrap(key)));
                 break;
@@ -132,6 +133,7 @@ internal static class CallCodec
                     {
                         Keys = KeysOf(proto.Scan),
                         Counts = proto.Scan.Counts,
+                        CountsNoDatabases = proto.Scan.CountsNoDatabases,
                     },
                     proto.Stale);
             case Proto.CallRequest.CallOneofCase.Watch:

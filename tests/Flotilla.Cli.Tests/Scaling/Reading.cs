@@ -71,7 +71,7 @@ public sealed class Reading
 
     private static ClusterLook Look(ReportSection report) => new ReportReader(report).Look();
 
-    private static ReplicaPart Removed(string node) => new(1, node, "removed", 0, 0, 0, 0, 0, 0, 0, 0, 0);
+    private static ReplicaPart Removed(string node) => new(1, node, "removed", 0, 0, 0, 0, 0, 0, 0, 0, 0, []);
 
     private static IncidentPart Incident(long time, string kind, int? shard, string? node) => new("", time, kind, "", "", shard, node, 0);
 

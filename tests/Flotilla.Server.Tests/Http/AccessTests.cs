@@ -6,6 +6,7 @@ using Flotilla.Machines;
 using Flotilla.Machines.Connections;
 using Flotilla.Node;
 using Flotilla.Node.Access;
+using Flotilla.Raft.Membership;
 using Flotilla.Server.Http;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Shards;
@@ -154,6 +155,23 @@ public sealed class AccessTests : IDisposable
 
         Assert.Equal(204, (await door.SendAsync("DELETE", "/users/ann", headers: root)).Status);
         (await door.GetAsync("/kv/x", Bearer(token))).IsProblem(401, "unauthenticated");
+    }
+
+    [Fact]
+    public async Task A_user_gets_a_Redis_database_after_the_upgrade_and_keeps_it_when_its_rights_change()
+    {
+        var root = Bearer(await _access.AddAsync("root", "admin"));
+        await using var door = await StartAsync();
+        Assert.Contains("upgrade finish", (await SetAsync("\"shop\"")).Text, StringComparison.Ordinal);
+        door.Gateway.View = door.Gateway.View with { Shards = [door.Gateway.View.Shards[0] with { Level = FormatLevel.RedisDatabases }] };
+        (await SetAsync("\"a}b\"")).IsProblem(400, "bad_request");
+        Assert.Equal("shop", (await SetAsync("\"shop\"")).Of("redisDatabase"));
+        Assert.Equal("""{"name":"ann","rights":[],"tokens":0}""", (await SetAsync("\"0\"")).Text);
+        await door.SendAsync("PUT", "/users", """{"users":[{"name":"ann","rights":["read"],"redisDatabase":"restored"}]}""", headers: root);
+        Assert.Equal("restored", (await SetAsync("null")).Of("redisDatabase"));
+
+        Task<Reply> SetAsync(string json) =>
+            door.SendAsync("PUT", "/users/ann", $$"""{"rights":[],"redisDatabase":{{json}}}""", headers: root);
     }
 
     [Fact]

@@ -195,6 +195,8 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
         LastLog = replica.LastLogIndex,
         Snapshot = replica.SnapshotIndex,
         Keys = replica.Keys + (replica.Epoch?.Keys ?? 0),
+        DatabaseKeys = replica.DatabaseKeys,
+        Databases = replica.Databases,
         Bytes = replica.Bytes + (replica.Epoch?.Bytes ?? 0),
         Reads = answered.Reads - before.Reads,
         Writes = answered.Writes - before.Writes,

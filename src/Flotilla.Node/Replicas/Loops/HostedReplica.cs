@@ -144,7 +144,7 @@ internal sealed partial class HostedReplica : ILocalReplica
     /// <summary>A recent view of this replica. Any thread.</summary>
     public ReplicaView View => _view;
 
-    /// <summary>Its records after the last pass, and those of them with an expiry. Any thread.</summary>
+    /// <summary>Its records outside Redis databases after the last pass, and those of them with an expiry. Any thread.</summary>
     public (long Keys, long Expiring) Counts => (Volatile.Read(ref _keys) + (_view.Epoch?.Keys ?? 0), Volatile.Read(ref _expiring));
 
     /// <summary>
@@ -194,8 +194,8 @@ internal sealed partial class HostedReplica : ILocalReplica
     /// <summary>Publishes a new <see cref="View"/>, at most every 50 ms unless something important changed.</summary>
     public void Publish(Instant now, bool important)
     {
-        Volatile.Write(ref _keys, Replica.Records.Count);
-        Volatile.Write(ref _expiring, Replica.ExpiringKeys);
+        Volatile.Write(ref _keys, Replica.Records.Count - Replica.InDatabases.Keys);
+        Volatile.Write(ref _expiring, Replica.ExpiringKeys - Replica.InDatabases.Expiring);
         if (important || now.MsSince(_published) >= 50)
         {
             _published = now;
@@ -253,6 +253,9 @@ internal sealed partial class HostedReplica : ILocalReplica
             IsChecked = raft.IsChecked,
             AwaitedWitnesses = raft.AwaitedWitnesses,
             Divergence = raft.Divergence,
+            DatabaseKeys = Replica.InDatabases.Keys,
+            Databases = Replica.Databases(),
+            SendsLargeSlot = Replica.SendsLargeSlot,
             Epoch = Replica.Epoch is { Phase: not EpochPhase.Closed } epoch ? epoch : null,
         };
     }

@@ -109,7 +109,8 @@ internal sealed class MemoryWatch : PeriodicTask
     /// <summary>The approximate bytes of a replica's records, including the overlay of a register epoch.</summary>
     public static long BytesOf(ReplicaView replica) => RecordMemory.Of(replica.Bytes, replica.Keys) + OverlayOf(replica);
 
-    private static long OverlayOf(ReplicaView replica) => replica.Epoch is { } epoch ? RecordMemory.Of(epoch.Bytes, epoch.Keys) : 0;
+    /// <summary>The approximate bytes of a replica's overlay in a register epoch.</summary>
+    public static long OverlayOf(ReplicaView replica) => replica.Epoch is { } epoch ? RecordMemory.Of(epoch.Bytes, epoch.Keys) : 0;
 
     private static long HeldBy(HostedReplica hosted) => hosted.Cache.CachedBytes + hosted.Cache.UnwrittenBytes + OverlayOf(hosted.View);
 

@@ -1,5 +1,6 @@
 using Flotilla.Contracts.Http;
 using Flotilla.Raft;
+using Flotilla.Shards;
 using Flotilla.Topology;
 
 namespace Flotilla.Wire.Peers.Reports;
@@ -143,7 +144,13 @@ public sealed record ReplicaSample(ShardId Shard, Role Role, bool IsRemoved)
     /// <summary>Its records.</summary>
     public long Keys { get; init; }
 
-    /// <summary>Those of its records that have an expiry; 0 from releases before 1.8.0.</summary>
+    /// <summary>Those of its records that belong to Redis databases.</summary>
+    public long DatabaseKeys { get; init; }
+
+    /// <summary>See <see cref="Replica.Databases"/>.</summary>
+    public IReadOnlyList<DatabaseSize> Databases { get; init; } = [];
+
+    /// <summary>Its records outside Redis databases that have an expiry; 0 from releases before 1.8.0.</summary>
     public long ExpiringKeys { get; init; }
 
     /// <summary>The size of its records, in bytes.</summary>

@@ -1,5 +1,6 @@
 using Flotilla.Contracts.Http;
 using Flotilla.Raft;
+using Flotilla.Shards;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Proto = Flotilla.Wire.Protos;
@@ -149,6 +150,8 @@ internal static class ReportCodec
         Snapshot = replica.Snapshot.Value,
         Keys = (ulong)replica.Keys,
         ExpiringKeys = (ulong)replica.ExpiringKeys,
+        DatabaseKeys = (ulong)replica.DatabaseKeys,
+        Databases = { replica.Databases.Select(ToProto) },
         Bytes = (ulong)replica.Bytes,
         Reads = (ulong)replica.Reads,
         Writes = (ulong)replica.Writes,
@@ -163,10 +166,23 @@ internal static class ReportCodec
         Snapshot = new LogIndex(proto.Snapshot),
         Keys = Number(proto.Keys),
         ExpiringKeys = Number(proto.ExpiringKeys),
+        DatabaseKeys = Number(proto.DatabaseKeys),
+        Databases = proto.Databases.Select(FromProto).ToArray(),
         Bytes = Number(proto.Bytes),
         Reads = Number(proto.Reads),
         Writes = Number(proto.Writes),
     };
+
+    private static Proto.DatabaseSize ToProto(DatabaseSize database) => new()
+    {
+        Name = database.Name,
+        Keys = (ulong)database.Count.Keys,
+        Expiring = (ulong)database.Count.Expiring,
+        Bytes = (ulong)database.Count.Bytes,
+    };
+
+    private static DatabaseSize FromProto(Proto.DatabaseSize proto) =>
+        new(proto.Name, new RecordCount(Number(proto.Keys), Number(proto.Expiring), Number(proto.Bytes)));
 
     private static Proto.Incident ToProto(Incident incident) => new()
     {

@@ -1,0 +1,42 @@
+using System.Text;
+using Flotilla.Node.Access;
+using Flotilla.Raft.Membership;
+using Flotilla.Server.Requests;
+using Flotilla.Server.Tests.Fakes;
+using Flotilla.Shards;
+using Flotilla.Testing;
+
+namespace Flotilla.Server.Tests.Redis;
+
+public sealed class UserDatabaseTests : RedisTest
+{
+    [Fact]
+    public async Task A_connection_keeps_the_database_of_its_user_when_the_setting_changes()
+    {
+        var access = new FakeAccess();
+        var token = await access.AddAsync("ann");
+        await SetAsync("shop");
+        await SetAsync(null);
+        Store.View = Store.View with { Shards = [.. Store.View.Shards.Select(static shard => shard with { Level = FormatLevel.Newest })] };
+        foreach (var key in "a {redis:1}b {redis:shop}c".Split(' '))
+        {
+            _ = await Store.ExecuteAsync(Command.Put(Encoding.UTF8.GetBytes(key), "v"u8.ToArray()), default);
+        }
+
+        await StartAsync(static options => options with { ListenAsCluster = options.Listen }, isLoading: true);
+        Server.Serve(new Served(Store, access.Gate()));
+        using var sharded = await RedisConnection.OpenAsync(Server.ClusterAddress!.Value.Port);
+        Assert.Equal("+OK", await sharded.AskAsync("AUTH", token));
+        Assert.StartsWith("-ERR user ann has the database shop", await sharded.AskAsync("GET", "a"), StringComparison.Ordinal);
+
+        var client = await OpenAsync();
+        Assert.Equal("+OK :1", await AskAsync(client, $"AUTH {token}", "DBSIZE"));
+        await SetAsync("0");
+        Assert.Equal("+OK *[$a]", await AskAsync(await OpenAsync(), $"AUTH {token}", "KEYS *"));
+        Assert.Equal("*[$c] +OK *[]", await AskAsync(client, "KEYS *", "FLUSHALL", "KEYS *"));
+        Assert.Equal("+OK *[$b] -NOPERM", await AskAsync(client, "SELECT 1", "KEYS *", "FLUSHDB"));
+
+        Task SetAsync(string? database) => access.Users.SetAsync(
+            "ann", [Right.Parse("read", out _)!, Right.Parse("write {redis:shop}", out _)!], FakeAccess.Patience, database);
+    }
+}

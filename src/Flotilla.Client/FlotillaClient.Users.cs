@@ -15,10 +15,15 @@ public sealed partial class FlotillaClient
     /// <param name="rights">All rights that the user has from now on, as <see cref="RightsDocument"/> describes them.</param>
     /// <param name="cancel">Cancels the call.</param>
     public ValueTask<DocumentResult<UserDocument>> SetUserAsync(
-        string name, IReadOnlyList<string> rights, CancellationToken cancel = default) => DocumentAsync(
+        string name, IReadOnlyList<string> rights, CancellationToken cancel = default) =>
+        SetUserAsync(name, new RightsDocument(rights), cancel);
+
+    /// <summary>The same, and also sets the user's Redis database.</summary>
+    public ValueTask<DocumentResult<UserDocument>> SetUserAsync(
+        string name, RightsDocument settings, CancellationToken cancel = default) => DocumentAsync(
         OfUser("PUT", name) with
         {
-            Body = JsonSerializer.SerializeToUtf8Bytes(new RightsDocument(rights), UserDocumentsJson.Default.RightsDocument),
+            Body = JsonSerializer.SerializeToUtf8Bytes(settings, UserDocumentsJson.Default.RightsDocument),
             ContentType = KvRequest.Json,
         },
         UserDocumentsJson.Default.UserDocument,

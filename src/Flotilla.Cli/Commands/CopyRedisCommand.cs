@@ -8,6 +8,7 @@ using Flotilla.Cli.Output;
 using Flotilla.Client;
 using Flotilla.Contracts.Security;
 using Flotilla.Shards;
+using Flotilla.Shards.Redis;
 
 namespace Flotilla.Cli.Commands;
 
@@ -26,6 +27,8 @@ internal sealed class CopyRedisCommand : CliCommand
     private const string LostKeys = "Make sure that Redis has lost no keys before you use --delete-extra again.";
 
     private static readonly Flag<string> Match = new("--match", "PATTERN", "Only keys that match, as in SCAN", Readers.SomeText, "*");
+    private static readonly Flag<RedisDatabase?> Into = new(
+        "--into-database", "NAME", "Flotilla's Redis database that gets the keys; 0 is the sharded one", Readers.Database, "0");
     private static readonly Toggle Force = new("--force", "Copy into a cluster with records: replaces those with the same keys");
     private static readonly Toggle DeleteExtra = new("--delete-extra", "Delete the records that match, and that Redis does not have");
     private static readonly Toggle CompareOnly = new("--compare-only", "Compare, and write nothing");
@@ -68,7 +71,7 @@ internal sealed class CopyRedisCommand : CliCommand
             "flotilla copy-redis rediss://ann@cache:6380/2 --redis-password-file pw --compare-only", "writes nothing")
     {
         Add(_url);
-        Use(Match, Force, DeleteExtra, CompareOnly, Tolerance, PasswordFile, Password, Authorities, Certificate, TlsName, Silence);
+        Use(Match, Into, Force, DeleteExtra, CompareOnly, Tolerance, PasswordFile, Password, Authorities, Certificate, TlsName, Silence);
         Use(MaxKey, MaxValue, ProgressFile, GiveUpAfter);
         Use(CommonFlags.Client);
     }
@@ -96,7 +99,8 @@ internal sealed class CopyRedisCommand : CliCommand
             return CommonFlags.Explain(invocation, status.Outcome, status.Error);
         }
 
-        var run = new Run(invocation, client, retries, $"{url} {invocation.Get(Match)}", path);
+        var into = invocation.Get(Into) is { } database ? $" as database {database.Name}" : "";
+        var run = new Run(invocation, client, retries, $"{url} {invocation.Get(Match)}{into}", path);
         while (true)
         {
             using var source = new RedisSource(
@@ -178,7 +182,9 @@ internal sealed class CopyRedisCommand : CliCommand
     // Copies and compares; once more for each restart of Redis.
     private sealed class Run(Invocation invocation, FlotillaClient client, CopyRetries retries, string name, string path)
     {
-        private readonly KeyReader _reader = new(invocation.Get(MaxKey), invocation.Get(MaxValue));
+        private readonly ReadOnlyMemory<byte> _prefix = invocation.Get(Into)?.Prefix ?? default;
+        private readonly KeyReader _reader =
+            new(invocation.Get(MaxKey) - (invocation.Get(Into)?.Prefix.Length ?? 0), invocation.Get(MaxValue));
         private Copier? _copier;
         private bool _hasCopied;
 
@@ -195,14 +201,14 @@ internal sealed class CopyRedisCommand : CliCommand
             if (!invocation.Get(CompareOnly))
             {
                 var started = invocation.Shell.Time.GetTimestamp();
-                _copier = new Copier(source, _reader, client, retries);
+                _copier = new Copier(source, _reader, client, _prefix, retries);
                 await _copier.RunAsync(name, path, invocation.Get(Force) || _hasCopied);
                 _hasCopied = true;
                 var seconds = invocation.Shell.Time.GetElapsedTime(started).TotalSeconds;
                 await invocation.Shell.Err.WriteLineAsync($"copied {_copier.Copied:N0} keys in {seconds:0.0} s");
             }
 
-            var comparison = new Comparison(source, _reader, client, retries, (long)invocation.Get(Tolerance).TotalMilliseconds);
+            var comparison = new Comparison(source, _reader, client, _prefix, retries, (long)invocation.Get(Tolerance).TotalMilliseconds);
             await comparison.RunAsync(invocation.Get(DeleteExtra));
             return new CopyReport(
                 _copier?.Copied ?? 0, comparison.Deleted, comparison.Compared, comparison.Differences.All, comparison.NotCopied.All);

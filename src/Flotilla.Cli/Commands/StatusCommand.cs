@@ -49,6 +49,12 @@ internal sealed class StatusCommand : CliCommand
         Nodes(overview).Write(shell);
         shell.Out.WriteLine();
         Shards(overview).Write(shell);
+        if (overview.Shards.Any(static s => s.Databases is not null))
+        {
+            shell.Out.WriteLine();
+            Databases(overview).Write(shell);
+        }
+
         if (overview.Shards.Any(static s => s.Moves.Count > 0))
         {
             shell.Out.WriteLine();
@@ -140,12 +146,26 @@ internal sealed class StatusCommand : CliCommand
             grid.Add(
                 Text(from), Text(to), move.Stage, Text(move.Slots),
                 move.RecordsTotal is { } all ? $"{Text(move.Records)} of ~{Text(all)}" : Text(move.Records),
-                move.Bytes is { } bytes ? string.Create(CultureInfo.InvariantCulture, $"{bytes / 1048576.0:0.0} MiB") : "-",
+                move.Bytes is { } bytes ? Size(bytes) : "-",
                 Age(move.BeganMs, now));
         }
 
         return grid;
     }
+
+    private static Grid Databases(ClusterOverview overview)
+    {
+        var grid = new Grid("Redis databases", "database", "shard", "keys", "size");
+        var rows = overview.Shards.SelectMany(static shard => (shard.Databases ?? []).Select(one => (shard.Id, Database: one)));
+        foreach (var (shard, database) in rows.OrderByDescending(static row => row.Database.Bytes))
+        {
+            grid.Add(database.Name, Text(shard), Text(database.Keys), Size(database.Bytes));
+        }
+
+        return grid;
+    }
+
+    private static string Size(long bytes) => string.Create(CultureInfo.InvariantCulture, $"{bytes / 1048576.0:0.0} MiB");
 
     private static bool IsOut(MoveDocument move) => string.Equals(move.Direction, "out", StringComparison.Ordinal);
 

@@ -4,12 +4,17 @@ using Flotilla.Cli.Flags;
 using Flotilla.Cli.Output;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
+using Flotilla.Raft.Membership;
+using Flotilla.Server;
+using Flotilla.Shards.Redis;
 
 namespace Flotilla.Cli.Commands;
 
 /// <summary><c>flotilla upgrade</c>.</summary>
 internal sealed class UpgradeCommand : CliCommand
 {
+    private const int ShownKeys = 20;
+
     private readonly Argument<string?> _step = new("finish")
     {
         Description = "Finish the upgrade; older releases can then no longer take part",
@@ -32,12 +37,61 @@ internal sealed class UpgradeCommand : CliCommand
     public override Task<int> RunAsync(Invocation invocation) => invocation.Argument(_step) switch
     {
         null => ShowAsync(invocation),
-        "finish" => ChangeRun.FollowAsync(
-            invocation,
-            static (client, wait, cancel) => client.FinishUpgradeAsync(wait, cancel),
-            "the upgrade is finished: from now on earlier releases can't take part in this cluster"),
+        "finish" => FinishAsync(invocation),
         var other => throw new UsageException($"there is no upgrade command '{other}': use 'finish', or nothing to show the state"),
     };
+
+    private static async Task<int> FinishAsync(Invocation invocation)
+    {
+        using (var client = new FlotillaClient(CommonFlags.ClientOptions(invocation)))
+        {
+            await NameDatabaseKeysAsync(invocation.Shell, client, (await client.ConfigAsync(invocation.Shell.Stop)).Document?.Shards ?? []);
+        }
+
+        return await ChangeRun.FollowAsync(
+            invocation,
+            static (client, wait, cancel) => client.FinishUpgradeAsync(wait, cancel),
+            "the upgrade is finished: from now on earlier releases can't take part in this cluster");
+    }
+
+    /// <summary>Names the records that the end of the upgrade makes a part of Redis databases.</summary>
+    private static async Task NameDatabaseKeysAsync(Shell shell, FlotillaClient client, IReadOnlyList<ShardDocument> shards)
+    {
+        if (shards.Count == 0 || shards.Any(static shard => shard.FormatLevel >= FormatLevel.RedisDatabases))
+        {
+            return;
+        }
+
+        var (keys, error) = (new List<byte[]>(), (CallError?)null);
+        await foreach (var page in client.ScanAsync(RedisDatabase.Mark.ToArray(), cancel: shell.Stop))
+        {
+            error = page.Error;
+            keys.AddRange((page.Document?.Items ?? []).Select(RecordBytes.KeyOf).Where(static key => RedisDatabase.PrefixLength(key) > 0));
+            if (keys.Count > ShownKeys)
+            {
+                break;
+            }
+        }
+
+        if (keys.Count == 0 && error is null)
+        {
+            return;
+        }
+
+        shell.Err.WriteLine(
+            "After the upgrade, records whose keys begin with {redis:NAME} belong to Redis databases. They stay, under the same keys. "
+            + "But SCAN, KEYS, DBSIZE and FLUSHDB of database 0 leave them out:");
+        foreach (var key in keys.Take(ShownKeys))
+        {
+            shell.Err.WriteLine($"  {Printable.Field(key)}");
+        }
+
+        if (keys.Count > ShownKeys || error is not null)
+        {
+            var rest = error is null ? "There are more" : $"Could not look for them ({error.Code})";
+            shell.Err.WriteLine($"{rest}. To list all: flotilla scan --prefix '{{redis:'");
+        }
+    }
 
     private static async Task<int> ShowAsync(Invocation invocation)
     {
@@ -78,6 +132,7 @@ internal sealed class UpgradeCommand : CliCommand
             shell.Err.WriteLine(line);
         }
 
+        await NameDatabaseKeysAsync(shell, client, status.Upgrade?.Newest >= FormatLevel.RedisDatabases ? status.Shards : []);
         return ExitCode.Done;
     }
 

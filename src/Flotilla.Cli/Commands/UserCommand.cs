@@ -3,7 +3,9 @@ using System.Globalization;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Output;
 using Flotilla.Client;
+using Flotilla.Contracts.Http;
 using Flotilla.Server;
+using Flotilla.Shards.Redis;
 
 namespace Flotilla.Cli.Commands;
 
@@ -15,6 +17,10 @@ internal sealed class UserCommand : CliCommand
 
     private static readonly Flag<TimeSpan> Ttl = new(
         "--ttl", "TIME", "token: it ends by itself after this time", Readers.Time(TimeSpan.FromSeconds(1), TimeSpan.FromDays(36500)));
+
+    private static readonly Flag<RedisDatabase?> Database = new(
+        "--redis-database", "NAME", "set: the user's Redis connections get this database as number 0; 0 ends that [default: as before]",
+        Readers.Database);
 
     private static readonly Toggle KeepNewest = new("--keep-newest", "revoke: the newest token stays valid");
 
@@ -39,6 +45,7 @@ internal sealed class UserCommand : CliCommand
             "flotilla user list", "users, rights, and how many tokens each has",
             "flotilla user set ann read= write=orders/", "may read everything, and write below orders/",
             "flotilla user set prometheus none", "sees only the state of the cluster and its metrics",
+            "flotilla user set shop 'write={redis:shop}' --redis-database shop", "has a Redis database of its own",
             "flotilla user token ann > ann.token", "a new token; earlier ones stay valid",
             "flotilla user token ann --ttl 90d", "ends by itself after 90 days",
             "flotilla user revoke ann", "ends all tokens of ann",
@@ -48,7 +55,7 @@ internal sealed class UserCommand : CliCommand
         Add(_step);
         Add(_name);
         Add(_rights);
-        Use(Out, Ttl, KeepNewest, Certificates);
+        Use(Database, Out, Ttl, KeepNewest, Certificates);
         Use(CommonFlags.Client);
     }
 
@@ -75,6 +82,11 @@ internal sealed class UserCommand : CliCommand
         if ((invocation.Has(Out) || invocation.Has(Ttl)) && step is not "token")
         {
             throw new UsageException($"{(invocation.Has(Out) ? Out.Name : Ttl.Name)} belongs to: flotilla user token NAME");
+        }
+
+        if (invocation.Has(Database) && step is not "set")
+        {
+            throw new UsageException($"{Database.Name} belongs to: flotilla user set NAME RIGHT…");
         }
 
         var (keepsNewest, certificates) = (invocation.Get(KeepNewest), invocation.Get(Certificates));
@@ -125,11 +137,14 @@ internal sealed class UserCommand : CliCommand
         }
 
         var mayEnd = found.Users.Any(static user => user.Ends is not null);
-        var grid = mayEnd ? new Grid("users", "user", "rights", "tokens", "ends") : new Grid("users", "user", "rights", "tokens");
+        var hasDatabases = found.Users.Any(static user => user.RedisDatabase is not null);
+        string[] columns = mayEnd ? ["user", "rights", "tokens", "ends"] : ["user", "rights", "tokens"];
+        var grid = new Grid("users", hasDatabases ? [.. columns, "Redis database"] : columns);
         foreach (var user in found.Users)
         {
             string[] cells = [user.Name, RightsOf(user.Rights), user.Tokens.ToString(CultureInfo.InvariantCulture)];
-            grid.Add(mayEnd ? [.. cells, string.Join(", ", (user.Ends ?? []).Select(static end => end ?? "never"))] : cells);
+            cells = mayEnd ? [.. cells, string.Join(", ", (user.Ends ?? []).Select(static end => end ?? "never"))] : cells;
+            grid.Add(hasDatabases ? [.. cells, user.RedisDatabase ?? "-"] : cells);
         }
 
         grid.Write(invocation.Shell);
@@ -138,7 +153,8 @@ internal sealed class UserCommand : CliCommand
 
     private static async Task<int> SetAsync(Invocation invocation, FlotillaClient client, string name, string[] rights)
     {
-        var result = await client.SetUserAsync(name, rights, invocation.Shell.Stop);
+        var database = invocation.TryGet(Database, out var given) ? given?.Name ?? "0" : null;
+        var result = await client.SetUserAsync(name, new RightsDocument(rights) { RedisDatabase = database }, invocation.Shell.Stop);
         if (result.Document is not { Rights: not null } user)
         {
             return Explain(invocation, result.Outcome, result.Error);
@@ -150,7 +166,14 @@ internal sealed class UserCommand : CliCommand
         }
         else
         {
-            invocation.Shell.Out.WriteLine(Printable.Field($"{user.Name}: {RightsOf(user.Rights)}"));
+            var more = user.RedisDatabase is null ? "" : $"; Redis database {user.RedisDatabase}";
+            invocation.Shell.Out.WriteLine(Printable.Field($"{user.Name}: {RightsOf(user.Rights)}{more}"));
+        }
+
+        if (given is not null && user.RedisDatabase is null)
+        {
+            await invocation.Shell.Err.WriteLineAsync("The database is not set, since that node is of an earlier release: upgrade first.");
+            return ExitCode.Failed;
         }
 
         return ExitCode.Done;

@@ -13,9 +13,11 @@ namespace Flotilla.Cli.FromRedis;
 /// <param name="source">The Redis.</param>
 /// <param name="reader">Reads its keys.</param>
 /// <param name="client">Flotilla.</param>
+/// <param name="prefix">That of Flotilla's database; empty for the sharded one.</param>
 /// <param name="retries">Repeats calls, and shows the progress.</param>
 /// <param name="toleranceMs">By how much the times of expiry may differ.</param>
-internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaClient client, CopyRetries retries, long toleranceMs)
+internal sealed class Comparison(
+    RedisSource source, KeyReader reader, FlotillaClient client, ReadOnlyMemory<byte> prefix, CopyRetries retries, long toleranceMs)
 {
     private const string Surplus = "only in Flotilla";
 
@@ -66,11 +68,13 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
 
     private async Task WalkFlotillaAsync(bool deletesExtra)
     {
+        var matching = RedisDatabase.KeyOf(prefix, Glob.PrefixOf(source.Match));
         string? cursor = null;
         do
         {
-            var page = await retries.ReadAsync(() => client.ListAsync(Glob.PrefixOf(source.Match), 1000, cursor, retries.Stop));
-            var records = page.Items.Select(static item => (Key: RecordBytes.KeyOf(item), Item: item))
+            var page = await retries.ReadAsync(() => client.ListAsync(matching, 1000, cursor, retries.Stop));
+            var records = page.Items.Select(item => (Key: RecordBytes.KeyOf(item)[prefix.Length..], Item: item))
+                .Where(record => !prefix.IsEmpty || RedisDatabase.PrefixLength(record.Key) == 0) // Other databases are no surplus.
                 .Where(record => Glob.Matches(source.Match, record.Key));
             foreach (var owned in records.GroupBy(record => source.OwnerOf(record.Key)))
             {
@@ -101,7 +105,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
     // A record that was written since it was listed stays.
     private async Task DeleteAsync(List<(byte[] Key, RecordDocument Item)> extra)
     {
-        var results = await SendAsync(extra.ConvertAll(static record => BatchCommand.Delete(record.Key, record.Item.Version)));
+        var results = await SendAsync(extra.ConvertAll(record => BatchCommand.Delete(RecordKeyOf(record.Key), record.Item.Version)));
         foreach (var (record, result) in extra.Zip(results))
         {
             var stays = result is { Outcome: CallOutcome.VersionMismatch, Version: not null };
@@ -123,7 +127,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
 
                 // Also those that can't be copied: an earlier copy may have left a value.
                 var asked = group.FindAll(key => reader.KeyRefusal(key.Key) is null);
-                foreach (var (key, record) in asked.Zip(await SendAsync(asked.ConvertAll(static key => BatchCommand.Get(key.Key)))))
+                foreach (var (key, record) in asked.Zip(await SendAsync(asked.ConvertAll(key => BatchCommand.Get(RecordKeyOf(key.Key))))))
                 {
                     if (DifferenceOf(key, record) is { } difference)
                     {
@@ -140,6 +144,8 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         record.Outcome == CallOutcome.NotFound ? (key.Refusal is null && !EndsSoon(key.ExpiresAtMs) ? "missing in Flotilla" : null)
         : key.Refusal is not null ? "stale in Flotilla, and can't be copied"
         : DifferenceOf(key.Value, new ShownValue(record.Value, record.Type).ToStored());
+
+    private ReadOnlyMemory<byte> RecordKeyOf(byte[] key) => RedisDatabase.KeyOf(prefix, key);
 
     private bool EndsSoon(long expiresAtMs) => expiresAtMs != 0 && expiresAtMs <= Now + toleranceMs;
 

@@ -8,7 +8,7 @@ namespace Flotilla.Cli.FromRedis;
 /// Puts the keys of a Redis into Flotilla, in rounds. A round ends when all its puts are acknowledged, and then its place is saved.
 /// Keys that can't be copied are passed over: <see cref="Comparison"/> finds them, also those before an interruption.
 /// </summary>
-internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClient client, CopyRetries retries)
+internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClient client, ReadOnlyMemory<byte> prefix, CopyRetries retries)
 {
     /// <summary>Batches that are under way at a time.</summary>
     public const int Workers = 8;
@@ -64,7 +64,8 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
 
     private async Task RefuseRecordsAsync()
     {
-        if ((await retries.ReadAsync(() => client.ListAsync(Glob.PrefixOf(source.Match), 1, null, retries.Stop))).Items is [var first])
+        var matching = RedisDatabase.KeyOf(prefix, Glob.PrefixOf(source.Match));
+        if ((await retries.ReadAsync(() => client.ListAsync(matching, 1, null, retries.Stop))).Items is [var first])
         {
             throw new CopyException(
                 $"this cluster holds records, {Findings.Show(RecordBytes.KeyOf(first))} for one. Nothing was written. "
@@ -89,7 +90,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
                 {
                     foreach (var key in group.Where(static key => key.Refusal is null))
                     {
-                        await puts.AddAsync(new OutgoingRecord(key.Key, key.Value, key.ExpiresAtMs));
+                        await puts.AddAsync(new OutgoingRecord([.. prefix.Span, .. key.Key], key.Value, key.ExpiresAtMs));
                     }
 
                     Interlocked.Add(ref _read, group.Count);

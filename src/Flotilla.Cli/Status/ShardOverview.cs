@@ -36,6 +36,9 @@ internal sealed record ShardOverview(
     int Slots, ulong CommitIndex, long Keys, long Bytes, bool Approximate, IReadOnlyList<ReplicaOverview> Replicas,
     IReadOnlyList<MoveDocument> Moves)
 {
+    /// <summary>Its Redis databases; null for none.</summary>
+    public IReadOnlyList<DatabaseDocument>? Databases { get; init; }
+
     /// <summary>Combines what the asked node reports about a shard with what its replicas report.</summary>
     public static ShardOverview Of(ShardDocument shard, IReadOnlyList<(string Node, ReplicaDocument Replica)> replicas)
     {
@@ -59,7 +62,10 @@ internal sealed record ShardOverview(
             shard.Slots, commit, best is null ? 0 : KeysOf(best),
             best is null ? 0 : Math.Max(best.Bytes, best.Epoch?.Bytes ?? 0),
             best?.Epoch is { Keys: > 0 },
-            [.. replicas.Select(r => ReplicaOverview.Of(r.Node, r.Replica, commit))], shard.Moves ?? []);
+            [.. replicas.Select(r => ReplicaOverview.Of(r.Node, r.Replica, commit))], shard.Moves ?? [])
+        {
+            Databases = best?.Databases,
+        };
     }
 
     /// <summary>Records of a replica; approximate during a register epoch.</summary>

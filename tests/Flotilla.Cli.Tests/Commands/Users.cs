@@ -17,6 +17,12 @@ public sealed class Users
         "PUT /users/ann", """{"rights":["read a/","write b=/","read","write","operate","admin"]}""", Ann, "ann: read a/, operate\n",
         "set ann read=a/ write=b=/ read= write= operate admin")]
     [InlineData("PUT /users/ann", """{"rights":[]}""", """{"name":"ann","rights":[],"tokens":0}""", "ann: none\n", "set ann none")]
+    [InlineData(
+        "PUT /users/ann", """{"rights":[],"redisDatabase":"shop"}""", """{"name":"ann","rights":[],"tokens":0,"redisDatabase":"shop"}""",
+        "ann: none; Redis database shop\n", "set ann none --redis-database shop")]
+    [InlineData(
+        "GET /users", "", """{"version":3,"users":[{"name":"ann","rights":[],"tokens":0,"redisDatabase":"shop"}]}""",
+        "#user\trights\ttokens\tRedis database\nann\tnone\t0\tshop\n", "list")]
     [InlineData("POST /users/ann/token", "", """{"token":"ann.secret"}""", "ann.secret\n", "token ann")]
     [InlineData(
         "GET /users", "", """{"version":3,"users":[{"name":"ann","rights":[],"tokens":2,"ends":[null,"2030-01-01T00:00:00Z"]}]}""",

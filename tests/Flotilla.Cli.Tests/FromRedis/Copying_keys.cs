@@ -27,6 +27,18 @@ public sealed class Copying_keys : CopyTest
     }
 
     [Fact]
+    public async Task A_copy_into_one_database_leaves_the_others_alone()
+    {
+        await Redis.DoAsync("MSET a 1 b 2");
+        await CopyAsync(0, Redis.Url);
+        Assert.Equal(2, ReportOf(await CopyAsync(0, Redis.Url, "--into-database", "shop")).Copied);
+        await Redis.DoAsync("DEL b");
+        Assert.Equal(1, ReportOf(await CopyAsync(0, Redis.Url, "--force", "--delete-extra")).Deleted);
+        Assert.Equal(1, ReportOf(await CopyAsync(0, Redis.Url, "--force", "--delete-extra", "--into-database", "shop")).Deleted);
+        Assert.Equal("a\t1\n{redis:shop}a\t1\n", (await FlotillaAsync("scan")).Out);
+    }
+
+    [Fact]
     public async Task What_cannot_be_copied_is_reported_and_huge_values_are_never_fetched()
     {
         var marked = HashValue.Encode([new HashField("a"u8.ToArray(), "1"u8.ToArray())]);

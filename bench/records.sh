@@ -1,4 +1,4 @@
-# For large.sh and releases.sh, after nodes.sh: numbered records through the Redis port of the first node. Needs redis-tools.
+# For the scripts beside this one, after nodes.sh: numbered records through the Redis port of the first node. Needs redis-tools.
 # shellcheck disable=SC2034 # Those scripts use the variables.
 resp=18431
 endpoint=(--endpoint "http://127.0.0.1:${http[0]}")
@@ -13,13 +13,14 @@ start_alone() {
 }
 
 # each_record set|del RECORDS [BYTES]: scattered, or with STRIDE=1 in key order. A value is its key's number, padded with zeros.
+# PREFIX begins each key.
 each_record() {
-    awk -v verb="$1" -v n="$2" -v stride="${STRIDE:-1000003}" -v bytes="${3:-14}" 'BEGIN {
+    awk -v verb="$1" -v n="$2" -v stride="${STRIDE:-1000003}" -v bytes="${3:-14}" -v prefix="${PREFIX:-}" 'BEGIN {
         for (i = 14; i < bytes; i++) zeros = zeros "0"
         for (i = 0; i < n; i++) {
             k = (i * stride) % n
-            if (verb == "del") printf "*2\r\n$3\r\nDEL\r\n$18\r\nkey:%014d\r\n", k
-            else printf "*3\r\n$3\r\nSET\r\n$18\r\nkey:%014d\r\n$%d\r\n%s%014d\r\n", k, bytes, zeros, k
+            if (verb == "del") printf "*2\r\n$3\r\nDEL\r\n$%d\r\n%skey:%014d\r\n", 18 + length(prefix), prefix, k
+            else printf "*3\r\n$3\r\nSET\r\n$%d\r\n%skey:%014d\r\n$%d\r\n%s%014d\r\n", 18 + length(prefix), prefix, k, bytes, zeros, k
         }
     }' | redis-cli -p $resp --pipe 2>&1 | tail -n 1
 }

@@ -229,7 +229,8 @@ public sealed class MoveDriver
         {
             _purge = (step, now);
             output.Steps.Add(step);
-            output.Spent += (removes * PurgedRecordBytes) + ((long)_options.PurgeLooks * PurgeLookBytes);
+            var speedup = _options.IsLarge(Slot.Of(step.From.Span), machine.Store) ? _options.LargeSlotSpeedup : 1;
+            output.Spent += (removes * PurgedRecordBytes / speedup) + ((long)_options.PurgeLooks * PurgeLookBytes);
         }
     }
 }

@@ -62,17 +62,32 @@ public static class MovePlan
             // A target that must still learn that a move is over gets no other move before.
             var isDeaf = ownership.Outgoing.Any(m => m.TargetShard == target && m.Phase == OutgoingPhase.Cancelled);
             var busy = ownership.Outgoing.Count(m => m.TargetShard == target && m.Phase is OutgoingPhase.Copying or OutgoingPhase.Frozen);
-            var fits = Math.Min(limits.SlotsPerMove, limits.Fits(target));
-            if (fits >= Math.Min(slots.Count, limits.LeastSlots)
-                && open < limits.Moves && busy < limits.MovesPerTarget
-                && !isDeaf && groupOf(target) is { } there && there != group)
+            if (open < limits.Moves && busy < limits.MovesPerTarget
+                && !isDeaf && groupOf(target) is { } there && there != group
+                && Fitting(slots, limits.Room(target), limits) is { IsEmpty: false } fitting)
             {
-                steps.Add(new ShardLogEntry.Begin(group, target, there, ownership.Slots.Only(SlotSet.Of(slots.Take(fits)))));
+                steps.Add(new ShardLogEntry.Begin(group, target, there, ownership.Slots.Only(fitting)));
                 open++;
             }
         }
 
         return steps;
+    }
+
+    // The first slots that fit together. One that is too large even alone stays, and holds up no others.
+    private static SlotSet Fitting(List<Slot> slots, long room, MoveLimits limits)
+    {
+        var (possible, fitting) = (slots.FindAll(slot => limits.BytesOf(slot) <= room), new List<Slot>());
+        foreach (var slot in possible)
+        {
+            if (fitting.Count < limits.SlotsPerMove && limits.BytesOf(slot) is var bytes && bytes <= room)
+            {
+                fitting.Add(slot);
+                room -= bytes;
+            }
+        }
+
+        return fitting.Count >= Math.Min(possible.Count, limits.LeastSlots) ? SlotSet.Of(fitting) : SlotSet.Empty;
     }
 
     private static bool MeantFor(Ring ring, ShardId shard, SlotSet slots)
@@ -96,8 +111,11 @@ public static class MovePlan
 /// its slots together.</param>
 public sealed record MoveLimits(int Moves = 2, int MovesPerTarget = 1, int SlotsPerMove = 1024)
 {
-    /// <summary>For how many slots a target has memory.</summary>
-    public Func<ShardId, int> Fits { get; init; } = static _ => int.MaxValue;
+    /// <summary>For how many bytes a target has room.</summary>
+    public Func<ShardId, long> Room { get; init; } = static _ => long.MaxValue;
+
+    /// <summary>The bytes that a slot needs there. At least 1, so that a full target gets no slots.</summary>
+    public Func<Slot, long> BytesOf { get; init; } = static _ => 1;
 
     /// <summary>
     /// Slots that must not move from here, because another shard has them under a higher epoch (<see cref="OwnershipView.Overruled"/>).

@@ -352,7 +352,9 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     private void Emit(OutgoingMove move, uint number, byte[] items, ref long allowance, MoveOutput output)
     {
         output.Messages.Add((move.TargetShard, move.Target, new MoveMessage.Data(id, shard, _attempt, number, items)));
-        var cost = Math.Min(items.Length, (Chunk.Read(items).Count * CostOfItem) + (items.Length / BytesPerCost));
+        var read = Chunk.Read(items);
+        var cost = Math.Min(items.Length, (read.Count * CostOfItem) + (items.Length / BytesPerCost));
+        cost /= read.TrueForAll(item => options.IsLarge(item.Slot, Records!.Store)) ? options.LargeSlotSpeedup : 1;
         output.Spent += cost;
         allowance -= cost;
     }

@@ -33,6 +33,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     {
         while (_inbox.TryDequeue(out var message))
         {
+            message = ResetsLargeSlot(message, machine) ? new MoveMessage.GiveUp(message.Id, message.From) : message;
             if (!_sources.TryGetValue(message.Id, out var source))
             {
                 source = new MoveSource();
@@ -166,6 +167,14 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
 
         return true;
     }
+
+    // A Reset deletes all staged records of a slot in one entry, which would hold up this shard's clients. So the move is aborted instead.
+    // Purge then deletes them in steps, and the source begins a new move. Resets are the first items of their chunks.
+    private bool ResetsLargeSlot(MoveMessage message, StateMachine machine) =>
+        message is MoveMessage.Data { Items.Span: [(byte)ChunkItemKind.Reset, ..] } data
+        && machine.Ownership.IncomingById.TryGetValue(data.Id, out var move) && data.Attempt == move.Attempt && data.Number >= move.Chunks
+        && IsSound(data.Items)
+        && Chunk.Read(data.Items).Exists(item => item.Kind == ChunkItemKind.Reset && options.IsLarge(item.Slot, machine.Store));
 
     private static bool IsSound(ReadOnlyMemory<byte> items)
     {

@@ -76,9 +76,19 @@ public sealed class MovePlanTests
         var shard = new Shard(1, new MoveOptions(), Harness.Words.AllSlots);
         var ring = new Ring([new ShardId(2)]);
         int Moves(int fits) =>
-            MovePlan.Next(shard.Machine.Ownership, shard.Id, shard.Group, ring, _ => new GroupId(9), Limits with { Fits = _ => fits })
+            MovePlan.Next(shard.Machine.Ownership, shard.Id, shard.Group, ring, _ => new GroupId(9), Limits with { Room = _ => fits })
                 .OfType<ShardLogEntry.Begin>().Sum(static begin => begin.Slots.Count);
         Assert.Equal((300, 299, 18, 0, 0), (Moves(1000), Moves(299), Moves(18), Moves(17), Moves(0)));
+    }
+
+    [Theory, InlineData(999, false, 300), InlineData(1100, true, 101)]
+    public void A_large_slot_moves_only_where_it_fits_and_holds_up_no_others(int room, bool moves, int slots)
+    {
+        var shard = new Shard(1, new MoveOptions(), Harness.Words.AllSlots);
+        var limits = Limits with { Room = _ => room, BytesOf = static slot => slot.Value == 0 ? 1000 : 1 };
+        var begin = Assert.IsType<ShardLogEntry.Begin>(Assert.Single(
+            MovePlan.Next(shard.Machine.Ownership, shard.Id, shard.Group, new Ring([new ShardId(2)]), _ => new GroupId(9), limits)));
+        Assert.Equal((moves, slots), (begin.Slots.Slots.Contains(new Slot(0)), begin.Slots.Count));
     }
 
     [Fact]

@@ -53,7 +53,8 @@ internal sealed class World
         _trouble = 0.2 + (Random.Below(80) / 100.0);
         _loss = Random.Below(30) / 100.0;
         _skewMs = [.. Enumerable.Range(0, 3).Select(_ => Random.Below(MaxSkewMs))];
-        Shards = [.. Enumerable.Range(1, 3).Select(i => new Shard(i, Options, i < 3 ? [.. Slots.Where((_, n) => n % 2 == i - 1)] : []))];
+        var options = seed % 4 == 0 ? Options with { LargeSlotBytes = 100 } : Options;
+        Shards = [.. Enumerable.Range(1, 3).Select(i => new Shard(i, options, i < 3 ? [.. Slots.Where((_, n) => n % 2 == i - 1)] : []))];
         foreach (var shard in Shards)
         {
             shard.Applied = (step, index) => Applied(shard, step, index);

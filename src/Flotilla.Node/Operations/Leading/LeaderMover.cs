@@ -91,5 +91,7 @@ internal sealed class LeaderMover : PeriodicTask
         _cluster.IsReluctant(peer),
         IsElsewhere(_options.Rpc, _cluster.Nodes.GetValueOrDefault(peer).Rpc));
 
-    private bool IsUpToDate(ShardId shard, NodeId voter) => _cluster.Table.Of(shard)?.Hosted?.LagOf(voter) <= MaxLag;
+    // No other voter knows how far a large slot was sent.
+    private bool IsUpToDate(ShardId shard, NodeId voter) =>
+        _cluster.Table.Of(shard)?.Hosted is { View.SendsLargeSlot: false } hosted && hosted.LagOf(voter) <= MaxLag;
 }

@@ -165,13 +165,14 @@ internal sealed class ShardController(
 
     private IReadOnlyList<ShardLogEntry> Steps(Replica replica, HostedReplica hosted, ShardKey key, OwnershipView view, bool mayActivate)
     {
+        var overlayPerSlot = MemoryWatch.OverlayOf(hosted.View) / Math.Max(1, hosted.View.Slots);
         var steps = ShardLife.Next(
             replica.Ownership,
             key,
             view,
             mayActivate,
             shard => GroupOf(shard, view),
-            Limits with { Fits = shard => Fits(hosted.View, shard) });
+            Limits with { Room = RoomAt, BytesOf = slot => Math.Max(1, replica.BytesOf(slot) + overlayPerSlot) });
         hosted.News.NoteHome(view.Ring, steps.Count == 0 && ShardLife.IsHome(replica.Ownership, key, view));
         return steps;
     }
@@ -189,14 +190,10 @@ internal sealed class ShardController(
         return gossip.RingToldBy(new ShardKey(shard, route.Group.Value)) == view.Ring.Digest ? route.Group : null;
     }
 
-    /// <summary>How many slots of a replica fit on each voter of another shard.</summary>
-    private int Fits(ReplicaView from, ShardId shard)
-    {
-        var room = cluster.Table.Of(shard) is { } route
-            ? route.Voters.Where(cluster.IsAlive).Select(replicas.Memory.RoomAt).DefaultIfEmpty(long.MaxValue).Min()
-            : long.MaxValue;
-        return (int)Math.Min(int.MaxValue, room / Math.Max(1, MemoryWatch.BytesOf(from) / Math.Max(1, from.Slots)));
-    }
+    /// <summary>How many bytes fit on each voter of another shard.</summary>
+    private long RoomAt(ShardId shard) => cluster.Table.Of(shard) is { } route
+        ? route.Voters.Where(cluster.IsAlive).Select(replicas.Memory.RoomAt).DefaultIfEmpty(long.MaxValue).Min()
+        : long.MaxValue;
 
     /// <summary>
     /// The shard's leader is alive, or this node can't reach it but reaches a majority of the other voters. They would elect a new

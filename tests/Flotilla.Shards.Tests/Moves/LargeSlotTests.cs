@@ -1,0 +1,68 @@
+using Flotilla.Shards.Moves;
+using Flotilla.Topology;
+using static Flotilla.Shards.Tests.Harness.Words;
+
+namespace Flotilla.Shards.Tests.Moves;
+
+public sealed class LargeSlotTests
+{
+    private const int Records = 400;
+
+    private static readonly Slot Large = Slot.Of("{redis:1}"u8);
+    private static readonly MoveOptions Options = new() { LargeSlotBytes = 1000, ChunkBytes = 500, PurgeLooks = 20 };
+
+    [Fact]
+    public void A_large_slot_takes_far_less_of_the_allowance()
+    {
+        Assert.InRange(Spent(Options with { LargeSlotBytes = long.MaxValue }) / Spent(Options), 5, 8);
+
+        static double Spent(MoveOptions options)
+        {
+            var (source, target) = Begin(options);
+            var spent = 0L;
+            Pair.Run(source, target, spent: bytes => spent += bytes);
+            Assert.Equal((0, Records), (source.Machine.Records.Count, target.Machine.Records.Count));
+            return spent;
+        }
+    }
+
+    [Fact]
+    public void After_a_new_leader_at_the_source_the_target_drops_a_large_slot_in_steps()
+    {
+        var (source, target) = Begin(Options);
+        var (term, staged) = (source.Term, 0L);
+        Pair.Run(source, target, each: () =>
+        {
+            Assert.True(staged - target.Machine.Records.Count <= Options.PurgeLooks);
+            staged = target.Machine.Records.Count;
+            if (staged > Records / 4 && source.Term == term)
+            {
+                source.Depose(committed: 0);
+                source.Elect();
+            }
+        });
+        Assert.Equal((Records, 0), (source.Machine.Records.Count, target.Machine.Records.Count));
+
+        Begin(source, target);
+        Pair.Run(source, target);
+        Assert.Equal((0, Records), (source.Machine.Records.Count, target.Machine.Records.Count));
+        Assert.Equal(Records, target.Copy().Store.Counts.Databases.KeysOf("{redis:1}"u8));
+    }
+
+    private static (Shard Source, Shard Target) Begin(MoveOptions options)
+    {
+        var (source, target) = (new Shard(1, options, [Large]), new Shard(2, options, []));
+        Command[] puts = [.. Enumerable.Range(0, Records).Select(static i => Command.Put(B($"{{redis:1}}{i}"), B("v")))];
+        source.Propose(CommandCodec.Encode(1000, puts));
+        source.Commit();
+        Begin(source, target);
+        return (source, target);
+    }
+
+    private static void Begin(Shard source, Shard target)
+    {
+        source.Propose(ShardLogCodec.Encode(
+            1000, new ShardLogEntry.Begin(source.Group, target.Id, target.Group, source.Machine.Ownership.Slots)));
+        source.Commit();
+    }
+}

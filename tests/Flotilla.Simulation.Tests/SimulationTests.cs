@@ -12,7 +12,7 @@ public sealed class SimulationTests
     private const ulong SeedWithModes = SimulationOptions.FirstWithModes;
     private const ulong SeedsWithModes = 6;
     private const ulong SeedWithRegisters = SimulationOptions.FirstWithRegisters;
-    private const ulong SeedsWithRegisters = 10;
+    private const ulong SeedsWithRegisters = 14;
     private static readonly int Rounds = Soak.IsOn ? 2 : 1;
 
     /// <summary>Seeds to use instead of the usual ones, for example <c>FLOTILLA_SEEDS=1000..1999</c>.</summary>
@@ -164,6 +164,12 @@ public sealed class SimulationTests
         Assert.True(totals["step with a lease"] > 10_000, $"{totals["step with a lease"]} steps with a lease");
     }
 
+    [Theory]
+    [InlineData(4_800_132)]
+    [InlineData(4_800_174)]
+    public void The_client_of_a_clock_strike_writes_nothing_that_a_recovery_may_lose(ulong seed) =>
+        Assert.Null(Simulation.Run(seed).Failure);
+
     [Fact]
     [Trait("Hazard", "73")]
     public void Replicas_that_must_fetch_most_records_from_their_disks_keep_every_promise()
@@ -211,6 +217,8 @@ public sealed class SimulationTests
     [Theory]
     [InlineData(21)]
     [InlineData(24)]
+    [InlineData(61)]
+    [InlineData(82)]
     [Trait("Hazard", "31")]
     public void The_refusal_of_a_heartbeat_from_before_a_restart_confirms_no_read(ulong seed) => Assert.Null(Simulation.Run(seed).Failure);
 

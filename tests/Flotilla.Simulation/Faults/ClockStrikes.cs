@@ -22,7 +22,8 @@ internal sealed class ClockStrikes(World world, Workload.Workload workload, Chan
         var others = world.Nodes.Where(node => node != leader.Node).ToList();
         workload.ReadAround(key, Reads, () => chance.Between(1_000, 10_000), left =>
         {
-            if (left % 8 == 0)
+            // Slow reads can last until a majority is lost. The recovery may lose writes of that time.
+            if (left % 8 == 0 && !workload.Resting)
             {
                 workload.Write(key, chance.Pick(others));
             }

@@ -20,7 +20,7 @@ public readonly record struct Ask(Command Command, ShardId Shard, bool Stale, bo
     public Func<int, bool>? TryHold { get; init; }
 
     /// <summary>It may change something.</summary>
-    public bool IsWrite => Page is null && Command.Kind != CommandKind.Get;
+    public bool IsWrite => Page is null && !Command.IsRead;
 
     /// <summary>Whether the shard is to be asked as one whose register epoch runs, although the table may say otherwise; null for as the
     /// table says.</summary>

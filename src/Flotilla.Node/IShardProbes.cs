@@ -1,8 +1,9 @@
+using Flotilla.Node.Gateways;
 using Flotilla.Topology;
 
 namespace Flotilla.Node;
 
-/// <summary>What a node finds out about the shards without a client's request. Thread-safe.</summary>
+/// <summary>What a node knows or finds out about the shards, without the calls of its gateway. Thread-safe.</summary>
 public interface IShardProbes
 {
     /// <summary>False once no shard has answered this node for 3 s, which is longer than a failover takes.</summary>
@@ -10,6 +11,12 @@ public interface IShardProbes
 
     /// <summary>The key's shard lacks a leader or a majority, and does not answer. So a request may wait for long.</summary>
     bool MayWait(ReadOnlySpan<byte> key);
+
+    /// <summary>The format level of the log that has a slot, as far as this node knows; 0 in a register mode.</summary>
+    int LevelOf(Slot slot);
+
+    /// <summary>Begins reads at the replicas of this node; null while a shard does not answer. The caller checks the rights.</summary>
+    LocalReads? BeginReads();
 
     /// <summary>A shard's records outside Redis databases, and those with an expiry; null if no replica here votes.</summary>
     (long Keys, long Expiring)? CountKeys(ShardId shard);

@@ -225,7 +225,7 @@ internal static class NodeMetrics
     public static void MoveEnded(string outcome) => MovesEnded.Add(1, new KeyValuePair<string, object?>("outcome", outcome));
 
     /// <summary>Counts one call of the gateway.</summary>
-    public static void Count(CallKind kind, ResultCode code) => Calls.Add(1, KindTags[(int)kind], OutcomeTags[(int)code]);
+    public static void Count(CallKind kind, ResultCode code, int calls) => Calls.Add(calls, KindTags[(int)kind], OutcomeTags[(int)code]);
 
     private static Counter<long> Counter(string name, string unit, string help)
     {

@@ -33,10 +33,10 @@ internal static class CommandRules
     /// <summary>See <see cref="Command.Level"/>.</summary>
     public static int LevelOf(in Command command) => command.Kind switch
     {
-        CommandKind.RedisBatch => FormatLevel.RedisCommands,
+        CommandKind.RedisBatch or CommandKind.RedisRead => Redis.RedisBatch.LevelOf(in command),
         CommandKind.Expire => FormatLevel.Expiries,
         CommandKind.Atomic => AnyKeepsExpiry(in command) ? FormatLevel.Expiries : FormatLevel.Batches,
-        CommandKind.LearnKeys when RestoredKeys.Refusal(in command) is null && Chunk.HasBatches(command.Value) => FormatLevel.Batches,
+        CommandKind.LearnKeys when RestoredKeys.Refusal(in command) is null => Chunk.LevelOf(command.Value),
         _ => command.KeepsExpiry ? FormatLevel.Expiries : FormatLevel.First,
     };
 

@@ -64,6 +64,9 @@ public enum CommandKind : byte
     /// <see cref="Raft.Membership.FormatLevel.Expiries"/>. Not in atomic batches, whose work it would make unbounded.
     /// </summary>
     Expire = 13,
+
+    /// <summary>A <see cref="RedisBatch"/> that only reads (<see cref="Redis.RedisRead"/>). A log holds none.</summary>
+    RedisRead = 14,
 }
 
 /// <summary>
@@ -93,6 +96,9 @@ public readonly record struct Command(
     /// For puts and increments: a record that has an expiry keeps it, and <see cref="TtlMs"/> counts only for other records.
     /// </summary>
     public bool KeepsExpiry { get; init; }
+
+    /// <summary>Whether the command only reads, so that any replica may answer it.</summary>
+    public bool IsRead => Kind is CommandKind.Get or CommandKind.RedisRead;
 
     /// <summary>Whether the command names a key. The opening and the closing of a session do not.</summary>
     public bool NamesKey => Kind is not (CommandKind.OpenSession or CommandKind.CloseSession);

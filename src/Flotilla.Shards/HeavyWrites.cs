@@ -16,6 +16,7 @@ namespace Flotilla.Shards;
 /// <item>A round has one write at least. Once it is full, the next one begins when the whole log up to it is applied.</item>
 /// <item>Below <see cref="FormatLevel.WholeTransactions"/>, a Redis batch that may be cut begins a round. All earlier writes to its slot
 /// are applied then. So its records show whether it will run to its end, and otherwise it is refused.</item>
+/// <item>So does a transaction that watches a missing key (<see cref="MissingKeys"/>).</item>
 /// <item>A batch whose records are on disk waits until their sizes are known. Every replica needs them all in memory at once, so it is
 /// refused if they are too large. In the log it would end the nodes again at each start.</item>
 /// </list>
@@ -52,13 +53,14 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
     public bool TryHold(RequestId id, in Command command, Instant deadline, Raft.Raft raft, StateMachine machine, ReplicaOutput output)
     {
         var mustWait = _queue.Count > 0 && command.NamesKey && _slots.ContainsKey(Slot.Of(command.Key.Span));
-        var (mayBeCut, work) = (false, 0L);
-        if (command.Kind == CommandKind.RedisBatch && raft.Role == Role.Leader)
+        var (mayBeCut, work, watchesMissing) = (false, 0L, false);
+        if (command.Kind == CommandKind.RedisBatch)
         {
             var batch = RedisBatchCodec.Decode(command.Value);
             mayBeCut = raft.Level == FormatLevel.RedisCommands && batch.Commands.Count > 1
                 && RedisBatchCost.MayBeCut(in batch, machine.Records, options.MaxValueBytes);
             work = RedisBatchCost.WorkOf(in batch, machine.Records);
+            watchesMissing = batch.Watched.Count > 0 && MissingOf(batch).Any();
         }
         else if (command.Kind == CommandKind.Expire && raft.Role == Role.Leader)
         {
@@ -66,7 +68,7 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
         }
 
         var named = ToMeasure(in command, raft, machine);
-        mustWait |= mayBeCut || work >= HeavyWork || (work > 0 && _lightWork >= MaxRoundWork)
+        mustWait |= mayBeCut || watchesMissing || work >= HeavyWork || (work > 0 && _lightWork >= MaxRoundWork)
             || named?.TryMeasure(machine.Store, LimitOf(raft)) == false || named?.Bytes > LimitOf(raft);
         _lightWork += mustWait ? 0 : work;
         if (mustWait && _queue.Count > options.MaxWaiting / 2)
@@ -76,7 +78,7 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
         else if (mustWait)
         {
             var slot = Slot.Of(command.Key.Span);
-            _queue.Enqueue(new Waiter(id, command, slot, deadline, mayBeCut));
+            _queue.Enqueue(new Waiter(id, command, slot, deadline, mayBeCut, watchesMissing));
             _slots[slot] = _slots.GetValueOrDefault(slot) + 1;
             EarliestDeadline = Instant.Min(EarliestDeadline, deadline);
         }
@@ -103,14 +105,20 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
             }
 
             _roundEnd = null;
-            if (next is { MayBeCut: true, BeginsRound: false })
+            if ((next.MayBeCut || next.WatchesMissing) && !next.BeginsRound && !IsSettled(raft, machine))
             {
                 (next.BeginsRound, _roundWork) = (true, MaxRoundWork);
                 return;
             }
 
-            Forget(_queue.Dequeue());
             var command = next.Command;
+            _awaitsRecords = next.WatchesMissing && !(next.Named?.Bytes > LimitOf(raft)) && !TryJudge(ref command, machine);
+            if (_awaitsRecords)
+            {
+                return;
+            }
+
+            Forget(_queue.Dequeue());
             DecodedBatch? batch = command.Kind == CommandKind.RedisBatch ? RedisBatchCodec.Decode(command.Value) : null;
             var work = batch is not null ? RedisBatchCost.WorkOf(batch.Value, machine.Records)
                 : command.Kind == CommandKind.Expire ? Work.OfExpire(machine.Records, command.Key)
@@ -156,6 +164,24 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
         ?? (!machine.TryRecall(waiter.Command, outlived: false, out _) && RedisBatchCost.MayBeCut(in batch, machine.Records, 0)
             ? CommandResult.Of(ResultCode.NeedsUpgrade) : null);
 
+    private static IEnumerable<(ReadOnlyMemory<byte> Key, Data.Version Moment)> MissingOf(DecodedBatch batch) =>
+        batch.Watched.Where(one => MissingKeys.IsMoment(batch.Head, one.Version));
+
+    // Also a spoilt transaction goes into the log, where an earlier attempt may be. False if it has requested records from the disk.
+    private static bool TryJudge(ref Command command, StateMachine machine)
+    {
+        var missing = MissingOf(RedisBatch.Decode(in command));
+        var isFetched = machine.Store.Fetch(missing.Select(static one => one.Key));
+        if (isFetched && missing.Any(one => machine.MissingKeys.MayBeWritten(machine, one.Key, one.Moment)))
+        {
+            command = command with { Value = RedisBatchCodec.Spoil(command.Value.Span) };
+        }
+
+        return isFetched;
+    }
+
+    private bool IsSettled(Raft.Raft raft, StateMachine machine) => !writes.HasGathered && machine.LastApplied >= raft.Log.LastIndex;
+
     // Before that level all records fit into memory.
     private long LimitOf(Raft.Raft raft) => raft.Level >= FormatLevel.RecordsOnDisk ? MaxBatchBytes : long.MaxValue;
 
@@ -191,7 +217,7 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
         }
     }
 
-    private sealed record Waiter(RequestId Id, Command Command, Slot Slot, Instant Deadline, bool MayBeCut)
+    private sealed record Waiter(RequestId Id, Command Command, Slot Slot, Instant Deadline, bool MayBeCut, bool WatchesMissing)
     {
         public bool BeginsRound { get; set; }
 

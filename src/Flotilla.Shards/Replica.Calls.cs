@@ -411,6 +411,12 @@ public sealed partial class Replica
         _reads.Divert(_diverted);
         foreach (ref readonly var read in System.Runtime.InteropServices.CollectionsMarshal.AsSpan(_diverted))
         {
+            if (read.Commands is not null)
+            {
+                _output.Replies.Add((read.Id, CommandResult.Of(ResultCode.UnsupportedInMode)));
+                continue;
+            }
+
             var call = read.Scan is { } request
                 ? RegisterCall.Page(read.Id, in request, stale: false, read.Deadline)
                 : RegisterCall.Get(read.Id, read.Key, stale: false, read.Deadline);
@@ -431,7 +437,7 @@ public sealed partial class Replica
         ResultCode? refusal = command.Kind switch
         {
             CommandKind.Atomic => AtomicBatch.Refusal(in command, _options),
-            CommandKind.RedisBatch => RedisBatch.Refusal(in command, _options),
+            CommandKind.RedisBatch => RedisBatch.Refusal(in command, _options, out _),
             _ => RecordTypes.RefusalOf(command.Value) is null ? null : ResultCode.BadRequest,
         };
         return refusal is { } code ? CommandResult.Of(code)

@@ -72,7 +72,7 @@ public sealed partial class Replica
             CommandKind.Put or CommandKind.PutIfAbsent or CommandKind.CompareAndSwap or CommandKind.LearnKeys => true,
             CommandKind.Increment => !_machine.Store.Fetch(command.Key.Span) || !_machine.Store.TryGet(command.Key.Span, out _),
             CommandKind.Atomic => AtomicBatch.CommandsOf(in command).Exists(inner => MayGrow(in inner)),
-            CommandKind.RedisBatch => RedisBatch.CommandsOf(in command).Any(static part => part.Command.Flags.HasFlag(DataFlags.Grows)),
+            CommandKind.RedisBatch => RedisBatch.Decode(in command).Commands.Any(static one => one.Command.Flags.HasFlag(DataFlags.Grows)),
             _ => false,
         }
         && !_machine.TryRecall(in command, outlived: false, out _);

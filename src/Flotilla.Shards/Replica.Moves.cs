@@ -151,7 +151,7 @@ public sealed partial class Replica
                 continue; // The move would keep the leader's data, and delete those of the other side.
             }
 
-            if (Raft.Level < FormatLevel.Batches && step is ShardLogEntry.Stage stage && Chunk.HasBatches(stage.Items))
+            if (Raft.Level < FormatLevel.Newest && step is ShardLogEntry.Stage stage && Chunk.LevelOf(stage.Items) > Raft.Level)
             {
                 continue; // The log can't contain the chunk yet. The source resends it, and all shards soon have the same level.
             }

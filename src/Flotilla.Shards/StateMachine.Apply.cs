@@ -14,7 +14,7 @@ namespace Flotilla.Shards;
 /// <list type="number">
 /// <item><b>Pauses change no result.</b> Nothing but <see cref="Resume"/> changes a paused machine. So replicas may pause at different
 /// places, and have the same state at the end of the entry.</item>
-/// <item><b>Reads may see a paused machine.</b> It shows the effects of some whole commands of the entry, and nothing of a Redis batch that
+/// <item><b>Reads may see a paused machine.</b> It shows the effects of some whole commands of the entry, and nothing of a transaction that
 /// has not ended. The entry is committed, so every later linearizable read waits for all of it. A step that pauses has changed only
 /// records that no linearizable read shows meanwhile: expired, staged, purged, merged or renamed ones.</item>
 /// <item><b>Whatever stands for a log index waits for the end of the entry:</b> <see cref="LastApplied"/>, images, digests, and the
@@ -98,10 +98,8 @@ public sealed partial class StateMachine
     internal static IEnumerable<ReadOnlyMemory<byte>> KeysOf(Command command) => command.Kind switch
     {
         CommandKind.Atomic => [command.Key, .. AtomicBatch.CommandsOf(in command).Select(static inner => inner.Key)],
-        CommandKind.RedisBatch when RedisBatchCodec.Decode(command.Value) is var (watched, commands) =>
-        [
-            command.Key, .. watched.Select(static one => one.Key), .. commands.SelectMany(static one => one.Command.KeysOf(one.Arguments)),
-        ],
+        CommandKind.RedisBatch when RedisBatch.Decode(in command) is var batch =>
+            [command.Key, .. batch.Watched.Select(static one => one.Key), .. batch.Keys().Select(static one => one.Key)],
         _ => [command.Key],
     };
 
@@ -159,7 +157,7 @@ public sealed partial class StateMachine
         var (index, isFrozen) = (Entry.Index, Epochs.State.IsRunning);
         while (_next < _batch.Count)
         {
-            if (!isFrozen && !FetchNext())
+            if (!isFrozen && !(FetchRange(_batch[_next]) && FetchNext()))
             {
                 return Pause.ForRecords;
             }
@@ -170,7 +168,7 @@ public sealed partial class StateMachine
             {
                 _results?.Add(isFrozen || result.Version.Counter == index.Value ? result : Renamed(in result, in command));
                 EntryWork += Work.OfCommand + Work.OfRecords(_store.DigestedBytes - digested, arguments: 1);
-                _next++;
+                (_next, _rangeFits) = (_next + 1, null);
             }
 
             if (EntryWork >= _pauseAt && _next < _batch.Count)
@@ -189,7 +187,7 @@ public sealed partial class StateMachine
         LastTerm = Entry.Term;
 
         // Releases the payload.
-        (Pause, Entry, _beginning, _results, _redisBatch, _undecided) = (Pause.None, default, null, null, null, null);
+        (Pause, Entry, _beginning, _results, _furtherVersions) = (Pause.None, default, null, null, 0);
         _batch.Clear();
     }
 

@@ -1,9 +1,8 @@
-using Flotilla.Data;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards;
 
-/// <content>Atomic batches. A batch writes into <see cref="_undecided"/> first, and its commands read there first, by
+/// <content>Atomic batches. A batch writes into <see cref="_changes"/> first, and its commands read there first, by
 /// the same code as other commands. If the batch fails, these changes are dropped.</content>
 public sealed partial class StateMachine
 {
@@ -13,15 +12,15 @@ public sealed partial class StateMachine
     private readonly List<Command> _inner = [];
     private readonly byte[] _number = new byte[20]; // "-9223372036854775808"
 
-    // The changes of the current batch by key; a null record is a delete. Null while no batch runs.
-    private SortedDictionary<ReadOnlyMemory<byte>, Record?>? _undecided;
+    private readonly ChangeSet _changes;
+    private bool _isUndecided; // An atomic batch runs.
 
     private CommandResult ExecuteAll(in Command batch, Version version)
     {
         CommandCodec.DecodeInner(batch.Value, _inner);
         var results = new EncodedWriter(_inner.Count);
         CommandResult? failed = null;
-        _undecided = new SortedDictionary<ReadOnlyMemory<byte>, Record?>(ByKey);
+        _isUndecided = true;
         for (var index = 0; index < _inner.Count && failed is null; index++)
         {
             var result = Execute(_inner[index], version, wanted: true);
@@ -35,10 +34,11 @@ public sealed partial class StateMachine
             }
         }
 
+        _isUndecided = false;
         _inner.Clear(); // Releases the payload.
         if (failed is { } failure)
         {
-            _undecided = null;
+            _changes.Clear();
             return failure;
         }
 
@@ -49,9 +49,7 @@ public sealed partial class StateMachine
     // Writes the changes to the records.
     private void Decide(Version version)
     {
-        var changes = _undecided!;
-        _undecided = null;
-        foreach (var (key, record) in changes)
+        foreach (var (key, record, wasWritten) in _changes.Take())
         {
             if (record is { } written)
             {
@@ -61,6 +59,12 @@ public sealed partial class StateMachine
             {
                 _ = Remove(key, in removed);
             }
+            else if (wasWritten)
+            {
+                MissingKeys.Note(key.Span, version, Entry.Index);
+            }
         }
+
+        _changes.Clear();
     }
 }

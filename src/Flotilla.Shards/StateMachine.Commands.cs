@@ -3,6 +3,7 @@ using System.Runtime.InteropServices;
 using Flotilla.Data;
 using Flotilla.Raft;
 using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Shards.Redis;
 using Flotilla.Shards.Watching;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
@@ -31,7 +32,7 @@ public sealed partial class StateMachine
             return refusal;
         }
 
-        var version = new Version(Ownership.EpochOf(slot), Epochs.State.ModeEpoch, index.Value, Renewal.SubOf(offset));
+        var version = new Version(Ownership.EpochOf(slot), Epochs.State.ModeEpoch, index.Value, Renewal.SubOf(offset + _furtherVersions));
         switch (command.WriteIdentity)
         {
             case WriteIdentity.InSession once:
@@ -42,10 +43,11 @@ public sealed partial class StateMachine
 
                 if (_sessions.Admits(key, once, slot, LogTimeMs, out var answer))
                 {
-                    answer = Execute(in command, version, wanted: true);
+                    var isWhole = RedisBatch.FormOf(in command) > BatchForm.Earlier;
+                    answer = isWhole ? Run(in command, version, _sessions.RoomOf(key)) : Execute(in command, version, wanted: true);
                     if (_redisBatch is null)
                     {
-                        _sessions.Record(key, once, slot, in answer);
+                        _sessions.Record(key, once, slot, isWhole ? answer : answer with { Value = RedisBatch.Kept(in answer) });
                     }
                 }
 
@@ -104,7 +106,7 @@ public sealed partial class StateMachine
             case CommandKind.Atomic:
                 return ExecuteAll(in command, version);
             case CommandKind.RedisBatch:
-                return Run(in command, version, wanted);
+                return Run(in command, version, RedisBatch.MaxReplyBytes);
             case CommandKind.Check:
                 return Matches(in command, out var found) || found.Version == command.Expected // no version, and no record
                     ? CommandResult.Of(ResultCode.Ok)
@@ -138,9 +140,9 @@ public sealed partial class StateMachine
 
     private CommandResult Write(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, Version version, long oldExpiryMs, long expiryMs)
     {
-        if (_undecided is not null)
+        if (_isUndecided)
         {
-            _undecided[key] = new Record(key, value, version, expiryMs);
+            _changes.Set(key, new Record(key, value, version, expiryMs));
             return new CommandResult(ResultCode.Ok, version, default);
         }
 
@@ -169,9 +171,9 @@ public sealed partial class StateMachine
 
     private CommandResult Remove(ReadOnlyMemory<byte> key, in Record record)
     {
-        if (_undecided is not null)
+        if (_isUndecided)
         {
-            _undecided[key] = null;
+            _changes.Set(key, null);
             return CommandResult.Of(ResultCode.Ok);
         }
 
@@ -180,6 +182,7 @@ public sealed partial class StateMachine
         KeepEnd(key.Span);
         _store.Remove(key.Span);
         _removals.Note(key.Span, Epochs.State.ModeEpoch);
+        MissingKeys.Note(key.Span, version, Entry.Index);
         _expiry.Change(key.Span, expiresAtMs, 0);
         Events?.Add(ShardEventKind.Delete, key.Span, [], version);
         return CommandResult.Of(ResultCode.Ok);
@@ -198,16 +201,7 @@ public sealed partial class StateMachine
     }
 
     // An expired record is not found. Its expiry time is returned nevertheless, because a write must remove it from the index.
-    private bool TryFind(ReadOnlyMemory<byte> key, out Record record)
-    {
-        if (_undecided is not null && _undecided.TryGetValue(key, out var written))
-        {
-            record = written.GetValueOrDefault();
-            return written is not null;
-        }
-
-        return _store.TryGet(key.Span, out record) && !IsExpired(record.ExpiresAtMs, LogTimeMs);
-    }
+    private bool TryFind(ReadOnlyMemory<byte> key, out Record record) => _changes.TryFind(key, LogTimeMs, out record);
 
     private long ExpiryAfter(in Command put) =>
         put.KeepsExpiry && TryFind(put.Key, out var there) && there.ExpiresAtMs != 0 ? there.ExpiresAtMs : ExpiryOf(put.TtlMs);

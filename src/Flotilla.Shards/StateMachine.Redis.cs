@@ -6,128 +6,168 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards;
 
-/// <content>Redis commands. Their writes go into <see cref="_undecided"/> as those of an atomic batch do. So a batch writes each
-/// record once, under one version, and it can pause or fail without a trace.</content>
+/// <content>
+/// Redis commands. They work on <see cref="_changes"/>, as an atomic batch does. These are decided at the end of a transaction, and after
+/// each command of a piece. So watchers see every write of a pipeline, with a version of its own.
+/// </content>
 public sealed partial class StateMachine
 {
-    private RunningBatch? _redisBatch; // Set from a batch's first command to its last, so also in a pause between them.
+    // Results are stored, so these texts are part of the format.
+    private const string WritesTooMuch = "it would write more than 16 MiB";
+    private const string RepliesTooMuch = "its replies would have more than 8 MiB";
+    private const string ListsTooMuch = "it needs the whole database, which has more than 10000 keys or 8 MiB";
 
-    // Begins or continues a batch. The result means nothing if the batch pauses.
-    private CommandResult Run(in Command command, Version version, bool wanted)
+    private RunningBatch? _redisBatch; // Set from a batch's first command to its last, so also in a pause between them.
+    private uint _furtherVersions; // Those that the pieces of this entry have used.
+    private bool? _rangeFits; // That of the present command, if it has one.
+
+    /// <summary>The keys of databases that were removed lately.</summary>
+    internal MissingKeys MissingKeys { get; }
+
+    private static CommandResult Exceeded(string limit) => new(ResultCode.BadRequest, default, Encoding.ASCII.GetBytes(limit));
+
+    // False if a transaction needs its whole database, and a part must come from the disk.
+    private bool FetchRange(in Command command) =>
+        _rangeFits == false
+        || RedisBatch.FormOf(in command) != BatchForm.Transaction
+        || (_redisBatch?.Batch ?? RedisBatch.Decode(in command)) is not { HasRange: true } batch
+        || (_rangeFits = _changes.FetchRange(batch.Head.Prefix.Span)) is not null;
+
+    // Begins or continues a batch whose session has room for so many bytes of replies. The result means nothing if the batch pauses.
+    private CommandResult Run(in Command command, Version version, int room)
     {
         if (_redisBatch is null)
         {
-            var (watched, commands) = RedisBatchCodec.Decode(command.Value);
-            foreach (var (key, expected) in watched)
+            var batch = RedisBatch.Decode(in command);
+            if (RefusalOf(in batch) is { } refusal)
             {
-                var there = TryFind(key, out var record) ? record.Version : Version.None;
-                if (there != expected)
-                {
-                    return new CommandResult(ResultCode.VersionMismatch, there, default);
-                }
+                return refusal;
             }
 
-            _undecided = new SortedDictionary<ReadOnlyMemory<byte>, Record?>(ByKey);
-            _redisBatch = new RunningBatch(this, commands, version, command.MaxValueBytes, wanted);
+            _redisBatch = new RunningBatch(this, batch, version, command.MaxValueBytes, Math.Min(room, batch.Head.ReplyBytes));
         }
 
-        var batch = _redisBatch;
         do
         {
-            if (batch.RunNext() is { } excess)
+            if (_redisBatch.RunNext() is { } result)
             {
-                (_redisBatch, _undecided) = (null, null);
-                return new CommandResult(ResultCode.BadRequest, default, Encoding.ASCII.GetBytes(excess));
+                _redisBatch = null;
+                _changes.Clear();
+                return result;
             }
         }
-        while (!batch.IsDone && EntryWork < _pauseAt);
-
-        if (!batch.IsDone)
-        {
-            return default;
-        }
-
-        _redisBatch = null;
-        Decide(version);
-        return new CommandResult(ResultCode.Ok, version, batch.Replies);
+        while (EntryWork < _pauseAt);
+        return default;
     }
 
-    private sealed class RunningBatch(
-        StateMachine machine, IReadOnlyList<(DataCommand Command, IReadOnlyList<ReadOnlyMemory<byte>> Arguments)> commands,
-        Version version, int maxValueBytes, bool wanted) : IDataRecords
+    private CommandResult? RefusalOf(in DecodedBatch batch)
     {
-        // Results are stored, so these texts are part of the format.
-        private const string WritesTooMuch = "it would write more than 16 MiB";
-        private const string RepliesTooMuch = "its replies would have more than 8 MiB";
+        foreach (var (key, expected) in batch.Watched)
+        {
+            var there = TryFind(key, out var record) ? record.Version : Version.None;
+            if (there != (MissingKeys.IsMoment(batch.Head, expected) ? Version.None : expected))
+            {
+                return new CommandResult(ResultCode.VersionMismatch, there, default);
+            }
+        }
 
-        private readonly EncodedWriter _replies = new(wanted ? 64 : 1);
+        return batch.Head.Form == BatchForm.Spoilt ? CommandResult.Of(ResultCode.VersionMismatch)
+            : _rangeFits == false ? Exceeded(ListsTooMuch)
+            : null;
+    }
+
+    private sealed class RunningBatch(StateMachine machine, DecodedBatch batch, Version first, int maxValueBytes, int room) : IDataRecords
+    {
+        private DataRun? _call;
+        private Version _version = first;
         private int _next;
-        private int _replyBytes;
-        private long _writtenBytes;
+        private long _writtenBytes; // by all commands, also if a later one has replaced them
         private long _touchedBytes; // by the present command
+        private int _found; // likewise
 
-        public bool IsDone => _next == commands.Count;
-
-        /// <summary>Empty if nobody waits for them.</summary>
-        public byte[] Replies => _replies.ToArray();
+        public DecodedBatch Batch => batch;
 
         public long NowMs => machine.LogTimeMs;
 
         public int MaxValueBytes => maxValueBytes;
 
-        /// <summary>Runs one command. Returns the limit that the batch has exceeded, if it must fail as a whole.</summary>
-        public string? RunNext()
+        public bool IsDatabase => !batch.Head.Prefix.IsEmpty;
+
+        /// <summary>Runs one command. Returns the result if the batch has ended.</summary>
+        public CommandResult? RunNext()
         {
-            var isWhole = machine.Level >= FormatLevel.WholeTransactions;
-            if (isWhole && _writtenBytes > RedisBatch.MaxWrittenBytes)
+            var (isPiece, isWhole) = (batch.Head.Form == BatchForm.Piece, machine.Level >= FormatLevel.WholeTransactions);
+            if (isWhole && machine._changes.Bytes > RedisBatch.MaxWrittenBytes)
             {
-                // Only the last value of each record takes memory.
-                _writtenBytes = machine._undecided!.Values.Sum(static record => (long)(record?.Value.Length ?? 0));
-                machine.EntryWork += machine._undecided.Count;
-                if (_writtenBytes > RedisBatch.MaxWrittenBytes)
-                {
-                    return WritesTooMuch;
-                }
+                return Exceeded(WritesTooMuch);
             }
 
-            var (command, arguments) = commands[_next++];
-            var reply = new ReplyWriter(RedisBatch.MaxReplyBytes - _replyBytes, onlyCounts: !wanted);
-            var call = new DataRun(command, arguments, this, reply);
-            _touchedBytes = 0;
-            if (_writtenBytes <= RedisBatch.MaxWrittenBytes)
+            var reply = Execute(isCut: !isWhole && _writtenBytes > RedisBatch.MaxWrittenBytes);
+            if (isWhole && reply.IsTooLong)
             {
-                command.Run(call);
-            }
-            else
-            {
-                // As earlier releases do. Leaders of this one propose no such batch (RedisBatchCost.MayBeCut).
-                call.Fail("ERR the transaction has written too much, so this command was not executed");
+                return room == RedisBatch.MaxReplyBytes && (!isPiece || _next == 0)
+                    ? Exceeded(RepliesTooMuch)
+                    : new CommandResult(ResultCode.Ok, _version, isPiece ? reply.Kept : default);
             }
 
-            machine.EntryWork += Work.OfCommand + Work.OfRecords(_touchedBytes, arguments.Count);
-            _replyBytes += reply.IsTooLong ? 0 : reply.Length;
-            if (wanted)
+            reply.Keep(isPiece ? _found : null);
+            if (++_next == batch.Commands.Count || (isPiece && _writtenBytes > RedisBatch.MaxBytes))
             {
-                _replies.Bytes(reply.IsTooLong ? [] : reply.Written.Span);
+                machine.Decide(_version);
+                return new CommandResult(ResultCode.Ok, _version, reply.Kept);
             }
 
-            return isWhole && reply.IsTooLong ? RepliesTooMuch : null;
+            if (isPiece)
+            {
+                machine.Decide(_version);
+                _version = _version with { Sub = machine.Renewal.SubOf((uint)machine._next + ++machine._furtherVersions) };
+            }
+
+            return null;
         }
 
         public bool TryFind(ReadOnlyMemory<byte> key, out Record record)
         {
-            var isThere = machine.TryFind(key, out record);
-            _touchedBytes += isThere ? record.Value.Length : 0;
+            var isThere = machine.TryFind(KeyOf(key), out record);
+            (_found, _touchedBytes) = isThere ? (_found + 1, _touchedBytes + record.Value.Length) : (_found, _touchedBytes);
             return isThere;
+        }
+
+        public List<ReadOnlyMemory<byte>> AllKeys()
+        {
+            var keys = machine._changes.KeysOf(batch.Head.Prefix, NowMs);
+            machine.EntryWork += (keys.Count + machine._changes.Count) * Work.OfRemoval;
+            return keys.ConvertAll(key => key[batch.Head.Prefix.Length..]);
         }
 
         public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs)
         {
-            _writtenBytes += value.Length;
-            _touchedBytes += value.Length;
-            machine.Write(key, value, version, 0, expiresAtMs);
+            (_writtenBytes, _touchedBytes, key) = (_writtenBytes + value.Length, _touchedBytes + value.Length, KeyOf(key));
+            machine._changes.Set(key, new Record(key, value, _version, expiresAtMs));
         }
 
-        public void Remove(ReadOnlyMemory<byte> key) => machine._undecided![key] = null;
+        public void Remove(ReadOnlyMemory<byte> key) => machine._changes.Set(KeyOf(key), null);
+
+        private ReadOnlyMemory<byte> KeyOf(ReadOnlyMemory<byte> key) => RedisDatabase.KeyOf(batch.Head.Prefix, key);
+
+        private ReplyWriter Execute(bool isCut)
+        {
+            var (command, arguments) = batch.Commands[_next];
+            var call = _call ??= new DataRun(this);
+            (_found, _touchedBytes) = (0, 0);
+            if (isCut)
+            {
+                // As earlier releases do. Leaders of this one propose no such batch (RedisBatchCost.MayBeCut).
+                call.Reply.Begin(room - call.Reply.KeptBytes);
+                call.Reply.Error("ERR the transaction has written too much, so this command was not executed");
+            }
+            else
+            {
+                _ = call.TryRun(command, arguments, room - call.Reply.KeptBytes);
+            }
+
+            machine.EntryWork += Work.OfCommand + Work.OfRecords(_touchedBytes, arguments.Length);
+            return call.Reply;
+        }
     }
 }

@@ -61,6 +61,8 @@ public sealed partial class StateMachine
         (EpochState State, LogIndex Configuration, bool IsJoint) epochs, Renewal renewal = default, ulong checksum = 0)
     {
         _store = new ChecksummedStore(store, checksum);
+        _changes = new ChangeSet(_store);
+        MissingKeys = new(lastApplied);
         _expiry = expiry;
         Ownership = ownership;
         _sessions = sessions;
@@ -152,7 +154,7 @@ public sealed partial class StateMachine
     /// </summary>
     /// <param name="configuration">The group's configuration as of <see cref="LastApplied"/>, which becomes part of the
     /// image. Up to <see cref="StateImage.MaxConfigurationBytes"/>; must never change.</param>
-    /// <param name="forBackup">Leaves out what only replicas need, and earlier releases can't read: renewal and checksum.</param>
+    /// <param name="forBackup">Leaves out what earlier releases can't read: renewal, checksum, sessions with long results.</param>
     /// <exception cref="InvalidOperationException"><see cref="MayTakeImage"/> is false.</exception>
     public StateImage TakeImage(ReadOnlyMemory<byte> configuration, bool forBackup = false)
     {
@@ -163,9 +165,11 @@ public sealed partial class StateMachine
 
         var changes = _store.Cache?.Store?.TakeCheckpoint();
         var epochs = EpochStateCodec.Encode(Epochs.State, ConfigurationIndex, IsConfigurationJoint);
+        var sessions = Array.FindAll(_sessions.Snapshot(), session => !forBackup || session.LongBytes == 0);
         return new(
             LastApplied, LastTerm, LogTimeMs, configuration, epochs, changes?.Records ?? _store.Snapshot(),
-            Ownership.Slots, Ownership.Encoded, _sessions.Snapshot(), _sessions.ResultCount, _keys.Snapshot())
+            Ownership.Slots, Ownership.Encoded, sessions,
+            sessions.Sum(static session => (long)session.Weight), _keys.Snapshot())
         {
             Changes = changes,
             Renewal = forBackup ? default : Renewal,
@@ -307,9 +311,10 @@ public sealed partial class StateMachine
 
     private void RemoveExpired(byte[] key)
     {
-        if (Events is { } events && _store.TryGet(key, out var record))
+        if (_store.TryGet(key, out var record))
         {
-            events.Add(ShardEventKind.Expire, key, [], record.Version);
+            Events?.Add(ShardEventKind.Expire, key, [], record.Version);
+            MissingKeys.Note(key, record.Version, Entry.Index);
         }
 
         KeepEnd(key);

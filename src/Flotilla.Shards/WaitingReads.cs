@@ -1,5 +1,6 @@
 using System.Runtime.InteropServices;
 using Flotilla.Raft;
+using Flotilla.Shards.Redis;
 
 namespace Flotilla.Shards;
 
@@ -24,13 +25,17 @@ namespace Flotilla.Shards;
 /// </remarks>
 internal sealed class WaitingReads(ReplicaOptions options)
 {
+    /// <summary>In place of a log time: a read waits for the disk.</summary>
+    public const long NotFetched = -1;
+
+    /// <summary>Likewise: it continues in the next flush.</summary>
+    public const long NextTurn = -2;
+
     // The most concurrent requests for a read index. Later reads share the next one, so under load the batches grow and
     // not the number of rounds.
     private const int MaxRequested = 16;
 
     private const int ReplyOverheadBytes = 128;
-
-    private const long NotFetched = -1;
 
     private readonly List<Batch> _requested = []; // in the order of the requests
     private readonly Stack<Batch> _pool = new();
@@ -241,7 +246,13 @@ internal sealed class WaitingReads(ReplicaOptions options)
             var (atMs, empty) = (Math.Min(read.FirstTryMs, nowMs), read.Empty);
             var dueMs = read.Scan is { } request
                 ? TryScan(read.Id, in request, ref empty, stale, atMs, machine, output, ref budget)
+                : read.Commands is { } commands ? TryRun(read.Id, commands, atMs, machine, output, ref budget)
                 : TryGet(in read, stale, atMs, machine, output, ref budget);
+            if (dueMs == NextTurn)
+            {
+                break;
+            }
+
             if (dueMs == 0)
             {
                 Count--;
@@ -286,6 +297,17 @@ internal sealed class WaitingReads(ReplicaOptions options)
 
         output.Replies.Add((read.Id, isDue ? CommandResult.Of(ResultCode.NotFound) : result));
         return 0;
+    }
+
+    private static long TryRun(RequestId id, RedisRead commands, long atMs, StateMachine machine, ReplicaOutput output, ref int budget)
+    {
+        var dueMs = commands.Run(machine, atMs, ref budget, out var result);
+        if (dueMs == 0)
+        {
+            output.Replies.Add((id, result));
+        }
+
+        return dueMs;
     }
 
     private static long TryScan(
@@ -371,6 +393,9 @@ internal sealed class WaitingReads(ReplicaOptions options)
     {
         /// <summary>The clock when the read was first found to be late.</summary>
         public long FirstTryMs { get; init; } = long.MaxValue;
+
+        /// <summary>Redis commands in place of a get.</summary>
+        public RedisRead? Commands { get; init; }
 
         /// <summary>It has waited for the disk.</summary>
         public bool HasMissed { get; init; }

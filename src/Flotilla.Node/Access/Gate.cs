@@ -126,6 +126,10 @@ public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, Ti
                 isAlways: right == RightKind.Admin);
     }
 
+    /// <summary>Whether a request for records would pass without a line in the audit log. It writes none.</summary>
+    public bool HasRight(Caller? caller, bool isWrite, ReadOnlySpan<byte> prefix) =>
+        caller is not null && (IsTrustedProcess(caller) || (caller.User?.May(isWrite, prefix) == true && IsCurrent(caller)));
+
     /// <summary>Decides about a request for records. Null: the caller may do it.</summary>
     /// <param name="caller">Who sends it; null is refused.</param>
     /// <param name="isWrite">It changes records.</param>
@@ -133,7 +137,7 @@ public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, Ti
     /// <param name="what">The request, for the audit log.</param>
     public GateRefusal? Check(Caller? caller, bool isWrite, ReadOnlySpan<byte> prefix, string what)
     {
-        if (caller is not null && (IsTrustedProcess(caller) || (caller.User?.May(isWrite, prefix) == true && IsCurrent(caller))))
+        if (HasRight(caller, isWrite, prefix))
         {
             return null;
         }

@@ -36,7 +36,7 @@ internal static class Attempts
 
         var timeoutMs = (int)Math.Clamp(ask.Deadline.MsSince(NodeClock.Now), 1, 600_000);
         var request = ask.Page is { } page ? CallRequest.ScanPage(0, route.Shard, hops, timeoutMs, page, ask.Stale)
-            : ask.IsWrite ? CallRequest.Write(0, route.Shard, hops, timeoutMs, ask.Command)
+            : ask.Command.Kind != CommandKind.Get ? CallRequest.Write(0, route.Shard, hops, timeoutMs, ask.Command)
             : CallRequest.Get(0, route.Shard, hops, timeoutMs, ask.Command.Key, ask.Stale);
         var (outcome, reply) = await session.ForwardAsync(new AwaitedReply(route, anyReplica, ask.Deadline), request, more);
         var leader = route.Leader.Leader;

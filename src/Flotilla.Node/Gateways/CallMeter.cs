@@ -26,8 +26,10 @@ internal sealed class CallMeter
     /// <param name="kind">Its kind.</param>
     /// <param name="code">Its result.</param>
     /// <param name="began">When it arrived.</param>
-    public void Count(CallKind kind, ResultCode code, Instant began)
+    /// <param name="requests">How many were answered together, if they have not failed.</param>
+    public void Count(CallKind kind, ResultCode code, Instant began, int requests = 1)
     {
+        NodeMetrics.Count(kind, code, requests);
         if (code is ResultCode.NoQuorum or ResultCode.Indeterminate or ResultCode.SessionExpired or ResultCode.Overloaded
             or ResultCode.ReplicaUnavailable or ResultCode.NoRoom)
         {
@@ -45,7 +47,7 @@ internal sealed class CallMeter
         }
 
         var bucket = CallTimes.BucketOf(NodeClock.Now.Microseconds - began.Microseconds);
-        Interlocked.Increment(ref (kind == CallKind.Command ? _writes : _reads)[bucket]);
+        Interlocked.Add(ref (kind == CallKind.Command ? _writes : _reads)[bucket], (uint)requests);
     }
 
     /// <summary>Counts a request that a listener has refused because there are too many.</summary>

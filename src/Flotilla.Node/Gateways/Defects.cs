@@ -11,7 +11,8 @@ public static partial class Defects
     {
         LogBroken(log, exception, kind);
         return new Answer(
-            CommandResult.Of(kind == CommandKind.Get ? ResultCode.Internal : ResultCode.Indeterminate), default, default, null, null);
+            CommandResult.Of(kind is CommandKind.Get or CommandKind.RedisRead ? ResultCode.Internal : ResultCode.Indeterminate),
+            default, default, null, null);
     }
 
     [LoggerMessage(

@@ -46,14 +46,14 @@ internal sealed class Gateway : IGateway, IDisposable
         _targets = new Targets(new KnownCluster(cluster, transport));
         _book = new SessionBook(_targets, defaultTimeout.TotalMilliseconds, (ulong)Machine.Current.Random.NextInt64());
         _runner = new CallRunner(_book, new ReachableReplicas(transport));
-        Probes = new ShardProbes(cluster, transport, _targets, _runner, defaultTimeout);
+        Probes = new ShardProbes(cluster, transport, _targets, _runner, Meter, defaultTimeout);
     }
 
     /// <summary>Finds out about the shards without a client's request.</summary>
     public ShardProbes Probes { get; }
 
     /// <summary>Requests of this process's own clients that have no answer yet.</summary>
-    public int InFlight => Volatile.Read(ref _inFlight);
+    public int InFlight => Volatile.Read(ref _inFlight) + Probes.Reads.InFlight;
 
     /// <summary>Counts the requests of this process's own clients.</summary>
     public CallMeter Meter { get; } = new();
@@ -140,7 +140,7 @@ internal sealed class Gateway : IGateway, IDisposable
         answer = options.MustBeLinearizable && answer is { Code: ResultCode.Ok, IsStale: true }
             ? answer with { Code = ResultCode.UnsupportedInMode, Records = [], Next = null, Detail = OnlyStale, IsStale = false }
             : answer;
-        Count(CallKind.Scan, answer.Code, began);
+        Meter.Count(CallKind.Scan, answer.Code, began);
         return WithMissing(answer);
     }
 
@@ -159,7 +159,7 @@ internal sealed class Gateway : IGateway, IDisposable
                 $"1 to {ScanRequest.MaxKeys} keys can be read together, none of them empty")
             : await new TogetherRead(_cluster, ask => ReadAsync(ask, options), _runner)
                 .RunAsync(keys, MaxPageBytes, options, DeadlineOf(began, options));
-        Count(CallKind.Scan, answer.Code, began);
+        Meter.Count(CallKind.Scan, answer.Code, began);
         return WithMissing(answer);
     }
 
@@ -194,7 +194,7 @@ internal sealed class Gateway : IGateway, IDisposable
                 continue;
             }
 
-            var isRead = command.Kind == CommandKind.Get;
+            var isRead = command.IsRead;
             if (calls.Count == MaxTogether || (reads is not null && reads.TryGetValue(command.Key, out var other) && other != isRead))
             {
                 await RunTogetherAsync();
@@ -232,12 +232,13 @@ internal sealed class Gateway : IGateway, IDisposable
     {
         var invalid = command.Key.IsEmpty ? EmptyKey
             : command.TtlMs < 0 ? "a time to live must not be negative"
-            : command.Kind != CommandKind.RedisBatch && RecordTypes.RefusalOf(command.Value) is { } marked ? marked
+            : command.Kind is not (CommandKind.RedisBatch or CommandKind.RedisRead)
+                && RecordTypes.RefusalOf(command.Value) is { } marked ? marked
             : command.WriteIdentity is not (null
                 or WriteIdentity.NameWanted
                 or WriteIdentity.ByKey { Key.Length: > 0 and <= WriteIdentity.ByKey.MaxKeyBytes })
                 ? $"an idempotency key has 1 to {WriteIdentity.ByKey.MaxKeyBytes} bytes"
-            : options.IsRetry && command.WriteIdentity is not WriteIdentity.ByKey && command.Kind != CommandKind.Get
+            : options.IsRetry && command.WriteIdentity is not WriteIdentity.ByKey && !command.IsRead
                 ? "only a write with an idempotency key can be sent again as a retry"
             : null;
         if (invalid is not null)
@@ -276,15 +277,9 @@ internal sealed class Gateway : IGateway, IDisposable
 
     private ClientCall CallOf(in Command command, CallOptions options, Instant began, Func<int, bool>? tryHold = null)
     {
-        var isRead = command.Kind == CommandKind.Get;
+        var isRead = command.IsRead;
         var ask = new Ask(command, default, isRead && options.Stale, options.Forward, DeadlineOf(began, options));
         return isRead ? new ReadCall(_targets, ask with { TryHold = tryHold }) : new WriteCall(_book, in ask, options.IsRetry);
-    }
-
-    private void Count(CallKind kind, ResultCode code, Instant began)
-    {
-        NodeMetrics.Count(kind, code);
-        Meter.Count(kind, code, began);
     }
 
     private Instant DeadlineOf(Instant began, CallOptions options) =>
@@ -292,7 +287,7 @@ internal sealed class Gateway : IGateway, IDisposable
 
     // The answer for the client after a call was executed.
     private static Outcome ToldOf(in Command command, in Outcome outcome, CallOptions options) =>
-        command.Kind != CommandKind.Get ? IssuedKeys.Answer(in command, in outcome, options.IsRetry)
+        !command.IsRead ? IssuedKeys.Answer(in command, in outcome, options.IsRetry)
         : options.MustBeLinearizable && outcome is { Mode: ShardMode.Async, Code: ResultCode.Ok or ResultCode.NotFound }
             ? Outcome.Of(ResultCode.UnsupportedInMode, OnlyStale, outcome.Leader) with { Mode = outcome.Mode }
         : outcome;
@@ -316,11 +311,12 @@ internal sealed class Gateway : IGateway, IDisposable
     }
 
     private Answer ToAnswer(in Command command, Instant began, in Outcome outcome, CallOptions options) =>
-        ToAnswer(command.Kind == CommandKind.Get, _cluster.Table.Of(command.Key.Span), began, in outcome, options);
+        ToAnswer(
+            command.IsRead, _cluster.Table.Of(command.Key.Span), began, in outcome, options, RedisBatch.CountOf(command, outcome.Result));
 
-    private Answer ToAnswer(bool isRead, ShardRoute? route, Instant began, in Outcome outcome, CallOptions options)
+    private Answer ToAnswer(bool isRead, ShardRoute? route, Instant began, in Outcome outcome, CallOptions options, int requests = 1)
     {
-        Count(isRead ? CallKind.Get : CallKind.Command, outcome.Code, began);
+        Meter.Count(isRead ? CallKind.Get : CallKind.Command, outcome.Code, began, requests);
         var detail = WithMissing(outcome.Code, outcome.Detail, route);
         var hint = outcome.Code is ResultCode.Ok or ResultCode.NotFound ? null : _cluster.HttpOf(outcome.Leader);
         return new Answer(outcome.Result, route?.Shard ?? default, outcome.Leader, hint, detail)

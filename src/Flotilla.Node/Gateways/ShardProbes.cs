@@ -3,6 +3,7 @@ using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
+using Flotilla.Raft.Membership;
 using Flotilla.Shards;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -20,9 +21,11 @@ internal sealed class ShardProbes : IShardProbes
     private readonly PeerTransport _transport;
 
     /// <summary>Creates it. It finds outages once something calls <see cref="Outages.Look"/>.</summary>
-    public ShardProbes(ClusterState cluster, PeerTransport transport, ITargets targets, CallRunner runner, TimeSpan requestTimeout)
+    public ShardProbes(
+        ClusterState cluster, PeerTransport transport, ITargets targets, CallRunner runner, CallMeter meter, TimeSpan requestTimeout)
     {
         (_cluster, _transport) = (cluster, transport);
+        Reads = new LocalReads.Source(cluster, meter, requestTimeout.TotalMilliseconds);
         Outages = new Outages(cluster, AnswersAsync, requestTimeout.TotalMilliseconds);
 
         async Task<bool> AnswersAsync(ShardRoute route)
@@ -36,8 +39,19 @@ internal sealed class ShardProbes : IShardProbes
     /// <summary>The shards that do not answer.</summary>
     public Outages Outages { get; }
 
+    /// <summary>The reads at the replicas of this node.</summary>
+    public LocalReads.Source Reads { get; }
+
     /// <inheritdoc/>
     public bool CanServe => Outages.CanServe;
+
+    /// <inheritdoc/>
+    public int LevelOf(Slot slot) => _cluster.Table.Of(slot) is not { } route ? FormatLevel.RedisCommands
+        : route.Facts is { IsOpen: true } or { Mode: ShardMode.Quorum or ShardMode.Async } ? 0
+        : route.Members.Level;
+
+    /// <inheritdoc/>
+    public LocalReads? BeginReads() => Outages.Any ? null : Reads.Begin();
 
     /// <inheritdoc/>
     public bool MayWait(ReadOnlySpan<byte> key) => Outages.Any && Outages.IsSilent(_cluster.Table.Of(key));

@@ -60,6 +60,10 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     /// <summary>Completes when <see cref="ReceiveAsync"/> need not wait. Replies may be sent meanwhile.</summary>
     public Task Arrival => _hasUnread || _hasEnded ? Task.CompletedTask : _aside ??= ReadAsideAsync();
 
+    /// <summary>Usually waits so that <see cref="ReceiveAsync"/> need not, which saves the memory of its task. The result is 0.</summary>
+    public ValueTask<int> WaitAsync() =>
+        _hasUnread || _hasEnded || _heldBytes > 0 || _aside is not null || stream != socket ? default : socket.ReadAsync(default);
+
     /// <summary>Waits for more bytes. False if the client sends no more.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]

@@ -41,13 +41,9 @@ internal static class ClusterCommands
             return null;
         }
 
-        var slot = Slot.Of(command[entry.FirstKey].Span);
-        for (var i = entry.FirstKey + entry.KeyStep; entry.IsKey(i, command.Count); i += entry.KeyStep)
+        if (client.SlotOf(entry, command) is not { } slot)
         {
-            if (Slot.Of(command[i].Span) != slot)
-            {
-                return RedisErrors.CrossSlot;
-            }
+            return client.CrossSlot;
         }
 
         var isHere = redirects.IsAsking || (redirects.ReadsHere && entry.Data is { IsWrite: false })

@@ -33,8 +33,9 @@ internal sealed class CommandMeter(RedisMetrics metrics, ClientEnds ends)
         (_entry, _calls) = (entry, _calls + 1);
     }
 
-    /// <summary>Keys were read, of which so many were found.</summary>
-    public void CountLookups(int keys, int found) => (_hits, _misses) = (_hits + found, _misses + keys - found);
+    /// <summary>A command has found so many records. As in Redis, only reads count.</summary>
+    public void CountLookups(in QueuedCommand command, int found) =>
+        (_hits, _misses) = command.Data.IsWrite ? (_hits, _misses) : (_hits + found, _misses + command.Keys - found);
 
     /// <summary>The commands that were answered together have ended.</summary>
     public void End()

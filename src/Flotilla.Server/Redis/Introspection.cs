@@ -125,10 +125,7 @@ internal static class Introspection
             "client" or "command" or "ping" or "echo" or "hello" or "auth" or "select" or "quit" or "reset" or "wait" or "asking"
                 or "readonly" or "readwrite" => "connection",
             "multi" or "exec" or "discard" or "watch" or "unwatch" => "transaction",
-            "del" or "unlink" or "exists" or "touch" or "type" or "rename" or "renamenx" or "copy" or "persist" => "keyspace",
-            var name when name.Contains("expire", StringComparison.Ordinal) || name.EndsWith("ttl", StringComparison.Ordinal)
-                || (entry.IsListing && name != "cluster") => "keyspace",
-            var name => entry.Data is null ? null : name[0] == 'h' ? "hash" : "string",
+            var name => entry.Data?.Group ?? (entry.IsListing && name != "cluster" ? "keyspace" : null),
         };
         var (isAdmin, isFast) = (entry.Flags.Contains("admin"), entry.Flags.Contains("fast"));
         (string Name, bool Applies)[] all =

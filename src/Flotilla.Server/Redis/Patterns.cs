@@ -12,16 +12,27 @@ internal static class Patterns
     /// <summary>The most bytes of a pattern from its first special character on.</summary>
     private const int MaxBytes = 512;
 
+    /// <summary>Whether a command has the option <c>MATCH</c>. It then runs here, and not on the loop of a replica.</summary>
+    public static bool HasMatch(DataCommand data, RespCommand command)
+    {
+        var has = false;
+        for (var i = data.MatchFrom; i > 0 && i < command.Count; i += 2)
+        {
+            has |= ConnectionCommands.Is(command[i], "match");
+        }
+
+        return has;
+    }
+
     /// <summary>Why a command is refused because of a pattern; null if it is not.</summary>
     public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
     {
         // Options come in pairs of a name and a value.
-        var (first, step) = entry.Plain != PlainCommand.None ? default : entry.Name switch
+        var (first, step) = entry.Data is { } data ? (data.MatchFrom + 1, data.MatchFrom > 0 ? 2 : 0) : entry.Name switch
         {
             "keys" or "psubscribe" => (1, 1),
             "pubsub" when ConnectionCommands.Is(command[1], "channels") => (2, 1),
             "scan" => (3, 2),
-            "hscan" => (4, 2),
             _ => default,
         };
         for (var i = first; step > 0 && i < command.Count; i += step)

@@ -1,53 +1,67 @@
-using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Shards;
 
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// The memory for the requests that a client's <see cref="Pipeline"/> carries out together, and for their values. It expects values as long
-/// as those of the last batch. Without free memory, batches get shorter.
+/// The memory for the commands that a client's <see cref="Pipeline"/> carries out together, and for their replies. It expects values as
+/// long as those of the last round. Without free memory, rounds get shorter.
 /// </summary>
 internal sealed class PipelineMemory(RedisClient client)
 {
-    /// <summary>The approximate bytes of a request that is under way, without its value.</summary>
-    private const int RequestBytes = 1024;
+    /// <summary>The approximate bytes of a command that is under way, without its value.</summary>
+    public const int CommandBytes = 1024;
 
-    private long _bytes = RequestMemory.Small;
-    private int _valueBytes = client.Server.Options.MaxValueBytes;
+    private const int MaxSpareBytes = 64 << 10;
 
-    /// <summary>Reserves memory for a batch of so many requests. False if there is none.</summary>
-    public bool TryFit(int requests)
+    private long _reserved = RequestMemory.Small;
+    private long _held;
+    private int? _longest; // in this round
+
+    /// <summary>The expected length of a value.</summary>
+    public int ValueBytes { get; private set; } = client.Server.Options.MaxValueBytes;
+
+    /// <summary>The expected bytes of a command with its reply.</summary>
+    public int BytesOf(in QueuedCommand command) => CommandBytes + (Returns(in command) ? ValueBytes : 0);
+
+    /// <summary>Reserves memory for a round of so many bytes. False if there is none.</summary>
+    public bool TryFit(long bytes)
     {
-        var needed = (long)requests * (RequestBytes + _valueBytes);
-        if (needed <= _bytes)
-        {
-            return true;
-        }
-
-        // The reservation about doubles, so that the pipeline seldom asks the RequestMemory of the process for more.
-        var fits = LongReplies.TryReserve(client, needed);
-        _bytes += fits ? needed : 0;
-        return fits;
+        // It takes some more, so that the pipeline seldom asks the RequestMemory of the process.
+        var more = _held + bytes - _reserved + Math.Min(bytes, MaxSpareBytes);
+        _reserved += _held + bytes > _reserved && LongReplies.TryReserve(client, more) ? more : 0;
+        return _held + bytes <= _reserved;
     }
 
-    /// <summary>Ends a batch. Reserves memory for copied values that are longer than expected, and refuses those without any.</summary>
-    public void Keep(List<Command> commands, Answer[] answers)
+    /// <summary>Counts a reply until it is written. False if there is no memory for it.</summary>
+    public bool TryHold(ref QueuedCommand command)
     {
-        var left = _bytes;
-        (_bytes, _valueBytes) = (RequestMemory.Small, 0);
-        for (var i = 0; i < answers.Length; i++)
+        var missing = _held + command.Reply.Length - _reserved;
+        if (missing > 0 && !client.TryHold(missing))
         {
-            ref var answer = ref answers[i];
-            var length = answer.Result.Value.Length;
-            _valueBytes = Math.Max(_valueBytes, answer.Result.Code == ResultCode.Overloaded ? client.Server.Options.MaxValueBytes : length);
+            return false;
+        }
 
-            // Only a get may be refused now: the error says that nothing was written.
-            var isCopy = commands[i].Kind == CommandKind.Get && (answer.HoldsValue || length < Data.Record.LongBytes);
-            if (isCopy && (left -= length) < 0 && !client.TryHold(length))
-            {
-                answer = answer with { Result = CommandResult.Of(ResultCode.Overloaded), Detail = RedisErrors.NoMemory };
-            }
+        (command.HeldBytes, _held, _reserved) = (command.Reply.Length, _held + command.Reply.Length, _reserved + Math.Max(0, missing));
+        return true;
+    }
+
+    /// <summary>A reply is written.</summary>
+    public void Free(in QueuedCommand command) => _held -= command.HeldBytes;
+
+    /// <summary>A command was in this round. If it has no reply, that may have been too long.</summary>
+    public void Note(in QueuedCommand command)
+    {
+        if (Returns(in command))
+        {
+            var hasReply = command is { IsAnswered: true, Code: not Shards.ResultCode.Overloaded };
+            _longest = Math.Max(_longest ?? 0, hasReply ? command.Reply.Length : client.Server.Options.MaxValueBytes);
         }
     }
+
+    public void EndRound() => (ValueBytes, _longest) = (_longest ?? ValueBytes, null);
+
+    /// <summary>All replies are written, and the client returns what was reserved.</summary>
+    public void End() => (_reserved, _held) = (RequestMemory.Small, 0);
+
+    private static bool Returns(in QueuedCommand command) => LongReplies.ReturnsValue(command.Data, command.Command);
 }

@@ -88,6 +88,9 @@ internal sealed partial class RedisClient : IDisposable
     /// <summary>Where the reply to the present command goes.</summary>
     public RespWriter Reply => Silence == ReplySilence.None ? _replies : _nowhere;
 
+    /// <summary>Replies wait to be sent.</summary>
+    public bool HasUnsent => !_replies.Unsent.IsEmpty;
+
     /// <summary>Where confirmations of subscriptions go, which are sent always.</summary>
     public RespWriter Push => _replies;
 
@@ -132,6 +135,7 @@ internal sealed partial class RedisClient : IDisposable
                 await SendMessagesUntilCommandAsync();
             }
 
+            _ = await _stream.WaitAsync();
             if (!await _stream.ReceiveAsync() || (!isKept && !connection.TryBegin()))
             {
                 return;
@@ -141,6 +145,11 @@ internal sealed partial class RedisClient : IDisposable
             try
             {
                 await RunAllAsync();
+                _ = await _pipeline.ReadHereAsync();
+                await _pipeline.FinishAsync();
+                EndArrival();
+                await FlushAsync();
+                _stream.Release();
             }
             finally
             {
@@ -164,6 +173,7 @@ internal sealed partial class RedisClient : IDisposable
     public void Reset()
     {
         _caller = null;
+        ResetDatabase();
         Protocol = 2;
         (Name, Silence, Redirects, Switches) = ("", ReplySilence.None, default, default);
         Transaction.End();
@@ -186,11 +196,16 @@ internal sealed partial class RedisClient : IDisposable
     }
 
     /// <summary>Sends the replies if there are at least so many bytes of them. Waits for a client that does not read.</summary>
-    public async ValueTask FlushAsync(int atLeastBytes = 1)
+    public ValueTask FlushAsync(int atLeastBytes = 1)
     {
-        _nowhere.Sent(_nowhere.Unsent.Length);
-        var unsent = _replies.Unsent;
-        if (unsent.Length >= atLeastBytes)
+        if (!_nowhere.Unsent.IsEmpty)
+        {
+            _nowhere.Sent(_nowhere.Unsent.Length);
+        }
+
+        return _replies.Unsent.Length < atLeastBytes ? default : SendAsync(_replies.Unsent);
+
+        async ValueTask SendAsync(ReadOnlyMemory<byte> unsent)
         {
             await _stream.SendAsync(unsent);
             _replies.Sent(unsent.Length);
@@ -270,11 +285,6 @@ internal sealed partial class RedisClient : IDisposable
 
             break;
         }
-
-        await _pipeline.FinishAsync();
-        EndArrival();
-        await FlushAsync();
-        _stream.Release();
     }
 
     private bool TryRead(out RespCommand command)
@@ -308,16 +318,12 @@ internal sealed partial class RedisClient : IDisposable
             await FinishPipelineAsync(nextMayWait: true);
         }
 
-        if (!isAlone && OneSlot.Has(entry!, command) && await TryRunAtomicallyAsync(entry!, command))
-        {
-            await FlushAsync(FlushBytes);
-        }
-        else if (isAlone || !_pipeline.TryAdd(entry!, command))
+        if (isAlone || !_pipeline.TryAdd(entry!, command))
         {
             await FinishPipelineAsync();
             await RunAloneAsync(entry, command, refusal);
         }
-        else if (!_pipeline.TryMakeRoom())
+        else if (!_pipeline.HasRoom)
         {
             await FinishPipelineAsync();
         }
@@ -327,21 +333,6 @@ internal sealed partial class RedisClient : IDisposable
             await FinishPipelineAsync();
             Silence = ReplySilence.None;
         }
-    }
-
-    private async ValueTask<bool> TryRunAtomicallyAsync(RedisCommand entry, RespCommand command)
-    {
-        await FinishPipelineAsync();
-        await FlushAsync(); // Finished replies must not wait for a shard.
-        BeginReply(entry);
-        if (!await OneSlot.TryRunAsync(this, entry, command))
-        {
-            return false;
-        }
-
-        EndReply();
-        Meter.End();
-        return true;
     }
 
     private async ValueTask RunAloneAsync(RedisCommand? entry, RespCommand command, string? refusal)
@@ -366,7 +357,7 @@ internal sealed partial class RedisClient : IDisposable
 
             await LongReplies.RunAsync(this, entry, command);
         }
-        else if (Transaction.Add(entry!, command) is { } error)
+        else if (Transaction.Add(this, entry!, command) is { } error)
         {
             Reply.WriteError(error);
         }

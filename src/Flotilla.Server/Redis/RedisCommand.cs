@@ -4,25 +4,6 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary>Commands that become plain requests for records (<see cref="Pipeline"/>).</summary>
-internal enum PlainCommand
-{
-    None,
-    Get,
-    GetMany,
-    Set,
-    SetMany,
-    SetIfAbsent,
-    SetForSeconds,
-    SetForMs,
-    Delete,
-    Exists,
-    Add1,
-    Subtract1,
-    Add,
-    Subtract,
-}
-
 /// <summary>What a command does with records.</summary>
 internal enum CommandClass
 {
@@ -46,17 +27,17 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
 
     static RedisCommand()
     {
+        var named = DataCommand.All.Where(static data => !data.IsOfDatabase);
         RedisCommand[] all =
         [
             .. ConnectionCommands.All, ClientCommands.Client, .. ServerCommands.All, Introspection.Command, InfoCommand.Info,
             .. ClusterCommands.All, .. ListingCommands.All, .. Transaction.All, .. Subscriptions.All,
-            .. DataCommand.All.Select(static data => new RedisCommand(data.Name, data.Arity, FlagsOf(data), DataRequests.RunAsync)
+            .. named.Select(static data => new RedisCommand(data.Name, data.Arity, FlagsOf(data), RunsElsewhere)
             {
                 FirstKey = data.FirstKey,
                 LastKey = data.LastKey,
                 KeyStep = data.KeyStep,
                 Data = data,
-                Plain = PlainOf(data.Name),
             }),
         ];
         All = [.. all.OrderBy(static command => command.Name, StringComparer.Ordinal)];
@@ -93,13 +74,10 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     /// <summary>What runs on the replicas; null for other commands.</summary>
     public DataCommand? Data { get; init; }
 
-    /// <summary>Which plain requests it usually is.</summary>
-    public PlainCommand Plain { get; init; }
-
     /// <summary>It may come before the client has signed in.</summary>
     public bool IsNoAuth { get; init; }
 
-    /// <summary>It is about all records, so it can't be a part of a transaction.</summary>
+    /// <summary>It is about all records, so only the transaction of a database may have it.</summary>
     public bool IsListing { get; init; }
 
     /// <summary>It is carried out at once, even behind <c>MULTI</c>.</summary>
@@ -107,7 +85,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
 
     /// <summary>A command whose second word says what to do.</summary>
     public static RedisCommand Of(string name, string[] flags, params IReadOnlyList<RedisCommand> subcommands) =>
-        new(name, -2, flags, static (_, _) => throw new InvalidOperationException("Only its subcommands run."))
+        new(name, -2, flags, RunsElsewhere)
         {
             Subcommands = [.. subcommands, new($"{name}|help", 2, ["loading", "stale"], (client, _) => Help(client, name, subcommands))],
         };
@@ -134,6 +112,9 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     /// <summary>Finds a command by its name in any case; null if there is none.</summary>
     public static RedisCommand? Find(ReadOnlySpan<byte> name) => Table.Find(name);
 
+    private static ValueTask RunsElsewhere(RedisClient client, RespCommand command) =>
+        throw new InvalidOperationException("A replica or a subcommand runs this command.");
+
     private static ValueTask Help(RedisClient client, string name, IReadOnlyList<RedisCommand> subcommands)
     {
         client.Reply.WriteArrayHeader(subcommands.Count + 1);
@@ -152,22 +133,4 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
         .. data.Flags.HasFlag(DataFlags.Grows) ? ["denyoom"] : Array.Empty<string>(),
         .. data.Flags.HasFlag(DataFlags.Fast) ? ["fast"] : Array.Empty<string>(),
     ];
-
-    private static PlainCommand PlainOf(string name) => name switch
-    {
-        "get" => PlainCommand.Get,
-        "mget" => PlainCommand.GetMany,
-        "set" => PlainCommand.Set,
-        "mset" => PlainCommand.SetMany,
-        "setnx" => PlainCommand.SetIfAbsent,
-        "setex" => PlainCommand.SetForSeconds,
-        "psetex" => PlainCommand.SetForMs,
-        "del" or "unlink" => PlainCommand.Delete,
-        "exists" or "touch" => PlainCommand.Exists,
-        "incr" => PlainCommand.Add1,
-        "decr" => PlainCommand.Subtract1,
-        "incrby" => PlainCommand.Add,
-        "decrby" => PlainCommand.Subtract,
-        _ => PlainCommand.None,
-    };
 }

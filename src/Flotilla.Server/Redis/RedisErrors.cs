@@ -13,6 +13,10 @@ namespace Flotilla.Server.Redis;
 internal static class RedisErrors
 {
     public const string CrossSlot = "CROSSSLOT Keys in request don't hash to the same slot";
+    public const string CrossSlotRemedy = ". Give them one hash tag, or use a database, where any keys go together: SELECT 1, or "
+        + "--resp-database for an application that insists on database 0";
+
+    public const string LongReply = "ERR a reply may have 8 MiB; nothing was written";
     public const string Loading = "LOADING this node has not joined its cluster yet, or reads its data";
     public const string TooManyClients = "ERR max number of clients reached";
 
@@ -39,10 +43,16 @@ internal static class RedisErrors
         $"ERR unknown subcommand '{Shown(subcommand)}'. Try {command.ToUpperInvariant()} HELP.";
 
     /// <summary>For the answer to commands that run on the replicas.</summary>
-    public static string OfRedisBatch(in Answer answer) => answer.Result.Code != ResultCode.BadRequest ? Of(in answer)
-        : !answer.Result.Value.IsEmpty ? $"EXECABORT Transaction discarded because of: {Shown(answer.Result.Value)}"
-        : "ERR a key must not be empty, and a transaction has at most "
-            + $"{RedisBatch.MaxCommands} commands and {RedisBatch.MaxArguments} arguments; nothing was written";
+    public static string OfRedisBatch(RedisClient client, in Answer answer, bool isTransaction = false) => answer.Result.Code switch
+    {
+        ResultCode.BadRequest when answer.Result.Value.IsEmpty => "ERR a key must not be empty, and a transaction has at most "
+            + $"{RedisBatch.MaxCommands} commands and {RedisBatch.MaxArguments} arguments; nothing was written",
+        ResultCode.BadRequest when isTransaction => $"EXECABORT Transaction discarded because of: {Shown(answer.Result.Value)}",
+        ResultCode.BadRequest => $"ERR {Shown(answer.Result.Value)}; nothing was written",
+        ResultCode.UnsupportedInMode when client.Database is { } database =>
+            $"ERR database {database.Name} needs the mode raft, sync or chain in shard {answer.Shard}; nothing was written",
+        _ => Of(in answer),
+    };
 
     /// <summary>For the answer to a request.</summary>
     public static string Of(in Answer answer) => Of(answer.Result.Code, answer.Detail);

@@ -1,6 +1,7 @@
 using System.Collections;
 using System.Globalization;
 using Flotilla.Node;
+using Flotilla.Raft.Membership;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
 using Flotilla.Topology;
@@ -19,7 +20,9 @@ namespace Flotilla.Server.Redis;
 /// </remarks>
 internal sealed class Transaction
 {
-    private readonly List<(RedisCommand Entry, RespCommand Command)> _commands = [];
+    private static readonly byte[] Exists = "EXISTS"u8.ToArray();
+
+    private readonly List<(RedisCommand Entry, DataCommand? Data, RespCommand Command)> _commands = [];
     private readonly List<(ReadOnlyMemory<byte> Key, Version Version)> _watched = [];
     private bool _isAborted; // A command was refused, so EXEC answers an error.
     private bool _isUnguarded; // It is not known whether a watched record has changed, so EXEC answers as if one had.
@@ -53,22 +56,25 @@ internal sealed class Transaction
     public int Bytes => (_commands.Count == 0 ? 0 : _bytes) + _watchedBytes;
 
     /// <summary>How many of them can return a record's value.</summary>
-    public int Values => _commands.Count(static one => LongReplies.ReturnsValue(one.Entry, one.Command));
+    public int Values => _commands.Count(static one => one.Data is { } data && LongReplies.ReturnsValue(data, one.Command));
 
     /// <summary>Keeps a command. Returns the error if it can't.</summary>
-    public string? Add(RedisCommand entry, RespCommand command)
+    public string? Add(RedisClient client, RedisCommand entry, RespCommand command)
     {
+        var data = entry.Data ?? (client.Database is null ? null : DataCommand.Find(command[0].Span));
+        var isRefused = (entry.IsListing && data is null)
+            || (entry.Name == "select" && RespInteger.TryParse(command[1].Span, out var number) && number != client.DatabaseNumber);
         _bytes = Math.Min(_bytes + command.Bytes, RedisBatch.MaxBytes + 1);
-        if (entry.IsListing || _commands.Count == RedisBatch.MaxCommands || _bytes > RedisBatch.MaxBytes)
+        if (isRefused || _commands.Count == RedisBatch.MaxCommands || _bytes > RedisBatch.MaxBytes)
         {
             _commands.Clear();
-            return Refuse(command, entry.IsListing ? "ERR Command not allowed inside a transaction"
+            return Refuse(command, isRefused ? "ERR Command not allowed inside a transaction"
                 : $"ERR a transaction has at most {RedisBatch.MaxCommands} commands and {RedisBatch.MaxBytes} bytes");
         }
 
         if (!_isAborted)
         {
-            _commands.Add((entry, command));
+            _commands.Add((entry, data, command));
         }
 
         return null;
@@ -172,18 +178,33 @@ internal sealed class Transaction
         }
 
         client.Transaction._isUnguarded |= client.IsLoading; // The records that are being loaded count as changed.
+        var missing = Version.None;
+        if (client.Database is not null && !client.IsLoading)
+        {
+            // The version of a read is the moment since which a key must stay missing.
+            var read = RedisBatch.Of([[Exists, command[1]]], [], new BatchHead(BatchForm.Piece, client.Prefix));
+            var moment = await client.Served.Gateway.ExecuteAsync(read, client.Options);
+            if (moment.Result.Code != ResultCode.Ok)
+            {
+                client.Reply.WriteError(RedisErrors.OfRedisBatch(client, in moment));
+                return;
+            }
+
+            missing = moment.Result.Version;
+        }
+
         for (var i = 1; i < command.Count && !client.IsLoading; i++)
         {
-            var answer = await client.Served.Gateway.GetAsync(command[i], client.Options);
+            var key = RedisDatabase.KeyOf(client.Prefix, command[i].ToArray());
+            var answer = await client.Served.Gateway.GetAsync(key, client.Options);
             if (answer.Result.Code is not (ResultCode.Ok or ResultCode.NotFound))
             {
                 client.Reply.WriteError(RedisErrors.Of(in answer));
                 return;
             }
 
-            client.Transaction._watchedBytes += command[i].Length;
-            client.Transaction._watched.Add(
-                (command[i].ToArray(), answer.Result.Code == ResultCode.Ok ? answer.Result.Version : Version.None));
+            client.Transaction._watchedBytes += key.Length;
+            client.Transaction._watched.Add((key, answer.Result.Code == ResultCode.Ok ? answer.Result.Version : missing));
         }
 
         client.Reply.WriteSimpleString("OK"u8);
@@ -209,55 +230,33 @@ internal sealed class Transaction
             return;
         }
 
-        if (isUnguarded || (moved is not null && SlotsOf(commands, watched).Any(slot => moved[slot.Value])))
+        var data = Array.FindAll(commands, static one => one.Data is not null);
+        var slots = data.Select(one => client.SlotOf(one.Data!, one.Command))
+            .Union(watched.Select(static one => (Slot?)Slot.Of(one.Key.Span))).ToArray();
+        if (isUnguarded || (moved is not null && Array.Exists(slots, slot => slot is { } one && moved[one.Value])))
         {
             client.Reply.WriteNullArray();
             return;
         }
 
-        IReadOnlyList<ReadOnlyMemory<byte>>[] data = [.. commands
-            .Where(static one => one.Entry.Data is not null)
-            .Select(static one => DataRequests.ArgumentsOf(one.Command))];
-        IReadOnlyList<ReadOnlyMemory<byte>> replies = [];
-        if (data.Length > 0 || watched.Length > 0)
+        if (slots is not ([] or [not null]) || Array.Exists(watched, one => !one.Key.Span.StartsWith(client.Prefix.Span)))
         {
-            if (data.Length == 0)
-            {
-                data = [["EXISTS"u8.ToArray(), watched[0].Key]]; // Something must run to find out whether the records have changed.
-            }
+            client.Reply.WriteError(client.Database is null ? client.CrossSlot : "CROSSSLOT a watched key is of another database");
+            return;
+        }
 
-            if (SlotsOf(commands, watched).Count() > 1)
-            {
-                client.Reply.WriteError(RedisErrors.CrossSlot);
-                return;
-            }
-
-            var answer = await client.Served.Gateway.ExecuteAsync(RedisBatch.Of(data, watched), client.Options);
-            if (answer.Result.Code != ResultCode.Ok)
-            {
-                if (answer.Result.Code == ResultCode.VersionMismatch)
-                {
-                    client.Reply.WriteNullArray();
-                }
-                else
-                {
-                    var error = RedisErrors.OfRedisBatch(in answer);
-                    client.Reply.WriteError(
-                        watched.Length > 0 && RedisErrors.RepeatsPipeline(RedisErrors.WordOf(error)) ? Aborted(error) : error);
-                }
-
-                return;
-            }
-
-            replies = RedisBatch.RepliesOf(answer.Result);
+        var arguments = Array.ConvertAll(data, static one => DataRequests.ArgumentsOf(one.Command));
+        if ((slots is [{ } slot] ? await TryRunAsync(client, slot, arguments, watched) : []) is not { } replies)
+        {
+            return;
         }
 
         client.Reply.WriteArrayHeader(commands.Length);
         var next = 0;
         transaction.IsRunning = true;
-        foreach (var (entry, kept) in commands)
+        foreach (var (entry, ran, kept) in commands)
         {
-            if (entry.Data is not null)
+            if (ran is not null)
             {
                 client.Reply.WriteEncoded(replies[next++].Span);
             }
@@ -275,12 +274,26 @@ internal sealed class Transaction
     private static string Aborted(string error) =>
         "EXECABORT Transaction discarded because of: " + error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..];
 
-    private static IEnumerable<Slot> SlotsOf(
-        (RedisCommand Entry, RespCommand Command)[] commands, (ReadOnlyMemory<byte> Key, Version Version)[] watched) =>
-        commands
-            .Where(static one => one.Entry.Data is not null)
-            .SelectMany(static one => one.Entry.Data!.KeysOf(DataRequests.ArgumentsOf(one.Command)))
-            .Concat(watched.Select(static one => one.Key))
-            .Select(static key => Slot.Of(key.Span))
-            .Distinct();
+    // Null if it has written the reply to EXEC, because the commands have not run.
+    private static async ValueTask<IReadOnlyList<ReadOnlyMemory<byte>>?> TryRunAsync(
+        RedisClient client, Slot slot, ReadOnlyMemory<byte>[][] commands, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
+    {
+        var isEarlier = client.Database is null && client.LevelOf(slot) < FormatLevel.RedisDatabases;
+        var head = new BatchHead(isEarlier ? BatchForm.Earlier : BatchForm.Transaction, client.Prefix);
+
+        // Something must run to find out whether the records have changed.
+        commands = commands.Length > 0 ? commands : [[Exists, watched[0].Key[head.Prefix.Length..]]];
+        var answer = await DataRequests.ExecuteAsync(client, RedisBatch.Of(commands, watched, head));
+        if (answer.Result.Code == ResultCode.VersionMismatch)
+        {
+            client.Reply.WriteNullArray();
+        }
+        else if (answer.Result.Code != ResultCode.Ok)
+        {
+            var error = RedisErrors.OfRedisBatch(client, in answer, isTransaction: true);
+            client.Reply.WriteError(watched.Length > 0 && RedisErrors.RepeatsPipeline(RedisErrors.WordOf(error)) ? Aborted(error) : error);
+        }
+
+        return answer.Result.Code == ResultCode.Ok ? RedisBatch.RepliesOf(answer.Result) : null;
+    }
 }

@@ -63,7 +63,7 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
         {
             var write = Defects.After(CommandKind.Put, e, log);
             var read = write with { Result = CommandResult.Of(ResultCode.Internal) };
-            return [.. commands.Select(command => command.Kind == CommandKind.Get ? read : write)];
+            return [.. commands.Select(command => command.IsRead ? read : write)];
         }
     }
 
@@ -150,8 +150,8 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
                 case CommandKind.Atomic:
                     return AtomicBatch.CommandsOf(in command)
                         .Select(part => Check(in part, caller)).FirstOrDefault(static refusal => refusal is not null);
-                case CommandKind.RedisBatch:
-                    return CheckRedisBatch(gate, in command, caller);
+                case CommandKind.RedisBatch or CommandKind.RedisRead:
+                    return CheckRedisBatch(gate, RedisBatch.Decode(in command), caller);
             }
         }
         catch (MalformedPayloadException)
@@ -167,9 +167,9 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
                 Names[command.Kind]) is { } refused ? Refused(refused) : null;
     }
 
-    private static Answer? CheckRedisBatch(Gate gate, in Command batch, Caller? caller)
+    private static Answer? CheckRedisBatch(Gate gate, in DecodedBatch batch, Caller? caller)
     {
-        foreach (var (key, _) in RedisBatch.WatchedOf(in batch))
+        foreach (var (key, _) in batch.Watched)
         {
             if (gate.Check(caller, isWrite: false, key.Span, "watch") is { } refusal)
             {
@@ -177,14 +177,11 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
             }
         }
 
-        foreach (var (command, arguments) in RedisBatch.CommandsOf(in batch))
+        foreach (var (command, key) in batch.Keys())
         {
-            foreach (var key in command.KeysOf(arguments))
+            if (gate.Check(caller, command.IsWrite, key.Span, command.Name) is { } refusal)
             {
-                if (gate.Check(caller, command.IsWrite, key.Span, command.Name) is { } refusal)
-                {
-                    return Refused(refusal);
-                }
+                return Refused(refusal);
             }
         }
 

@@ -33,6 +33,9 @@ internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
     /// <summary>The sum of their <see cref="RecordedResult.Weight"/>.</summary>
     public int Weight { get; private set; }
 
+    /// <summary>The sum of their <see cref="RecordedResult.LongBytes"/>.</summary>
+    public long LongBytes { get; private set; }
+
     /// <summary>The results, by sequence.</summary>
     public ReadOnlySpan<RecordedResult> Results => _results.AsSpan(_first, Count);
 
@@ -43,6 +46,7 @@ internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
     public Session Copy(long edit)
     {
         var copy = new Session(Key, Terms, edit) { LastUsedMs = LastUsedMs, Mark = Mark, Count = Count, Weight = Weight };
+        copy.LongBytes = LongBytes;
         copy._results = Count == 0 ? [] : new RecordedResult[Capacity(Count)];
         Results.CopyTo(copy._results);
         return copy;
@@ -71,6 +75,7 @@ internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
         _results[index] = result;
         Count++;
         Weight += result.Weight;
+        LongBytes += result.LongBytes;
     }
 
     /// <summary>Advances the mark and drops the results below it. A lower mark changes nothing.</summary>
@@ -86,6 +91,7 @@ internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
         foreach (ref readonly var result in Results[..forgotten])
         {
             Weight -= result.Weight;
+            LongBytes -= result.LongBytes;
         }
 
         Array.Clear(_results, _first, forgotten);

@@ -1,5 +1,6 @@
 using System.Runtime.InteropServices;
 using Flotilla.Raft;
+using Flotilla.Shards.Redis;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.ExactlyOnce;
@@ -27,6 +28,8 @@ internal sealed class SessionTable
 {
     /// <summary>The most expired sessions that one entry removes. The others already count as expired.</summary>
     public const int MaxExpiredPerEntry = 256;
+
+    private const long LongBytesPerResult = 16;
 
     private readonly Dictionary<SessionKey, TimedSession> _byKey = [];
 
@@ -140,6 +143,16 @@ internal sealed class SessionTable
             }
         }
     }
+
+    /// <summary>
+    /// The most bytes of Redis replies that an open session can store for its next write. The limit is for each session, so that the
+    /// results of a dead client stop no other.
+    /// </summary>
+    public int RoomOf(SessionKey key) =>
+        _byKey[key].Session is var session
+        && session.LongBytes < Math.Min(session.Terms.MaxResults * LongBytesPerResult, RedisBatch.MaxBytes)
+            ? RedisBatch.MaxReplyBytes
+            : RecordedResult.MaxValueBytes;
 
     /// <summary>Stores the result of a write that was admitted and executed.</summary>
     public void Record(SessionKey key, WriteIdentity.InSession once, Slot slot, in CommandResult result)

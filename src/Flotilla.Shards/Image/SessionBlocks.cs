@@ -1,5 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Shards.Redis;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Image;
@@ -10,26 +11,30 @@ namespace Flotilla.Shards.Image;
 ///           index:varint  offset:varint  idle:varint (ms)  window:varint  maxSessions:varint  maxResults:varint
 ///           lastUsed:varint (ms)  mark:varint  count:varint   count × result, in the order of their sequences
 /// result  = sequence:varint (less the one before; the first: less the mark)  slot:varint  code:u8  version  value:bytes
-/// </code></remarks>
+/// </code>
+/// Since format level 8, a value that is longer than <see cref="RecordedResult.MaxValueBytes"/> may continue in the next blocks.
+/// </remarks>
 internal sealed class SessionBlocks(Session[] sessions)
 {
     private const int MaxItemBytes = 176; // a session's head, or a result without its value
 
     private int _session;
     private int _result = -1; // -1 if the session's head comes next
+    private ReadOnlyMemory<byte> _rest; // of the last result's value
 
     /// <summary>
     /// Writes the kind and content of the next block after <paramref name="at"/>. Returns the end position, or 0 if there is no block.
     /// </summary>
     public int Write(Span<byte> to, int at)
     {
-        if (_session == sessions.Length)
+        if (_session == sessions.Length && _rest.IsEmpty)
         {
             return 0;
         }
 
         to[at++] = (byte)BlockKind.Sessions;
-        while (_session < sessions.Length && at + MaxItemBytes + ValueBytes() <= to.Length)
+        at = WriteRest(to, at);
+        while (_session < sessions.Length && at + MaxItemBytes + Math.Min(ValueBytes(), RecordedResult.MaxValueBytes) <= to.Length)
         {
             var session = sessions[_session];
             at = _result < 0 ? WriteHead(to, at, session) : WriteResult(to, at, session, _result);
@@ -60,14 +65,23 @@ internal sealed class SessionBlocks(Session[] sessions)
         return Encoded.WriteVarint(to, at, (uint)session.Count);
     }
 
-    private static int WriteResult(Span<byte> to, int at, Session session, int index)
+    private int WriteResult(Span<byte> to, int at, Session session, int index)
     {
         ref readonly var result = ref session.Results[index];
         at = Encoded.WriteVarint(to, at, result.Sequence - (index == 0 ? session.Mark : session.Results[index - 1].Sequence));
         at = Encoded.WriteVarint(to, at, result.Slot.Value);
         to[at++] = (byte)result.Code;
         at = VersionEncoding.Write(to, at, result.Version);
-        return Encoded.WriteBytes(to, at, result.Value);
+        _rest = result.Value;
+        return WriteRest(to, Encoded.WriteVarint(to, at, (uint)_rest.Length));
+    }
+
+    private int WriteRest(Span<byte> to, int at)
+    {
+        var count = Math.Min(_rest.Length, to.Length - at);
+        _rest.Span[..count].CopyTo(to[at..]);
+        _rest = _rest[count..];
+        return at + count;
     }
 }
 
@@ -78,6 +92,7 @@ internal sealed class SessionBlocksReader(SessionTable table, byte format, LogIn
     private int _resultsLeft;
     private ulong _lastSequence;
     private SessionKey _last;
+    private Memory<byte> _rest; // of the last result's value
 
     /// <summary>Whether no session is partly read.</summary>
     public bool IsComplete => _open is null;
@@ -91,12 +106,15 @@ internal sealed class SessionBlocksReader(SessionTable table, byte format, LogIn
             {
                 ReadHead(ref reader);
             }
-            else
+            else if (_rest.IsEmpty)
             {
                 ReadResult(ref reader, _open);
             }
 
-            if (_open is { } session && _resultsLeft == 0)
+            var part = reader.Take(Math.Min(_rest.Length, reader.Remaining));
+            part.CopyTo(_rest);
+            _rest = _rest[part.Length..];
+            if (_open is { } session && _resultsLeft == 0 && _rest.IsEmpty)
             {
                 table.Install(session);
                 _open = null;
@@ -135,9 +153,10 @@ internal sealed class SessionBlocksReader(SessionTable table, byte format, LogIn
         var slot = new Slot((ushort)reader.Varint(Slot.Count - 1));
         var code = (ResultCode)reader.Byte();
         var version = reader.Version();
-        var value = reader.Bytes();
+        var value = new byte[reader.Int32(0, RedisBatch.MaxResultBytes)];
+        _rest = value;
         reader.Require(RecordedResult.MayBeKept(code, value.Length), "a result cannot have been recorded");
-        session.Record(new RecordedResult(_lastSequence, slot, code, version, value.IsEmpty ? null : value.ToArray()));
+        session.Record(new RecordedResult(_lastSequence, slot, code, version, value.Length == 0 ? null : value));
         _resultsLeft--;
     }
 }

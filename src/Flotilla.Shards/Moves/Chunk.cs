@@ -1,4 +1,5 @@
 using Flotilla.Raft;
+using Flotilla.Raft.Membership;
 using Flotilla.Shards.ExactlyOnce;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
@@ -234,10 +235,15 @@ internal static class Chunk
         return new ChunkItem(kind, slot, key, reader.Bytes(), version, expiresAtMs);
     }
 
-    /// <summary>Whether a chunk contains results of atomic batches, which logs may hold from format level 4 on.</summary>
+    /// <summary>The lowest format level at which a log may hold a chunk. It depends on the lengths of its results.</summary>
     /// <exception cref="MalformedPayloadException">The bytes are not exactly one chunk.</exception>
-    public static bool HasBatches(ReadOnlyMemory<byte> chunk) => Read(chunk).Exists(static item =>
-        (item.Kind == ChunkItemKind.Key && item.KeyRecord.Batch is not null) || (item.Kind == ChunkItemKind.Result && item.Result.IsLong));
+    public static int LevelOf(ReadOnlyMemory<byte> chunk) => Read(chunk).Select(static item => item.Kind switch
+    {
+        ChunkItemKind.Result when item.Result.LongBytes > 0 => FormatLevel.RedisDatabases,
+        ChunkItemKind.Result when item.Result.IsLong => FormatLevel.Batches,
+        ChunkItemKind.Key when item.KeyRecord.Batch is not null => FormatLevel.Batches,
+        _ => FormatLevel.First,
+    }).DefaultIfEmpty(FormatLevel.First).Max();
 
     /// <summary>Decodes a chunk that may only contain idempotency keys, and not more than <paramref name="most"/>.</summary>
     /// <exception cref="MalformedPayloadException">The chunk contains another item, or too many.</exception>

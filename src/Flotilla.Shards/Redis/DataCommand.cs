@@ -1,6 +1,8 @@
+using Flotilla.Raft.Membership;
+
 namespace Flotilla.Shards.Redis;
 
-/// <summary>How Redis describes a command to clients that ask (<c>COMMAND INFO</c>).</summary>
+/// <summary>What a command does. Clients that ask (<c>COMMAND INFO</c>) are told the names of Redis.</summary>
 [Flags]
 public enum DataFlags
 {
@@ -15,6 +17,25 @@ public enum DataFlags
 
     /// <summary>Its time does not depend on the number of elements: <c>fast</c>.</summary>
     Fast = 4,
+
+    /// <summary>Its reply may be as long as a value.</summary>
+    Returns = 8,
+}
+
+/// <summary>How the replies for single keys become one, if a command may be split because its keys have several slots.</summary>
+public enum Joining
+{
+    /// <summary>It can't be split.</summary>
+    None,
+
+    /// <summary>Their sum.</summary>
+    Sum,
+
+    /// <summary>An array of the values.</summary>
+    Values,
+
+    /// <summary>OK.</summary>
+    Ok,
 }
 
 /// <summary>A Redis command for records. It depends only on its arguments, the records and the time.</summary>
@@ -31,8 +52,26 @@ public sealed record DataCommand : CommandSpec
     /// <summary>See <see cref="DataFlags"/>.</summary>
     public DataFlags Flags { get; }
 
-    /// <summary>Whether it may write, so it must go into the log.</summary>
-    public bool IsWrite => Flags.HasFlag(DataFlags.Write);
+    /// <summary>Whether it may write. Then it goes into the log, and needs the right to write its keys instead of reading them.</summary>
+    public bool IsWrite => (Flags & DataFlags.Write) != DataFlags.None;
+
+    /// <summary>Its category in Redis, such as <c>hash</c>.</summary>
+    public string Group { get; init; } = "";
+
+    /// <summary>The lowest format level at which replicas know it.</summary>
+    public int Level { get; init; } = FormatLevel.RedisCommands;
+
+    /// <summary>See <see cref="Redis.Joining"/>.</summary>
+    public Joining Joining { get; init; }
+
+    /// <summary>An option that has the effect of <see cref="DataFlags.Returns"/>; null for none.</summary>
+    public string? ReturnsWith { get; init; }
+
+    /// <summary>The index of its first option, if <c>MATCH</c> is among them; else 0.</summary>
+    public int MatchFrom { get; init; }
+
+    /// <summary>It names no keys, but works on all of a <see cref="RedisDatabase"/>.</summary>
+    public bool IsOfDatabase => FirstKey == 0;
 
     /// <summary>Whether it may add a record. RENAME does so too, although it needs no more memory.</summary>
     internal bool MayAdd => Flags.HasFlag(DataFlags.Grows) || (IsWrite && LastKey > FirstKey);

@@ -1,3 +1,4 @@
+using Flotilla.Raft.Membership;
 using static Flotilla.Shards.Redis.DataFlags;
 
 namespace Flotilla.Shards.Redis;
@@ -9,44 +10,49 @@ namespace Flotilla.Shards.Redis;
 /// </remarks>
 internal static class DataCommands
 {
+    private static readonly (int First, int Last, int Step) NoKeys = (0, 0, 0);
     private static readonly (int First, int Last, int Step) OneKey = (1, 1, 1);
     private static readonly (int First, int Last, int Step) TwoKeys = (1, 2, 1);
     private static readonly (int First, int Last, int Step) AllKeys = (1, -1, 1);
     private static readonly (int First, int Last, int Step) KeysWithValues = (1, -1, 2);
 
-    public static IReadOnlyList<DataCommand> All { get; } =
+    public static IReadOnlyList<DataCommand> All { get; } = [.. In("string", Strings), .. In("keyspace", Keys), .. In("hash", Hashes)];
+
+    private static DataCommand[] Strings =>
     [
-        new("get", 2, Fast, OneKey, StringCommands.Get),
-        new("set", -3, Write | Grows, OneKey, StringWrites.Set),
+        new("get", 2, Fast | Returns, OneKey, StringCommands.Get),
+        new("set", -3, Write | Grows, OneKey, StringWrites.Set) { ReturnsWith = "get" },
         new("setex", 4, Write | Grows, OneKey, StringWrites.SetWithExpiry),
         new("psetex", 4, Write | Grows, OneKey, StringWrites.SetWithExpiry),
         new("setnx", 3, Write | Grows | Fast, OneKey, StringWrites.SetIfAbsent),
-        new("getset", 3, Write | Grows | Fast, OneKey, StringWrites.GetSet),
-        new("getdel", 2, Write | Fast, OneKey, StringCommands.GetDelete),
-        new("getex", -2, Write | Fast, OneKey, StringWrites.GetWithExpiry),
+        new("getset", 3, Write | Grows | Fast | Returns, OneKey, StringWrites.GetSet),
+        new("getdel", 2, Write | Fast | Returns, OneKey, StringCommands.GetDelete),
+        new("getex", -2, Write | Fast | Returns, OneKey, StringWrites.GetWithExpiry),
         new("append", 3, Write | Grows | Fast, OneKey, StringCommands.Append),
         new("strlen", 2, Fast, OneKey, StringCommands.Length),
-        new("getrange", 4, None, OneKey, StringCommands.GetRange),
-        new("substr", 4, None, OneKey, StringCommands.GetRange),
+        new("getrange", 4, Returns, OneKey, StringCommands.GetRange),
+        new("substr", 4, Returns, OneKey, StringCommands.GetRange),
         new("setrange", 4, Write | Grows, OneKey, StringCommands.SetRange),
         new("incr", 2, Write | Grows | Fast, OneKey, static call => NumberCommands.Add(call, 1)),
         new("decr", 2, Write | Grows | Fast, OneKey, static call => NumberCommands.Add(call, -1)),
         new("incrby", 3, Write | Grows | Fast, OneKey, NumberCommands.Add),
         new("decrby", 3, Write | Grows | Fast, OneKey, NumberCommands.Subtract),
         new("incrbyfloat", 3, Write | Grows | Fast, OneKey, NumberCommands.AddFraction),
-        new("mget", -2, Fast, AllKeys, StringCommands.GetMany),
-        new("mset", -3, Write | Grows, KeysWithValues, StringCommands.SetMany),
+        new("mget", -2, Fast | Returns, AllKeys, StringCommands.GetMany) { Joining = Joining.Values },
+        new("mset", -3, Write | Grows, KeysWithValues, StringCommands.SetMany) { Joining = Joining.Ok },
         new("msetnx", -3, Write | Grows, KeysWithValues, StringCommands.SetManyIfAbsent),
+    ];
 
-        new("del", -2, Write, AllKeys, KeyCommands.Delete),
-        new("unlink", -2, Write | Fast, AllKeys, KeyCommands.Delete),
-        new("exists", -2, Fast, AllKeys, KeyCommands.Exists),
-        new("touch", -2, Fast, AllKeys, KeyCommands.Exists),
+    private static DataCommand[] Keys =>
+    [
+        new("del", -2, Write, AllKeys, KeyCommands.Delete) { Joining = Joining.Sum },
+        new("unlink", -2, Write | Fast, AllKeys, KeyCommands.Delete) { Joining = Joining.Sum },
+        new("exists", -2, Fast, AllKeys, KeyCommands.Exists) { Joining = Joining.Sum },
+        new("touch", -2, Fast, AllKeys, KeyCommands.Exists) { Joining = Joining.Sum },
         new("type", 2, Fast, OneKey, KeyCommands.Type),
         new("rename", 3, Write, TwoKeys, KeyCommands.Rename),
         new("renamenx", 3, Write | Fast, TwoKeys, KeyCommands.RenameIfAbsent),
         new("copy", -3, Write | Grows, TwoKeys, KeyCommands.Copy),
-
         new("expire", -3, Write | Fast, OneKey, static call => ExpiryCommands.Expire(call, isAbsolute: false, unitMs: 1000)),
         new("pexpire", -3, Write | Fast, OneKey, static call => ExpiryCommands.Expire(call, isAbsolute: false, unitMs: 1)),
         new("expireat", -3, Write | Fast, OneKey, static call => ExpiryCommands.Expire(call, isAbsolute: true, unitMs: 1000)),
@@ -56,21 +62,29 @@ internal static class DataCommands
         new("expiretime", 2, Fast, OneKey, static call => ExpiryCommands.Tell(call, isAbsolute: true, unitMs: 1000)),
         new("pexpiretime", 2, Fast, OneKey, static call => ExpiryCommands.Tell(call, isAbsolute: true, unitMs: 1)),
         new("persist", 2, Write | Fast, OneKey, ExpiryCommands.Persist),
+        new("keys", 2, Returns, NoKeys, DatabaseCommands.Keys) { Level = FormatLevel.RedisDatabases },
+        new("dbsize", 1, Fast, NoKeys, DatabaseCommands.Count) { Level = FormatLevel.RedisDatabases },
+        new("flushdb", -1, Write, NoKeys, DatabaseCommands.Flush) { Level = FormatLevel.RedisDatabases },
+    ];
 
+    private static DataCommand[] Hashes =>
+    [
         new("hset", -4, Write | Grows | Fast, OneKey, HashCommands.Set),
         new("hmset", -4, Write | Grows | Fast, OneKey, HashCommands.SetMany),
         new("hsetnx", 4, Write | Grows | Fast, OneKey, HashCommands.SetIfAbsent),
-        new("hget", 3, Fast, OneKey, HashCommands.Get),
-        new("hmget", -3, Fast, OneKey, HashCommands.GetMany),
-        new("hgetall", 2, None, OneKey, HashCommands.GetAll),
-        new("hkeys", 2, None, OneKey, HashCommands.Keys),
-        new("hvals", 2, None, OneKey, HashCommands.Values),
+        new("hget", 3, Fast | Returns, OneKey, HashCommands.Get),
+        new("hmget", -3, Fast | Returns, OneKey, HashCommands.GetMany),
+        new("hgetall", 2, Returns, OneKey, HashCommands.GetAll),
+        new("hkeys", 2, Returns, OneKey, HashCommands.Keys),
+        new("hvals", 2, Returns, OneKey, HashCommands.Values),
         new("hlen", 2, Fast, OneKey, HashCommands.Count),
         new("hexists", 3, Fast, OneKey, HashCommands.Exists),
         new("hstrlen", 3, Fast, OneKey, HashCommands.Length),
         new("hdel", -3, Write | Fast, OneKey, HashCommands.Delete),
         new("hincrby", 4, Write | Grows | Fast, OneKey, HashCommands.Add),
         new("hincrbyfloat", 4, Write | Grows | Fast, OneKey, HashCommands.AddFraction),
-        new("hscan", -3, None, OneKey, HashCommands.Scan),
+        new("hscan", -3, Returns, OneKey, HashCommands.Scan) { MatchFrom = 3 },
     ];
+
+    private static IEnumerable<DataCommand> In(string group, DataCommand[] rows) => rows.Select(row => row with { Group = group });
 }

@@ -3,38 +3,49 @@ using Flotilla.Data;
 
 namespace Flotilla.Shards.Redis;
 
-/// <summary>One command with its arguments, the records that it works on, and its reply.</summary>
-/// <remarks>A method that begins with <c>Try</c> has written the error as the reply if it returns false.</remarks>
-internal sealed class DataRun(
-    DataCommand command, IReadOnlyList<ReadOnlyMemory<byte>> arguments, IDataRecords records, ReplyWriter reply)
+/// <summary>The interpreter. It runs one command at a time, and gives it its arguments, the records, and room for its reply.</summary>
+/// <remarks>Every other method that begins with <c>Try</c> has written the error as the reply if it returns false.</remarks>
+internal sealed class DataRun(IDataRecords records)
 {
     private const string TooLong = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
     private const int LongestWord = 16;
 
-    public ReplyWriter Reply => reply;
+    private DataCommand _command = null!;
+    private ArraySegment<ReadOnlyMemory<byte>> _arguments;
+
+    public ReplyWriter Reply { get; } = new();
 
     public IDataRecords Records => records;
 
     /// <summary>The number of arguments, with the command's name.</summary>
-    public int Count => arguments.Count;
+    public int Count => _arguments.Count;
 
     /// <summary>An argument. The name is argument 0.</summary>
-    public ReadOnlyMemory<byte> this[int at] => arguments[at];
+    public ReadOnlyMemory<byte> this[int at] => _arguments[at];
+
+    /// <summary>Runs a command. False if its reply would be longer than allowed.</summary>
+    public bool TryRun(DataCommand command, ArraySegment<ReadOnlyMemory<byte>> arguments, int maxReplyBytes)
+    {
+        (_command, _arguments) = (command, arguments);
+        Reply.Begin(maxReplyBytes);
+        command.Run(this);
+        return !Reply.IsTooLong;
+    }
 
     /// <summary>An argument as an option in capital letters. Longer ones than all options are cut.</summary>
     public string Option(int at) =>
-        Encoding.Latin1.GetString(arguments[at].Span[..Math.Min(arguments[at].Length, LongestWord)]).ToUpperInvariant();
+        Encoding.Latin1.GetString(_arguments[at].Span[..Math.Min(_arguments[at].Length, LongestWord)]).ToUpperInvariant();
 
     public bool Fail(string error)
     {
-        reply.Error(error);
+        Reply.Error(error);
         return false;
     }
 
     /// <summary>The error of a command without enough arguments, or with some left over.</summary>
-    public bool FailForCount() => Fail(DataErrors.WrongCount(command.Name));
+    public bool FailForCount() => Fail(DataErrors.WrongCount(_command.Name));
 
-    public bool FailForExpiry() => Fail($"ERR invalid expire time in '{command.Name}' command");
+    public bool FailForExpiry() => Fail($"ERR invalid expire time in '{_command.Name}' command");
 
     /// <summary>Reads a number as Redis does: without spaces, a plus sign and leading zeros.</summary>
     public bool TryInteger(ReadOnlyMemory<byte> text, out long number, string otherwise = DataErrors.NotInteger) =>
@@ -43,7 +54,7 @@ internal sealed class DataRun(
     /// <summary>Finds the record under an argument; null if there is none. It must be of a type.</summary>
     public bool TryFind(int at, RecordType type, out Record? record)
     {
-        record = records.TryFind(arguments[at], out var found) ? found : null;
+        record = records.TryFind(_arguments[at], out var found) ? found : null;
         return record is null || RecordTypes.Of(found.Value.Span) == type || Fail(DataErrors.WrongType);
     }
 

@@ -1,21 +1,23 @@
+using Flotilla.Raft.Membership;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Redis;
 
 /// <summary>
-/// Redis commands that a replica runs together, without other writes between them: one that writes, or those of MULTI and EXEC.
+/// Redis commands for one slot that travel together, and that a replica runs in their order (docs/internals/redis.md).
 /// </summary>
 /// <remarks>
-/// <para>Each command sees the effects of those before it, and has its own reply. An error in one undoes nothing. All records
-/// that a batch writes get one version.</para>
-/// <para>A batch that exceeds the limit for its writes or its replies fails as a whole. The result is then
+/// <para>Each command sees the effects of those before it, and has its own reply. An error in one undoes nothing. A result may have fewer
+/// replies than there are commands, or none: the others have not run, and may be sent again.</para>
+/// <para>A transaction that exceeds the limit for its writes or its replies fails as a whole. The result is then
 /// <see cref="ResultCode.BadRequest"/>, and its value names the limit in ASCII. Below
-/// <see cref="Raft.Membership.FormatLevel.WholeTransactions"/> it loses its later commands or its long replies instead.</para>
+/// <see cref="FormatLevel.WholeTransactions"/> it loses its later commands or its long replies instead.</para>
 /// <code>
-/// batch    = watched:varint   watched × (key:bytes  version)   command …  (1 or more, to the end)
+/// batch    = [head]   watched:varint   watched × (key:bytes  version)   command …  (1 or more, to the end)
+/// head     = 0:u8  0:u8   form:u8 (BatchForm, not 0)   prefix:bytes   replyBytes:varint        since format level 8
 /// command  = arguments:varint   arguments × bytes              the first is the name
-/// replies  = reply:bytes …                                     one for each command, to the end; empty if it was not kept
+/// replies  = (reply:bytes  [found:varint]) …                   found: only of a piece; a reply is empty if it was not kept
 /// </code>
 /// </remarks>
 public static class RedisBatch
@@ -30,7 +32,7 @@ public static class RedisBatch
     public const int MaxBytes = ReplicaOptions.LongestValueBytes + (64 << 10);
 
     /// <summary>The most bytes of all replies together. Part of the format: replicas must not differ.</summary>
-    internal const int MaxReplyBytes = 2 * ReplicaOptions.LongestValueBytes;
+    public const int MaxReplyBytes = 2 * ReplicaOptions.LongestValueBytes;
 
     /// <summary>
     /// The most bytes of values that a batch may have written before its last command. Small commands can write much, and all replicas
@@ -38,12 +40,13 @@ public static class RedisBatch
     /// </summary>
     internal const long MaxWrittenBytes = 16 << 20;
 
-    private const int LongestReadBytes = 512 << 20;
+    /// <summary>The longest value of a result.</summary>
+    internal const int MaxResultBytes = MaxReplyBytes + (MaxCommands * ReplyWriter.FrameBytes);
 
     private static readonly ReadOnlyMemory<byte> NotKept =
         "-ERR The command was executed, but its reply was too long to keep\r\n"u8.ToArray();
 
-    /// <summary>A command for the log that runs Redis commands.</summary>
+    /// <summary>A request that runs Redis commands. A piece that only reads stays out of the log.</summary>
     /// <param name="commands">
     /// 1 to <see cref="MaxCommands"/> commands that <see cref="DataCommand"/> knows, each with its name as the first argument,
     /// and a valid number of arguments. All keys belong to one slot. The replica refuses others with
@@ -53,19 +56,24 @@ public static class RedisBatch
     /// Keys with the version that each record must have; <see cref="Version.None"/> for no record. If one has another,
     /// nothing runs, and the result is <see cref="ResultCode.VersionMismatch"/>.
     /// </param>
+    /// <param name="head">What holds for all commands.</param>
     public static Command Of(
-        IReadOnlyList<IReadOnlyList<ReadOnlyMemory<byte>>> commands, IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> watched)
+        IReadOnlyList<IReadOnlyList<ReadOnlyMemory<byte>>> commands, IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> watched,
+        BatchHead head = default)
     {
         ArgumentNullException.ThrowIfNull(commands);
         ArgumentNullException.ThrowIfNull(watched);
         var first = commands.Count > 0 && commands[0].Count > 0 ? DataCommand.Find(commands[0][0].Span) : null;
-        var key = first?.KeysOf(commands[0]).FirstOrDefault() ?? default;
-        return new Command(CommandKind.RedisBatch, key, RedisBatchCodec.Encode(commands, watched), default, 0, 0);
+        var key = RedisDatabase.KeyOf(head.Prefix, first?.KeysOf(commands[0]).FirstOrDefault() ?? default);
+        var kind = head.Form == BatchForm.Piece && commands.All(static one => DataCommand.Find(one[0].Span) is { IsWrite: false })
+            ? CommandKind.RedisRead
+            : CommandKind.RedisBatch;
+        return new Command(kind, key, RedisBatchCodec.Encode(head, commands, watched), default, 0, 0);
     }
 
-    /// <summary>The reply to each command as RESP3, in order. Empty unless the batch ran.</summary>
+    /// <summary>The reply to each command of a transaction as RESP3, in order. Empty unless it ran.</summary>
     /// <remarks>
-    /// If the batch was sent again because its first answer was lost, a long reply may be lost for good. An error then says that
+    /// If one without a head was sent again because its first answer was lost, a long reply may be lost for good. An error then says that
     /// the command was executed.
     /// </remarks>
     public static IReadOnlyList<ReadOnlyMemory<byte>> RepliesOf(in CommandResult result)
@@ -86,45 +94,61 @@ public static class RedisBatch
         return replies;
     }
 
-    /// <summary>Runs a command that only reads in a server process.</summary>
-    /// <param name="command">A command with a valid number of arguments.</param>
-    /// <param name="records">The records under its keys; those that are missing are left out.</param>
-    /// <param name="nowMs">The time in milliseconds since the Unix epoch, which decides how long a record has to live.</param>
-    /// <returns>The reply as RESP3.</returns>
-    public static ReadOnlyMemory<byte> Read(
-        IReadOnlyList<ReadOnlyMemory<byte>> command, IReadOnlyList<Data.Record> records, long nowMs)
+    /// <summary>Takes the first of the replies to a piece. False if there is none.</summary>
+    /// <param name="replies">The rest of the result's value.</param>
+    /// <param name="reply">The reply as RESP3.</param>
+    /// <param name="found">How many records its command has found.</param>
+    public static bool TryTakeReply(ref ReadOnlyMemory<byte> replies, out ReadOnlyMemory<byte> reply, out int found)
     {
-        ArgumentNullException.ThrowIfNull(command);
-        ArgumentNullException.ThrowIfNull(records);
-        var reply = new ReplyWriter(LongestReadBytes);
-        if (command.Count == 0 || DataCommand.Find(command[0].Span) is not { IsWrite: false } known || !known.Accepts(command.Count))
-        {
-            throw new ArgumentException("Only a valid command that reads can run outside of a log.", nameof(command));
-        }
-
-        known.Run(new DataRun(known, command, new FetchedRecords(new RecordsByKey(records), nowMs), reply));
-        return reply.IsTooLong ? NotKept : reply.Written;
+        var reader = new EncodedReader<MalformedPayloadException>(replies);
+        (reply, found) = replies.IsEmpty ? default : (reader.Bytes(), reader.Int32(0, int.MaxValue));
+        replies = replies[reader.At..];
+        return !reply.IsEmpty;
     }
 
-    /// <summary>The commands of a batch with their arguments, in order. They share its memory.</summary>
-    /// <exception cref="MalformedPayloadException">The command is no valid batch.</exception>
-    public static IReadOnlyList<(DataCommand Command, IReadOnlyList<ReadOnlyMemory<byte>> Arguments)> CommandsOf(in Command batch) =>
-        RedisBatchCodec.Decode(batch.Value).Commands;
-
-    /// <summary>The watched keys of a batch with their versions.</summary>
-    /// <exception cref="MalformedPayloadException">The command is no valid batch.</exception>
-    public static IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> WatchedOf(in Command batch) =>
-        RedisBatchCodec.Decode(batch.Value).Watched;
-
-    /// <summary>Why this replica refuses a batch before it goes into the log; null if it does not.</summary>
-    internal static ResultCode? Refusal(in Command batch, ReplicaOptions options)
+    /// <summary>How many requests of a client a result answers: more than one only for a piece.</summary>
+    public static int CountOf(in Command command, in CommandResult result)
     {
+        var (count, replies) = (0, result.Code == ResultCode.Ok && FormOf(in command) == BatchForm.Piece ? result.Value : default);
+        while (!replies.IsEmpty && TryTakeReply(ref replies, out _, out _))
+        {
+            count++;
+        }
+
+        return Math.Max(1, count);
+    }
+
+    /// <summary>The parts of a batch.</summary>
+    /// <exception cref="MalformedPayloadException">The command is no valid batch.</exception>
+    public static DecodedBatch Decode(in Command batch) => RedisBatchCodec.Decode(batch.Value);
+
+    /// <summary>The form of a batch; null for another command.</summary>
+    internal static BatchForm? FormOf(in Command command) =>
+        command.Kind is CommandKind.RedisBatch or CommandKind.RedisRead ? RedisBatchCodec.FormOf(command.Value.Span) : null;
+
+    /// <summary>See <see cref="Command.Level"/>.</summary>
+    internal static int LevelOf(in Command batch)
+    {
+        var level = FormOf(in batch) == BatchForm.Earlier ? FormatLevel.RedisCommands : FormatLevel.RedisDatabases;
+        try
+        {
+            return Math.Max(level, Decode(in batch).Commands.Max(static one => one.Command.Level));
+        }
+        catch (MalformedPayloadException)
+        {
+            return level; // Replicas of all releases refuse it.
+        }
+    }
+
+    /// <summary>Why this replica refuses a batch before it runs; null if it does not.</summary>
+    internal static ResultCode? Refusal(in Command batch, ReplicaOptions options, out DecodedBatch decoded)
+    {
+        decoded = default;
         if (batch.Value.Length > MaxBytes)
         {
             return ResultCode.TooLarge;
         }
 
-        DecodedBatch decoded;
         try
         {
             decoded = RedisBatchCodec.Decode(batch.Value);
@@ -134,8 +158,15 @@ public static class RedisBatch
             return ResultCode.BadRequest;
         }
 
+        var (form, prefix, _) = decoded.Head;
+        if ((form != BatchForm.Earlier && batch.WriteIdentity is WriteIdentity.ByKey)
+            || (batch.IsRead && (form != BatchForm.Piece || decoded.Commands.Any(static one => one.Command.IsWrite))))
+        {
+            return ResultCode.BadRequest;
+        }
+
         var slot = Slot.Of(batch.Key.Span);
-        var isOfOneSlot = true;
+        var isOfOneSlot = batch.Key.Span.StartsWith(prefix.Span);
         foreach (var (key, _) in decoded.Watched)
         {
             isOfOneSlot &= Slot.Of(key.Span) == slot;
@@ -144,15 +175,15 @@ public static class RedisBatch
         foreach (var (command, arguments) in decoded.Commands)
         {
             var longestKey = command.MayAdd ? options.MaxKeyBytes : ReplicaOptions.LongestKeyBytes;
-            for (var at = 0; at < arguments.Count; at++)
+            for (var at = 0; at < arguments.Length; at++)
             {
-                var isKey = command.IsKey(at, arguments.Count);
-                if (arguments[at].Length > (isKey ? longestKey : options.MaxValueBytes))
+                var isKey = command.IsKey(at, arguments.Length);
+                if (arguments[at].Length > (isKey ? longestKey - prefix.Length : options.MaxValueBytes))
                 {
                     return ResultCode.TooLarge;
                 }
 
-                isOfOneSlot &= !isKey || Slot.Of(arguments[at].Span) == slot;
+                isOfOneSlot &= !isKey || !prefix.IsEmpty || Slot.Of(arguments[at].Span) == slot;
             }
         }
 
@@ -160,8 +191,8 @@ public static class RedisBatch
     }
 
     /// <summary>
-    /// What is stored of the value in a result, for repeated attempts. Only that of a batch can be too long. Its replies are kept
-    /// as long as there is room for them.
+    /// What is stored of the value in a result, for repeated attempts. Only that of a batch without a head can be too long.
+    /// Its replies are kept as long as there is room for them.
     /// </summary>
     internal static ReadOnlyMemory<byte> Kept(in CommandResult result)
     {

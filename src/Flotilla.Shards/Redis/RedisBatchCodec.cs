@@ -2,21 +2,50 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Redis;
 
-/// <summary>A batch that was read from its bytes.</summary>
-internal readonly record struct DecodedBatch(
+/// <summary>A batch that was read from its bytes. Its parts are slices of them.</summary>
+/// <param name="Head">The head.</param>
+/// <param name="Watched">The keys of the watched records, with their versions.</param>
+/// <param name="Commands">The commands with their arguments, in order.</param>
+public readonly record struct DecodedBatch(
+    BatchHead Head,
     IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> Watched,
-    IReadOnlyList<(DataCommand Command, IReadOnlyList<ReadOnlyMemory<byte>> Arguments)> Commands);
+    IReadOnlyList<(DataCommand Command, ReadOnlyMemory<byte>[] Arguments)> Commands)
+{
+    /// <summary>A command works on the whole database.</summary>
+    public bool HasRange => !Head.Prefix.IsEmpty && Commands.Any(static one => one.Command.IsOfDatabase);
+
+    /// <summary>The keys of the records that the commands name. One that works on the whole database names its prefix.</summary>
+    public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> Keys()
+    {
+        foreach (var (command, arguments) in Commands)
+        {
+            foreach (var key in command.IsOfDatabase ? [default] : command.KeysOf(arguments))
+            {
+                yield return (command, RedisDatabase.KeyOf(Head.Prefix, key));
+            }
+        }
+    }
+}
 
 /// <summary>The bytes of a <see cref="RedisBatch"/>, whose remarks describe them.</summary>
 internal static class RedisBatchCodec
 {
     private const int MinWatchedBytes = 1 + 1 + 4; // a key of one byte, and four numbers
+    private const int FormAt = 2;
+
+    /// <summary>The form of a batch, without a look at the rest.</summary>
+    public static BatchForm FormOf(ReadOnlySpan<byte> batch) => batch is [0, 0, var form, ..] ? (BatchForm)form : BatchForm.Earlier;
+
+    /// <summary>A copy of a transaction, as <see cref="BatchForm.Spoilt"/>.</summary>
+    public static byte[] Spoil(ReadOnlySpan<byte> batch) => [.. batch[..FormAt], (byte)BatchForm.Spoilt, .. batch[(FormAt + 1)..]];
 
     /// <summary>Encodes a batch. It does not check it; <see cref="Decode"/> refuses an invalid one.</summary>
     public static byte[] Encode(
+        BatchHead head,
         IReadOnlyList<IReadOnlyList<ReadOnlyMemory<byte>>> commands, IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> watched)
     {
-        var size = Encoded.VarintSize((uint)watched.Count);
+        var size = Encoded.VarintSize((uint)watched.Count) + (head.Form == BatchForm.Earlier ? 0
+            : FormAt + 1 + Encoded.BytesSize(head.Prefix.Length) + Encoded.VarintSize((uint)head.ReplyBytes));
         foreach (var (key, version) in watched)
         {
             size = checked(size + Encoded.BytesSize(key.Length) + VersionEncoding.SizeOf(version));
@@ -27,8 +56,14 @@ internal static class RedisBatchCodec
             size = checked(size + Encoded.VarintSize((uint)arguments.Count) + arguments.Sum(static a => Encoded.BytesSize(a.Length)));
         }
 
-        var bytes = new byte[size];
-        var at = Encoded.WriteVarint(bytes, 0, (uint)watched.Count);
+        var (bytes, at) = (new byte[size], 0);
+        if (head.Form != BatchForm.Earlier)
+        {
+            bytes[FormAt] = (byte)head.Form;
+            at = Encoded.WriteVarint(bytes, Encoded.WriteBytes(bytes, FormAt + 1, head.Prefix.Span), (uint)head.ReplyBytes);
+        }
+
+        at = Encoded.WriteVarint(bytes, at, (uint)watched.Count);
         foreach (var (key, version) in watched)
         {
             at = VersionEncoding.Write(bytes, Encoded.WriteBytes(bytes, at, key.Span), version);
@@ -50,25 +85,33 @@ internal static class RedisBatchCodec
     /// <exception cref="MalformedPayloadException">The bytes are no batch, or name a command that this release does not know.</exception>
     public static DecodedBatch Decode(ReadOnlyMemory<byte> batch)
     {
-        var commands = new List<(DataCommand, IReadOnlyList<ReadOnlyMemory<byte>>)>();
+        var commands = new List<(DataCommand, ReadOnlyMemory<byte>[])>();
         var watched = new List<(ReadOnlyMemory<byte>, Version)>();
-        Read(batch, watched, commands);
-        return new DecodedBatch(watched, commands);
+        return new DecodedBatch(Read(batch, watched, commands), watched, commands);
     }
 
     /// <summary>Checks a batch without keeping its parts.</summary>
     /// <exception cref="MalformedPayloadException">As for <see cref="Decode"/>.</exception>
     public static void Check(ReadOnlyMemory<byte> batch) => Read(batch, null, null);
 
-    private static void Read(
+    private static BatchHead Read(
         ReadOnlyMemory<byte> batch, List<(ReadOnlyMemory<byte>, Version)>? watched,
-        List<(DataCommand, IReadOnlyList<ReadOnlyMemory<byte>>)>? commands)
+        List<(DataCommand, ReadOnlyMemory<byte>[])>? commands)
     {
         var reader = new EncodedReader<MalformedPayloadException>(batch);
+        var head = new BatchHead(FormOf(batch.Span), default);
+        if (head.Form != BatchForm.Earlier)
+        {
+            _ = reader.Take(FormAt + 1);
+            head = head with { Prefix = reader.Bytes(), ReplyBytes = reader.Int32(1, RedisBatch.MaxReplyBytes) };
+            reader.Require(head.Form <= BatchForm.Spoilt, "there is no such form of a Redis batch");
+            reader.Require(RedisDatabase.PrefixLength(head.Prefix.Span) == head.Prefix.Length, "there is no such Redis database");
+        }
+
         for (var left = reader.Int32(0, reader.Remaining / MinWatchedBytes); left > 0; left--)
         {
             var key = reader.Bytes();
-            reader.Require(!key.IsEmpty, "a watched key is empty");
+            reader.Require(!key.IsEmpty && key.Span.StartsWith(head.Prefix.Span), "a watched key is empty, or of another database");
             var version = reader.Version();
             watched?.Add((key, version));
         }
@@ -80,18 +123,21 @@ internal static class RedisBatchCodec
             var arguments = reader.Int32(1, Math.Min(most, reader.Remaining));
             most -= arguments;
             var into = commands is null ? null : new ReadOnlyMemory<byte>[arguments];
-            var command = ReadCommand(ref reader, arguments, into);
+            var command = ReadCommand(ref reader, in head, arguments, into);
             commands?.Add((command, into!));
         }
         while (reader.Remaining > 0);
+        return head;
     }
 
-    private static DataCommand ReadCommand(ref EncodedReader<MalformedPayloadException> reader, int count, ReadOnlyMemory<byte>[]? into)
+    private static DataCommand ReadCommand(
+        ref EncodedReader<MalformedPayloadException> reader, in BatchHead head, int count, ReadOnlyMemory<byte>[]? into)
     {
         var name = reader.Bytes();
         var command = DataCommand.Find(name.Span);
         reader.Require(command is not null, "there is no such Redis command");
         reader.Require(command!.Accepts(count), "a Redis command has a wrong number of arguments");
+        reader.Require(!command.IsOfDatabase || head is { Prefix.IsEmpty: false, Form: not BatchForm.Piece }, "a command has no keys");
         if (into is not null)
         {
             into[0] = name;
@@ -100,7 +146,7 @@ internal static class RedisBatchCodec
         for (var at = 1; at < count; at++)
         {
             var argument = reader.Bytes();
-            reader.Require(!argument.IsEmpty || !command.IsKey(at, count), "a key is empty");
+            reader.Require(!argument.IsEmpty || !head.Prefix.IsEmpty || !command.IsKey(at, count), "a key is empty");
             if (into is not null)
             {
                 into[at] = argument;

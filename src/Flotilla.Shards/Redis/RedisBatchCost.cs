@@ -26,13 +26,15 @@ internal static class RedisBatchCost
         {
             var (command, arguments) = batch.Commands[i];
             longest = Math.Max(longest, OffsetOf(command, arguments));
-            for (var at = 1; at < arguments.Count; at++)
+            for (var at = 1; at < arguments.Length; at++)
             {
-                var bytes = command.IsKey(at, arguments.Count) ? BytesOf(arguments[at], records) : arguments[at].Length;
+                var bytes = command.IsKey(at, arguments.Length)
+                    ? BytesOf(RedisDatabase.KeyOf(batch.Head.Prefix, arguments[at]), records)
+                    : arguments[at].Length;
                 longest = Math.Max(longest, bytes ?? 0);
             }
 
-            work += Work.OfRecords(2 * longest, arguments.Count);
+            work += command.IsOfDatabase ? ChangeSet.MaxRangeRecords * Work.OfCommand : Work.OfRecords(2 * longest, arguments.Length);
         }
 
         return work;
@@ -55,9 +57,9 @@ internal static class RedisBatchCost
                 : command.Name.Contains("incr", StringComparison.Ordinal) || command.Name.StartsWith("decr", StringComparison.Ordinal)
                     ? IntegerBytes : 0;
             var (added, longest) = ((long)number, (long)number);
-            for (var at = 1; at < arguments.Count; at++)
+            for (var at = 1; at < arguments.Length; at++)
             {
-                var bytes = command.IsKey(at, arguments.Count) ? 0 : LengthBytes + arguments[at].Length;
+                var bytes = command.IsKey(at, arguments.Length) ? 0 : LengthBytes + arguments[at].Length;
                 (added, longest) = (added + bytes, Math.Max(longest, bytes));
             }
 
@@ -85,7 +87,7 @@ internal static class RedisBatchCost
         !records.Knows(key.Span) ? null : records.TryGet(key.Span, out var record) ? record.Value.Length : 0;
 
     // SETRANGE makes a long value out of nothing.
-    private static long OffsetOf(DataCommand command, IReadOnlyList<ReadOnlyMemory<byte>> arguments) =>
+    private static long OffsetOf(DataCommand command, ReadOnlyMemory<byte>[] arguments) =>
         command.Name == "setrange" && StateMachine.TryParseInteger(arguments[2].Span, out var offset)
             ? Math.Clamp(offset, 0, ReplicaOptions.LongestValueBytes) : 0;
 }

@@ -1,24 +1,56 @@
-using System.Buffers;
 using System.Buffers.Text;
 using System.Text;
 
 namespace Flotilla.Shards.Redis;
 
-/// <summary>Writes the reply to a command as RESP3.</summary>
-/// <param name="maxBytes">The longest reply. The rest of a longer one is dropped.</param>
-/// <param name="onlyCounts">Nobody waits for the reply, so only its length is kept.</param>
-internal sealed class ReplyWriter(int maxBytes, bool onlyCounts = false)
+/// <summary>Writes replies as RESP3, and collects those that are kept as <see cref="RedisBatch"/> describes.</summary>
+internal sealed class ReplyWriter
 {
-    private readonly ArrayBufferWriter<byte> _to = new(64);
+    /// <summary>The most bytes around a reply: its length, and the records found.</summary>
+    public const int FrameBytes = 8;
 
-    /// <summary>Whether something was dropped.</summary>
+    private byte[] _bytes = new byte[32];
+    private int _end; // of the kept replies; the last one follows after one byte
+    private int _maxBytes;
+
+    /// <summary>Whether the rest of the last reply was dropped.</summary>
     public bool IsTooLong { get; private set; }
 
-    /// <summary>The bytes so far.</summary>
+    /// <summary>The bytes of the last reply.</summary>
     public int Length { get; private set; }
 
-    /// <summary>The reply so far; valid until the next change.</summary>
-    public ReadOnlyMemory<byte> Written => _to.WrittenMemory;
+    /// <summary>The bytes of the kept replies, without their frames.</summary>
+    public int KeptBytes { get; private set; }
+
+    /// <summary>The memory that it takes.</summary>
+    public int Capacity => _bytes.Length;
+
+    /// <summary>The last reply, until it is kept.</summary>
+    public ReadOnlyMemory<byte> Last => _bytes.AsMemory(_end + 1, Length);
+
+    /// <summary>The kept replies; valid until <see cref="Clear"/>.</summary>
+    public ReadOnlyMemory<byte> Kept => _bytes.AsMemory(0, _end);
+
+    /// <summary>Begins a reply. Forgets the last one, unless it was kept.</summary>
+    public void Begin(int maxBytes) => (_maxBytes, Length, IsTooLong) = (maxBytes, 0, false);
+
+    /// <summary>Keeps the last reply, or an empty one if it was too long.</summary>
+    /// <param name="found">In a piece: how many records the command has found.</param>
+    public void Keep(int? found = null)
+    {
+        var length = IsTooLong ? 0 : Length;
+        Reserve(length);
+        if (Encoded.VarintSize((uint)length) is > 1 and var head)
+        {
+            Last.CopyTo(_bytes.AsMemory(_end + head));
+        }
+
+        _end = Encoded.WriteVarint(_bytes, _end, (uint)length) + length;
+        _end = found is { } count ? Encoded.WriteVarint(_bytes, _end, (uint)count) : _end;
+        KeptBytes += length;
+    }
+
+    public void Clear() => (_end, KeptBytes) = (0, 0);
 
     public void Ok() => Append("+OK\r\n"u8);
 
@@ -77,13 +109,21 @@ internal sealed class ReplyWriter(int maxBytes, bool onlyCounts = false)
 
     private void Append(ReadOnlySpan<byte> bytes)
     {
-        IsTooLong |= bytes.Length > maxBytes - Length;
-        Length += IsTooLong ? 0 : bytes.Length;
-        if (!IsTooLong && !onlyCounts)
+        IsTooLong |= bytes.Length > _maxBytes - Length;
+        if (!IsTooLong)
         {
-            // Room for all of it and a line's end. Growing step by step would take four times a long value.
-            bytes.CopyTo(_to.GetSpan(bytes.Length + 2));
-            _to.Advance(bytes.Length);
+            Reserve(Length + bytes.Length);
+            bytes.CopyTo(_bytes.AsSpan(_end + 1 + Length));
+            Length += bytes.Length;
+        }
+    }
+
+    private void Reserve(int replyBytes)
+    {
+        if (_end + replyBytes + FrameBytes is var needed && needed > _bytes.Length)
+        {
+            // With room for a line's end, so that a long value does not double it.
+            System.Array.Resize(ref _bytes, Math.Max(needed + 2, Math.Min(2 * _bytes.Length, RedisBatch.MaxResultBytes)));
         }
     }
 }

@@ -264,7 +264,7 @@ public readonly record struct MoveEnvelope(GroupId Group, ReadOnlyMemory<byte> M
 /// <summary>The kind of a forwarded request.</summary>
 public enum CallKind : byte
 {
-    /// <summary>A write: <see cref="CallRequest.Command"/>.</summary>
+    /// <summary>A write, or Redis commands that read: <see cref="CallRequest.Command"/>.</summary>
     Command = 1,
 
     /// <summary>A get: <see cref="CallRequest.Key"/>.</summary>
@@ -305,7 +305,7 @@ public readonly record struct CallRequest(
     ScanRequest Scan)
 {
     /// <summary>The request may change a record: without a reply its outcome is unknown.</summary>
-    public bool IsWrite => Kind == CallKind.Command;
+    public bool IsWrite => Kind == CallKind.Command && !Command.IsRead;
 
     /// <summary>The operator's change; null unless <see cref="CallKind.Change"/>.</summary>
     public ShardChange? Change { get; init; }

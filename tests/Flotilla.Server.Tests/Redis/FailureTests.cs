@@ -72,7 +72,7 @@ public sealed class FailureTests : RedisTest
         Assert.Equal(alone, await AskAsync(client, "SET a 1"));
         Assert.Equal($"{alone} _", await AskAsync(client, "SET a 1", "GET b"));
         Assert.Equal($"{first} :1 {alone}", await AskAsync(client, "SET a 1", "INCR n", "SET a 1"));
-        Assert.Equal($"{first} :2", await AskAsync(client, "RENAME a b", "INCR n"));
+        Assert.Equal($"{first} :2", await AskAsync(client, "RENAME a {a}b", "INCR n"));
 
         // The rest of these pipelines may still be on its way.
         Assert.Equal(first, await AskAsync(client, $"SET a {new string('x', 1400)}"));

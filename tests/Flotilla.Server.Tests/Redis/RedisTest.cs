@@ -1,6 +1,7 @@
 using System.Text;
 using Flotilla.Contracts;
 using Flotilla.Node;
+using Flotilla.Node.Gateways;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Server.Redis;
 using Flotilla.Server.Requests;
@@ -70,6 +71,12 @@ public abstract class RedisTest : IAsyncDisposable
     private protected sealed class FakeProbes : IShardProbes
     {
         public bool CanServe { get; set; } = true;
+
+        public int Level { get; set; }
+
+        public int LevelOf(Slot slot) => Level;
+
+        public LocalReads? BeginReads() => null;
 
         public bool MayWait(ReadOnlySpan<byte> key) => Ascii.Equals(key, "dead");
 

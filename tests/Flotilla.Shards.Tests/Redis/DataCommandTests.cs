@@ -47,13 +47,14 @@ public sealed class DataCommandTests
         var records = Enumerable.Range(0, 20).Select(i => new Record(B($"{i}"), B($"v{i}"), version, 5000)).ToArray();
         foreach (var fetched in new[] { records[..3], records })
         {
-            Assert.Equal("*3\r\n$2\r\nv2\r\n_\r\n$2\r\nv0\r\n", Text(RedisBatch.Read([B("mget"), B("2"), B("x"), B("0")], fetched, 0)));
+            Assert.Equal("*3\r\n$2\r\nv2\r\n_\r\n$2\r\nv0\r\n",
+            Text(new FetchedRecords(fetched, 0).Read([B("mget"), B("2"), B("x"), B("0")])));
         }
 
         // The replica decides by its log time that a record is still there, even if the clock of this process is ahead.
-        Assert.Equal(":2000\r\n", Text(RedisBatch.Read([B("PTTL"), B("1")], records, 3000)));
-        Assert.Equal(":0\r\n", Text(RedisBatch.Read([B("PTTL"), B("1")], records, 6000)));
-        Assert.Throws<ArgumentException>(() => RedisBatch.Read([B("DEL"), B("1")], records, 0));
+        Assert.Equal(":2000\r\n", Text(new FetchedRecords(records, 3000).Read([B("PTTL"), B("1")])));
+        Assert.Equal(":0\r\n", Text(new FetchedRecords(records, 6000).Read([B("PTTL"), B("1")])));
+        Assert.Throws<ArgumentException>(() => new FetchedRecords(records, 0).Read([B("DEL"), B("1")]));
     }
 
     [Fact]

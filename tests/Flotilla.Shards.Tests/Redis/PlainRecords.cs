@@ -19,19 +19,20 @@ internal sealed class PlainRecords : IDataRecords
     public ReadOnlyMemory<byte> Run(params ReadOnlyMemory<byte>[] arguments)
     {
         var command = DataCommand.Find(arguments[0].Span) ?? throw new ArgumentException("There is no such command.", nameof(arguments));
-        var reply = new ReplyWriter(int.MaxValue);
+        var call = new DataRun(this);
         if (!command.Accepts(arguments.Length))
         {
-            reply.Error(DataErrors.WrongCount(command.Name));
+            call.Reply.Begin(int.MaxValue);
+            call.Reply.Error(DataErrors.WrongCount(command.Name));
         }
         else
         {
             _declared = [.. command.KeysOf(arguments)];
-            command.Run(new DataRun(command, arguments, this, reply));
+            Assert.True(call.TryRun(command, arguments, int.MaxValue));
             _declared = null;
         }
 
-        return reply.Written;
+        return call.Reply.Last;
     }
 
     public bool TryFind(ReadOnlyMemory<byte> key, out Record record) =>

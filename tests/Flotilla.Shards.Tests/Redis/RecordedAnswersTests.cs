@@ -46,7 +46,8 @@ public sealed class RecordedAnswersTests
 
     private static bool IsKnown(string line) =>
         line is "> HELLO 3" or "" or ['<', ..]
-        || (line.StartsWith("> ", StringComparison.Ordinal) && DataCommand.Find(Encoding.Latin1.GetBytes(line.Split(' ')[1])) is not null);
+        || (line.StartsWith("> ", StringComparison.Ordinal)
+            && DataCommand.Find(Encoding.Latin1.GetBytes(line.Split(' ')[1])) is { IsOfDatabase: false });
 
     private static int Compare(string[] lines, List<string> different)
     {

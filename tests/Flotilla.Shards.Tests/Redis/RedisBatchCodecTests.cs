@@ -21,7 +21,7 @@ public sealed class RedisBatchCodecTests
     public void What_was_encoded_is_decoded_and_damage_is_noticed_or_harmless()
     {
         var (random, refused) = (new SplitMix64(7), 0);
-        var names = DataCommand.All.OrderBy(static c => c.Name, StringComparer.Ordinal).ToArray();
+        var names = DataCommand.All.Where(static c => !c.IsOfDatabase).OrderBy(static c => c.Name, StringComparer.Ordinal).ToArray();
         for (var round = 0; round < 2000; round++)
         {
             var commands = Enumerable.Range(0, 1 + (int)random.Below(5)).Select(_ => Draw(ref random, names)).ToArray();
@@ -32,8 +32,8 @@ public sealed class RedisBatchCodecTests
             }
 
             var batch = RedisBatch.Of(commands, watched);
-            Assert.Equal(Shown(commands), Shown(RedisBatch.CommandsOf(in batch).Select(static c => c.Arguments)));
-            Assert.Equal(watched.Select(Shown), RedisBatch.WatchedOf(in batch).Select(Shown), StringComparer.Ordinal);
+            Assert.Equal(Shown(commands), Shown(RedisBatch.Decode(in batch).Commands.Select(static c => c.Arguments)));
+            Assert.Equal(watched.Select(Shown), RedisBatch.Decode(in batch).Watched.Select(Shown), StringComparer.Ordinal);
 
             var damaged = batch.Value.ToArray();
             damaged[random.Below(damaged.Length)] ^= (byte)(1 + random.Below(255));

@@ -3,6 +3,7 @@ using Flotilla.Machines.Sockets;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
 using Flotilla.Shards;
+using Flotilla.Shards.Redis;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Replicas.Loops;
@@ -17,6 +18,12 @@ internal abstract class Attempt(in Ask ask)
 
     /// <summary>The kind of request.</summary>
     public CallKind Kind { get; } = ask.Page.HasValue ? CallKind.Scan : ask.IsWrite ? CallKind.Command : CallKind.Get;
+
+    /// <summary>Redis commands of this process that only read, in place of the request's command.</summary>
+    public RedisRead? Commands { get; init; }
+
+    /// <summary>When the answer is due.</summary>
+    public Instant Deadline { get; set; } = ask.Deadline;
 
     /// <summary>The request's part of the inbox's limit, in bytes.</summary>
     public int Cost => 128 + _ask.Command.Key.Length + _ask.Command.Value.Length;

@@ -148,6 +148,12 @@ internal sealed partial class ShardLoop
                 target.Replica.MaxBatchBytes = _services.Host.MaxBatchBytes;
                 target.Replica.Execute(id, ask.Command, ask.Deadline, clock);
                 break;
+            case CallKind.Get when call.Commands is { } commands:
+                target.Replica.Read(id, commands, call.Deadline, clock);
+                break;
+            case CallKind.Get when ask.Command.Kind == CommandKind.RedisRead:
+                target.Replica.Read(id, ask.Command, ask.Deadline, clock);
+                break;
             case CallKind.Get:
                 target.Replica.Get(id, ask.Command.Key, ask.Stale, ask.Deadline, clock);
                 break;

@@ -141,11 +141,12 @@ public sealed class WholeRun
 
         var scanner = await Scanner.LoadAsync(this);
         Watcher[] watchers = [new(this), new(this)];
-        var channel = new ChannelClients(this);
+        var (channel, database) = (new ChannelClients(this), new DatabaseClients(this));
         Task[] clients =
         [
             .. Enumerable.Range(0, 3).Select(i => new HttpWriter(this, $"http{i}").RunAsync()),
             .. Enumerable.Range(0, 3).Select(i => new RedisWriter(this, $"redis{i}").RunAsync()),
+            .. Enumerable.Range(0, 3).Select(i => database.RunAsync($"database{i}")),
             new Banker(this).RunAsync(), new ExpiryReader(this).RunAsync(), scanner.RunAsync(), channel.PublishAsync(),
         ];
         clients = [.. clients.Select(BeginAsync)];
@@ -164,6 +165,7 @@ public sealed class WholeRun
         await Claim.WithinAsync(10, () => Array.TrueForAll(clients, static one => one.IsCompleted), "all requests have ended");
 
         await new HttpWriter(this, HttpWriter.Last).ReadAllAsync();
+        await database.CheckAsync();
         await Task.WhenAll([.. watchers.Select(static one => one.CheckAsync()), channel.CheckAsync(), Healing.CheckReplicasAsync(this)]);
     }
 }

@@ -1,0 +1,145 @@
+using Flotilla.Calls;
+using Flotilla.Machines.Sockets;
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Raft;
+using Flotilla.Shards;
+using Flotilla.Shards.Redis;
+using Flotilla.Topology;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Node.Gateways;
+
+/// <summary>
+/// The Redis commands that one client has waiting, if all only read: one <see cref="RedisRead"/> for each replica of this node. It is used
+/// again and again, so a read needs no call and allocates nothing. It is only a first try: a command that it does not answer becomes a
+/// call. Of each slot it answers the first commands, so they keep their order. One task uses it.
+/// </summary>
+public sealed class LocalReads
+{
+    private const int MaxPooled = 256;
+    private const int MaxPooledBytes = 32 << 10;
+    private const int ShardBytes = 512;
+
+    private readonly Source _source;
+    private readonly Completion<bool> _ended = new();
+    private readonly List<ShardRead> _shards = [];
+    private RoutingTable _table = RoutingTable.Empty;
+    private Instant _began;
+    private int _used; // of _shards
+    private int _open;
+
+    private LocalReads(Source source) => _source = source;
+
+    /// <summary>What is left of a request's time, in milliseconds; 1 at least.</summary>
+    public int LeftMs => (int)Math.Max(1, _source.TimeoutMs - NodeClock.Now.MsSince(_began));
+
+    /// <summary>Where to add a command for a slot.</summary>
+    /// <param name="slot">The slot.</param>
+    /// <param name="number">Names the result for <see cref="TryTakeReply"/>.</param>
+    public RedisRead For(Slot slot, out int number)
+    {
+        var route = _table.Of(slot);
+        for (number = 0; number < _used; number++)
+        {
+            if (_shards[number].Route == route)
+            {
+                return _shards[number].Commands!;
+            }
+        }
+
+        if (_used++ == _shards.Count)
+        {
+            _shards.Add(new ShardRead(this) { Commands = new RedisRead() });
+        }
+
+        _shards[number].Route = route;
+        return _shards[number].Commands!;
+    }
+
+    /// <summary>Runs the commands. Await it once; the result means nothing.</summary>
+    /// <param name="prefix">That of their database.</param>
+    /// <param name="replyBytes">The room for each reply, on average.</param>
+    public ValueTask<bool> RunAsync(ReadOnlyMemory<byte> prefix, int replyBytes)
+    {
+        (_began, _open) = (NodeClock.Now, _used);
+        Interlocked.Increment(ref _source.Running);
+        for (var i = 0; i < _used; i++)
+        {
+            var read = _shards[i];
+            read.Deadline = _began.PlusMs(_source.TimeoutMs);
+            read.Commands!.Head = new BatchHead(BatchForm.Piece, prefix, read.Commands.Count * replyBytes);
+            if (read.Route?.Serving is not { } local || local.Loop.TrySubmit(local, read) != Posted.Taken)
+            {
+                read.Fail(ResultCode.NotLeader);
+            }
+        }
+
+        return _ended.Result;
+    }
+
+    /// <summary>Takes the next reply of a replica, and how many records its command has found. False if there is none.</summary>
+    public bool TryTakeReply(int number, out ReadOnlyMemory<byte> reply, out int found) =>
+        RedisBatch.TryTakeReply(ref _shards[number].Replies, out reply, out found);
+
+    /// <summary>Ends its use, after it has run. Its replies become invalid.</summary>
+    public void Return()
+    {
+        var bytes = 0;
+        foreach (var read in _shards)
+        {
+            (read.Route, read.Replies, bytes) = (null, default, bytes + ShardBytes + read.Commands!.Bytes);
+            read.Commands.Clear();
+        }
+
+        (_used, _table) = (0, RoutingTable.Empty);
+        _ended.Reset();
+        if (bytes <= MaxPooledBytes)
+        {
+            _source.Pool.Return(this);
+        }
+    }
+
+    /// <summary>Hands them out. Thread-safe.</summary>
+    internal sealed class Source(ClusterState cluster, CallMeter meter, double timeoutMs)
+    {
+        public int Running;
+
+        public int InFlight => Volatile.Read(ref Running);
+
+        public CallMeter Meter => meter;
+
+        public double TimeoutMs => timeoutMs;
+
+        public ObjectPool<LocalReads> Pool => field ??= new(() => new LocalReads(this), MaxPooled);
+
+        public LocalReads Begin()
+        {
+            var reads = Pool.Rent();
+            reads._table = cluster.Table;
+            return reads;
+        }
+    }
+
+    private sealed class ShardRead(LocalReads all) : Attempt(default)
+    {
+        public ReadOnlyMemory<byte> Replies;
+
+        public ShardRoute? Route { get; set; }
+
+        public override void Complete(in Outcome outcome)
+        {
+            if (outcome.Code == ResultCode.Ok)
+            {
+                Replies = outcome.Result.Value;
+                all._source.Meter.Count(CallKind.Get, ResultCode.Ok, all._began, Commands!.Answered);
+            }
+
+            if (Interlocked.Decrement(ref all._open) == 0)
+            {
+                Interlocked.Decrement(ref all._source.Running);
+                all._ended.Set(true);
+            }
+        }
+    }
+}

@@ -1,0 +1,146 @@
+using Flotilla.Node;
+using Flotilla.Node.Gateways;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Shards;
+using Flotilla.Shards.Redis;
+
+namespace Flotilla.Server.Redis;
+
+/// <content>Carries the commands out.</content>
+internal sealed partial class Pipeline
+{
+    /// <summary>Longer answers are searched and copied in the thread pool.</summary>
+    private const int MaxBytesOnLoop = 256 << 10;
+
+    private LocalReads? _reads; // It has the memory of its replies, until they are written.
+    private int _answered; // The commands before it have their answers.
+
+    /// <summary>
+    /// If all commands only read, runs them at the replicas of this node. <see cref="FinishAsync"/> does so too. But who awaits this first
+    /// lets that end without waiting, which saves the memory of its task.
+    /// </summary>
+    public ValueTask<bool> ReadHereAsync()
+    {
+        if (_reads is not null || _commands.Count == 0 || _messages.Any || _client.HasUnsent || _memory.ValueBytes > RequestMemory.Small)
+        {
+            return default;
+        }
+
+        foreach (ref readonly var command in Commands)
+        {
+            if (command.Data.IsWrite || command.Way != Way.Piece || command.IsAnswered)
+            {
+                return default;
+            }
+        }
+
+        var each = Math.Max(PipelineMemory.CommandBytes + _memory.ValueBytes, RequestMemory.Small / _commands.Count);
+        if (_commands.Count > MaxTogether || !_memory.TryFit(each * _commands.Count)
+            || (_reads = _client.Served.Probes?.BeginReads()) is null)
+        {
+            return default;
+        }
+
+        foreach (ref var command in Commands)
+        {
+            command.CopyTo(_reads.For(command.Slot, out var number).Add(command.Data, command.Slot, command.Count));
+            command.Request = number;
+        }
+
+        return _reads.RunAsync(_client.Prefix, each);
+    }
+
+    /// <summary>Carries out the commands, and writes the replies.</summary>
+    /// <param name="nextMayWait">The next command is for a shard that does not answer.</param>
+    public async ValueTask FinishAsync(bool nextMayWait = false)
+    {
+        _mayWait = nextMayWait;
+        if (_messages.Any)
+        {
+            await _messages.FinishAsync();
+        }
+
+        if (_commands.Count == 0)
+        {
+            return;
+        }
+
+        await _client.FlushAsync(); // Finished replies must not wait for a shard.
+        _ = await ReadHereAsync();
+        TakeReads();
+        await ReplyAsync();
+        for (var isFirst = true; _written < _commands.Count; isFirst = false)
+        {
+            await _client.FlushAsync();
+            var options = _client.Options with { TimeoutMs = isFirst ? _reads?.LeftMs ?? 0 : 0 };
+            await (_commands[_answered].Way == Way.Long || PlainRequests.IsByItself(in Commands[_answered])
+                ? RunByItselfAsync()
+                : RunRoundAsync(options));
+            await ReplyAsync();
+        }
+
+        _client.Meter.End();
+        _reads?.Return();
+        _memory.End();
+        _round.Trim();
+        _commands.Clear();
+        (_commands.Capacity, _reads, _answered, _written) = (Math.Min(_commands.Capacity, MaxTogether), null, 0, 0);
+    }
+
+    private void TakeReads()
+    {
+        foreach (ref var command in _reads is null ? [] : Commands)
+        {
+            if (_reads!.TryTakeReply(command.Request, out var reply, out var found))
+            {
+                command.Answer(reply);
+                _client.Meter.CountLookups(in command, found);
+                _memory.Note(in command);
+            }
+        }
+
+        _memory.EndRound();
+    }
+
+    private async ValueTask RunRoundAsync(CallOptions options)
+    {
+        _round.Plan(Commands[_answered..]);
+        if (_round.Requests.Count == 1)
+        {
+            var answer = await _client.Served.Gateway.ExecuteAsync(_round.Requests[0], options);
+            _round.End(Commands[_answered..], [answer]);
+        }
+        else
+        {
+            var answers = await _client.Served.Gateway.ExecuteManyAsync(_round.Requests, options);
+            if (answers.Sum(static answer => (long)answer.Result.Value.Length) > MaxBytesOnLoop)
+            {
+                await Task.Yield();
+            }
+
+            _round.End(Commands[_answered..], answers);
+        }
+    }
+
+    // The turn ends before the reply is sent, because a client may read slowly. From then on it counts as the client's memory.
+    private async ValueTask RunByItselfAsync()
+    {
+        var fits = _commands[_answered] is { Way: Way.Plain, Data.IsWrite: true } || _memory.TryFit(RedisBatch.MaxReplyBytes);
+        using var turn = fits ? null : await _client.Server.Options.Memory.BeginPageAsync();
+        if (!fits && turn is null)
+        {
+            Commands[_answered].Fail(ResultCode.Overloaded, $"OOM {RedisErrors.NoMemory}");
+        }
+        else if (_commands[_answered].Way == Way.Long)
+        {
+            _round.Plan(Commands.Slice(_answered, 1));
+            var answer = await DataRequests.ExecuteAsync(_client, _round.Requests[0]);
+            _round.End(Commands.Slice(_answered, 1), [answer]);
+        }
+        else if ((_commands[_answered] = await PlainRequests.RunAsync(_client, _commands[_answered])).Code
+            is ResultCode.NeedsUpgrade or ResultCode.UnsupportedInMode or ResultCode.TooLarge or ResultCode.BadRequest)
+        {
+            Split(_answered);
+        }
+    }
+}

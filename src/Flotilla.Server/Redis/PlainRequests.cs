@@ -1,0 +1,173 @@
+using Flotilla.Machines;
+using Flotilla.Node;
+using Flotilla.Raft.Membership;
+using Flotilla.Server.Requests;
+using Flotilla.Shards;
+using Flotilla.Shards.Redis;
+using Flotilla.Topology.Descriptors;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis;
+
+/// <summary>
+/// Redis commands as the requests of other protocols. Shards in a register mode, or below <see cref="FormatLevel.RedisDatabases"/>, take
+/// no pieces: reads then fetch their records and run here. Elsewhere only a lone GET, SET or DEL goes so, which means exactly the same,
+/// and copies no long value.
+/// </summary>
+internal static class PlainRequests
+{
+    private const long MsPerSecond = 1000;
+
+    private static readonly byte[] Ok = "+OK\r\n"u8.ToArray();
+    private static readonly byte[] Null = "_\r\n"u8.ToArray();
+    private static readonly byte[] Zero = ":0\r\n"u8.ToArray();
+    private static readonly byte[] One = ":1\r\n"u8.ToArray();
+
+    /// <summary>Whether it needs <see cref="RunAsync"/>. The get of an earlier release does not tell the expiry.</summary>
+    public static bool IsByItself(in QueuedCommand command) => command.Way == Way.Plain
+        && (command.Keys > 1 || command.Data is { MatchFrom: > 0 } or { Name: "ttl" or "pttl" or "expiretime" or "pexpiretime" });
+
+    /// <summary>The request for a command; null if it must be a piece.</summary>
+    public static Command? Of(RedisClient client, in QueuedCommand command)
+    {
+        var (isPlain, level) = (command.Way == Way.Plain, client.LevelOf(command.Slot));
+        if (!isPlain && level < FormatLevel.RedisDatabases)
+        {
+            return null; // The replica says why it has no databases.
+        }
+
+        var key = RedisDatabase.KeyOf(client.Prefix, command[1]);
+        return !command.Data.IsWrite ? (isPlain || command.Data.Name == "get" ? Command.Get(key) : null)
+            : (client.HasUsualSizes(in command) ? WriteOf(in command, key, mayCount: level < FormatLevel.RedisCommands) : null)
+                ?? (isPlain ? RedisBatch.Of([command.Arguments()], []) : null);
+    }
+
+    /// <summary>Gives a command the reply that the answer to its request means.</summary>
+    public static void Take(RedisClient client, ref QueuedCommand command, CommandKind kind, in Answer answer)
+    {
+        var (code, value) = (answer.Result.Code, answer.Result.Value);
+        switch (kind, code)
+        {
+            case (CommandKind.Get, ResultCode.Ok or ResultCode.NotFound):
+                client.Meter.CountLookups(in command, code == ResultCode.Ok ? 1 : 0);
+                TakeValue(ref command, in answer);
+                break;
+            case (CommandKind.Put or CommandKind.PutIfAbsent, ResultCode.Ok):
+                command.Answer(command.Data.Name == "setnx" ? One : Ok);
+                break;
+            case (CommandKind.PutIfAbsent, ResultCode.VersionMismatch):
+                command.Answer(command.Data.Name == "setnx" ? Zero : Null);
+                break;
+            case (CommandKind.Delete, ResultCode.Ok or ResultCode.NotFound) when answer.Mode is ShardMode.Quorum or ShardMode.Async:
+                command.Fail(
+                    ResultCode.Ok,
+                    $"ERR mode {ShardModes.NameOf(answer.Mode.Value)} cannot count deleted keys. The keys are deleted, if they existed");
+                break;
+            case (CommandKind.Delete, ResultCode.Ok or ResultCode.NotFound):
+                command.Answer(code == ResultCode.Ok ? One : Zero);
+                break;
+            case (CommandKind.Increment, ResultCode.Ok):
+                command.Answer((byte[])[.. ":"u8, .. value.Span, .. "\r\n"u8]);
+                break;
+            case (CommandKind.Increment, ResultCode.BadRequest):
+                command.Fail(code, DataErrors.NotInteger);
+                break;
+            case (CommandKind.RedisBatch, ResultCode.Ok):
+                command.Answer(RedisBatch.RepliesOf(answer.Result)[0]);
+                break;
+            default:
+                command.Fail(code, kind == CommandKind.RedisBatch ? RedisErrors.OfRedisBatch(client, answer) : RedisErrors.Of(in answer));
+                break;
+        }
+    }
+
+    /// <summary>Carries out a command that goes by itself, and returns it with its answer.</summary>
+    public static async ValueTask<QueuedCommand> RunAsync(RedisClient client, QueuedCommand command)
+    {
+        var (gateway, arguments) = (client.Served.Gateway, command.Arguments());
+        if (command.Data.IsWrite)
+        {
+            var answer = await gateway.ExecuteAsync(RedisBatch.Of([arguments], []), client.Options);
+            Take(client, ref command, CommandKind.RedisBatch, in answer);
+            return command;
+        }
+
+        await Task.Yield(); // Matching a pattern may take too long for a loop.
+        var keys = command.Data.KeysOf(arguments).Select(key => RedisDatabase.KeyOf(client.Prefix, key));
+        var page = await gateway.GetManyAsync([.. keys], client.Options);
+        if (page.Code == ResultCode.Ok)
+        {
+            client.Meter.CountLookups(in command, page.Records.Count);
+            Read(ref command, new FetchedRecords(page.Records, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds(), client.Prefix));
+        }
+        else
+        {
+            command.Fail(page.Code, RedisErrors.Of(page.Code, page.Detail));
+        }
+
+        return command;
+    }
+
+    private static void TakeValue(ref QueuedCommand command, in Answer answer)
+    {
+        var (code, version, value) = answer.Result;
+        var isString = code == ResultCode.Ok && RecordTypes.Of(value.Span) == RecordType.String;
+        if (command is { SplitAt: > 0, Data.Joining: Joining.Values } || (command.Data.Name == "get" && (isString || value.IsEmpty)))
+        {
+            command.Answer(isString ? value : Null, isString);
+        }
+        else
+        {
+            Read(ref command, new FetchedRecords(code == ResultCode.Ok ? [new(command[1], value, version, ExpiresAtMs: 0)] : [], nowMs: 0));
+        }
+    }
+
+    private static void Read(ref QueuedCommand command, FetchedRecords records)
+    {
+        command.Answer(records.Read(command.Arguments()));
+        if (command.Reply.IsEmpty)
+        {
+            command.Fail(ResultCode.TooLarge, RedisErrors.LongReply);
+        }
+    }
+
+    // Null if anything in it is unusual. An increment can't say why it has failed, so it is only for logs without Redis commands.
+    private static Command? WriteOf(in QueuedCommand command, ReadOnlyMemory<byte> key, bool mayCount) => command.Data.Name switch
+    {
+        "set" => PutOf(in command, key),
+        "mset" when command.Count == 3 => Command.Put(key, command[2]),
+        "setnx" => Command.PutIfAbsent(key, command[2]),
+        "setex" when TtlOf(command[2], MsPerSecond) is > 0 and var ttlMs => Command.Put(key, command[3], ttlMs),
+        "psetex" when TtlOf(command[2], 1) is > 0 and var ttlMs => Command.Put(key, command[3], ttlMs),
+        "del" or "unlink" when command.Count == 2 => Command.Delete(key),
+        "incr" or "decr" when mayCount => Command.Increment(key, command.Data.Name == "incr" ? 1 : -1),
+        "incrby" when mayCount && RespInteger.TryParse(command[2].Span, out var more) => Command.Increment(key, more),
+        "decrby" when mayCount && RespInteger.TryParse(command[2].Span, out var n) && n != long.MinValue => Command.Increment(key, -n),
+        _ => null,
+    };
+
+    private static Command? PutOf(in QueuedCommand command, ReadOnlyMemory<byte> key)
+    {
+        var (ttlMs, isNew) = (0L, false);
+        for (var i = 3; i < command.Count; i++)
+        {
+            var unitMs = ConnectionCommands.Is(command[i], "ex") ? MsPerSecond : ConnectionCommands.Is(command[i], "px") ? 1 : 0;
+            if (ConnectionCommands.Is(command[i], "nx"))
+            {
+                isNew = true;
+            }
+            else if (ttlMs > 0 || unitMs == 0 || ++i == command.Count || (ttlMs = TtlOf(command[i], unitMs)) == 0)
+            {
+                return null;
+            }
+        }
+
+        return isNew ? Command.PutIfAbsent(key, command[2], ttlMs) : Command.Put(key, command[2], ttlMs);
+    }
+
+    // 0 if it is no valid time.
+    private static long TtlOf(ReadOnlyMemory<byte> text, long unitMs) =>
+        RespInteger.TryParse(text.Span, out var count) && count > 0 && count <= RecordRules.MaxTtlSeconds * MsPerSecond / unitMs
+            ? count * unitMs
+            : 0;
+}

@@ -1,0 +1,80 @@
+using Flotilla.Shards.Redis;
+using Flotilla.Topology;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis;
+
+/// <content>What the keys of its commands mean.</content>
+internal sealed partial class RedisClient
+{
+    /// <summary>What the keys of its records begin with.</summary>
+    public ReadOnlyMemory<byte> Prefix => Database?.Prefix ?? default;
+
+    /// <summary>The error for keys of several slots.</summary>
+    public string CrossSlot => Ends.IsCluster ? RedisErrors.CrossSlot : RedisErrors.CrossSlot + RedisErrors.CrossSlotRemedy;
+
+    /// <summary>The error for a command that no replica would take.</summary>
+    public string SizeRefusal => $"ERR a key has 1 to {_server.Options.MaxKeyBytes} bytes, a value up to {_server.Options.MaxValueBytes}, "
+        + $"and this command up to {RedisBatch.MaxBytes}; nothing was written";
+
+    /// <summary>The slot of a command's keys; null if they have several.</summary>
+    public Slot? SlotOf(CommandSpec entry, RespCommand command)
+    {
+        if (Database is { } database)
+        {
+            return database.Slot;
+        }
+
+        var slot = Slot.Of(command[entry.FirstKey].Span);
+        for (var i = entry.FirstKey + entry.KeyStep; entry.IsKey(i, command.Count); i += entry.KeyStep)
+        {
+            if (Slot.Of(command[i].Span) != slot)
+            {
+                return null;
+            }
+        }
+
+        return slot;
+    }
+
+    /// <inheritdoc cref="Node.IShardProbes.LevelOf"/>
+    public int LevelOf(Slot slot) => Served.Probes?.LevelOf(slot) ?? 0;
+
+    /// <summary>Whether all keys of a command may be written, and all other arguments be strings.</summary>
+    public bool HasUsualSizes(in QueuedCommand command)
+    {
+        var (options, prefix, count) = (_server.Options, Prefix.Length, command.Count);
+        for (var i = 1; i < count; i++)
+        {
+            var argument = command[i];
+            if (command.Entry.IsKey(i, count)
+                ? prefix + argument.Length == 0 || prefix + argument.Length > options.MaxKeyBytes
+                : argument.Length > options.MaxValueBytes || RecordTypes.Of(argument.Span) != RecordType.String)
+            {
+                return false;
+            }
+        }
+
+        return true;
+    }
+
+    /// <summary>Whether it has the rights for all keys of a command. If not, the gateway decides, and writes the audit log.</summary>
+    public bool HasRights(in QueuedCommand command)
+    {
+        var (gate, caller, data) = (Served.Gate, Caller, command.Data);
+        if (gate is null || gate.HasRight(caller, data.IsWrite, Prefix.Span))
+        {
+            return true;
+        }
+
+        for (var i = data.FirstKey; data.IsKey(i, command.Count); i += data.KeyStep)
+        {
+            if (!gate.HasRight(caller, data.IsWrite, RedisDatabase.KeyOf(Prefix, command[i]).Span))
+            {
+                return false;
+            }
+        }
+
+        return true;
+    }
+}

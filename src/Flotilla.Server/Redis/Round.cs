@@ -1,0 +1,198 @@
+using System.Runtime.InteropServices;
+using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Raft.Membership;
+using Flotilla.Shards;
+using Flotilla.Shards.Redis;
+using Flotilla.Topology;
+
+namespace Flotilla.Server.Redis;
+
+/// <summary>The requests that a <see cref="Pipeline"/> has under way together: one piece for each slot.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A piece has the first commands of its slot that have no answer. Later ones wait for a later round.</item>
+/// <item>It is one request with one name. So it runs once and in order, whichever leader or shard has the slot by then.</item>
+/// <item>A command goes into another round only if it certainly has not run, nor any behind it in its piece.</item>
+/// </list>
+/// A slot has several requests only for the keys of one <c>MGET</c>, or if its shard takes no pieces.
+/// </remarks>
+internal sealed class Round(RedisClient client, PipelineMemory memory)
+{
+    private const int MaxCommands = RedisBatch.MaxCommands;
+
+    /// <summary>A piece of several commands fits into a usual log entry.</summary>
+    private const int MaxPieceBytes = 192 << 10;
+
+    private const int RetainedRequests = 32;
+
+    private readonly Dictionary<Slot, int> _last = []; // the last request of each slot; negative if later commands must wait
+    private readonly List<Piece> _pieces = [];
+    private int _count; // of the commands that it has looked at
+
+    /// <summary>What to send.</summary>
+    public List<Command> Requests { get; } = [];
+
+    /// <summary>Makes the requests. The first command must have no answer, and not run by itself unless it is the only one.</summary>
+    public void Plan(Span<QueuedCommand> commands)
+    {
+        var bytes = 0L;
+        for (_count = 0; _count < Math.Min(commands.Length, MaxCommands); _count++)
+        {
+            ref var command = ref commands[_count];
+            var room = command.IsAnswered ? 0 : memory.BytesOf(in command);
+            var fits = memory.TryFit(bytes + room);
+            if (!fits && _count > 0)
+            {
+                break;
+            }
+
+            command.Request = command.IsAnswered ? -1 : Place(commands, fits ? room : RequestMemory.Small);
+            bytes += command.Request < 0 ? 0 : room;
+        }
+
+        foreach (ref readonly var piece in CollectionsMarshal.AsSpan(_pieces))
+        {
+            Requests.Add(RequestOf(in piece, in commands[piece.First]));
+        }
+    }
+
+    /// <summary>Gives the same commands their replies or errors, or another way for the next round.</summary>
+    public void End(Span<QueuedCommand> commands, ReadOnlySpan<Answer> answers)
+    {
+        var pieces = CollectionsMarshal.AsSpan(_pieces);
+        for (var i = 0; i < _count; i++)
+        {
+            ref var command = ref commands[i];
+            if (command.Request >= 0)
+            {
+                ref var piece = ref pieces[command.Request];
+                ref readonly var answer = ref answers[command.Request];
+                piece.Replies = i == piece.First ? answer.Result.Value : piece.Replies;
+                Take(ref command, ref piece, CollectionsMarshal.AsSpan(Requests)[command.Request].Kind, in answer, isFirst: i == 0);
+                memory.Note(in command);
+            }
+        }
+
+        memory.EndRound();
+        _last.Clear();
+        _pieces.Clear();
+        Requests.Clear();
+    }
+
+    /// <summary>Frees what a long pipeline has needed.</summary>
+    public void Trim()
+    {
+        if (_pieces.Capacity > RetainedRequests)
+        {
+            (_pieces.Capacity, Requests.Capacity) = (0, 0);
+            _last.TrimExcess();
+        }
+    }
+
+    // Returns the number of the next command's request, or -1 if it must wait.
+    private int Place(Span<QueuedCommand> commands, int room)
+    {
+        ref readonly var command = ref commands[_count];
+        ref var last = ref CollectionsMarshal.GetValueRefOrAddDefault(_last, command.Slot, out var follows);
+        if (last < 0 || (_count > 0 && (command.Way == Way.Long || PlainRequests.IsByItself(in command))))
+        {
+            return last = -1;
+        }
+
+        if (!follows || GoesBeside(in commands[_pieces[last].First], in command))
+        {
+            last = _pieces.Count;
+            _pieces.Add(new Piece { First = _count });
+        }
+        else if (command.Way != Way.Piece || commands[_pieces[last].First].Way != Way.Piece
+            || _pieces[last].Bytes + command.Bytes > MaxPieceBytes)
+        {
+            return last = -1;
+        }
+
+        ref var piece = ref CollectionsMarshal.AsSpan(_pieces)[last];
+        if (piece.First < _count)
+        {
+            (piece.Several ??= [commands[piece.First].Arguments()]).Add(command.Arguments());
+        }
+
+        (piece.Bytes, piece.Flags) = (piece.Bytes + command.Bytes, piece.Flags | command.Data.Flags);
+        piece.Room = command.Way == Way.Long ? RedisBatch.MaxReplyBytes : Math.Min(piece.Room + room, RedisBatch.MaxReplyBytes);
+        return last;
+    }
+
+    private bool GoesBeside(in QueuedCommand before, in QueuedCommand command) =>
+        before.Way == Way.Plain && command.Way == Way.Plain && before.Data.IsWrite == command.Data.IsWrite
+        && (client.LevelOf(command.Slot) < FormatLevel.RedisDatabases || (!command.Data.IsWrite && before[0].Equals(command[0])));
+
+    private Command RequestOf(in Piece piece, in QueuedCommand first)
+    {
+        var room = Math.Max(piece.Room, RequestMemory.Small / _pieces.Count);
+        return (piece.Several is null ? PlainRequests.Of(client, in first) : null)
+            ?? RedisBatch.Of(piece.Several ?? [first.Arguments()], [], new BatchHead(BatchForm.Piece, client.Prefix, room));
+    }
+
+    private void Take(ref QueuedCommand command, ref Piece piece, CommandKind kind, in Answer answer, bool isFirst)
+    {
+        if (command.Way == Way.Plain || kind is not (CommandKind.RedisBatch or CommandKind.RedisRead))
+        {
+            PlainRequests.Take(client, ref command, kind, in answer);
+        }
+        else if (answer.Result.Code != ResultCode.Ok)
+        {
+            Refuse(ref command, in piece, in answer);
+        }
+        else if (RedisBatch.TryTakeReply(ref piece.Replies, out var reply, out var found))
+        {
+            command.Answer(reply);
+            client.Meter.CountLookups(in command, found);
+        }
+        else if (isFirst)
+        {
+            command.Way = Way.Long;
+        }
+
+        // A get has no limit for its reply. Only it may be refused now: the error says that nothing was written.
+        var isCopy = !command.IsValue || answer.HoldsValue || command.Reply.Length < Data.Record.LongBytes;
+        if (isCopy && !memory.TryHold(ref command) && kind == CommandKind.Get)
+        {
+            command.Fail(ResultCode.Overloaded, $"OOM {RedisErrors.NoMemory}");
+        }
+    }
+
+    private void Refuse(ref QueuedCommand command, in Piece piece, in Answer answer)
+    {
+        var (code, isSharded) = (answer.Result.Code, client.Database is null);
+        var isUnfit = code is ResultCode.TooLarge or ResultCode.BadRequest or ResultCode.Forbidden
+            || answer.Result is { Code: ResultCode.Overloaded, Version.Counter: > 0 };
+        if (isUnfit && piece.Several is not null)
+        {
+            command.Way = Way.Alone;
+        }
+        else if (isSharded && (code is ResultCode.NeedsUpgrade or ResultCode.UnsupportedInMode
+            || (isUnfit && code != ResultCode.Forbidden && command.Data.Joining != Joining.None)))
+        {
+            command.Way = Way.Plain;
+        }
+        else if (code is not (ResultCode.Overloaded or ResultCode.ReplicaUnavailable) || NeedOf(command.Data.Flags) == NeedOf(piece.Flags))
+        {
+            command.Fail(code, !command.Data.IsWrite && RedisErrors.MayHaveHappened(code)
+                ? RedisErrors.Of(ResultCode.NoQuorum, "the writes that this command went with have no answer")
+                : RedisErrors.OfRedisBatch(client, in answer));
+        }
+    }
+
+    // A shard that refuses to grow may still delete, and one that refuses all writes may still read.
+    private static DataFlags NeedOf(DataFlags flags) => flags & (DataFlags.Write | DataFlags.Grows);
+
+    private struct Piece
+    {
+        public int First;
+        public List<ReadOnlyMemory<byte>[]>? Several; // null for one command
+        public DataFlags Flags;
+        public int Bytes;
+        public int Room;
+        public ReadOnlyMemory<byte> Replies; // those that are not taken yet
+    }
+}

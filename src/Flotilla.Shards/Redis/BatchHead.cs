@@ -1,0 +1,23 @@
+namespace Flotilla.Shards.Redis;
+
+/// <summary>How the commands of a batch run. The values are on disk, so they are explicit and append-only.</summary>
+public enum BatchForm : byte
+{
+    /// <summary>A transaction without a head, for logs below <see cref="Raft.Membership.FormatLevel.RedisDatabases"/>.</summary>
+    Earlier = 0,
+
+    /// <summary>All or none, under one version.</summary>
+    Transaction = 1,
+
+    /// <summary>A part of a pipeline: each takes effect by itself, as long as there is room for its reply.</summary>
+    Piece = 2,
+
+    /// <summary>None: the leader has found that a watched key was written meanwhile (<see cref="MissingKeys"/>).</summary>
+    Spoilt = 3,
+}
+
+/// <summary>What holds for all commands of a <see cref="RedisBatch"/>.</summary>
+/// <param name="Form">How they run.</param>
+/// <param name="Prefix">That of their <see cref="RedisDatabase"/>; empty for the sharded key space.</param>
+/// <param name="ReplyBytes">The most bytes of their replies, for which the sender has memory.</param>
+public readonly record struct BatchHead(BatchForm Form, ReadOnlyMemory<byte> Prefix, int ReplyBytes = RedisBatch.MaxReplyBytes);

@@ -1,0 +1,33 @@
+namespace Flotilla.Shards.Redis;
+
+/// <summary>Commands for all records of a <see cref="RedisDatabase"/>, within a transaction.</summary>
+internal static class DatabaseCommands
+{
+    /// <summary>A match can take the product of both lengths, on the loop of every replica.</summary>
+    private const long MaxMatchSteps = 16 << 20;
+
+    public static void Count(DataRun call) => call.Reply.Number(call.Records.AllKeys().Count);
+
+    public static void Keys(DataRun call)
+    {
+        var (keys, pattern) = (call.Records.AllKeys(), call[1]);
+        if (keys.Sum(static key => key.Length + 1L) * (pattern.Length - Glob.PrefixOf(pattern).Length) > MaxMatchSteps)
+        {
+            _ = call.Fail("ERR this pattern would take too long inside a transaction");
+            return;
+        }
+
+        keys.RemoveAll(key => !Glob.Matches(pattern.Span, key.Span));
+        call.Reply.Array(keys.Count);
+        keys.ForEach(key => call.Reply.Bytes(key.Span));
+    }
+
+    public static void Flush(DataRun call)
+    {
+        if (call.Count == 1 || (call.Count == 2 && call.Option(1) is "SYNC" or "ASYNC") || call.Fail(DataErrors.Syntax))
+        {
+            call.Records.AllKeys().ForEach(call.Records.Remove);
+            call.Reply.Ok();
+        }
+    }
+}

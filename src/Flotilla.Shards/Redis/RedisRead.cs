@@ -1,0 +1,174 @@
+using Flotilla.Data;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Redis;
+
+/// <summary>
+/// Redis commands that only read, at a replica after a read index. Each reads one state, and none an earlier state than the one before. So
+/// they may wait in between, for the disk or for their turn. The result is that of a <see cref="BatchForm.Piece"/>. It ends before a slot
+/// that is not served here, or a reply without room. It can be used again after <see cref="Clear"/>, and then allocates nothing.
+/// </summary>
+public sealed class RedisRead : IDataRecords
+{
+    private const int ArgumentBytes = 16;
+    private const int CommandWork = 64;
+
+    private static readonly byte[] TooMuch = "its reply, or its records on the disk, would have more than 8 MiB"u8.ToArray();
+
+    private readonly List<(DataCommand Command, Slot Slot, int First, int Count)> _commands = [];
+    private readonly DataRun _call;
+    private ReadOnlyMemory<byte>[] _arguments = new ReadOnlyMemory<byte>[4];
+    private int _argumentCount;
+    private byte[] _key = [];
+    private StateMachine? _machine;
+    private long _nowMs;
+    private int _prefetched; // commands
+    private (int Found, long Bytes, long DueMs) _seen; // by the present command
+
+    /// <summary>Creates it without commands.</summary>
+    public RedisRead() => _call = new DataRun(this);
+
+    internal RedisRead(in DecodedBatch batch, Slot slot)
+        : this()
+    {
+        Head = batch.Head;
+        foreach (var (command, arguments) in batch.Commands)
+        {
+            arguments.CopyTo(Add(command, slot, arguments.Length));
+        }
+    }
+
+    /// <summary>The database, and the room for replies.</summary>
+    public BatchHead Head { get; set; }
+
+    /// <summary>The number of commands.</summary>
+    public int Count => _commands.Count;
+
+    /// <summary>The number of those with a reply.</summary>
+    public int Answered { get; private set; }
+
+    /// <summary>The approximate memory that it keeps for its next use.</summary>
+    public int Bytes => _call.Reply.Capacity + _key.Length + (2 * _arguments.Length * ArgumentBytes);
+
+    long IDataRecords.NowMs => _nowMs;
+
+    /// <summary>Adds a valid command whose keys have one slot. Returns where to put its arguments, with the name.</summary>
+    public Span<ReadOnlyMemory<byte>> Add(DataCommand command, Slot slot, int arguments)
+    {
+        _commands.Add((command, slot, _argumentCount, arguments));
+        if ((_argumentCount += arguments) > _arguments.Length)
+        {
+            Array.Resize(ref _arguments, Math.Max(_argumentCount, 2 * _arguments.Length));
+        }
+
+        return _arguments.AsSpan(_argumentCount - arguments, arguments);
+    }
+
+    /// <summary>Forgets commands and replies.</summary>
+    public void Clear()
+    {
+        _arguments.AsSpan(0, _argumentCount).Clear();
+        _commands.Clear();
+        _call.Reply.Clear();
+        (_argumentCount, Answered, _prefetched, _machine) = (0, 0, 0, null);
+    }
+
+    /// <summary>Continues. Returns 0 with the result, or else what it waits for, as <see cref="WaitingReads"/> names it.</summary>
+    internal long Run(StateMachine machine, long atMs, ref int budget, out CommandResult result)
+    {
+        (_machine, _nowMs, result) = (machine, Math.Max(machine.LogTimeMs, atMs), default);
+        CommandResult? refusal = null;
+        for (; Answered < Count && (refusal = machine.SlotRefusal(_commands[Answered].Slot, stale: false)) is null; Answered++)
+        {
+            var (command, _, first, count) = _commands[Answered];
+            if (budget <= 0)
+            {
+                return WaitingReads.NextTurn;
+            }
+
+            if ((machine.Store.Cache is { IsWhole: false } ? Fetch(machine.Store) : true) is not { } fits)
+            {
+                return WaitingReads.NotFetched;
+            }
+
+            _seen = default;
+            var hasReply = fits && _call.TryRun(command, new(_arguments, first, count), Head.ReplyBytes - _call.Reply.KeptBytes);
+            budget -= (int)Math.Min(budget, _seen.Bytes + (count * CommandWork));
+            if (_seen.DueMs > 0)
+            {
+                return _seen.DueMs;
+            }
+
+            if (!hasReply)
+            {
+                refusal = fits && Head.ReplyBytes < RedisBatch.MaxReplyBytes ? null : new(ResultCode.BadRequest, default, TooMuch);
+                break;
+            }
+
+            _call.Reply.Keep(_seen.Found);
+        }
+
+        result = (Answered == 0 ? refusal : null) ?? new(ResultCode.Ok, MissingKeys.MomentOf(machine, _commands[0].Slot), _call.Reply.Kept);
+        return 0;
+    }
+
+    bool IDataRecords.TryFind(ReadOnlyMemory<byte> key, out Record record)
+    {
+        if (!_machine!.Store.TryGet(KeyOf(key.Span), out record) || StateMachine.IsExpired(record.ExpiresAtMs, _machine.LogTimeMs))
+        {
+            return false;
+        }
+
+        var dueMs = StateMachine.IsExpired(record.ExpiresAtMs, _nowMs) ? record.ExpiresAtMs : 0;
+        _seen = (_seen.Found + 1, _seen.Bytes + record.Value.Length, Math.Max(_seen.DueMs, dueMs));
+        return true;
+    }
+
+    // Whether the records of the next command fit into memory together; null if it has requested some from the disk.
+    private bool? Fetch(ChecksummedStore store)
+    {
+        var (command, _, first, count) = _commands[Answered];
+        var (known, bytes) = (0, 0L);
+        for (var at = command.FirstKey; command.IsKey(at, count); at += command.KeyStep, known++)
+        {
+            var key = KeyOf(_arguments[first + at].Span);
+            if (!store.Fetch(key))
+            {
+                return bytes > RedisBatch.MaxReplyBytes ? false : Request(store, known);
+            }
+
+            bytes += command.LastKey != at && store.TryGet(key, out var record) ? record.Value.Length : 0;
+        }
+
+        return true;
+    }
+
+    private bool? Request(ChecksummedStore store, int known)
+    {
+        const int together = ChecksummedStore.FetchedTogether;
+        _ = store.Fetch(KeysOf(Answered).Take(known + 1));
+        (var from, _prefetched) = (Math.Max(_prefetched, Answered + 1), Math.Min(Count, Answered + together));
+        store.Prefetch(KeysOf(Answered).Skip(known).Concat(Enumerable.Range(from, _prefetched - from).SelectMany(KeysOf)).Take(together));
+        return null;
+    }
+
+    private IEnumerable<ReadOnlyMemory<byte>> KeysOf(int index)
+    {
+        var (command, _, first, count) = _commands[index];
+        return command.KeysOf(_arguments[first..(first + count)]).Select(key => RedisDatabase.KeyOf(Head.Prefix, key));
+    }
+
+    // Valid until the next call.
+    private ReadOnlySpan<byte> KeyOf(ReadOnlySpan<byte> key)
+    {
+        if (Head.Prefix is not { IsEmpty: false } prefix)
+        {
+            return key;
+        }
+
+        _key = _key.Length < prefix.Length + key.Length ? new byte[prefix.Length + key.Length] : _key;
+        prefix.CopyTo(_key);
+        key.CopyTo(_key.AsSpan(prefix.Length));
+        return _key.AsSpan(0, prefix.Length + key.Length);
+    }
+}

@@ -1,0 +1,130 @@
+using Flotilla.Testing;
+using Flotilla.Topology;
+using Flotilla.Topology.Descriptors;
+
+namespace Flotilla.Node.Tests.Redis;
+
+/// <summary>Within a slot, and so within a database, commands behave as on a single Redis.</summary>
+public sealed class OneRedisTests
+{
+    [SimulatedFact(Seeds = "1")]
+    public async Task Pairs_of_writes_and_reads_share_an_entry_and_each_has_its_own_error()
+    {
+        var (cluster, client) = await StartAsync(database: 0);
+        Assert.Equal(":1 -WRONGTYPE :1 _", await AskAsync(client, "HSET h f v", "INCR h", "DEL h", "GET h"));
+        var (before, pairs) = (await LastIndexAsync(), Enumerable.Range(0, 100));
+        Assert.Equal(
+            string.Join(' ', pairs.Select(static i => $"+OK ${i}")),
+            await AskAsync(client, [.. pairs.SelectMany(static i => new[] { $"SET k{i % 7} {i}", $"GET k{i % 7}" })]));
+        Assert.InRange(await LastIndexAsync() - before, 1UL, 3UL);
+
+        async Task<ulong> LastIndexAsync()
+        {
+            await Claim.PassAsync(1);
+            return cluster[0].Gateway.View.Local[0].LastLogIndex.Value;
+        }
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task Any_keys_of_a_database_go_together_and_other_protocols_see_its_prefix()
+    {
+        var (cluster, client) = await StartAsync();
+        Assert.Equal(":1 +OK *[_ $2 $1] +OK $e", await AskAsync(client, "MSETNX a 1 b 2", "RENAME a c", "MGET a b c", "SET  e", "GET "));
+        Assert.Equal("1", await cluster[1].Gateway.ReadAsync("{redis:1}c"));
+        Assert.Equal(":1 *[$0 *[$f $v]]", await AskAsync(client, "HSET h f v", "HSCAN h 0 MATCH f*"));
+        Assert.Equal("+OK -ERR -EXECABORT", await AskAsync(client, "MULTI", "SELECT 2", "EXEC"));
+        Assert.Equal("+OK +OK _ +OK -CROSSSLOT", await AskAsync(client, "WATCH c", "SELECT 2", "GET c", "MULTI", "EXEC"));
+        Assert.Equal("+RESET _", await AskAsync(client, "RESET", "GET c"));
+        Assert.Contains("--resp-database", await client.AskAsync("RENAME", "a", "b"), StringComparison.Ordinal);
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_transaction_lists_and_flushes_a_database_that_is_on_disk_unless_it_is_large()
+    {
+        var (_, client) = await StartAsync(cacheBytes: 4 << 10);
+        _ = await AskAsync(client, [.. Enumerable.Range(0, 500).Select(static i => $"SET k{i} {new string('x', 100)}")]);
+        await Claim.PassAsync(20);
+        Assert.Equal(":2 :100", await AskAsync(client, "EXISTS k1 none k499", "STRLEN k250"));
+        Assert.Equal(
+            "*[:1 +OK :500 *[$k0 $k0b] +OK +OK *[$new]]",
+            await ExecuteAsync(client, "DEL k1", "SET k0b v", "DBSIZE", "KEYS k0*", "FLUSHDB", "SET new v", "KEYS *"));
+        _ = await AskAsync(client, [.. Enumerable.Range(0, 9).Select(static i => $"SETRANGE k{i} 1000000 x")]);
+        Assert.StartsWith("-EXECABORT", await ExecuteAsync(client, "DEL new", "FLUSHDB"), StringComparison.Ordinal);
+        Assert.Equal("$v -ERR", await AskAsync(client, "GET new", "MGET k0 k1 k2 k3 k4 k5 k6 k7 k8"));
+    }
+
+    [SimulatedFact]
+    public async Task WATCH_notices_a_missing_key_that_came_and_went()
+    {
+        var (cluster, client) = await StartAsync();
+        using var other = await cluster.RedisToAsync(1);
+        (string Between, bool Runs)[] stories =
+        [
+            ("SET w 1,DEL w", false), ("DEL w,SET x 1,DEL x", true), ("MULTI,SET w 1,DEL w,EXEC", false), ("SET w 1 PX 5", false),
+            ("SET w 1,RENAME w x", false), ("SELECT 2,SET w 1,DEL w", true),
+            ("SET w 1,DEL w" + string.Concat(Enumerable.Range(0, 9000).Select(static i => $",INCR {i},DEL {i}")), false),
+        ];
+        foreach (var (between, runs) in stories)
+        {
+            Assert.Equal("+OK", await AskAsync(client, "WATCH w"));
+            _ = await AskAsync(other, ["SELECT 1", .. between.Split(',')]);
+            await Claim.PassAsync(0.01);
+            Assert.Equal(runs ? "*[+OK]" : "_", await ExecuteAsync(client, "SET done 1"));
+        }
+    }
+
+    [SimulatedFact]
+    [Trait("Hazard", "34")]
+    public async Task No_long_value_that_was_taken_is_lost_with_its_leader()
+    {
+        var (cluster, first) = await StartAsync();
+        var (leader, job, jobs) = (cluster.LeaderOf(new ShardId(1)), new string('j', 50_000), Enumerable.Range(0, 20));
+        _ = await AskAsync(first, [.. jobs.Select(i => $"SET j{i} {job}")]);
+        using var client = await cluster.RedisToAsync((leader + 1) % 3);
+        Assert.Equal("+OK :0 $0", await AskAsync(client, "SELECT 1", "INCRBY n 0", "GET n"));
+        var taken = AskAsync(client, [.. jobs.SelectMany(static i => new[] { $"GETDEL j{i}", "INCR n" })]);
+        await Claim.PassAsync(0.012 * cluster.World.Random.NextDouble());
+        await cluster[leader].KillAsync();
+        Assert.Equal(string.Join(' ', jobs.Select(i => $"${job} :{i + 1}")), await taken);
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_register_mode_serves_the_sharded_keys_and_refuses_a_database()
+    {
+        var (cluster, client) = await StartAsync();
+        _ = await cluster[0].Changes.SetModeAsync(ShardMode.Quorum, shards: null, false, TimeSpan.FromSeconds(10));
+        Assert.Equal("-ERR -ERR", await AskAsync(client, "SET a 1", "GET a"));
+        Assert.Contains("needs the mode raft", await client.AskAsync("GET", "a"), StringComparison.Ordinal);
+        Assert.Equal(
+            "+OK +OK $1 +OK *[$22 $3] :2", await AskAsync(client, "SELECT 0", "SET a 1", "GET a", "MSET a 22 b 3", "MGET a b", "STRLEN a"));
+    }
+
+    private static async Task<(SimulatedCluster, RedisConnection)> StartAsync(int database = 1, long cacheBytes = long.MaxValue)
+    {
+        var cluster = await SimulatedCluster.StartAsync(
+            3, shards: 1, change: options => options with { Replica = options.Replica with { MaxCacheBytes = cacheBytes } });
+        var client = await cluster.RedisToAsync(0);
+        Assert.Equal("+OK", await client.AskAsync("SELECT", $"{database}"));
+        return (cluster, client);
+    }
+
+    private static async Task<string?> ExecuteAsync(RedisConnection client, params string[] commands)
+    {
+        _ = await AskAsync(client, ["MULTI", .. commands]);
+        return await client.AskAsync("EXEC");
+    }
+
+    // Sends commands together. Errors are cut behind their first word.
+    private static async Task<string> AskAsync(RedisConnection client, params string[] commands)
+    {
+        await client.WriteAsync(string.Concat(commands.Select(static command => RedisConnection.Encode(command.Split(' ')))));
+        var replies = new List<string?>();
+        while (replies.Count < commands.Length)
+        {
+            var reply = await client.ReadAsync();
+            replies.Add(reply is ['-', ..] ? reply.Split(' ')[0] : reply);
+        }
+
+        return string.Join(' ', replies);
+    }
+}

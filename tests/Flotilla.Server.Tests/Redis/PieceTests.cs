@@ -1,0 +1,62 @@
+using Flotilla.Raft.Membership;
+using Flotilla.Server.Tests.Fakes;
+using Flotilla.Shards;
+using Flotilla.Shards.Redis;
+
+namespace Flotilla.Server.Tests.Redis;
+
+/// <summary>What becomes of a pipeline if its shard runs only a part of a piece, or refuses it.</summary>
+public sealed class PieceTests : RedisTest
+{
+    private readonly List<string> _pieces = [];
+
+    [Fact]
+    public async Task Each_slot_gets_one_piece_and_then_what_has_not_run()
+    {
+        Answer(static _ => null, most: 2);
+        var replies = await AskAsync(await StartAsync(), "INCR a", "HLEN b", "STRLEN {a}1", "DECR a", "EXISTS a b");
+        Assert.Equal(":1 :1 :1 :1 :2", replies);
+        Assert.Equal(["incr strlen decr exists", "hlen exists", "decr exists"], _pieces);
+    }
+
+    [Fact]
+    public async Task A_full_shard_still_deletes_and_reads()
+    {
+        Answer(static piece => piece.Contains("incr", StringComparison.Ordinal) ? ResultCode.Overloaded : null);
+        Assert.Equal(":1 -OOM :1", await AskAsync(await StartAsync(), "HLEN a", "INCR a", "HDEL a f"));
+        Assert.Equal(["hlen incr hdel", "hlen hdel"], _pieces);
+    }
+
+    [Theory]
+    [InlineData(ResultCode.TooLarge, "-ERR")]
+    [InlineData(ResultCode.Forbidden, "-NOPERM")]
+    public async Task A_command_that_is_refused_does_not_fail_its_neighbours(ResultCode code, string error)
+    {
+        Answer(piece => piece.Contains("hset", StringComparison.Ordinal) ? code : null);
+        Assert.Equal($":1 {error} :1", await AskAsync(await StartAsync(), "INCR a", "HSET a f v", "DECR a"));
+        Assert.Equal(["incr hset decr", "incr", "hset", "decr"], _pieces);
+    }
+
+    [Fact]
+    public async Task A_piece_whose_outcome_is_unclear_is_never_sent_again()
+    {
+        Answer(static _ => ResultCode.Indeterminate);
+        Assert.Equal("-UNAVAILABLE -UNCERTAIN -CLUSTERDOWN", await AskAsync(await StartAsync(), "GET a", "INCR a", "GET a"));
+        Assert.Single(_pieces);
+    }
+
+    // Every reply is 1.
+    private void Answer(Func<string, ResultCode?> refusal, int most = int.MaxValue)
+    {
+        Probes.Level = FormatLevel.RedisDatabases;
+        Store.OnExecute = (command, _) =>
+        {
+            var commands = RedisBatch.Decode(in command).Commands;
+            _pieces.Add(string.Join(' ', commands.Select(static one => one.Command.Name)));
+            var replies = commands.Take(most).SelectMany(static _ => "\u0004:1\r\n\0"u8.ToArray()).ToArray();
+            return new(refusal(_pieces[^1]) is { } code
+                ? FakeGateway.Answered(code)
+                : FakeGateway.Answered(ResultCode.Ok) with { Result = new(ResultCode.Ok, default, replies) });
+        };
+    }
+}

@@ -1,0 +1,114 @@
+using Flotilla.Raft;
+using Flotilla.Raft.Membership;
+using Flotilla.Shards.Redis;
+using Flotilla.Shards.Tests.Harness;
+using Flotilla.Shards.Tests.Image;
+using Flotilla.Shards.Watching;
+using static Flotilla.Shards.Tests.Harness.Words;
+using static Flotilla.Shards.Tests.Redis.Batches;
+
+namespace Flotilla.Shards.Tests.Redis;
+
+/// <summary>Pieces of pipelines, in a state machine and at replicas.</summary>
+public sealed class PieceTests
+{
+    private readonly LogOf _log = new();
+
+    public PieceTests() => _log.Machine.Level = FormatLevel.RedisDatabases;
+
+    [Fact]
+    public void Watchers_see_every_write_of_a_piece_and_each_has_a_higher_version()
+    {
+        _log.Machine.Events = new EventLog(1 << 20, default);
+        _log.Apply(0, Piece("SET k 1", "INCR k", "GET k", "INCR k"), Command.Put(B("k"), B("4")), Piece("INCR k", "INCR k"));
+        var events = new List<ShardEvent>();
+        Assert.True(_log.Machine.Events.Read(EventPosition.Zero, _log.Machine.LastApplied, default, 1 << 20, 1 << 20, events, out _));
+        Assert.Equal("123456", string.Concat(events.Select(static one => Text(one.Value))));
+        Assert.All(events.Zip(events.Skip(1)), static pair => Assert.True(pair.First.Version.CompareTo(pair.Second.Version) < 0));
+    }
+
+    [Fact]
+    public void A_piece_ends_before_the_command_whose_reply_has_no_room()
+    {
+        var piece = Piece(replyBytes: 50, $"SET k {Long(50)}", "GETDEL k", "SET {k}2 v");
+        Assert.Equal("+OK", Shown(_log.One(0, piece)));
+        Assert.Equal((Long(50), 1L), (_log.Get("k"), _log.Machine.Records.Count));
+    }
+
+    [Theory]
+    [InlineData(11_000)]
+    [InlineData(262_100)]
+    [InlineData(900_000)]
+    [Trait("Hazard", "34")]
+    public void A_stored_reply_is_whole_in_an_image_too(int bytes)
+    {
+        _log.Apply(0, Command.Put(B("k"), B(Long(bytes))));
+        var pop = Piece("GETDEL k", "INCR k").In(_log.Open(0), 1);
+        _log.Apply(0, pop, Piece("INCR k").In(_log.Open(0), 1));
+        var (restored, results) = (Images.Restored(_log.Machine), new List<CommandResult>());
+        restored.Apply(new Entry(restored.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(0, [pop])), results);
+        Assert.Equal($"\"{Long(bytes)}\" :1", Shown(results[0]));
+        Assert.Single(_log.Machine.TakeImage(default, forBackup: true).Sessions);
+    }
+
+    [Fact]
+    public void A_session_with_many_long_replies_gets_no_more_until_its_mark_frees_them()
+    {
+        _log.Apply(0, Command.Put(B("k"), B(Long(1 << 20))));
+        var (session, piece) = (_log.Open(0), Piece("GETEX k"));
+        var kept = Enumerable.Range(1, 10).Count(n => !_log.One(0, piece.In(session, (ulong)n, mark: 1)).Value.IsEmpty);
+        Assert.Equal(5, kept);
+        Assert.Equal(":1", Shown(_log.One(0, Piece("INCR n").In(session, 11, mark: 1))));
+        Assert.False(_log.One(0, piece.In(_log.Open(0), 1)).Value.IsEmpty);
+        Assert.False(_log.One(0, piece.In(session, 12, mark: 12)).Value.IsEmpty);
+    }
+
+    [Fact]
+    [Trait("Hazard", "70")]
+    public void A_log_of_an_earlier_level_takes_none()
+    {
+        var fleet = Fleet.Led(3);
+        fleet.Raise(FormatLevel.RedisCommands);
+        Assert.Equal(ResultCode.NeedsUpgrade, fleet.Result(fleet.Execute(fleet.Leader, Piece("INCR n"))).Code);
+        Assert.Equal(ResultCode.NeedsUpgrade, Read(fleet, fleet.Leader, "GET n").Code);
+    }
+
+    [Fact]
+    public void Reads_need_no_entry_but_a_majority()
+    {
+        var fleet = Fleet.Led(3);
+        fleet.Raise(FormatLevel.RedisDatabases);
+        var leader = fleet.Leader;
+        _ = fleet.Result(fleet.Execute(leader, Piece($"HSET h f v long {Long(900_000)}")));
+        var (end, many) = (leader.Replica!.Raft.Log.LastIndex, Enumerable.Repeat("HLEN h", 50).ToArray());
+        Assert.All(fleet.Nodes, node => Assert.Equal("\"v\" :-1 _", Shown(Read(fleet, node, "HGET h f", "TTL h", "GET {h}2"))));
+        Assert.Equal(string.Join(' ', Enumerable.Repeat(":2", 50)), Shown(Read(fleet, leader, many))); // They take several flushes.
+        Assert.Equal(end, leader.Replica.Raft.Log.LastIndex);
+        Fleet.Isolate(leader);
+        Assert.Equal(ResultCode.NotLeader, Read(fleet, leader, "HLEN h").Code);
+    }
+
+    private static CommandResult Read(Fleet fleet, FleetNode node, params string[] commands)
+    {
+        var id = fleet.NextId();
+        node.Replica!.Read(id, Piece(commands), fleet.Now.PlusMs(5000), fleet.Clock(node));
+        _ = fleet.Step(node);
+        return fleet.Result(id);
+    }
+
+    private static Command Piece(params string[] commands) => Piece(RedisBatch.MaxReplyBytes, commands);
+
+    private static Command Piece(int replyBytes, params string[] commands) =>
+        RedisBatch.Of([.. commands.Select(ArgumentsOf)], [], new(BatchForm.Piece, default, replyBytes)) with { MaxValueBytes = 1 << 20 };
+
+    private static string Shown(CommandResult result)
+    {
+        var (shown, rest) = (new List<string>(), result.Value);
+        while (RedisBatch.TryTakeReply(ref rest, out var reply, out _))
+        {
+            shown.Add(RecordedLine.Shown(reply.Span, isResp3: true));
+        }
+
+        return string.Join(' ', shown);
+    }
+}

@@ -7,15 +7,16 @@
 #   bench/compare.sh                              three rounds, 3 s a point, 1 50 256 clients: 25 minutes
 #   bench/compare.sh --rounds 1 2 64              a quick look: three minutes
 #   bench/compare.sh --systems redis,flotilla     without etcd and Garnet
+#   bench/compare.sh --systems redis,resp,lease   only the Redis port of the leading node, without and with --reads lease
 #
 # Goes on without the systems that are not installed, and says how to get them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-usage() { echo "usage: bench/compare.sh [--rounds N] [--systems etcd,redis,garnet,flotilla] [SECONDS_PER_POINT] [CLIENTS…]" >&2; exit 2; }
+usage() { echo "usage: bench/compare.sh [--rounds N] [--systems etcd,redis,garnet,flotilla,resp,lease] [SECONDS] [CLIENTS…]" >&2; exit 2; }
 
 rounds=3
-systems=etcd,redis,garnet,flotilla
+systems=etcd,redis,garnet,flotilla,lease
 while [[ ${1:-} == -* ]]; do
     case $1 in
         --rounds) rounds=${2:-} ;;
@@ -36,7 +37,7 @@ for system in ${systems//,/ }; do
         etcd) program=etcd how="apt-get install etcd-server" ;;
         redis) program=redis-server how="apt-get install redis-server" ;;
         garnet) program=garnet-server how="dotnet tool install --global garnet-server" ;;
-        flotilla) program=dotnet how="apt-get install dotnet-sdk-10.0" ;;
+        flotilla | resp | lease) program=dotnet how="apt-get install dotnet-sdk-10.0" ;;
         *) usage ;;
     esac
     if command -v $program >/dev/null; then
@@ -53,6 +54,7 @@ flotilla=(dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll)
 work=$(mktemp -d)
 results=$(mktemp)
 pids=()
+http=()
 port=20000
 
 stop() {
@@ -148,17 +150,32 @@ measure_garnet() {
     measure garnet "${server[0]}" load
 }
 
-measure_flotilla() {
-    local http rpc resp cluster="" i way
+# start_flotilla READS: sets http.
+start_flotilla() {
+    local rpc resp cluster="" i
     ports http
     ports rpc
     ports resp
     for i in 0 1 2; do cluster+=",n$i=127.0.0.1:${rpc[i]}"; done
     for i in 0 1 2; do
         start "n$i" "${flotilla[@]}" node --node-id "n$i" --http "127.0.0.1:${http[i]}" --rpc "127.0.0.1:${rpc[i]}" \
-            --resp "127.0.0.1:${resp[i]}" --data-dir "$work/n$i" --initial-cluster "${cluster#,}"
+            --resp "127.0.0.1:${resp[i]}" --data-dir "$work/n$i" --initial-cluster "${cluster#,}" --reads "$1"
     done
     until_ready "for p in ${http[*]}; do curl -fsS http://127.0.0.1:\$p/readyz || exit 1; done"
+}
+
+# measure_resp [READS [SYSTEM]]
+measure_resp() {
+    start_flotilla "${1:-index}"
+    "${load[@]}" flotilla-resp "$(addresses "${http[@]}")" "${pids[0]}" 2 64 >/dev/null # The nodes compile their code.
+    measure "${2:-flotilla-resp}" "${http[*]}" "${clients[@]}"
+}
+
+measure_lease() { measure_resp lease flotilla-resp-lease; }
+
+measure_flotilla() {
+    local way
+    start_flotilla index
     "${load[@]}" flotilla "$(addresses "${http[@]}")" "${pids[0]}" 5 64 >/dev/null # The nodes compile their code.
     for way in flotilla{,-leader,-http,-auto,-resp,-resp-all}; do measure "$way" "${http[*]}" "${clients[@]}"; done
     for way in flotilla{,-http,-resp}; do measure "$way" "${http[*]}" load; done

@@ -31,7 +31,7 @@ if (system == "etcd-leader")
 {
     endpoints = [await EtcdConnection.LeaderAsync(endpoints)];
 }
-else if (system is "flotilla" or "flotilla-leader" or "flotilla-resp" or "flotilla-resp-all")
+else if (system is "flotilla" or "flotilla-leader" or "flotilla-resp" or "flotilla-resp-all" or "flotilla-resp-lease")
 {
     using var asker = new FlotillaClient(new FlotillaClientOptions { Endpoints = endpoints });
     var config = (await asker.ConfigAsync()).Document ?? throw new IOException("the nodes do not answer");
@@ -41,7 +41,7 @@ else if (system is "flotilla" or "flotilla-leader" or "flotilla-resp" or "flotil
         .Select(node => Address(system.Contains("resp", StringComparison.Ordinal) ? node.Resp! : node.Rpc!))];
 }
 
-var speaksRedis = system is "redis" or "garnet" or "flotilla-resp" or "flotilla-resp-all";
+var speaksRedis = system is "redis" or "garnet" or "flotilla-resp" or "flotilla-resp-all" or "flotilla-resp-lease";
 
 // Warms up first: fills caches, and compiles code in client and server.
 if (args[4] == "load")

@@ -9,7 +9,8 @@ internal sealed class Report(IReadOnlyList<Measurement> measurements, TextWriter
     [
         ("etcd", "etcd"), ("etcd-leader", "etcd leader"), ("flotilla", "gRPC"), ("flotilla-leader", "gRPC leader"),
         ("flotilla-http", "HTTP"), ("flotilla-auto", "AutoBatch"), ("redis", "Redis"), ("garnet", "Garnet"),
-        ("flotilla-resp", "RESP leader"), ("flotilla-resp-all", "RESP"), ("stackexchange", "StackExchange.Redis"),
+        ("flotilla-resp", "RESP leader"), ("flotilla-resp-all", "RESP"), ("flotilla-resp-lease", "RESP lease"),
+        ("stackexchange", "StackExchange.Redis"),
         ("flotilla-client", "FlotillaClient"), ("flotilla-database", "FlotillaDatabase"),
     ];
 
@@ -17,6 +18,7 @@ internal sealed class Report(IReadOnlyList<Measurement> measurements, TextWriter
     [
         ("flotilla", "etcd"), ("flotilla-leader", "etcd-leader"), ("flotilla-http", "etcd-leader"), ("flotilla-auto", "etcd-leader"),
         ("flotilla-resp", "redis"), ("flotilla-resp", "garnet"), ("flotilla-resp", "etcd"), ("flotilla-resp-all", "redis"),
+        ("flotilla-resp-lease", "redis"),
         ("flotilla-database", "stackexchange"), ("flotilla-database", "flotilla-client"), ("flotilla-database", "flotilla-auto"),
     ];
 

@@ -166,7 +166,7 @@ start_flotilla() {
 
 # measure_resp [READS [SYSTEM]]
 measure_resp() {
-    start_flotilla "${1:-index}"
+    start_flotilla "${1:-majority}"
     "${load[@]}" flotilla-resp "$(addresses "${http[@]}")" "${pids[0]}" 2 64 >/dev/null # The nodes compile their code.
     measure "${2:-flotilla-resp}" "${http[*]}" "${clients[@]}"
 }
@@ -175,7 +175,7 @@ measure_lease() { measure_resp lease flotilla-resp-lease; }
 
 measure_flotilla() {
     local way
-    start_flotilla index
+    start_flotilla majority
     "${load[@]}" flotilla "$(addresses "${http[@]}")" "${pids[0]}" 5 64 >/dev/null # The nodes compile their code.
     for way in flotilla{,-leader,-http,-auto,-resp,-resp-all}; do measure "$way" "${http[*]}" "${clients[@]}"; done
     for way in flotilla{,-http,-resp}; do measure "$way" "${http[*]}" load; done

@@ -13,14 +13,16 @@ namespace Flotilla.Calls;
 /// <param name="Deadline">When the answer is due.</param>
 public readonly record struct Ask(Command Command, ShardId Shard, bool Stale, bool Forward, Instant Deadline)
 {
+    private readonly object? _page; // Boxed, because every call copies its Ask several times.
+
     /// <summary>The page wanted, of a shard's records; null for a command.</summary>
-    public ScanRequest? Page { get; init; }
+    public ScanRequest? Page { get => (ScanRequest?)_page; init => _page = value; }
 
     /// <summary>Asked before a long value from another node or the disk is kept, with its length; null to keep any. For gets.</summary>
     public Func<int, bool>? TryHold { get; init; }
 
     /// <summary>It may change something.</summary>
-    public bool IsWrite => Page is null && !Command.IsRead;
+    public bool IsWrite => _page is null && !Command.IsRead;
 
     /// <summary>Whether the shard is to be asked as one whose register epoch runs, although the table may say otherwise; null for as the
     /// table says.</summary>

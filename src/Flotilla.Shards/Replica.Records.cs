@@ -120,6 +120,6 @@ public sealed partial class Replica
     {
         Cache?.MaxBytes = Math.Min(Cache.MaxBytes, _options.MaxCacheBytes);
         (_hasFetched, _evictsMore) = (false, Cache?.Evict() == false);
-        Cache?.TakeReads(_output.Reads);
+        Cache?.TakeReads(_output.Reads, warmsUp: !HasUnapplied); // After a start, the log needs the disk first.
     }
 }

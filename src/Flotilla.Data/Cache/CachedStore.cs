@@ -56,10 +56,14 @@ public sealed class CachedStore
     }
 
     /// <summary>Hands out the reads that were requested since the last call, and those that warm the caches up.</summary>
-    public void TakeReads(List<RecordRead> into)
+    public void TakeReads(List<RecordRead> into, bool warmsUp = true)
     {
-        Records.WarmUp();
-        _expiry.WarmUp();
+        if (warmsUp)
+        {
+            Records.WarmUp();
+            _expiry.WarmUp();
+        }
+
         Records.TakeReads(into);
         _expiry.TakeReads(into);
         _staged.TakeReads(into);

@@ -92,6 +92,12 @@ public sealed class RecordCheckpoint : IRecordView
         {
             equal = heads.AsSpan(from).IndexOfAnyExcept(heads[from]) is > 0 and var other ? other : all.Length - from;
             var run = order.AsSpan(from, equal);
+            if (NewestOfOneKey(all, run) is { } newest)
+            {
+                sorted.Add(all[newest]);
+                continue;
+            }
+
             run.Sort(newestFirst);
             for (var i = 0; i < run.Length; i++)
             {
@@ -103,6 +109,23 @@ public sealed class RecordCheckpoint : IRecordView
         }
 
         return sorted;
+    }
+
+    // Null if the changes have several keys. Those of a key that is written often need no sorting.
+    private static int? NewestOfOneKey(Change[] all, ReadOnlySpan<int> run)
+    {
+        var newest = run[0];
+        foreach (var other in run[1..])
+        {
+            if (!all[other].Key.SequenceEqual(all[run[0]].Key))
+            {
+                return null;
+            }
+
+            newest = Math.Max(newest, other);
+        }
+
+        return newest;
     }
 
     // The first change that is not below a key.

@@ -178,6 +178,11 @@ internal static class ListingCommands
             return;
         }
 
+        if (ConnectionCommands.Is(command[0], "flushdb") && await TryFlushAtOnceAsync(client, command))
+        {
+            return;
+        }
+
         var (hasDeleted, problem) = (false, (string?)null);
         foreach (var listing in ToFlush(client, isAll: ConnectionCommands.Is(command[0], "flushall")))
         {
@@ -195,6 +200,25 @@ internal static class ListingCommands
             var failed = Array.Find(answers, static answer => answer.Result.Code is not (ResultCode.Ok or ResultCode.NotFound));
             return failed.Result.Code == ResultCode.Ok ? null : RedisErrors.Of(in failed);
         }
+    }
+
+    /// <summary>False, and without effect, if the database is sharded or large, or if the client may write only a part of it.</summary>
+    private static async ValueTask<bool> TryFlushAtOnceAsync(RedisClient client, RespCommand command)
+    {
+        if (client.Database is null || client.Served.Gate?.HasRight(client.Caller, isWrite: true, client.Prefix.Span) == false)
+        {
+            return false;
+        }
+
+        var flush = RedisBatch.Of([[command[0]]], [], new BatchHead(BatchForm.Transaction, client.Prefix));
+        var answer = await DataRequests.ExecuteAsync(client, flush);
+        if (answer.Result.Code is ResultCode.BadRequest or ResultCode.UnsupportedInMode or ResultCode.NeedsUpgrade)
+        {
+            return false;
+        }
+
+        await (answer.Result.Code == ResultCode.Ok ? client.ReplyOk() : client.Fail(RedisErrors.Of(in answer)));
+        return true;
     }
 
     /// <summary>The client's database, and perhaps the others that it can select and write. Named ones belong to other clients.</summary>

@@ -15,6 +15,8 @@ shard() {
     curl -s "http://127.0.0.1:${http[0]}/raft/status" | sed 's/{"shard":/\n/g' | awk -F, '/"databases"/ { print $1; exit }'
 }
 
+staged() { curl -s "http://127.0.0.1:${http[0]}/config" | awk -F'"records":' '{ print $2 + 0 }'; }
+
 # Writes with eight clients, and counts its runs in the database.
 runs=0
 write() {
@@ -32,7 +34,7 @@ for i in 1 2 3; do write before; done
 
 from=$(shard) began=$SECONDS
 "${flotilla[@]}" remove-shard "$from" "${endpoint[@]}"
-while now=$(shard) && [ "${now:-$from}" = "$from" ]; do write "moving for $((SECONDS - began)) s"; done
+while now=$(shard) && [ "${now:-$from}" = "$from" ]; do write "$((SECONDS - began)) s, $(staged) staged"; done
 echo "moved from shard $from to $now in $((SECONDS - began)) s"
 write after
 echo "$(redis-cli -p $resp -n 1 dbsize) of $((records + 1)) keys"

@@ -97,7 +97,8 @@ internal sealed class Listing
             return null;
         }
 
-        var nothing = _isInDatabase ? ScanRequest.Nothing with { Prefix = _database, From = Behind(_database.Span) } : ScanRequest.Nothing;
+        var nothing = _isInDatabase ? ScanRequest.Nothing with { Prefix = _database, From = RedisDatabase.Behind(_database.Span) }
+            : ScanRequest.Nothing;
         var answer = await _client.Served.Gateway.ScanAsync(
             nothing with { Counts = true, CountsNoDatabases = hasDatabases }, _client.Options with { Slots = Slots });
         return hasDatabases == _client.HasDatabases ? answer : null;
@@ -126,13 +127,12 @@ internal sealed class Listing
         return null;
     }
 
-    /// <summary>The first key behind all that have a database's prefix: '~' follows '}'.</summary>
-    private static byte[] Behind(ReadOnlySpan<byte> prefix) => [.. prefix[..^1], (byte)'~'];
-
     /// <summary>Drops the records of databases. If the page ends within a database, the next one begins behind it.</summary>
     private static ScanAnswer WithoutDatabases(ScanAnswer page) => page with
     {
         Records = [.. page.Records.Where(static record => RedisDatabase.PrefixLength(record.Key.Span) == 0)],
-        Next = page.Next is { } next && RedisDatabase.PrefixLength(next.Span) is > 0 and var end ? Behind(next.Span[..end]) : page.Next,
+        Next = page.Next is { } next && RedisDatabase.PrefixLength(next.Span) is > 0 and var end
+            ? RedisDatabase.Behind(next.Span[..end])
+            : page.Next,
     };
 }

@@ -24,6 +24,8 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots)
     /// <summary>All records of the shard.</summary>
     public ChecksummedStore Store => store;
 
+    public SlotSet Slots { get; } = slots.Slots;
+
     public SlotIndexes Indexes { get; } = new(slots.Slots);
 
     /// <summary>By the slot's index.</summary>

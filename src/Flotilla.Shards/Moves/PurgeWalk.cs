@@ -1,4 +1,5 @@
 using Flotilla.Data;
+using Flotilla.Shards.Redis;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
@@ -39,7 +40,7 @@ internal sealed class PurgeWalk
         Walk = step.Walk;
         Walking ??= Pending;
         At = step.To.ToArray();
-        removal = Remove(Walking, step.From.ToArray(), isLast ? null : At, store, expiry);
+        removal = Remove(Walking, step.From.ToArray(), isLast ? null : EndOfSearch(At, Walking), store, expiry);
         if (isLast)
         {
             Pending = Pending.Except(Walking);
@@ -66,7 +67,15 @@ internal sealed class PurgeWalk
         var unknown = records.VisitKnown([], from, ref keys);
         removes = keys.Hits;
         return unknown?.AsSpan().SequenceEqual(from) == true ? null
-            : new ShardLogEntry.Purge(Walking is null ? Walk + 1 : Walk, from, unknown ?? keys.Key);
+            : new ShardLogEntry.Purge(
+                Walking is null ? Walk + 1 : Walk, from, RedisDatabase.SkipOther(unknown ?? keys.Key, Walking ?? Pending));
+    }
+
+    // A step may end behind a Redis database that stays. Its records need not be read.
+    private static byte[] EndOfSearch(byte[] end, SlotSet slots)
+    {
+        byte[] prefix = [.. end.AsSpan(..^1), (byte)'}'];
+        return end.AsSpan().SequenceEqual(RedisDatabase.SkipOther(prefix, slots)) ? prefix : end;
     }
 
     private static IEnumerable<Pause> Remove(SlotSet slots, byte[] from, byte[]? end, IRecordStore store, ExpiryIndex expiry)

@@ -1,5 +1,6 @@
 using Flotilla.Data;
 using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Shards.Redis;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
@@ -31,7 +32,7 @@ internal sealed class RecordScan(MovingRecords records, SlotSet sent, Action<int
     {
         var visitor = new Visitor(records, sent, chunk, chunkBytes, looks);
         var unknown = records.Store.VisitKnown([], _from, ref visitor);
-        var next = unknown ?? visitor.Next;
+        var next = RedisDatabase.SkipOther(unknown ?? visitor.Next, records.Slots);
         done(looks - visitor.Looks, visitor.Sent);
         (looks, _from, Waits) = (visitor.Looks, next ?? [], unknown is not null);
         records.Unscanned = records.Unscanned is null ? null : next;

@@ -49,20 +49,41 @@ public sealed class LargeSlotTests
         Assert.Equal(Records, target.Copy().Store.Counts.Databases.KeysOf("{redis:1}"u8));
     }
 
+    [Fact]
+    public void Moves_and_purges_of_other_slots_jump_over_a_database()
+    {
+        string[] others = ["a", "{redis:1|", "{redis:1~", "{redis:2}a", "{z}"];
+        var (slots, options) = (SlotSet.Of(others.Select(static key => Slot.Of(B(key)))), Options with { LooksPerStep = 20 });
+        var (source, target) = (new Shard(1, options, [Large, .. slots.Slots()]), new Shard(2, options, []));
+        Fill(source, others);
+        Begin(source, target, slots);
+        var (purges, looked) = (0, 0L);
+        source.Applied = (step, _) => purges += step is ShardLogEntry.Purge ? 1 : 0;
+        Pair.Run(source, target, each: () =>
+            looked = Math.Max(looked, source.Driver!.Progress(source.Machine, default).Sum(static move => move.Looked)));
+        Assert.Equal((Records, others.Length), (source.Machine.Records.Count, target.Machine.Records.Count));
+        Assert.Equal((2, 23), (purges, looked));
+    }
+
+    private static void Fill(Shard shard, params string[] others)
+    {
+        var keys = Enumerable.Range(0, Records).Select(static i => $"{{redis:1}}{i}").Concat(others);
+        shard.Propose(CommandCodec.Encode(1000, [.. keys.Select(static key => Command.Put(B(key), B("v")))]));
+        shard.Commit();
+    }
+
     private static (Shard Source, Shard Target) Begin(MoveOptions options)
     {
         var (source, target) = (new Shard(1, options, [Large]), new Shard(2, options, []));
-        Command[] puts = [.. Enumerable.Range(0, Records).Select(static i => Command.Put(B($"{{redis:1}}{i}"), B("v")))];
-        source.Propose(CommandCodec.Encode(1000, puts));
-        source.Commit();
+        Fill(source);
         Begin(source, target);
         return (source, target);
     }
 
-    private static void Begin(Shard source, Shard target)
+    private static void Begin(Shard source, Shard target, SlotSet? slots = null)
     {
-        source.Propose(ShardLogCodec.Encode(
-            1000, new ShardLogEntry.Begin(source.Group, target.Id, target.Group, source.Machine.Ownership.Slots)));
+        var moving = source.Machine.Ownership.Slots.Only(slots ?? SlotSet.All);
+        source.Propose(ShardLogCodec.Encode(1000, new ShardLogEntry.Begin(source.Group, target.Id, target.Group, moving)));
         source.Commit();
     }
 }

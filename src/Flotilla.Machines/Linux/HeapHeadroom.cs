@@ -19,19 +19,35 @@ internal static class HeapHeadroom
     {
         for (var before = 0L; ;)
         {
-            var (heap, limit, allocated) = (GC.GetGCMemoryInfo(), HeapLimit.Bytes, GC.GetTotalAllocatedBytes());
-
-            // Large arrays can fill the heap without any collection in between.
-            var since = GC.GetTotalMemory(forceFullCollection: false) - (heap.HeapSizeBytes - heap.FragmentedBytes);
-            var room = limit - heap.TotalCommittedBytes - Math.Max(since, Math.Min(limit / 4, MaxBytes));
-            if (room < 0 && heap.TotalCommittedBytes + since - LiveMemory.LastFull().PromotedBytes > limit / 4)
+            var (room, allocated) = (0L, GC.GetTotalAllocatedBytes());
+            try
             {
-                // Only this mode returns the freed regions.
-                GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
+                room = CompactIfFull();
+            }
+            catch (OutOfMemoryException)
+            {
+                // Whoever needs the memory reports that.
             }
 
             Thread.Sleep(allocated - before > BusyBytes && room < 2 * MaxBytes ? BusyPauseMs : IdlePauseMs);
             before = allocated;
         }
+    }
+
+    // Returns by how many bytes the heap could still have grown.
+    private static long CompactIfFull()
+    {
+        var (heap, limit) = (GC.GetGCMemoryInfo(), HeapLimit.Bytes);
+
+        // Large arrays can fill the heap without any collection in between.
+        var since = GC.GetTotalMemory(forceFullCollection: false) - (heap.HeapSizeBytes - heap.FragmentedBytes);
+        var room = limit - heap.TotalCommittedBytes - Math.Max(since, Math.Min(limit / 4, MaxBytes));
+        if (room < 0 && heap.TotalCommittedBytes + since - LiveMemory.LastFull().PromotedBytes > limit / 4)
+        {
+            // Only this mode returns the freed regions.
+            GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
+        }
+
+        return room;
     }
 }

@@ -1,4 +1,3 @@
-using Flotilla.Node.Gateways;
 using Flotilla.Topology;
 
 namespace Flotilla.Node;
@@ -16,7 +15,7 @@ public interface IShardProbes
     int LevelOf(Slot slot);
 
     /// <summary>Begins reads at the replicas of this node; null while a shard does not answer. The caller checks the rights.</summary>
-    LocalReads? BeginReads();
+    ILocalReads? BeginReads();
 
     /// <summary>A shard's records outside Redis databases, and those with an expiry; null if no replica here votes.</summary>
     (long Keys, long Expiring)? CountKeys(ShardId shard);

@@ -10,12 +10,8 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Gateways;
 
-/// <summary>
-/// The Redis commands that one client has waiting, if all only read: one <see cref="RedisRead"/> for each replica of this node. It is used
-/// again and again, so a read needs no call and allocates nothing. It is only a first try: a command that it does not answer becomes a
-/// call. Of each slot it answers the first commands, so they keep their order. One task uses it.
-/// </summary>
-public sealed class LocalReads
+/// <inheritdoc/>
+internal sealed class LocalReads : ILocalReads
 {
     private const int MaxPooled = 256;
     private const int MaxPooledBytes = 32 << 10;
@@ -31,12 +27,10 @@ public sealed class LocalReads
 
     private LocalReads(Source source) => _source = source;
 
-    /// <summary>What is left of a request's time, in milliseconds; 1 at least.</summary>
+    /// <inheritdoc/>
     public int LeftMs => (int)Math.Max(1, _source.TimeoutMs - NodeClock.Now.MsSince(_began));
 
-    /// <summary>Where to add a command for a slot.</summary>
-    /// <param name="slot">The slot.</param>
-    /// <param name="number">Names the result for <see cref="TryTakeReply"/>.</param>
+    /// <inheritdoc/>
     public RedisRead For(Slot slot, out int number)
     {
         var route = _table.Of(slot);
@@ -57,9 +51,7 @@ public sealed class LocalReads
         return _shards[number].Commands!;
     }
 
-    /// <summary>Runs the commands. Await it once; the result means nothing.</summary>
-    /// <param name="prefix">That of their database.</param>
-    /// <param name="replyBytes">The room for each reply, on average.</param>
+    /// <inheritdoc/>
     public ValueTask<bool> RunAsync(ReadOnlyMemory<byte> prefix, int replyBytes)
     {
         (_began, _open) = (NodeClock.Now, _used);
@@ -78,11 +70,11 @@ public sealed class LocalReads
         return _ended.Result;
     }
 
-    /// <summary>Takes the next reply of a replica, and how many records its command has found. False if there is none.</summary>
+    /// <inheritdoc/>
     public bool TryTakeReply(int number, out ReadOnlyMemory<byte> reply, out int found) =>
         RedisBatch.TryTakeReply(ref _shards[number].Replies, out reply, out found);
 
-    /// <summary>Ends its use, after it has run. Its replies become invalid.</summary>
+    /// <inheritdoc/>
     public void Return()
     {
         var bytes = 0;

@@ -51,7 +51,7 @@ internal sealed class ShardProbes : IShardProbes
         : route.Members.Level;
 
     /// <inheritdoc/>
-    public LocalReads? BeginReads() => Outages.Any ? null : Reads.Begin();
+    public ILocalReads? BeginReads() => Outages.Any ? null : Reads.Begin();
 
     /// <inheritdoc/>
     public bool MayWait(ReadOnlySpan<byte> key) => Outages.Any && Outages.IsSilent(_cluster.Table.Of(key));

@@ -1,5 +1,4 @@
 using Flotilla.Node;
-using Flotilla.Node.Gateways;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
@@ -12,7 +11,7 @@ internal sealed partial class Pipeline
     /// <summary>Longer answers are searched and copied in the thread pool.</summary>
     private const int MaxBytesOnLoop = 256 << 10;
 
-    private LocalReads? _reads; // It has the memory of its replies, until they are written.
+    private ILocalReads? _reads; // It has the memory of its replies, until they are written.
     private int _answered; // The commands before it have their answers.
 
     /// <summary>

@@ -46,5 +46,6 @@ internal readonly record struct RecordedResult(ulong Sequence, Slot Slot, Result
 
     /// <summary>Whether a result is one of an execution.</summary>
     public static bool MayBeKept(ResultCode code, int valueBytes) =>
-        code is ResultCode.Ok or ResultCode.NotFound or ResultCode.VersionMismatch or ResultCode.BadRequest && valueBytes <= RedisBatch.MaxResultBytes;
+        code is ResultCode.Ok or ResultCode.NotFound or ResultCode.VersionMismatch or ResultCode.BadRequest
+        && valueBytes <= RedisBatch.MaxResultBytes;
 }

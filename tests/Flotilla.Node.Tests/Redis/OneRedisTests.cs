@@ -54,6 +54,7 @@ public sealed class OneRedisTests
     }
 
     [SimulatedFact]
+    [Trait("Hazard", "75")]
     public async Task WATCH_notices_a_missing_key_that_came_and_went()
     {
         var (cluster, client) = await StartAsync();
@@ -75,6 +76,7 @@ public sealed class OneRedisTests
 
     [SimulatedFact]
     [Trait("Hazard", "34")]
+    [Trait("Hazard", "74")]
     public async Task No_long_value_that_was_taken_is_lost_with_its_leader()
     {
         var (cluster, first) = await StartAsync();

@@ -1,7 +1,6 @@
 using System.Text;
 using Flotilla.Contracts;
 using Flotilla.Node;
-using Flotilla.Node.Gateways;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Server.Redis;
 using Flotilla.Server.Requests;
@@ -76,7 +75,7 @@ public abstract class RedisTest : IAsyncDisposable
 
         public int LevelOf(Slot slot) => Level;
 
-        public LocalReads? BeginReads() => null;
+        public ILocalReads? BeginReads() => null;
 
         public bool MayWait(ReadOnlySpan<byte> key) => Ascii.Equals(key, "dead");
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Moves a Redis database to another shard of three nodes while clients write to it. Needs redis-tools, and 15 GB of disk.
 #
-#   bench/database-move.sh [RECORDS [BYTES]]      default: 1,048,576 values of 1 KiB. NO_BUILD=1 uses the last build.
+#   bench/database-move.sh [RECORDS [BYTES [NODE_FLAG...]]]   default: 1,048,576 values of 1 KiB. NO_BUILD=1 uses the last build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 [ -n "${NO_BUILD:-}" ] || dotnet build -c Release -v q -nologo src/Flotilla.Cli >&2
@@ -26,7 +26,7 @@ write() {
 
 members="n1=127.0.0.1:${rpc[0]},n2=127.0.0.1:${rpc[1]},n3=127.0.0.1:${rpc[2]}"
 for i in 0 1 2; do
-    start_node $i --initial-cluster "$members" --shards 2 --memory 1GiB --resp "127.0.0.1:$((resp + i))"
+    start_node $i --initial-cluster "$members" --shards 2 --memory 1GiB --resp "127.0.0.1:$((resp + i))" "${@:3}"
 done
 until_serving "$EPOCHREALTIME" >/dev/null
 echo "load: $(PREFIX='{redis:1}' STRIDE=1 each_record set "$records" "$bytes"), after $SECONDS s"

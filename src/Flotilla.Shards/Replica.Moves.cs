@@ -89,6 +89,9 @@ public sealed partial class Replica
     /// <summary>The room that the records of a slot take, in bytes.</summary>
     public long BytesOf(Slot slot) => _machine.Store.Counts.BytesOf(slot);
 
+    /// <summary>The number of records in some slots.</summary>
+    public long RecordsIn(SlotSet slots) => _machine.Store.Counts.Of(slots, ScanRequest.Nothing) ?? 0;
+
     /// <summary>A large slot is moving away. Another leader would have to send it again.</summary>
     public bool SendsLargeSlot =>
         !Ownership.Leaving.IsEmpty && Ownership.Leaving.Slots().Any(slot => _options.Moves.IsLarge(slot, _machine.Store));

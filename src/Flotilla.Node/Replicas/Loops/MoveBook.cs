@@ -94,7 +94,6 @@ internal sealed class MoveBook
         }
 
         var driven = replica.MoveStatus().ToDictionary(static p => p.Id.Begin);
-        var slots = Math.Max(1, ownership.Slots.Count);
         return
         [
             .. ownership.Outgoing.Take(DescriptorCodec.MaxMoves).Select(move =>
@@ -105,7 +104,7 @@ internal sealed class MoveBook
                     PhaseOf(move.Phase, known.Stage),
                     move.Slots.Count,
                     (ulong)known.RecordsSent,
-                    (ulong)(replica.Records.Count * move.Slots.Count / slots),
+                    (ulong)replica.RecordsIn(move.Slots.Slots),
                     (ulong)known.BytesSent,
                     BeganMs(new MoveId(ownership.Group, move.Begin)));
             }),

@@ -43,11 +43,12 @@ public sealed partial class StateMachine
 
                 if (_sessions.Admits(key, once, slot, LogTimeMs, out var answer))
                 {
-                    var isWhole = RedisBatch.FormOf(in command) > BatchForm.Earlier;
-                    answer = isWhole ? Run(in command, version, _sessions.RoomOf(key)) : Execute(in command, version, wanted: true);
+                    var (isWhole, bytes) = (RedisBatch.FormOf(in command) > BatchForm.Earlier, 0);
+                    answer = isWhole ? Run(in command, version, _sessions.RoomOf(key), out bytes) : Execute(command, version, wanted: true);
                     if (_redisBatch is null)
                     {
-                        _sessions.Record(key, once, slot, isWhole ? answer : answer with { Value = RedisBatch.Kept(in answer) });
+                        var stored = isWhole ? answer.Value[..Math.Min(bytes, answer.Value.Length)] : RedisBatch.Kept(in answer);
+                        _sessions.Record(key, once, slot, answer with { Value = stored });
                     }
                 }
 
@@ -106,7 +107,7 @@ public sealed partial class StateMachine
             case CommandKind.Atomic:
                 return ExecuteAll(in command, version);
             case CommandKind.RedisBatch:
-                return Run(in command, version, RedisBatch.MaxReplyBytes);
+                return Run(in command, version, RedisBatch.MaxReplyBytes, out _);
             case CommandKind.Check:
                 return Matches(in command, out var found) || found.Version == command.Expected // no version, and no record
                     ? CommandResult.Of(ResultCode.Ok)

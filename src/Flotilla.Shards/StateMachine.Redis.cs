@@ -34,8 +34,10 @@ public sealed partial class StateMachine
         || (_rangeFits = _changes.FetchRange(batch.Head.Prefix.Span)) is not null;
 
     // Begins or continues a batch whose session has room for so many bytes of replies. The result means nothing if the batch pauses.
-    private CommandResult Run(in Command command, Version version, int room)
+    // Only the replies up to the last change must be stored. A retry takes the other commands as not run, which is as good.
+    private CommandResult Run(in Command command, Version version, int room, out int storedBytes)
     {
+        storedBytes = int.MaxValue;
         if (_redisBatch is null)
         {
             var batch = RedisBatch.Decode(in command);
@@ -44,14 +46,14 @@ public sealed partial class StateMachine
                 return refusal;
             }
 
-            _redisBatch = new RunningBatch(this, batch, version, command.MaxValueBytes, Math.Min(room, batch.Head.ReplyBytes));
+            _redisBatch = new RunningBatch(this, batch, version, command.MaxValueBytes, room);
         }
 
         do
         {
             if (_redisBatch.RunNext() is { } result)
             {
-                _redisBatch = null;
+                (storedBytes, _redisBatch) = (result.Code == ResultCode.Ok ? _redisBatch.StoredBytes : storedBytes, null);
                 _changes.Clear();
                 return result;
             }
@@ -87,6 +89,9 @@ public sealed partial class StateMachine
 
         public DecodedBatch Batch => batch;
 
+        /// <summary>The bytes of the result up to the reply of the last change.</summary>
+        public int StoredBytes { get; private set; }
+
         public long NowMs => machine.LogTimeMs;
 
         public int MaxValueBytes => maxValueBytes;
@@ -103,14 +108,16 @@ public sealed partial class StateMachine
             }
 
             var reply = Execute(isCut: !isWhole && _writtenBytes > RedisBatch.MaxWrittenBytes);
-            if (isWhole && reply.IsTooLong)
+            var hasChanged = machine._changes.Count > 0;
+            if (isWhole && (reply.IsTooLong || (hasChanged && reply.KeptBytes + reply.Length > room)))
             {
-                return room == RedisBatch.MaxReplyBytes && (!isPiece || _next == 0)
+                return reply.IsTooLong && batch.Head.ReplyBytes == RedisBatch.MaxReplyBytes && (!isPiece || _next == 0)
                     ? Exceeded(RepliesTooMuch)
                     : new CommandResult(ResultCode.Ok, _version, isPiece ? reply.Kept : default);
             }
 
             reply.Keep(isPiece ? _found : null);
+            StoredBytes = hasChanged ? reply.Kept.Length : StoredBytes;
             if (++_next == batch.Commands.Count || (isPiece && _writtenBytes > RedisBatch.MaxBytes))
             {
                 machine.Decide(_version);
@@ -136,7 +143,7 @@ public sealed partial class StateMachine
         public List<ReadOnlyMemory<byte>> AllKeys()
         {
             var keys = machine._changes.KeysOf(batch.Head.Prefix, NowMs);
-            machine.EntryWork += (keys.Count + machine._changes.Count) * Work.OfRemoval;
+            machine.EntryWork += (machine._changes.Count + keys.Sum(static key => (long)key.Length)) * Work.OfCommand;
             return keys.ConvertAll(key => key[batch.Head.Prefix.Length..]);
         }
 
@@ -158,12 +165,12 @@ public sealed partial class StateMachine
             if (isCut)
             {
                 // As earlier releases do. Leaders of this one propose no such batch (RedisBatchCost.MayBeCut).
-                call.Reply.Begin(room - call.Reply.KeptBytes);
+                call.Reply.Begin(batch.Head.ReplyBytes - call.Reply.KeptBytes);
                 call.Reply.Error("ERR the transaction has written too much, so this command was not executed");
             }
             else
             {
-                _ = call.TryRun(command, arguments, room - call.Reply.KeptBytes);
+                _ = call.TryRun(command, arguments, batch.Head.ReplyBytes - call.Reply.KeptBytes);
             }
 
             machine.EntryWork += Work.OfCommand + Work.OfRecords(_touchedBytes, arguments.Length);

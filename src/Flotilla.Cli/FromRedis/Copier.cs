@@ -65,12 +65,21 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
     private async Task RefuseRecordsAsync()
     {
         var matching = RedisDatabase.KeyOf(prefix, Glob.PrefixOf(source.Match));
-        if ((await retries.ReadAsync(() => client.ListAsync(matching, 1, null, retries.Stop))).Items is [var first])
+        string? cursor = null;
+        do
         {
-            throw new CopyException(
-                $"this cluster holds records, {Findings.Show(RecordBytes.KeyOf(first))} for one. Nothing was written. "
-                + "--force replaces records that have the same keys as in Redis");
+            var page = await retries.ReadAsync(() => client.ListAsync(matching, cursor is null ? 1 : 1000, cursor, retries.Stop));
+            var keys = page.Items.Select(RecordBytes.KeyOf);
+            if (keys.FirstOrDefault(key => !prefix.IsEmpty || RedisDatabase.PrefixLength(key) == 0) is { } first)
+            {
+                throw new CopyException(
+                    $"this cluster holds records, {Findings.Show(first)} for one. Nothing was written. "
+                    + "--force replaces records that have the same keys as in Redis");
+            }
+
+            cursor = page.Cursor;
         }
+        while (cursor is not null);
     }
 
     // Returns the place behind the round; null if no keys are left.

@@ -19,6 +19,7 @@ namespace Flotilla.Node.Gateways;
 internal sealed class Gateway : IGateway, IDisposable
 {
     private const int MaxPageRecords = 10_000;
+    private const int LongResultBytes = 12 << 10;
 
     // A page of each shard must fit into a frame between nodes.
     private const int MaxPageBytes = 4 << 20;
@@ -310,9 +311,17 @@ internal sealed class Gateway : IGateway, IDisposable
         return _cluster.WithMissing(why, route);
     }
 
-    private Answer ToAnswer(in Command command, Instant began, in Outcome outcome, CallOptions options) =>
-        ToAnswer(
-            command.IsRead, _cluster.Table.Of(command.Key.Span), began, in outcome, options, RedisBatch.CountOf(command, outcome.Result));
+    private Answer ToAnswer(in Command command, Instant began, in Outcome outcome, CallOptions options)
+    {
+        if (command.Kind == CommandKind.RedisBatch && outcome.Result.Value.Length > LongResultBytes)
+        {
+            // Every replica stores the result until the session's next write. This one never has an effect.
+            _ = _runner.RunAsync(CallOf(Command.CompareAndDelete(command.Key, Data.Version.Never), CallOptions.Default, NodeClock.Now));
+        }
+
+        var requests = RedisBatch.CountOf(in command, outcome.Result);
+        return ToAnswer(command.IsRead, _cluster.Table.Of(command.Key.Span), began, in outcome, options, requests);
+    }
 
     private Answer ToAnswer(bool isRead, ShardRoute? route, Instant began, in Outcome outcome, CallOptions options, int requests = 1)
     {

@@ -27,7 +27,8 @@ internal sealed partial class Pipeline
 
         foreach (ref readonly var command in Commands)
         {
-            if (command.Data.IsWrite || command.Way != Way.Piece || command.IsAnswered)
+            if (command.Data.IsWrite || command.Way != Way.Piece || command.IsAnswered || command.Count > RedisBatch.MaxArguments
+                || (_client.Served.Gate is not null && !_client.HasRights(in command)))
             {
                 return default;
             }
@@ -67,11 +68,12 @@ internal sealed partial class Pipeline
         await _client.FlushAsync(); // Finished replies must not wait for a shard.
         _ = await ReadHereAsync();
         TakeReads();
+        var leftMs = _reads?.LeftMs ?? 0;
         await ReplyAsync();
-        for (var isFirst = true; _written < _commands.Count; isFirst = false)
+        for (; _written < _commands.Count; leftMs = 0)
         {
             await _client.FlushAsync();
-            var options = _client.Options with { TimeoutMs = isFirst ? _reads?.LeftMs ?? 0 : 0 };
+            var options = _client.Options with { TimeoutMs = leftMs };
             await (_commands[_answered].Way == Way.Long || PlainRequests.IsByItself(in Commands[_answered])
                 ? RunByItselfAsync()
                 : RunRoundAsync(options));

@@ -1,3 +1,4 @@
+using Flotilla.Shards;
 using Flotilla.Shards.Redis;
 using Flotilla.Topology;
 using Flotilla.Wire.Resp;
@@ -40,15 +41,16 @@ internal sealed partial class RedisClient
     /// <inheritdoc cref="Node.IShardProbes.LevelOf"/>
     public int LevelOf(Slot slot) => Served.Probes?.LevelOf(slot) ?? 0;
 
-    /// <summary>Whether all keys of a command may be written, and all other arguments be strings.</summary>
+    /// <summary>Whether all keys of a command are valid, and all other arguments could be strings.</summary>
     public bool HasUsualSizes(in QueuedCommand command)
     {
         var (options, prefix, count) = (_server.Options, Prefix.Length, command.Count);
+        var longestKey = command.Data.MayAdd ? options.MaxKeyBytes : ReplicaOptions.LongestKeyBytes;
         for (var i = 1; i < count; i++)
         {
             var argument = command[i];
             if (command.Entry.IsKey(i, count)
-                ? prefix + argument.Length == 0 || prefix + argument.Length > options.MaxKeyBytes
+                ? prefix + argument.Length == 0 || prefix + argument.Length > longestKey
                 : argument.Length > options.MaxValueBytes || RecordTypes.Of(argument.Span) != RecordType.String)
             {
                 return false;
@@ -76,5 +78,18 @@ internal sealed partial class RedisClient
         }
 
         return true;
+    }
+
+    private string? CopyRefusal(RedisCommand entry, RespCommand command)
+    {
+        for (var i = 4; entry.Name == "copy" && Database is not null && i < command.Count; i++)
+        {
+            if (ConnectionCommands.Is(command[i - 1], "db") && RespInteger.TryParse(command[i].Span, out var to) && to != DatabaseNumber)
+            {
+                return "ERR COPY stays within its database";
+            }
+        }
+
+        return null;
     }
 }

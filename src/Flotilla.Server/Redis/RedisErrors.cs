@@ -45,8 +45,8 @@ internal static class RedisErrors
     /// <summary>For the answer to commands that run on the replicas.</summary>
     public static string OfRedisBatch(RedisClient client, in Answer answer, bool isTransaction = false) => answer.Result.Code switch
     {
-        ResultCode.BadRequest when answer.Result.Value.IsEmpty => "ERR a key must not be empty, and a transaction has at most "
-            + $"{RedisBatch.MaxCommands} commands and {RedisBatch.MaxArguments} arguments; nothing was written",
+        ResultCode.BadRequest when answer.Result.Value.IsEmpty => "ERR a key must not be empty, and a command or transaction has at most "
+            + $"{RedisBatch.MaxArguments} arguments, and {RedisBatch.MaxOfDatabase} of KEYS, DBSIZE and FLUSHDB; nothing was written",
         ResultCode.BadRequest when isTransaction => $"EXECABORT Transaction discarded because of: {Shown(answer.Result.Value)}",
         ResultCode.BadRequest => $"ERR {Shown(answer.Result.Value)}; nothing was written",
         ResultCode.UnsupportedInMode when client.Database is { } database =>

@@ -171,7 +171,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
             command.Way = Way.Alone;
         }
         else if (isSharded && (code is ResultCode.NeedsUpgrade or ResultCode.UnsupportedInMode
-            || (isUnfit && code != ResultCode.Forbidden && command.Data.Joining != Joining.None)))
+            || (isUnfit && code != ResultCode.Forbidden && (command.Data.Joining != Joining.None || !command.Data.IsWrite))))
         {
             command.Way = Way.Plain;
         }

@@ -29,7 +29,7 @@ internal sealed class SessionTable
     /// <summary>The most expired sessions that one entry removes. The others already count as expired.</summary>
     public const int MaxExpiredPerEntry = 256;
 
-    private const long LongBytesPerResult = 16;
+    private const long LongBytesPerResult = 128;
 
     private readonly Dictionary<SessionKey, TimedSession> _byKey = [];
 
@@ -146,11 +146,10 @@ internal sealed class SessionTable
 
     /// <summary>
     /// The most bytes of Redis replies that an open session can store for its next write. The limit is for each session, so that the
-    /// results of a dead client stop no other.
+    /// results of a dead client stop no other. It is seldom reached, since a gateway frees each long reply at once.
     /// </summary>
     public int RoomOf(SessionKey key) =>
-        _byKey[key].Session is var session
-        && session.LongBytes < Math.Min(session.Terms.MaxResults * LongBytesPerResult, RedisBatch.MaxBytes)
+        _byKey[key].Session is var session && session.LongBytes < session.Terms.MaxResults * LongBytesPerResult
             ? RedisBatch.MaxReplyBytes
             : RecordedResult.MaxValueBytes;
 

@@ -74,7 +74,7 @@ public sealed record DataCommand : CommandSpec
     public bool IsOfDatabase => FirstKey == 0;
 
     /// <summary>Whether it may add a record. RENAME does so too, although it needs no more memory.</summary>
-    internal bool MayAdd => Flags.HasFlag(DataFlags.Grows) || (IsWrite && LastKey > FirstKey);
+    public bool MayAdd => Flags.HasFlag(DataFlags.Grows) || (IsWrite && LastKey > FirstKey);
 
     /// <summary>Runs the command, and writes its reply.</summary>
     internal Action<DataRun> Run { get; }

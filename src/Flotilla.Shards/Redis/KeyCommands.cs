@@ -64,11 +64,10 @@ internal static class KeyCommands
                 case "REPLACE":
                     replaces = true;
                     break;
-                case "DB" when call.Records.IsDatabase:
-                    _ = call.Fail("ERR COPY stays within its database: leave DB out");
-                    return;
                 case "DB" when at < call.Count - 1:
-                    if (!call.TryInteger(call[++at], out var database) || !(database == 0 || call.Fail("ERR DB index is out of range")))
+                    // Only the node of a client knows by which number it names its database.
+                    if (!call.TryInteger(call[++at], out var database)
+                        || !(database == 0 || call.Records.IsDatabase || call.Fail("ERR DB index is out of range")))
                     {
                         return;
                     }

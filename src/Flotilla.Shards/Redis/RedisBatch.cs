@@ -25,6 +25,9 @@ public static class RedisBatch
     /// <summary>The most commands.</summary>
     public const int MaxCommands = 1000;
 
+    /// <summary>The most of them that work on a whole database.</summary>
+    public const int MaxOfDatabase = 8;
+
     /// <summary>The most arguments of all commands together, with their names.</summary>
     public const int MaxArguments = 50_000;
 
@@ -160,6 +163,7 @@ public static class RedisBatch
 
         var (form, prefix, _) = decoded.Head;
         if ((form != BatchForm.Earlier && batch.WriteIdentity is WriteIdentity.ByKey)
+            || (!prefix.IsEmpty && decoded.Commands.Count(static one => one.Command.IsOfDatabase) > MaxOfDatabase)
             || (batch.IsRead && (form != BatchForm.Piece || decoded.Commands.Any(static one => one.Command.IsWrite))))
         {
             return ResultCode.BadRequest;

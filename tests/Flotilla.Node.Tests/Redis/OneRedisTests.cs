@@ -18,6 +18,12 @@ public sealed class OneRedisTests
             await AskAsync(client, [.. pairs.SelectMany(static i => new[] { $"SET k{i % 7} {i}", $"GET k{i % 7}" })]));
         Assert.InRange(await LastIndexAsync() - before, 1UL, 3UL);
 
+        // A second entry frees a long stored reply.
+        Assert.Equal(":20001 _", await AskAsync(client, "SETRANGE long 20000 x", "GET none"));
+        before = await LastIndexAsync();
+        _ = await AskAsync(client, "GETDEL long");
+        Assert.Equal(before + 2, await LastIndexAsync());
+
         async Task<ulong> LastIndexAsync()
         {
             await Claim.PassAsync(1);
@@ -32,9 +38,12 @@ public sealed class OneRedisTests
         Assert.Equal(":1 +OK *[_ $2 $1] +OK $e", await AskAsync(client, "MSETNX a 1 b 2", "RENAME a c", "MGET a b c", "SET  e", "GET "));
         Assert.Equal("1", await cluster[1].Gateway.ReadAsync("{redis:1}c"));
         Assert.Equal(":1 *[$0 *[$f $v]]", await AskAsync(client, "HSET h f v", "HSCAN h 0 MATCH f*"));
+        Assert.Equal(":1 -ERR", await AskAsync(client, "COPY c d DB 1", "COPY c e DB 0"));
+        Assert.StartsWith("-ERR", await ExecuteAsync(client, [.. Enumerable.Repeat("DBSIZE", 9)]), StringComparison.Ordinal);
         Assert.Equal("+OK -ERR -EXECABORT", await AskAsync(client, "MULTI", "SELECT 2", "EXEC"));
         Assert.Equal("+OK +OK _ +OK -CROSSSLOT", await AskAsync(client, "WATCH c", "SELECT 2", "GET c", "MULTI", "EXEC"));
         Assert.Equal("+RESET _", await AskAsync(client, "RESET", "GET c"));
+        Assert.Equal("*[_ _]", await AskAsync(client, $"MGET a {new string('k', 5000)}"));
         Assert.Contains("--resp-database", await client.AskAsync("RENAME", "a", "b"), StringComparison.Ordinal);
     }
 

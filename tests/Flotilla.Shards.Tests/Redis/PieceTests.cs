@@ -55,12 +55,19 @@ public sealed class PieceTests
     public void A_session_with_many_long_replies_gets_no_more_until_its_mark_frees_them()
     {
         _log.Apply(0, Command.Put(B("k"), B(Long(1 << 20))));
-        var (session, piece) = (_log.Open(0), Piece("GETEX k"));
-        var kept = Enumerable.Range(1, 10).Count(n => !_log.One(0, piece.In(session, (ulong)n, mark: 1)).Value.IsEmpty);
-        Assert.Equal(5, kept);
-        Assert.Equal(":1", Shown(_log.One(0, Piece("INCR n").In(session, 11, mark: 1))));
+        var (session, piece) = (_log.Open(0, SessionTerms.Default with { MaxResults = 20_000 }), Piece("GETEX k EX 100"));
+        Assert.Equal(3, Enumerable.Range(1, 9).Count(n => !_log.One(0, piece.In(session, (ulong)n, mark: 1)).Value.IsEmpty));
+        Assert.Equal($":1 \"{Long(1 << 20)}\"", Shown(_log.One(0, Piece("INCR n", "GET k").In(session, 11, mark: 1))));
         Assert.False(_log.One(0, piece.In(_log.Open(0), 1)).Value.IsEmpty);
         Assert.False(_log.One(0, piece.In(session, 12, mark: 12)).Value.IsEmpty);
+    }
+
+    [Fact]
+    public void A_retry_takes_the_commands_behind_the_last_change_as_not_run()
+    {
+        var piece = Piece("GET n", "INCR n", "SETNX n 5", "GET n").In(_log.Open(0), 1);
+        Assert.Equal("_ :1 :0 \"1\"", Shown(_log.One(0, piece)));
+        Assert.Equal("_ :1", Shown(_log.One(0, piece)));
     }
 
     [Fact]

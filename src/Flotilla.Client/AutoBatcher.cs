@@ -2,7 +2,7 @@ namespace Flotilla.Client;
 
 /// <summary>
 /// Sends concurrent calls together (<see cref="FlotillaClientOptions.AutoBatch"/>). A call is sent at once if no other is under
-/// way. Calls made before that one is answered are sent as one batch. Thread-safe.
+/// way. Calls made before that one is answered are sent as one batch, or earlier if they are many. Thread-safe.
 /// </summary>
 internal sealed class AutoBatcher : IDisposable
 {

@@ -12,6 +12,10 @@ internal sealed class WaitingCalls : IDisposable
     // If a batch waits for a dead leader, the calls behind it must not lose their time too.
     private const int LongestWaitMs = 50;
 
+    // So many calls are worth a batch. Sent ahead of their turn, they keep the node working while the earlier ones wait for its disk.
+    private const int FullBatch = 64;
+    private const int MostAhead = 3;
+
     private readonly Lock _gate = new();
     private readonly Queue<WaitingCall> _calls = new();
     private readonly Action<WaitingCalls, int, WaitingCall[]> _send;
@@ -19,6 +23,7 @@ internal sealed class WaitingCalls : IDisposable
     private bool _clockRuns;
     private bool _isBusy;
     private int _turn;
+    private int _ahead; // batches during this turn
 
     /// <summary>Creates an empty queue.</summary>
     /// <param name="time">The clock.</param>
@@ -35,6 +40,8 @@ internal sealed class WaitingCalls : IDisposable
     /// <param name="turn">The turn to end when a call that is sent at once is answered.</param>
     public WaitingCall? Add(in BatchCommand command, long started, out int turn)
     {
+        WaitingCall call;
+        WaitingCall[] batch;
         lock (_gate)
         {
             turn = _turn;
@@ -44,11 +51,18 @@ internal sealed class WaitingCalls : IDisposable
                 return null;
             }
 
-            var call = new WaitingCall(command.Copied(), started);
+            call = new WaitingCall(command.Copied(), started);
             _calls.Enqueue(call);
             StartClock();
-            return call;
+            (batch, _ahead) = _calls.Count >= FullBatch && _ahead < MostAhead ? (TakeBatch(), _ahead + 1) : ([], _ahead);
         }
+
+        if (batch.Length > 0)
+        {
+            _send(this, turn - 1, batch); // Its answer ends no turn.
+        }
+
+        return call;
     }
 
     /// <summary>Ends a turn, and sends the waiting calls. Does nothing if the turn has already ended.</summary>
@@ -62,7 +76,7 @@ internal sealed class WaitingCalls : IDisposable
                 return;
             }
 
-            turn = ++_turn;
+            (turn, _ahead) = (++_turn, 0);
             while (TakeBatch() is { Length: > 0 } batch)
             {
                 batches.Add(batch);

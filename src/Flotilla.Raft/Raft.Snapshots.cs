@@ -275,9 +275,10 @@ public sealed partial class Raft
         var keepsNewest = SavedIndex > CheckpointIndex || (Sendable is not null && IsSnapshotAwaited(_options.SnapshotTimeoutMs));
         for (var i = _snapshots.Count - (keepsNewest ? 2 : 1); i >= 0; i--)
         {
-            if (!_followers.Exists(follower => follower.Transfer?.Snapshot == _snapshots[i]))
+            var snapshot = _snapshots[i];
+            if (!_followers.Exists(follower => follower.Transfer?.Snapshot == snapshot))
             {
-                _effects.Add(new Effect.DropSnapshot(_snapshots[i]));
+                _effects.Add(new Effect.DropSnapshot(snapshot));
                 _snapshots.RemoveAt(i);
             }
         }

@@ -339,9 +339,9 @@ public sealed partial class Replica
 
     private void CarryOut(IReadOnlyList<Effect> effects)
     {
-        foreach (var effect in effects)
+        for (var i = 0; i < effects.Count; i++)
         {
-            switch (effect)
+            switch (effects[i])
             {
                 case Effect.Commit:
                     break; // Apply reads the commit index itself.
@@ -354,7 +354,7 @@ public sealed partial class Replica
                     _unsupported.Answered(failed.Id, null);
                     break;
                 default:
-                    _output.Effects.Add(effect);
+                    _output.Effects.Add(effects[i]);
                     break;
             }
         }

@@ -101,7 +101,7 @@ internal sealed class WaitingWrites(ReplicaOptions options)
 
         if (now >= EarliestDeadline)
         {
-            Refuse((_, end) => end <= now ? CommandResult.Of(AwaitsDisk ? ResultCode.Overloaded : ResultCode.NoQuorum) : null, output);
+            RefuseLate(now, output);
         }
 
         if (raft.Role == Raft.Role.Leader && (AwaitsDisk || (raft.PersistsUnderWay > 0 && _gatheredBytes < options.MaxEntryBytes)))
@@ -254,6 +254,9 @@ internal sealed class WaitingWrites(ReplicaOptions options)
         Expire(_proposed, now, output);
         Expire(_held, now, output);
     }
+
+    private void RefuseLate(Instant now, ReplicaOutput output) =>
+        Refuse((_, end) => end <= now ? CommandResult.Of(AwaitsDisk ? ResultCode.Overloaded : ResultCode.NoQuorum) : null, output);
 
     private void Expire(Queue<ProposedEntry> entries, Instant now, ReplicaOutput output)
     {

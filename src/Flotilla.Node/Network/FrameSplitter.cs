@@ -13,6 +13,7 @@ internal sealed class FrameSplitter(ulong clusterId)
     private const int FrameBytes = 2 << 20;
 
     private readonly PeerFrame _part = new();
+    private readonly Wire.Protos.PeerFrame _encoded = new();
     private int _bytes;
 
     /// <summary>
@@ -25,7 +26,7 @@ internal sealed class FrameSplitter(ulong clusterId)
         _part.ClusterId = clusterId;
         if (Measure(frame) <= FrameBytes)
         {
-            stream.Write(PeerCodec.ToProto(frame));
+            PeerCodec.Write(frame, _encoded, stream);
             await stream.FlushAsync();
             return;
         }
@@ -139,7 +140,7 @@ internal sealed class FrameSplitter(ulong clusterId)
     {
         if (!_part.IsEmpty)
         {
-            stream.Write(PeerCodec.ToProto(_part));
+            PeerCodec.Write(_part, _encoded, stream);
             _part.Clear();
             await stream.FlushAsync();
         }

@@ -100,8 +100,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
         if (refusal is null && found!.Subcommands.Count > 0 && command.Count > 1)
         {
             var whole = found;
-            found = whole.Subcommands.FirstOrDefault(
-                sub => Ascii.EqualsIgnoreCase(command[1].Span, sub.Name.AsSpan(whole.Name.Length + 1)));
+            found = whole.FindSubcommand(command[1]);
             refusal = found is null ? RedisErrors.UnknownSubcommand(whole.Name, command[1])
                 : found.Accepts(command.Count) ? null : DataErrors.WrongCount(found.Name);
         }
@@ -111,6 +110,9 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
 
     /// <summary>Finds a command by its name in any case; null if there is none.</summary>
     public static RedisCommand? Find(ReadOnlySpan<byte> name) => Table.Find(name);
+
+    private RedisCommand? FindSubcommand(ReadOnlyMemory<byte> word) =>
+        Subcommands.FirstOrDefault(sub => Ascii.EqualsIgnoreCase(word.Span, sub.Name.AsSpan(Name.Length + 1)));
 
     private static ValueTask RunsElsewhere(RedisClient client, RespCommand command) =>
         throw new InvalidOperationException("A replica or a subcommand runs this command.");

@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using System.Numerics;
+using System.Runtime.CompilerServices;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.ExactlyOnce;
@@ -61,6 +62,7 @@ internal ref struct Digest128
     }
 
     /// <summary>Adds a word.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public void Add(ulong word)
     {
         _v3 ^= word;
@@ -73,13 +75,15 @@ internal ref struct Digest128
     /// <summary>Adds the number of bytes, then the bytes, padded with zeros to a full word.</summary>
     public void Add(ReadOnlySpan<byte> bytes)
     {
-        Add((ulong)bytes.Length);
+        var digest = this; // A copy stays in registers.
+        digest.Add((ulong)bytes.Length);
         while (bytes.Length >= sizeof(ulong))
         {
-            Add(BinaryPrimitives.ReadUInt64LittleEndian(bytes));
+            digest.Add(BinaryPrimitives.ReadUInt64LittleEndian(bytes));
             bytes = bytes[sizeof(ulong)..];
         }
 
+        this = digest;
         if (!bytes.IsEmpty)
         {
             Span<byte> last = stackalloc byte[sizeof(ulong)];
@@ -109,6 +113,7 @@ internal ref struct Digest128
         return _v0 ^ _v1 ^ _v2 ^ _v3;
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private void Round()
     {
         _v0 += _v1;

@@ -109,11 +109,22 @@ internal static class MessageCodec
     public static PeerEnvelope FromProto(Proto.Envelope proto)
     {
         Check.That(proto.Group != 0, "a message names no group");
-        var term = new Term(proto.Term);
+        Check.That(proto.Agreement <= (uint)Agreement.Conflicts, "a comparison has no result that is known here");
+        var (group, term) = (new GroupId(proto.Group), new Term(proto.Term));
+        var promise = proto.Promise is { } p ? new Promise(new(p.Incarnation), new(p.Term), new(p.Index), p.Registers) : default;
+        var checksum = new Checksum(new LogIndex(proto.Applied), proto.Checksum);
+        var comparison = new Comparison(new LogIndex(proto.Compared), (Agreement)proto.Agreement);
+        if (proto.AppendEntriesReply is { } r)
+        {
+            // A leader gets one for each round of reads, so it is made without the copy below.
+            return new(group, new AppendEntriesReply(
+                term, r.Success, new(r.MatchIndex), new(r.ConflictIndex), new(r.ConflictTerm), new(r.RejectedIndex), r.Round, r.NoRoom)
+            { Promise = promise, Registers = proto.Registers, Checksum = checksum, Comparison = comparison, Lease = new(proto.Lease) });
+        }
+
         Message message = proto.MessageCase switch
         {
             Proto.Envelope.MessageOneofCase.AppendEntries => FromProto(term, proto.AppendEntries),
-            Proto.Envelope.MessageOneofCase.AppendEntriesReply => FromProto(term, proto.AppendEntriesReply),
             Proto.Envelope.MessageOneofCase.NotMember => new NotMember(term, new(proto.NotMember.ConfigurationIndex)),
             Proto.Envelope.MessageOneofCase.InstallSnapshot => FromProto(term, proto.InstallSnapshot),
             Proto.Envelope.MessageOneofCase.InstallSnapshotReply =>
@@ -140,17 +151,8 @@ internal static class MessageCodec
             Proto.Envelope.MessageOneofCase.GoQuietReply => new GoQuietReply(term, proto.GoQuietReply.Question, proto.GoQuietReply.Agrees),
             _ => throw new PeerFormatException("an envelope holds no message that is known here"),
         };
-        Check.That(proto.Agreement <= (uint)Agreement.Conflicts, "a comparison has no result that is known here");
-        return new PeerEnvelope(new GroupId(proto.Group), message with
-        {
-            Promise = proto.Promise is { } promise
-                ? new Promise(new Incarnation(promise.Incarnation), new Term(promise.Term), new LogIndex(promise.Index), promise.Registers)
-                : default,
-            Registers = proto.Registers,
-            Checksum = new Checksum(new LogIndex(proto.Applied), proto.Checksum),
-            Comparison = new Comparison(new LogIndex(proto.Compared), (Agreement)proto.Agreement),
-            Lease = new Instant(proto.Lease),
-        });
+        return new(group, message with
+        { Promise = promise, Registers = proto.Registers, Checksum = checksum, Comparison = comparison, Lease = new(proto.Lease) });
     }
 
     private static GoQuiet FromProto(Term term, Proto.GoQuiet proto)
@@ -234,11 +236,6 @@ internal static class MessageCodec
 
         return route;
     }
-
-    private static AppendEntriesReply FromProto(Term term, Proto.AppendEntriesReply proto) =>
-        new(
-            term, proto.Success, new(proto.MatchIndex), new(proto.ConflictIndex), new(proto.ConflictTerm),
-            new(proto.RejectedIndex), proto.Round, proto.NoRoom);
 
     private static Proto.InstallSnapshot ToProto(InstallSnapshot message) => new()
     {

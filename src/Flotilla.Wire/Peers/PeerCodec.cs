@@ -20,31 +20,33 @@ public static class PeerCodec
     private static readonly MessageParser<Proto.PeerFrame> Parser = Proto.PeerFrame.Parser.WithDiscardUnknownFields(true);
 
     /// <summary>Encodes a frame, for <see cref="Rpc.RpcDuplex.Write"/>.</summary>
-    public static Proto.PeerFrame ToProto(PeerFrame frame)
+    public static Proto.PeerFrame ToProto(PeerFrame frame) => Fill(new Proto.PeerFrame(), frame);
+
+    /// <summary>Writes a frame by way of a message that the caller keeps for this. It holds no payload afterwards.</summary>
+    public static void Write(PeerFrame frame, Proto.PeerFrame reused, Rpc.RpcDuplex to)
     {
-        ArgumentNullException.ThrowIfNull(frame);
-        var proto = new Proto.PeerFrame
+        to.Write(Fill(reused, frame));
+        foreach (var list in (ReadOnlySpan<System.Collections.IList>)[
+            reused.Messages, reused.Requests, reused.Replies, reused.Gossip, reused.Handoffs, reused.Heartbeats, reused.Registers,
+            reused.Publications])
         {
-            ClusterId = frame.ClusterId,
-            MemoryPercent = frame.MemoryPercent,
-            MemoryBudget = frame.MemoryBudget,
-            DiskRoom = frame.DiskRoom,
-            LatenessMs = frame.LatenessMs,
-            Ping = frame.Ping,
-            Pong = frame.Pong,
-            ClockMs = frame.ClockMs,
-            ReportFrom = frame.ReportFrom,
-        };
-        if (frame.Report is { } report)
-        {
-            proto.Report = ReportCodec.ToProto(report);
+            list.Clear();
         }
+    }
 
-        if (frame.Hello is { } hello)
-        {
-            proto.Hello = HelloCodec.ToProto(hello);
-        }
-
+    private static Proto.PeerFrame Fill(Proto.PeerFrame proto, PeerFrame frame)
+    {
+        proto.ClusterId = frame.ClusterId;
+        proto.MemoryPercent = frame.MemoryPercent;
+        proto.MemoryBudget = frame.MemoryBudget;
+        proto.DiskRoom = frame.DiskRoom;
+        proto.LatenessMs = frame.LatenessMs;
+        proto.Ping = frame.Ping;
+        proto.Pong = frame.Pong;
+        proto.ClockMs = frame.ClockMs;
+        proto.ReportFrom = frame.ReportFrom;
+        proto.Report = frame.Report is { } report ? ReportCodec.ToProto(report) : null;
+        proto.Hello = frame.Hello is { } hello ? HelloCodec.ToProto(hello) : null;
         foreach (var envelope in frame.Messages)
         {
             proto.Messages.Add(MessageCodec.ToProto(envelope));

@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.IO.Pipelines;
+using System.Runtime.CompilerServices;
 using Flotilla.Machines.Connections;
 using Google.Protobuf;
 
@@ -92,6 +93,7 @@ public sealed class RpcDuplex : IAsyncDisposable
     /// <exception cref="RpcException">The stream was closed, or the other end broke the protocol; see
     /// <see cref="RpcException.Failure"/>.</exception>
     /// <exception cref="OperationCanceledException"><paramref name="cancellation"/> was cancelled.</exception>
+    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
     public async ValueTask<bool> WaitToReadAsync(CancellationToken cancellation = default)
     {
         try

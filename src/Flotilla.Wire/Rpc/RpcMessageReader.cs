@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.IO.Pipelines;
+using System.Runtime.CompilerServices;
 using Google.Protobuf;
 
 namespace Flotilla.Wire.Rpc;
@@ -40,6 +41,7 @@ internal sealed class RpcMessageReader(PipeReader input, int maxMessageBytes, st
             ? length
             : null;
 
+    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
     private async ValueTask<bool> FillAsync(bool isWhole, CancellationToken cancellation)
     {
         try

@@ -156,14 +156,13 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     /// The state that is compared to decide about a new descriptor. The slots and the voters of an epoch are compared by reference,
     /// because unchanged ones are the same object.
     /// </summary>
-    private sealed record Told(
+    private readonly record struct Told(
         bool Leads, Term Term, LogIndex Configuration, ShardState State, SlotEpochs Slots, ulong Moves,
         ShardMode Mode, string OutOfSync, IReadOnlyList<NodeId> EpochVoters, (int Version, bool IsPaused) Ring,
         ulong Access)
     {
-        public bool Equals(Told? other) =>
-            other is not null
-                && (Leads, Term, Configuration, State, Moves, Mode, OutOfSync, Ring) == (other.Leads, other.Term,
+        public bool Equals(Told other) =>
+            (Leads, Term, Configuration, State, Moves, Mode, OutOfSync, Ring) == (other.Leads, other.Term,
                     other.Configuration, other.State, other.Moves, other.Mode, other.OutOfSync, other.Ring)
             && Access == other.Access && ReferenceEquals(Slots, other.Slots) && ReferenceEquals(EpochVoters, other.EpochVoters);
 

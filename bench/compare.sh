@@ -13,7 +13,10 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-usage() { echo "usage: bench/compare.sh [--rounds N] [--systems etcd,redis,garnet,flotilla,resp,lease] [SECONDS] [CLIENTS…]" >&2; exit 2; }
+usage() {
+    echo "usage: bench/compare.sh [--rounds N] [--systems etcd,redis,garnet,flotilla,resp,lease] [SECONDS] [CLIENTS…]" >&2
+    exit 2
+}
 
 rounds=3
 systems=etcd,redis,garnet,flotilla,lease

@@ -131,9 +131,10 @@ internal sealed partial class HostedReplica : ILocalReplica
 
     /// <summary>
     /// The replica has begun or ended to be quiet, or to wait for witnesses, and the view does not show it yet. It may not be stepped
-    /// again for long.
+    /// again for long. Or it has saved a snapshot, which an operator is told at once.
     /// </summary>
-    public bool IsViewBehind => Replica.Raft.IsQuiet != _view.IsQuiet || Replica.Raft.IsListening != (_view.AwaitedWitnesses.Count > 0);
+    public bool IsViewBehind => Replica.Raft.IsQuiet != _view.IsQuiet || Replica.Raft.IsListening != (_view.AwaitedWitnesses.Count > 0)
+        || Replica.Raft.SavedIndex != _view.SnapshotIndex;
 
     /// <summary>A recent copy of the configuration in force here, and whether it was known to be committed. Any thread.</summary>
     public (Configuration Configuration, bool IsCommitted) Configuration => _configuration.Value;

@@ -19,8 +19,6 @@ namespace Flotilla.Server.Redis;
 /// </remarks>
 internal sealed class Round(RedisClient client, PipelineMemory memory)
 {
-    private const int MaxCommands = RedisBatch.MaxCommands;
-
     /// <summary>A piece of several commands fits into a usual log entry.</summary>
     private const int MaxPieceBytes = 192 << 10;
 
@@ -37,7 +35,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
     public void Plan(Span<QueuedCommand> commands)
     {
         var bytes = 0L;
-        for (_count = 0; _count < Math.Min(commands.Length, MaxCommands); _count++)
+        for (_count = 0; _count < Math.Min(commands.Length, RedisBatch.MaxCommands); _count++)
         {
             ref var command = ref commands[_count];
             var room = command.IsAnswered ? 0 : memory.BytesOf(in command);

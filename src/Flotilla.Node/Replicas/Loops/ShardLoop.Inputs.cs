@@ -146,19 +146,19 @@ internal sealed partial class ShardLoop
         {
             case CallKind.Command:
                 target.Replica.MaxBatchBytes = _services.Host.MaxBatchBytes;
-                target.Replica.Execute(id, ask.Command, ask.Deadline, clock);
+                target.Replica.Execute(id, ask.Command, call.Deadline, clock);
                 break;
             case CallKind.Get when call.Commands is { } commands:
                 target.Replica.Read(id, commands, call.Deadline, clock);
                 break;
             case CallKind.Get when ask.Command.Kind == CommandKind.RedisRead:
-                target.Replica.Read(id, ask.Command, ask.Deadline, clock);
+                target.Replica.Read(id, ask.Command, call.Deadline, clock);
                 break;
             case CallKind.Get:
-                target.Replica.Get(id, ask.Command.Key, ask.Stale, ask.Deadline, clock);
+                target.Replica.Get(id, ask.Command.Key, ask.Stale, call.Deadline, clock);
                 break;
             default:
-                target.Replica.Scan(id, ask.Page!.Value, ask.Stale, ask.Deadline, clock);
+                target.Replica.Scan(id, ask.Page!.Value, ask.Stale, call.Deadline, clock);
                 break;
         }
     }

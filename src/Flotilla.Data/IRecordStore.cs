@@ -47,6 +47,11 @@ public interface IRecordView
     /// <summary>The same without a request.</summary>
     bool Knows(ReadOnlySpan<byte> key) => true;
 
+    /// <summary>A caller that waits for the disk will visit these records again. They stay in memory until the next answer.</summary>
+    void Keep(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, byte[] before)
+    {
+    }
+
     /// <summary>
     /// Finds a record. Its memory may be slices of a page. Slices of a snapshot never change. Those of a live store are valid
     /// until its next change, so copy what you need longer.

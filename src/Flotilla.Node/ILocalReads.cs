@@ -19,9 +19,8 @@ public interface ILocalReads
     RedisRead For(Slot slot, out int number);
 
     /// <summary>Runs the commands. Await it once; the result means nothing.</summary>
-    /// <param name="prefix">That of their database.</param>
-    /// <param name="replyBytes">The room for each reply, on average.</param>
-    ValueTask<bool> RunAsync(ReadOnlyMemory<byte> prefix, int replyBytes);
+    /// <param name="head">What holds for all, but with the room for each reply, on average.</param>
+    ValueTask<bool> RunAsync(BatchHead head);
 
     /// <summary>Takes the next reply of a replica, and how many records its command has found. False if there is none.</summary>
     bool TryTakeReply(int number, out ReadOnlyMemory<byte> reply, out int found);

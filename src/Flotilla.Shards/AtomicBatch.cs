@@ -136,7 +136,7 @@ public static class AtomicBatch
                 return ResultCode.TooLarge;
             }
 
-            if (RecordTypes.RefusalOf(command.Value) is not null)
+            if (RecordTypes.RefusalOf(command.Value) is not null || Data.HiddenRange.Contains(command.Key.Span))
             {
                 return ResultCode.BadRequest;
             }

@@ -19,12 +19,21 @@ internal sealed class ChangeSet(ChecksummedStore store)
 
     private readonly Dictionary<ReadOnlyMemory<byte>, int> _indexes = new(SameBytes.Instance);
     private readonly List<Change> _changes = [];
+    private readonly List<(int Index, Change? Before, long Bytes)> _undo = [];
 
     /// <summary>The number of changed keys.</summary>
     public int Count => _changes.Count;
 
-    /// <summary>The bytes of their last values.</summary>
+    /// <summary>The bytes of their last values, and of the pages that they remove. These too must be in memory at the end.</summary>
     public long Bytes { get; private set; }
+
+    /// <summary>The present point, for <see cref="Undo"/>.</summary>
+    public int Mark => _undo.Count;
+
+    /// <summary>The changed keys that the store may have.</summary>
+    public IEnumerable<ReadOnlyMemory<byte>> StoredKeys => _changes.Where(static one => !one.IsNew).Select(static one => one.Key);
+
+    public bool Has(ReadOnlyMemory<byte> key) => Count > 0 && _indexes.ContainsKey(key);
 
     /// <summary>Finds a record that has not expired. A stored one that has is returned nevertheless.</summary>
     public bool TryFind(ReadOnlyMemory<byte> key, long nowMs, out Record record)
@@ -39,19 +48,46 @@ internal sealed class ChangeSet(ChecksummedStore store)
     }
 
     /// <summary>Writes a record, or with null removes it.</summary>
-    public void Set(ReadOnlyMemory<byte> key, in Record? record)
+    public void Set(ReadOnlyMemory<byte> key, in Record? record, bool isNew = false)
     {
-        Bytes += record?.Value.Length ?? 0;
+        var bytes = record?.Value.Length ?? 0;
         if (_indexes.TryAdd(key, Count))
         {
-            _changes.Add(new Change(key, record, record is not null));
+            _undo.Add((Count, null, Bytes));
+            _changes.Add(new Change(key, record, record is not null, isNew));
+            Bytes += record is null && !isNew && HiddenRange.Contains(key.Span) && store.TryGet(key.Span, out var page)
+                ? page.Value.Length
+                : bytes;
             return;
         }
 
         var index = _indexes[key];
-        Bytes -= _changes[index].Record?.Value.Length ?? 0;
-        _changes[index] = new Change(key, record, _changes[index].WasWritten || record is not null);
+        var before = _changes[index];
+        _undo.Add((index, before, Bytes));
+        Bytes += bytes - (before.Record?.Value.Length ?? 0);
+        _changes[index] = before with { Record = record, WasWritten = before.WasWritten || record is not null };
     }
+
+    /// <summary>Takes back the changes since a <see cref="Mark"/>.</summary>
+    public void Undo(int mark)
+    {
+        for (; _undo.Count > mark; _undo.RemoveAt(_undo.Count - 1))
+        {
+            (var index, var before, Bytes) = _undo[^1];
+            if (before is { } change)
+            {
+                _changes[index] = change;
+            }
+            else
+            {
+                _indexes.Remove(_changes[index].Key);
+                _changes.RemoveAt(index);
+            }
+        }
+    }
+
+    /// <summary>The changes so far will not be taken back, so the values that they have replaced are freed.</summary>
+    public void ForgetUndo() => _undo.Clear();
 
     /// <summary>Whether the stored records with a prefix are within the limits. Null if it has requested some from the disk.</summary>
     public bool? FetchRange(ReadOnlySpan<byte> prefix)
@@ -60,13 +96,19 @@ internal sealed class ChangeSet(ChecksummedStore store)
         return store.VisitKnown(prefix, [], ref range) is null ? range.Fits : null;
     }
 
-    /// <summary>The keys of the records with a prefix, in order. <see cref="FetchRange"/> must have allowed it.</summary>
-    public List<ReadOnlyMemory<byte>> KeysOf(ReadOnlyMemory<byte> prefix, long nowMs)
+    /// <summary>The keys of the stored records with a prefix. <see cref="FetchRange"/> must have allowed it.</summary>
+    public List<ReadOnlyMemory<byte>> StoredKeysOf(ReadOnlySpan<byte> prefix)
     {
         var keys = new List<ReadOnlyMemory<byte>>();
         var range = new Range(keys);
-        store.VisitPrefix(prefix.Span, [], ref range);
-        keys.RemoveAll(key => _indexes.ContainsKey(key) || !TryFind(key, nowMs, out _));
+        store.VisitPrefix(prefix, [], ref range);
+        return keys;
+    }
+
+    /// <summary>The same with the changes and without expired records, in order.</summary>
+    public List<ReadOnlyMemory<byte>> KeysOf(ReadOnlyMemory<byte> prefix, List<ReadOnlyMemory<byte>> stored, long nowMs)
+    {
+        var keys = stored.FindAll(key => !_indexes.ContainsKey(key) && TryFind(key, nowMs, out _));
         keys.AddRange(_changes.Where(one => one.Record is not null && one.Key.Span.StartsWith(prefix.Span)).Select(static one => one.Key));
         keys.Sort(StateMachine.ByKey);
         return keys;
@@ -85,11 +127,13 @@ internal sealed class ChangeSet(ChecksummedStore store)
     {
         _indexes.Clear();
         _changes.Clear();
+        _undo.Clear();
         Bytes = 0;
         if (_changes.Capacity > RetainedChanges)
         {
             _indexes.TrimExcess();
             _changes.TrimExcess();
+            _undo.TrimExcess();
         }
     }
 
@@ -97,7 +141,8 @@ internal sealed class ChangeSet(ChecksummedStore store)
     /// <param name="Key">The key.</param>
     /// <param name="Record">The record; null if it is removed.</param>
     /// <param name="WasWritten">It was written, even if it was removed afterwards.</param>
-    internal readonly record struct Change(ReadOnlyMemory<byte> Key, Record? Record, bool WasWritten);
+    /// <param name="IsNew">The store certainly has no such record, so it was not fetched.</param>
+    internal readonly record struct Change(ReadOnlyMemory<byte> Key, Record? Record, bool WasWritten, bool IsNew);
 
     private struct Range(List<ReadOnlyMemory<byte>>? keys) : IRecordVisitor
     {

@@ -41,6 +41,9 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <summary>The records and bytes in each slot.</summary>
     public SlotCounts Counts { get; set; } = new();
 
+    /// <summary>False if certainly no record has pages.</summary>
+    public bool HasHidden => Counts.Hidden.Keys > 0;
+
     /// <summary>The store, if it is a cache.</summary>
     public RecordCache? Cache => store as RecordCache;
 
@@ -55,6 +58,9 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
 
     /// <inheritdoc/>
     public bool Knows(ReadOnlySpan<byte> key) => store.Knows(key);
+
+    /// <inheritdoc/>
+    public void Keep(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, byte[] before) => store.Keep(prefix, from, before);
 
     /// <summary>See <see cref="RecordCache.Fetch(IReadOnlyList{ReadOnlyMemory{byte}})"/>.</summary>
     public bool Fetch(IEnumerable<ReadOnlyMemory<byte>> keys) =>
@@ -157,21 +163,26 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public byte[]? VisitKnown<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
         where TVisitor : struct, IRecordVisitor => store.VisitKnown(prefix, from, ref visitor);
 
-    // Only databases count expiries, and so need the old record. The change of a slot follows from the store's totals.
-    private (Slot Slot, long Count, long Bytes) BeginChange(ReadOnlySpan<byte> key, RecordCount next)
+    // Only databases and hidden records count expiries, and so need the old record. Other changes follow from the store's totals.
+    private (Slot Slot, long Count, long Bytes)? BeginChange(ReadOnlySpan<byte> key, RecordCount next)
     {
-        var slot = Slot.Of(key);
-        if (key.StartsWith(RedisDatabase.Mark))
+        if (!key.StartsWith(RedisDatabase.Mark) && !HiddenRange.Contains(key))
         {
-            var before = store.TryGet(key, out var old) ? RecordCount.Of(key, old.Value.Span, old.ExpiresAtMs) : default;
-            Counts.Databases.Add(slot, key, next.Minus(before));
+            return (Slot.Of(key), Count, Bytes);
         }
 
-        return (slot, Count, Bytes);
+        var before = store.TryGet(key, out var old) ? RecordCount.Of(key, old.Value.Span, old.ExpiresAtMs) : default;
+        Counts.Add(Slot.Of(key), key, next.Minus(before));
+        return null;
     }
 
-    private void EndChange((Slot Slot, long Count, long Bytes) before) =>
-        Counts.Add(before.Slot, Count - before.Count, Bytes - before.Bytes);
+    private void EndChange((Slot Slot, long Count, long Bytes)? before)
+    {
+        if (before is var (slot, count, bytes))
+        {
+            Counts.Add(slot, Count - count, Bytes - bytes);
+        }
+    }
 
     private void TellMoves(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version? version, long expiresAtMs)
     {

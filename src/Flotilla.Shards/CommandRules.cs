@@ -16,6 +16,7 @@ internal static class CommandRules
         CommandKind.CloseSession => command.WriteIdentity is WriteIdentity.Closing ? null : "The session to close must be named.",
         >= CommandKind.Put and <= CommandKind.Expire and not CommandKind.Check =>
             command.Key.IsEmpty ? "A key must not be empty."
+            : Data.HiddenRange.Contains(command.Key.Span) ? HiddenKeys.Refusal
             : command.TtlMs < 0 ? "A time to live must not be negative."
             : command.KeepsExpiry && !CanKeepExpiry(command.Kind) ? "Only a put or an increment can keep an expiry."
             : command.Kind == CommandKind.LearnKeys && RestoredKeys.Refusal(in command) is { } refusal ? refusal

@@ -56,7 +56,8 @@ internal sealed class DatabaseCounts
     /// <summary>The numbered databases in some slots, and the largest others.</summary>
     public DatabaseSize[] Shown(SlotSet slots) => _byName.Count == 0 ? [] :
     [
-        .. _byName.Where(one => slots.Contains(one.Value.Slot)).Select(static one => new DatabaseSize(one.Key, one.Value.Count))
+        .. _byName.Where(one => one.Value.Count.Keys > 0 && slots.Contains(one.Value.Slot))
+            .Select(static one => new DatabaseSize(one.Key, one.Value.Count))
             .OrderByDescending(static one => (IsNumbered(one.Name), one.Count.Bytes)).Take(MaxShown),
     ];
 
@@ -99,7 +100,7 @@ internal sealed class DatabaseCounts
         Total = Total.Plus(change);
         if (name.IsEmpty)
         {
-            if ((_shared[slot] = _shared.GetValueOrDefault(slot).Plus(change)).Keys == 0)
+            if ((_shared[slot] = _shared.GetValueOrDefault(slot).Plus(change)) == default)
             {
                 _shared.Remove(slot);
             }
@@ -110,7 +111,7 @@ internal sealed class DatabaseCounts
         var byName = _byName.GetAlternateLookup<ReadOnlySpan<char>>();
         ref var own = ref CollectionsMarshal.GetValueRefOrAddDefault(byName, name, out _);
         own = (slot, own.Count.Plus(change));
-        if (own.Count.Keys == 0)
+        if (own.Count == default)
         {
             byName.Remove(name);
         }

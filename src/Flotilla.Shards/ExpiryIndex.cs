@@ -86,10 +86,11 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
     }
 
     /// <summary>Removes and returns the first keys that have expired and are not held, as far as the index is in memory.</summary>
+    /// <remarks>It ends with garbage, which counts for all the pages that go with it.</remarks>
     public List<byte[]> Take(long logTimeMs, int limit)
     {
         var keys = new List<byte[]>();
-        while (keys.Count < limit && FindFirst() && MayBeDue(logTimeMs))
+        while (keys.Count < limit && !HiddenKeys.Is(HiddenKind.Garbage, keys.LastOrDefault()) && FindFirst() && MayBeDue(logTimeMs))
         {
             var key = _from[sizeof(long)..];
             if (Held.IsEmpty || !Held.Contains(Slot.Of(key)))

@@ -133,7 +133,7 @@ public sealed partial class Replica
     public void Get(RequestId id, ReadOnlyMemory<byte> key, bool stale, Instant deadline, ClockReading clock)
     {
         deadline = Cap(deadline, clock.Now);
-        if (key.IsEmpty || SizeRefusal(CommandKind.Get, key.Length, 0) is not null)
+        if (key.IsEmpty || Data.HiddenRange.Contains(key.Span) || SizeRefusal(CommandKind.Get, key.Length, 0) is not null)
         {
             _output.Replies.Add((id, SizeRefusal(CommandKind.Get, key.Length, 0) ?? CommandResult.Of(ResultCode.BadRequest)));
         }

@@ -37,6 +37,9 @@ public sealed partial class Replica
         }
     } = MemoryLevels.None;
 
+    /// <summary>The number of the <see cref="Records"/> without the hidden ones.</summary>
+    public long Keys => Records.Count - _machine.Store.Counts.Hidden.Keys;
+
     /// <summary>How many of the <see cref="Records"/> have an expiry.</summary>
     public long ExpiringKeys => _machine.ExpiringKeys;
 

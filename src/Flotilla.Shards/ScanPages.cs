@@ -60,7 +60,7 @@ internal static class ScanPages
         }
 
         var from = empty is not null && records.EmptyRanges.Remove(empty) && empty.Slots.Equals(slots) ? empty.End : request.From;
-        var unknown = records.VisitKnown(request.Prefix.Span, from.Span, ref collector);
+        var unknown = records.VisitVisible(request.Prefix.Span, from.Span, ref collector);
         var endsEarly = unknown is not null && collector.LeftOutBytes > MaxLeftOutBytes;
         from = endsEarly && collector.Records.Count == 0 ? unknown : from;
         empty = unknown is null || from.Equals(request.From) ? null : new EmptyRange(request, slots) { End = from };
@@ -103,7 +103,7 @@ internal static class ScanPages
         /// <summary>Whether a record is the next one of the page. Sets <see cref="More"/> if it would be, but the page is full.</summary>
         public bool Admits(ReadOnlySpan<byte> key, int valueBytes, long expiresAtMs)
         {
-            if (StateMachine.IsExpired(expiresAtMs, logTimeMs) || !slots.Contains(Slot.Of(key)))
+            if (StateMachine.IsExpired(expiresAtMs, logTimeMs) || !slots.Contains(Slot.Of(key)) || HiddenRange.Contains(key))
             {
                 LeftOutBytes += key.Length + valueBytes + RecordOverheadBytes;
                 return false;

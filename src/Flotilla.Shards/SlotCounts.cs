@@ -14,13 +14,29 @@ internal sealed class SlotCounts
     /// <summary>Those of the records that belong to Redis databases.</summary>
     public DatabaseCounts Databases { get; } = new();
 
+    /// <summary>The hidden records. In slots and databases only their bytes count.</summary>
+    public RecordCount Hidden { get; private set; }
+
+    /// <summary>Counts the change of any record.</summary>
+    public void Add(Slot slot, ReadOnlySpan<byte> key, RecordCount change)
+    {
+        if (HiddenRange.Contains(key))
+        {
+            (Hidden, change) = (Hidden.Plus(change with { Bytes = 0 }), new RecordCount(0, 0, change.Bytes));
+            key = HiddenKeys.TagAndNameOf(key);
+        }
+
+        Add(slot, change.Keys, change.Bytes);
+        Databases.Add(slot, key, change);
+    }
+
     public void Add(Slot slot, long records, long bytes)
     {
         if (records != 0 || bytes != 0)
         {
             ref var count = ref CollectionsMarshal.GetValueRefOrAddDefault(_counts, slot.Value, out _);
             count = (count.Records + records, count.Bytes + bytes);
-            if (count.Records == 0)
+            if (count == default)
             {
                 _counts.Remove(slot.Value);
             }
@@ -48,6 +64,8 @@ internal sealed class SlotCounts
             to.Varint((ulong)bytes);
         }
 
+        to.Varint((ulong)Hidden.Keys);
+        to.Varint((ulong)Hidden.Expiring);
         Databases.Write(to);
         return to.ToArray();
     }
@@ -61,6 +79,7 @@ internal sealed class SlotCounts
             Add(new Slot((ushort)from.Varint(Slot.Count - 1)), (long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue));
         }
 
+        Hidden = new RecordCount((long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue), 0);
         Databases.Read(ref from);
     }
 }

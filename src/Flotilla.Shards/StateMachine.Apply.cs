@@ -140,7 +140,7 @@ public sealed partial class StateMachine
     {
         if (_store.Cache is not { IsWhole: false } || (_batch[_next] is { Kind: not (CommandKind.Atomic or CommandKind.RedisBatch) } one
             ? one.Key.IsEmpty || _store.Fetch(one.Key.Span)
-            : _store.Fetch(KeysOf(_batch[_next]))))
+            : _store.Fetch(KeysOf(_batch[_next]).Concat(_redisBatch?.Needed ?? []))))
         {
             return true;
         }
@@ -171,7 +171,7 @@ public sealed partial class StateMachine
                 (_next, _rangeFits) = (_next + 1, null);
             }
 
-            if (EntryWork >= _pauseAt && _next < _batch.Count)
+            if (_redisBatch is not { IsFetching: true } && EntryWork >= _pauseAt && _next < _batch.Count)
             {
                 return Pause.ForOthers;
             }

@@ -1,3 +1,4 @@
+using Flotilla.Data;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards;
@@ -49,9 +50,13 @@ public sealed partial class StateMachine
     // Writes the changes to the records.
     private void Decide(Version version)
     {
-        foreach (var (key, record, wasWritten) in _changes.Take())
+        foreach (var (key, record, wasWritten, isNew) in _changes.Take())
         {
-            if (record is { } written)
+            if (HiddenRange.Contains(key.Span))
+            {
+                WriteHidden(key.Span, record, isNew);
+            }
+            else if (record is { } written)
             {
                 _ = Write(key, written.Value, version, ExpiryThere(key), written.ExpiresAtMs);
             }

@@ -148,6 +148,7 @@ public sealed partial class StateMachine
         }
 
         KeepEnd(key.Span);
+        DropPages(key.Span, value.Span);
         if (value.Length < Data.Record.LongBytes)
         {
             _store.Put(key.Span, value.Span, version, expiryMs);
@@ -181,6 +182,7 @@ public sealed partial class StateMachine
         // The store may reuse the record's memory.
         var (version, expiresAtMs) = (record.Version, record.ExpiresAtMs);
         KeepEnd(key.Span);
+        DropPages(key.Span, []);
         _store.Remove(key.Span);
         _removals.Note(key.Span, Epochs.State.ModeEpoch);
         MissingKeys.Note(key.Span, version, Entry.Index);

@@ -1,7 +1,7 @@
 using System.Text;
-using Flotilla.Data;
 using Flotilla.Raft.Membership;
 using Flotilla.Shards.Redis;
+using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards;
@@ -24,13 +24,15 @@ public sealed partial class StateMachine
     /// <summary>The keys of databases that were removed lately.</summary>
     internal MissingKeys MissingKeys { get; }
 
+    /// <summary>Counts the reads that pick at random, so that they differ. Not part of the state.</summary>
+    internal ulong ReadPicks { get; set; }
+
     private static CommandResult Exceeded(string limit) => new(ResultCode.BadRequest, default, Encoding.ASCII.GetBytes(limit));
 
     // False if a transaction needs its whole database, and a part must come from the disk.
     private bool FetchRange(in Command command) =>
-        _rangeFits == false
-        || RedisBatch.FormOf(in command) != BatchForm.Transaction
-        || (_redisBatch?.Batch ?? RedisBatch.Decode(in command)) is not { HasRange: true } batch
+        _rangeFits == false || _redisBatch is not null || RedisBatch.FormOf(in command) != BatchForm.Transaction
+        || RedisBatch.Decode(in command) is not { HasRange: true } batch
         || (_rangeFits = _changes.FetchRange(batch.Head.Prefix.Span)) is not null;
 
     // Begins or continues a batch whose session has room for so many bytes of replies. The result means nothing if the batch pauses.
@@ -46,7 +48,18 @@ public sealed partial class StateMachine
                 return refusal;
             }
 
-            _redisBatch = new RunningBatch(this, batch, version, command.MaxValueBytes, room);
+            var records = new Workspace(_store, _changes)
+            {
+                Prefix = batch.Head.Prefix,
+                Slot = Slot.Of(command.Key.Span),
+                NowMs = LogTimeMs,
+                MaxValueBytes = command.MaxValueBytes,
+                Version = version,
+                HasCollections = Level >= FormatLevel.Collections,
+                StoredKeys = _rangeFits == true ? _changes.StoredKeysOf(batch.Head.Prefix.Span) : null,
+                Reply = { IsResp2 = batch.Head.IsResp2 },
+            };
+            _redisBatch = new RunningBatch(this, batch, records, room);
         }
 
         do
@@ -58,7 +71,7 @@ public sealed partial class StateMachine
                 return result;
             }
         }
-        while (EntryWork < _pauseAt);
+        while (EntryWork < _pauseAt && !_redisBatch.IsFetching);
         return default;
     }
 
@@ -78,25 +91,18 @@ public sealed partial class StateMachine
             : null;
     }
 
-    private sealed class RunningBatch(StateMachine machine, DecodedBatch batch, Version first, int maxValueBytes, int room) : IDataRecords
+    private sealed class RunningBatch(StateMachine machine, DecodedBatch batch, Workspace records, int room)
     {
-        private DataRun? _call;
-        private Version _version = first;
         private int _next;
-        private long _writtenBytes; // by all commands, also if a later one has replaced them
-        private long _touchedBytes; // by the present command
-        private int _found; // likewise
 
-        public DecodedBatch Batch => batch;
+        /// <summary>The next command lacks records.</summary>
+        public bool IsFetching { get; private set; }
+
+        /// <summary>What must be in memory when it continues.</summary>
+        public IEnumerable<ReadOnlyMemory<byte>> Needed => records.Needed;
 
         /// <summary>The bytes of the result up to the reply of the last change.</summary>
         public int StoredBytes { get; private set; }
-
-        public long NowMs => machine.LogTimeMs;
-
-        public int MaxValueBytes => maxValueBytes;
-
-        public bool IsDatabase => !batch.Head.Prefix.IsEmpty;
 
         /// <summary>Runs one command. Returns the result if the batch has ended.</summary>
         public CommandResult? RunNext()
@@ -107,74 +113,54 @@ public sealed partial class StateMachine
                 return Exceeded(WritesTooMuch);
             }
 
-            var reply = Execute(isCut: !isWhole && _writtenBytes > RedisBatch.MaxWrittenBytes);
+            var reply = Execute(isCut: !isWhole && records.WrittenBytes > RedisBatch.MaxWrittenBytes);
+            if (IsFetching)
+            {
+                return null;
+            }
+
             var hasChanged = machine._changes.Count > 0;
             if (isWhole && (reply.IsTooLong || (hasChanged && reply.KeptBytes + reply.Length > room)))
             {
                 return reply.IsTooLong && batch.Head.ReplyBytes == RedisBatch.MaxReplyBytes && (!isPiece || _next == 0)
                     ? Exceeded(RepliesTooMuch)
-                    : new CommandResult(ResultCode.Ok, _version, isPiece ? reply.Kept : default);
+                    : new CommandResult(ResultCode.Ok, records.Version, isPiece ? reply.Kept : default);
             }
 
-            reply.Keep(isPiece ? _found : null);
+            reply.Keep(isPiece ? records.Found : null);
             StoredBytes = hasChanged ? reply.Kept.Length : StoredBytes;
-            if (++_next == batch.Commands.Count || (isPiece && _writtenBytes > RedisBatch.MaxBytes))
+            if (++_next == batch.Commands.Count || (isPiece && records.WrittenBytes > RedisBatch.MaxBytes))
             {
-                machine.Decide(_version);
-                return new CommandResult(ResultCode.Ok, _version, reply.Kept);
+                machine.Decide(records.Version);
+                return new CommandResult(ResultCode.Ok, records.Version, reply.Kept);
             }
 
             if (isPiece)
             {
-                machine.Decide(_version);
-                _version = _version with { Sub = machine.Renewal.SubOf((uint)machine._next + ++machine._furtherVersions) };
+                machine.Decide(records.Version);
+                records.Version = records.Version with { Sub = machine.Renewal.SubOf((uint)machine._next + ++machine._furtherVersions) };
             }
 
             return null;
         }
 
-        public bool TryFind(ReadOnlyMemory<byte> key, out Record record)
-        {
-            var isThere = machine.TryFind(KeyOf(key), out record);
-            (_found, _touchedBytes) = isThere ? (_found + 1, _touchedBytes + record.Value.Length) : (_found, _touchedBytes);
-            return isThere;
-        }
-
-        public List<ReadOnlyMemory<byte>> AllKeys()
-        {
-            var keys = machine._changes.KeysOf(batch.Head.Prefix, NowMs);
-            machine.EntryWork += (machine._changes.Count + keys.Sum(static key => (long)key.Length)) * Work.OfCommand;
-            return keys.ConvertAll(key => key[batch.Head.Prefix.Length..]);
-        }
-
-        public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs)
-        {
-            (_writtenBytes, _touchedBytes, key) = (_writtenBytes + value.Length, _touchedBytes + value.Length, KeyOf(key));
-            machine._changes.Set(key, new Record(key, value, _version, expiresAtMs));
-        }
-
-        public void Remove(ReadOnlyMemory<byte> key) => machine._changes.Set(KeyOf(key), null);
-
-        private ReadOnlyMemory<byte> KeyOf(ReadOnlyMemory<byte> key) => RedisDatabase.KeyOf(batch.Head.Prefix, key);
-
         private ReplyWriter Execute(bool isCut)
         {
             var (command, arguments) = batch.Commands[_next];
-            var call = _call ??= new DataRun(this);
-            (_found, _touchedBytes) = (0, 0);
             if (isCut)
             {
                 // As earlier releases do. Leaders of this one propose no such batch (RedisBatchCost.MayBeCut).
-                call.Reply.Begin(batch.Head.ReplyBytes - call.Reply.KeptBytes);
-                call.Reply.Error("ERR the transaction has written too much, so this command was not executed");
+                records.Reply.Begin(batch.Head.ReplyBytes - records.Reply.KeptBytes);
+                records.Reply.Error("ERR the transaction has written too much, so this command was not executed");
             }
             else
             {
-                _ = call.TryRun(command, arguments, batch.Head.ReplyBytes - call.Reply.KeptBytes);
+                IsFetching = records.Run(command, arguments, batch.Head.ReplyBytes - records.Reply.KeptBytes) == RunOutcome.NotFetched;
+                machine.EntryWork += records.LastWork;
+                machine._changes.ForgetUndo();
             }
 
-            machine.EntryWork += Work.OfCommand + Work.OfRecords(_touchedBytes, arguments.Length);
-            return call.Reply;
+            return records.Reply;
         }
     }
 }

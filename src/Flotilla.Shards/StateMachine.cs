@@ -2,10 +2,11 @@ using Flotilla.Data;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Registers.Epochs;
+using Flotilla.Shards.Collections;
 using Flotilla.Shards.Epochs;
 using Flotilla.Shards.ExactlyOnce;
-using Flotilla.Shards.Moves;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.Moves;
 using Flotilla.Shards.Watching;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -108,7 +109,7 @@ public sealed partial class StateMachine
     public long NextExpiryMs => Epochs.State.IsRunning ? long.MaxValue : _expiry.NextMs;
 
     /// <summary>How many records have an expiry.</summary>
-    public long ExpiringKeys => _expiry.Count;
+    public long ExpiringKeys => _expiry.Count - _store.Counts.Hidden.Expiring;
 
     /// <summary>
     /// The log time at which the leader must enter the time, unless another entry comes before: for the next record that expires, or
@@ -302,22 +303,28 @@ public sealed partial class StateMachine
             var keys = _expiry.Take(LogTimeMs, left);
             var waits = keys.Count == 0 && _expiry.MayBeDue(LogTimeMs);
             left -= keys.Count;
-            foreach (var pause in waits ? [Pause.ForRecords] : _store.ForEach(keys, static key => key, RemoveExpired))
+            var garbage = keys is [.., var last] && HiddenKeys.Is(HiddenKind.Garbage, last) ? new Garbage() : null;
+            var removal = _store.ForEach(keys.SkipLast(garbage is null ? 0 : 1), static key => key, RemoveExpired)
+                .Concat(garbage?.Collect(keys[^1], left, _store, _expiry, LogTimeMs) ?? []);
+            foreach (var pause in waits ? [Pause.ForRecords] : removal)
             {
                 yield return pause;
             }
+
+            left -= garbage?.Removed ?? 0;
         }
     }
 
     private void RemoveExpired(byte[] key)
     {
-        if (_store.TryGet(key, out var record))
+        if (!HiddenRange.Contains(key) && _store.TryGet(key, out var record))
         {
             Events?.Add(ShardEventKind.Expire, key, [], record.Version);
             MissingKeys.Note(key, record.Version, Entry.Index);
         }
 
         KeepEnd(key);
+        DropPages(key, []);
         _store.Remove(key);
         _removals.Note(key, Epochs.State.ModeEpoch);
     }

@@ -12,6 +12,9 @@ internal static class Work
     /// <summary>A record that expires or is purged.</summary>
     public const int OfRemoval = 64;
 
+    /// <summary>A step in a collection (<see cref="Redis.DataRun.Spend"/>).</summary>
+    public const int OfStep = 4;
+
     private const int ManyArguments = 32;
 
     /// <summary>

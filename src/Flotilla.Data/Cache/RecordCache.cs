@@ -131,6 +131,20 @@ public sealed partial class RecordCache : IRecordStore, IKeyIndex
         return unknown;
     }
 
+    /// <inheritdoc/>
+    public void Keep(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, byte[] before) =>
+        _pinned.Add(KeyRange.Of(prefix, from[..Math.Min(from.Length, MaxKeyBytes + 1)]).Before(before));
+
+    /// <summary>Makes a key known that certainly has no record, without a read.</summary>
+    public void KnowMissing(ReadOnlySpan<byte> key)
+    {
+        if (!IsWhole)
+        {
+            Used(key) = true;
+            Learn(KeyRange.Of(key));
+        }
+    }
+
     /// <summary>Requests the next unknown records, if all of them fit. So data that fits is in memory soon after a start.</summary>
     public void WarmUp()
     {

@@ -232,6 +232,7 @@ internal sealed class Gateway : IGateway, IDisposable
     private static Outcome? RefusalOf(ref Command command, CallOptions options)
     {
         var invalid = command.Key.IsEmpty ? EmptyKey
+            : Data.HiddenRange.Contains(command.Key.Span) ? HiddenKeys.Refusal
             : command.TtlMs < 0 ? "a time to live must not be negative"
             : command.Kind is not (CommandKind.RedisBatch or CommandKind.RedisRead)
                 && RecordTypes.RefusalOf(command.Value) is { } marked ? marked

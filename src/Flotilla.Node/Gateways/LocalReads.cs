@@ -52,7 +52,7 @@ internal sealed class LocalReads : ILocalReads
     }
 
     /// <inheritdoc/>
-    public ValueTask<bool> RunAsync(ReadOnlyMemory<byte> prefix, int replyBytes)
+    public ValueTask<bool> RunAsync(BatchHead head)
     {
         (_began, _open) = (NodeClock.Now, _used);
         Interlocked.Increment(ref _source.Running);
@@ -60,7 +60,7 @@ internal sealed class LocalReads : ILocalReads
         {
             var read = _shards[i];
             read.Deadline = _began.PlusMs(_source.TimeoutMs);
-            read.Commands!.Head = new BatchHead(BatchForm.Piece, prefix, read.Commands.Count * replyBytes);
+            read.Commands!.Head = head with { ReplyBytes = read.Commands.Count * head.ReplyBytes };
             if (read.Route?.Serving is not { } local || local.Loop.TrySubmit(local, read) != Posted.Taken)
             {
                 read.Fail(ResultCode.NotLeader);

@@ -71,6 +71,9 @@ public static class FormatLevel
     /// <summary>From this level on, replicas run pieces of Redis pipelines, keep their replies whole, and have Redis databases.</summary>
     public const int RedisDatabases = 8;
 
+    /// <summary>From this level on, records may be lists, sets, sorted sets, streams, and hashes with pages.</summary>
+    public const int Collections = 8;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = Checksums;
 

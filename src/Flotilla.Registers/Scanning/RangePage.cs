@@ -60,7 +60,7 @@ internal sealed class RangePage
     public bool Fetch(EpochTerms terms)
     {
         var first = new KeysOf(1);
-        return terms.State.VisitKnown(_prefix.Span, Next.Span, ref first) is null;
+        return terms.State.VisitVisible(_prefix.Span, Next.Span, ref first) is null;
     }
 
     /// <summary>Continues the page with items of the overlays.</summary>
@@ -76,7 +76,7 @@ internal sealed class RangePage
     {
         var walk = new Walk(this, terms, overlay, through, majority, wallMs);
         var visitor = new Visitor(walk);
-        walk.Finish(terms.State.VisitKnown(_prefix.Span, Next.Span, ref visitor));
+        walk.Finish(terms.State.VisitVisible(_prefix.Span, Next.Span, ref visitor));
         return walk.ToSettle;
     }
 

@@ -36,7 +36,7 @@ internal static class ClusterCommands
     {
         var redirects = client.Redirects;
         client.Redirects = redirects with { IsAsking = redirects.IsAsking && (client.Transaction.IsOpen || entry.Name == "multi") };
-        if (entry.FirstKey == 0)
+        if (entry.KeysIn(command).Count == 0)
         {
             return null;
         }

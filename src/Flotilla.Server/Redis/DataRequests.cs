@@ -1,5 +1,6 @@
 using Flotilla.Node;
 using Flotilla.Shards;
+using Flotilla.Shards.Redis;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
@@ -11,6 +12,10 @@ internal static class DataRequests
 
     /// <summary>The answer when a page of records has waited too long for its turn.</summary>
     public static ScanAnswer TooManyPages { get; } = new(ResultCode.Overloaded, [], null, default, default, null, RedisErrors.NoMemory);
+
+    /// <summary>Where the keys of a command are.</summary>
+    public static KeyPositions KeysIn(this CommandSpec entry, RespCommand command) =>
+        entry.FindKeys?.Invoke(ArgumentsOf(command)) ?? entry.KeysAmong(command.Count);
 
     /// <summary>The arguments as a list.</summary>
     public static ReadOnlyMemory<byte>[] ArgumentsOf(RespCommand command)

@@ -96,7 +96,7 @@ internal static class Introspection
             return client.Fail("ERR Invalid command specified");
         }
 
-        if (entry.FirstKey == 0)
+        if (entry is { FirstKey: 0, FindKeys: null })
         {
             return client.Fail("ERR The command has no key arguments");
         }
@@ -106,7 +106,7 @@ internal static class Introspection
             return client.Fail("ERR Invalid number of arguments specified for command");
         }
 
-        var indexes = Enumerable.Range(1, count - 1).Where(i => entry.IsKey(i, count)).ToArray();
+        var indexes = Enumerable.Range(1, count - 1).Where(entry.KeysAmong(DataRequests.ArgumentsOf(command)[2..]).Contains).ToArray();
         client.Reply.WriteArrayHeader(indexes.Length);
         foreach (var index in indexes)
         {
@@ -131,7 +131,7 @@ internal static class Introspection
         (string Name, bool Applies)[] all =
         [
             ("keyspace", group == "keyspace"), ("read", entry.Flags.Contains("readonly")), ("write", entry.Flags.Contains("write")),
-            ("hash", group == "hash"), ("string", group == "string"), ("pubsub", entry.Flags.Contains("pubsub")), ("admin", isAdmin),
+            (group!, entry.Data is not null && group != "keyspace"), ("pubsub", entry.Flags.Contains("pubsub")), ("admin", isAdmin),
             ("fast", isFast), ("slow", !isFast), ("dangerous", isAdmin || entry.Name is "keys" or "flushdb" or "flushall" or "info"),
             ("connection", group == "connection"), ("transaction", group == "transaction"),
         ];

@@ -230,5 +230,5 @@ internal static class ListingCommands
         return others.Where(other => !other.IsForbidden && client.HasDatabases).Prepend(own);
     }
 
-    private static string NameOf(Record record) => RecordTypes.Of(record.Value.Span).ToString().ToLowerInvariant();
+    private static string NameOf(Record record) => RecordTypes.NameOf(RecordTypes.Of(record.Value.Span));
 }

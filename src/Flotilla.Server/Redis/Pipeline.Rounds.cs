@@ -47,7 +47,7 @@ internal sealed partial class Pipeline
             command.Request = number;
         }
 
-        return _reads.RunAsync(_client.Prefix, each);
+        return _reads.RunAsync(_client.HeadOf(BatchForm.Piece, each));
     }
 
     /// <summary>Carries out the commands, and writes the replies.</summary>

@@ -52,9 +52,9 @@ internal sealed partial class Pipeline
             return false;
         }
 
-        for (var i = entry.FirstKey; !_mayWait && entry.IsKey(i, command.Count); i += entry.KeyStep)
+        for (var (keys, i) = (entry.KeysIn(command), 0); !_mayWait && i < keys.Count; i++)
         {
-            _mayWait = probes.MayWait(command[i].Span);
+            _mayWait = probes.MayWait(command[keys[i]].Span);
         }
 
         return _mayWait;
@@ -87,7 +87,7 @@ internal sealed partial class Pipeline
     }
 
     private Way WayOf(in QueuedCommand command) =>
-        (_client.Database is null && _client.LevelOf(command.Slot) < FormatLevel.RedisDatabases)
+        (_client.Database is null && PlainRequests.Knows(command.Data) && _client.LevelOf(command.Slot) < FormatLevel.RedisDatabases)
         || command is { SplitAt: > 0, Data.Joining: Joining.Values }
         || Patterns.HasMatch(command.Data, command.Command) ? Way.Plain
         : _client.HasUsualSizes(in command) && _client.HasRights(in command) ? Way.Piece

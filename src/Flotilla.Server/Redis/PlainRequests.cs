@@ -23,6 +23,9 @@ internal static class PlainRequests
     private static readonly byte[] Zero = ":0\r\n"u8.ToArray();
     private static readonly byte[] One = ":1\r\n"u8.ToArray();
 
+    /// <summary>Whether a command can go this way: earlier releases have it.</summary>
+    public static bool Knows(DataCommand command) => command.Level == FormatLevel.RedisCommands;
+
     /// <summary>Whether it needs <see cref="RunAsync"/>. The get of an earlier release does not tell the expiry.</summary>
     public static bool IsByItself(in QueuedCommand command) => command.Way == Way.Plain
         && (command.Keys > 1 || command.Data is { MatchFrom: > 0 } or { Name: "ttl" or "pttl" or "expiretime" or "pexpiretime" });
@@ -31,7 +34,7 @@ internal static class PlainRequests
     public static Command? Of(RedisClient client, in QueuedCommand command)
     {
         var (isPlain, level) = (command.Way == Way.Plain, client.LevelOf(command.Slot));
-        if (!isPlain && level < FormatLevel.RedisDatabases)
+        if (!isPlain && (level < FormatLevel.RedisDatabases || !Knows(command.Data)))
         {
             return null; // The replica says why it has no databases.
         }

@@ -60,6 +60,9 @@ internal struct QueuedCommand(RedisCommand entry, RespCommand command)
     /// <summary>The number of its arguments, with the name.</summary>
     public readonly int Count => SplitAt == 0 ? command.Count : 1 + entry.KeyStep;
 
+    /// <summary>Where its keys are.</summary>
+    public readonly KeyPositions Positions => SplitAt == 0 ? entry.KeysIn(command) : new(1, 1);
+
     /// <summary>The number of its keys.</summary>
     public readonly int Keys => entry.LastKey < 0 ? (Count - 1) / entry.KeyStep : entry.LastKey;
 

@@ -18,6 +18,9 @@ internal sealed partial class RedisClient
     public string SizeRefusal => $"ERR a key has 1 to {_server.Options.MaxKeyBytes} bytes, a value up to {_server.Options.MaxValueBytes}, "
         + $"and this command up to {RedisBatch.MaxBytes}; nothing was written";
 
+    /// <summary>The head of a batch of its commands.</summary>
+    public BatchHead HeadOf(BatchForm form, int replyBytes = RedisBatch.MaxReplyBytes) => new(form, Prefix, replyBytes, Protocol == 2);
+
     /// <summary>The slot of a command's keys; null if they have several.</summary>
     public Slot? SlotOf(CommandSpec entry, RespCommand command)
     {
@@ -26,10 +29,11 @@ internal sealed partial class RedisClient
             return database.Slot;
         }
 
-        var slot = Slot.Of(command[entry.FirstKey].Span);
-        for (var i = entry.FirstKey + entry.KeyStep; entry.IsKey(i, command.Count); i += entry.KeyStep)
+        var keys = entry.KeysIn(command);
+        var slot = Slot.Of((keys.Count == 0 ? RedisBatch.NoKey : command[keys[0]]).Span);
+        for (var i = 1; i < keys.Count; i++)
         {
-            if (Slot.Of(command[i].Span) != slot)
+            if (Slot.Of(command[keys[i]].Span) != slot)
             {
                 return null;
             }
@@ -46,11 +50,12 @@ internal sealed partial class RedisClient
     {
         var (options, prefix, count) = (_server.Options, Prefix.Length, command.Count);
         var longestKey = command.Data.MayAdd ? options.MaxKeyBytes : ReplicaOptions.LongestKeyBytes;
-        for (var i = 1; i < count; i++)
+        for (var (keys, i) = (command.Positions, 1); i < count; i++)
         {
             var argument = command[i];
-            if (command.Entry.IsKey(i, count)
+            if (keys.Contains(i)
                 ? prefix + argument.Length == 0 || prefix + argument.Length > longestKey
+                    || (prefix == 0 && Data.HiddenRange.Contains(argument.Span))
                 : argument.Length > options.MaxValueBytes || RecordTypes.Of(argument.Span) != RecordType.String)
             {
                 return false;
@@ -69,9 +74,9 @@ internal sealed partial class RedisClient
             return true;
         }
 
-        for (var i = data.FirstKey; data.IsKey(i, command.Count); i += data.KeyStep)
+        for (var (keys, i) = (command.Positions, 0); i < keys.Count; i++)
         {
-            if (!gate.HasRight(caller, data.IsWrite, RedisDatabase.KeyOf(Prefix, command[i]).Span))
+            if (!gate.HasRight(caller, data.IsWrite, RedisDatabase.KeyOf(Prefix, command[keys[i]]).Span))
             {
                 return false;
             }

@@ -36,7 +36,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
             {
                 FirstKey = data.FirstKey,
                 LastKey = data.LastKey,
-                KeyStep = data.KeyStep,
+                KeyStep = data.KeyStep, FindKeys = data.FindKeys,
                 Data = data,
             }),
         ];
@@ -134,5 +134,6 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
         data.IsWrite ? "write" : "readonly",
         .. data.Flags.HasFlag(DataFlags.Grows) ? ["denyoom"] : Array.Empty<string>(),
         .. data.Flags.HasFlag(DataFlags.Fast) ? ["fast"] : Array.Empty<string>(),
+        .. data.FindKeys is not null ? ["movablekeys"] : Array.Empty<string>(),
     ];
 }

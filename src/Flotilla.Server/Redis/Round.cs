@@ -128,7 +128,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
     {
         var room = Math.Max(piece.Room, RequestMemory.Small / _pieces.Count);
         return (piece.Several is null ? PlainRequests.Of(client, in first) : null)
-            ?? RedisBatch.Of(piece.Several ?? [first.Arguments()], [], new BatchHead(BatchForm.Piece, client.Prefix, room));
+            ?? RedisBatch.Of(piece.Several ?? [first.Arguments()], [], client.HeadOf(BatchForm.Piece, room));
     }
 
     private void Take(ref QueuedCommand command, ref Piece piece, CommandKind kind, in Answer answer, bool isFirst)
@@ -161,14 +161,14 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
 
     private void Refuse(ref QueuedCommand command, in Piece piece, in Answer answer)
     {
-        var (code, isSharded) = (answer.Result.Code, client.Database is null);
+        var (code, mayBePlain) = (answer.Result.Code, client.Database is null && PlainRequests.Knows(command.Data));
         var isUnfit = code is ResultCode.TooLarge or ResultCode.BadRequest or ResultCode.Forbidden
             || answer.Result is { Code: ResultCode.Overloaded, Version.Counter: > 0 };
         if (isUnfit && piece.Several is not null)
         {
             command.Way = Way.Alone;
         }
-        else if (isSharded && (code is ResultCode.NeedsUpgrade or ResultCode.UnsupportedInMode
+        else if (mayBePlain && (code is ResultCode.NeedsUpgrade or ResultCode.UnsupportedInMode
             || (isUnfit && code != ResultCode.Forbidden && (command.Data.Joining != Joining.None || !command.Data.IsWrite))))
         {
             command.Way = Way.Plain;

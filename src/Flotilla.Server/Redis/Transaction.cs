@@ -231,7 +231,8 @@ internal sealed class Transaction
         }
 
         var data = Array.FindAll(commands, static one => one.Data is not null);
-        var slots = data.Select(one => client.SlotOf(one.Data!, one.Command))
+        var keyed = Array.FindAll(data, static one => one.Data!.KeysIn(one.Command).Count > 0);
+        var slots = (keyed.Length > 0 ? keyed : data).Select(one => client.SlotOf(one.Data!, one.Command))
             .Union(watched.Select(static one => (Slot?)Slot.Of(one.Key.Span))).ToArray();
         if (isUnguarded || (moved is not null && Array.Exists(slots, slot => slot is { } one && moved[one.Value])))
         {
@@ -279,7 +280,7 @@ internal sealed class Transaction
         RedisClient client, Slot slot, ReadOnlyMemory<byte>[][] commands, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
     {
         var isEarlier = client.Database is null && client.LevelOf(slot) < FormatLevel.RedisDatabases;
-        var head = new BatchHead(isEarlier ? BatchForm.Earlier : BatchForm.Transaction, client.Prefix);
+        var head = client.HeadOf(isEarlier ? BatchForm.Earlier : BatchForm.Transaction);
 
         // Something must run to find out whether the records have changed.
         commands = commands.Length > 0 ? commands : [[Exists, watched[0].Key[head.Prefix.Length..]]];

@@ -74,8 +74,7 @@ internal sealed class RecordLoader(IRecordStore store, bool passes = false, Imag
         store.Insert(key, value, version, expiresAtMs);
         Due.Change(key, 0, expiresAtMs);
         var slot = Slot.Of(key);
-        Counts.Add(slot, 1, key.Length + value.Length);
-        Counts.Databases.Add(slot, key, RecordCount.Of(key, value, expiresAtMs));
+        Counts.Add(slot, key, RecordCount.Of(key, value, expiresAtMs));
         foreach (var move in _moves)
         {
             if (move.Slots.Slots.Contains(slot))

@@ -20,4 +20,6 @@ public enum BatchForm : byte
 /// <param name="Form">How they run.</param>
 /// <param name="Prefix">That of their <see cref="RedisDatabase"/>; empty for the sharded key space.</param>
 /// <param name="ReplyBytes">The most bytes of their replies, for which the sender has memory.</param>
-public readonly record struct BatchHead(BatchForm Form, ReadOnlyMemory<byte> Prefix, int ReplyBytes = RedisBatch.MaxReplyBytes);
+/// <param name="IsResp2">Replies take the shapes for a client of that protocol (<see cref="ReplyWriter.IsResp2"/>).</param>
+public readonly record struct BatchHead(
+    BatchForm Form, ReadOnlyMemory<byte> Prefix, int ReplyBytes = RedisBatch.MaxReplyBytes, bool IsResp2 = false);

@@ -21,10 +21,16 @@ public abstract record CommandSpec(string Name, int Arity)
     /// <summary>Whether the command can have this number of arguments.</summary>
     public bool Accepts(int count) => Arity < 0 ? count >= -Arity : count == Arity;
 
-    /// <summary>Whether the argument at an index is a key, among <paramref name="count"/> arguments.</summary>
-    public bool IsKey(int index, int count) =>
-        FirstKey > 0 && index >= FirstKey && index < count && index <= (LastKey < 0 ? count + LastKey : LastKey)
-        && (index - FirstKey) % KeyStep == 0;
+    /// <summary>Finds the keys if other arguments say where they are. It must bear any arguments of an accepted number.</summary>
+    public Func<IReadOnlyList<ReadOnlyMemory<byte>>, KeyPositions>? FindKeys { get; init; }
+
+    /// <summary>Where the keys are among the arguments.</summary>
+    public KeyPositions KeysAmong<TArguments>(TArguments arguments)
+        where TArguments : IReadOnlyList<ReadOnlyMemory<byte>> => FindKeys is null ? KeysAmong(arguments.Count) : FindKeys(arguments);
+
+    /// <summary>The same for a command without <see cref="FindKeys"/>.</summary>
+    public KeyPositions KeysAmong(int count) =>
+        FirstKey == 0 ? default : new(FirstKey, LastKey < 0 ? count + LastKey : Math.Min(LastKey, count - 1), KeyStep);
 }
 
 /// <summary>Finds Redis commands by name.</summary>

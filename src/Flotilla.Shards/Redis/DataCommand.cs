@@ -71,7 +71,7 @@ public sealed record DataCommand : CommandSpec
     public int MatchFrom { get; init; }
 
     /// <summary>It names no keys, but works on all of a <see cref="RedisDatabase"/>.</summary>
-    public bool IsOfDatabase => FirstKey == 0;
+    public bool IsOfDatabase => FirstKey == 0 && FindKeys is null;
 
     /// <summary>Whether it may add a record. RENAME does so too, although it needs no more memory.</summary>
     public bool MayAdd => Flags.HasFlag(DataFlags.Grows) || (IsWrite && LastKey > FirstKey);
@@ -87,9 +87,9 @@ public sealed record DataCommand : CommandSpec
     public IEnumerable<ReadOnlyMemory<byte>> KeysOf(IReadOnlyList<ReadOnlyMemory<byte>> arguments)
     {
         ArgumentNullException.ThrowIfNull(arguments);
-        for (var at = FirstKey; IsKey(at, arguments.Count); at += KeyStep)
+        for (var (keys, i) = (KeysAmong(arguments), 0); i < keys.Count; i++)
         {
-            yield return arguments[at];
+            yield return arguments[keys[i]];
         }
     }
 }

@@ -8,7 +8,7 @@ namespace Flotilla.Shards.Redis;
 /// Logs contain commands that write. All replicas must do the same with them, also while a cluster is upgraded. So a new command,
 /// or one that does something else than in the last release, needs a format level (docs/internals/format-levels.md).
 /// </remarks>
-internal static class DataCommands
+internal static partial class DataCommands
 {
     private static readonly (int First, int Last, int Step) NoKeys = (0, 0, 0);
     private static readonly (int First, int Last, int Step) OneKey = (1, 1, 1);
@@ -16,7 +16,12 @@ internal static class DataCommands
     private static readonly (int First, int Last, int Step) AllKeys = (1, -1, 1);
     private static readonly (int First, int Last, int Step) KeysWithValues = (1, -1, 2);
 
-    public static IReadOnlyList<DataCommand> All { get; } = [.. In("string", Strings), .. In("keyspace", Keys), .. In("hash", Hashes)];
+    public static IReadOnlyList<DataCommand> All { get; } =
+    [
+        .. In("string", Strings),
+        .. In("keyspace", Keys),
+        .. In("hash", Hashes),
+    ];
 
     private static DataCommand[] Strings =>
     [
@@ -86,5 +91,6 @@ internal static class DataCommands
         new("hscan", -3, Returns, OneKey, HashCommands.Scan) { MatchFrom = 3 },
     ];
 
-    private static IEnumerable<DataCommand> In(string group, DataCommand[] rows) => rows.Select(row => row with { Group = group });
+    private static IEnumerable<DataCommand> In(string group, DataCommand[] rows, int level = FormatLevel.RedisCommands) =>
+        rows.Select(row => row with { Group = group, Level = Math.Max(level, row.Level) });
 }

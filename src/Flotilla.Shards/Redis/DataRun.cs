@@ -1,5 +1,6 @@
 using System.Text;
 using Flotilla.Data;
+using Flotilla.Shards.Collections;
 
 namespace Flotilla.Shards.Redis;
 
@@ -7,9 +8,20 @@ namespace Flotilla.Shards.Redis;
 /// <remarks>Every other method that begins with <c>Try</c> has written the error as the reply if it returns false.</remarks>
 internal sealed class DataRun(IDataRecords records)
 {
+    /// <summary>The most steps of a command, since the loop waits for it. An element is one, a search eight. Part of the format.</summary>
+    public const int MaxSteps = 1 << 20;
+
+    /// <summary>The most bytes of pages that a command reads, and of elements that it writes. Part of the format too.</summary>
+    public const int MaxBytes = 16 << 20;
+
+    private const string TooMuch =
+        "ERR a command may handle 16 MiB of elements, pass a million, or look up 130000; nothing was written. Work on a part at a time";
+
     private const string TooLong = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
     private const int LongestWord = 16;
 
+    private readonly Dictionary<ReadOnlyMemory<byte>, Collection> _opened = new(SameBytes.Instance);
+    private long _writtenBytes;
     private DataCommand _command = null!;
     private ArraySegment<ReadOnlyMemory<byte>> _arguments;
 
@@ -23,13 +35,74 @@ internal sealed class DataRun(IDataRecords records)
     /// <summary>An argument. The name is argument 0.</summary>
     public ReadOnlyMemory<byte> this[int at] => _arguments[at];
 
-    /// <summary>Runs a command. False if its reply would be longer than allowed.</summary>
-    public bool TryRun(DataCommand command, ArraySegment<ReadOnlyMemory<byte>> arguments, int maxReplyBytes)
+    /// <summary>The steps of the last command.</summary>
+    public long Steps { get; private set; }
+
+    /// <summary>The bytes of the pages that it has read.</summary>
+    public long ReadBytes { get; private set; }
+
+    /// <summary>Runs a command.</summary>
+    public RunOutcome Run(DataCommand command, ArraySegment<ReadOnlyMemory<byte>> arguments, int maxReplyBytes)
     {
-        (_command, _arguments) = (command, arguments);
+        (_command, _arguments, Steps, ReadBytes, _writtenBytes) = (command, arguments, 0, 0, 0);
         Reply.Begin(maxReplyBytes);
-        command.Run(this);
-        return !Reply.IsTooLong;
+        try
+        {
+            command.Run(this);
+            foreach (var (_, collection) in _opened)
+            {
+                collection.Save();
+            }
+        }
+        catch (CommandInterruptedException interrupted)
+        {
+            records.Undo();
+            Reply.Begin(maxReplyBytes);
+            if (interrupted.Error is null)
+            {
+                return RunOutcome.NotFetched;
+            }
+
+            Reply.Error(interrupted.Error);
+        }
+        finally
+        {
+            _opened.Clear();
+        }
+
+        return Reply.IsTooLong ? RunOutcome.TooLong : RunOutcome.Done;
+    }
+
+    /// <summary>Counts work, at about 100 ns a step. Beyond <see cref="MaxSteps"/> the command ends with an error and no effect.</summary>
+    public void Spend(long steps) => Require((Steps += Math.Min(steps, MaxSteps + 1)) <= MaxSteps);
+
+    public void SpendRead(int bytes) => Require((ReadBytes += bytes) <= MaxBytes);
+
+    public void SpendWritten(int bytes) => Require((_writtenBytes += bytes) <= MaxBytes);
+
+    /// <summary>Opens the collection under an argument; an empty one if there is none. Its changes are saved after the command.</summary>
+    public bool TryOpen(int at, RecordType type, out Collection collection) =>
+        (collection = Open(_arguments[at], type)!) is not null || Fail(DataErrors.WrongType);
+
+    /// <summary>The same for any key, without an error. Null if the record has another type, or is a hash in one value.</summary>
+    public Collection? Open(ReadOnlyMemory<byte> key, RecordType type)
+    {
+        if (_opened.TryGetValue(key, out var opened) && (opened.Existed || opened.Type == type))
+        {
+            return opened.Type == type ? opened : null;
+        }
+
+        var isThere = records.TryFind(key, out var record);
+        return (isThere ? Root.Read(record.Value) : new Root { Type = type }) is { } root && root.Type == type
+            ? _opened[key] = new Collection(this, key, root, isThere ? record.ExpiresAtMs : 0) { Existed = isThere }
+            : null;
+    }
+
+    /// <summary>Replaces any record by an empty collection. One that was opened there can still be read, and is not saved.</summary>
+    public Collection Create(int at, RecordType type, long expiresAtMs = 0)
+    {
+        records.Remove(_arguments[at]);
+        return _opened[_arguments[at]] = new Collection(this, _arguments[at], new Root { Type = type }, expiresAtMs);
     }
 
     /// <summary>An argument as an option in capital letters. Longer ones than all options are cut.</summary>
@@ -93,5 +166,13 @@ internal sealed class DataRun(IDataRecords records)
 
         Put(key, text, expiresAtMs);
         return true;
+    }
+
+    private static void Require(bool isWithinLimit)
+    {
+        if (!isWithinLimit)
+        {
+            throw new CommandInterruptedException(TooMuch);
+        }
     }
 }

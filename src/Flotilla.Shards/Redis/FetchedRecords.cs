@@ -22,7 +22,7 @@ public sealed class FetchedRecords(IReadOnlyList<Record> records, long nowMs, Re
         }
 
         var call = new DataRun(this);
-        return call.TryRun(known, command, RedisBatch.MaxReplyBytes) ? call.Reply.Last : default;
+        return call.Run(known, command, RedisBatch.MaxReplyBytes) == RunOutcome.Done ? call.Reply.Last : default;
     }
 
     bool IDataRecords.TryFind(ReadOnlyMemory<byte> key, out Record record) =>

@@ -16,6 +16,22 @@ internal interface IDataRecords
     /// <summary>They are those of a <see cref="RedisDatabase"/>.</summary>
     bool IsDatabase => false;
 
+    /// <summary>The format level allows collections.</summary>
+    bool HasCollections => true;
+
+    /// <summary>No record must come from the disk. Replicas differ in this, so no result may depend on it.</summary>
+    bool IsInMemory => true;
+
+    /// <summary>Whether a command may use a key that is not among its arguments: it is valid, and of the same slot.</summary>
+    bool MayUse(ReadOnlyMemory<byte> key) => false;
+
+    /// <summary>A number that varies the random picks of reads. In a log it is 0.</summary>
+    ulong NextChance() => 0;
+
+    /// <summary>Reads a page by its whole key. False if it must come from the disk.</summary>
+    bool TryFetchPage(byte[] key, out ReadOnlyMemory<byte> page) => throw new CommandInterruptedException(
+        "ERR this hash is too large for one reply, and in mode quorum or async for any: use HSCAN in another mode");
+
     /// <summary>Finds a record that has not expired. Its memory is valid until the command ends.</summary>
     bool TryFind(ReadOnlyMemory<byte> key, out Record record);
 
@@ -27,4 +43,18 @@ internal interface IDataRecords
 
     /// <summary>Removes a record, if it is there.</summary>
     void Remove(ReadOnlyMemory<byte> key) => throw new NotSupportedException();
+
+    /// <summary>Writes a record, or removes it for an empty value. Unlike the two above, this leaves the pages of the old one.</summary>
+    void PutRoot(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs) => throw new NotSupportedException();
+
+    /// <summary>Writes a hidden record by its whole key, or removes it for an empty value. It was fetched, or never existed.</summary>
+    void PutHidden(byte[] key, ReadOnlyMemory<byte> value, long expiresAtMs, bool isNew) => throw new NotSupportedException();
+
+    /// <summary>A new <see cref="Collections.Root.Id"/> for the collection under a key.</summary>
+    byte[] NewId(ReadOnlyMemory<byte> key) => throw new NotSupportedException();
+
+    /// <summary>Takes back the changes of the present command.</summary>
+    void Undo()
+    {
+    }
 }

@@ -1,3 +1,6 @@
+using System.Text;
+using Flotilla.Shards.Collections;
+
 namespace Flotilla.Shards.Redis;
 
 /// <summary>Commands for whole records of any type.</summary>
@@ -30,13 +33,9 @@ internal static class KeyCommands
         call.Reply.Number(there);
     }
 
-    public static void Type(DataRun call) =>
-        call.Reply.Status(!call.Records.TryFind(call[1], out var record) ? "none"u8 : RecordTypes.Of(record.Value.Span) switch
-        {
-            RecordType.String => "string"u8,
-            RecordType.Hash => "hash"u8,
-            _ => "unknown"u8,
-        });
+    public static void Type(DataRun call) => call.Reply.Status(call.Records.TryFind(call[1], out var record)
+        ? Encoding.ASCII.GetBytes(RecordTypes.NameOf(RecordTypes.Of(record.Value.Span)))
+        : "none"u8);
 
     public static void Rename(DataRun call)
     {
@@ -87,6 +86,13 @@ internal static class KeyCommands
         {
             call.Reply.Number(0);
         }
+        else if (Root.Read(record.Value) is { } root && call.TryOpen(1, root.Type, out var source))
+        {
+            var copy = call.Create(2, root.Type, record.ExpiresAtMs);
+            copy.Head = source.Head;
+            copy.Append(source.Read(0, source.Count));
+            call.Reply.Number(1);
+        }
         else
         {
             call.Records.Put(call[2], record.KeepValue(), record.ExpiresAtMs);
@@ -105,7 +111,7 @@ internal static class KeyCommands
         if (!call[1].Span.SequenceEqual(call[2].Span) && !(onlyIfAbsent && call.Records.TryFind(call[2], out _)))
         {
             call.Records.Put(call[2], record.KeepValue(), record.ExpiresAtMs);
-            call.Records.Remove(call[1]);
+            call.Records.PutRoot(call[1], default, 0);
             isRenamed = true;
         }
 

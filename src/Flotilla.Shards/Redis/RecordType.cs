@@ -6,8 +6,20 @@ public enum RecordType : byte
     /// <summary>Bytes of a client.</summary>
     String = 0,
 
-    /// <summary>Fields with values: <see cref="HashValue"/>.</summary>
+    /// <summary>Fields with values: a <see cref="HashValue"/>, or a <see cref="Collections.Root"/> as the next ones.</summary>
     Hash = 1,
+
+    /// <summary>Items in the order that clients give them.</summary>
+    List = 2,
+
+    /// <summary>Distinct members.</summary>
+    Set = 3,
+
+    /// <summary>Distinct members with scores.</summary>
+    SortedSet = 4,
+
+    /// <summary>Entries with rising ids, and the groups that consume them.</summary>
+    Stream = 5,
 }
 
 /// <summary>Tells the types of values apart.</summary>
@@ -24,6 +36,18 @@ public static class RecordTypes
     /// <summary>Why a command other than a batch may not write a value; null if it may.</summary>
     public static string? RefusalOf(ReadOnlyMemory<byte> value) =>
         HashValue.IsSound(value) ? null : "a value must not begin with the 16 bytes that mark a hash, unless it is a copy of one";
+
+    /// <summary>The name that Redis has for a type.</summary>
+    public static string NameOf(RecordType type) => type switch
+    {
+        RecordType.String => "string",
+        RecordType.Hash => "hash",
+        RecordType.List => "list",
+        RecordType.Set => "set",
+        RecordType.SortedSet => "zset",
+        RecordType.Stream => "stream",
+        _ => "unknown",
+    };
 
     /// <summary>The type of a value. A type of a later release has no name here.</summary>
     public static RecordType Of(ReadOnlySpan<byte> value) =>

@@ -15,7 +15,7 @@ namespace Flotilla.Shards.Redis;
 /// <see cref="FormatLevel.WholeTransactions"/> it loses its later commands or its long replies instead.</para>
 /// <code>
 /// batch    = [head]   watched:varint   watched × (key:bytes  version)   command …  (1 or more, to the end)
-/// head     = 0:u8  0:u8   form:u8 (BatchForm, not 0)   prefix:bytes   replyBytes:varint        since format level 8
+/// head     = 0:u8  0:u8   form:u8 (BatchForm, not 0)   prefix:bytes   replyBytes:varint   isResp2:u8      since format level 8
 /// command  = arguments:varint   arguments × bytes              the first is the name
 /// replies  = (reply:bytes  [found:varint]) …                   found: only of a piece; a reply is empty if it was not kept
 /// </code>
@@ -49,6 +49,9 @@ public static class RedisBatch
     private static readonly ReadOnlyMemory<byte> NotKept =
         "-ERR The command was executed, but its reply was too long to keep\r\n"u8.ToArray();
 
+    /// <summary>Commands without a key, such as those with a wrong count of keys, go to the slot of this one.</summary>
+    public static ReadOnlyMemory<byte> NoKey { get; } = "-"u8.ToArray();
+
     /// <summary>A request that runs Redis commands. A piece that only reads stays out of the log.</summary>
     /// <param name="commands">
     /// 1 to <see cref="MaxCommands"/> commands that <see cref="DataCommand"/> knows, each with its name as the first argument,
@@ -66,8 +69,7 @@ public static class RedisBatch
     {
         ArgumentNullException.ThrowIfNull(commands);
         ArgumentNullException.ThrowIfNull(watched);
-        var first = commands.Count > 0 && commands[0].Count > 0 ? DataCommand.Find(commands[0][0].Span) : null;
-        var key = RedisDatabase.KeyOf(head.Prefix, first?.KeysOf(commands[0]).FirstOrDefault() ?? default);
+        var key = RedisDatabase.KeyOf(head.Prefix, FirstKeyOf(commands) ?? (head.Prefix.IsEmpty ? NoKey : default));
         var kind = head.Form == BatchForm.Piece && commands.All(static one => DataCommand.Find(one[0].Span) is { IsWrite: false })
             ? CommandKind.RedisRead
             : CommandKind.RedisBatch;
@@ -161,7 +163,7 @@ public static class RedisBatch
             return ResultCode.BadRequest;
         }
 
-        var (form, prefix, _) = decoded.Head;
+        var (form, prefix, _, _) = decoded.Head;
         if ((form != BatchForm.Earlier && batch.WriteIdentity is WriteIdentity.ByKey)
             || (!prefix.IsEmpty && decoded.Commands.Count(static one => one.Command.IsOfDatabase) > MaxOfDatabase)
             || (batch.IsRead && (form != BatchForm.Piece || decoded.Commands.Any(static one => one.Command.IsWrite))))
@@ -179,9 +181,14 @@ public static class RedisBatch
         foreach (var (command, arguments) in decoded.Commands)
         {
             var longestKey = command.MayAdd ? options.MaxKeyBytes : ReplicaOptions.LongestKeyBytes;
-            for (var at = 0; at < arguments.Length; at++)
+            for (var (keys, at) = (command.KeysAmong(arguments), 0); at < arguments.Length; at++)
             {
-                var isKey = command.IsKey(at, arguments.Length);
+                var isKey = keys.Contains(at);
+                if (isKey && prefix.IsEmpty && Data.HiddenRange.Contains(arguments[at].Span))
+                {
+                    return ResultCode.BadRequest;
+                }
+
                 if (arguments[at].Length > (isKey ? longestKey - prefix.Length : options.MaxValueBytes))
                 {
                     return ResultCode.TooLarge;
@@ -218,5 +225,23 @@ public static class RedisBatch
         }
 
         return kept.ToArray();
+    }
+
+    /// <summary>See <see cref="IDataRecords.MayUse"/>.</summary>
+    internal static bool MayUse(ReadOnlySpan<byte> key, Slot slot) =>
+        key.Length is > 0 and <= ReplicaOptions.LongestKeyBytes && Slot.Of(key) == slot && !Data.HiddenRange.Contains(key);
+
+    private static ReadOnlyMemory<byte>? FirstKeyOf(IReadOnlyList<IReadOnlyList<ReadOnlyMemory<byte>>> commands)
+    {
+        foreach (var arguments in commands)
+        {
+            if (arguments.Count > 0 && DataCommand.Find(arguments[0].Span) is { } command && command.Accepts(arguments.Count)
+                && command.KeysAmong(arguments) is { Count: > 0 } keys)
+            {
+                return arguments[keys[0]];
+            }
+        }
+
+        return null;
     }
 }

@@ -45,7 +45,7 @@ internal static class RedisBatchCodec
         IReadOnlyList<IReadOnlyList<ReadOnlyMemory<byte>>> commands, IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> watched)
     {
         var size = Encoded.VarintSize((uint)watched.Count) + (head.Form == BatchForm.Earlier ? 0
-            : FormAt + 1 + Encoded.BytesSize(head.Prefix.Length) + Encoded.VarintSize((uint)head.ReplyBytes));
+            : FormAt + 1 + Encoded.BytesSize(head.Prefix.Length) + Encoded.VarintSize((uint)head.ReplyBytes) + 1);
         foreach (var (key, version) in watched)
         {
             size = checked(size + Encoded.BytesSize(key.Length) + VersionEncoding.SizeOf(version));
@@ -61,6 +61,7 @@ internal static class RedisBatchCodec
         {
             bytes[FormAt] = (byte)head.Form;
             at = Encoded.WriteVarint(bytes, Encoded.WriteBytes(bytes, FormAt + 1, head.Prefix.Span), (uint)head.ReplyBytes);
+            bytes[at++] = head.IsResp2 ? (byte)1 : (byte)0;
         }
 
         at = Encoded.WriteVarint(bytes, at, (uint)watched.Count);
@@ -103,7 +104,7 @@ internal static class RedisBatchCodec
         if (head.Form != BatchForm.Earlier)
         {
             _ = reader.Take(FormAt + 1);
-            head = head with { Prefix = reader.Bytes(), ReplyBytes = reader.Int32(1, RedisBatch.MaxReplyBytes) };
+            head = new BatchHead(head.Form, reader.Bytes(), reader.Int32(1, RedisBatch.MaxReplyBytes), IsResp2: reader.Int32(0, 1) == 1);
             reader.Require(head.Form <= BatchForm.Spoilt, "there is no such form of a Redis batch");
             reader.Require(RedisDatabase.PrefixLength(head.Prefix.Span) == head.Prefix.Length, "there is no such Redis database");
         }
@@ -138,21 +139,17 @@ internal static class RedisBatchCodec
         reader.Require(command is not null, "there is no such Redis command");
         reader.Require(command!.Accepts(count), "a Redis command has a wrong number of arguments");
         reader.Require(!command.IsOfDatabase || head is { Prefix.IsEmpty: false, Form: not BatchForm.Piece }, "a command has no keys");
-        if (into is not null)
-        {
-            into[0] = name;
-        }
-
+        into ??= command.FindKeys is null ? null : new ReadOnlyMemory<byte>[count];
+        into?[0] = name;
         for (var at = 1; at < count; at++)
         {
             var argument = reader.Bytes();
-            reader.Require(!argument.IsEmpty || !head.Prefix.IsEmpty || !command.IsKey(at, count), "a key is empty");
-            if (into is not null)
-            {
-                into[at] = argument;
-            }
+            reader.Require(!argument.IsEmpty || !head.Prefix.IsEmpty || !command.KeysAmong(count).Contains(at), "a key is empty");
+            into?[at] = argument;
         }
 
+        var hasEmptyKey = command.FindKeys is not null && head.Prefix.IsEmpty && command.KeysOf(into!).Any(static key => key.IsEmpty);
+        reader.Require(!hasEmptyKey, "a key is empty");
         return command;
     }
 }

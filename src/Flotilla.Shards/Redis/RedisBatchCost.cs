@@ -26,9 +26,9 @@ internal static class RedisBatchCost
         {
             var (command, arguments) = batch.Commands[i];
             longest = Math.Max(longest, OffsetOf(command, arguments));
-            for (var at = 1; at < arguments.Length; at++)
+            for (var (keys, at) = (command.KeysAmong(arguments), 1); at < arguments.Length; at++)
             {
-                var bytes = command.IsKey(at, arguments.Length)
+                var bytes = keys.Contains(at)
                     ? BytesOf(RedisDatabase.KeyOf(batch.Head.Prefix, arguments[at]), records)
                     : arguments[at].Length;
                 longest = Math.Max(longest, bytes ?? 0);
@@ -51,15 +51,16 @@ internal static class RedisBatchCost
     {
         var sizes = new SortedDictionary<ReadOnlyMemory<byte>, long>(StateMachine.ByKey);
         var written = 0L;
-        foreach (var (command, arguments) in batch.Commands.SkipLast(1).Where(static one => one.Command.IsWrite))
+        foreach (var (command, arguments) in batch.Commands.SkipLast(1)
+            .Where(static one => one.Command is { IsWrite: true, Level: Raft.Membership.FormatLevel.RedisCommands }))
         {
             var number = command.Name.EndsWith("float", StringComparison.Ordinal) ? FractionBytes
                 : command.Name.Contains("incr", StringComparison.Ordinal) || command.Name.StartsWith("decr", StringComparison.Ordinal)
                     ? IntegerBytes : 0;
             var (added, longest) = ((long)number, (long)number);
-            for (var at = 1; at < arguments.Length; at++)
+            for (var (keys, at) = (command.KeysAmong(arguments), 1); at < arguments.Length; at++)
             {
-                var bytes = command.IsKey(at, arguments.Length) ? 0 : LengthBytes + arguments[at].Length;
+                var bytes = keys.Contains(at) ? 0 : LengthBytes + arguments[at].Length;
                 (added, longest) = (added + bytes, Math.Max(longest, bytes));
             }
 

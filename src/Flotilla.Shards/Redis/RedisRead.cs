@@ -17,6 +17,7 @@ public sealed class RedisRead : IDataRecords
 
     private readonly List<(DataCommand Command, Slot Slot, int First, int Count)> _commands = [];
     private readonly DataRun _call;
+    private List<ReadOnlyMemory<byte>>? _needed; // by the present command, if some records are on disk
     private ReadOnlyMemory<byte>[] _arguments = new ReadOnlyMemory<byte>[4];
     private int _argumentCount;
     private byte[] _key = [];
@@ -52,6 +53,12 @@ public sealed class RedisRead : IDataRecords
 
     long IDataRecords.NowMs => _nowMs;
 
+    bool IDataRecords.IsDatabase => !Head.Prefix.IsEmpty;
+
+    bool IDataRecords.IsInMemory => IsInMemory;
+
+    private bool IsInMemory => _machine!.Store.Cache is not { IsWhole: false };
+
     /// <summary>Adds a valid command whose keys have one slot. Returns where to put its arguments, with the name.</summary>
     public Span<ReadOnlyMemory<byte>> Add(DataCommand command, Slot slot, int arguments)
     {
@@ -70,7 +77,7 @@ public sealed class RedisRead : IDataRecords
         _arguments.AsSpan(0, _argumentCount).Clear();
         _commands.Clear();
         _call.Reply.Clear();
-        (_argumentCount, Answered, _prefetched, _machine) = (0, 0, 0, null);
+        (_argumentCount, Answered, _prefetched, _machine, _needed) = (0, 0, 0, null, null);
     }
 
     /// <summary>Continues. Returns 0 with the result, or else what it waits for, as <see cref="WaitingReads"/> names it.</summary>
@@ -86,20 +93,29 @@ public sealed class RedisRead : IDataRecords
                 return WaitingReads.NextTurn;
             }
 
-            if ((machine.Store.Cache is { IsWhole: false } ? Fetch(machine.Store) : true) is not { } fits)
+            if ((IsInMemory ? true : Fetch(machine.Store)) is not { } fits)
             {
                 return WaitingReads.NotFetched;
             }
 
-            _seen = default;
-            var hasReply = fits && _call.TryRun(command, new(_arguments, first, count), Head.ReplyBytes - _call.Reply.KeptBytes);
-            budget -= (int)Math.Min(budget, _seen.Bytes + (count * CommandWork));
+            (_seen, _needed, _call.Reply.IsResp2) = (default, null, Head.IsResp2);
+            var room = Head.ReplyBytes - _call.Reply.KeptBytes;
+            var outcome = fits ? _call.Run(command, new(_arguments, first, count), room) : RunOutcome.TooLong;
+            budget -= (int)Math.Min(budget, _seen.Bytes + _call.ReadBytes + (_call.Steps * Work.OfStep) + (count * CommandWork));
+            if (outcome == RunOutcome.NotFetched)
+            {
+                _needed!.AddRange(KeysOf(Answered));
+                _ = machine.Store.Fetch(_needed);
+                return WaitingReads.NotFetched;
+            }
+
+            _needed = null;
             if (_seen.DueMs > 0)
             {
                 return _seen.DueMs;
             }
 
-            if (!hasReply)
+            if (outcome == RunOutcome.TooLong)
             {
                 refusal = fits && Head.ReplyBytes < RedisBatch.MaxReplyBytes ? null : new(ResultCode.BadRequest, default, TooMuch);
                 break;
@@ -112,8 +128,23 @@ public sealed class RedisRead : IDataRecords
         return 0;
     }
 
+    bool IDataRecords.MayUse(ReadOnlyMemory<byte> key) => RedisBatch.MayUse(KeyOf(key.Span), _commands[Answered].Slot);
+
+    ulong IDataRecords.NextChance() => StableHash.Mix(++_machine!.ReadPicks);
+
+    bool IDataRecords.TryFetchPage(byte[] key, out ReadOnlyMemory<byte> page)
+    {
+        page = !Fetch(key) ? default : _machine!.Store.TryGet(key, out var record) ? record.Value : throw DataErrors.LostPage();
+        return !page.IsEmpty;
+    }
+
     bool IDataRecords.TryFind(ReadOnlyMemory<byte> key, out Record record)
     {
+        if (!IsInMemory && !Fetch(RedisDatabase.KeyOf(Head.Prefix, key)))
+        {
+            throw new CommandInterruptedException(error: null);
+        }
+
         if (!_machine!.Store.TryGet(KeyOf(key.Span), out record) || StateMachine.IsExpired(record.ExpiresAtMs, _machine.LogTimeMs))
         {
             return false;
@@ -124,20 +155,31 @@ public sealed class RedisRead : IDataRecords
         return true;
     }
 
+    private bool Fetch(ReadOnlyMemory<byte> key)
+    {
+        (IsInMemory ? null : _needed ??= [])?.Add(key);
+        return _machine!.Store.Fetch(key.Span);
+    }
+
     // Whether the records of the next command fit into memory together; null if it has requested some from the disk.
     private bool? Fetch(ChecksummedStore store)
     {
+        if (_needed is not null)
+        {
+            return store.Fetch(_needed) ? true : null;
+        }
+
         var (command, _, first, count) = _commands[Answered];
         var (known, bytes) = (0, 0L);
-        for (var at = command.FirstKey; command.IsKey(at, count); at += command.KeyStep, known++)
+        for (var keys = command.KeysAmong(new ArraySegment<ReadOnlyMemory<byte>>(_arguments, first, count)); known < keys.Count; known++)
         {
-            var key = KeyOf(_arguments[first + at].Span);
+            var key = KeyOf(_arguments[first + keys[known]].Span);
             if (!store.Fetch(key))
             {
                 return bytes > RedisBatch.MaxReplyBytes ? false : Request(store, known);
             }
 
-            bytes += command.LastKey != at && store.TryGet(key, out var record) ? record.Value.Length : 0;
+            bytes += known + 1 < keys.Count && store.TryGet(key, out var record) ? record.Value.Length : 0;
         }
 
         return true;

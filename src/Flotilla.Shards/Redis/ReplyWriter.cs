@@ -13,6 +13,11 @@ internal sealed class ReplyWriter
     private int _end; // of the kept replies; the last one follows after one byte
     private int _maxBytes;
 
+    /// <summary>
+    /// The reader speaks RESP2. It turns nulls, maps, sets and doubles into its own types. But some replies have another shape for it.
+    /// </summary>
+    public bool IsResp2 { get; set; }
+
     /// <summary>Whether the rest of the last reply was dropped.</summary>
     public bool IsTooLong { get; private set; }
 
@@ -56,6 +61,19 @@ internal sealed class ReplyWriter
 
     public void Null() => Append("_\r\n"u8);
 
+    public void NullArray() => Append(IsResp2 ? "*-1\r\n"u8 : "_\r\n"u8);
+
+    /// <summary>A floating-point number, by its text.</summary>
+    public void Double(ReadOnlySpan<byte> text)
+    {
+        Append(","u8);
+        Append(text);
+        Append("\r\n"u8);
+    }
+
+    /// <summary>Begins a set; its members follow.</summary>
+    public void Set(long count) => Head((byte)'~', count);
+
     /// <summary>A short word without line breaks.</summary>
     public void Status(ReadOnlySpan<byte> word)
     {
@@ -93,10 +111,10 @@ internal sealed class ReplyWriter
     }
 
     /// <summary>Begins an array; its elements follow.</summary>
-    public void Array(int count) => Head((byte)'*', count);
+    public void Array(long count) => Head((byte)'*', count);
 
     /// <summary>Begins a map; this many keys follow, each with its value.</summary>
-    public void Map(int count) => Head((byte)'%', count);
+    public void Map(long count) => Head((byte)'%', count);
 
     private void Head(byte type, long number)
     {

@@ -28,7 +28,7 @@ internal sealed class PlainRecords : IDataRecords
         else
         {
             _declared = [.. command.KeysOf(arguments)];
-            Assert.True(call.TryRun(command, arguments, int.MaxValue));
+            Assert.Equal(RunOutcome.Done, call.Run(command, arguments, int.MaxValue));
             _declared = null;
         }
 
@@ -42,6 +42,15 @@ internal sealed class PlainRecords : IDataRecords
         _records[Declared(key)] = new Record(key, value, new Version(1, 0, ++_writes, 0), expiresAtMs);
 
     public void Remove(ReadOnlyMemory<byte> key) => _records.Remove(Declared(key));
+
+    public void PutRoot(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs)
+    {
+        Remove(key);
+        if (!value.IsEmpty)
+        {
+            Put(key, value, expiresAtMs);
+        }
+    }
 
     // A replica fetches only the keys that a command declares.
     private ReadOnlyMemory<byte> Declared(ReadOnlyMemory<byte> key)

@@ -71,7 +71,7 @@ public sealed class RedisBatchCodecTests
         arguments[0] = Encoding.ASCII.GetBytes(random.Chance(0.5) ? command.Name : command.Name.ToUpperInvariant());
         for (var at = 1; at < count; at++)
         {
-            arguments[at] = Bytes(ref random, command.IsKey(at, count) ? 1 : 0);
+            arguments[at] = Bytes(ref random, command.FindKeys is not null || command.KeysAmong(count).Contains(at) ? 1 : 0);
         }
 
         return arguments;

@@ -195,7 +195,7 @@ internal sealed partial class HostedReplica : ILocalReplica
     /// <summary>Publishes a new <see cref="View"/>, at most every 50 ms unless something important changed.</summary>
     public void Publish(Instant now, bool important)
     {
-        Volatile.Write(ref _keys, Replica.Records.Count - Replica.InDatabases.Keys);
+        Volatile.Write(ref _keys, Replica.Keys - Replica.InDatabases.Keys);
         Volatile.Write(ref _expiring, Replica.ExpiringKeys - Replica.InDatabases.Expiring);
         if (important || now.MsSince(_published) >= 50)
         {
@@ -239,7 +239,7 @@ internal sealed partial class HostedReplica : ILocalReplica
             configuration.Voters,
             configuration.Learners,
             raft.Admitted,
-            Replica.Records.Count,
+            Replica.Keys,
             Replica.Records.Bytes,
             raft.MembershipIsTaken,
             raft.Log.Base.Index,

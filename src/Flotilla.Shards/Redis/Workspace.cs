@@ -1,0 +1,156 @@
+using System.Buffers.Binary;
+using Flotilla.Data;
+using Flotilla.Shards.Collections;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.Redis;
+
+/// <summary>The records of one slot for commands that may write: a store with a set of changes over it. It never changes the store.</summary>
+internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDataRecords
+{
+    private List<ReadOnlyMemory<byte>>? _needed;
+    private (int Changes, long WrittenBytes, uint Ids) _before; // the present command
+    private uint _ids;
+    private long _touchedBytes;
+
+    /// <summary>That of the database; empty for the sharded key space.</summary>
+    public required ReadOnlyMemory<byte> Prefix { get; init; }
+
+    public required Slot Slot { get; init; }
+
+    public required long NowMs { get; init; }
+
+    public required int MaxValueBytes { get; init; }
+
+    /// <summary>What the records get. No other workspace whose changes are decided has the same.</summary>
+    public required Version Version { get; set; }
+
+    public bool HasCollections { get; init; } = true;
+
+    /// <summary>The keys of all stored records of the database, if a command needs them.</summary>
+    public List<ReadOnlyMemory<byte>>? StoredKeys { get; set; }
+
+    public bool IsDatabase => !Prefix.IsEmpty;
+
+    public bool IsInMemory => store.Cache is not { IsWhole: false };
+
+    public ReplyWriter Reply => Call.Reply;
+
+    /// <summary>What must be in memory together, for the last command to get further, and for the changes to be decided.</summary>
+    public IEnumerable<ReadOnlyMemory<byte>> Needed => changes.StoredKeys.Concat(_needed ?? []).Concat(StoredKeys ?? []);
+
+    /// <summary>The bytes that all commands have written, also if a later one has replaced them.</summary>
+    public long WrittenBytes { get; private set; }
+
+    /// <summary>How many records the last command has found.</summary>
+    public int Found { get; private set; }
+
+    /// <summary>Its <see cref="Work"/>.</summary>
+    public long LastWork { get; private set; }
+
+    private DataRun Call => field ??= new DataRun(this);
+
+    /// <summary>Runs a command. After <see cref="RunOutcome.NotFetched"/>, fetch what is <see cref="Needed"/>.</summary>
+    public RunOutcome Run(DataCommand command, ArraySegment<ReadOnlyMemory<byte>> arguments, int maxReplyBytes)
+    {
+        (_before, Found, LastWork, _touchedBytes) = ((changes.Mark, WrittenBytes, _ids), 0, 0, 0);
+        _needed?.Clear();
+        var outcome = Call.Run(command, arguments, maxReplyBytes);
+        LastWork += Work.OfCommand + Work.OfRecords(_touchedBytes, arguments.Count) + (Call.Steps * Work.OfStep);
+        return outcome;
+    }
+
+    public void Undo()
+    {
+        changes.Undo(_before.Changes);
+        (_, WrittenBytes, _ids) = _before;
+    }
+
+    public bool MayUse(ReadOnlyMemory<byte> key) => RedisBatch.MayUse(KeyOf(key).Span, Slot);
+
+    public bool TryFind(ReadOnlyMemory<byte> key, out Record record)
+    {
+        var isThere = changes.TryFind(Fetched(key), NowMs, out record);
+        (Found, _touchedBytes) = isThere ? (Found + 1, _touchedBytes + record.Value.Length) : (Found, _touchedBytes);
+        return isThere;
+    }
+
+    public bool TryFetchPage(byte[] key, out ReadOnlyMemory<byte> page)
+    {
+        page = !Fetch(key) ? default : changes.TryFind(key, NowMs, out var record) ? record.Value : throw DataErrors.LostPage();
+        _touchedBytes += page.Length;
+        return !page.IsEmpty;
+    }
+
+    public List<ReadOnlyMemory<byte>> AllKeys()
+    {
+        var keys = changes.KeysOf(Prefix, StoredKeys!, NowMs);
+        LastWork += (changes.Count + keys.Sum(static key => (long)key.Length)) * Work.OfCommand;
+        return keys.ConvertAll(key => key[Prefix.Length..]);
+    }
+
+    public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs)
+    {
+        DropPages(key = Fetched(key), value.Span);
+        Set(key, new Record(key, value, Version, expiresAtMs));
+    }
+
+    public void Remove(ReadOnlyMemory<byte> key)
+    {
+        DropPages(key = Fetched(key), []);
+        Set(key, null);
+    }
+
+    public void PutRoot(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs) =>
+        Set(key = KeyOf(key), value.IsEmpty ? null : new Record(key, value, Version, expiresAtMs));
+
+    public void PutHidden(byte[] key, ReadOnlyMemory<byte> value, long expiresAtMs, bool isNew) =>
+        Set(key, value.IsEmpty ? null : new Record(key, value, Version, expiresAtMs), isNew);
+
+    // A slot never repeats a version. Two hashes of them would have to be equal within one millisecond.
+    public byte[] NewId(ReadOnlyMemory<byte> key)
+    {
+        var hash = new StableHash(0);
+        hash.Add(_ids++);
+        hash.Add(((ulong)Version.SlotEpoch << 32) | Version.ModeEpoch);
+        hash.Add(Version.Counter);
+        hash.Add(Version.Sub);
+        Span<byte> name = stackalloc byte[2 * sizeof(long)];
+        BinaryPrimitives.WriteUInt128BigEndian(name, new UInt128((ulong)NowMs, hash.Value));
+        return [.. HiddenKeys.TagOf(KeyOf(key).Span), .. name[2..]];
+    }
+
+    private void Set(ReadOnlyMemory<byte> key, in Record? record, bool isNew = false)
+    {
+        var bytes = record?.Value.Length ?? 0;
+        (WrittenBytes, _touchedBytes) = (WrittenBytes + bytes, _touchedBytes + bytes);
+        changes.Set(key, in record, isNew);
+    }
+
+    // The same value is written when only the expiry changes. The state machine drops the pages of a record that has expired.
+    private void DropPages(ReadOnlyMemory<byte> key, ReadOnlySpan<byte> next)
+    {
+        if ((changes.Count > 0 || store.HasHidden) && changes.TryFind(key, NowMs, out var old)
+            && Garbage.Of(old.Value) is { } garbage && !old.Value.Span.SequenceEqual(next))
+        {
+            PutHidden(garbage.Key, garbage.Value, NowMs + 1, isNew: true);
+        }
+    }
+
+    private ReadOnlyMemory<byte> Fetched(ReadOnlyMemory<byte> key) =>
+        Fetch(key = KeyOf(key)) ? key : throw new CommandInterruptedException(error: null);
+
+    private bool Fetch(ReadOnlyMemory<byte> key)
+    {
+        if (IsInMemory || changes.Has(key))
+        {
+            return true;
+        }
+
+        (_needed ??= []).Add(key);
+        return store.Fetch(key.Span);
+    }
+
+    private ReadOnlyMemory<byte> KeyOf(ReadOnlyMemory<byte> key) => RedisDatabase.KeyOf(Prefix, key);
+}

@@ -1,0 +1,117 @@
+using Flotilla.Data;
+using Flotilla.Raft;
+using Flotilla.Raft.Membership;
+using Flotilla.Shards.Redis;
+using Flotilla.Shards.Tests.Harness;
+using Flotilla.Testing.Records;
+
+namespace Flotilla.Shards.Tests.Redis;
+
+/// <summary>Two state machines with one log. One has all in memory. The other has a small cache, and pauses. They must agree.</summary>
+internal sealed class TwoReplicas
+{
+    private const int MostTries = 10_000;
+
+    private readonly CachedRecords _disk;
+
+    public TwoReplicas(long cacheBytes = 4096)
+    {
+        _disk = new CachedRecords(cacheBytes);
+        Cold = new StateMachine(_disk.Cache, Words.AllSlots, level: FormatLevel.Newest);
+    }
+
+    public StateMachine Warm { get; } = new(new BTree(), Words.AllSlots, level: FormatLevel.Newest);
+
+    public StateMachine Cold { get; }
+
+    public long NowMs { get; set; } = 1_700_000_000_000;
+
+    public int MaxValueBytes { get; set; } = 1 << 20;
+
+    public BatchHead Head { get; set; } = new(BatchForm.Piece, "{redis:1}"u8.ToArray());
+
+    /// <summary>How many reads the disk has answered.</summary>
+    public long DiskReads { get; private set; }
+
+    /// <summary>The reply to a command whose words have no spaces, in the notation of the recordings.</summary>
+    public string Run(string command) => RecordedLine.Shown(Run(Batches.ArgumentsOf(command)).Span, !Head.IsResp2);
+
+    /// <summary>The reply as a replica gives it. A read stays out of the log.</summary>
+    public ReadOnlyMemory<byte> Run(ReadOnlyMemory<byte>[] arguments)
+    {
+        var piece = RedisBatch.Of([arguments], [], Head);
+        if (NowMs > Warm.LogTimeMs && piece.IsRead)
+        {
+            Apply();
+        }
+
+        var result = piece.IsRead ? Read(piece) : Apply(piece)[0];
+        var replies = result.Value;
+        Assert.Equal(ResultCode.Ok, result.Code);
+        Assert.True(RedisBatch.TryTakeReply(ref replies, out var reply, out _));
+        return reply;
+    }
+
+    /// <summary>The replies to a transaction.</summary>
+    public string Multi(params string[] commands) =>
+        Batches.Replies(Apply(RedisBatch.Of([.. commands.Select(Batches.ArgumentsOf)], [], Head with { Form = BatchForm.Transaction }))[0]);
+
+    public List<CommandResult> Apply(params Command[] commands)
+    {
+        var limited = Array.ConvertAll(commands, one => one with { MaxValueBytes = MaxValueBytes });
+        var entry = new Entry(Warm.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(NowMs, limited));
+        var (warm, cold) = (new List<CommandResult>(), new List<CommandResult>());
+        Warm.Apply(in entry, warm);
+        Cold.Apply(in entry, cold, work: 1);
+        Until(() =>
+        {
+            if (Cold.IsPaused)
+            {
+                Cold.Resume(work: 1);
+            }
+
+            return !Cold.IsPaused;
+        });
+        Assert.Equal(warm.Select(Words.Printed), cold.Select(Words.Printed), StringComparer.Ordinal);
+        Assert.Equal(Warm.Checksum, Cold.Checksum);
+        return warm;
+    }
+
+    /// <summary>Lets time pass until all garbage is gone. Returns the number of pages that are left.</summary>
+    public long CollectGarbage()
+    {
+        while (Warm.Store.Counts.Hidden.Expiring > 0)
+        {
+            NowMs++;
+            Apply();
+        }
+
+        return Warm.Store.Counts.Hidden.Keys;
+    }
+
+    /// <summary>Evicts and answers reads before each try.</summary>
+    public void Until(Func<bool> isDone)
+    {
+        var tries = 0;
+        do
+        {
+            Assert.True(++tries < MostTries, "The replica with the small cache gets no further.");
+            DiskReads += _disk.Serve();
+        }
+        while (!isDone());
+    }
+
+    private CommandResult Read(Command piece)
+    {
+        var (batch, slot) = (RedisBatch.Decode(in piece), Topology.Slot.Of(piece.Key.Span));
+        var (read, picks, budget, cold) = (new RedisRead(in batch, slot), Warm.ReadPicks, int.MaxValue, default(CommandResult));
+        Assert.Equal(0, new RedisRead(in batch, slot).Run(Warm, NowMs, ref budget, out var warm));
+        Until(() =>
+        {
+            (Cold.ReadPicks, budget) = (picks, int.MaxValue);
+            return read.Run(Cold, NowMs, ref budget, out cold) == 0;
+        });
+        Assert.Equal(Words.Printed(warm), Words.Printed(cold));
+        return warm;
+    }
+}

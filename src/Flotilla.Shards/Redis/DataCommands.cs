@@ -21,6 +21,7 @@ internal static partial class DataCommands
         .. In("string", Strings),
         .. In("keyspace", Keys),
         .. In("hash", Hashes),
+        .. In("stream", Streams, FormatLevel.Collections),
     ];
 
     private static DataCommand[] Strings =>

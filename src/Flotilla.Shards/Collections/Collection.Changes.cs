@@ -24,6 +24,18 @@ internal sealed partial class Collection
         return isNew;
     }
 
+    /// <summary>Adds the element of a key. False if there is one, which then stays as it is.</summary>
+    public bool Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    {
+        var (_, cell) = Seek(key, out var rank);
+        if (cell.End == cell.Start)
+        {
+            Change(cell.Start, cell.End, Cell.Encode(key, value), 1, GrowthAt(rank));
+        }
+
+        return cell.End == cell.Start;
+    }
+
     /// <summary>Removes the element of a key. False if there is none.</summary>
     public bool Remove(ReadOnlySpan<byte> key)
     {

@@ -17,7 +17,7 @@ namespace Flotilla.Shards.Collections;
 /// </remarks>
 internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name, Root stored, long expiresAtMs)
 {
-    private const int StepsOfSearch = 8;
+    public const int StepsOfSearch = 8;
 
     private readonly List<(Page Page, Cell Cell)> _path = []; // of the last search, from the top
     private Page _top = new(0, stored.Height, stored.Top);

@@ -22,6 +22,9 @@ internal static partial class DataCommands
         .. In("keyspace", Keys),
         .. In("hash", Hashes),
         .. In("stream", Streams, FormatLevel.Collections),
+        .. In("list", ListRows, FormatLevel.Collections),
+        .. In("set", SetRows, FormatLevel.Collections),
+        .. In("sortedset", SortedSetRows, FormatLevel.Collections),
     ];
 
     private static DataCommand[] Strings =>

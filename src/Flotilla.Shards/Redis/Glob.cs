@@ -10,8 +10,12 @@ public static class Glob
     /// <summary>
     /// Whether a text matches. The time is at most the product of both lengths: after a mismatch only the last star takes more.
     /// </summary>
-    public static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text)
+    public static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text) => Matches(pattern, text, long.MaxValue, out _);
+
+    /// <summary>The same, but it counts the bytes of the pattern that it compares, and gives up with false at a limit.</summary>
+    internal static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text, long limit, out long comparisons)
     {
+        comparisons = pattern.Length;
         var (at, offset) = (0, 0);
         var (afterStar, taken) = (-1, 0);
         while (offset < text.Length)
@@ -24,8 +28,9 @@ public static class Glob
             {
                 offset++;
             }
-            else if (afterStar >= 0)
+            else if (afterStar >= 0 && comparisons < limit)
             {
+                comparisons += at - afterStar + 1;
                 (at, offset) = (afterStar, ++taken);
             }
             else

@@ -1,0 +1,92 @@
+using System.Buffers;
+using System.Globalization;
+using System.Text;
+
+namespace Flotilla.Shards.Redis.Elements;
+
+/// <summary>Floating-point numbers as Redis 7.2 reads and writes them.</summary>
+internal static class Doubles
+{
+    public const string Invalid = "ERR value is not a valid float";
+
+    private const NumberStyles Style = NumberStyles.AllowDecimalPoint | NumberStyles.AllowExponent;
+    private const double LargestInteger = 1L << 62;
+
+    private static readonly SearchValues<byte> Characters = SearchValues.Create("0123456789.eE+-"u8);
+
+    /// <summary>Reads a score. It may be infinite, but must not be rounded to infinity or to zero.</summary>
+    public static bool TryParse(ReadOnlySpan<byte> text, out double number) => TryRead(text, out number, out var isInRange) && isInRange;
+
+    /// <summary>Reads the end of a range. It may also be empty, or begin with spaces.</summary>
+    public static bool TryParseLoosely(ReadOnlySpan<byte> text, out double number, out bool isInRange) =>
+        TryRead(text.IsEmpty ? "0"u8 : text.TrimStart(" \t\n\v\f\r"u8), out number, out isInRange);
+
+    /// <summary>The fewest digits that mean this number.</summary>
+    public static byte[] TextOf(double number) => Encoding.ASCII.GetBytes((double.IsNegative(number) ? "-" : "") + Math.Abs(number) switch
+    {
+        double.PositiveInfinity => "inf",
+        <= LargestInteger and var size when double.IsInteger(size) => ((long)size).ToString(CultureInfo.InvariantCulture),
+        var size => Arranged(size.ToString("R", CultureInfo.InvariantCulture)),
+    });
+
+    public static void Score(this ReplyWriter reply, double? score)
+    {
+        if (score is { } there)
+        {
+            reply.Double(TextOf(there));
+        }
+        else
+        {
+            reply.Null();
+        }
+    }
+
+    // Redis chooses between a point and an exponent by other rules than .NET.
+    private static string Arranged(string shortest)
+    {
+        var parts = shortest.Split('E');
+        var decimals = parts[0].IndexOf('.', StringComparison.Ordinal) is >= 0 and var point ? parts[0].Length - point - 1 : 0;
+        var padded = parts[0].Replace(".", "", StringComparison.Ordinal).TrimStart('0');
+        var digits = padded.TrimEnd('0');
+        var whole = padded.Length - decimals + (parts.Length > 1 ? int.Parse(parts[1], CultureInfo.InvariantCulture) : 0);
+        var zeros = whole - digits.Length;
+        if (zeros is >= 0 and < 8)
+        {
+            return digits.PadRight(whole, '0');
+        }
+
+        if (zeros < 0 && (zeros > -7 || Math.Abs(whole - 1) < 4))
+        {
+            return whole > 0 ? digits.Insert(whole, ".") : "0." + digits.PadLeft(-zeros, '0');
+        }
+
+        return string.Create(CultureInfo.InvariantCulture, $"{(digits.Length > 1 ? digits.Insert(1, ".") : digits)}e{whole - 1:+0;-0}");
+    }
+
+    private static bool TryRead(ReadOnlySpan<byte> text, out double number, out bool isInRange)
+    {
+        var size = text is [(byte)'-' or (byte)'+', .. var rest] ? rest : text;
+        (number, isInRange) = (0, true);
+        if (!size.ContainsAnyExcept(Characters) && double.TryParse(size, Style, CultureInfo.InvariantCulture, out number))
+        {
+            var digits = size.IndexOfAny("eE"u8) is >= 0 and var exponent ? size[..exponent] : size;
+            isInRange = double.IsFinite(number) && (number != 0 || !digits.ContainsAnyInRange((byte)'1', (byte)'9'));
+        }
+        else if (Ascii.EqualsIgnoreCase(size, "inf"u8) || Ascii.EqualsIgnoreCase(size, "infinity"u8))
+        {
+            number = double.PositiveInfinity;
+        }
+        else if (size is [(byte)'0', (byte)'x' or (byte)'X', .., not 0]
+            && ulong.TryParse(size[2..], NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var integer))
+        {
+            number = integer;
+        }
+        else
+        {
+            return false;
+        }
+
+        number = text[0] == '-' ? -number : number;
+        return true;
+    }
+}

@@ -24,6 +24,9 @@ public readonly record struct Ask(Command Command, ShardId Shard, bool Stale, bo
     /// <summary>It may change something.</summary>
     public bool IsWrite => _page is null && !Command.IsRead;
 
+    /// <summary>No follower can answer it.</summary>
+    public bool NeedsLeader => IsWrite || Command.Kind == CommandKind.RedisWait;
+
     /// <summary>Whether the shard is to be asked as one whose register epoch runs, although the table may say otherwise; null for as the
     /// table says.</summary>
     public bool? AsOpen { get; init; }

@@ -62,7 +62,7 @@ public sealed class Targets(ICluster cluster) : ITargets
             return new Target(Location.Elsewhere, route, MayLead(route, leader) ? leader : default);
         }
 
-        if (!ask.IsWrite && attempt == 0 && TailFor(route, leader) is { IsNone: false } tail && cluster.Reaches(tail))
+        if (!ask.NeedsLeader && attempt == 0 && TailFor(route, leader) is { IsNone: false } tail && cluster.Reaches(tail))
         {
             return new Target(Location.There, route, leader) { Node = tail, AnyReplica = true, WaitMs = 0, PatienceMs = TailPatienceMs };
         }
@@ -105,7 +105,7 @@ public sealed class Targets(ICluster cluster) : ITargets
         }
 
         // A follower gets its read index from the leader. If it could not, the next attempt goes to the leader itself.
-        return !ask.IsWrite && ask.Forward && (leader.IsNone ? attempt == 0 : attempt % 2 == 0);
+        return !ask.NeedsLeader && ask.Forward && (leader.IsNone ? attempt == 0 : attempt % 2 == 0);
     }
 
     /// <summary>

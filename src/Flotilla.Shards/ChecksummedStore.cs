@@ -53,6 +53,9 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <summary>Likewise, the ranges of scans that wait for the disk.</summary>
     public List<EmptyRange> EmptyRanges { get; } = [];
 
+    /// <summary>Likewise, the keys that blocked clients wait for.</summary>
+    public Redis.Blocking.Lines? Lines { get; set; }
+
     /// <inheritdoc/>
     public bool Fetch(ReadOnlySpan<byte> key) => Cache?.Fetch(key) ?? true;
 
@@ -138,6 +141,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public bool Remove(ReadOnlySpan<byte> key)
     {
         TellMoves(key, [], version: null, 0);
+        Lines?.Note(key);
         var change = StableHash.Mix(Crc32C.Compute(0, key));
         var (before, existed) = (BeginChange(key, default), store.Remove(key));
         EndChange(before);
@@ -195,6 +199,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     private void Note(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         TellMoves(key, value, version, expiresAtMs);
+        Lines?.Note(key);
         foreach (var range in EmptyRanges)
         {
             range.Note(key);

@@ -35,6 +35,7 @@ internal static class CommandRules
     public static int LevelOf(in Command command) => command.Kind switch
     {
         CommandKind.RedisBatch or CommandKind.RedisRead => Redis.RedisBatch.LevelOf(in command),
+        CommandKind.RedisWait => FormatLevel.Collections,
         CommandKind.Expire => FormatLevel.Expiries,
         CommandKind.Atomic => AnyKeepsExpiry(in command) ? FormatLevel.Expiries : FormatLevel.Batches,
         CommandKind.LearnKeys when RestoredKeys.Refusal(in command) is null => Chunk.LevelOf(command.Value),

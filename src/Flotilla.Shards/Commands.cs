@@ -67,6 +67,9 @@ public enum CommandKind : byte
 
     /// <summary>A <see cref="RedisBatch"/> that only reads (<see cref="Redis.RedisRead"/>). A log holds none.</summary>
     RedisRead = 14,
+
+    /// <summary>A blocked Redis client asks for its turn (<see cref="Redis.Blocking.WaitMessage"/>). A log holds none.</summary>
+    RedisWait = 15,
 }
 
 /// <summary>
@@ -78,7 +81,7 @@ public enum CommandKind : byte
 /// <param name="Value">The new value, up to 1 MiB by default.</param>
 /// <param name="Expected">The version that the record must have (compare-and-…, check).</param>
 /// <param name="TtlMs">The time to live, in milliseconds of log time; 0 for ever.</param>
-/// <param name="Delta">The number to add (<see cref="CommandKind.Increment"/>).</param>
+/// <param name="Delta">The number to add (<see cref="CommandKind.Increment"/>), or the ticket of a blocked Redis client.</param>
 /// <param name="WriteIdentity">How the command takes effect once although it may be proposed repeatedly; null for a plain command.</param>
 public readonly record struct Command(
     CommandKind Kind,
@@ -97,8 +100,8 @@ public readonly record struct Command(
     /// </summary>
     public bool KeepsExpiry { get; init; }
 
-    /// <summary>Whether the command only reads, so that any replica may answer it.</summary>
-    public bool IsRead => Kind is CommandKind.Get or CommandKind.RedisRead;
+    /// <summary>Whether the command only reads, and so stays out of the log.</summary>
+    public bool IsRead => Kind is CommandKind.Get or CommandKind.RedisRead or CommandKind.RedisWait;
 
     /// <summary>Whether the command names a key. The opening and the closing of a session do not.</summary>
     public bool NamesKey => Kind is not (CommandKind.OpenSession or CommandKind.CloseSession);

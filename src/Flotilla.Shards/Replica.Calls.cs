@@ -76,7 +76,11 @@ public sealed partial class Replica
     {
         var proposed = CommandRules.UnderTerms(in command, _options);
         deadline = Cap(deadline, clock.Now);
-        if (CommandRules.Refusal(in proposed) is not null)
+        if (command is { Kind: CommandKind.RedisBatch, Delta: not 0 })
+        {
+            ExecuteInTurn(id, in command, deadline, clock);
+        }
+        else if (CommandRules.Refusal(in proposed) is not null)
         {
             _output.Replies.Add((id, CommandResult.Of(ResultCode.BadRequest)));
         }

@@ -90,6 +90,7 @@ public sealed partial class Replica
         _writes = new WaitingWrites(options);
         _heavy = new HeavyWrites(options, _writes);
         _reads = new WaitingReads(options);
+        _waiters = new(options, (id, result) => _output.Replies.Add((id, result)));
         _moves = new MoveHost(options.Moves, genesis.Shard, genesis.Group);
         _committed = new CommittedEntries(self);
         _logClock = new LogClock(clock.Now);
@@ -143,6 +144,7 @@ public sealed partial class Replica
             var waiting = Instant.Min(
                 Instant.Min(Instant.Min(_writes.EarliestDeadline, _heavy.EarliestDeadline), _reads.EarliestDeadline),
                 Instant.Min(Instant.Min(_held.EarliestDeadline, _fetching.EarliestDeadline), _unsupported.EarliestDeadline));
+            waiting = Instant.Min(waiting, _waiters.NextDeadline);
             var doubt = _held.Count > 0 && _inSync.DoubtEndsAt > _now ? _inSync.DoubtEndsAt : Instant.Never;
             var own = Instant.Min(
                 Instant.Min(Instant.Min(doubt, _expiryDeadline), _committed.RetryAt),
@@ -299,6 +301,7 @@ public sealed partial class Replica
         _now = clock.Now;
         RetryAfterFetch(clock);
         DecideUnsupported(clock);
+        AdvanceWaiters(clock);
         RouteHeldCalls(clock);
         ProposeWrites(clock);
         _reads.Request(Raft, _now);
@@ -330,6 +333,7 @@ public sealed partial class Replica
         _held.Expire(_now, _output);
         _fetching.Expire(_now, _output);
         _unsupported.Expire(_now, _output);
+        _waiters.Serve(_machine, ServesWaiters, _hasFetched, _output.Replies, _now);
         TendCache();
 
         (_output, _lastOutput) = (_lastOutput, _output);
@@ -348,10 +352,12 @@ public sealed partial class Replica
                 case Effect.ReadReady ready:
                     _reads.Ready(ready.Id, ready.Index);
                     _unsupported.Answered(ready.Id, ready.Index);
+                    _waiters.Newcomers.Answered(ready.Id, ready.Index);
                     break;
                 case Effect.ReadFailed failed:
                     _reads.Failed(failed.Id, _output);
                     _unsupported.Answered(failed.Id, null);
+                    _waiters.Newcomers.Answered(failed.Id, null);
                     break;
                 default:
                     _output.Effects.Add(effects[i]);

@@ -11,7 +11,8 @@ public static partial class Defects
     {
         LogBroken(log, exception, kind);
         return new Answer(
-            CommandResult.Of(kind is CommandKind.Get or CommandKind.RedisRead ? ResultCode.Internal : ResultCode.Indeterminate),
+            CommandResult.Of(
+                kind is CommandKind.Get or CommandKind.RedisRead or CommandKind.RedisWait ? ResultCode.Internal : ResultCode.Indeterminate),
             default, default, null, null);
     }
 

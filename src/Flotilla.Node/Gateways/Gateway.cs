@@ -65,7 +65,8 @@ internal sealed class Gateway : IGateway, IDisposable
     /// <inheritdoc/>
     public async ValueTask<Answer> ExecuteAsync(Command command, CallOptions options)
     {
-        Interlocked.Increment(ref _inFlight);
+        var load = command.Kind == CommandKind.RedisWait ? 0 : 1; // A blocked client is idle.
+        Interlocked.Add(ref _inFlight, load);
         try
         {
             var began = NodeClock.Now;
@@ -91,7 +92,7 @@ internal sealed class Gateway : IGateway, IDisposable
         }
         finally
         {
-            Interlocked.Decrement(ref _inFlight);
+            Interlocked.Add(ref _inFlight, -load);
         }
     }
 
@@ -320,13 +321,17 @@ internal sealed class Gateway : IGateway, IDisposable
             _ = _runner.RunAsync(CallOf(Command.CompareAndDelete(command.Key, Data.Version.Never), CallOptions.Default, NodeClock.Now));
         }
 
-        var requests = RedisBatch.CountOf(in command, outcome.Result);
+        var requests = command.Kind == CommandKind.RedisWait ? 0 : RedisBatch.CountOf(in command, outcome.Result);
         return ToAnswer(command.IsRead, _cluster.Table.Of(command.Key.Span), began, in outcome, options, requests);
     }
 
     private Answer ToAnswer(bool isRead, ShardRoute? route, Instant began, in Outcome outcome, CallOptions options, int requests = 1)
     {
-        Meter.Count(isRead ? CallKind.Get : CallKind.Command, outcome.Code, began, requests);
+        if (requests > 0)
+        {
+            Meter.Count(isRead ? CallKind.Get : CallKind.Command, outcome.Code, began, requests);
+        }
+
         var detail = WithMissing(outcome.Code, outcome.Detail, route);
         var hint = outcome.Code is ResultCode.Ok or ResultCode.NotFound ? null : _cluster.HttpOf(outcome.Leader);
         return new Answer(outcome.Result, route?.Shard ?? default, outcome.Leader, hint, detail)

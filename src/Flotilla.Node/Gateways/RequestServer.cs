@@ -33,7 +33,7 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
         }
         else if ((leader == cluster.Self || IsForRegisters(route, request)
             ? route.Hosted
-            : request.IsWrite ? null : route.Serving) is { } local)
+            : request.IsWrite || request.Command.Kind == CommandKind.RedisWait ? null : route.Serving) is { } local)
         {
             var call = new ForwardedAttempt(AskOf(in request), request.Id, session, route, cluster);
             var posted = local.Loop.TrySubmit(local, call, more: true);

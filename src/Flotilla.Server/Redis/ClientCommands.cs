@@ -26,6 +26,7 @@ internal static class ClientCommands
         new("client|info", 2, Usual, static (client, _) => client.ReplyVerbatim(LineOf(client))),
         new("client|list", -2, Admin, List),
         new("client|kill", -3, Admin, Kill),
+        new("client|unblock", -3, Admin, Unblock),
         new("client|no-evict", 3, Admin, Switch),
         new("client|no-touch", 3, Usual, Switch),
         new("client|reply", 3, Usual, SetReply));
@@ -145,6 +146,17 @@ internal static class ClientCommands
                 string.Concat(client.Server.Clients.Values.Where(isMeant).OrderBy(static one => one.Ends.Id).Select(LineOf)));
     }
 
+    private static ValueTask Unblock(RedisClient client, RespCommand command)
+    {
+        var reason = command.Count == 4 && Is(command[3], "error") ? Unblocking.Error : Unblocking.Timeout;
+        return ConnectionCommands.Refuses(client, "client unblock") ? default
+            : command.Count > 4 ? client.Fail(DataErrors.Syntax)
+            : command.Count == 4 && reason == Unblocking.Timeout && !Is(command[3], "timeout")
+                ? client.Fail("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
+            : !RespInteger.TryParse(command[2].Span, out var id) ? client.Fail(DataErrors.NotInteger)
+            : client.ReplyWith(client.Server.Clients.TryGetValue(id, out var other) && other.TryUnblock(reason) ? 1 : 0);
+    }
+
     /// <summary>Either the old form, an address, or filters that must all match.</summary>
     private static ValueTask Kill(RedisClient client, RespCommand command)
     {
@@ -235,8 +247,8 @@ internal static class ClientCommands
         var age = (long)(Machine.Current.GetUtcNow() - client.Since).TotalSeconds;
         var idle = (long)Machine.Current.GetElapsedTime(client.Meter.Arrived).TotalSeconds;
         var (transaction, subscriptions) = (client.Transaction, client.Subscriptions);
-        var flags = (subscriptions.Count > 0 ? "P" : "") + (transaction.IsOpen ? "x" : "") + (client.Redirects.ReadsHere ? "r" : "")
-            + (client.Switches.NoEvict ? "e" : "") + (client.Switches.NoTouch ? "T" : "");
+        var flags = (subscriptions.Count > 0 ? "P" : "") + (transaction.IsOpen ? "x" : "") + (client.IsBlocked ? "b" : "")
+            + (client.Redirects.ReadsHere ? "r" : "") + (client.Switches.NoEvict ? "e" : "") + (client.Switches.NoTouch ? "T" : "");
         return string.Create(
             CultureInfo.InvariantCulture,
             $"id={client.Ends.Id} addr={client.Ends.From} laddr={client.Ends.To} name={client.Name} age={age} idle={idle} "

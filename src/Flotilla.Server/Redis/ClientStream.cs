@@ -44,7 +44,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     public int KeptBytes { get; set; }
 
     /// <summary>The client sends no more, or the listener stops.</summary>
-    public bool HasEnded => socket.HasEnded;
+    public bool HasEnded => socket.HasEnded || _hasEnded;
 
     /// <summary>Says how much more memory the client's replies have reserved. Any thread calls it.</summary>
     public Func<long> ReservedBytes { get; set; } = static () => 0;
@@ -85,6 +85,18 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
 
         (var hasMore, _hasUnread) = (_hasUnread, false);
         return hasMore;
+    }
+
+    /// <summary>Waits until a task ends, or something is received. So the end of a blocked client's connection is noticed.</summary>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public async Task ReceiveAheadAsync(Task[] others)
+    {
+        var hasRoom = Commands.Waiting < FreeBytes / 2 || MayReceiveAhead(0);
+        await Waits.Any(hasRoom ? [_aside ??= ReadAsideAsync(), .. others] : others);
+        if (_aside is { IsCompleted: true })
+        {
+            TakeAside(await _aside);
+        }
     }
 
     /// <summary>Sends replies from a pooled buffer. If many must wait for the client and there is no memory, cuts the connection.</summary>

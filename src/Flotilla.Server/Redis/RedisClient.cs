@@ -79,7 +79,7 @@ internal sealed partial class RedisClient : IDisposable
     /// <summary>The name of its user when it last sent a command. Any thread may read it.</summary>
     public string User => _caller?.Identity?.Name ?? "default";
 
-    /// <summary>It waits in <c>WAIT</c>. Any thread may read it.</summary>
+    /// <summary>It waits in <c>WAIT</c>, or for an element. Any thread may read it.</summary>
     public bool IsBlocked { get; set; }
 
     /// <summary>It sends no more, or the listener stops.</summary>
@@ -318,7 +318,8 @@ internal sealed partial class RedisClient : IDisposable
             await FinishPipelineAsync(nextMayWait: true);
         }
 
-        if (isAlone || !_pipeline.TryAdd(entry!, command))
+        var hasRun = !isAlone && entry!.Data is { MayBlock: true } && await TryRunBlockingAsync(entry, command);
+        if (!hasRun && (isAlone || !_pipeline.TryAdd(entry!, command)))
         {
             await FinishPipelineAsync();
             await RunAloneAsync(entry, command, refusal);

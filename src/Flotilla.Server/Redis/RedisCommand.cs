@@ -133,6 +133,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     [
         data.IsWrite ? "write" : "readonly",
         .. data.Flags.HasFlag(DataFlags.Grows) ? ["denyoom"] : Array.Empty<string>(),
+        .. data.MayBlock ? ["blocking"] : Array.Empty<string>(),
         .. data.Flags.HasFlag(DataFlags.Fast) ? ["fast"] : Array.Empty<string>(),
         .. data.FindKeys is not null ? ["movablekeys"] : Array.Empty<string>(),
     ];

@@ -22,10 +22,12 @@ public sealed partial class RedisServer : IAsyncDisposable
     private readonly EventLoops _loops;
     private readonly List<(Acceptor Acceptor, Task Accepting)> _listeners = [];
     private readonly ConcurrentDictionary<long, (LoopSocket Socket, Task Ended)> _open = new();
+    private readonly Lazy<long> _firstTicket = new(static () => (long)Machine.Current.UniqueNumber() << 32);
     private volatile Served _served;
     private volatile bool _isLoading = true;
     private volatile bool _isStopping;
     private long _lastId;
+    private long _lastTicket;
 
     private RedisServer(RedisServerOptions options, ILoggerFactory loggers)
     {
@@ -104,6 +106,9 @@ public sealed partial class RedisServer : IAsyncDisposable
             throw;
         }
     }
+
+    /// <summary>Names a blocking command among those of all processes. The upper half is random, and changes only rarely.</summary>
+    internal long NewTicket() => _firstTicket.Value + Interlocked.Increment(ref _lastTicket);
 
     /// <summary>From now on the process serves.</summary>
     public void Serve(Served served)

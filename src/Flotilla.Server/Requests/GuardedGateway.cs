@@ -4,6 +4,7 @@ using Flotilla.Node.Access;
 using Flotilla.Node.Gateways;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
+using Flotilla.Shards.Redis.Blocking;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Requests;
@@ -152,6 +153,10 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
                         .Select(part => Check(in part, caller)).FirstOrDefault(static refusal => refusal is not null);
                 case CommandKind.RedisBatch or CommandKind.RedisRead:
                     return CheckRedisBatch(gate, RedisBatch.Decode(in command), caller);
+                case CommandKind.RedisWait:
+                    return WaitMessage.Decode(command.Value) is { Step: not WaitStep.Leave } wait
+                        ? CheckRedisBatch(gate, RedisBatch.Decode(command with { Value = wait.Batch }), caller)
+                        : null;
             }
         }
         catch (MalformedPayloadException)

@@ -18,6 +18,12 @@ internal sealed class Intake(RequestLimits limits)
         return new Permit(this);
     }
 
+    /// <summary>A request with a permit may be idle for long. It does not count until <see cref="Resume"/>.</summary>
+    public void Pause() => Interlocked.Decrement(ref _inFlight);
+
+    /// <summary>It counts again.</summary>
+    public void Resume() => Interlocked.Increment(ref _inFlight);
+
     /// <summary>The permit of one request, and its memory. Not thread-safe, and changes: do not copy it.</summary>
     internal struct Permit(Intake intake) : IDisposable
     {

@@ -20,6 +20,9 @@ public enum DataFlags
 
     /// <summary>Its reply may be as long as a value.</summary>
     Returns = 8,
+
+    /// <summary>Outside of transactions and scripts it may wait for elements: <c>blocking</c>.</summary>
+    Blocks = 16,
 }
 
 /// <summary>How the replies for single keys become one, if a command may be split because its keys have several slots.</summary>
@@ -54,6 +57,9 @@ public sealed record DataCommand : CommandSpec
 
     /// <summary>Whether it may write. Then it goes into the log, and needs the right to write its keys instead of reading them.</summary>
     public bool IsWrite => (Flags & DataFlags.Write) != DataFlags.None;
+
+    /// <summary>See <see cref="DataFlags.Blocks"/>.</summary>
+    public bool MayBlock => (Flags & DataFlags.Blocks) != DataFlags.None;
 
     /// <summary>Its category in Redis, such as <c>hash</c>.</summary>
     public string Group { get; init; } = "";

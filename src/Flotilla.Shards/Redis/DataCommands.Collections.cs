@@ -30,11 +30,11 @@ internal static partial class DataCommands
         new("lmove", 5, Write | Grows | Returns, TwoKeys, ListPops.Move),
         new("rpoplpush", 3, Write | Grows | Returns, TwoKeys, ListPops.MoveLast),
         KeysCountedAt(1, new("lmpop", -4, Write | Returns, NoKeys, static call => ListPops.PopMany(call, hasTimeout: false))),
-        new("blpop", -3, Write | Returns, KeysWithTimeout, static call => ListPops.PopFromAny(call, atEnd: false)),
-        new("brpop", -3, Write | Returns, KeysWithTimeout, static call => ListPops.PopFromAny(call, atEnd: true)),
-        new("blmove", 6, Write | Grows | Returns, TwoKeys, ListPops.Move),
-        new("brpoplpush", 4, Write | Grows | Returns, TwoKeys, ListPops.MoveLast),
-        KeysCountedAt(2, new("blmpop", -5, Write | Returns, NoKeys, static call => ListPops.PopMany(call, hasTimeout: true))),
+        new("blpop", -3, Write | Returns | Blocks, KeysWithTimeout, static call => ListPops.PopFromAny(call, atEnd: false)),
+        new("brpop", -3, Write | Returns | Blocks, KeysWithTimeout, static call => ListPops.PopFromAny(call, atEnd: true)),
+        new("blmove", 6, Write | Grows | Returns | Blocks, TwoKeys, ListPops.Move),
+        new("brpoplpush", 4, Write | Grows | Returns | Blocks, TwoKeys, ListPops.MoveLast),
+        KeysCountedAt(2, new("blmpop", -5, Write | Returns | Blocks, NoKeys, static call => ListPops.PopMany(call, hasTimeout: true))),
     ];
 
     private static DataCommand[] SetRows =>
@@ -73,9 +73,12 @@ internal static partial class DataCommands
         new("zpopmin", -2, Write | Fast | Returns, OneKey, static call => SortedSetCommands.Pop(call, atEnd: false)),
         new("zpopmax", -2, Write | Fast | Returns, OneKey, static call => SortedSetCommands.Pop(call, atEnd: true)),
         KeysCountedAt(1, new("zmpop", -4, Write | Returns, NoKeys, static call => SortedSetCommands.PopMany(call, hasTimeout: false))),
-        new("bzpopmin", -3, Write | Fast | Returns, KeysWithTimeout, static call => SortedSetCommands.PopFromAny(call, atEnd: false)),
-        new("bzpopmax", -3, Write | Fast | Returns, KeysWithTimeout, static call => SortedSetCommands.PopFromAny(call, atEnd: true)),
-        KeysCountedAt(2, new("bzmpop", -5, Write | Returns, NoKeys, static call => SortedSetCommands.PopMany(call, hasTimeout: true))),
+        new("bzpopmin", -3, Write | Fast | Returns | Blocks, KeysWithTimeout,
+            static call => SortedSetCommands.PopFromAny(call, atEnd: false)),
+        new("bzpopmax", -3, Write | Fast | Returns | Blocks, KeysWithTimeout,
+            static call => SortedSetCommands.PopFromAny(call, atEnd: true)),
+        KeysCountedAt(
+            2, new("bzmpop", -5, Write | Returns | Blocks, NoKeys, static call => SortedSetCommands.PopMany(call, hasTimeout: true))),
         new("zrange", -4, Returns, OneKey, static call => RangeCommands.Get(call)),
         new("zrevrange", -4, Returns, OneKey, static call => RangeCommands.Get(call, RangeKind.Rank, backwards: true)),
         new("zrangebyscore", -4, Returns, OneKey, static call => RangeCommands.Get(call, RangeKind.Score, backwards: false)),

@@ -17,7 +17,7 @@ internal static class CommandProto
         {
             CommandKind.OpenSession => command is { Key.IsEmpty: true, WriteIdentity: WriteIdentity.Opening },
             CommandKind.CloseSession => command is { Key.IsEmpty: true, WriteIdentity: WriteIdentity.Closing { Session.Index.Value: > 0 } },
-            >= CommandKind.Put and <= CommandKind.RedisRead and not CommandKind.Check =>
+            >= CommandKind.Put and <= CommandKind.RedisWait and not CommandKind.Check =>
                 !command.Key.IsEmpty
                     && command.TtlMs >= 0
                     && IsSound(command.WriteIdentity)
@@ -95,7 +95,7 @@ internal static class CommandProto
                 return Command.CloseSession(Read(proto.Closing));
             default:
                 Check.That(
-                    proto.Kind is >= (uint)CommandKind.Put and <= (uint)CommandKind.RedisRead and not (uint)CommandKind.Check,
+                    proto.Kind is >= (uint)CommandKind.Put and <= (uint)CommandKind.RedisWait and not (uint)CommandKind.Check,
                     "a command is of no kind that is known here");
                 var once = OnceOf(proto);
                 Check.That(

@@ -53,6 +53,17 @@ public sealed class FailureTests : RedisTest
     }
 
     [Fact]
+    public async Task A_blocked_client_takes_no_place_of_a_request()
+    {
+        var waiter = await StartAsync(static options => options with { MaxInFlight = 1 });
+        var asked = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        Store.OnExecute = (_, _) => asked.TrySetResult() ? new(new TaskCompletionSource<Node.Answer>().Task) : null;
+        await waiter.SendAsync("BLPOP", "q", "0");
+        await asked.Task;
+        Assert.Equal("+OK", await AskAsync(await OpenAsync(), "SET a 1"));
+    }
+
+    [Fact]
     public async Task Too_many_requests_never_refuse_MULTI()
     {
         var client = await StartAsync(static options => options with { MaxInFlight = 0 });

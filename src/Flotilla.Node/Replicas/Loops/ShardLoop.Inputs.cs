@@ -154,6 +154,9 @@ internal sealed partial class ShardLoop
             case CallKind.Get when ask.Command.Kind == CommandKind.RedisRead:
                 target.Replica.Read(id, ask.Command, call.Deadline, clock);
                 break;
+            case CallKind.Get when ask.Command.Kind == CommandKind.RedisWait:
+                target.Replica.Wait(id, ask.Command, call.Deadline, clock);
+                break;
             case CallKind.Get:
                 target.Replica.Get(id, ask.Command.Key, ask.Stale, call.Deadline, clock);
                 break;

@@ -1,0 +1,201 @@
+using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Shards;
+using Flotilla.Shards.Redis;
+using Flotilla.Shards.Redis.Blocking;
+
+namespace Flotilla.Server.Redis;
+
+/// <summary>Why a blocked client stops waiting.</summary>
+internal enum Unblocking
+{
+    Turn,
+    Timeout,
+    Error,
+    HangUp,
+}
+
+/// <summary>
+/// A blocking command at its client's node. It asks the shard's leader for a turn, and then runs the command as an ordinary piece, its pop.
+/// <c>Shards/Redis/Blocking/Waiters.cs</c> is the other side.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A wait ends for one reason. Once that is a turn, neither a timeout nor <c>CLIENT UNBLOCK</c> can drop the pop's reply.</item>
+/// <item>No pop begins for a client that is known to have hung up. The gateway checks the rights for each request.</item>
+/// <item>It pops again only if the last pop has certainly taken nothing.</item>
+/// <item>A timeout answers null only after the shard has said that it has no element.</item>
+/// </list>
+/// </remarks>
+internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arguments, long timeoutMs)
+{
+    /// <summary>The time of one request. A pop gets as much, since an element is lost if its outcome stays unknown.</summary>
+    private const int RequestMs = 20_000;
+
+    private const int PauseMs = 100;
+
+    private readonly long _ticket = client.Server.NewTicket();
+    private readonly long _began = Machine.Current.GetTimestamp();
+    private volatile TaskCompletionSource<Unblocking> _end = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private Command _batch = RedisBatch.Of([arguments], [], client.HeadOf(BatchForm.Piece));
+    private Task<Answer>? _request; // The last one that could take long.
+    private long _place;
+    private bool _hasFoundNothing;
+    private bool _isServed;
+
+    private double LeftMs => timeoutMs == 0 ? double.MaxValue : timeoutMs - Machine.Current.GetElapsedTime(_began).TotalMilliseconds;
+
+    /// <summary>Ends the wait. False if it has ended already. Any thread.</summary>
+    public bool TryEnd(Unblocking reason) => _end.TrySetResult(reason);
+
+    /// <summary>Waits, and writes the reply.</summary>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public async Task RunAsync()
+    {
+        try
+        {
+            while (await WaitAsync() is { } answer && !await TryFinishAsync(answer))
+            {
+                client.IsBlocked = _hasFoundNothing;
+            }
+        }
+        finally
+        {
+            client.IsBlocked = false;
+            _ = _isServed ? null : LeaveAsync(client.Served.Gateway);
+        }
+    }
+
+    private static WaitStep? StepOf(in Answer answer) =>
+        answer.Result.Code == ResultCode.Ok ? WaitMessage.Decode(answer.Result.Value).Step : null;
+
+    private static bool LacksLeader(in Answer answer) =>
+        answer.Result.Code is ResultCode.NoQuorum or ResultCode.NotLeader or ResultCode.SlotMoving or ResultCode.ReplicaUnavailable;
+
+    // Returns the leader's next answer; null if the wait has ended otherwise, and the reply is written.
+    private async ValueTask<Answer?> WaitAsync()
+    {
+        if (!HasEnded() && !_hasFoundNothing)
+        {
+            return await AskAsync(WaitStep.Enter, requestMs: 0);
+        }
+
+        for (_request = null; !HasEnded();)
+        {
+            if ((_request ??= AskAsync(WaitStep.Stay, RequestMs).AsTask()).IsCompleted)
+            {
+                return await _request;
+            }
+
+            using var timer = LeftMs > 2 * RequestMs ? null
+                : Machine.Current.After(TimeSpan.FromMilliseconds(Math.Max(1, Math.Ceiling(LeftMs))), () => TryEnd(Unblocking.Timeout));
+            await client.ListenAsync(_request, _end.Task);
+        }
+
+        switch (await _end.Task)
+        {
+            case Unblocking.Timeout:
+                client.Reply.WriteNullArray();
+                break;
+            case Unblocking.Error:
+                client.Reply.WriteError("UNBLOCKED client unblocked via CLIENT UNBLOCK");
+                break;
+            default:
+                client.IsLeaving = true;
+                break;
+        }
+
+        return null;
+    }
+
+    private bool HasEnded() => _end.Task.IsCompleted || (client.HasEnded && TryEnd(Unblocking.HangUp))
+        || (_hasFoundNothing && LeftMs <= 0 && TryEnd(Unblocking.Timeout));
+
+    private ValueTask<Answer> AskAsync(WaitStep step, int requestMs) => client.Served.Gateway.ExecuteAsync(
+        new WaitMessage(step, _place, _batch.Value).ToRequest(_batch.Key, _ticket),
+        client.Options with { TimeoutMs = requestMs, FailsFast = !_hasFoundNothing });
+
+    // This and the next ones return true if the reply is written.
+    private async ValueTask<bool> TryFinishAsync(Answer answer)
+    {
+        if (answer.Result.Code != ResultCode.Ok)
+        {
+            // A replica's mode may be stale. Only the refusal of a pop is certain.
+            return answer.Result.Code == ResultCode.UnsupportedInMode ? await TryPopAsync()
+                : await TryFailAsync(answer, LacksLeader(in answer) || (_hasFoundNothing && answer.Result.Code == ResultCode.Overloaded));
+        }
+
+        (var step, _place, var batch) = WaitMessage.Decode(answer.Result.Value);
+        _batch = batch.IsEmpty ? _batch : _batch with { Value = batch };
+        _hasFoundNothing |= step == WaitStep.Stay;
+        return step == WaitStep.Turn && await TryPopAsync();
+    }
+
+    private async ValueTask<bool> TryPopAsync()
+    {
+        if (HasEnded() || !TryEnd(Unblocking.Turn))
+        {
+            return false;
+        }
+
+        client.IsBlocked = false;
+        var answer = await PopAsync();
+        var replies = answer.Result.Code == ResultCode.Ok ? answer.Result.Value : default;
+        if (RedisBatch.TryTakeReply(ref replies, out var reply, out _) && !BlockingCommand.IsNothing(reply))
+        {
+            client.Reply.WriteEncoded(reply.Span);
+            return _isServed = true;
+        }
+
+        client.ReleaseMemory();
+        _end = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        _hasFoundNothing |= !reply.IsEmpty && !_batch.IsRead; // The leader has yet to fix the ids of an XREAD.
+        return reply.IsEmpty && await TryFailAsync(answer, LacksLeader(in answer));
+    }
+
+    private async ValueTask<bool> TryFailAsync(Answer answer, bool mayPass)
+    {
+        if (mayPass && (_hasFoundNothing || LeftMs > 0))
+        {
+            await Machine.Current.Delay(PauseMs);
+            return false;
+        }
+
+        client.Reply.WriteError(RedisErrors.OfRedisBatch(client, in answer));
+        return true;
+    }
+
+    // A pop whose reply has no room does not run. It is sent again with room for the longest.
+    private async ValueTask<Answer> PopAsync()
+    {
+        var (options, valueBytes) = (client.Options with { TimeoutMs = RequestMs }, client.Server.Options.MaxValueBytes);
+        var room = RequestMemory.Small + (LongReplies.TryReserve(client, valueBytes) ? valueBytes : 0);
+        var answer = await client.Served.Gateway.ExecuteAsync(PopWith(room), options);
+        if (answer.Result is not { Code: ResultCode.Ok, Value.IsEmpty: true })
+        {
+            return answer;
+        }
+
+        using var page = await client.Server.Options.Memory.BeginPageAsync();
+        return page is null || client.HasEnded
+            ? new Answer(CommandResult.Of(ResultCode.Overloaded), default, default, null, RedisErrors.NoMemory)
+            : await DataRequests.ExecuteAsync(client, PopWith(RedisBatch.MaxReplyBytes));
+    }
+
+    private Command PopWith(int room) =>
+        RedisBatch.Of([RedisBatch.Decode(in _batch).Commands[0].Arguments], [], client.HeadOf(BatchForm.Piece, room)) with
+        {
+            Delta = _ticket,
+        };
+
+    // Spares the others the wait for a silent one. The gateway never throws, so this needs no awaiter.
+    private async Task LeaveAsync(IGateway gateway)
+    {
+        var (leave, late) = (new WaitMessage(WaitStep.Leave).ToRequest(_batch.Key, _ticket), _request is { IsCompleted: false });
+        _ = await gateway.ExecuteAsync(leave, CallOptions.Default);
+        if (late && StepOf(await _request!) is WaitStep.Stay or WaitStep.Turn)
+        {
+            _ = await gateway.ExecuteAsync(leave, CallOptions.Default); // The request may have reached a new leader afterwards.
+        }
+    }
+}

@@ -1,0 +1,70 @@
+using Flotilla.Shards.Redis.Blocking;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis;
+
+/// <content>Commands that wait for elements. In a transaction or a script they do not come here, and do not wait.</content>
+internal sealed partial class RedisClient
+{
+    /// <summary>A waiting command is in memory about so many times.</summary>
+    private const int CopiesOfCommand = 4;
+
+    private volatile BlockedCall? _blocked;
+
+    /// <summary>Ends its blocking command. False if none waits. Any thread.</summary>
+    public bool TryUnblock(Unblocking reason) => _blocked?.TryEnd(reason) == true;
+
+    /// <summary>Returns what <see cref="TryHold"/> has reserved.</summary>
+    public void ReleaseMemory() => _permit.Release();
+
+    /// <summary>Waits until one of two tasks ends, the client sends something or hangs up, or a published message was sent to it.</summary>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public async Task ListenAsync(Task first, Task second)
+    {
+        await _stream.ReceiveAheadAsync(Subscriptions.Count > 0 ? [first, second, Subscriptions.Arrival] : [first, second]);
+        if (Subscriptions.Count > 0)
+        {
+            await Subscriptions.SendAsync();
+        }
+    }
+
+    // False if the command does not wait, or is invalid. Then it goes the way of all others.
+    private async ValueTask<bool> TryRunBlockingAsync(RedisCommand entry, RespCommand command)
+    {
+        var arguments = DataRequests.ArgumentsOf(command);
+        if (SlotOf(entry, command) is null
+            || BlockingCommand.Of(entry.Data!, arguments, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds()) is not { } blocking)
+        {
+            return false;
+        }
+
+        await FinishPipelineAsync();
+        await FlushAsync();
+        _stream.KeptBytes = Transaction.Bytes + (CopiesOfCommand * command.Bytes);
+        var refusal = command.Bytes > WaitMessage.MaxCommandBytes ? $"ERR a blocking command may have {WaitMessage.MaxCommandBytes} bytes"
+            : _stream.TryHold() ? null
+            : $"OOM {RedisErrors.NoMemory}";
+        await (refusal is null ? BlockAsync(entry, new(this, arguments, blocking.TimeoutMs)) : RunAloneAsync(entry, command, refusal));
+        return true;
+    }
+
+    private async ValueTask BlockAsync(RedisCommand entry, BlockedCall call)
+    {
+        BeginReply(entry);
+        _server.Intake.Pause();
+        try
+        {
+            await (_blocked = call).RunAsync();
+        }
+        finally
+        {
+            _blocked = null;
+            _server.Intake.Resume();
+        }
+
+        Meter.Begin(); // As in Redis, waiting is no latency.
+        EndReply();
+        Meter.End();
+        await FlushAsync(FlushBytes);
+    }
+}

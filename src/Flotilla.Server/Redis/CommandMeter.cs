@@ -34,8 +34,12 @@ internal sealed class CommandMeter(RedisMetrics metrics, ClientEnds ends)
     }
 
     /// <summary>A command has found so many records. As in Redis, only reads count.</summary>
-    public void CountLookups(in QueuedCommand command, int found) =>
-        (_hits, _misses) = command.Data.IsWrite ? (_hits, _misses) : (_hits + found, _misses + command.Keys - found);
+    public void CountLookups(in QueuedCommand command, int found)
+    {
+        // A command may look at a record twice, or at those of a pattern.
+        var keys = command.Data.IsWrite ? 0 : command.Positions.Count;
+        (_hits, _misses) = (_hits + Math.Min(found, keys), _misses + Math.Max(0, keys - found));
+    }
 
     /// <summary>The commands that were answered together have ended.</summary>
     public void End()

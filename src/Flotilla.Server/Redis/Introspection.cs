@@ -96,6 +96,7 @@ internal static class Introspection
             return client.Fail("ERR Invalid command specified");
         }
 
+        entry = entry.FindSubcommand(command[3]) ?? entry;
         if (entry is { FirstKey: 0, FindKeys: null })
         {
             return client.Fail("ERR The command has no key arguments");

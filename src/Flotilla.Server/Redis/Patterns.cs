@@ -1,28 +1,17 @@
+using Flotilla.Raft.Membership;
 using Flotilla.Shards.Redis;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// Bounds the time of <see cref="Glob"/> patterns. A match can take the product of both lengths, and other clients wait meanwhile. In a
-/// transaction it would run on the replicas: all shards of their loop would wait, and again whenever the log is replayed.
+/// Bounds the time of <see cref="Glob"/> patterns. A match can take the product of both lengths, and other clients wait meanwhile. Replicas
+/// count their own steps, but those of earlier releases do not. So no pattern may get into their logs.
 /// </summary>
 internal static class Patterns
 {
     /// <summary>The most bytes of a pattern from its first special character on.</summary>
     private const int MaxBytes = 512;
-
-    /// <summary>Whether a command has the option <c>MATCH</c>. It then runs here, and not on the loop of a replica.</summary>
-    public static bool HasMatch(DataCommand data, RespCommand command)
-    {
-        var has = false;
-        for (var i = data.MatchFrom; i > 0 && i < command.Count; i += 2)
-        {
-            has |= ConnectionCommands.Is(command[i], "match");
-        }
-
-        return has;
-    }
 
     /// <summary>Why a command is refused because of a pattern; null if it is not.</summary>
     public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
@@ -42,9 +31,10 @@ internal static class Patterns
                 continue;
             }
 
-            if (entry.Data is not null && client.Transaction.IsOpen)
+            if (entry.Data is not null && client is { Transaction.IsOpen: true, Database: null }
+                && client.LevelOf(client.SlotOf(entry, command)!.Value) < FormatLevel.Collections)
             {
-                return "ERR HSCAN with MATCH is not allowed inside a transaction";
+                return "ERR HSCAN with MATCH is not allowed inside a transaction during an upgrade, or in mode quorum or async";
             }
 
             if (command[i].Length - Glob.PrefixOf(command[i]).Length > MaxBytes)

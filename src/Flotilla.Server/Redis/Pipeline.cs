@@ -88,8 +88,7 @@ internal sealed partial class Pipeline
 
     private Way WayOf(in QueuedCommand command) =>
         (_client.Database is null && PlainRequests.Knows(command.Data) && _client.LevelOf(command.Slot) < FormatLevel.RedisDatabases)
-        || command is { SplitAt: > 0, Data.Joining: Joining.Values }
-        || Patterns.HasMatch(command.Data, command.Command) ? Way.Plain
+        || command is { SplitAt: > 0, Data.Joining: Joining.Values } ? Way.Plain
         : _client.HasUsualSizes(in command) && _client.HasRights(in command) ? Way.Piece
         : Way.Alone;
 

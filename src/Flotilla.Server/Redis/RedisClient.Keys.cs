@@ -82,7 +82,7 @@ internal sealed partial class RedisClient
             }
         }
 
-        return true;
+        return data.FindPrefixes is null;
     }
 
     private string? CopyRefusal(RedisCommand entry, RespCommand command)

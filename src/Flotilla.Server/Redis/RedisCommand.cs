@@ -27,18 +27,12 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
 
     static RedisCommand()
     {
-        var named = DataCommand.All.Where(static data => !data.IsOfDatabase);
+        var named = DataCommand.All.Where(static data => !data.IsOfDatabase && InspectionCommands.All.All(own => own.Name != data.Name));
         RedisCommand[] all =
         [
             .. ConnectionCommands.All, ClientCommands.Client, .. ServerCommands.All, Introspection.Command, InfoCommand.Info,
             .. ClusterCommands.All, .. ListingCommands.All, .. Transaction.All, .. Subscriptions.All,
-            .. named.Select(static data => new RedisCommand(data.Name, data.Arity, FlagsOf(data), RunsElsewhere)
-            {
-                FirstKey = data.FirstKey,
-                LastKey = data.LastKey,
-                KeyStep = data.KeyStep, FindKeys = data.FindKeys,
-                Data = data,
-            }),
+            .. InspectionCommands.All, .. named.Select(Of),
         ];
         All = [.. all.OrderBy(static command => command.Name, StringComparer.Ordinal)];
         Table = new(all);
@@ -83,6 +77,16 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     /// <summary>It is carried out at once, even behind <c>MULTI</c>.</summary>
     public bool IsControl { get; init; }
 
+    /// <summary>A command that runs on the replicas.</summary>
+    public static RedisCommand Of(DataCommand data) => new(data.Name, data.Arity, FlagsOf(data), RunsElsewhere)
+    {
+        FirstKey = data.FirstKey,
+        LastKey = data.LastKey,
+        KeyStep = data.KeyStep,
+        FindKeys = data.FindKeys,
+        Data = data,
+    };
+
     /// <summary>A command whose second word says what to do.</summary>
     public static RedisCommand Of(string name, string[] flags, params IReadOnlyList<RedisCommand> subcommands) =>
         new(name, -2, flags, RunsElsewhere)
@@ -111,7 +115,8 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     /// <summary>Finds a command by its name in any case; null if there is none.</summary>
     public static RedisCommand? Find(ReadOnlySpan<byte> name) => Table.Find(name);
 
-    private RedisCommand? FindSubcommand(ReadOnlyMemory<byte> word) =>
+    /// <summary>Finds a subcommand by its word in any case; null if there is none.</summary>
+    public RedisCommand? FindSubcommand(ReadOnlyMemory<byte> word) =>
         Subcommands.FirstOrDefault(sub => Ascii.EqualsIgnoreCase(word.Span, sub.Name.AsSpan(Name.Length + 1)));
 
     private static ValueTask RunsElsewhere(RedisClient client, RespCommand command) =>

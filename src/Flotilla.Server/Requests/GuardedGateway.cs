@@ -182,6 +182,17 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
             }
         }
 
+        foreach (var (command, arguments) in batch.Commands)
+        {
+            foreach (var prefix in command.FindPrefixes?.Invoke(arguments) ?? [])
+            {
+                if (gate.Check(caller, isWrite: false, RedisDatabase.KeyOf(batch.Head.Prefix, prefix).Span, command.Name) is { } refusal)
+                {
+                    return Refused(refusal);
+                }
+            }
+        }
+
         foreach (var (command, key) in batch.Keys())
         {
             if (gate.Check(caller, command.IsWrite, key.Span, command.Name) is { } refusal)

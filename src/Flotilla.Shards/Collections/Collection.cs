@@ -1,5 +1,4 @@
 using Flotilla.Shards.Redis;
-using Flotilla.Topology;
 
 namespace Flotilla.Shards.Collections;
 
@@ -21,7 +20,6 @@ internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name
 
     private readonly List<(Page Page, Cell Cell)> _path = []; // of the last search, from the top
     private Page _top = new(0, stored.Height, stored.Top);
-    private ulong _picks;
 
     /// <summary>The key that its client uses.</summary>
     public ReadOnlyMemory<byte> Name => name;
@@ -76,21 +74,6 @@ internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name
                 yield return leaf.ElementOf(cells[at]);
             }
         }
-    }
-
-    /// <summary>A random number below a limit. In a log it depends only on the collection and the log time.</summary>
-    public long Pick(long below)
-    {
-        if (_picks == 0)
-        {
-            var hash = new StableHash(call.Records.NextChance());
-            hash.Add((ulong)call.Records.NowMs);
-            hash.Add((ulong)Count);
-            hash.Add(name.Span);
-            _picks = hash.Value;
-        }
-
-        return (long)(StableHash.Mix(++_picks) % (ulong)below);
     }
 
     private (Page Page, Cell Cell) Seek(ReadOnlySpan<byte> key, out long rank)

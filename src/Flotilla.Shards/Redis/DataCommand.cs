@@ -76,6 +76,9 @@ public sealed record DataCommand : CommandSpec
     /// <summary>The index of its first option, if <c>MATCH</c> is among them; else 0.</summary>
     public int MatchFrom { get; init; }
 
+    /// <summary>Finds what the keys begin with that it reads beside those that it names. The user must be allowed to read them.</summary>
+    public Func<IReadOnlyList<ReadOnlyMemory<byte>>, IEnumerable<ReadOnlyMemory<byte>>>? FindPrefixes { get; init; }
+
     /// <summary>It names no keys, but works on all of a <see cref="RedisDatabase"/>.</summary>
     public bool IsOfDatabase => FirstKey == 0 && FindKeys is null;
 

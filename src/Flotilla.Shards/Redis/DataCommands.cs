@@ -1,4 +1,5 @@
 using Flotilla.Raft.Membership;
+using Flotilla.Shards.Redis.Hashes;
 using static Flotilla.Shards.Redis.DataFlags;
 
 namespace Flotilla.Shards.Redis;
@@ -25,6 +26,8 @@ internal static partial class DataCommands
         .. In("list", ListRows, FormatLevel.Collections),
         .. In("set", SetRows, FormatLevel.Collections),
         .. In("sortedset", SortedSetRows, FormatLevel.Collections),
+        .. In("bitmap", BitmapRows, FormatLevel.Collections),
+        .. In("keyspace", ToolRows, FormatLevel.Collections),
     ];
 
     private static DataCommand[] Strings =>
@@ -50,6 +53,7 @@ internal static partial class DataCommands
         new("mget", -2, Fast | Returns, AllKeys, StringCommands.GetMany) { Joining = Joining.Values },
         new("mset", -3, Write | Grows, KeysWithValues, StringCommands.SetMany) { Joining = Joining.Ok },
         new("msetnx", -3, Write | Grows, KeysWithValues, StringCommands.SetManyIfAbsent),
+        new("lcs", -3, Returns, TwoKeys, CommonSubsequence.Run) { Level = FormatLevel.Collections },
     ];
 
     private static DataCommand[] Keys =>
@@ -93,6 +97,7 @@ internal static partial class DataCommands
         new("hincrby", 4, Write | Grows | Fast, OneKey, HashCommands.Add),
         new("hincrbyfloat", 4, Write | Grows | Fast, OneKey, HashCommands.AddFraction),
         new("hscan", -3, Returns, OneKey, HashCommands.Scan) { MatchFrom = 3 },
+        new("hrandfield", -2, Returns, OneKey, HashCommands.Pick) { Level = FormatLevel.Collections },
     ];
 
     private static IEnumerable<DataCommand> In(string group, DataCommand[] rows, int level = FormatLevel.RedisCommands) =>

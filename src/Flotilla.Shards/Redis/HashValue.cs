@@ -1,3 +1,5 @@
+using System.Runtime.CompilerServices;
+
 namespace Flotilla.Shards.Redis;
 
 /// <summary>A field of a hash with its value.</summary>
@@ -15,6 +17,7 @@ public readonly record struct HashField(ReadOnlyMemory<byte> Name, ReadOnlyMemor
 public sealed class HashValue
 {
     private const int FewSearches = 4;
+    private const int SearchedNameBytes = 32;
 
     private ReadOnlyMemory<byte> _bytes; // All fields, encoded. Not used once there is a list.
     private byte[]? _changed; // The whole value that these bytes are the end of, once a field has changed.
@@ -36,22 +39,16 @@ public sealed class HashValue
     /// <summary>Reads the value of a record. Its fields are slices of it. Null if it is no hash.</summary>
     public static HashValue? Read(ReadOnlyMemory<byte> value)
     {
-        if (RecordTypes.Of(value.Span) != RecordType.Hash)
+        if (ReadHead(value) is not { } hash)
         {
             return null;
         }
 
-        var at = RecordTypes.Mark.Length + 1;
-        if (!TryLength(value.Span, ref at, out var count) || count == 0)
-        {
-            return null;
-        }
-
-        var bytes = value[at..];
+        var bytes = hash._bytes.Span;
         var end = 0;
-        for (var left = count; left > 0; left--)
+        for (var left = hash.Count; left > 0; left--)
         {
-            if (!TryLocate(bytes.Span, end, out var offsets))
+            if (!TryLocate(bytes, end, out var offsets))
             {
                 return null;
             }
@@ -59,7 +56,7 @@ public sealed class HashValue
             end = offsets.End;
         }
 
-        return end == bytes.Length ? new HashValue(bytes, count) : null;
+        return end == bytes.Length ? hash : null;
     }
 
     /// <summary>The value of a record that is a hash with these fields, of which there must be at least one.</summary>
@@ -74,6 +71,15 @@ public sealed class HashValue
         }
 
         return TryFind(name.Span, out var offsets) ? _bytes[offsets.Value..offsets.End] : default(ReadOnlyMemory<byte>?);
+    }
+
+    /// <summary>As <see cref="Read"/>, without a pass over all fields. Those of a record were checked when it was written.</summary>
+    internal static HashValue? ReadHead(ReadOnlyMemory<byte> value)
+    {
+        var at = RecordTypes.Mark.Length + 1;
+        return RecordTypes.Of(value.Span) == RecordType.Hash && TryLength(value.Span, ref at, out var count) && count > 0
+            ? new HashValue(value[at..], count)
+            : null;
     }
 
     /// <summary>A hash without fields, which no record may have.</summary>
@@ -143,6 +149,7 @@ public sealed class HashValue
 
     private static int HeadBytes(int count) => RecordTypes.Mark.Length + 1 + Encoded.VarintSize((uint)count);
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static bool TryLocate(ReadOnlySpan<byte> bytes, int start, out FieldOffsets offsets)
     {
         offsets = default;
@@ -163,6 +170,7 @@ public sealed class HashValue
     }
 
     // A number, after which at least as many bytes follow.
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static bool TryLength(ReadOnlySpan<byte> bytes, ref int at, out int length)
     {
         length = 0;
@@ -187,17 +195,21 @@ public sealed class HashValue
         }
     }
 
+    // A search of the plain bytes is far quicker than a pass over the fields. It rules out most new names, and most comparisons.
     private bool TryFind(ReadOnlySpan<byte> name, out FieldOffsets offsets)
     {
         var bytes = _bytes.Span;
-        for (var at = 0; TryLocate(bytes, at, out offsets); at = offsets.End)
+        var first = bytes.IndexOf(name[Math.Max(0, name.Length - SearchedNameBytes)..]);
+        for (var at = 0; first >= 0 && TryLocate(bytes, at, out var field); at = field.End)
         {
-            if (offsets.NameBytes == name.Length && bytes.Slice(offsets.Name, offsets.NameBytes).SequenceEqual(name))
+            if (field.Value > first && bytes.Slice(field.Name, field.NameBytes).SequenceEqual(name))
             {
+                offsets = field;
                 return true;
             }
         }
 
+        offsets = default;
         return false;
     }
 

@@ -87,8 +87,17 @@ internal static class RedisBatchCost
     private static int? BytesOf(ReadOnlyMemory<byte> key, IRecordView records) =>
         !records.Knows(key.Span) ? null : records.TryGet(key.Span, out var record) ? record.Value.Length : 0;
 
-    // SETRANGE makes a long value out of nothing.
-    private static long OffsetOf(DataCommand command, ReadOnlyMemory<byte>[] arguments) =>
-        command.Name == "setrange" && StateMachine.TryParseInteger(arguments[2].Span, out var offset)
-            ? Math.Clamp(offset, 0, ReplicaOptions.LongestValueBytes) : 0;
+    // These make a long value out of nothing. In a BITFIELD an offset follows each type.
+    private static long OffsetOf(DataCommand command, ReadOnlyMemory<byte>[] arguments) => command.Name switch
+    {
+        "setrange" => OffsetOf(arguments[2].Span, unitBits: 8),
+        "setbit" => OffsetOf(arguments[2].Span, unitBits: 1),
+        "bitfield" => arguments.Index().Max(one => one.Index < 4 || arguments[one.Index - 1].Span is not [(byte)'i' or (byte)'u', ..] ? 0
+            : one.Item.Span is [(byte)'#', .. var index] ? OffsetOf(index, unitBits: 64) : OffsetOf(one.Item.Span, unitBits: 1)),
+        _ => 0,
+    };
+
+    private static long OffsetOf(ReadOnlySpan<byte> text, int unitBits) => StateMachine.TryParseInteger(text, out var offset)
+        ? Math.Clamp(offset, 0, 8L * ReplicaOptions.LongestValueBytes / unitBits) * unitBits / 8
+        : 0;
 }

@@ -66,6 +66,7 @@ internal sealed class RealRedis : IAsyncDisposable
             .. settings.Select(word => word is "PORT" ? $"{OtherPort}" : word is "BUS" ? $"{TestPorts.Next()}" : word),
         ];
         var start = new ProcessStartInfo("redis-server", arguments) { RedirectStandardOutput = true, UseShellExecute = false };
+        start.Environment["LC_ALL"] = "C"; // SORT ALPHA depends on it.
         _process = Process.Start(start)!;
         var log = "";
         while (await _process.StandardOutput.ReadLineAsync(TestContext.Current.CancellationToken) is { } line)

@@ -24,17 +24,6 @@ internal static class Arguments
         return isSecond || word == words.First || call.Fail(DataErrors.Syntax);
     }
 
-    /// <summary>Whether the arguments from an index on may become elements.</summary>
-    public static bool TryFitFrom(this DataRun call, int at)
-    {
-        while (at < call.Count && call.TryFit(call[at].Length))
-        {
-            at++;
-        }
-
-        return at == call.Count;
-    }
-
     /// <summary>Opens a row of sets.</summary>
     public static bool TryOpenSets(this DataRun call, int first, int count, bool maybeSorted, out Collection[] sets)
     {

@@ -63,7 +63,12 @@ internal static class Members
     public static void Append(DataRun call, Collection collection, List<Element> elements)
     {
         call.Spend(elements.Count * StepsOfSorting);
+        collection.Append(Sort(elements));
+    }
+
+    public static List<Element> Sort(List<Element> elements)
+    {
         elements.Sort(static (a, b) => a.Key.Span.SequenceCompareTo(b.Key.Span));
-        collection.Append(elements);
+        return elements;
     }
 }

@@ -1,4 +1,6 @@
+using Flotilla.Raft;
 using Flotilla.Shards.Collections;
+using Flotilla.Topology;
 
 namespace Flotilla.Shards.Redis.Elements;
 
@@ -23,19 +25,19 @@ internal static class Picks
             return [.. collection.Read(0, length)];
         }
 
-        var indexes = Indexes(call, collection.Pick, length, count);
+        var indexes = Indexes(call, length, count);
         collection.Expect(indexes);
         return indexes.ConvertAll(index => collection[index]);
     }
 
     /// <summary>The indexes for a count below the length: the start of a Fisher-Yates shuffle, which notes only what it moves.</summary>
-    public static List<long> Indexes(DataRun call, Func<long, long> pick, long length, long count)
+    public static List<long> Indexes(DataRun call, long length, long count)
     {
         Members.RequireSearches(call, Math.Abs(count));
-        var (indexes, moved) = (new List<long>(), new Dictionary<long, long>());
+        var (indexes, moved, random) = (new List<long>(), new Dictionary<long, long>(), RandomOf(call, length));
         while (indexes.Count < Math.Abs(count))
         {
-            var index = pick(length);
+            var index = random.Below(length);
             indexes.Add(moved.GetValueOrDefault(index, index));
             if (count > 1)
             {
@@ -58,5 +60,15 @@ internal static class Picks
         {
             call.Reply.Null();
         }
+    }
+
+    // In a log it depends only on the collection and the log time.
+    private static SplitMix64 RandomOf(DataRun call, long length)
+    {
+        var hash = new StableHash(call.Records.NextChance());
+        hash.Add((ulong)call.Records.NowMs);
+        hash.Add((ulong)length);
+        hash.Add(call[1].Span);
+        return new SplitMix64(hash.Value);
     }
 }

@@ -8,7 +8,7 @@ internal static class ListCommands
 {
     public static void Push(DataRun call, bool atEnd, bool mustExist = false)
     {
-        if (!call.TryOpen(1, RecordType.List, out var list) || !call.TryFitFrom(2))
+        if (!call.TryOpen(1, RecordType.List, out var list))
         {
             return;
         }
@@ -43,8 +43,7 @@ internal static class ListCommands
         if (call.TryOpen(1, RecordType.List, out var list)
             && (list.Existed || call.Fail("ERR no such key"))
             && call.TryInteger(call[2], out var index)
-            && (IsWithin(list, ref index) || call.Fail("ERR index out of range"))
-            && call.TryFitFrom(3))
+            && (IsWithin(list, ref index) || call.Fail("ERR index out of range")))
         {
             list.SetAt(index, call[3].Span);
             call.Reply.Ok();

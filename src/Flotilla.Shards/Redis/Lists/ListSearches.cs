@@ -11,9 +11,7 @@ internal static class ListSearches
 
     public static void Insert(DataRun call)
     {
-        if (!call.TryEither(2, ("BEFORE", "AFTER"), out var isAfter)
-            || !call.TryOpen(1, RecordType.List, out var list)
-            || !call.TryFitFrom(4))
+        if (!call.TryEither(2, ("BEFORE", "AFTER"), out var isAfter) || !call.TryOpen(1, RecordType.List, out var list))
         {
             return;
         }

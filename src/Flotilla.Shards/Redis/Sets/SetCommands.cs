@@ -11,7 +11,7 @@ internal static class SetCommands
 
     public static void Add(DataRun call)
     {
-        if (call.TryOpen(1, RecordType.Set, out var set) && call.TryFitFrom(2))
+        if (call.TryOpen(1, RecordType.Set, out var set))
         {
             call.Reply.Number(Members.Expect(call, set, 2).Count(key => set.Add(key, [])));
         }

@@ -22,7 +22,7 @@ internal sealed class Combination(DataRun call, SetOperation operation)
         {
             var members = MembersOf(algebra);
             call.Spend(members.Count * Members.StepsOfSorting);
-            members.Sort(static (a, b) => a.Score == b.Score ? a.Member.Span.SequenceCompareTo(b.Member.Span) : a.Score.CompareTo(b.Score));
+            members.Sort(Scored.Order);
             SortedSetCommands.Write(call, members, _withScores);
         }
     }

@@ -129,6 +129,6 @@ internal static class ScoreWrites
             members[(at - first) / 2] = new Scored(call[at + 1], score);
         }
 
-        return call.TryFitFrom(first);
+        return true;
     }
 }

@@ -5,7 +5,12 @@ using Flotilla.Shards.Redis.Elements;
 namespace Flotilla.Shards.Redis.SortedSets;
 
 /// <summary>A member of a sorted set.</summary>
-internal readonly record struct Scored(ReadOnlyMemory<byte> Member, double Score);
+internal readonly record struct Scored(ReadOnlyMemory<byte> Member, double Score)
+{
+    /// <summary>By score, and then by member.</summary>
+    public static Comparer<Scored> Order { get; } = Comparer<Scored>.Create(
+        static (a, b) => a.Score == b.Score ? a.Member.Span.SequenceCompareTo(b.Member.Span) : a.Score.CompareTo(b.Score));
+}
 
 /// <summary>A sorted set. Each member has one element in the first half of a collection, and one in the second.</summary>
 /// <remarks>

@@ -1,0 +1,156 @@
+using System.Globalization;
+using System.Net;
+using System.Net.Sockets;
+using System.Text;
+using Flotilla.Shards.Redis;
+
+namespace Flotilla.Shards.Tests.Redis.Comparison;
+
+/// <summary>Gives each command to a real Redis and to <see cref="TwoReplicas"/>. What may differ is listed in the manual.</summary>
+internal sealed class SideBySide : IDisposable
+{
+    private readonly TcpClient _client = new() { NoDelay = true, ReceiveTimeout = 60_000 };
+    private readonly BufferedStream _replies;
+    private readonly bool _isBefore72;
+
+    public SideBySide(int port, int protocol)
+    {
+        _client.Connect(IPAddress.Loopback, port);
+        _replies = new BufferedStream(_client.GetStream());
+        _isBefore72 = Theirs("HELLO", $"{protocol}").Items[3].Text.StartsWith("7.0.", StringComparison.Ordinal);
+        Theirs("FLUSHALL");
+        Replicas.Head = Replicas.Head with { IsResp2 = protocol == 2 };
+    }
+
+    /// <summary>Their values are short, so that hashes change their form often.</summary>
+    public TwoReplicas Replicas { get; } = new() { MaxValueBytes = 3000 };
+
+    /// <summary>Both replies, without what may differ. Null if the command was not for both.</summary>
+    public (string Theirs, string Ours)? Run(string[] tags, string[] words)
+    {
+        var (hasHugeNumber, isScan) = (words.Any(static word => word.Contains("922337", StringComparison.Ordinal)), tags.Contains("scan"));
+        if ((_isBefore72 && (tags.Contains("7.2") || (tags.Contains("multi") && (hasHugeNumber || words.Contains("inf")))))
+            || (isScan && words is [_, _, not ("0" or "abc"), ..]))
+        {
+            return null;
+        }
+
+        Replicas.NowMs++;
+        var ours = isScan ? ScanAll(Ours, words) : Ours(words);
+        if (ours.Line.StartsWith("ERR string exceeds", StringComparison.Ordinal) && words[0] is "APPEND" or "SETRANGE" or "BITFIELD"
+            || (ours.Line.StartsWith("ERR a command may", StringComparison.Ordinal) && tags.Contains("pick") && hasHugeNumber))
+        {
+            return null;
+        }
+
+        (var theirs, ours) = isScan ? (ScanAll(Theirs, words), ours)
+            : tags.Contains("multi") ? (InTransaction(words), ours)
+            : tags.Contains("pick") && ours.Leaves.Any() ? (PickAlike(words, ours).Shape, ours.Shape)
+            : tags.Contains("unordered") ? (Theirs(words).Sorted(WidthOf(words)), ours.Sorted(WidthOf(words)))
+            : (Theirs(words), ours);
+        return words[0] is ['Z', ..] or ['B', 'Z', ..] ? ($"{theirs.Map(Score)}", $"{ours.Map(Score)}") : ($"{theirs}", $"{ours}");
+    }
+
+    /// <summary>Commands that read all that Redis has, and then delete it.</summary>
+    public IEnumerable<(string[] Tags, string[] Words)> ReadAndDeleteAll()
+    {
+        foreach (var key in Theirs("KEYS", "*").Sorted(1).Items.Select(static item => item.Text))
+        {
+            yield return Theirs("TYPE", key).Text switch
+            {
+                "list" => ([], ["LRANGE", key, "0", "-1"]),
+                "set" => (["unordered"], ["SMEMBERS", key]),
+                "zset" => ([], ["ZRANGE", key, "0", "-1", "WITHSCORES"]),
+                "hash" => (["unordered"], ["HGETALL", key]),
+                "stream" => ([], ["XRANGE", key, "-", "+"]),
+                _ => ([], ["GET", key]),
+            };
+            yield return ([], ["DEL", key]);
+        }
+    }
+
+    public void Dispose()
+    {
+        _replies.Dispose();
+        _client.Dispose();
+    }
+
+    private static int WidthOf(string[] words) => words[0] is "HGETALL" or "HSCAN" or "ZSCAN" ? 2 : 1;
+
+    private static Reply ScanAll(Func<string[], Reply> ask, string[] words)
+    {
+        var found = new List<Reply>();
+        for (var page = ask(words); ; page = ask([.. words[..2], page.Items[0].Text, .. words[3..]]))
+        {
+            if (page.IsError)
+            {
+                return page;
+            }
+
+            found.AddRange(page.Items[1].Items);
+            if (page.Items[0].Text == "0")
+            {
+                return new Reply('*', "", null, [.. found]).Sorted(WidthOf(words));
+            }
+        }
+    }
+
+    // Redis 7.0 writes 17 digits. Later ones do not always find the fewest, and keep the sign of 0 only in large sorted sets.
+    private Reply Score(Reply reply) =>
+        reply.Kind is '$' or ',' && double.TryParse(reply.Text, CultureInfo.InvariantCulture, out var score)
+        && (_isBefore72 || reply.Text == "-0" || !IsShort(score))
+            ? reply.With((score == 0 ? 0 : score).ToString("R", CultureInfo.InvariantCulture))
+            : reply;
+
+    private static bool IsShort(double score) =>
+        Math.Abs(score) < 1e18 && double.Parse(score.ToString("E11", CultureInfo.InvariantCulture), CultureInfo.InvariantCulture) == score;
+
+    // Checks that Redis could have picked ours, and returns what it picks. It then loses the members that we have popped.
+    private Reply PickAlike(string[] words, Reply ours)
+    {
+        var rows = ours.Leaves.Chunk(words.Length == 4 ? 2 : 1).ToList();
+        var members = rows.ConvertAll(static row => row[0].Text);
+        var values = Theirs([words[0][0] switch { 'S' => "SMISMEMBER", 'Z' => "ZMSCORE", _ => "HMGET" }, words[1], .. members]).Items;
+        Assert.DoesNotContain(values, static value => $"{value}" is ":0" or "_" or "$-1");
+        Assert.True(words.Length < 4 || rows.Zip(values).All(pair => Score(pair.First[1]).Text == Score(pair.Second).Text));
+        Assert.Distinct(words is [_, _, ['-', ..], ..] ? [] : members, StringComparer.Ordinal);
+        if (words[0] != "SPOP")
+        {
+            return Theirs(words);
+        }
+
+        Theirs("COPY", words[1], "popped");
+        Theirs(["SREM", words[1], .. members]);
+        var theirs = Theirs(["SPOP", "popped", .. words[2..]]);
+        Theirs("DEL", "popped");
+        return theirs;
+    }
+
+    private Reply InTransaction(string[] words)
+    {
+        Theirs("MULTI");
+        var (queued, replies) = (Theirs(words), Theirs("EXEC"));
+        return queued.IsError ? queued : replies.Items[0];
+    }
+
+    private Reply Theirs(params string[] words)
+    {
+        var arguments = string.Concat(words.Select(static word => $"${word.Length}\r\n{word}\r\n"));
+        _client.GetStream().Write(Encoding.Latin1.GetBytes($"*{words.Length}\r\n{arguments}"));
+        return Reply.Read(_replies);
+    }
+
+    private Reply Ours(string[] words)
+    {
+        var arguments = Array.ConvertAll(words, static word => (ReadOnlyMemory<byte>)Encoding.Latin1.GetBytes(word));
+        if (DataCommand.Find(arguments[0].Span) is { } command && !command.Accepts(words.Length))
+        {
+            return new Reply('-', DataErrors.WrongCount(command.Name), null, []);
+        }
+
+        using var bytes = new MemoryStream(Replicas.Run(arguments).ToArray());
+        var reply = Reply.Read(bytes);
+        Assert.Equal(bytes.Length, bytes.Position);
+        return Replicas.Head.IsResp2 ? reply.AsResp2() : reply;
+    }
+}

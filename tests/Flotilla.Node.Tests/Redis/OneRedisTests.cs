@@ -38,6 +38,8 @@ public sealed class OneRedisTests
         Assert.Equal(":1 +OK *[_ $2 $1] +OK $e", await AskAsync(client, "MSETNX a 1 b 2", "RENAME a c", "MGET a b c", "SET  e", "GET "));
         Assert.Equal("1", await cluster[1].Gateway.ReadAsync("{redis:1}c"));
         Assert.Equal(":1 *[$0 *[$f $v]]", await AskAsync(client, "HSET h f v", "HSCAN h 0 MATCH f*"));
+        Assert.Equal("+OK +QUEUED *[*[$0 *[$f]]]", await AskAsync(client, "MULTI", "HSCAN h 0 MATCH f* NOVALUES", "EXEC"));
+        Assert.Equal("$listpack :1 *[$v] :1", await AskAsync(client, "OBJECT ENCODING h", "SADD s h", "SORT s ALPHA GET *->f", "DEL s"));
         Assert.Equal(":1 -ERR", await AskAsync(client, "COPY c d DB 1", "COPY c e DB 0"));
         Assert.StartsWith("-ERR", await ExecuteAsync(client, [.. Enumerable.Repeat("DBSIZE", 9)]), StringComparison.Ordinal);
         Assert.Equal("+OK -ERR -EXECABORT", await AskAsync(client, "MULTI", "SELECT 2", "EXEC"));

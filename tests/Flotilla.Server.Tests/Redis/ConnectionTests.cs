@@ -120,7 +120,7 @@ public sealed class ConnectionTests : IAsyncDisposable
     }
 
     [Fact]
-    public async Task No_pattern_gets_into_the_log()
+    public async Task No_pattern_gets_into_the_log_of_an_earlier_release()
     {
         using var client = await RedisConnection.OpenAsync(await StartAsync());
         Assert.Equal("+OK", await client.AskAsync("MULTI"));

@@ -41,6 +41,11 @@ public sealed class SignInTests
         Assert.Equal("$ann", await client.AskAsync("ACL", "WHOAMI"));
         Assert.Equal("$", await client.AskAsync("GET", "b/1"));
         Assert.Equal("+OK", await client.AskAsync("SET", "a/1", "v"));
+        foreach (var command in new[] { "SORT a/1 BY c/*", "SORT_RO b/1 GET a/* GET b*->f", "SORT a/{1} STORE b/{1}", "MEMORY USAGE c" })
+        {
+            Assert.StartsWith("-NOPERM ", await client.AskAsync(command.Split(' ')), StringComparison.Ordinal);
+        }
+
         foreach (var command in new[] { "SET b/1 v", "MSET a/1 v b/1 v", "APPEND b/1 v", "RENAME a/1 b/{a/1}", "KEYS c*", "CLIENT LIST" })
         {
             Assert.Contains("NOPERM", await client.AskAsync(command.Split(' ')), StringComparison.Ordinal);

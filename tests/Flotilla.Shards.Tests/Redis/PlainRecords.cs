@@ -15,6 +15,8 @@ internal sealed class PlainRecords : IDataRecords
 
     public int MaxValueBytes { get; set; } = 1 << 20;
 
+    public bool HasCollections { get; init; } = true;
+
     /// <summary>The reply to a command as RESP3.</summary>
     public ReadOnlyMemory<byte> Run(params ReadOnlyMemory<byte>[] arguments)
     {

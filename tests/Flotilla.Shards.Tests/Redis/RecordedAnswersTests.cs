@@ -51,7 +51,8 @@ public sealed class RecordedAnswersTests
 
     private static int Compare(string[] lines, List<string> different)
     {
-        var (records, count, isResp3) = (new PlainRecords(), 0, false);
+        // As in the log of an earlier release, which like Redis 7.0 has no HSCAN … NOVALUES.
+        var (records, count, isResp3) = (new PlainRecords { HasCollections = false }, 0, false);
         for (var at = 0; at + 1 < lines.Length; at++)
         {
             if (lines[at] == "> HELLO 3")

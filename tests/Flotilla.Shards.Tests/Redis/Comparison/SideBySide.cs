@@ -48,7 +48,7 @@ internal sealed class SideBySide : IDisposable
             : tags.Contains("pick") && ours.Leaves.Any() ? (PickAlike(words, ours).Shape, ours.Shape)
             : tags.Contains("unordered") ? (Theirs(words).Sorted(WidthOf(words)), ours.Sorted(WidthOf(words)))
             : (Theirs(words), ours);
-        return words[0] is ['Z', ..] or ['B', 'Z', ..] ? ($"{theirs.Map(Score)}", $"{ours.Map(Score)}") : ($"{theirs}", $"{ours}");
+        return ($"{(words[0] is ['Z', ..] or ['B', 'Z', ..] ? WithOurScores(theirs, ours, isScan) : theirs)}", $"{ours}");
     }
 
     /// <summary>Commands that read all that Redis has, and then delete it.</summary>
@@ -95,15 +95,15 @@ internal sealed class SideBySide : IDisposable
         }
     }
 
-    // Redis 7.0 writes 17 digits. Later ones do not always find the fewest, and keep the sign of 0 only in large sorted sets.
-    private Reply Score(Reply reply) =>
-        reply.Kind is '$' or ',' && double.TryParse(reply.Text, CultureInfo.InvariantCulture, out var score)
-        && (_isBefore72 || reply.Text == "-0" || !IsShort(score))
-            ? reply.With((score == 0 ? 0 : score).ToString("R", CultureInfo.InvariantCulture))
-            : reply;
-
-    private static bool IsShort(double score) =>
-        Math.Abs(score) < 1e18 && double.Parse(score.ToString("E11", CultureInfo.InvariantCulture), CultureInfo.InvariantCulture) == score;
+    // Redis writes 17 digits in 7.0 and in scans. Else it does not always find the fewest. It keeps the sign of 0 only in large sorted sets.
+    private Reply WithOurScores(Reply theirs, Reply ours, bool isScan = false) =>
+        theirs.Items.Length > 0 && theirs.Items.Length == ours.Items.Length
+            ? theirs with { Items = [.. theirs.Items.Zip(ours.Items, (their, our) => WithOurScores(their, our, isScan))] }
+        : theirs.Text != ours.Text && (_isBefore72 || isScan || theirs.Text is "-0" or "0" or { Length: > 16 })
+            && theirs.Kind is '$' or ',' && double.TryParse(theirs.Text, CultureInfo.InvariantCulture, out var score)
+            && double.TryParse(ours.Text, CultureInfo.InvariantCulture, out var same) && score == same
+            ? theirs.With(ours.Text)
+            : theirs;
 
     // Checks that Redis could have picked ours, and returns what it picks. It then loses the members that we have popped.
     private Reply PickAlike(string[] words, Reply ours)
@@ -112,7 +112,7 @@ internal sealed class SideBySide : IDisposable
         var members = rows.ConvertAll(static row => row[0].Text);
         var values = Theirs([words[0][0] switch { 'S' => "SMISMEMBER", 'Z' => "ZMSCORE", _ => "HMGET" }, words[1], .. members]).Items;
         Assert.DoesNotContain(values, static value => $"{value}" is ":0" or "_" or "$-1");
-        Assert.True(words.Length < 4 || rows.Zip(values).All(pair => Score(pair.First[1]).Text == Score(pair.Second).Text));
+        Assert.True(words.Length < 4 || rows.Zip(values).All(two => WithOurScores(two.Second, two.First[1]).Text == two.First[1].Text));
         Assert.Distinct(words is [_, _, ['-', ..], ..] ? [] : members, StringComparer.Ordinal);
         if (words[0] != "SPOP")
         {

@@ -2,6 +2,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { propose } from "./actions";
 import { type Call, curl, flotilla, send } from "./calls";
+import { Elements, isCollection } from "./elements";
 import { Expiry, readRecord, secondsUntil } from "./expiry";
 import { Choice, Command } from "./parts";
 import { nodeTime, useKnown, useObstacle } from "./store";
@@ -140,17 +141,38 @@ export function RecordEditor(props: {
         setConflict(null);
         props.onChange(name, theirs);
     };
+    const head = (
+        <div class="panel-head">
+            <h2>{base ? name : "New record"}</h2>
+            <button type="button" class="close" onClick={props.onClose}>
+                Close
+            </button>
+        </div>
+    );
+    if (base && isCollection(base)) {
+        return (
+            <section class="panel editor" aria-label={`Record ${name}`}>
+                {head}
+                <p>
+                    <span class="tag">{base.type}</span> Redis clients can change it. Expires:{" "}
+                    <Expiry at={base.expiresAtMs} />
+                </p>
+                <Elements item={base} />
+                <div class="buttons">
+                    <button type="button" class="danger" onClick={remove}>
+                        Delete
+                    </button>
+                </div>
+            </section>
+        );
+    }
+
     const isOutdated = base && props.latest && props.latest.version !== base.version;
     const shownLife = base?.expiresAtMs === null ? null : lifeOf(base);
     const valid = typeof bytes !== "string" && (base ? !base.type : newKey);
     return (
         <section class="panel editor" aria-label={base ? `Record ${name}` : "New record"}>
-            <div class="panel-head">
-                <h2>{base ? name : "New record"}</h2>
-                <button type="button" class="close" onClick={props.onClose}>
-                    Close
-                </button>
-            </div>
+            {head}
             {base && <TypeNotice item={base} />}
             {!base && (
                 <label>

@@ -4,7 +4,7 @@ export interface Item {
     keyBase64?: string;
     value?: string;
     valueBase64?: string;
-    /** Missing for a string. A hash of a Redis client has its fields as JSON in the value. */
+    /** Missing for a string. A hash of a Redis client has its fields as JSON in the value, a collection its size. */
     type?: string;
     version: string;
     /** Milliseconds since 1970. Missing if it never expires; null if not known, since watches do not tell it. */
@@ -24,7 +24,7 @@ const toHex = (data: Uint8Array): string =>
         .join("")
         .trim();
 
-export const valueOf = (item: Item): Uint8Array =>
+export const valueOf = (item: Partial<Item>): Uint8Array =>
     item.value !== undefined ? encoder.encode(item.value) : fromBase64(item.valueBase64 ?? "");
 
 /** What names the record in the page: its key, or base64 of one that is no text. */
@@ -66,6 +66,13 @@ export function show(data: Uint8Array, form: Form): string | null {
 
     const text = decoder.decode(data);
     return form === "text" ? text : indent(text);
+}
+
+/** The beginning of a value, for a table. */
+export function preview(item: Partial<Item>): string {
+    const data = valueOf(item).subarray(0, 400);
+    const text = show(data, "text") ?? show(data.subarray(0, 40), "hex")!;
+    return text.length > 120 ? `${text.slice(0, 120)}…` : text;
 }
 
 /** The bytes that an edited text stands for, or what is wrong with it. */

@@ -176,6 +176,17 @@ test("A hash is shown with its type, and is not saved as a string", async () => 
     assert.equal((await call("GET", "/kv/json")).type, "hash");
 });
 
+test("A list is shown with its size, and its elements page by page", async () => {
+    const items = Array.from({ length: 150 }, (_, i) => `job${i}`);
+    await fetch(`${address("n1")}/redis`, { method: "POST", body: `RPUSH jobs ${items.join(" ")}\n` });
+    await page.getByRole("button", { name: "Read again" }).click();
+    await row("jobs").getByText("list 150 elements").waitFor();
+    await page.getByRole("button", { name: "jobs", exact: true }).click();
+    await page.getByText("100 of 150 elements shown").waitFor();
+    await page.getByRole("button", { name: "More elements" }).click();
+    await page.getByRole("row", { name: "149 job149" }).waitFor();
+});
+
 test("A mode switched on the page is the cluster's mode", async () => {
     await show("cap");
     await page.getByRole("radio", { name: /^sync/ }).check();

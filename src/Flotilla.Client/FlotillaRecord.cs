@@ -6,7 +6,7 @@ namespace Flotilla.Client;
 /// <param name="Version">The version, for a write that must not overwrite a later one.</param>
 public sealed record FlotillaRecord(FlotillaBytes Key, FlotillaBytes Value, RecordVersion Version)
 {
-    /// <summary><c>hash</c> or <c>hash-base64</c> for a hash of Redis clients, whose value is then JSON. Null for other values.</summary>
+    /// <summary>As <see cref="Contracts.Http.RecordDocument.Type"/>: null for a string; the value of other types is JSON.</summary>
     public string? Type { get; init; }
 
     /// <summary>When the record expires, by the cluster's clock; null for never.</summary>

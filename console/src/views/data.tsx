@@ -2,13 +2,14 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { explain, send } from "../calls";
 import { ask, url } from "../connection";
+import { isCollection, sizeOf } from "../elements";
 import { follow } from "../events";
 import { Expiry } from "../expiry";
 import { plural } from "../format";
 import { Explain } from "../parts";
 import { RecordEditor } from "../record-editor";
 import { useKnown } from "../store";
-import { type Item, nameOf, show, valueOf } from "../values";
+import { type Item, nameOf, preview } from "../values";
 
 const page = 100;
 
@@ -144,7 +145,8 @@ export function DataView() {
                                         </button>
                                     </th>
                                     <td>
-                                        {item.type && <span class="tag">{item.type}</span>} {preview(item)}
+                                        {item.type && <span class="tag">{item.type}</span>}{" "}
+                                        {isCollection(item) ? sizeOf(item) : preview(item)}
                                     </td>
                                     <td>
                                         <Expiry at={item.expiresAtMs} />
@@ -175,12 +177,6 @@ export function DataView() {
             </div>
         </>
     );
-}
-
-function preview(item: Item): string {
-    const data = valueOf(item).subarray(0, 400);
-    const text = show(data, "text") ?? show(data.subarray(0, 40), "hex")!;
-    return text.length > 120 ? `${text.slice(0, 120)}…` : text;
 }
 
 /** Puts a change in its place. Behind the last page that is shown it has none yet. */

@@ -1,8 +1,6 @@
 using System.Buffers;
 using Flotilla.Machines.Disk;
-using Flotilla.Topology;
 using Flotilla.Wire.Backups;
-using Flotilla.Wire.Log;
 
 namespace Flotilla.Cli.Backup;
 
@@ -15,6 +13,7 @@ internal sealed class BackupFile : IDisposable
     private readonly string _path;
     private readonly string _partial;
     private readonly FileStream _file;
+    private readonly BackupHead _head;
     private readonly ArrayBufferWriter<byte> _buffer = new(BackupFormat.MaxContentBytes + BackupFormat.FrameOverheadBytes);
     private readonly BackupFrameWriter _frames;
     private (long Length, uint Checksum, BackupFoot Counts) _shardFrom;
@@ -23,12 +22,13 @@ internal sealed class BackupFile : IDisposable
     private BackupFoot _counts;
     private bool _isComplete;
 
-    private BackupFile(string path, FileStream file)
+    private BackupFile(string path, FileStream file, BackupHead head)
     {
         _path = path;
         _partial = file.Name;
         _file = file;
-        _frames = new BackupFrameWriter(Crc32C.Compute(0, BackupFormat.Magic));
+        _head = head;
+        _frames = new BackupFrameWriter(head.ChecksumBehind());
     }
 
     /// <summary>Bytes written.</summary>
@@ -37,6 +37,9 @@ internal sealed class BackupFile : IDisposable
     /// <summary>Shards with at least one block in the file.</summary>
     public int Shards => _shards.Count;
 
+    /// <summary>The file has collections or hidden records, so earlier releases must refuse it.</summary>
+    public bool HasCollections { get; set; }
+
     /// <summary>Begins a backup. If the name is a symbolic link, the backup replaces the file behind the link.</summary>
     /// <exception cref="IOException">
     /// The file can't be written, the name belongs to something other than a file, or another backup to this name is running.
@@ -44,12 +47,11 @@ internal sealed class BackupFile : IDisposable
     public static BackupFile Create(string path, BackupHead head)
     {
         path = Destination(path);
-        var backup = new BackupFile(path, OpenPartial(path + ".partial"));
+        var backup = new BackupFile(path, OpenPartial(path + ".partial"), head);
         try
         {
             backup._file.SetLength(0);
-            backup._file.Write(BackupFormat.Magic);
-            backup.Write(BackupFrameKind.Head, head.Encode());
+            backup._file.Write(head.EncodeStart());
             return backup;
         }
         catch
@@ -94,6 +96,11 @@ internal sealed class BackupFile : IDisposable
     public void Complete()
     {
         Write(BackupFrameKind.Foot, (_counts with { Bytes = _file.Position }).Encode());
+        if (HasCollections)
+        {
+            RandomAccess.Write(_file.SafeFileHandle, (_head with { Format = BackupFormat.WithCollections }).EncodeStart(), 0);
+        }
+
         _file.Flush(flushToDisk: true);
         File.Move(_partial, _path, overwrite: true);
         _isComplete = true;

@@ -1,5 +1,6 @@
 using System.Globalization;
 using Flotilla.Contracts;
+using Flotilla.Data;
 using Flotilla.Shards.ExactlyOnce;
 using Flotilla.Shards.Image;
 using Flotilla.Topology;
@@ -76,9 +77,12 @@ internal sealed class BackupReader(string name, Stream file, TimeProvider time) 
     /// <summary>The users, with their rights and the digests of their tokens. Complete once the whole file is read.</summary>
     public AccessPages Users { get; private set; } = AccessPages.Empty;
 
+    /// <summary>Called when all records of a shard's image have been handed out.</summary>
+    public Func<Task> AfterImage { get; set; } = static () => Task.CompletedTask;
+
     /// <summary>Reads the whole backup.</summary>
     /// <param name="counting">Which image counts for each slot, from an earlier reading. Null to check only.</param>
-    /// <param name="record">Called for every record that counts. Null to check only.</param>
+    /// <param name="record">Called for every record that counts, hidden ones too. Null to check only.</param>
     /// <param name="key">Called for every idempotency key that counts; a shard's keys come before its records. Null to skip them.</param>
     /// <param name="afterBlock">Called after each block, when its records and keys have been handed out.</param>
     /// <param name="cancel">Stops reading.</param>
@@ -104,6 +108,7 @@ internal sealed class BackupReader(string name, Stream file, TimeProvider time) 
         var frame = await NextAsync(frames, cancel);
         frame.Require(frame.Kind == BackupFrameKind.Head, "its header is missing");
         _head = BackupHead.Decode(frame);
+        frames = new BackupFrameReader(file, _head.ChecksumBehind(), frames.Offset);
         while ((frame = await NextAsync(frames, cancel)).Kind != BackupFrameKind.Foot)
         {
             frame.Require(frame.Kind == BackupFrameKind.Shard, "the blocks of a shard, or the end, should follow");
@@ -117,8 +122,12 @@ internal sealed class BackupReader(string name, Stream file, TimeProvider time) 
                 (name, value, version, expiresAtMs) =>
                 {
                     var slot = Slot.Of(name);
-                    _cover.Add(slot, _digest.Of(name, value));
-                    Volatile.Write(ref _records, _records + 1);
+                    if (!HiddenRange.Contains(name))
+                    {
+                        _cover.Add(slot, _digest.Of(name, value));
+                        Volatile.Write(ref _records, _records + 1);
+                    }
+
                     ModeEpoch = Math.Max(ModeEpoch, version.ModeEpoch);
                     if (counting?.ImageOf(slot) == image)
                     {
@@ -144,6 +153,7 @@ internal sealed class BackupReader(string name, Stream file, TimeProvider time) 
             _cover.End(blocks.Owned, blocks.Frozen);
             Users = Users.With(blocks.Users.Present);
             _all += blocks.Records;
+            await AfterImage();
         }
 
         frame.Require(
@@ -219,6 +229,10 @@ internal sealed class ShardBlocks(TimeProvider time, ImageRecordHandler? record,
         catch (MalformedImageException e)
         {
             throw new BackupDamagedException($"block {Blocks} of the shard is malformed: {e.What}", frame.Offset);
+        }
+        catch (Shards.MalformedPayloadException)
+        {
+            throw new BackupDamagedException($"block {Blocks} of the shard has a malformed collection", frame.Offset);
         }
 
         Blocks++;

@@ -6,7 +6,7 @@ namespace Flotilla.Cli.Backup;
 /// <summary>
 /// A digest of keys and values that does not depend on their order. Two backups with the same records have the same digest,
 /// whatever their shards. It is the sum, modulo 2^128, of the first half of each record's SHA-256. It finds differences, not
-/// forgeries.
+/// forgeries. Of a collection it covers only type and length, since equal collections may have different pages.
 /// </summary>
 internal sealed class ContentDigest : IDisposable
 {
@@ -19,7 +19,7 @@ internal sealed class ContentDigest : IDisposable
         BinaryPrimitives.WriteInt32LittleEndian(buffer, key.Length);
         _hash.AppendData(buffer[..sizeof(int)]);
         _hash.AppendData(key);
-        _hash.AppendData(value);
+        _hash.AppendData(CollectionRestorer.RootOf(value) is { } root ? [(byte)root.Type, .. BitConverter.GetBytes(root.Length)] : value);
         _hash.GetHashAndReset(buffer);
         return BinaryPrimitives.ReadUInt128LittleEndian(buffer);
     }

@@ -1,4 +1,5 @@
 using Flotilla.Cli.Load;
+using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
 using Flotilla.Server;
 
@@ -25,14 +26,15 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
 {
     private readonly RetryBudget _budget = new(giveUpAfter, client.Options.TimeProvider, warn);
     private BulkPuts? _puts;
+    private CollectionRestorer? _collections;
     private long _keys;
     private long _keysLeftOut;
 
     /// <summary>Records stored.</summary>
-    public long Restored => _puts?.Stored ?? 0;
+    public long Restored => (_puts?.Stored + _collections?.Stored) ?? 0;
 
     /// <summary>Records left out because they had expired.</summary>
-    public long Expired => _puts?.Expired ?? 0;
+    public long Expired => (_puts?.Expired + _collections?.Expired) ?? 0;
 
     /// <summary>Idempotency keys stored.</summary>
     public long IdempotencyKeys => Interlocked.Read(ref _keys);
@@ -54,6 +56,8 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
     {
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(stop);
         var puts = _puts = new BulkPuts(client, workers, _budget, Ended, halt);
+        using var collections = _collections = new CollectionRestorer(client, _budget);
+        backup.AfterImage = () => collections.BuildAsync(workers, halt.Token);
         puts.Start();
         var block = new List<OutgoingRecord>();
         var keys = new KeyBatches(client.Options.TimeProvider);
@@ -61,7 +65,17 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
         {
             await backup.ReadAsync(
                 counting,
-                (key, value, _, expiresAtMs) => block.Add(new OutgoingRecord(key.ToArray(), value.ToArray(), expiresAtMs)),
+                (key, value, _, expiresAtMs) =>
+                {
+                    if (CollectionRestorer.Takes(key, value))
+                    {
+                        collections.Add(key, value, expiresAtMs);
+                    }
+                    else
+                    {
+                        block.Add(new OutgoingRecord(key.ToArray(), value.ToArray(), expiresAtMs));
+                    }
+                },
                 key => keys.Add(key),
                 async () =>
                 {
@@ -80,6 +94,10 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
         catch (OperationCanceledException) when (halt.IsCancellationRequested)
         {
             // Records that were read but not sent are not counted.
+        }
+        catch (CopyException problem)
+        {
+            _budget.Fail(new LoadFailure(problem.Message, problem.Exit));
         }
         finally
         {

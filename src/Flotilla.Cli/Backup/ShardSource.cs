@@ -3,6 +3,7 @@ using Flotilla.Cli.Flags;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
+using Flotilla.Data;
 using Flotilla.Topology;
 using Flotilla.Wire.Backups;
 
@@ -85,8 +86,12 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
                 "the node sent another shard, or the shard of another cluster");
             var blocks = new ShardBlocks(options.TimeProvider, (key, value, _, _) =>
             {
-                Cover.Add(Slot.Of(key), digest.Of(key, value));
-                Volatile.Write(ref _records, _records + 1);
+                into.HasCollections = into.HasCollections || CollectionRestorer.Takes(key, value);
+                if (!HiddenRange.Contains(key))
+                {
+                    Cover.Add(Slot.Of(key), digest.Of(key, value));
+                    Volatile.Write(ref _records, _records + 1);
+                }
             });
             while (true)
             {

@@ -19,6 +19,7 @@ internal static class CommandList
             new IncrCommand(),
             new ExpireCommand(),
             new ScanCommand(),
+            new ElementsCommand(),
             new WatchCommand(),
             new SendBatchCommand(),
             new LoadCommand(),

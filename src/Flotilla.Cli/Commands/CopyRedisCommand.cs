@@ -5,6 +5,7 @@ using Flotilla.Cli.Flags;
 using Flotilla.Cli.FromRedis;
 using Flotilla.Cli.Load;
 using Flotilla.Cli.Output;
+using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
 using Flotilla.Contracts.Security;
 using Flotilla.Shards;
@@ -28,7 +29,7 @@ internal sealed class CopyRedisCommand : CliCommand
 
     private static readonly Flag<string> Match = new("--match", "PATTERN", "Only keys that match, as in SCAN", Readers.SomeText, "*");
     private static readonly Flag<RedisDatabase?> Into = new(
-        "--into-database", "NAME", "Flotilla's Redis database that gets the keys; 0 is the sharded one", Readers.Database, "0");
+        "--into-database", "NAME", "Flotilla's Redis database for that of the URL; 0 is the sharded one", Readers.Database, "0");
     private static readonly Toggle Force = new("--force", "Copy into a cluster with records: replaces those with the same keys");
     private static readonly Toggle DeleteExtra = new("--delete-extra", "Delete the records that match, and that Redis does not have");
     private static readonly Toggle CompareOnly = new("--compare-only", "Compare, and write nothing");
@@ -63,10 +64,10 @@ internal sealed class CopyRedisCommand : CliCommand
     public CopyRedisCommand()
         : base(
             "copy-redis",
-            "Copies the strings and hashes of a running Redis or Redis Cluster with their expiry, then compares both sides. "
+            "Copies the keys of a running Redis or Redis Cluster with their expiry, then compares both sides. "
                 + "After an interruption, run the same command again: it continues where it stopped. "
                 + "Exit code 7: the sides differ; 8: they are equal, but Redis has keys that can't be copied.",
-            "flotilla copy-redis redis://127.0.0.1:6379", "into an empty cluster",
+            "flotilla copy-redis redis://127.0.0.1:6379", "all databases, into an empty cluster",
             "flotilla copy-redis redis://127.0.0.1:6379 --force --delete-extra", "again, after the writers have stopped",
             "flotilla copy-redis rediss://ann@cache:6380/2 --redis-password-file pw --compare-only", "writes nothing")
     {
@@ -104,7 +105,8 @@ internal sealed class CopyRedisCommand : CliCommand
         while (true)
         {
             using var source = new RedisSource(
-                url, Encoding.UTF8.GetBytes(invocation.Get(Match)), at => new RedisLink(at, tls, invocation.Get(Silence), retries));
+                url, Encoding.UTF8.GetBytes(invocation.Get(Match)), invocation.Get(Into),
+                at => new RedisLink(at, tls, invocation.Get(Silence), retries));
             try
             {
                 await source.OpenAsync();
@@ -182,9 +184,6 @@ internal sealed class CopyRedisCommand : CliCommand
     // Copies and compares; once more for each restart of Redis.
     private sealed class Run(Invocation invocation, FlotillaClient client, CopyRetries retries, string name, string path)
     {
-        private readonly ReadOnlyMemory<byte> _prefix = invocation.Get(Into)?.Prefix ?? default;
-        private readonly KeyReader _reader =
-            new(invocation.Get(MaxKey) - (invocation.Get(Into)?.Prefix.Length ?? 0), invocation.Get(MaxValue));
         private Copier? _copier;
         private bool _hasCopied;
 
@@ -198,17 +197,18 @@ internal sealed class CopyRedisCommand : CliCommand
 
         public async Task<CopyReport> OnAsync(RedisSource source)
         {
+            var reader = new KeyReader(source, invocation.Get(MaxKey), invocation.Get(MaxValue));
             if (!invocation.Get(CompareOnly))
             {
                 var started = invocation.Shell.Time.GetTimestamp();
-                _copier = new Copier(source, _reader, client, _prefix, retries);
+                _copier = new Copier(source, reader, client, retries);
                 await _copier.RunAsync(name, path, invocation.Get(Force) || _hasCopied);
                 _hasCopied = true;
                 var seconds = invocation.Shell.Time.GetElapsedTime(started).TotalSeconds;
                 await invocation.Shell.Err.WriteLineAsync($"copied {_copier.Copied:N0} keys in {seconds:0.0} s");
             }
 
-            var comparison = new Comparison(source, _reader, client, _prefix, retries, (long)invocation.Get(Tolerance).TotalMilliseconds);
+            var comparison = new Comparison(source, reader, client, retries, (long)invocation.Get(Tolerance).TotalMilliseconds);
             await comparison.RunAsync(invocation.Get(DeleteExtra));
             return new CopyReport(
                 _copier?.Copied ?? 0, comparison.Deleted, comparison.Compared, comparison.Differences.All, comparison.NotCopied.All);

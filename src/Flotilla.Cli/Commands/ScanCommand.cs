@@ -19,7 +19,7 @@ internal sealed class ScanCommand : CliCommand
             "scan",
             "Prints records in key order: key, tab, value. With --output json one record per line, as `load` reads them.",
             "flotilla scan --prefix user/ --limit 10", "the first ten keys with the prefix",
-            "flotilla scan --output json > all.jsonl", "all records, for `flotilla load`",
+            "flotilla scan --output json > all.jsonl", "for `flotilla load`; collections need a backup",
             "flotilla scan --keys | wc -l", "counts")
     {
         Use(Prefix, Limit, KeysOnly);

@@ -1,3 +1,4 @@
+using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
@@ -13,13 +14,12 @@ namespace Flotilla.Cli.FromRedis;
 /// <param name="source">The Redis.</param>
 /// <param name="reader">Reads its keys.</param>
 /// <param name="client">Flotilla.</param>
-/// <param name="prefix">That of Flotilla's database; empty for the sharded one.</param>
 /// <param name="retries">Repeats calls, and shows the progress.</param>
 /// <param name="toleranceMs">By how much the times of expiry may differ.</param>
-internal sealed class Comparison(
-    RedisSource source, KeyReader reader, FlotillaClient client, ReadOnlyMemory<byte> prefix, CopyRetries retries, long toleranceMs)
+internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaClient client, CopyRetries retries, long toleranceMs)
 {
     private const string Surplus = "only in Flotilla";
+    private const string Spared = "only in Flotilla, and not deleted since their database is empty in Redis";
 
     // Flotilla cuts a longer time to live to 100 years from the day of the copy, so such times can't be compared.
     private const long FarMs = RecordRules.MaxTtlSeconds * 990;
@@ -45,20 +45,26 @@ internal sealed class Comparison(
     public async Task RunAsync(bool deletesExtra)
     {
         var keys = await source.CountAsync(NotCopied);
-        if (deletesExtra && await source.IsEmptyAsync())
+        var empty = await source.Databases.ToAsyncEnumerable()
+            .Where(async (database, _) => deletesExtra ? await source.IsEmptyAsync(database) : !source.Has(database))
+            .ToListAsync(retries.Stop);
+        if (empty.Count == source.Databases.Count)
         {
             throw new CopyException("this database of Redis is empty, so --delete-extra would delete every record. Nothing was deleted");
         }
 
         var total = source.Match is [(byte)'*'] ? keys : 0;
-        await retries.ShowAsync("comparing keys", total, () => Interlocked.Read(ref _listed), () => WalkFlotillaAsync(deletesExtra));
+        await retries.ShowAsync("comparing keys", total, () => Interlocked.Read(ref _listed), async () =>
+        {
+            foreach (var database in source.Databases)
+            {
+                await WalkFlotillaAsync(database, empty.Contains(database), deletesExtra);
+            }
+        });
         await retries.ShowAsync("comparing values", total, () => Compared, WalkRedisAsync);
         await source.CheckLayoutAsync();
         await source.WarnAsync();
     }
-
-    private static string? DifferenceOf(ReadOnlyMemory<byte> one, ReadOnlyMemory<byte> other) =>
-        RecordTypes.Of(one.Span) != RecordTypes.Of(other.Span) ? "other type" : IsSame(one, other) ? null : "other value";
 
     // Redis returns the fields of a large hash in an order of its own.
     private static bool IsSame(ReadOnlyMemory<byte> one, ReadOnlyMemory<byte> other) =>
@@ -66,30 +72,35 @@ internal sealed class Comparison(
         || (HashValue.Read(one) is { } a && HashValue.Read(other) is { } b && a.Count == b.Count
             && a.Fields.All(field => b.Find(field.Name) is { } value && value.Span.SequenceEqual(field.Value.Span)));
 
-    private async Task WalkFlotillaAsync(bool deletesExtra)
+    // The names of Flotilla's other forms of a hash begin with "hash-".
+    private static RecordType TypeOf(BatchResult record) => KeyReader.TypeOf(record.Type?.Split('-')[0]);
+
+    private async Task WalkFlotillaAsync(int database, bool isEmpty, bool deletesExtra)
     {
+        var prefix = source.PrefixOf(database);
         var matching = RedisDatabase.KeyOf(prefix, Glob.PrefixOf(source.Match));
         string? cursor = null;
         do
         {
             var page = await retries.ReadAsync(() => client.ListAsync(matching, 1000, cursor, retries.Stop));
-            var records = page.Items.Select(item => (Key: RecordBytes.KeyOf(item)[prefix.Length..], Item: item))
+            var records = page.Items.Select(static item => (Key: RecordBytes.KeyOf(item), Item: item))
                 .Where(record => !prefix.IsEmpty || RedisDatabase.PrefixLength(record.Key) == 0) // Other databases are no surplus.
-                .Where(record => Glob.Matches(source.Match, record.Key));
-            foreach (var owned in records.GroupBy(record => source.OwnerOf(record.Key)))
+                .Where(record => Glob.Matches(source.Match, record.Key.AsSpan(prefix.Length)));
+            foreach (var owned in records.GroupBy(record => isEmpty ? null : source.OwnerOf(database, record.Key[prefix.Length..])))
             {
-                var expiries = await KeyReader.ExpiriesAsync(owned.Key, owned.Select(static record => record.Key));
+                var expiries = owned.Key is null ? owned.Select(static _ => KeyReader.Absent)
+                    : await KeyReader.ExpiriesAsync(owned.Key, owned.Select(record => record.Key[prefix.Length..]));
                 var extra = new List<(byte[] Key, RecordDocument Item)>();
                 foreach (var (record, there) in owned.Zip(expiries))
                 {
                     var here = record.Item.ExpiresAtMs ?? 0;
-                    if (there == KeyReader.Absent && deletesExtra)
+                    if (there == KeyReader.Absent && deletesExtra && !isEmpty)
                     {
                         extra.Add(record);
                     }
                     else if (there == KeyReader.Absent ? !EndsSoon(here) : !IsSameExpiry(here, there))
                     {
-                        Differences.Add(there == KeyReader.Absent ? Surplus : "other expiry", record.Key);
+                        Differences.Add(there != KeyReader.Absent ? "other expiry" : deletesExtra ? Spared : Surplus, record.Key);
                     }
                 }
 
@@ -105,7 +116,7 @@ internal sealed class Comparison(
     // A record that was written since it was listed stays.
     private async Task DeleteAsync(List<(byte[] Key, RecordDocument Item)> extra)
     {
-        var results = await SendAsync(extra.ConvertAll(record => BatchCommand.Delete(RecordKeyOf(record.Key), record.Item.Version)));
+        var results = await SendAsync(extra.ConvertAll(record => BatchCommand.Delete(record.Key, record.Item.Version)));
         foreach (var (record, result) in extra.Zip(results))
         {
             var stays = result is { Outcome: CallOutcome.VersionMismatch, Version: not null };
@@ -122,30 +133,63 @@ internal sealed class Comparison(
             {
                 foreach (var (loss, key) in await KeyReader.LossesAsync(master, group))
                 {
-                    NotCopied.Add(loss, key);
+                    NotCopied.Add(loss, RecordKeyOf(master, key));
                 }
 
                 // Also those that can't be copied: an earlier copy may have left a value.
-                var asked = group.FindAll(key => reader.KeyRefusal(key.Key) is null);
-                foreach (var (key, record) in asked.Zip(await SendAsync(asked.ConvertAll(key => BatchCommand.Get(RecordKeyOf(key.Key))))))
-                {
-                    if (DifferenceOf(key, record) is { } difference)
-                    {
-                        Differences.Add(difference, key.Key);
-                    }
-                }
-
+                await CompareAsync(master, group.FindAll(key => reader.KeyRefusal(master, key.Key) is null));
                 Interlocked.Add(ref _compared, group.Count);
             }
         }
     }
 
-    private string? DifferenceOf(SourceKey key, BatchResult record) =>
+    private async Task CompareAsync(RedisLink master, List<SourceKey> keys)
+    {
+        var paged = new Dictionary<SourceKey, BatchResult>();
+        foreach (var (key, record) in keys.Zip(await SendAsync(keys.ConvertAll(key => BatchCommand.Get(RecordKeyOf(master, key.Key))))))
+        {
+            if (key.IsCollection || (key.Type == RecordType.Hash && record.Type is ShownValue.LargeHash))
+            {
+                paged[key] = record;
+            }
+            else if (DifferenceOf(key, record, IsSame(key.Value, new ShownValue(record.Value, record.Type).ToStored())) is { } difference)
+            {
+                Differences.Add(difference, RecordKeyOf(master, key.Key));
+            }
+        }
+
+        await SharedLink.ForEachAsync(master, paged.Keys, CompareElementsAsync, retries.Stop);
+
+        async ValueTask CompareElementsAsync(SourceKey key, CollectionSource there, CancellationToken stop)
+        {
+            var (record, name) = (paged[key], RecordKeyOf(master, key.Key));
+            var (digest, longestBytes) = await there.DigestAsync();
+            var here = new ClusterCollections(client, retries.NewBudget("read")).Open(key.Type, name, stop);
+            if (digest == (TypeOf(record) == key.Type ? (await here.DigestAsync()).Digest : 0))
+            {
+                return;
+            }
+
+            if (reader.ValueRefusal(longestBytes) is { } refusal)
+            {
+                NotCopied.Add(refusal, name);
+                key = key with { Refusal = refusal };
+            }
+
+            if (DifferenceOf(key, record, isSame: false) is { } difference)
+            {
+                Differences.Add(difference, name);
+            }
+        }
+    }
+
+    private string? DifferenceOf(SourceKey key, BatchResult record, bool isSame) =>
         record.Outcome == CallOutcome.NotFound ? (key.Refusal is null && !EndsSoon(key.ExpiresAtMs) ? "missing in Flotilla" : null)
         : key.Refusal is not null ? "stale in Flotilla, and can't be copied"
-        : DifferenceOf(key.Value, new ShownValue(record.Value, record.Type).ToStored());
+        : key.Type != TypeOf(record) ? "other type"
+        : isSame ? null : "other value";
 
-    private ReadOnlyMemory<byte> RecordKeyOf(byte[] key) => RedisDatabase.KeyOf(prefix, key);
+    private byte[] RecordKeyOf(RedisLink master, byte[] key) => [.. source.PrefixOf(master.Database).Span, .. key];
 
     private bool EndsSoon(long expiresAtMs) => expiresAtMs != 0 && expiresAtMs <= Now + toleranceMs;
 

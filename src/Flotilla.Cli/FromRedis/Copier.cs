@@ -1,4 +1,5 @@
 using Flotilla.Cli.Load;
+using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
 using Flotilla.Shards.Redis;
 
@@ -8,17 +9,18 @@ namespace Flotilla.Cli.FromRedis;
 /// Puts the keys of a Redis into Flotilla, in rounds. A round ends when all its puts are acknowledged, and then its place is saved.
 /// Keys that can't be copied are passed over: <see cref="Comparison"/> finds them, also those before an interruption.
 /// </summary>
-internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClient client, ReadOnlyMemory<byte> prefix, CopyRetries retries)
+internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClient client, CopyRetries retries)
 {
     /// <summary>Batches that are under way at a time.</summary>
     public const int Workers = 8;
 
     private const int PagesPerRound = 10;
     private long _read;
+    private long _copied;
     private int _tooLarge;
 
     /// <summary>Keys stored in this run.</summary>
-    public long Copied { get; private set; }
+    public long Copied => Interlocked.Read(ref _copied);
 
     /// <summary>The progress file has a place from which to continue.</summary>
     public bool IsUnfinished { get; private set; }
@@ -34,7 +36,10 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         var earlier = CopyProgress.Read(path);
         if (earlier?.Copy != copy && !force)
         {
-            await RefuseRecordsAsync();
+            foreach (var database in source.Databases.Where(source.Has))
+            {
+                await RefuseRecordsAsync(source.PrefixOf(database));
+            }
         }
 
         if (earlier?.Copy == copy && earlier.Layout == source.Layout)
@@ -62,7 +67,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         IsUnfinished = false;
     }
 
-    private async Task RefuseRecordsAsync()
+    private async Task RefuseRecordsAsync(ReadOnlyMemory<byte> prefix)
     {
         var matching = RedisDatabase.KeyOf(prefix, Glob.PrefixOf(source.Match));
         string? cursor = null;
@@ -87,7 +92,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
     {
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(retries.Stop);
         var budget = retries.NewBudget("stored");
-        var puts = new BulkPuts(client, Workers, budget, (record, error) => Ended(record, error, budget), halt);
+        var puts = new BulkPuts(client, Workers, budget, (record, error) => Ended(record.Key, error, budget), halt);
         ScanPosition? position = null;
         puts.Start();
         try
@@ -95,13 +100,15 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
             for (var page = 0; page < PagesPerRound && !halt.IsCancellationRequested && await pages.MoveNextAsync(); page++)
             {
                 (var master, var keys, position) = pages.Current;
+                var prefix = source.PrefixOf(master.Database);
                 await foreach (var group in reader.ReadAsync(master, keys))
                 {
-                    foreach (var key in group.Where(static key => key.Refusal is null))
+                    foreach (var key in group.Where(static key => key is { Refusal: null, IsCollection: false }))
                     {
                         await puts.AddAsync(new OutgoingRecord([.. prefix.Span, .. key.Key], key.Value, key.ExpiresAtMs));
                     }
 
+                    await BuildAsync(master, group.Where(static key => key.IsCollection), budget, halt);
                     Interlocked.Add(ref _read, group.Count);
                 }
             }
@@ -113,21 +120,37 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         finally
         {
             await puts.CompleteAsync();
-            Copied += puts.Stored;
+            Interlocked.Add(ref _copied, puts.Stored);
         }
 
         retries.Stop.ThrowIfCancellationRequested();
         return budget.Failure is { } failure ? throw new CopyException(failure.Message, failure.ExitCode) : position;
     }
 
-    private bool Ended(OutgoingRecord record, CallError? error, RetryBudget budget)
+    private Task BuildAsync(RedisLink master, IEnumerable<SourceKey> keys, RetryBudget budget, CancellationTokenSource halt)
+    {
+        return SharedLink.ForEachAsync(master, keys, BuildOneAsync, halt.Token);
+
+        async ValueTask BuildOneAsync(SourceKey key, CollectionSource collection, CancellationToken stop)
+        {
+            byte[] target = [.. source.PrefixOf(master.Database).Span, .. key.Key];
+            var error = await new ClusterCollections(client, budget).BuildAsync(collection, target, key.ExpiresAtMs, stop);
+            Interlocked.Add(ref _copied, error is null ? 1 : 0);
+            if (!Ended(target, error, budget))
+            {
+                await halt.CancelAsync();
+            }
+        }
+    }
+
+    private bool Ended(byte[] key, CallError? error, RetryBudget budget)
     {
         if (error is null)
         {
             return true;
         }
 
-        var refusal = $"Flotilla refuses {Findings.Show(record.Key)}: {error.Message} ({error.Code})";
+        var refusal = $"Flotilla refuses {Findings.Show(key)}: {error.Message} ({error.Code})";
         if (error.Code is not "too_large")
         {
             budget.Fail(new LoadFailure(refusal, ExitCode.Failed));

@@ -1,4 +1,5 @@
 using Flotilla.Cli.Load;
+using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
 
 namespace Flotilla.Cli.FromRedis;

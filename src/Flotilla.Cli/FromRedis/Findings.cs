@@ -8,11 +8,12 @@ namespace Flotilla.Cli.FromRedis;
 /// <param name="Examples">The first few, shortened and safe for terminals.</param>
 internal sealed record Finding(string Reason, long Keys, IReadOnlyList<string> Examples);
 
-/// <summary>Counts keys by a reason, and keeps a few examples of each. One caller at a time.</summary>
+/// <summary>Counts keys by a reason, and keeps a few examples of each. Several threads may add.</summary>
 internal sealed class Findings
 {
     private const int MaxExamples = 5;
     private const int MaxExampleChars = 80;
+    private readonly Lock _gate = new();
     private readonly SortedDictionary<string, Finding> _found = new(StringComparer.Ordinal);
 
     /// <summary>All, in the order of their reasons.</summary>
@@ -29,6 +30,7 @@ internal sealed class Findings
     /// <summary>Counts a key, or several with one example.</summary>
     public void Add(string reason, byte[] example, long keys = 1)
     {
+        using var locked = _gate.EnterScope();
         if (keys > 0)
         {
             var (_, count, examples) = _found.GetValueOrDefault(reason) ?? new Finding(reason, 0, []);

@@ -1,5 +1,5 @@
-using System.Globalization;
 using System.Text;
+using Flotilla.Cli.Rebuild;
 using Flotilla.Contracts;
 using Flotilla.Server.Requests;
 using Flotilla.Shards.Redis;
@@ -9,23 +9,32 @@ namespace Flotilla.Cli.FromRedis;
 
 /// <summary>A key of Redis as a record of Flotilla.</summary>
 /// <param name="Key">The key.</param>
-/// <param name="Value">The value, of a hash as Flotilla encodes it.</param>
+/// <param name="Value">The value, of a hash as Flotilla encodes it. Empty for a collection.</param>
 /// <param name="ExpiresAtMs">When it expires, in milliseconds since 1970 by this machine's clock; 0 for never.</param>
 /// <param name="Refusal">Why it can't be copied, and has no value here; null if it can.</param>
-internal sealed record SourceKey(byte[] Key, byte[] Value, long ExpiresAtMs = 0, string? Refusal = null);
+/// <param name="Type">Its type.</param>
+internal sealed record SourceKey(byte[] Key, byte[] Value, long ExpiresAtMs = 0, string? Refusal = null, RecordType Type = default)
+{
+    /// <summary>It is no single value, and its elements must still be read.</summary>
+    public bool IsCollection => Type != RecordType.String && Value.Length == 0;
+}
 
 /// <summary>Reads keys from Redis in groups of bounded size. It asks for sizes first, so a huge value is never fetched.</summary>
+/// <param name="source">The Redis.</param>
 /// <param name="maxKeyBytes">Flotilla's longest key.</param>
 /// <param name="maxValueBytes">Flotilla's longest value.</param>
-internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
+internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxValueBytes)
 {
     /// <summary>The time of expiry of a key that does not exist.</summary>
     public const long Absent = -1;
 
-    private const string TooLarge = "value over --max-value";
+    private const string FieldsExpire = "hashes whose fields lose their expiry";
     private const int GroupBytes = 1 << 20;
     private const int GroupFields = 10_000;
     private static readonly byte[][] AllFields = RedisLink.Command("SAMPLES 0");
+
+    /// <summary>The type that has this name in Redis; a string for any other name.</summary>
+    public static RecordType TypeOf(string? name) => Array.Find(Enum.GetValues<RecordType>(), type => RecordTypes.NameOf(type) == name);
 
     /// <summary>When keys expire, as <see cref="SourceKey.ExpiresAtMs"/>, or <see cref="Absent"/>.</summary>
     public static async Task<long[]> ExpiriesAsync(RedisLink link, IEnumerable<byte[]> keys)
@@ -44,7 +53,7 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
     public static async Task<List<(string Loss, byte[] Key)>> LossesAsync(RedisLink link, List<SourceKey> keys)
     {
         var losses = new List<(string, byte[])>();
-        var hashes = new List<(byte[] Key, HashValue Hash)>();
+        var hashes = new List<(byte[] Key, ReadOnlyMemory<byte>[] Names)>();
         foreach (var key in keys)
         {
             if ((key.Refusal ?? (IsHyperLogLog(key.Value) ? "HyperLogLog, of which only the bytes are copied" : null)) is { } loss)
@@ -53,23 +62,27 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
             }
             else if (HashValue.Read(key.Value) is { } hash)
             {
-                hashes.Add((key.Key, hash));
+                hashes.Add((key.Key, [.. hash.Fields.Select(static field => field.Name)]));
+            }
+            else if (key.Type == RecordType.Hash && await HasExpiringFieldAsync(link, key.Key))
+            {
+                losses.Add((FieldsExpire, key.Key));
             }
         }
 
-        // A server without this command has no such fields.
-        var left = await link.AskOptionalAsync("HPTTL", hashes.Select(static byte[][] (one) =>
-        [
-            one.Key, .. RedisLink.Command(string.Create(CultureInfo.InvariantCulture, $"FIELDS {one.Hash.Count}")),
-            .. one.Hash.Fields.Select(static field => field.Name.ToArray()),
-        ]));
-        losses.AddRange(hashes.Zip(left ?? []).Where(static one => one.Second.Items.Any(static ms => ms.Integer >= 0))
-            .Select(static one => ("hashes whose fields lose their expiry", one.First.Key)));
+        losses.AddRange((await WithExpiringFieldAsync(link, hashes) ?? []).Select(static key => (FieldsExpire, key)));
         return losses;
     }
 
     /// <summary>Why Flotilla can't have a record with this key; null if it can.</summary>
-    public string? KeyRefusal(byte[] key) => key.Length == 0 ? "empty key" : key.Length > maxKeyBytes ? "key over --max-key" : null;
+    public string? KeyRefusal(RedisLink link, byte[] key) => (source.PrefixOf(link.Database).Length + key.Length) switch
+    {
+        0 => "empty key",
+        var length => length > maxKeyBytes ? "key over --max-key" : null,
+    };
+
+    /// <summary>Why Flotilla can't have a string or an element of this length; null if it can.</summary>
+    public string? ValueRefusal(long bytes) => bytes > maxValueBytes ? "value over --max-value" : null;
 
     /// <summary>Reads keys. Leaves out those that are deleted meanwhile, or get another type.</summary>
     public async IAsyncEnumerable<List<SourceKey>> ReadAsync(RedisLink link, byte[][] keys)
@@ -80,6 +93,30 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
         {
             yield return await FetchAsync(link, group);
         }
+    }
+
+    // Null for a server without this command, which has no such fields.
+    private static async Task<List<byte[]>?> WithExpiringFieldAsync(RedisLink link, List<(byte[] Key, ReadOnlyMemory<byte>[] Names)> hashes)
+    {
+        var left = await link.AskOptionalAsync("HPTTL", hashes.Select(static byte[][] (one) =>
+            [one.Key, .. RedisLink.Command($"FIELDS {one.Names.Length}"), .. one.Names.Select(static name => name.ToArray())]));
+        return left?.Zip(hashes).Where(static one => one.First.Items.Any(static ms => ms.Integer >= 0))
+            .Select(static one => one.Second.Key).ToList();
+    }
+
+    private static async Task<bool> HasExpiringFieldAsync(RedisLink link, byte[] key)
+    {
+        var hash = new CollectionSource(
+            RecordType.Hash, key, async command => (await link.AskAsync([[.. command.Select(static word => word.ToArray())]]))[0]);
+        await foreach (var names in hash.ElementsAsync().Select(static field => field[0]).Chunk(ElementPage.MaxCount))
+        {
+            if (await WithExpiringFieldAsync(link, [(key, names)]) is not [] and var found)
+            {
+                return found is not null;
+            }
+        }
+
+        return false;
     }
 
     // The headers of Redis and of Garnet. TYPE calls both a string.
@@ -112,22 +149,23 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
 
     private async Task<List<Measured>> MeasureAsync(RedisLink link, byte[][] names)
     {
-        var keys = names.Select(key => new Measured(key) { Refusal = KeyRefusal(key) }).ToList();
+        var keys = names.Select(key => new Measured(key) { Refusal = KeyRefusal(link, key) }).ToList();
         foreach (var (key, type) in await AskAsync(link, keys.FindAll(static key => key.IsWanted), "TYPE"))
         {
-            key.IsHash = type.Text is "hash";
-            key.Refusal = type.Text is "string" or "hash" or "none" ? null : $"type {type.Text}";
+            key.Type = TypeOf(type.Text);
+            key.IsPaged = key.Type > RecordType.Hash;
+            key.Refusal = key.Type != RecordType.String || type.Text is "string" or "none" ? null : $"type {type.Text}";
         }
 
         foreach (var (key, length) in await AskOptionalAsync(link, keys.FindAll(static key => key.IsWanted && !key.IsHash), "STRLEN"))
         {
-            SetBytes(key, length.Integer);
+            (key.Bytes, key.Refusal) = (length.Integer, ValueRefusal(length.Integer));
         }
 
         // A field takes two lengths and a name. Counting the bytes of millions of fields would block Redis.
         foreach (var (key, count) in await AskOptionalAsync(link, keys.FindAll(static key => key.IsWanted && key.IsHash), "HLEN"))
         {
-            (key.Fields, key.Refusal) = (count.Integer, count.Integer * 3 > maxValueBytes ? TooLarge : null);
+            (key.Fields, key.IsPaged) = (count.Integer, count.Integer * 3 > maxValueBytes);
         }
 
         // The memory of a hash is not its size, so it excludes no key. It only saves asking for each field of a small hash.
@@ -152,11 +190,16 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
         var lengths = await link.AskOptionalAsync("HSTRLEN", fields.Select(static byte[][] (field) => [field.Hash.Key, field.Name]));
         foreach (var ((hash, name), length) in fields.Zip(lengths ?? []))
         {
-            SetBytes(hash, (hash.Bytes ?? 0) + name.Length + length.Integer);
+            CountField(hash, name.Length, length.Integer);
         }
     }
 
-    private void SetBytes(Measured key, long bytes) => (key.Bytes, key.Refusal) = (bytes, bytes > maxValueBytes ? TooLarge : null);
+    private void CountField(Measured hash, long nameBytes, long valueBytes)
+    {
+        hash.Bytes = (hash.Bytes ?? 0) + nameBytes + valueBytes;
+        hash.IsPaged = hash.Bytes > maxValueBytes;
+        hash.Refusal ??= ValueRefusal(Math.Max(nameBytes, valueBytes));
+    }
 
     private async Task<List<SourceKey>> FetchAsync(RedisLink link, List<Measured> group)
     {
@@ -176,16 +219,18 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
             await ScanFieldsAsync(link, key);
         }
 
-        var read = group.FindAll(static key => !key.IsWanted).ConvertAll(static key => new SourceKey(key.Key, [], Refusal: key.Refusal));
-        var found = group.FindAll(static key => key.Value is not null);
+        var read = group.FindAll(static key => key.Refusal is not null)
+            .ConvertAll(static key => new SourceKey(key.Key, [], Refusal: key.Refusal));
+        var found = group.FindAll(static key => key.Refusal is null && (key.IsPaged || key.Value is not null));
         foreach (var (key, expiresAtMs) in found.Zip(await ExpiriesAsync(link, found.Select(static key => key.Key))))
         {
-            var refusal = key.Value!.Length > maxValueBytes ? TooLarge
-                : !key.IsHash && RecordTypes.Of(key.Value) != RecordType.String ? "string that begins with Flotilla's mark of a hash"
-                : null;
+            key.IsPaged |= key.IsHash && key.Value?.Length > maxValueBytes;
+            var refusal = key.IsPaged || key.IsHash ? null
+                : RecordTypes.Of(key.Value) != RecordType.String ? "string that begins with Flotilla's mark of a hash"
+                : ValueRefusal(key.Value!.Length);
             if (expiresAtMs != Absent)
             {
-                read.Add(new SourceKey(key.Key, refusal is null ? key.Value : [], expiresAtMs, refusal));
+                read.Add(new SourceKey(key.Key, refusal is null && !key.IsPaged ? key.Value! : [], expiresAtMs, refusal, key.Type));
             }
 
             // The keys of a whole page stay in memory, and their values must not.
@@ -198,7 +243,8 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
     // For servers that tell no size, or forbid HGETALL. It stops at the limit. A field may come twice.
     private async Task ScanFieldsAsync(RedisLink link, Measured key)
     {
-        var (fields, names, bytes, cursor) = (new List<HashField>(), new HashSet<string>(StringComparer.Ordinal), 0L, "0");
+        var (fields, names, cursor) = (new List<HashField>(), new HashSet<string>(StringComparer.Ordinal), "0");
+        key.Bytes = 0;
         do
         {
             if ((await link.AskOneAsync("HSCAN", [key.Key, .. RedisLink.Command($"{cursor} COUNT 100")])).Items is not [var next, var page])
@@ -209,10 +255,9 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
             foreach (var field in FieldsOf(page).Where(field => names.Add(Encoding.Latin1.GetString(field.Name.Span))))
             {
                 fields.Add(field);
-                bytes += field.Name.Length + field.Value.Length;
+                CountField(key, field.Name.Length, field.Value.Length);
             }
 
-            SetBytes(key, bytes);
             cursor = next.Text;
         }
         while (cursor is not "0" && key.IsWanted);
@@ -225,7 +270,12 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
     // What is known about a key so far.
     private sealed record Measured(byte[] Key)
     {
-        public bool IsHash { get; set; }
+        public RecordType Type { get; set; }
+
+        public bool IsHash => Type == RecordType.Hash;
+
+        // It will be read page by page, not here.
+        public bool IsPaged { get; set; }
 
         public long Fields { get; set; }
 
@@ -236,6 +286,6 @@ internal sealed class KeyReader(long maxKeyBytes, long maxValueBytes)
 
         public string? Refusal { get; set; }
 
-        public bool IsWanted => Refusal is null;
+        public bool IsWanted => Refusal is null && !IsPaged;
     }
 }

@@ -4,6 +4,7 @@ using System.Security.Authentication;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using Flotilla.Cli.Flags;
+using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
@@ -30,6 +31,9 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
     /// <summary>The server's address.</summary>
     public HostPort Address => url.Address;
 
+    /// <summary>The number of the database that it reads.</summary>
+    public int Database => url.Database;
+
     /// <summary>The clock.</summary>
     public TimeProvider Time => retries.Time;
 
@@ -47,7 +51,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
     /// <summary>Sends a command, and returns its reply.</summary>
     public async Task<RespReply> AskOneAsync(string words, params byte[][] arguments) => (await AskAsync([Command(words, arguments)]))[0];
 
-    /// <summary>Sends commands together, and returns their replies. The only error among them is <c>WRONGTYPE</c>.</summary>
+    /// <summary>Sends commands together, and returns their replies. The only errors among them say that a key has changed.</summary>
     /// <exception cref="CopyException">The server refuses, has restarted, or has not answered for too long.</exception>
     public Task<RespReply[]> AskAsync(IReadOnlyList<byte[][]> commands) =>
         retries.RepeatAsync(() => TryAskAsync(commands, isOptional: false));
@@ -84,7 +88,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         _stream = null;
     }
 
-    private static bool IsRefusal(RespReply reply) => reply.Kind == RespReplyKind.Error && !reply.Bytes.Span.StartsWith("WRONGTYPE"u8);
+    private static bool IsRefusal(RespReply reply) => reply.Kind == RespReplyKind.Error && !CollectionSource.IsGone(reply);
 
     private static bool IsFor(X509Certificate? certificate, string name) =>
         Uri.CheckHostName(name) != UriHostNameType.Unknown && certificate is X509Certificate2 known && known.MatchesHostname(name);

@@ -1,25 +1,27 @@
 using System.Globalization;
 using System.Text;
+using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
 using Flotilla.Contracts;
+using Flotilla.Shards.Redis;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Cli.FromRedis;
 
 /// <summary>A place in the keys of a Redis. All keys before it were returned.</summary>
-/// <param name="Master">The index of the server.</param>
+/// <param name="Master">The index of the server, or of the database.</param>
 /// <param name="Cursor">The cursor of <c>SCAN</c> there.</param>
 /// <param name="Keys">The number of keys before it.</param>
 internal sealed record ScanPosition(int Master = 0, string Cursor = "0", long Keys = 0);
 
-/// <summary>The keys of one database of a Redis server, or of all masters of a Redis Cluster. One caller at a time.</summary>
+/// <summary>The keys of the databases of a Redis server, or of all masters of a Redis Cluster. One caller at a time.</summary>
 /// <param name="url">The Redis.</param>
 /// <param name="match">Only keys that match this pattern count.</param>
+/// <param name="into">Flotilla's database for that of the URL; null for the sharded one. The others keep their numbers.</param>
 /// <param name="linkTo">Makes the link to a server.</param>
-internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, RedisLink> linkTo) : IDisposable
+internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? into, Func<RedisUrl, RedisLink> linkTo) : IDisposable
 {
     private static readonly byte[][] PageSize = RedisLink.Command("COUNT 1000");
-    private static readonly string[] BitCommands = ["SETBIT", "GETBIT", "BITFIELD", "BITOP", "BITCOUNT"];
     private readonly List<RedisLink> _masters = [];
     private readonly RedisLink[] _owners = new RedisLink[KeySlot.Count];
     private bool _isCluster;
@@ -30,6 +32,9 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
     /// <summary>The runs of the servers, and their slots. A <see cref="ScanPosition"/> is valid only while this stays the same.</summary>
     public string Layout { get; private set; } = "";
 
+    /// <summary>The databases that the copy is about, empty ones too.</summary>
+    public List<int> Databases { get; } = [url.Database];
+
     /// <summary>The error for a Redis Cluster in which <c>SCAN</c> could miss keys.</summary>
     public static CopyException SlotsMove() => new("slots of the Redis Cluster have moved, are moving, or have no master");
 
@@ -37,11 +42,19 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
     public async Task OpenAsync()
     {
         _masters.Add(linkTo(url));
-        Array.Fill(_owners, _masters[0]);
         _isCluster = await IsClusterAsync(_masters[0]);
         if (_isCluster)
         {
             await OpenMastersAsync((await _masters[0].AskOneAsync("CLUSTER SLOTS")).Items);
+        }
+        else if (url.IsWhole && await KeyspaceAsync(_masters[0]) is { Count: > 0 } keyspace)
+        {
+            Databases.AddRange(Enumerable.Range(1, RedisDatabase.Numbers - 1).Where(number => $"{number}" != into?.Name));
+            foreach (var number in Databases.Skip(1).Where(number => keyspace.GetValueOrDefault(number) > 0))
+            {
+                _masters.Add(linkTo(url with { Database = number }));
+                await _masters[^1].AskAsync([]); // It connects now, so that it notices a restart.
+            }
         }
 
         Layout = await ReadLayoutAsync();
@@ -56,38 +69,39 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
         }
     }
 
-    /// <summary>Returns the number of keys in the database, matching or not; 0 if Redis does not tell it.</summary>
+    /// <summary>Returns the number of keys in the databases, matching or not; 0 if Redis does not tell it.</summary>
     /// <param name="notCopied">Gets what Redis has besides these keys; null if that is of no interest.</param>
     public async Task<long> CountAsync(Findings? notCopied = null)
     {
         var keys = 0L;
-        foreach (var master in _masters)
+        foreach (var master in _masters.DistinctBy(static master => master.Address))
         {
             if (RedisLink.Field(await master.AskOneOptionalAsync("INFO replication"), "master_link_status") is "down")
             {
                 throw new CopyException($"Redis at {master.Address} is a replica that has lost its master, so its keys may be stale");
             }
 
-            // Such as "db0:keys=3,expires=1". Garnet has this section only for those who name it.
-            var keyspace = (await master.AskOneOptionalAsync("INFO keyspace"))?.Text ?? "";
-            foreach (var line in keyspace.Split("\r\n").Select(static line => line.Split(':', '=', ',')))
+            foreach (var (database, count) in await KeyspaceAsync(master))
             {
-                if (line is [['d', 'b', ..] name, "keys", var digits, ..]
-                    && long.TryParse(digits, CultureInfo.InvariantCulture, out var count))
-                {
-                    var isOwn = name == $"db{url.Database}";
-                    keys += isOwn ? count : 0;
-                    notCopied?.Add("in other databases", Encoding.ASCII.GetBytes(name), isOwn ? 0 : count);
-                }
+                keys += Has(database) ? count : 0;
+                notCopied?.Add("in other databases", Encoding.ASCII.GetBytes($"db{database}"), Has(database) ? 0 : count);
             }
         }
 
         return keys;
     }
 
-    /// <summary>True if the database has no key, matching or not.</summary>
-    public async Task<bool> IsEmptyAsync() =>
-        !await ScanAsync(new ScanPosition(), [(byte)'*']).AnyAsync(static page => page.Keys.Length > 0);
+    /// <summary>True if a database has no key, matching or not.</summary>
+    public async Task<bool> IsEmptyAsync(int database) => !Has(database)
+        || !await ScanAsync(new ScanPosition(_masters.FindIndex(master => master.Database == database)), [(byte)'*'])
+            .TakeWhile(page => page.Master.Database == database).AnyAsync(static page => page.Keys.Length > 0);
+
+    /// <summary>Whether a database is read: it is that of the URL, or had keys at the beginning.</summary>
+    public bool Has(int database) => _masters.Exists(master => master.Database == database);
+
+    /// <summary>What the keys of a database begin with in Flotilla.</summary>
+    public ReadOnlyMemory<byte> PrefixOf(int database) =>
+        (database == url.Database ? into : RedisDatabase.Named($"{database}"))?.Prefix ?? default;
 
     /// <summary>Tells the user of losses that no key shows.</summary>
     public async Task WarnAsync()
@@ -99,14 +113,6 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
                 master.Say("refuses INFO. Make sure that it has no keys in other databases, and is no stale replica");
                 return;
             }
-
-            // A bitmap is a string like any other.
-            var calls = await master.AskOneOptionalAsync("INFO commandstats");
-            if (Array.Find(BitCommands, name => RedisLink.Field(calls, $"cmdstat_{name.ToLowerInvariant()}") is not null) is { } used)
-            {
-                master.Say($"has run {used}. Bitmaps are copied as strings, but Flotilla has no commands for bits");
-                return;
-            }
         }
     }
 
@@ -114,7 +120,8 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
     public IAsyncEnumerable<(RedisLink Master, byte[][] Keys, ScanPosition Next)> ScanAsync(ScanPosition at) => ScanAsync(at, match);
 
     /// <summary>The server that has a key, if any does.</summary>
-    public RedisLink OwnerOf(byte[] key) => _owners[KeySlot.Of(key)];
+    public RedisLink OwnerOf(int database, byte[] key) =>
+        _isCluster ? _owners[KeySlot.Of(key)] : _masters.Find(master => master.Database == database)!;
 
     /// <summary>Closes the connections.</summary>
     public void Dispose() => _masters.ForEach(static master => master.Dispose());
@@ -124,6 +131,23 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
         RedisLink.Field(await server.AskOneOptionalAsync("INFO cluster"), "cluster_enabled") is { } enabled ? enabled is "1"
         : ValueOf("mode", await server.AskOneOptionalAsync("HELLO")) is { } mode ? mode is "cluster"
         : await server.AskOneOptionalAsync("CLUSTER SLOTS") is not null;
+
+    // The lines are like "db0:keys=3,expires=1". Garnet has this section only for those who name it.
+    private static async Task<Dictionary<int, long>> KeyspaceAsync(RedisLink server)
+    {
+        var keys = new Dictionary<int, long>();
+        foreach (var line in (await server.AskOneOptionalAsync("INFO keyspace"))?.Text.Split("\r\n") ?? [])
+        {
+            if (line.Split(':', '=', ',') is [['d', 'b', .. var name], "keys", var digits, ..]
+                && int.TryParse(name, CultureInfo.InvariantCulture, out var database)
+                && long.TryParse(digits, CultureInfo.InvariantCulture, out var count))
+            {
+                keys[database] = count;
+            }
+        }
+
+        return keys;
+    }
 
     // In a list of names, each with its value behind it.
     private static string? ValueOf(string name, RespReply? pairs) =>
@@ -185,7 +209,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, Func<RedisUrl, Red
         foreach (var master in _masters)
         {
             layout.AddRange(_isCluster ? await SlotsOfAsync(master) : []);
-            layout.Add(master.RunId);
+            layout.Add($"{master.RunId}/{master.Database}");
         }
 
         return layout.Exists(static word => word.StartsWith('[')) ? throw SlotsMove() : string.Join(' ', layout);

@@ -20,6 +20,9 @@ internal sealed partial record RedisUrl(HostPort Address, bool IsTls, int Databa
     /// <summary>The server's certificate must be for one of these names or addresses.</summary>
     public IReadOnlyList<string> TlsNames { get; init; } = [Address.Host];
 
+    /// <summary>The URL names no database, so it means all.</summary>
+    public bool IsWhole { get; init; }
+
     /// <summary>Reads a URL. As for <c>redis-cli</c>, a single word before the <c>@</c> is the password, unless there is another.</summary>
     /// <param name="text">The URL.</param>
     /// <param name="password">A password from elsewhere, which overrides that of the URL; null for none.</param>
@@ -38,7 +41,10 @@ internal sealed partial record RedisUrl(HostPort Address, bool IsTls, int Databa
             var word => password is null ? ("", word[0]) : (word[0], ""),
         };
         var database = int.Parse($"0{parts["database"]}", CultureInfo.InvariantCulture);
-        return new RedisUrl(address, parts["tls"].Success, database, Decode(user), password ?? Decode(inUrl));
+        return new RedisUrl(address, parts["tls"].Success, database, Decode(user), password ?? Decode(inUrl))
+        {
+            IsWhole = parts["database"].Length == 0,
+        };
     }
 
     /// <summary>The URL without user and password.</summary>

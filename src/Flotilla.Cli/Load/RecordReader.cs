@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using System.Globalization;
 using System.Text;
 using Flotilla.Server;
+using Flotilla.Server.Requests;
 using Flotilla.Shards;
 using Flotilla.Topology;
 using Flotilla.Wire.Log;
@@ -31,7 +32,13 @@ internal enum RecordFormat
 /// <param name="Expiry">When the record expires.</param>
 /// <param name="Remark">What people must know of how it was read; the same text for all such records.</param>
 internal readonly record struct InputRecord(
-    long Line, byte[] Key, byte[] Value, string? Problem = null, Expiry Expiry = default, string? Remark = null);
+    long Line, byte[] Key, byte[] Value, string? Problem = null, Expiry Expiry = default, string? Remark = null)
+{
+    /// <summary>In every format, what a scan shows of a collection must not become a string.</summary>
+    public string? Problem { get; init; } = Problem ?? (ShownValue.IsSummary(Value)
+        ? "it has only the type and size of a Redis collection, not its elements; `flotilla backup` and `restore` copy those"
+        : null);
+}
 
 /// <summary>Reads the records of a text one by one. Memory is bounded by the longest record allowed.</summary>
 internal abstract class RecordReader : IDisposable

@@ -35,6 +35,7 @@ internal sealed record DeletedPrefixDocument(string Prefix, long Deleted);
 /// <summary>Source-generated JSON of the command line's output.</summary>
 [JsonSerializable(typeof(PutResponse))]
 [JsonSerializable(typeof(RecordDocument))]
+[JsonSerializable(typeof(ElementDocument))]
 [JsonSerializable(typeof(DeleteResponse))]
 [JsonSerializable(typeof(IncrementDocument))]
 [JsonSerializable(typeof(DeletedPrefixDocument))]

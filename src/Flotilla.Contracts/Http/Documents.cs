@@ -19,7 +19,8 @@ public sealed record RecordDocument(string? Key, string? KeyBase64, string? Valu
 {
     /// <summary>
     /// Null for a string. <c>hash</c>: the value is a JSON object with the fields of a Redis hash. <c>hash-base64</c>: the same with all
-    /// names and values in base64, because one of them is not UTF-8. Later releases may add types.
+    /// names and values in base64, because one of them is not UTF-8. <c>list</c>, <c>set</c>, <c>zset</c>, <c>stream</c>,
+    /// <c>hash-large</c>: the value is a JSON object with <c>length</c> and <c>bytes</c>. Later releases may add types.
     /// </summary>
     public string? Type { get; init; }
 
@@ -306,6 +307,7 @@ public sealed record ShardLifeDocument(int Shard, string State, string? Node, st
 [JsonSerializable(typeof(DeleteResponse))]
 [JsonSerializable(typeof(ListResponse))]
 [JsonSerializable(typeof(TogetherResponse))]
+[JsonSerializable(typeof(ElementsResponse))]
 [JsonSerializable(typeof(Problem))]
 [JsonSerializable(typeof(ConfigDocument))]
 [JsonSerializable(typeof(RaftStatusDocument))]

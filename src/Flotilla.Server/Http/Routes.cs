@@ -139,6 +139,12 @@ internal enum Route
 
     /// <summary>Begin new versions of records, before a restore.</summary>
     RenewVersions,
+
+    /// <summary>A page of a collection.</summary>
+    Elements,
+
+    /// <summary>The Redis commands that copy collections.</summary>
+    Redis,
 }
 
 /// <summary>Who may use a route when rights are checked (docs/operate/security.md).</summary>
@@ -224,6 +230,8 @@ internal static class Routes
         new(Route.User, "/users/{name}", Verbs.Put | Verbs.Delete, RouteAccess.Admin),
         new(Route.UserToken, "/users/{name}/token", Verbs.Post | Verbs.Delete, RouteAccess.Admin),
         new(Route.RenewVersions, "/raft/renew-versions", Verbs.Post, RouteAccess.AllRecords),
+        new(Route.Elements, "/elements", Verbs.Get, RouteAccess.Records),
+        new(Route.Redis, "/redis", Verbs.Post, RouteAccess.Records),
     ];
 
     /// <summary>The route for a raw path.</summary>
@@ -238,6 +246,8 @@ internal static class Routes
         {
             "/kv" => Route.Records,
             "/batch" => Route.Batch,
+            "/elements" => Route.Elements,
+            "/redis" => Route.Redis,
             "/" => Route.Page,
             "/put" => Route.QueryPut,
             "/get" => Route.QueryGet,

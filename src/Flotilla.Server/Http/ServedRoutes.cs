@@ -17,6 +17,8 @@ internal sealed class ServedRoutes(
     private readonly ListRoute _list = new(served.Gateway, options);
     private readonly TogetherRoute _together = new(served.Gateway, options);
     private readonly BatchRoute _batch = new(served.Gateway, options);
+    private readonly ElementsRoute _elements = new(served.Gateway, options);
+    private readonly RedisRoute _redis = new(served.Gateway, options);
     private readonly BackupRoute _backup = new(served.Gateway, served.Backups, options.Credentials, logger);
 
     private readonly ChangeRoutes _changes = new(
@@ -79,6 +81,10 @@ internal sealed class ServedRoutes(
                 return _short.ByPath(exchange, target);
             case Route.Batch:
                 return _batch.Answer(exchange, target);
+            case Route.Elements:
+                return _elements.Answer(exchange, target);
+            case Route.Redis:
+                return _redis.Answer(exchange, target);
             case Route.Backup:
                 return _backup.Stream(exchange, target);
             case Route.Watch when served.Watches is not null:

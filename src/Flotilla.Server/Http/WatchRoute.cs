@@ -273,6 +273,10 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
             if (read.Kind == ShardEventKind.Put)
             {
                 writer.WriteString("digest"u8, ValueDigest.Of(value.Bytes.Span));
+                if (value.Type is not null)
+                {
+                    writer.WriteString("type"u8, value.Type);
+                }
             }
 
             writer.WriteString("version"u8, read.Version.ToString());

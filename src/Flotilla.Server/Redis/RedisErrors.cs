@@ -2,6 +2,7 @@ using System.Text;
 using Flotilla.Node;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
+using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
@@ -49,10 +50,16 @@ internal static class RedisErrors
             + $"{RedisBatch.MaxArguments} arguments, and {RedisBatch.MaxOfDatabase} of KEYS, DBSIZE and FLUSHDB; nothing was written",
         ResultCode.BadRequest when isTransaction => $"EXECABORT Transaction discarded because of: {Shown(answer.Result.Value)}",
         ResultCode.BadRequest => $"ERR {Shown(answer.Result.Value)}; nothing was written",
-        ResultCode.UnsupportedInMode when client.Database is { } database =>
-            $"ERR database {database.Name} needs the mode raft, sync or chain in shard {answer.Shard}; nothing was written",
+        ResultCode.UnsupportedInMode =>
+            $"ERR {NotInMode(client.Database is { } database ? $"database {database.Name}" : "this command", in answer)}",
         _ => Of(in answer),
     };
+
+    /// <summary>Says that something needs a log. This node may not have heard of the shard's new mode yet.</summary>
+    public static string NotInMode(string what, in Answer answer) =>
+        $"{what} needs the mode raft, sync or chain, but shard {answer.Shard} is in mode "
+        + $"{(answer.Mode is ShardMode.Quorum or ShardMode.Async ? ShardModes.NameOf(answer.Mode.Value) : "quorum or async")}; "
+        + "nothing was written";
 
     /// <summary>For the answer to a request.</summary>
     public static string Of(in Answer answer) => Of(answer.Result.Code, answer.Detail);

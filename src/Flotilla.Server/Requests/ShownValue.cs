@@ -2,24 +2,29 @@ using System.Buffers;
 using System.Text;
 using System.Text.Encodings.Web;
 using System.Text.Json;
+using System.Text.RegularExpressions;
 using System.Text.Unicode;
+using Flotilla.Shards.Collections;
 using Flotilla.Shards.Redis;
 
 namespace Flotilla.Server.Requests;
 
 /// <summary>
-/// A value as HTTP and gRPC show it: a string as it is, and every other type as JSON with the type's name. A new type needs a
-/// case in <see cref="Of"/> and one in <see cref="ToStored"/>.
+/// A value as HTTP and gRPC show it: a string as it is, and every other type as JSON with the type's name. Of a collection that
+/// is only a summary, which <see cref="ToStored"/> can't turn back.
 /// </summary>
 /// <param name="Bytes">The value. JSON is a copy of up to six times the stored size, which the caller must count as its memory.</param>
 /// <param name="Type">The name of the type; null for a string.</param>
-internal readonly record struct ShownValue(ReadOnlyMemory<byte> Bytes, string? Type)
+internal readonly partial record struct ShownValue(ReadOnlyMemory<byte> Bytes, string? Type)
 {
     /// <summary>A JSON object with the fields in their order.</summary>
     public const string Hash = "hash";
 
     /// <summary>The same with all names and values in base64, because one of them is not UTF-8.</summary>
     public const string HashBase64 = "hash-base64";
+
+    /// <summary>A hash that is a collection. It has another name, so that no client takes its summary for its fields.</summary>
+    public const string LargeHash = "hash-large";
 
     /// <summary>The stored bytes of a type that this release does not know.</summary>
     public const string Unknown = "unknown";
@@ -31,14 +36,28 @@ internal readonly record struct ShownValue(ReadOnlyMemory<byte> Bytes, string? T
     {
         RecordType.String => new ShownValue(stored, null),
         RecordType.Hash when HashValue.Read(stored) is { } hash => OfHash(hash),
-        _ => new ShownValue(stored, Unknown),
+        _ => Root.Read(stored) is { } root ? SummaryOf(root) : new ShownValue(stored, Unknown),
     };
+
+    /// <summary>Whether bytes are what <see cref="Of"/> shows of a collection.</summary>
+    public static bool IsSummary(ReadOnlySpan<byte> bytes) =>
+        bytes.StartsWith("{\"redisType\""u8) && Summary().IsMatch(Encoding.Latin1.GetString(bytes));
 
     /// <summary>
     /// The reverse of <see cref="Of"/>: a put of these bytes makes a record of the same type and content. Bytes that <see cref="Of"/> can't
     /// have made stay a string, because the <c>type</c> in a user's file may mean something else.
     /// </summary>
     public ReadOnlyMemory<byte> ToStored() => Type is Hash or HashBase64 ? ToHash() : Bytes;
+
+    [GeneratedRegex("""^\{"redisType":"[a-z]+","length":[0-9]+,"bytes":[0-9]+\}$""", RegexOptions.None, Timeout.Infinite)]
+    private static partial Regex Summary();
+
+    private static ShownValue SummaryOf(in Root root)
+    {
+        var name = RecordTypes.NameOf(root.Type);
+        var json = $$"""{"redisType":"{{name}}","length":{{root.Length}},"bytes":{{root.Bytes}}}""";
+        return new ShownValue(Encoding.ASCII.GetBytes(json), root.Type == RecordType.Hash ? LargeHash : name);
+    }
 
     private static ShownValue OfHash(HashValue hash)
     {

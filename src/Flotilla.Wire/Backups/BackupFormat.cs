@@ -1,4 +1,6 @@
+using System.Buffers;
 using System.Buffers.Binary;
+using Flotilla.Topology;
 
 namespace Flotilla.Wire.Backups;
 
@@ -10,6 +12,9 @@ public static class BackupFormat
     /// or duplicated. Format 2 may have several images of one shard, and together they have every slot.
     /// </summary>
     public const ushort Version = 2;
+
+    /// <summary>The same with collections or hidden records, which earlier releases would take for strings.</summary>
+    public const ushort WithCollections = 3;
 
     /// <summary>Bytes of a frame without its content: kind, length and checksum.</summary>
     public const int FrameOverheadBytes = 1 + sizeof(uint) + sizeof(uint);
@@ -60,6 +65,18 @@ public readonly record struct BackupHead(ulong ClusterId, long BegunAtMs, int Sh
         return to;
     }
 
+    /// <summary>The magic and the frame with which a file begins.</summary>
+    public byte[] EncodeStart()
+    {
+        var frame = new ArrayBufferWriter<byte>();
+        new BackupFrameWriter(Crc32C.Compute(0, BackupFormat.Magic)).Write(frame, BackupFrameKind.Head, Encode());
+        return [.. BackupFormat.Magic, .. frame.WrittenSpan];
+    }
+
+    /// <summary>The checksum that the next frame continues. Formats 2 and 3 have the same, so the writer can choose at the end.</summary>
+    public uint ChecksumBehind() =>
+        Crc32C.Compute(0, (this with { Format = Math.Min(Format, BackupFormat.Version) }).EncodeStart().AsSpan(..^sizeof(uint)));
+
     /// <summary>Reads what <see cref="Encode"/> wrote.</summary>
     /// <exception cref="BackupDamagedException">The frame has no valid head, or the format is unknown.</exception>
     public static BackupHead Decode(in BackupFrame frame)
@@ -68,8 +85,8 @@ public readonly record struct BackupHead(ulong ClusterId, long BegunAtMs, int Sh
         frame.Require(content.Length >= 2, "the head has no format");
         var format = BinaryPrimitives.ReadUInt16LittleEndian(content);
         frame.Require(
-            format is > 0 and <= BackupFormat.Version,
-            $"the format is {format}, and this program knows 1 to {BackupFormat.Version}: use a newer one");
+            format is > 0 and <= BackupFormat.WithCollections,
+            $"the format is {format}, and this program knows 1 to {BackupFormat.WithCollections}: use a newer one");
         frame.Require(content.Length == 22, "the head has not its length");
         var head = new BackupHead(
             BinaryPrimitives.ReadUInt64LittleEndian(content[2..]),

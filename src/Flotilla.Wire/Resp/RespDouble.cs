@@ -6,7 +6,7 @@ namespace Flotilla.Wire.Resp;
 /// Prints doubles as Redis does since version 7.2: the fewest digits that give the same number back. Whole numbers up to 2^62 have no
 /// exponent, and most others only if they would need many zeros.
 /// </summary>
-internal static class RespDouble
+public static class RespDouble
 {
     /// <summary>The most bytes of a number.</summary>
     public const int MaxBytes = 32;

@@ -22,6 +22,21 @@ public sealed class RespReplyReader : IDisposable
     private IReadOnlyList<RespReply> _attributes = []; // Of the next reply.
     private int _searched; // Bytes at the front that have no line end.
 
+    /// <summary>The complete replies in some bytes.</summary>
+    public static IReadOnlyList<RespReply> ReadAll(ReadOnlySpan<byte> bytes)
+    {
+        using var reader = new RespReplyReader();
+        bytes.CopyTo(reader.Room(bytes.Length + 1).Span);
+        reader.Took(bytes.Length);
+        var replies = new List<RespReply>();
+        while (reader.TryRead(out var reply))
+        {
+            replies.Add(reply);
+        }
+
+        return replies;
+    }
+
     /// <summary>Where to put the next bytes: room for at least <paramref name="hint"/>, valid until the next call.</summary>
     public Memory<byte> Room(int hint)
     {

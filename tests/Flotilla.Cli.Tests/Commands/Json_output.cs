@@ -18,6 +18,7 @@ public sealed class Json_output
         ["batch"] = "batch FILE",
         ["load"] = "load FILE",
         ["copy-redis"] = "",
+        ["elements"] = "", // It needs a collection: see Copying_collections.
         ["watch"] = "",
         ["status"] = "status",
         ["monitor"] = "monitor --count 1",

@@ -21,6 +21,9 @@ internal sealed class PortForward : IAsyncDisposable
     /// <summary>The environment of a user of the port forward.</summary>
     public Env Env { get; private set; } = [];
 
+    /// <summary>Called with the path of each request that the node has answered. True loses the answer.</summary>
+    public Func<string, Task<bool>> Loses { get; set; } = static _ => Task.FromResult(false);
+
     public static async Task<PortForward> StartAsync(RealCluster cluster, TestCertificates? tls = null)
     {
         var forward = new PortForward(Loopback.Server(tls?.NodeCredentials()), cluster);
@@ -68,6 +71,12 @@ internal sealed class PortForward : IAsyncDisposable
         }
 
         using var answer = await _node.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, context.RequestAborted);
+        if (await Loses(context.Request.Path))
+        {
+            context.Abort();
+            return;
+        }
+
         context.Response.StatusCode = (int)answer.StatusCode;
         foreach (var (name, value) in answer.Headers.Concat(answer.Content.Headers))
         {

@@ -42,22 +42,20 @@ public sealed class Copying_keys : CopyTest
     public async Task What_cannot_be_copied_is_reported_and_huge_values_are_never_fetched()
     {
         var marked = HashValue.Encode([new HashField("a"u8.ToArray(), "1"u8.ToArray())]);
-        await Redis.DoAsync("SET fine 1", "RPUSH \u001b[2J x", "SADD set x", "ZADD zset 1 x", "XADD stream * a 1", "SET  x");
+        await Redis.DoAsync("SET fine 1", "SETRANGE \u001b[2J 1000 x", "SET  x");
         await Redis.LuaAsync($$"""
             r('SET', string.rep('k', 4097), 1) r('SET', 'marked', '{{string.Concat(marked.Select(static b => $"\\{b:000}"))}}')
             r('SETRANGE', 'huge', 2000000, 'x') r('HSET', 'wide', 'f', string.rep('x', 2000000))
             r('HSET', 'just', 'f', string.rep('x', 990))
-            for i = 1, 2000 do r('HSET', 'many', i, string.rep('x', 100)) end
             """);
         await Redis.DoAsync("SELECT 3", "MSET a 1 b 2");
         await using var relay = new Relay(Redis);
-        var report = ReportOf(await CopyAsync(8, relay.Url, "--max-value", "1000"));
-        Assert.Equal(1, report.Copied);
+        var report = ReportOf(await CopyAsync(8, $"{relay.Url}/0", "--max-value", "1000"));
+        Assert.Equal(2, report.Copied);
         Assert.Equal(
             [
                 "empty key: 1 ", "in other databases: 2 db3", $"key over --max-key: 1 {new string('k', 80)}…",
-                "string that begins with Flotilla's mark of a hash: 1 marked", @"type list: 1 \u001b[2J", "type set: 1 set",
-                "type stream: 1 stream", "type zset: 1 zset", "value over --max-value: 4 huge just many wide",
+                "string that begins with Flotilla's mark of a hash: 1 marked", @"value over --max-value: 3 \u001b[2J huge wide",
             ],
             Lines(report.NotCopied));
         Assert.InRange(relay.ReplyBytes, 1, 200_000);
@@ -75,21 +73,21 @@ public sealed class Copying_keys : CopyTest
     [Fact]
     public async Task A_comparison_names_each_kind_of_difference_and_a_second_copy_removes_them()
     {
-        await Redis.DoAsync("MSET value 1 type 1 gone 1 list 1 endless 1", "SET later 1 EX 1000", "HSET order a 1 b 2", "HSET field a 1");
+        await Redis.DoAsync("MSET value 1 type 1 gone 1 huge 1 endless 1", "SET later 1 EX 1000", "HSET order a 1 b 2", "HSET field a 1");
         await CopyAsync(0, Redis.Url);
-        await Redis.DoAsync("DEL type gone list order", "MSET value 2 new 1", "HSET type a 1", "RPUSH list x", "HSET order b 2 a 1");
+        await Redis.DoAsync("DEL type gone order", "MSET value 2 new 1", "HSET type a 1", "SETBIT huge 9000000 1", "HSET order b 2 a 1");
         await Redis.DoAsync("HSET field a 2", "EXPIRE endless 1000", "EXPIRE later 2000");
         Assert.Equal(
             [
                 "missing in Flotilla: 1 new", "only in Flotilla: 1 gone", "other expiry: 2 endless later", "other type: 1 type",
-                "other value: 2 field value", "stale in Flotilla, and can't be copied: 1 list",
+                "other value: 2 field value", "stale in Flotilla, and can't be copied: 1 huge",
             ],
             Lines(ReportOf(await CopyAsync(7, Redis.Url, "--compare-only")).Differences));
         Assert.Contains("differences: 8\n", (await FlotillaAsync($"copy-redis {Redis.Url} --compare-only")).Out, StringComparison.Ordinal);
 
         Says("this cluster holds records", await CopyAsync(1, Redis.Url));
-        await Redis.DoAsync("DEL list");
-        Assert.Equal(["only in Flotilla: 2 gone list"], Lines(ReportOf(await CopyAsync(7, Redis.Url, "--force")).Differences));
+        await Redis.DoAsync("DEL huge");
+        Assert.Equal(["only in Flotilla: 2 gone huge"], Lines(ReportOf(await CopyAsync(7, Redis.Url, "--force")).Differences));
         Assert.Equal(2, ReportOf(await CopyAsync(0, Redis.Url, "--force", "--delete-extra")).Deleted);
         Assert.Equal(3, (await FlotillaAsync("get gone")).Exit);
     }

@@ -52,9 +52,9 @@ public sealed class Other_servers : CopyTest
                 .Replace("*5\r\n$5\r\nHPTTL\r\n$7", "*7\r\n$4\r\nEVAL\r\n$11\r\nreturn {99}\r\n$1\r\n1\r\n$7", StringComparison.Ordinal)
                 .Replace("*5\r\n$5\r\nHPTTL\r\n$4", "*7\r\n$4\r\nEVAL\r\n$11\r\nreturn {-1}\r\n$1\r\n1\r\n$4", StringComparison.Ordinal),
         };
-        Assert.Equal(
-            ["hashes whose fields lose their expiry: 1 session", "in other databases: 1 db2"],
-            Lines(ReportOf(await CopyAsync(8, garnet.Url, "--force", "--delete-extra")).NotCopied));
+        var report = ReportOf(await CopyAsync(8, garnet.Url, "--force", "--delete-extra"));
+        Assert.Equal(["hashes whose fields lose their expiry: 1 session"], Lines(report.NotCopied));
+        Assert.Equal("1\n", (await FlotillaAsync("get {redis:2}other")).Out);
     }
 
     [Fact]
@@ -66,6 +66,5 @@ public sealed class Other_servers : CopyTest
         var copy = await CopyAsync(8, Redis.Url);
         Assert.Equal(["HyperLogLog, of which only the bytes are copied: 3 dense garnet sparse"], Lines(ReportOf(copy).NotCopied));
         Assert.Equal(5, ReportOf(copy).Copied);
-        Says("has run SETBIT", copy);
     }
 }

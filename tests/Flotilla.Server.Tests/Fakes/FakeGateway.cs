@@ -199,6 +199,10 @@ internal sealed class FakeGateway : IGateway
 
                     var sum = Encoding.ASCII.GetBytes((number + command.Delta).ToString());
                     return new CommandResult(ResultCode.Ok, Write(key, command.Key, sum), sum);
+                case CommandKind.RedisBatch:
+                    return new CommandResult(ResultCode.Ok, new Version(1, 0, ++_index, 0), "\u0004:1\r\n"u8.ToArray());
+                case CommandKind.RedisRead: // The end of a scan.
+                    return new CommandResult(ResultCode.Ok, default, "\u000f*2\r\n$1\r\n0\r\n*0\r\n\0"u8.ToArray());
                 default:
                     return new CommandResult(ResultCode.Ok, Write(key, command.Key, command.Value), default);
             }

@@ -2,6 +2,7 @@ using System.Text;
 using Flotilla.Node;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Shards;
+using Flotilla.Shards.Redis;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Server.Tests.Http;
@@ -15,7 +16,7 @@ public sealed class OpenApiTests
         "/backup", "/watch", "/console/{part}", "/console/report", "/console/scale", "/users", "/users/{name}", "/users/{name}/token",
     ];
 
-    private static readonly string[] Reads = ["/kv/{key}", "/kv", "/get", "/Get/{key}"];
+    private static readonly string[] Reads = ["/kv/{key}", "/kv", "/get", "/Get/{key}", "/elements"];
 
     private readonly Dictionary<(string Path, string Method), HashSet<string>> _answered = [];
 
@@ -85,7 +86,11 @@ public sealed class OpenApiTests
     {
         foreach (var (path, method, _) in OpenApi.Operations.Where(o => IsPossible(o.Path, o.Method, result)))
         {
-            if (Reads.Contains(path, StringComparer.Ordinal))
+            if (path is "/elements")
+            {
+                _ = await door.Gateway.ExecuteAsync(Command.Put("a"u8.ToArray(), HashValue.Encode([default])), default);
+            }
+            else if (Reads.Contains(path, StringComparer.Ordinal))
             {
                 _ = await door.PutAsync("/kv/a", "1");
             }
@@ -96,7 +101,7 @@ public sealed class OpenApiTests
             var fields = path switch
             {
                 "/put" => $"key={key}&val=v",
-                "/get" or "/delete" => $"key={key}",
+                "/get" or "/delete" or "/elements" => $"key={key}",
                 "/kv" when method is "GET" or "HEAD" && key.Length + headers.Length == 1 => "limit=1",
                 "/kv" => $"keyBase64={Uri.EscapeDataString(Convert.ToBase64String(Encoding.ASCII.GetBytes(key)))}",
                 "/addshard" or "/removeshard" => "shardID=4",
@@ -107,6 +112,7 @@ public sealed class OpenApiTests
             var body = (path, method) switch
             {
                 ("/batch", _) => $$"""{"atomic":true,"commands":[{"op":"check","key":"{{key}}","ifAbsent":true}]}""",
+                ("/redis", _) => $"RPUSH {key} x\n",
                 ("/config/mode", _) => """{"mode":"raft"}""",
                 ("/users/{name}", "PUT") => """{"rights":["read a/"]}""",
                 ("/config/ring", _) => """{"paused":true}""",
@@ -138,6 +144,7 @@ public sealed class OpenApiTests
         {
             ResultCode.Indeterminate or ResultCode.SessionExpired => !isRead,
             ResultCode.NotFound => isRead || path == "/delete" || method is "DELETE" or "PATCH",
+            ResultCode.VersionMismatch when path is "/elements" => false,
             ResultCode.VersionMismatch => method is not ("POST" or "PATCH") || !Reads.Contains(path, StringComparer.Ordinal),
             _ => true,
         };

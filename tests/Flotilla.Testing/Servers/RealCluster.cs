@@ -23,7 +23,9 @@ internal sealed class RealCluster : IAsyncDisposable
     /// <param name="shards">The number of shards.</param>
     /// <param name="replicas">The intended number of replicas.</param>
     /// <param name="flagsOf">A cluster that has ended, and whose flags this one gets; null for new ports.</param>
-    public static async Task<RealCluster> StartAsync(int nodes, int shards, int replicas = 3, RealCluster? flagsOf = null)
+    /// <param name="resp">Whether the nodes have a port for Redis clients.</param>
+    public static async Task<RealCluster> StartAsync(
+        int nodes, int shards, int replicas = 3, RealCluster? flagsOf = null, bool resp = false)
     {
         var cluster = new RealCluster();
         var ports = cluster._ports = flagsOf?._ports ?? [.. Enumerable.Range(0, nodes).Select(static _ => Loopback.ReservePort())];
@@ -36,6 +38,7 @@ internal sealed class RealCluster : IAsyncDisposable
                     NodeId = members[i].Node,
                     Http = new HostPort("127.0.0.1", 0),
                     Rpc = new HostPort("127.0.0.1", ports[i]),
+                    Resp = resp ? new HostPort("127.0.0.1", 0) : null,
                     DataDir = Path.Combine(cluster._root, i.ToString(CultureInfo.InvariantCulture)),
                     InitialCluster = members,
                     Shards = shards,

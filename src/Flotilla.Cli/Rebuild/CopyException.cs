@@ -1,6 +1,6 @@
-namespace Flotilla.Cli.FromRedis;
+namespace Flotilla.Cli.Rebuild;
 
-/// <summary>Ends a copy from Redis.</summary>
+/// <summary>Ends a copy from Redis, or of a collection.</summary>
 /// <param name="message">The reason, for people.</param>
 /// <param name="exitCode">The exit code of the command.</param>
 internal sealed class CopyException(string message, int exitCode = ExitCode.Failed) : Exception(message)

@@ -1,0 +1,94 @@
+using System.Runtime.InteropServices;
+using Flotilla.Data;
+using Microsoft.Win32.SafeHandles;
+
+namespace Flotilla.Cli.Backup;
+
+/// <summary>
+/// Records in the order of their keys, in temporary files. It needs no memory for each. After <see cref="Flush"/> any threads may read.
+/// </summary>
+internal sealed class RecordSpool : IDisposable
+{
+    private static readonly int PlaceBytes = Marshal.SizeOf<Place>();
+
+    private readonly FileStream _records = Create();
+    private readonly FileStream _places = Create();
+    private SafeFileHandle? _recordsHandle;
+    private SafeFileHandle? _placesHandle;
+    private long _count;
+
+    /// <summary>Adds a record, whose key is the highest so far.</summary>
+    public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
+    {
+        _places.Write(MemoryMarshal.AsBytes([new Place(_records.Position, key.Length, value.Length, expiresAtMs)]));
+        _records.Write(key);
+        _records.Write(value);
+        _count++;
+    }
+
+    /// <summary>Ends the writing. A stream flushes when it is asked for its handle.</summary>
+    public void Flush() => (_recordsHandle, _placesHandle) = (_records.SafeFileHandle, _places.SafeFileHandle);
+
+    /// <summary>The records that are not hidden.</summary>
+    public IEnumerable<Record> Visible()
+    {
+        for (var index = 0L; index < _count; index++)
+        {
+            if (At(index) is var (place, key) && !HiddenRange.Contains(key))
+            {
+                yield return new Record(key, ValueAt(place), default, place.ExpiresAtMs);
+            }
+        }
+    }
+
+    /// <summary>The value under a key; empty if there is none.</summary>
+    public ReadOnlyMemory<byte> Find(byte[] key)
+    {
+        for (var (low, high) = (0L, _count); low < high;)
+        {
+            var middle = (low + high) / 2;
+            var (place, there) = At(middle);
+            var order = there.AsSpan().SequenceCompareTo(key);
+            if (order == 0)
+            {
+                return ValueAt(place);
+            }
+
+            (low, high) = order < 0 ? (middle + 1, high) : (low, middle);
+        }
+
+        return default;
+    }
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        _records.Dispose();
+        _places.Dispose();
+    }
+
+    // Only its owner may open it, and without a name it does not outlive the process.
+    private static FileStream Create()
+    {
+        var file = new FileStream(Path.GetTempFileName(), FileMode.Open, FileAccess.ReadWrite, FileShare.Delete, 64 << 10);
+        File.Delete(file.Name);
+        return file;
+    }
+
+    private static byte[] Read(SafeFileHandle? file, long offset, int length)
+    {
+        var bytes = new byte[length];
+        return RandomAccess.Read(file!, bytes, offset) == length ? bytes : throw new EndOfStreamException();
+    }
+
+    private (Place Place, byte[] Key) At(long index)
+    {
+        var place = MemoryMarshal.Read<Place>(Read(_placesHandle, index * PlaceBytes, PlaceBytes));
+        return (place, Read(_recordsHandle, place.Offset, place.KeyBytes));
+    }
+
+    private byte[] ValueAt(Place place) => Read(_recordsHandle, place.Offset + place.KeyBytes, place.ValueBytes);
+
+    [StructLayout(LayoutKind.Sequential)]
+    private readonly record struct Place(long Offset, int KeyBytes, int ValueBytes, long ExpiresAtMs);
+}

@@ -1,0 +1,73 @@
+using System.CommandLine;
+using System.Text;
+using Flotilla.Cli.Flags;
+using Flotilla.Cli.Output;
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
+using Flotilla.Server;
+using Flotilla.Server.Requests;
+
+namespace Flotilla.Cli.Commands;
+
+/// <summary><c>flotilla elements</c>.</summary>
+internal sealed class ElementsCommand : CliCommand
+{
+    private static readonly Flag<int> Limit = new("--limit", "N", "Print at most this many elements", Readers.Number(1, int.MaxValue));
+
+    private readonly Argument<string> _key = new("KEY") { Description = "The key" };
+
+    public ElementsCommand()
+        : base(
+            "elements",
+            "Prints the elements of a Redis list, set, sorted set, hash or stream. Each has a line, with tabs between its parts.",
+            "flotilla elements jobs --limit 10", "the first ten",
+            "flotilla elements '{redis:1}jobs' --output json", "all of a key in Redis database 1")
+    {
+        Add(_key);
+        Use(Limit);
+        Use(CommonFlags.Client);
+    }
+
+    /// <inheritdoc/>
+    public override async Task<int> RunAsync(Invocation invocation)
+    {
+        var (shell, json) = (invocation.Shell, CommonFlags.Json(invocation));
+        var key = Encoding.UTF8.GetBytes(KeyArgument.Read(invocation, _key));
+        var left = invocation.TryGet(Limit, out var limit) ? limit : long.MaxValue;
+        using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
+        for (var cursor = ElementPage.First; cursor is not null && left > 0;)
+        {
+            var (outcome, page, error) = await client.ElementsAsync(key, (int)Math.Min(left, ElementPage.MaxCount), cursor, shell.Stop);
+            if (page is null)
+            {
+                await shell.Out.FlushAsync(shell.Stop);
+                return CommonFlags.Explain(invocation, outcome, error);
+            }
+
+            foreach (var element in page.Items.Take(int.CreateSaturating(left)))
+            {
+                if (json)
+                {
+                    Json.WriteLine(shell.Out, element);
+                }
+                else
+                {
+                    shell.Out.WriteLine(LineOf(element));
+                }
+            }
+
+            (cursor, left) = (page.Cursor, left - page.Items.Count);
+        }
+
+        return ExitCode.Done;
+    }
+
+    private static string LineOf(ElementDocument one)
+    {
+        string?[] parts = [one.Id, Show(one.Name, one.NameBase64), Show(one.Value, one.ValueBase64), one.Score];
+        return string.Join('\t', parts.OfType<string>().Concat(one.Fields?.Select(LineOf) ?? []));
+    }
+
+    private static string? Show(string? text, string? base64) =>
+        text is not null ? Printable.Field(text) : base64 is not null ? Printable.Field(Convert.FromBase64String(base64)) : null;
+}

@@ -1,0 +1,113 @@
+using System.Globalization;
+using System.Text;
+using System.Text.Json;
+using System.Text.Unicode;
+using Flotilla.Contracts.Http;
+using Flotilla.Node;
+using Flotilla.Shards;
+using Flotilla.Shards.Collections;
+using Flotilla.Shards.Redis;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Http;
+
+/// <summary><c>GET /elements?key=&amp;limit=&amp;cursor=</c>: one page of a list, set, sorted set, hash or stream.</summary>
+internal sealed class ElementsRoute(IGateway gateway, RequestLimits limits)
+{
+    /// <summary>Answers one page.</summary>
+    public Task Answer(HttpExchange exchange, RequestTarget target)
+    {
+        const Parameters known = Parameters.Key | Parameters.Limit | Parameters.Cursor | Parameters.Forward;
+        if (!QueryParameters.TryParse(target.Query, known, strict: true, out var query, out var problem)
+            || (problem = CallParameters.TryParse(exchange, query, limits, out var call)) is not null)
+        {
+            return exchange.Fail(Problems.BadRequest, problem);
+        }
+
+        var limit = RecordRules.DefaultPage;
+        if (query.Has(Parameters.Limit)
+            && !(int.TryParse(query.Limit, CultureInfo.InvariantCulture, out limit) && limit is > 0 and <= ElementPage.MaxCount))
+        {
+            return exchange.Fail(Problems.BadRequest, $"\"limit\" must be a number from 1 to {ElementPage.MaxCount}.");
+        }
+
+        if (!PercentEncoding.TryDecode(query.Key, plusIsSpace: true, out var key))
+        {
+            return exchange.Fail(Problems.BadRequest, RecordRoutes.BadEncoding);
+        }
+
+        return RecordRules.KeyRefusal(key.Length, CommandKind.Get, limits.MaxKeyBytes, out var kind) is { } wrong
+            ? exchange.Fail(kind, wrong)
+            : Send(exchange, key, query.Cursor.IsEmpty ? ElementPage.First : query.Cursor.ToString(), limit, call);
+    }
+
+    private static ElementDocument DocumentOf(RecordType type, ReadOnlyMemory<byte>[] parts) => type switch
+    {
+        RecordType.Stream => new()
+        {
+            Id = TextOf(parts[0]),
+            Fields = [.. parts.Skip(1).Chunk(2).Select(static field => DocumentOf(RecordType.Hash, field))],
+        },
+        RecordType.Hash => DocumentOf(RecordType.Set, parts) with { Name = TextOf(parts[0]), NameBase64 = Base64Of(parts[0]) },
+        RecordType.SortedSet => DocumentOf(RecordType.Set, parts) with { Score = TextOf(parts[0]) },
+        _ => new() { Value = TextOf(parts[^1]), ValueBase64 = Base64Of(parts[^1]) },
+    };
+
+    private static string? TextOf(ReadOnlyMemory<byte> bytes) => Utf8.IsValid(bytes.Span) ? Encoding.UTF8.GetString(bytes.Span) : null;
+
+    private static string? Base64Of(ReadOnlyMemory<byte> bytes) => Utf8.IsValid(bytes.Span) ? null : Convert.ToBase64String(bytes.Span);
+
+    private static Task Reply(HttpExchange exchange, ElementsResponse page)
+    {
+        var json = JsonScratch.Begin(out var writer);
+        JsonSerializer.Serialize(writer, page, DocumentsJson.Default.ElementsResponse);
+        exchange.ResponseHeaders.CacheControl = "no-store";
+        return RecordAnswers.SendItems(exchange, json);
+    }
+
+    private async Task Send(HttpExchange exchange, byte[] key, string cursor, int limit, CallOptions call)
+    {
+        Task sent;
+        using (var turn = await limits.Memory.BeginPageAsync())
+        {
+            sent = turn is null ? exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyAnswers)
+                : await ReadAsync(key, cursor, limit, call) switch
+                {
+                    ({ } page, _) => Reply(exchange, page),
+                    var (_, failure) => RecordAnswers.Failed(exchange, failure),
+                };
+        }
+
+        await sent;
+    }
+
+    private async Task<(ElementsResponse? Page, Answer Failure)> ReadAsync(byte[] key, string cursor, int limit, CallOptions call)
+    {
+        var answer = await gateway.GetAsync(key, call);
+        var (type, root) = (RecordTypes.Of(answer.Result.Value.Span), Root.Read(answer.Result.Value));
+        if ((root?.Length ?? HashValue.Read(answer.Result.Value)?.Count) is not { } length)
+        {
+            return Failed($"The record has the type {RecordTypes.NameOf(type)}, which has no elements.");
+        }
+
+        if (!ElementPage.IsCursor(type, cursor))
+        {
+            return Failed("\"cursor\" is not one that a page of this record gave.");
+        }
+
+        var fitting = limits.MaxPageBytes / Math.Max(1, (root?.Bytes ?? 0) / Math.Max(1, length));
+        var page = await ElementPage.ReadAsync(AskAsync, type, key, cursor, (int)Math.Clamp(fitting, 1, limit));
+        return page.Error is { } error ? Failed(error.Text)
+            : (new(RecordTypes.NameOf(type), length, page.Elements.ConvertAll(parts => DocumentOf(type, parts)), page.Cursor), default);
+
+        async Task<RespReply> AskAsync(ReadOnlyMemory<byte>[] command) =>
+            answer.Result.Code == ResultCode.Ok
+            && (answer = await RedisRoute.ReadAsync(gateway, command, call)).Result.Code == ResultCode.Ok
+                ? RespReplyReader.ReadAll(answer.Result.Value.Span)[0]
+                : new RespReply(RespReplyKind.Error);
+
+        // The gateway's own failure comes first.
+        (ElementsResponse?, Answer) Failed(string detail) => (null, answer.Result.Code != ResultCode.Ok ? answer
+            : answer with { Result = CommandResult.Of(ResultCode.BadRequest), Detail = detail });
+    }
+}

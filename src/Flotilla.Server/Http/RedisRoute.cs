@@ -1,0 +1,150 @@
+using System.Buffers;
+using System.Text;
+using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Server.Redis;
+using Flotilla.Shards;
+using Flotilla.Shards.Redis;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Http;
+
+/// <summary>
+/// <c>POST /redis</c>: the commands with which <c>restore</c> and <c>copy-redis</c> build and compare collections, also at nodes without a
+/// Redis port. Body and answer are RESP. <c>If-Match</c> is about the first key.
+/// </summary>
+internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
+{
+    private const int MaxBodyBytes = RedisBatch.MaxBytes + (12 * RedisBatch.MaxArguments);
+    private const int WriteReplyBytes = 64 << 10;
+
+    private static readonly RespLimits Limits = new() { MaxArguments = RedisBatch.MaxArguments };
+    private static readonly string[] Reads = ["lrange", "zrange", "sscan", "hscan", "xrange", "xinfo", "xpending"];
+
+    private static readonly string[] Writes =
+    [
+        "del", "rename", "pexpire", "pexpireat", "persist", "rpush", "sadd", "zadd", "hset",
+        "xadd", "xdel", "xtrim", "xsetid", "xgroup", "xclaim",
+    ];
+
+    private static readonly string Expected =
+        $"The body must be Redis commands: either one of {string.Join(", ", Reads)}, without MATCH and If-Match; or up to "
+        + $"{RedisBatch.MaxCommands} of {string.Join(", ", Writes)}. Nothing was written.";
+
+    /// <summary>Runs a command that reads. The value of the answer is its reply.</summary>
+    public static async Task<Answer> ReadAsync(IGateway gateway, ReadOnlyMemory<byte>[] command, CallOptions call)
+    {
+        var answer = await gateway.ExecuteAsync(RedisBatch.Of([command], [], new BatchHead(BatchForm.Piece, default, IsResp2: true)), call);
+        var replies = answer.Result.Code == ResultCode.Ok ? answer.Result.Value : default;
+        return WithReplies(answer, RedisBatch.TryTakeReply(ref replies, out var reply, out _) ? reply : default);
+    }
+
+    /// <summary>Runs one read, or several writes as a transaction.</summary>
+    public Task Answer(HttpExchange exchange, RequestTarget target)
+    {
+        if (!QueryParameters.TryParse(target.Query, Parameters.Forward, strict: true, out var query, out var problem)
+            || (problem = CallParameters.TryParse(exchange, query, limits, out var call)) is not null
+            || !Condition.TryParse(exchange.Headers, out var condition, out problem))
+        {
+            return exchange.Fail(Problems.BadRequest, problem);
+        }
+
+        return condition.Kind is ConditionKind.None or ConditionKind.VersionIs && !exchange.Headers.ContainsKey(IdempotencyHeader.Name)
+            ? Run(exchange, condition, call)
+            : exchange.Fail(Problems.BadRequest, "This route takes If-Match with one version, but no other condition or Idempotency-Key.");
+    }
+
+    // A limit that the commands exceed is a reply too, so that the client can try with fewer elements.
+    private static Answer WithReplies(in Answer answer, ReadOnlyMemory<byte> replies) => answer.Result switch
+    {
+        { Code: ResultCode.BadRequest, Value: { IsEmpty: false } limit } =>
+            answer with { Result = new(ResultCode.Ok, default, (byte[])[.. "-ERR "u8, .. limit.Span, .. "\r\n"u8]) },
+        { Code: ResultCode.UnsupportedInMode } => answer with { Detail = RedisErrors.NotInMode("a collection", in answer) },
+        { Code: not ResultCode.Ok } => answer,
+        _ when replies.IsEmpty =>
+            answer with { Result = CommandResult.Of(ResultCode.Overloaded), Detail = "The replies are too long. Nothing was written." },
+        _ => answer with { Result = answer.Result with { Value = replies } },
+    };
+
+    // A pattern could hold up the replica.
+    private static bool IsAmong(string[] names, ReadOnlyMemory<byte>[] command) =>
+        DataCommand.Find(command[0].Span) is { } known && names.Contains(known.Name, StringComparer.Ordinal)
+        && known.Accepts(command.Length)
+        && !(known.Name is "sscan" or "hscan" && command.Skip(3).Any(static word => Ascii.EqualsIgnoreCase(word.Span, "match"u8)));
+
+    private static Task Send(HttpExchange exchange, in Answer answer)
+    {
+        var (code, _, replies) = answer.Result;
+        return code != ResultCode.Ok ? RecordAnswers.Failed(exchange, answer)
+            : replies.Length <= Math.Max(WriteReplyBytes, RequestMemory.Small) || exchange.Permit.TryHold(2L * replies.Length)
+                ? exchange.Send(200, "application/octet-stream", replies.Span)
+                : exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyAnswers);
+    }
+
+    private static async Task<ProblemKind?> ReadBody(HttpExchange exchange, List<ReadOnlyMemory<byte>[]> commands)
+    {
+        using var reader = new RespReader(Limits);
+        for (var (bytes, arguments, isWhole) = (0L, 0, false); !isWhole;)
+        {
+            var read = await exchange.Body.ReadAsync();
+            (var length, isWhole) = ((int)read.Buffer.Length, read.IsCompleted);
+            read.Buffer.CopyTo(reader.Room(length + 1).Span);
+            reader.Took(length);
+            exchange.Body.AdvanceTo(read.Buffer.End);
+            if ((bytes += length) > MaxBodyBytes || !exchange.Permit.TryHold(2 * bytes))
+            {
+                return bytes > MaxBodyBytes ? Problems.TooLarge : Problems.Overloaded;
+            }
+
+            while (reader.TryRead(out var command))
+            {
+                commands.Add(DataRequests.ArgumentsOf(command));
+                if (commands.Count > RedisBatch.MaxCommands || (arguments += command.Count) > RedisBatch.MaxArguments)
+                {
+                    return Problems.BadRequest;
+                }
+            }
+        }
+
+        return reader is { Error: null, Waiting: 0 } && commands.Count > 0 ? null : Problems.BadRequest;
+    }
+
+    private async Task Run(HttpExchange exchange, Condition condition, CallOptions call)
+    {
+        var commands = new List<ReadOnlyMemory<byte>[]>();
+        var problem = await ReadBody(exchange, commands);
+        await (problem is not null ? exchange.Fail(problem, problem == Problems.BadRequest ? Expected : null)
+            : commands is [var one] && condition.Kind == ConditionKind.None && IsAmong(Reads, one) ? Read(exchange, one, call)
+            : commands.TrueForAll(static command => IsAmong(Writes, command)) ? Write(exchange, commands, condition, call)
+            : exchange.Fail(Problems.BadRequest, Expected));
+    }
+
+    private async Task Read(HttpExchange exchange, ReadOnlyMemory<byte>[] command, CallOptions call)
+    {
+        Task sent;
+        using (var page = await limits.Memory.BeginPageAsync())
+        {
+            sent = page is null
+                ? exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyAnswers)
+                : Send(exchange, await ReadAsync(gateway, command, call));
+        }
+
+        await sent;
+    }
+
+    private async Task Write(HttpExchange exchange, List<ReadOnlyMemory<byte>[]> commands, Condition condition, CallOptions call)
+    {
+        var key = DataCommand.Find(commands[0][0].Span)!.KeysOf(commands[0]).FirstOrDefault();
+        var head = new BatchHead(BatchForm.Transaction, default, WriteReplyBytes, IsResp2: true);
+        var batch = RedisBatch.Of(commands, condition.Kind == ConditionKind.None ? [] : [(key, condition.Version)], head);
+        var answer = await gateway.ExecuteAsync(batch, call);
+        var replies = new ArrayBufferWriter<byte>();
+        foreach (var reply in RedisBatch.RepliesOf(answer.Result))
+        {
+            replies.Write(reply.Span);
+        }
+
+        exchange.ResponseHeaders.ETag = replies.WrittenCount > 0 ? $"\"{answer.Result.Version}\"" : null;
+        await Send(exchange, WithReplies(answer, replies.WrittenMemory));
+    }
+}

@@ -1,0 +1,165 @@
+using System.Text;
+using System.Text.RegularExpressions;
+using Flotilla.Cli.Rebuild;
+using Flotilla.Cli.Tests.Backups;
+using Flotilla.Cli.Tests.Fakes;
+using Flotilla.Client;
+
+namespace Flotilla.Cli.Tests.FromRedis;
+
+/// <summary>Collections go from a Redis into nodes without a Redis port, and from there through a backup.</summary>
+public sealed class Copying_collections : CopyTest
+{
+    private const string LongList = "for i = 1, 3000 do r('RPUSH', 'jobs', i) end";
+
+    private static CancellationToken Token => TestContext.Current.CancellationToken;
+
+    [Fact]
+    public async Task Every_type_and_database_survives_a_copy_a_backup_and_a_restore()
+    {
+        await Redis.LuaAsync("""
+            for i = 1, 1200 do
+                r('RPUSH', 'list', i % 7) r('SADD', '\255\255{set', '\0' .. i) r('ZADD', 'zset', i / 3, i)
+                r('HSET', 'hash', i, string.rep('x', 1000)) r('XADD', 'stream', i, 'a', i, 'a', '')
+            end
+            r('ZADD', 'zset', '-inf', 'low', 'inf', 'high', '1e-300', '') r('PEXPIREAT', 'list', '4000000000000')
+            """);
+        await Redis.DoAsync(
+            "XGROUP CREATE stream one 0", "XGROUP CREATE stream two 5", "XGROUP CREATECONSUMER stream two idle",
+            "XREADGROUP GROUP one ann COUNT 450 STREAMS stream >", "XREADGROUP GROUP two bob COUNT 9 STREAMS stream >",
+            "XCLAIM stream one eve 0 8", "XACK stream one 9", "XDEL stream 7 1200", "XTRIM stream MINID 3",
+            "XGROUP CREATE empty group $ MKSTREAM", "XADD trimmed 5 a 1", "XGROUP CREATE trimmed group 0",
+            "XREADGROUP GROUP group ann STREAMS trimmed >", "XTRIM trimmed MAXLEN 0", "SELECT 3", "RPUSH  a b", "SET text 1", "SELECT 0");
+        Assert.Equal(9, ReportOf(await CopyAsync(0, Redis.Url)).Copied);
+
+        await using var restored = await RealCluster.StartAsync(1, shards: 1, resp: true);
+        await SucceedAsync($"backup {PathOf("first")}");
+        Env = restored.Env;
+        Says("restored 9 of 9 records", await SucceedAsync($"restore {PathOf("first")}"));
+        await CopyAsync(0, Redis.Url, "--compare-only");
+        using var client = await RedisConnection.OpenAsync(restored.Nodes[0].Resp!.Value);
+        string[] reads =
+        [
+            "LRANGE list 0 -1", "PEXPIRETIME list", "TTL zset", "ZRANGE zset 0 -1", "HLEN hash", "XRANGE stream - +", "XPENDING stream one",
+            "XPENDING stream two", "XPENDING trimmed group", "XINFO GROUPS stream", "XINFO STREAM stream", "XINFO STREAM trimmed", "DBSIZE",
+        ];
+        foreach (var read in reads)
+        {
+            Assert.Equal(WithoutTree(await Redis.DoAsync(read)), WithoutTree(await client.AskAsync(read.Split(' '))));
+        }
+
+        await SucceedAsync($"backup {PathOf("second")}");
+        var (first, second) = (await Samples.ReadAsync(PathOf("first")), await Samples.ReadAsync(PathOf("second")));
+        Assert.Equal((9, first.Summary.Content), (second.Summary.Records, second.Summary.Content));
+
+        static string WithoutTree(string? reply) => Regex.Replace(reply!, @"radix-tree-\w+ :\d+", "", default, Regex.InfiniteMatchTimeout);
+    }
+
+    [Theory, InlineData("HSET a b c", 2), InlineData("RPUSH a b", 3)]
+    public async Task Only_a_backup_with_collections_has_a_format_that_earlier_releases_refuse(string command, byte format)
+    {
+        await Redis.DoAsync(command);
+        await CopyAsync(0, Redis.Url);
+        await SucceedAsync($"backup {PathOf("file")}");
+        Assert.Equal(format, (await File.ReadAllBytesAsync(PathOf("file"), Token))[13]);
+    }
+
+    [Fact]
+    public async Task A_comparison_finds_one_other_element_and_spares_a_database_that_Redis_has_emptied()
+    {
+        await Redis.DoAsync("RPUSH list a b", "SADD set a", "ZADD zset 1 a", "SADD type a", "XADD stream 1 a 1");
+        await Redis.DoAsync("XGROUP CREATE stream g 0", "XREADGROUP GROUP g ann STREAMS stream >", "SELECT 1", "SADD old a");
+        await CopyAsync(0, Redis.Url);
+        await Redis.DoAsync("FLUSHDB", "SELECT 0", "RPOPLPUSH list list", "DEL set type", "SADD set b", "ZADD zset 2 a", "RPUSH type a");
+        await Redis.DoAsync("XACK stream g 1", "SADD new a");
+        Assert.Equal(
+            ["missing in Flotilla: 1 new", "only in Flotilla: 1 {redis:1}old", "other type: 1 type", "other value: 4 list set stream zset"],
+            Lines(ReportOf(await CopyAsync(7, Redis.Url, "--compare-only")).Differences));
+        Assert.Equal(
+            ["only in Flotilla, and not deleted since their database is empty in Redis: 1 {redis:1}old"],
+            Lines(ReportOf(await CopyAsync(7, Redis.Url, "--force", "--delete-extra")).Differences));
+    }
+
+    [Fact]
+    public async Task A_collection_with_an_element_over_the_limit_is_reported_and_leaves_nothing()
+    {
+        await Redis.LuaAsync($"{LongList} r('RPUSH', 'jobs', string.rep('x', 1100000))");
+        Assert.Equal(["value over --max-value: 1 jobs"], Lines(ReportOf(await CopyAsync(8, Redis.Url)).NotCopied));
+        Assert.Equal("", (await SucceedAsync("scan")).Out);
+    }
+
+    // The list takes four requests, and a fifth to rename it.
+    [Theory, InlineData(1), InlineData(3), InlineData(5)]
+    public async Task A_lost_answer_adds_no_element_twice(int lost)
+    {
+        await Redis.LuaAsync(LongList);
+        await using var forward = await PortForward.StartAsync(Cluster);
+        (Env, forward.Loses) = (forward.Env, path => Task.FromResult(path is "/redis" && --lost == 0));
+        await CopyAsync(0, Redis.Url);
+        Assert.Equal(string.Concat(Enumerable.Range(1, 3000).Select(static i => $"{i}\n")), (await SucceedAsync("elements jobs")).Out);
+    }
+
+    [Fact]
+    public async Task An_interrupted_restore_leaves_the_old_record_and_the_next_one_leaves_no_part()
+    {
+        await Redis.LuaAsync(LongList);
+        await CopyAsync(0, Redis.Url);
+        await SucceedAsync($"backup {PathOf("file")}");
+        await SucceedAsync("put jobs old");
+        using var stop = new CancellationTokenSource();
+        await using var forward = await PortForward.StartAsync(Cluster);
+        forward.Loses = async path =>
+        {
+            await (path is "/redis" ? stop.CancelAsync() : Task.CompletedTask);
+            return false;
+        };
+        Says("stopped after 0 of 1", await Terminal.RunUntilAsync(["restore", PathOf("file"), "--force"], forward.Env, null, stop.Token));
+        Assert.StartsWith("jobs\told\njobs.partial-", (await SucceedAsync("scan")).Out, StringComparison.Ordinal);
+        await SucceedAsync($"restore {PathOf("file")} --force");
+        await CopyAsync(0, Redis.Url, "--compare-only");
+    }
+
+    [Fact]
+    public void A_partial_key_has_the_slot_and_the_rights_of_its_key() => Assert.All(["a", "{a", "{}a", "a}{", "{redis:1}a"], static text =>
+    {
+        var key = Encoding.ASCII.GetBytes(text);
+        var partial = ClusterCollections.PartialKeyOf(key);
+        Assert.Equal((KeySlot.Of(key), true), (KeySlot.Of(partial), partial.AsSpan().StartsWith(key)));
+    });
+
+    [Fact]
+    public async Task Commands_show_type_size_and_elements_and_a_scan_does_not_load_as_strings()
+    {
+        await Redis.DoAsync("RPUSH list a b", "ZADD zset 1.5 a", "HSET hash a 1", "XADD stream 1 a 1 b 2", "SET text 1");
+        await Redis.LuaAsync(@"r('SADD', 'set', '\255')");
+        await CopyAsync(0, Redis.Url);
+        Assert.StartsWith("""{"redisType":"list","length":2,"bytes":""", (await SucceedAsync("get list")).Out, StringComparison.Ordinal);
+        Assert.Contains("\"type\":\"zset\"", (await SucceedAsync("get zset --output json")).Out, StringComparison.Ordinal);
+        Assert.Equal("a\n", (await SucceedAsync("elements list --limit 1")).Out);
+        Assert.Equal("a\t1.5\n", (await SucceedAsync("elements zset")).Out);
+        Assert.Equal("a\t1\n", (await SucceedAsync("elements hash")).Out);
+        Assert.Equal("1-0\ta\t1\tb\t2\n", (await SucceedAsync("elements stream")).Out);
+        Assert.Equal("{\"valueBase64\":\"/w==\"}\n", (await SucceedAsync("elements set --output json")).Out);
+        Says("has no elements", await FlotillaAsync("elements text"));
+        Assert.Equal(3, (await FlotillaAsync("elements none")).Exit);
+        foreach (var scan in new[] { "scan --prefix list", "scan --prefix list --output json" })
+        {
+            Says("not its elements", await Terminal.RunAsync(["load", "-"], Env, (await SucceedAsync(scan)).Out));
+        }
+
+        var watch = SucceedAsync("watch list --count 1 --output json");
+        while (!watch.IsCompleted)
+        {
+            await SucceedAsync("expire list 1h");
+        }
+
+        Assert.Contains("\"type\":\"list\"", (await watch).Out, StringComparison.Ordinal);
+    }
+
+    private async Task<CliResult> SucceedAsync(string line)
+    {
+        var result = await FlotillaAsync(line);
+        Assert.True(result.Exit == 0, result.Err);
+        return result;
+    }
+}

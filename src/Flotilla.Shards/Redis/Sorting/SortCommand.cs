@@ -48,11 +48,10 @@ internal static class SortCommand
             return Read(call, source, all.Part(options.Offset, options.Count, options.IsDescending), options.IsDescending);
         }
 
-        // A set has no order to keep, so Redis stores it sorted.
+        // A set has no order to keep, so Redis sorts it for STORE and for scripts.
         var items = source.Type == RecordType.Set ? SetCommands.MembersOf(source) : Read(call, source, all, backwards: false);
-        var sorted = !options.KeepsOrder ? Sort(call, items, options.By, options.IsByText, options.IsDescending)
-            : options.StoreAt > 0 ? Sort(call, items, by: null, isByText: true, options.IsDescending)
-            : items;
+        var (by, isByText) = options.KeepsOrder ? (null, true) : (options.By, options.IsByText);
+        var sorted = Sort(call, items, by, isByText, options.IsDescending);
         var (from, to) = all.Part(options.Offset, options.Count, fromEnd: false);
         return sorted?.Take((int)from..(int)to).ToList();
     }

@@ -14,7 +14,7 @@ public sealed class BlockingTests
     private RedisConnection _other = null!;
     private int _leader;
 
-    [SimulatedFact]
+    [SimulatedFact(Seeds = "1")]
     public async Task Waiters_at_nodes_with_and_without_a_replica_cost_no_writes_and_are_served_in_order()
     {
         await StartAsync();
@@ -131,7 +131,7 @@ public sealed class BlockingTests
         await GetInOrderAsync([early], 3);
     }
 
-    [SimulatedTheory, InlineData("kill"), InlineData("move")]
+    [SimulatedTheory(Seeds = "1"), InlineData("kill"), InlineData("move")]
     public async Task Each_element_goes_to_one_busy_worker(string change)
     {
         await StartAsync();

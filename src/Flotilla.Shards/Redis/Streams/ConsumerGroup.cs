@@ -43,7 +43,7 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
 
     /// <summary>The number of entries that are still to be delivered; null if it is unknown.</summary>
     public long? Lag =>
-        stream.Head.Added == 0 ? 0
+        stream.Length == 0 || (LastId < stream.FirstId && !stream.HasGapFrom(StreamId.Zero)) ? stream.Length
         : EntriesRead != StreamValue.Unknown && !stream.HasGapFrom(LastId) ? stream.Head.Added - EntriesRead
         : stream.AddedUpTo(LastId) is not StreamValue.Unknown and var read ? stream.Head.Added - read
         : null;
@@ -63,9 +63,18 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
         stream.Groups.Set(name, lastId.After(value.Written.Span));
     }
 
-    /// <summary>Moves on over the next entries, of which there is at least one.</summary>
-    public void Pass(List<StreamId> ids) => MoveTo(ids[^1], ids.Aggregate(EntriesRead, (read, id) =>
-        read != StreamValue.Unknown && !stream.HasGapFrom(id) ? read + 1 : stream.AddedUpTo(id)));
+    /// <summary>Moves on over the next entries.</summary>
+    public void Pass(List<StreamId> ids)
+    {
+        var (first, last, read) = (stream.FirstId, LastId, EntriesRead);
+        foreach (var id in ids)
+        {
+            var skipsNone = read != StreamValue.Unknown && last >= first && !stream.HasGapFrom(last);
+            (last, read) = (id, skipsNone ? read + 1 : stream.AddedUpTo(id));
+        }
+
+        MoveTo(last, read);
+    }
 
     public void Destroy()
     {

@@ -16,8 +16,7 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
     public static void Read(DataRun call)
     {
         var options = new ReadOptions([.. Enumerable.Range(0, call.Count).Select(at => call[at])]);
-        var error = options.Error ?? (options.BlockMs > long.MaxValue - call.Records.NowMs ? "ERR timeout is out of range" : null);
-        if (error is null || call.Fail(error))
+        if (options.Error is null || call.Fail(options.Error))
         {
             new ReadCommands(call, options).Run();
         }

@@ -5,6 +5,8 @@ namespace Flotilla.Shards.Redis.Streams;
 /// <summary>The arguments of <c>XREAD</c> and <c>XREADGROUP</c>.</summary>
 internal sealed class ReadOptions
 {
+    private const long LongestBlockMs = long.MaxValue - (1L << 42); // Redis adds the time of its clock.
+
     private readonly IReadOnlyList<ReadOnlyMemory<byte>> _arguments;
 
     public ReadOptions(IReadOnlyList<ReadOnlyMemory<byte>> arguments)
@@ -61,7 +63,10 @@ internal sealed class ReadOptions
         if (Is(at, "BLOCK"u8, values: 1))
         {
             BlockMs = NumberAt(++at);
-            return BlockMs is null ? "ERR timeout is not an integer or out of range" : BlockMs < 0 ? "ERR timeout is negative" : null;
+            return BlockMs is null ? "ERR timeout is not an integer or out of range"
+                : BlockMs < 0 ? "ERR timeout is negative"
+                : BlockMs > LongestBlockMs ? "ERR timeout is out of range"
+                : null;
         }
 
         if (Is(at, "COUNT"u8, values: 1))

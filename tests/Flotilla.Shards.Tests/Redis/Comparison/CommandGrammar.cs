@@ -12,10 +12,13 @@ internal sealed class CommandGrammar
     private readonly List<(string[] Tags, Action Write)> _lines = [];
     private readonly StringBuilder _text = new();
     private SplitMix64 _random;
+    private int _rising;
 
     public CommandGrammar(ulong seed)
     {
         _random = new SplitMix64(seed);
+        _rules["rising"] = () => _text.Append(++_rising);
+        _rules["recent"] = () => _text.Append(Math.Max(0, _rising - Below(30)));
         var files = Directory.GetFiles(Path.Combine(WorkTree.Root, "tests", "redis", "random")).Order(StringComparer.Ordinal);
         foreach (var line in files.SelectMany(File.ReadLines).Where(static line => line is not ("" or ['#', ..])))
         {
@@ -27,7 +30,7 @@ internal sealed class CommandGrammar
             else
             {
                 var parts = line.Split(": ");
-                _lines.Add((parts[..^1], Choice(parts[^1], ref at)));
+                _lines.AddRange(Enumerable.Repeat((parts[..^1], Choice(parts[^1], ref at)), parts.Contains("often") ? 8 : 1));
             }
         }
     }

@@ -38,6 +38,7 @@ internal sealed class SideBySide : IDisposable
         Replicas.NowMs++;
         var ours = isScan ? ScanAll(Ours, words) : Ours(words);
         if (ours.Line.StartsWith("ERR string exceeds", StringComparison.Ordinal) && words[0] is "APPEND" or "SETRANGE" or "BITFIELD"
+            || (ours.Line.StartsWith("ERR Unbalanced", StringComparison.Ordinal) && _isBefore72)
             || (ours.Line.StartsWith("ERR a command may", StringComparison.Ordinal) && tags.Contains("pick") && hasHugeNumber))
         {
             return null;
@@ -47,7 +48,7 @@ internal sealed class SideBySide : IDisposable
             : tags.Contains("multi") ? (InTransaction(words), ours)
             : tags.Contains("pick") && ours.Leaves.Any() ? (PickAlike(words, ours).Shape, ours.Shape)
             : tags.Contains("unordered") ? (Theirs(words).Sorted(WidthOf(words)), ours.Sorted(WidthOf(words)))
-            : (Theirs(words), ours);
+            : (StreamReplies.Comparable(words[0], Theirs(words)), StreamReplies.Comparable(words[0], ours));
         return ($"{(words[0] is ['Z', ..] or ['B', 'Z', ..] ? WithOurScores(theirs, ours, isScan) : theirs)}", $"{ours}");
     }
 

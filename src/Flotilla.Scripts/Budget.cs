@@ -1,0 +1,158 @@
+namespace Flotilla.Scripts;
+
+/// <summary>The time and memory of one run.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>The virtual machine calls <see cref="Tick"/> every few instructions. An instruction may read a whole string, so the longer the
+/// longest string is, the fewer they are.</item>
+/// <item>Every loop of a library calls <see cref="Spend"/>. Such a loop cannot pause, so a turn has a limit of its own.</item>
+/// <item>Whatever may allocate much calls <see cref="Reserve"/> first. Garbage counts too.</item>
+/// <item>A turn counts as long as the clock says, but within bounds that follow from its steps. So a script ends under a clock that stands
+/// still, and a short one survives a process that was held up.</item>
+/// </list>
+/// </remarks>
+internal sealed class Budget(ScriptEngine engine, Sandbox sandbox)
+{
+    public const int MaxTextLength = 8 << 20;
+
+    /// <summary>The steps for making or visiting one value. A step is about one instruction.</summary>
+    public const int ValueSteps = 32;
+
+    public const int MaxInterval = 200;
+
+    private const double TurnMs = 2;
+    private const double LongestTurnMs = 100;
+    private const double ShortestStepMs = 2e-6;
+    private const double LongestStepMs = 200e-6;
+    private const int StepsPerLook = 4096;
+    private const int CharactersPerStep = 16;
+    private const int CharactersPerTick = 2 << 20;
+    private const int MaxMetatablesPerLookup = 100;
+    private const int SmallBytes = 1 << 20;
+
+    private long _steps; // of this turn
+    private long _nextLook;
+    private double _turnBeganMs;
+    private long _bytes; // before the mark
+    private long _mark;
+    private long _longestText = 1;
+    private bool _hasMetatables;
+    private bool _isTurnOver;
+
+    public static Budget Current => ScriptRun.Current.Budget;
+
+    /// <summary>Names the run at the engine, which must not keep its memory alive.</summary>
+    public object Holder { get; } = new();
+
+    /// <summary>The time of the turns that have ended.</summary>
+    public double UsedMs { get; private set; }
+
+    /// <summary>Why the script must stop; null if it may go on.</summary>
+    public string? Exceeded { get; private set; }
+
+    public long Bytes => _bytes + GC.GetAllocatedBytesForCurrentThread() - _mark;
+
+    /// <summary>The script must pause where it next can.</summary>
+    public bool MustPause => _isTurnOver || Exceeded is not null;
+
+    public void BeginTurn()
+    {
+        (_steps, _nextLook, _isTurnOver, _turnBeganMs) = (0, StepsPerLook, false, engine.ClockMs());
+        CountMemory();
+        SetInterval();
+    }
+
+    public void EndTurn()
+    {
+        UsedMs += TurnSoFarMs(engine.ClockMs());
+        IgnoreMemory();
+    }
+
+    /// <summary>What the thread allocates until <see cref="CountMemory"/> is not the script's.</summary>
+    public void IgnoreMemory() => _bytes = Bytes;
+
+    public void CountMemory() => _mark = GC.GetAllocatedBytesForCurrentThread();
+
+    /// <summary>Counts steps, and looks at the limits without throwing.</summary>
+    public void Tick(long steps)
+    {
+        _steps += steps;
+        Look(0);
+    }
+
+    public void Spend(long steps)
+    {
+        if ((_steps += steps) >= _nextLook)
+        {
+            Demand(0);
+        }
+    }
+
+    /// <summary>So many characters are copied, compared or hashed.</summary>
+    public void SpendText(long length) => Spend(1 + (length / CharactersPerStep));
+
+    public void Reserve(long bytes)
+    {
+        if ((_steps += bytes / (sizeof(char) * CharactersPerStep)) >= _nextLook)
+        {
+            Demand(bytes);
+        }
+    }
+
+    /// <summary>Call it before a string is made.</summary>
+    public void ReserveText(long length)
+    {
+        if (length > _longestText)
+        {
+            _longestText = length <= MaxTextLength ? length : throw Exceed($"a string or reply would have more than {MaxTextLength} bytes");
+            SetInterval();
+        }
+
+        Reserve(sizeof(char) * (length + CharactersPerStep));
+    }
+
+    public void NoteMetatable()
+    {
+        _hasMetatables = true;
+        SetInterval();
+    }
+
+    /// <summary>Stops the script. Throw the result to leave a library.</summary>
+    public ScriptError Exceed(string limit)
+    {
+        Exceeded ??= limit;
+        SetInterval();
+        return new ScriptError(Exceeded, 0);
+    }
+
+    private double TurnSoFarMs(double nowMs) =>
+        Math.Clamp(nowMs - _turnBeganMs, _steps * ShortestStepMs, (5 * TurnMs) + (_steps * LongestStepMs));
+
+    private void Demand(long bytes)
+    {
+        Look(bytes);
+        if (Exceeded is { } limit)
+        {
+            throw Exceed(limit);
+        }
+    }
+
+    private void Look(long moreBytes)
+    {
+        var (nowMs, bytes) = (engine.ClockMs(), Bytes + moreBytes);
+        var turnMs = TurnSoFarMs(nowMs);
+        Exceeded ??= bytes > engine.MemoryBytes ? $"it allocated more than {engine.MemoryBytes >> 20} MiB of memory"
+            : bytes > SmallBytes && !engine.TryHold(Holder, bytes, nowMs) ? "it needs memory that other scripts are using; try again"
+            : UsedMs + turnMs > engine.TimeLimitMs ? $"it ran longer than the time limit of {engine.TimeLimitMs} ms (--script-timeout)"
+            : turnMs > LongestTurnMs && _isTurnOver ? $"one call of a library function ran longer than its time limit of {LongestTurnMs} ms"
+            : null;
+        (_nextLook, _isTurnOver) = (_steps + StepsPerLook, turnMs > TurnMs);
+        if (MustPause)
+        {
+            SetInterval();
+        }
+    }
+
+    private void SetInterval() => sandbox.Interval = MustPause ? 1
+        : (int)Math.Clamp(CharactersPerTick / _longestText / (_hasMetatables ? MaxMetatablesPerLookup : 1), 1, MaxInterval);
+}

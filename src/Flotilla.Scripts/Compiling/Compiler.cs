@@ -1,0 +1,104 @@
+using System.Text;
+using Lua.Runtime;
+
+namespace Flotilla.Scripts.Compiling;
+
+/// <summary>Compiles Lua 5.1 with LuaCSharp's compiler, which reads Lua 5.2. It never loads bytecode.</summary>
+internal static class Compiler
+{
+    /// <summary>Follows the names that only Lua 5.2 reserves, until they are compiled.</summary>
+    public const string NameSuffix = "__of_Lua_5_1";
+
+    /// <summary>The compiler's time grows with the square of a chain of such jumps.</summary>
+    private const int MaxJumps = 4000;
+
+    /// <summary>Returns the code, or null and an error with its position.</summary>
+    public static Prototype? Compile(string source, string name, out string error)
+    {
+        error = $"{name}:1: more than {MaxJumps} of the words 'and', 'or', 'elseif' and 'break'";
+        try
+        {
+            var translated = Translate(source, out var jumps);
+            return jumps > MaxJumps ? null : new Rewriter(LuaState.Create().Load(translated.AsSpan(), name).Proto).Rewrite();
+        }
+        catch (LuaCompileException e)
+        {
+            var near = e.NearToken is { Length: > 0 } token ? $" near '{token[..Math.Min(token.Length, 80)].Trim('\'')}'" : "";
+            error = $"{name}:{e.Position.Line}: {e.MainMessage.Replace("Go levels", "syntax levels", StringComparison.Ordinal)}{near}";
+        }
+        catch (Exception e)
+        {
+            error = $"{name}:1: {e.Message}";
+        }
+
+        return null;
+    }
+
+    public static int LongestConstant(Prototype code) => code.Constants.ToArray().Select(static value => value.AsString()?.Length ?? 0)
+        .Concat(code.ChildPrototypes.ToArray().Select(LongestConstant)).Append(0).Max();
+
+    private static string Translate(ReadOnlySpan<char> source, out int jumps)
+    {
+        var translated = new StringBuilder(source.Length + 1);
+        for (jumps = 0; !source.IsEmpty;)
+        {
+            if (source[0] is '"' or '\'')
+            {
+                source = source[TranslateString(source, translated)..];
+                continue;
+            }
+
+            var token = source[..TokenLength(source)];
+            jumps += token is "and" or "or" or "elseif" or "break" ? 1 : 0;
+            translated.Append(token).Append(token is "goto" or "_ENV" ? NameSuffix : token is ":" ? " " : ""); // There are no ::labels::.
+            source = source[token.Length..];
+        }
+
+        return translated.Append(' ').ToString();
+    }
+
+    // In Lua 5.1 a backslash before any other character means that character.
+    private static int TranslateString(ReadOnlySpan<char> source, StringBuilder translated)
+    {
+        translated.Append(source[0]);
+        for (var at = 1; at < source.Length; at++)
+        {
+            var isEscape = source[at] == '\\' && at + 1 < source.Length;
+            at += isEscape ? 1 : 0;
+            var isKnown = isEscape && "abfnrtv\\\"'\r\n0123456789".Contains(source[at], StringComparison.Ordinal);
+            translated.Append(isKnown ? "\\" : "").Append(source[at]);
+            if (!isEscape && source[at] == source[0])
+            {
+                return at + 1;
+            }
+        }
+
+        return source.Length;
+    }
+
+    // Of a comment, a long string or a name. Anything else goes character by character.
+    private static int TokenLength(ReadOnlySpan<char> source)
+    {
+        var start = source.StartsWith("--") ? 2 : 0;
+        if (source[start..] is ['[', .. var rest] && rest.IndexOfAnyExcept('=') is >= 0 and var level && rest[level] == '[')
+        {
+            return source.IndexOf($"]{rest[..level]}]") is >= 0 and var end ? end + level + 2 : source.Length;
+        }
+
+        if (start > 0)
+        {
+            return source.IndexOfAny('\r', '\n') is >= 0 and var end ? end : source.Length;
+        }
+
+        var length = 0;
+        while (length < source.Length && (char.IsAsciiLetterOrDigit(source[length]) || source[length] == '_'))
+        {
+            length++;
+        }
+
+        // LuaCSharp would read "1or" as two words, which would not be counted.
+        return char.IsAsciiDigit(source[0]) && length > 1 && Numbers.Read(source, out _) < length
+            ? throw new FormatException($"malformed number near '{source[..Math.Min(length, 80)]}'")
+            : Math.Max(1, length);
+    }
+}

@@ -1,0 +1,112 @@
+using Lua.Runtime;
+
+namespace Flotilla.Scripts.Compiling;
+
+/// <summary>Replaces the instructions of one function that LuaCSharp runs without a bound, or differently from Lua 5.1.</summary>
+internal sealed class Rewriter(Prototype function)
+{
+    /// <summary>For the calls of <see cref="Operators"/>, and for the arguments of an iterator, which LuaCSharp does not count.</summary>
+    private const int SpareRegisters = 4;
+
+    private readonly List<Instruction> _code = [];
+    private readonly List<LuaValue> _constants = [.. function.Constants.ToArray().Select(Restored), .. Operators.All];
+
+    /// <exception cref="FormatException">A jump has become too long.</exception>
+    public Prototype Rewrite()
+    {
+        var (starts, lines) = (new int[function.Code.Length + 1], new List<int>());
+        for (var at = 0; at < function.Code.Length; at++)
+        {
+            Add(function.Code[at]);
+            starts[at + 1] = _code.Count;
+            lines.AddRange(Enumerable.Repeat(function.LineInfo[at], _code.Count - lines.Count));
+        }
+
+        for (var at = 0; at < function.Code.Length; at++)
+        {
+            if (function.Code[at] is { OpCode: OpCode.Jmp or OpCode.ForLoop or OpCode.ForPrep or OpCode.TForLoop } jump)
+            {
+                var distance = starts[at + 1 + jump.SBx] - starts[at + 1];
+                jump.SBx = Math.Abs(distance) <= Instruction.MaxArgSBx ? distance : throw new FormatException("control structure too long");
+                _code[starts[at]] = jump;
+            }
+        }
+
+        return new Prototype(
+            function.ChunkName, function.LineDefined, function.LastLineDefined, function.ParameterCount,
+            function.MaxStackSize + SpareRegisters, function.HasVariableArguments, [.. _constants], [.. _code],
+            [.. function.ChildPrototypes.ToArray().Select(static child => new Rewriter(child).Rewrite())], [.. lines],
+            [.. function.LocalVariables.ToArray().Select(one => one with { StartPc = starts[one.StartPc], EndPc = starts[one.EndPc] })],
+            [.. function.UpValues]);
+    }
+
+    private static LuaValue Restored(LuaValue constant) =>
+        constant.AsString() is ("goto" + Compiler.NameSuffix or "_ENV" + Compiler.NameSuffix) and var name
+            ? name[..^Compiler.NameSuffix.Length]
+            : constant;
+
+    private void Add(Instruction old)
+    {
+        var spare = function.MaxStackSize;
+        switch (old.OpCode)
+        {
+            case OpCode.Concat:
+                AddCall(Operators.Concat, old.B, old.A, [.. Enumerable.Range(old.B, old.C - old.B + 1)]);
+                return;
+            case OpCode.Len:
+                AddCall(Operators.Length, spare, old.A, old.B);
+                return;
+            case OpCode.Mod:
+                AddCall(Operators.Modulo, spare, old.A, old.B, old.C);
+                return;
+            case OpCode.SetTable when !IsName(old.B):
+                AddCall(Operators.MakeRoom, spare, null, old.A, old.B);
+                break;
+            case OpCode.SetTabUp when !IsName(old.B):
+                _code.Add(new() { OpCode = OpCode.GetUpVal, A = spare, B = old.A });
+                AddCall(Operators.MakeRoom, spare, null, spare, old.B);
+                _code.Add(new() { OpCode = OpCode.GetUpVal, A = spare, B = old.A });
+                old = old with { OpCode = OpCode.SetTable, A = spare };
+                break;
+            case OpCode.GetTabUp when function.UpValues[old.B].Name != "_ENV":
+                // LuaCSharp looks at a wrong upvalue for its error, and the sandbox checks the keys of GetTable only.
+                _code.Add(new() { OpCode = OpCode.GetUpVal, A = spare, B = old.B });
+                old = old with { OpCode = OpCode.GetTable, B = spare };
+                break;
+            case OpCode.VarArg when old.B == 0:
+                AddCall(Operators.Nothing, old.A, null); // It lowers the top of the stack, or stale registers would count as values.
+                break;
+            case OpCode.Self:
+                AddCopy(old.A + 1, old.B); // LuaCSharp forgets the object if __index is a function.
+                break;
+            case OpCode.TailCall:
+                old = old with { OpCode = OpCode.Call, C = 0 }; // The error of "return redis.call(…)" needs the caller's line.
+                break;
+            default:
+                break;
+        }
+
+        _code.Add(old);
+    }
+
+    private bool IsName(int key) => Instruction.IsConstant(key) && _constants[Instruction.ConstantIndex(key)].Type == LuaValueType.String;
+
+    private void AddCall(LuaValue callee, int register, int? result, params ReadOnlySpan<int> operands)
+    {
+        for (var i = operands.Length - 1; i >= 0; i--)
+        {
+            AddCopy(register + 1 + i, operands[i]);
+        }
+
+        _code.Add(new() { OpCode = OpCode.LoadK, A = register, Bx = _constants.LastIndexOf(callee) });
+        _code.Add(new() { OpCode = OpCode.Call, A = register, B = operands.Length + 1, C = result is null ? 1 : 2 });
+        if (result is { } target && target != register)
+        {
+            AddCopy(target, register);
+        }
+    }
+
+    private void AddCopy(int register, int operand) => _code.Add(Instruction.IsConstant(operand)
+        ? new() { OpCode = OpCode.LoadK, A = register, Bx = Instruction.ConstantIndex(operand) }
+        : new() { OpCode = OpCode.Move, A = register, B = operand });
+}

@@ -1,0 +1,14 @@
+namespace Flotilla.Scripts;
+
+/// <summary>All that a script can reach. A command is its name and its arguments.</summary>
+public interface IScriptHost
+{
+    /// <summary>Runs a command. False if it has done nothing: the script pauses, and asks again when it continues.</summary>
+    /// <param name="command">The command, which the host may keep.</param>
+    /// <param name="isResp2">The script expects the shapes of RESP2.</param>
+    /// <param name="reply">The reply as RESP3, valid until the next call.</param>
+    bool TryCall(ReadOnlyMemory<byte>[] command, bool isResp2, out ReadOnlyMemory<byte> reply);
+
+    /// <summary>Whether the user has the rights for a command; null if there is no such command.</summary>
+    bool? Allows(ReadOnlyMemory<byte>[] command);
+}

@@ -1,0 +1,203 @@
+using Flotilla.Scripts.Compiling;
+using Lua.Runtime;
+using static Flotilla.Scripts.Libraries.Library;
+
+namespace Flotilla.Scripts.Libraries;
+
+/// <summary>The global names.</summary>
+internal static class BaseFunctions
+{
+    private static readonly LuaFunction NextPair = new("next", static (call, _) => new(Next(call)));
+    private static readonly LuaFunction NextItem = new("ipairs", static (call, _) => new(
+        call.Number(1) + 1 is var index && call.Table(0).TryGetValue(index, out var item) ? call.Return(index, item) : call.Return()));
+
+    private static readonly LuaTable OfStrings = Tables.ReadOnly(new Library { { "__index", StringFunctions.All } }.Content);
+    private static readonly LuaTable OfReadOnly = Tables.ReadOnly(new LuaTable(0, 0));
+
+    public static Library All { get; } = new()
+    {
+        { "_VERSION", "Lua 5.1" },
+        { "assert", Many(Assert) },
+        { "collectgarbage", static call => call.At(0).AsString() == "count" ? Budget.Current.Bytes / 1024.0 : 0 },
+        { "error", Error },
+        { "gcinfo", static _ => Budget.Current.Bytes / 1024 },
+        { "getmetatable", GetMetatable },
+        { "ipairs", Many(static call => call.Return(NextItem, call.Table(0), 0)) },
+        { "load", LoadAsync },
+        { "loadstring", Many(static call => Load(call, call.Text(0))) },
+        { "next", NextPair },
+        { "pairs", Many(static call => call.Return(NextPair, call.Table(0), LuaValue.Nil)) },
+        { "pcall", static call => ProtectAsync(call, null) },
+        { "rawequal", static call => call.Any(0) == call.Any(1) },
+        { "rawget", static call => call.Table(0).Content().TryGetValue(call.Any(1), out var value) ? value : LuaValue.Nil },
+        { "rawset", RawSet },
+        { "select", Many(Select) },
+        { "setmetatable", SetMetatable },
+        { "tonumber", static call => ToNumber(call) ?? LuaValue.Nil },
+        { "tostring", ToStringAsync },
+        { "type", static call => call.Any(0).TypeName() },
+        { "unpack", Many(Unpack) },
+        { "xpcall", static call => ProtectAsync(call, call.Any(1)) },
+        { "bit", NumberFunctions.Bits },
+        { "cjson", JsonSettings.LibraryOf(static () => ScriptRun.Current.Json) },
+        { "cmsgpack", MessagePack.All },
+        { "math", NumberFunctions.Maths },
+        { "redis", RedisFunctions.All },
+        { "string", StringFunctions.All },
+        { "struct", StructFormat.All },
+        { "table", TableFunctions.All },
+    };
+
+    private static int Assert(Call call) => call.Any(0).ToBoolean() ? call.Return(call.Arguments)
+        : throw ScriptError.Of(call.HasArgument(1) ? call.Text(1) : "assertion failed!");
+
+    private static LuaValue Error(Call call) => throw (call.Integer(1, 1) is > 0 and var level && call.At(0).AsText() is { } text
+        ? ScriptError.Of(text, level)
+        : ScriptError.With(call.At(0)));
+
+    private static int Next(Call call)
+    {
+        const int PlacesPerStep = 1024; // It may pass many empty places, so the clock is read more often for a large table.
+        var table = call.Table(0).Content();
+        Budget.Current.Spend(Budget.ValueSteps + Math.Min(4 * Budget.ValueSteps, table.GetArraySpan().Length / PlacesPerStep));
+        return table.TryGetNext(call.At(1), out var pair) ? call.Return(pair.Key, pair.Value) : call.Return(LuaValue.Nil);
+    }
+
+    private static LuaValue GetMetatable(Call call) =>
+        call.Any(0).Type == LuaValueType.String ? OfStrings
+        : call.At(0).AsTable() is not { Metatable: { } metatable } table ? LuaValue.Nil
+        : table.Content() != table ? OfReadOnly
+        : metatable.TryGetValue("__metatable", out var shown) ? shown : metatable;
+
+    private static LuaValue SetMetatable(Call call)
+    {
+        var table = call.Table(0).Writable();
+        if (call.ArgumentCount < 2 || call.At(1).Type is not (LuaValueType.Nil or LuaValueType.Table))
+        {
+            throw call.BadArgument(1, "nil or table expected");
+        }
+
+        Budget.Current.NoteMetatable();
+        table.Metatable = call.At(0).Metamethod("__metatable").IsNil() ? call.At(1).AsTable()
+            : throw ScriptError.Of("cannot change a protected metatable");
+        return table;
+    }
+
+    private static LuaValue RawSet(Call call)
+    {
+        call.Table(0).Writable().Set(call.Any(1), call.Any(2));
+        return call.At(0);
+    }
+
+    private static int Select(Call call)
+    {
+        if (call.At(0).AsString() is ['#', ..])
+        {
+            return call.Return(call.ArgumentCount - 1);
+        }
+
+        var index = call.Integer(0);
+        index = index < 0 ? call.ArgumentCount + index : Math.Min(index, call.ArgumentCount);
+        return index >= 1 ? call.Return(call.Arguments[index..]) : throw call.BadArgument(0, "index out of range");
+    }
+
+    private static int Unpack(Call call)
+    {
+        var (table, first) = (call.Table(0), call.Integer(1, 1));
+        var count = Math.Max(0, (long)call.Integer(2, table.Length()) - first + 1);
+        var results = count <= Tables.MaxResults ? call.GetReturnBuffer((int)count) : throw ScriptError.Of("too many results to unpack");
+        for (var i = 0; i < results.Length; i++)
+        {
+            Budget.Current.Spend(Budget.ValueSteps);
+            results[i] = table[first + i];
+        }
+
+        return results.Length;
+    }
+
+    private static double? ToNumber(Call call)
+    {
+        var radix = call.Integer(1, 10);
+        if (radix is 10 or < 2 or > 36)
+        {
+            return radix == 10 ? call.Any(0).AsNumber() : throw call.BadArgument(1, "base out of range");
+        }
+
+        var text = call.Text(0).AsSpan().Trim(Numbers.Spaces);
+        var digits = text is ['+' or '-', .. var unsigned] ? unsigned : text;
+        UInt128 number = 0;
+        foreach (var digit in radix == 16 && digits is ['0', 'x' or 'X', _, ..] ? digits[2..] : digits)
+        {
+            Budget.Current.Spend(1);
+            if (Numbers.DigitOf(digit) >= radix)
+            {
+                return null;
+            }
+
+            number = UInt128.Min((number * (uint)radix) + (uint)Numbers.DigitOf(digit), ulong.MaxValue);
+        }
+
+        return digits.IsEmpty ? null : (ulong)(text[0] == '-' ? -number : number);
+    }
+
+    private static async ValueTask<int> ToStringAsync(Call call) => call.Return(
+        call.Any(0).Metamethod("__tostring") is { Type: not LuaValueType.Nil } method
+            ? await Sandbox.Current.CallAsync(method, call.At(0))
+            : Values.Show(call.At(0)));
+
+    private static async ValueTask<int> ProtectAsync(Call call, LuaValue? handler)
+    {
+        var (at, stack, _) = (call.FrameBase, call.State.Stack, call.Any(0));
+        stack.PopUntil(handler is null ? stack.Count : at + 1);
+        try
+        {
+            await Sandbox.Current.CallAtAsync(at);
+            return call.Return([true, .. stack.AsSpan()[at..]]);
+        }
+        catch (ScriptError e) when (Budget.Current.Exceeded is null)
+        {
+            // Redis's pcall gives the text of an error reply, and not its table.
+            return call.Return(false, handler is { } function
+                ? await HandleAsync(function, e.ErrorObject)
+                : e.ErrorObject.AsTable()?["err"].AsString() ?? e.ErrorObject);
+        }
+    }
+
+    private static async ValueTask<LuaValue> HandleAsync(LuaValue handler, LuaValue error)
+    {
+        try
+        {
+            return await Sandbox.Current.CallAsync(handler, error);
+        }
+        catch (ScriptError) when (Budget.Current.Exceeded is null)
+        {
+            return "error in error handling";
+        }
+    }
+
+    private static async ValueTask<int> LoadAsync(Call call)
+    {
+        var source = new TextBuilder();
+        while ((await Sandbox.Current.CallAsync(call.Function(0))).AsText() is { Length: > 0 } part)
+        {
+            source.Add(part);
+        }
+
+        return Load(call, source.Build());
+    }
+
+    private static int Load(Call call, string source)
+    {
+        const int LongestName = 43;
+        if (source.Length > Script.MaxBytes)
+        {
+            return call.Return(LuaValue.Nil, $"a chunk may have {Script.MaxBytes} bytes");
+        }
+
+        var name = call.HasArgument(1) ? call.Text(1) : source;
+        name = name[..Math.Min(name.Length, LongestName)];
+        var code = Compiler.Compile(source, name is ['=' or '@', .. var plain] ? plain : $"[string \"{name}\"]", out var error);
+        Budget.Current.Spend(ScriptError.Steps + (source.Length * Budget.ValueSteps));
+        return code is null ? call.Return(LuaValue.Nil, error) : call.Return(new LuaClosure(call.State, code, Sandbox.Current.Globals));
+    }
+}

@@ -1,0 +1,142 @@
+using static Flotilla.Scripts.Libraries.Library;
+
+namespace Flotilla.Scripts.Libraries;
+
+/// <summary>The library <c>redis</c>.</summary>
+internal static class RedisFunctions
+{
+    private const int CommandSteps = 500;
+    private const int MaxLogLines = 10;
+    private const int LongestLogLine = 1024;
+    private const string WrongArguments = "ERR wrong number or type of arguments";
+
+    public static Library All { get; } = new()
+    {
+        { "call", static call => CallAsync(call, raises: true) },
+        { "pcall", static call => CallAsync(call, raises: false) },
+        { "acl_check_cmd", CheckRights },
+        { "error_reply", static call => Tables.With("err", OnlyString(call) is { } text ? WithCode(text) : WrongArguments) },
+        { "status_reply", static call => OnlyString(call) is { } text ? Tables.With("ok", text) : Tables.With("err", WrongArguments) },
+        { "sha1hex", Sha },
+        { "log", Many(Log) },
+        { "setresp", Many(SetProtocol) },
+        { "set_repl", Many(SetReplication) },
+        { "replicate_commands", static _ => true },
+        { "breakpoint", static _ => false }, // This and the next do nothing outside of Redis's debugger.
+        { "debug", Many(static call => call.Return()) },
+        { "LOG_DEBUG", 0 }, { "LOG_VERBOSE", 1 }, { "LOG_NOTICE", 2 }, { "LOG_WARNING", 3 },
+        { "REPL_NONE", 0 }, { "REPL_AOF", 1 }, { "REPL_SLAVE", 2 }, { "REPL_REPLICA", 2 }, { "REPL_ALL", 3 },
+        { "REDIS_VERSION", "7.2.0" }, { "REDIS_VERSION_NUM", 0x070200 },
+    };
+
+    private static ScriptError Error(string text) => ScriptError.With(Tables.With("err", $"ERR {text}"));
+
+    private static string? OnlyString(Call call) => call.ArgumentCount == 1 ? call.At(0).AsString() : null;
+
+    private static string WithCode(string error)
+    {
+        error = Values.TextOf(error.AsSpan(error.StartsWith('-') ? 1 : 0).Trim("\r\n"));
+        return error.Contains(' ', StringComparison.Ordinal) ? error : $"ERR {error}";
+    }
+
+    private static string? CommandRefusal(Call call, out ReadOnlyMemory<byte>[] command)
+    {
+        command = new ReadOnlyMemory<byte>[call.ArgumentCount];
+        for (var i = 0; i < command.Length; i++)
+        {
+            var argument = call.At(i);
+            if ((argument.IsNumber() ? Numbers.Shortest(argument.Read<double>()) : argument.AsString()) is not { } text)
+            {
+                return "Lua redis lib command arguments must be strings or integers";
+            }
+
+            command[i] = Values.BytesOf(text);
+        }
+
+        Budget.Current.Spend(command.Length * Budget.ValueSteps);
+        return command.Length == 0 ? "Please specify at least one argument for this redis lib call" : null;
+    }
+
+    private static async ValueTask<int> CallAsync(Call call, bool raises)
+    {
+        if (CommandRefusal(call, out var command) is { } refusal)
+        {
+            return raises ? throw Error(refusal) : call.Return(Error(refusal).ErrorObject);
+        }
+
+        var run = ScriptRun.Current;
+        ReadOnlyMemory<byte> reply;
+        while (!TryCall(run, command, out reply))
+        {
+            await run.PauseAsync(ScriptState.Waiting);
+        }
+
+        run.Budget.Tick(CommandSteps);
+        if (run.Budget.MustPause)
+        {
+            await run.PauseAsync();
+        }
+
+        var rest = reply.Span;
+        var value = Replies.Decode(ref rest, run.CallsResp2);
+        return raises && reply.Span[0] == '-' ? throw ScriptError.With(value) : call.Return(value);
+    }
+
+    private static bool TryCall(ScriptRun run, ReadOnlyMemory<byte>[] command, out ReadOnlyMemory<byte> reply)
+    {
+        run.Budget.IgnoreMemory();
+        try
+        {
+            return run.Host.TryCall(command, run.CallsResp2, out reply);
+        }
+        catch (Exception e)
+        {
+            throw run.Budget.Exceed($"internal error in a command: {e.Message}"); // The script must not go on after half a command.
+        }
+        finally
+        {
+            run.Budget.CountMemory();
+        }
+    }
+
+    private static LuaValue CheckRights(Call call) => CommandRefusal(call, out var command) is { } refusal ? throw Error(refusal)
+        : ScriptRun.Current.Host.Allows(command) ?? throw Error("Invalid command passed to redis.acl_check_cmd()");
+
+    private static LuaValue Sha(Call call)
+    {
+        var text = call.ArgumentCount == 1 ? call.At(0).AsText() ?? "" : throw Error("wrong number of arguments");
+        Budget.Current.Spend(CommandSteps);
+        return Script.ShaOf(Values.BytesOf(text));
+    }
+
+    private static int Log(Call call)
+    {
+        var level = call.ArgumentCount < 2 ? throw Error("redis.log() requires two arguments or more.")
+            : (int)(call.At(0).AsNumber() ?? throw Error("First argument must be a number (log level)."));
+        if (level is < 0 or > 3)
+        {
+            throw Error("Invalid debug level.");
+        }
+
+        if (ScriptRun.Current.LogLines++ < MaxLogLines)
+        {
+            var words = call.Arguments[1..].ToArray().Select(Values.AsText).OfType<string>();
+            var line = string.Concat(words.SelectMany(static word => word.Prepend(' ')).Skip(1).Take(LongestLogLine));
+            ScriptRun.Current.Engine.Log?.Invoke(level, Replies.OneLine(line));
+        }
+
+        return call.Return();
+    }
+
+    private static int SetProtocol(Call call)
+    {
+        var version = call.ArgumentCount == 1 ? call.At(0).AsNumber() : throw Error("redis.setresp() requires one argument.");
+        ScriptRun.Current.CallsResp2 = version is 2 or 3 ? version == 2 : throw Error("RESP version must be 2 or 3.");
+        return call.Return();
+    }
+
+    private static int SetReplication(Call call) =>
+        call.ArgumentCount != 1 ? throw Error("redis.set_repl() requires one argument.")
+        : call.At(0).AsNumber() is 3 ? call.Return()
+        : throw Error("Invalid replication flags. Flotilla replicates every write: use REPL_ALL.");
+}

@@ -1,0 +1,187 @@
+using static Flotilla.Scripts.Libraries.Library;
+
+namespace Flotilla.Scripts.Libraries;
+
+/// <summary>The library <c>string</c>.</summary>
+internal static class StringFunctions
+{
+    private const int MaxMetatables = 100;
+
+    public static Library All { get; } = new()
+    {
+        { "byte", Many(Bytes) },
+        { "char", Characters },
+        { "find", Many(static call => Find(call, withPositions: true)) },
+        { "format", StringFormat.Format },
+        { "gfind", Matches },
+        { "gmatch", Matches },
+        { "gsub", ReplaceAsync },
+        { "len", static call => call.Text(0).Length },
+        { "lower", static call => Map(call.Text(0), static (text, at) => Shifted(text[at], 'A', 'a')) },
+        { "match", Many(static call => Find(call, withPositions: false)) },
+        { "rep", Repeat },
+        { "reverse", static call => Map(call.Text(0), static (text, at) => text[^(at + 1)]) },
+        { "sub", static call => Values.TextOf(Slice(call.Text(0), call.Integer(1), call.Integer(2, -1))) },
+        { "upper", static call => Map(call.Text(0), static (text, at) => Shifted(text[at], 'a', 'A')) },
+    };
+
+    private static char Shifted(char letter, char from, char to) => letter - from is >= 0 and < 26 ? (char)(letter - from + to) : letter;
+
+    private static int PositionOf(string text, int index) => index < 0 ? text.Length + index + 1 : index;
+
+    private static ReadOnlySpan<char> Slice(string text, int first, int last)
+    {
+        (first, last) = (Math.Max(1, PositionOf(text, first)), Math.Min(text.Length, PositionOf(text, last)));
+        return first > last ? [] : text.AsSpan((first - 1)..last);
+    }
+
+    private static string Map(string text, Func<string, int, char> characterAt)
+    {
+        Budget.Current.ReserveText(text.Length);
+        return string.Create(text.Length, text, (result, source) =>
+        {
+            for (var at = 0; at < result.Length; at++)
+            {
+                result[at] = characterAt(source, at);
+            }
+        });
+    }
+
+    private static LuaValue Repeat(Call call)
+    {
+        var (text, count) = (call.Text(0), Math.Max(0, call.Integer(1)));
+        Budget.Current.ReserveText((long)text.Length * count);
+        return string.Create(text.Length * count, text, static (result, part) =>
+        {
+            part.CopyTo(result);
+            for (var done = part.Length; done < result.Length; done *= 2)
+            {
+                result[..Math.Min(done, result.Length - done)].CopyTo(result[done..]);
+            }
+        });
+    }
+
+    private static int Bytes(Call call)
+    {
+        var bytes = Slice(call.Text(0), call.Integer(1, 1), call.Integer(2, call.Integer(1, 1)));
+        Budget.Current.Spend(bytes.Length <= Tables.MaxResults ? bytes.Length
+            : throw ScriptError.Of("stack overflow (string slice too long)"));
+        var results = call.GetReturnBuffer(bytes.Length);
+        for (var i = 0; i < bytes.Length; i++)
+        {
+            results[i] = (double)bytes[i];
+        }
+
+        return bytes.Length;
+    }
+
+    private static LuaValue Characters(Call call)
+    {
+        var text = new TextBuilder();
+        for (var i = 0; i < call.ArgumentCount; i++)
+        {
+            text.Add(call.Integer(i) is >= 0 and <= byte.MaxValue and var code ? (char)code : throw call.BadArgument(i, "invalid value"));
+        }
+
+        return text.Build();
+    }
+
+    private static int Find(Call call, bool withPositions)
+    {
+        var (text, pattern) = (call.Text(0), call.Text(1));
+        var from = Math.Clamp(PositionOf(text, call.Integer(2, 1)) - 1, 0, text.Length);
+        if (withPositions && (call.At(3).ToBoolean() || Matcher.IsPlain(pattern)))
+        {
+            return IndexOf(text, pattern, from) is >= 0 and var at ? call.Return(at + 1, at + pattern.Length) : call.Return(LuaValue.Nil);
+        }
+
+        var matcher = new Matcher(text, pattern, mayAnchor: true);
+        return !matcher.TryFind(from) ? call.Return(LuaValue.Nil)
+            : call.Return(withPositions ? [matcher.Start + 1, matcher.End, .. matcher.Captures(orWhole: false)] : matcher.Captures());
+    }
+
+    // A search may compare the whole pattern at each place, so it goes window by window.
+    private static int IndexOf(string text, string pattern, int from)
+    {
+        const int CharactersPerWindow = 1 << 20;
+        for (var places = 1 + (CharactersPerWindow / (pattern.Length + 1)); from <= text.Length - pattern.Length; from += places)
+        {
+            var length = Math.Min(text.Length - from, places + pattern.Length - 1);
+            if (text.IndexOf(pattern, from, length, StringComparison.Ordinal) is >= 0 and var at)
+            {
+                return at;
+            }
+
+            Budget.Current.SpendText(length);
+        }
+
+        return -1;
+    }
+
+    private static LuaValue Matches(Call call)
+    {
+        var matcher = new Matcher(call.Text(0), call.Text(1), mayAnchor: false);
+        return new LuaFunction((next, _) => new(matcher.TryFindNext() ? next.Return(matcher.Captures()) : next.Return()));
+    }
+
+    private static async ValueTask<int> ReplaceAsync(Call call)
+    {
+        var (text, by, most) = (call.Text(0), call.At(2), call.Integer(3, int.MaxValue));
+        var (matcher, result, done, count) = (new Matcher(text, call.Text(1), mayAnchor: true), new TextBuilder(), 0, 0);
+        var template = by.Type is LuaValueType.Function or LuaValueType.Table ? null
+            : by.AsText() ?? throw call.BadArgument(2, "string/function/table expected");
+        for (; count < most && matcher.TryFindNext(); count++, done = matcher.End)
+        {
+            result.Add(text.AsSpan(done..matcher.Start));
+            if (template is not null)
+            {
+                Expand(template, matcher, result);
+            }
+            else
+            {
+                var value = await (by.AsTable() is null ? Sandbox.Current.CallAsync(by, matcher.Captures())
+                    : GetAsync(by, matcher.Capture(0)));
+                result.Add(!value.ToBoolean() ? matcher.Whole
+                    : value.AsText() ?? throw ScriptError.Of($"invalid replacement value (a {value.TypeName()})"));
+            }
+
+            if (Budget.Current.MustPause)
+            {
+                await ScriptRun.Current.PauseAsync();
+            }
+        }
+
+        return call.Return(result.Add(text.AsSpan(done)).Build(), count);
+    }
+
+    private static void Expand(string template, Matcher matcher, TextBuilder result)
+    {
+        for (var at = 0; at < template.Length; at++)
+        {
+            _ = template[at] != '%' ? result.Add(template[at])
+                : ++at == template.Length ? result.Add('\0')
+                : !char.IsAsciiDigit(template[at]) ? result.Add(template[at])
+                : result.Add(template[at] == '0' ? matcher.Whole : matcher.Capture(template[at] - '1').AsText());
+        }
+    }
+
+    private static ValueTask<LuaValue> GetAsync(LuaValue owner, LuaValue key)
+    {
+        for (var i = 0; i < MaxMetatables && owner.AsTable() is { } table; i++)
+        {
+            Budget.Current.SpendText(key.AsString()?.Length ?? 0);
+            if (table.TryGetValue(key, out var value))
+            {
+                return new(value);
+            }
+
+            owner = owner.Metamethod("__index");
+            if (owner.Type == LuaValueType.Function)
+            {
+                return Sandbox.Current.CallAsync(owner, table, key);
+            }
+        }
+
+        return owner.IsNil() ? default : throw ScriptError.With("loop in gettable");
+    }
+}

@@ -1,0 +1,146 @@
+using static Flotilla.Scripts.Libraries.Library;
+
+namespace Flotilla.Scripts.Libraries;
+
+/// <summary>The library <c>struct</c>: walks over the fields of the format in a call's first argument.</summary>
+internal sealed class StructFormat(Call call)
+{
+    private const int MaxIntegerBytes = 32;
+
+    private readonly string _format = call.Text(0);
+    private int _at;
+    private int _alignment = 1;
+    private bool _isBigEndian;
+    private char _kind;
+    private int _size;
+
+    public static Library All { get; } = new()
+    {
+        { "pack", static call => new StructFormat(call).Pack() },
+        { "unpack", Many(static call => new StructFormat(call).Unpack()) },
+        { "size", static call => new StructFormat(call).Size() },
+    };
+
+    private string Pack()
+    {
+        var packed = new TextBuilder();
+        for (var index = 1; TryAdvance(); index += _kind == 'x' ? 0 : 1)
+        {
+            packed.Add('\0', PaddingAt(packed.Length));
+            _ = _kind switch
+            {
+                'x' => packed.Add('\0'),
+                's' => packed.Add(call.Text(index)).Add('\0'),
+                'c' when call.Text(index).Length < _size => throw call.BadArgument(index + 1, "string too short"),
+                'c' => packed.Add(_size == 0 ? call.Text(index) : call.Text(index).AsSpan(0, _size)),
+                'f' => packed.AddBits(BitConverter.SingleToUInt32Bits((float)call.Number(index)), _size, _isBigEndian),
+                'd' => packed.AddBits(BitConverter.DoubleToUInt64Bits(call.Number(index)), _size, _isBigEndian),
+                _ => packed.AddBits(Numbers.ToBits(call.Number(index)), _size, _isBigEndian),
+            };
+        }
+
+        return packed.Build();
+    }
+
+    private int Unpack()
+    {
+        var (packed, values) = (call.Text(1), new List<LuaValue>());
+        var at = call.Integer(2, 1) is > 0 and var first ? first - 1L : throw call.BadArgument(2, "offset must be 1 or greater");
+        for (; TryAdvance(); at += _size)
+        {
+            at += PaddingAt(at);
+            if (_kind == 'c' && _size == 0)
+            {
+                _size = (int)(values.LastOrDefault().AsNumber() ?? throw ScriptError.Of("format 'c0' needs a previous size"));
+                values.RemoveAt(values.Count - 1);
+            }
+
+            var rest = _size >= 0 && at + _size <= packed.Length ? packed.AsSpan((int)at)
+                : throw call.BadArgument(1, "data string too short");
+            if (_kind == 's' && (_size = rest.IndexOf('\0') + 1) == 0)
+            {
+                throw ScriptError.Of("unfinished string in data");
+            }
+
+            if (_kind != 'x')
+            {
+                values.Add(values.Count < Tables.MaxResults ? Read(rest[.._size]) : ScriptError.Throw("stack overflow (too many results)"));
+            }
+        }
+
+        return call.Return([.. values, at + 1]);
+    }
+
+    private LuaValue Read(ReadOnlySpan<char> bytes) => _kind switch
+    {
+        'c' => Values.TextOf(bytes),
+        's' => Values.TextOf(bytes[..^1]),
+        'f' => BitConverter.UInt32BitsToSingle((uint)TextBuilder.BitsOf(bytes, _isBigEndian)),
+        'd' => BitConverter.UInt64BitsToDouble(TextBuilder.BitsOf(bytes, _isBigEndian)),
+        >= 'a' => TextBuilder.SignedOf(bytes, _isBigEndian),
+        _ => TextBuilder.BitsOf(bytes, _isBigEndian),
+    };
+
+    private long Size()
+    {
+        var size = 0L;
+        while (TryAdvance())
+        {
+            size += _size == 0 && _kind is 's' or 'c'
+                ? throw call.BadArgument(0, $"option '{(_kind == 's' ? "s" : "c0")}' has no fixed size")
+                : PaddingAt(size) + _size;
+        }
+
+        return size;
+    }
+
+    private int PaddingAt(long offset)
+    {
+        var unit = _size == 0 || _kind == 'c' ? 1 : Math.Min(_size, _alignment);
+        return (int)(unit - (offset & (unit - 1))) & (unit - 1);
+    }
+
+    private bool TryAdvance()
+    {
+        while (_at < _format.Length && (_kind = _format[_at++]) != 0)
+        {
+            Budget.Current.Spend(Budget.ValueSteps);
+            if (_kind is '<' or '>')
+            {
+                _isBigEndian = _kind == '>';
+            }
+            else if (_kind == '!' && !int.IsPow2(_alignment = TakeNumber(sizeof(double))))
+            {
+                throw ScriptError.Of($"alignment {_alignment} is not a power of 2");
+            }
+            else if (_kind is not (' ' or '!'))
+            {
+                _size = TakeSize();
+                return true;
+            }
+        }
+
+        return false;
+    }
+
+    private int TakeSize() => _kind switch
+    {
+        's' => 0,
+        'b' or 'B' or 'x' => 1,
+        'h' or 'H' => 2,
+        'f' => 4,
+        'l' or 'L' or 'T' or 'd' => 8,
+        'c' => TakeNumber(1),
+        'i' or 'I' => TakeNumber(sizeof(int)) is var size && size <= MaxIntegerBytes ? size
+            : throw ScriptError.Of($"integral size {size} is larger than limit of {MaxIntegerBytes}"),
+        _ => throw call.BadArgument(0, $"invalid format option '{_kind}'"),
+    };
+
+    private int TakeNumber(int otherwise)
+    {
+        var rest = _format.AsSpan(_at);
+        var digits = rest.IndexOfAnyExceptInRange('0', '9') is >= 0 and var length ? rest[..length] : rest;
+        _at += digits.Length;
+        return digits.IsEmpty ? otherwise : int.TryParse(digits, out var number) ? number : throw ScriptError.Of("integral size overflow");
+    }
+}

@@ -1,0 +1,85 @@
+using System.Globalization;
+using System.Text.RegularExpressions;
+
+namespace Flotilla.Scripts;
+
+/// <summary>Numbers as the C library reads and writes them.</summary>
+internal static partial class Numbers
+{
+    public const string Spaces = " \t\n\v\f\r";
+
+    private const int LuaDigits = 14;
+
+    [GeneratedRegex(@"^[-+]?(0x(?=\.?[0-9a-f])[0-9a-f]*(\.[0-9a-f]*)?(p[-+]?[0-9]+)?|(?=\.?[0-9])[0-9]*(\.[0-9]*)?(e[-+]?[0-9]+)?"
+        + "|inf(inity)?|nan)", RegexOptions.IgnoreCase | RegexOptions.ExplicitCapture, matchTimeoutMilliseconds: Timeout.Infinite)]
+    private static partial Regex Numeral { get; }
+
+    /// <summary><c>%.14g</c>, or with other digits.</summary>
+    public static string Format(double number, int digits = LuaDigits) =>
+        !double.IsFinite(number) ? (double.IsNegative(number) ? "-" : "") + (double.IsNaN(number) ? "nan" : "inf")
+        : digits >= LuaDigits && Math.Abs(number) is >= 1 and < 1e14 && double.IsInteger(number) ? ((long)number).ToString()
+        : number.ToString($"g{digits}");
+
+    /// <summary>The fewest digits that give the same number, as Redis writes doubles.</summary>
+    public static string Shortest(double number)
+    {
+        if (!double.IsFinite(number) || (double.IsInteger(number) && Math.Abs(number) <= long.MaxValue / 2))
+        {
+            return double.IsNaN(number) ? "nan" : double.IsFinite(number) ? ((long)number).ToString() : Format(number);
+        }
+
+        var text = number.ToString("r").ToLowerInvariant();
+        return text.Contains('e', StringComparison.Ordinal) && Math.Abs(number) < 1 && Math.Round(number, 6) == number
+            ? number.ToString("0.######")
+            : text.Replace("e-0", "e-", StringComparison.Ordinal);
+    }
+
+    /// <summary>A cast as x86 does it: what does not fit becomes the lowest number.</summary>
+    public static long ToLong(double number) => Math.Abs(number) < long.MaxValue ? (long)number : long.MinValue;
+
+    /// <summary>The bits of a signed or an unsigned number.</summary>
+    public static ulong ToBits(double number) => number < 0 ? (ulong)ToLong(number) : (ulong)number;
+
+    /// <summary>The number that is the whole text, but for spaces; null if there is none.</summary>
+    public static double? Parse(ReadOnlySpan<char> text)
+    {
+        Budget.Current.Spend(text.Length);
+        text = text.Trim(Spaces);
+        return Read(text, out var number) is > 0 and var length && length == text.Length ? number : null;
+    }
+
+    /// <summary>Reads the number at the start of a text, and returns its length; 0 if there is none.</summary>
+    public static int Read(ReadOnlySpan<char> text, out double number)
+    {
+        var matches = Numeral.EnumerateMatches(text);
+        text = matches.MoveNext() ? text[..matches.Current.Length] : [];
+        var digits = text.TrimStart("+-");
+        number = digits switch
+        {
+            [] => 0,
+            ['i' or 'I', ..] => double.PositiveInfinity,
+            ['n' or 'N', ..] => double.NaN,
+            [_, 'x' or 'X', .. var rest] => Hexadecimal(rest),
+            _ => double.Parse(digits, CultureInfo.InvariantCulture),
+        };
+        number = double.CopySign(number, text.StartsWith('-') ? -1 : 1);
+        return text.Length;
+    }
+
+    /// <summary>The value of a digit in bases up to 36; more for another character.</summary>
+    public static int DigitOf(char digit) =>
+        char.IsAsciiDigit(digit) ? digit - '0' : char.IsAsciiLetter(digit) ? char.ToLowerInvariant(digit) - 'a' + 10 : int.MaxValue;
+
+    private static double Hexadecimal(ReadOnlySpan<char> text)
+    {
+        var end = text.IndexOfAny('p', 'P');
+        var (number, exponent) = (0.0, end < 0 ? 0 : double.Parse(text[(end + 1)..], CultureInfo.InvariantCulture));
+        text = end < 0 ? text : text[..end];
+        foreach (var digit in text)
+        {
+            number = digit == '.' ? number : (number * 16) + DigitOf(digit);
+        }
+
+        return Math.ScaleB(number, (int)(exponent - (text.IndexOf('.') is >= 0 and var point ? 4 * (text.Length - point - 1) : 0)));
+    }
+}

@@ -1,0 +1,114 @@
+using System.Globalization;
+
+namespace Flotilla.Scripts;
+
+/// <summary>Converts between replies and Lua's values, by Redis's rules.</summary>
+internal static class Replies
+{
+    private const int MaxDepth = 100;
+    private const int FormatLength = 3; // of a verbatim string
+
+    public static string OneLine(string text) => text.Replace('\r', ' ').Replace('\n', ' ');
+
+    /// <summary>Takes one reply, which is in RESP3, as a client of either version would see it.</summary>
+    public static LuaValue Decode(ref ReadOnlySpan<byte> reply, bool isResp2)
+    {
+        Budget.Current.Spend(Budget.ValueSteps);
+        var kind = (char)reply[0];
+        var line = Take(ref reply, reply.IndexOf((byte)'\r'))[1..];
+        var number = kind is ':' or '$' or '*' or '~' or '%' ? long.Parse(line, CultureInfo.InvariantCulture) : 0;
+        return kind switch
+        {
+            ':' => number,
+            '+' => Tables.With("ok", Values.TextOf(line)),
+            '-' => Tables.With("err", Values.TextOf(line)),
+            '#' => isResp2 ? (LuaValue)(line[0] == 't' ? 1 : 0) : line[0] == 't',
+            ',' => isResp2 ? Values.TextOf(line) : Tables.With("double", Numbers.Parse(Values.TextOf(line)) ?? double.NaN),
+            _ when kind == '_' || number < 0 => isResp2 ? false : LuaValue.Nil,
+            '$' => Values.TextOf(Take(ref reply, (int)number)),
+            '~' or '%' when !isResp2 => DecodePairs(ref reply, (int)number, isSet: kind == '~'),
+            _ => DecodeList(ref reply, (int)number * (kind == '%' ? 2 : 1), isResp2),
+        };
+    }
+
+    /// <summary>The reply for what a script returns.</summary>
+    public static byte[] Encode(LuaValue value)
+    {
+        var reply = new TextBuilder();
+        Write(reply, value, 0);
+        return Values.BytesOf(reply.Build());
+    }
+
+    private static ReadOnlySpan<byte> Take(scoped ref ReadOnlySpan<byte> reply, int length)
+    {
+        var taken = reply[..length];
+        reply = reply[(length + 2)..];
+        return taken;
+    }
+
+    private static LuaTable DecodeList(ref ReadOnlySpan<byte> reply, int count, bool isResp2)
+    {
+        var list = Tables.NewList(count);
+        for (var i = 1; i <= count; i++)
+        {
+            list[i] = Decode(ref reply, isResp2);
+        }
+
+        return list;
+    }
+
+    private static LuaTable DecodePairs(ref ReadOnlySpan<byte> reply, int count, bool isSet)
+    {
+        var pairs = new LuaTable(0, 0);
+        for (var i = 0; i < count; i++)
+        {
+            pairs.Set(Decode(ref reply, isResp2: false), isSet ? true : Decode(ref reply, isResp2: false));
+        }
+
+        return Tables.With(isSet ? "set" : "map", pairs);
+    }
+
+    private static TextBuilder Line(this TextBuilder reply, char kind, string text) => reply.Add(kind).Add(text).Add("\r\n");
+
+    private static TextBuilder Bulk(this TextBuilder reply, string text, char kind = '$') =>
+        reply.Line(kind, text.Length.ToString()).Add(text).Add("\r\n");
+
+    private static TextBuilder Write(TextBuilder reply, LuaValue value, int depth)
+    {
+        var (run, isTrue) = (ScriptRun.Current, value.ToBoolean());
+        run.Budget.Spend(Budget.ValueSteps);
+        return value.Type switch
+        {
+            LuaValueType.String => reply.Bulk(value.Read<string>()),
+            LuaValueType.Number => reply.Line(':', Numbers.ToLong(value.Read<double>()).ToString()),
+            LuaValueType.Boolean when !run.CallsResp2 && !run.IsResp2 => reply.Line('#', isTrue ? "t" : "f"),
+            LuaValueType.Boolean when !run.CallsResp2 || isTrue => reply.Line(':', isTrue ? "1" : "0"),
+            LuaValueType.Table => WriteTable(reply, value.Read<LuaTable>(), run.IsResp2, depth + 1),
+            _ => reply.Line('_', ""),
+        };
+    }
+
+    private static TextBuilder WriteTable(TextBuilder reply, LuaTable table, bool isResp2, int depth)
+    {
+        Sandbox.CheckDepth(depth, MaxDepth);
+        return table["err"].AsString() is { } error ? reply.Line('-', OneLine(error.TrimEnd('\r', '\n')))
+            : table["ok"].AsString() is { } status ? reply.Line('+', OneLine(status))
+            : table["double"].IsNumber() ? Scalar(',', Numbers.Shortest(table["double"].Read<double>()))
+            : table["big_number"].AsString() is { } digits ? Scalar('(', OneLine(digits))
+            : table["verbatim_string"].AsTable() is { } it && (it["format"].AsString(), it["string"].AsString()) is ({ } of, { } text)
+                ? (isResp2 ? reply.Bulk(text) : reply.Bulk($"{of.PadRight(FormatLength)[..FormatLength]}:{text}", '='))
+            : table["map"].AsTable() is { } map ? Items('%', [.. map.Pairs().SelectMany(static pair => new[] { pair.Key, pair.Value })])
+            : table["set"].AsTable() is { } set ? Items('~', [.. set.Pairs().Select(static pair => pair.Key)])
+            : Items('*', [.. Enumerable.Range(1, int.MaxValue).Select(index => table[index]).TakeWhile(static item => !item.IsNil())]);
+
+        TextBuilder Scalar(char kind, string number) => isResp2 ? reply.Bulk(number) : reply.Line(kind, number);
+
+        TextBuilder Items(char kind, List<LuaValue> items)
+        {
+            Budget.Current.Spend(items.Count);
+            reply.Line(isResp2 ? '*' : kind, (kind == '%' && !isResp2 ? items.Count / 2 : items.Count).ToString());
+            items.ForEach(item => Write(reply, item, depth));
+            return reply;
+        }
+    }
+}

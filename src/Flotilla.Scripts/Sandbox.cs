@@ -1,0 +1,171 @@
+using System.Runtime.CompilerServices;
+using Flotilla.Scripts.Compiling;
+using Flotilla.Scripts.Libraries;
+using Lua.Runtime;
+using Lua.Standard;
+
+namespace Flotilla.Scripts;
+
+/// <summary>
+/// A virtual machine of LuaCSharp with Redis's global names. A script reaches none of LuaCSharp's own library functions, and can change
+/// nothing that the next script sees.
+/// </summary>
+internal sealed class Sandbox
+{
+    public const string TooDeep = "stack overflow: its calls or values are nested too deeply";
+
+    private const int MaxFrames = 20_000;
+    private const int MaxNesting = 190;
+    private const int LongestInheritedKey = 64 << 10;
+    private const int RetainedStackValues = 4096;
+
+    private static readonly LuaFunction Hook = new(OnHookAsync);
+    private static readonly Prototype Empty = Compiler.Compile("return function() end", "", out _)!.ChildPrototypes[0];
+    private static readonly Library Missing = new()
+    {
+        { "__index", static call => ScriptError.Throw($"Script attempted to access nonexistent global variable '{call.Text(1)}'") },
+    };
+
+    private readonly LuaTable _names = new(0, 64) { Metatable = Missing.Content };
+    private int _nesting;
+
+    public Sandbox()
+    {
+        // Only these libraries can make the metatable of strings, and show it.
+        State.OpenStringLibrary();
+        State.OpenDebugLibrary();
+        var metatable = State.DoStringAsync("return debug.getmetatable('')").AsTask().Result[0].Read<LuaTable>();
+        metatable["__index"] = StringFunctions.All.Content;
+        State.Environment.Clear();
+        State.LoadedModules.Clear();
+
+        foreach (var (name, value) in BaseFunctions.All)
+        {
+            _names[name] = value;
+        }
+
+        _names["_G"] = Globals = Tables.ReadOnly(_names);
+    }
+
+    public static Sandbox Current => ScriptRun.Current.Sandbox;
+
+    public LuaState State { get; } = LuaState.Create();
+
+    public LuaTable Globals { get; }
+
+    /// <summary>The instructions between two looks at the limits.</summary>
+    public int Interval
+    {
+        get;
+        set
+        {
+            if (field != value)
+            {
+                State.SetHook(Hook, "", field = value);
+            }
+        }
+    }
+
+    /// <summary>Every recursion of the engine calls this, because an overflow of the thread's stack would end the process.</summary>
+    public static void CheckDepth(int depth, int limit)
+    {
+        if (depth > limit || !RuntimeHelpers.TryEnsureSufficientExecutionStack())
+        {
+            throw Budget.Current.Exceed(TooDeep);
+        }
+    }
+
+    public void SetArguments(LuaValue keys, LuaValue arguments) => (_names["KEYS"], _names["ARGV"]) = (keys, arguments);
+
+    /// <summary>Forgets a script that has returned. False if too much memory would stay.</summary>
+    public bool TryReset()
+    {
+        SetArguments(default, default);
+        State.Stack.Clear();
+        return State.Stack.GetBuffer().Length <= RetainedStackValues;
+    }
+
+    /// <summary>Calls a function, and returns its first result.</summary>
+    public ValueTask<LuaValue> CallAsync(LuaValue function, params ReadOnlySpan<LuaValue> arguments)
+    {
+        var at = State.Stack.Count;
+        State.Stack.Push(function);
+        State.Stack.PushRange(arguments);
+        return FirstResultAsync(at);
+    }
+
+    /// <summary>Replaces a function on the stack, and the arguments above it, by its results. Every call into Lua comes here.</summary>
+    public async ValueTask CallAtAsync(int at)
+    {
+        var run = ScriptRun.Current;
+        CheckDepth(_nesting, MaxNesting);
+        run.Budget.Spend(Budget.ValueSteps);
+        if (run.Budget.MustPause)
+        {
+            await run.PauseAsync();
+        }
+
+        _nesting++;
+        try
+        {
+            _ = await State.CallAsync(at, at);
+        }
+        catch (Exception e)
+        {
+            var error = ScriptError.From(e);
+            run.Budget.Tick(ScriptError.Steps);
+            if (run.Budget.MustPause)
+            {
+                await run.PauseAsync();
+            }
+
+            // After an error LuaCSharp closes only the upvalues of the innermost function. A function that returns closes all above it.
+            _ = await State.RunAsync(new LuaClosure(State, Empty, Globals), Math.Max(0, State.Stack.Count - at), at);
+            throw error;
+        }
+        finally
+        {
+            _nesting--;
+        }
+    }
+
+    private async ValueTask<LuaValue> FirstResultAsync(int at)
+    {
+        await CallAtAsync(at);
+        var result = State.Stack.Count > at ? State.Stack[at] : default;
+        State.Stack.PopUntil(at);
+        return result;
+    }
+
+    private static async ValueTask<int> OnHookAsync(Call call, CancellationToken unused)
+    {
+        var run = ScriptRun.Current;
+        if (call.State.CallStackFrameCount > MaxFrames)
+        {
+            _ = run.Budget.Exceed(TooDeep);
+        }
+        else if (run.Sandbox.Interval == 1 && InheritsLongKey(call.State))
+        {
+            _ = run.Budget.Exceed($"a key of a table with a metatable has more than {LongestInheritedKey} bytes");
+        }
+
+        run.Budget.Tick(run.Sandbox.Interval + Budget.ValueSteps);
+        if (run.Budget.MustPause)
+        {
+            await run.PauseAsync();
+        }
+
+        return call.Return();
+    }
+
+    // The next instruction would hash the key once for each of up to 100 metatables.
+    private static bool InheritsLongKey(LuaState state)
+    {
+        var frames = state.GetCallStackFrames();
+        var next = ((LuaClosure)frames[^2].Function).Proto.Code[frames[^1].CallerInstructionIndex];
+        var (table, key) = next.OpCode == OpCode.GetTable ? (next.B, next.C) : (next.A, next.B);
+        return next.OpCode is OpCode.GetTable or OpCode.SetTable && !Instruction.IsConstant(key)
+            && state.Stack[frames[^2].Base + key].AsString() is { Length: > LongestInheritedKey }
+            && state.Stack[frames[^2].Base + table].AsTable() is { Metatable: not null };
+    }
+}

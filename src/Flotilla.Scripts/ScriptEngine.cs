@@ -1,0 +1,103 @@
+namespace Flotilla.Scripts;
+
+/// <summary>What the scripts of one process share: limits, memory, and compiled code (docs/internals/scripts.md). Thread-safe.</summary>
+public sealed class ScriptEngine
+{
+    /// <summary>The default of <see cref="TimeLimitMs"/>.</summary>
+    public const int DefaultTimeLimitMs = 1000;
+
+    /// <summary>The default of <see cref="MemoryBytes"/>.</summary>
+    public const long DefaultMemoryBytes = 64 << 20;
+
+    private const int GenerationBytes = 2 << 20;
+    private const int BytesPerScript = 512;
+
+    /// <summary>A script that has not run for so long was dropped with its replica.</summary>
+    private const int AbandonedMs = 30_000;
+
+    private readonly Lock _lock = new();
+    private readonly Stack<Sandbox> _idle = new();
+    private readonly Dictionary<object, (long Bytes, double AtMs)> _large = [];
+    private Dictionary<string, Script> _recent = new(StringComparer.Ordinal);
+    private Dictionary<string, Script> _older = new(StringComparer.Ordinal);
+    private int _recentBytes;
+
+    /// <summary>How long a script may run, without its pauses.</summary>
+    public int TimeLimitMs { get; init; } = DefaultTimeLimitMs;
+
+    /// <summary>How much a script may allocate. Large ones that run at the same time share this.</summary>
+    public long MemoryBytes { get; init; } = DefaultMemoryBytes;
+
+    /// <summary>A monotonic clock. If it stands still, as in a simulation, the steps of a script alone measure its time.</summary>
+    public Func<double> ClockMs { get; init; } = static () => 0;
+
+    /// <summary>Gets the level, from 0 to 3, and the text of <c>redis.log</c>.</summary>
+    public Action<int, string>? Log { get; init; }
+
+    /// <summary>A script that was used lately; null for another.</summary>
+    public Script? Find(string sha)
+    {
+        lock (_lock)
+        {
+            return _recent.GetValueOrDefault(sha) ?? (_older.Remove(sha, out var script) ? Keep(script) : null);
+        }
+    }
+
+    /// <summary>Finds or compiles a script, or returns null and the error for the client.</summary>
+    public Script? Compile(ReadOnlySpan<byte> text, out string error)
+    {
+        error = "";
+        return Find(Script.ShaOf(text)) ?? (Script.Compile(text, out error) is { } script ? Keep(script) : null);
+    }
+
+    internal Sandbox Rent()
+    {
+        lock (_lock)
+        {
+            return _idle.TryPop(out var sandbox) ? sandbox : new Sandbox();
+        }
+    }
+
+    /// <summary>A script has ended. Its sandbox is null unless another script may use it.</summary>
+    internal void Return(object holder, Sandbox? sandbox)
+    {
+        lock (_lock)
+        {
+            _large.Remove(holder);
+            if (sandbox is not null)
+            {
+                _idle.Push(sandbox);
+            }
+        }
+    }
+
+    /// <summary>Notes the memory of a large script. False if all together have too much.</summary>
+    internal bool TryHold(object holder, long bytes, double nowMs)
+    {
+        lock (_lock)
+        {
+            _large[holder] = (bytes, nowMs);
+            var sum = 0L;
+            foreach (var (other, held) in _large)
+            {
+                sum += nowMs - held.AtMs > AbandonedMs && _large.Remove(other) ? 0 : held.Bytes;
+            }
+
+            return sum <= MemoryBytes;
+        }
+    }
+
+    private Script Keep(Script script)
+    {
+        lock (_lock)
+        {
+            if (_recentBytes > GenerationBytes)
+            {
+                (_older, _recent, _recentBytes) = (_recent, new(StringComparer.Ordinal), 0);
+            }
+
+            _recentBytes += BytesPerScript + script.Text.Length;
+            return _recent[script.Sha] = script;
+        }
+    }
+}

@@ -1,0 +1,102 @@
+using System.Text.RegularExpressions;
+using Lua.Runtime;
+
+namespace Flotilla.Scripts;
+
+/// <summary>A Lua error in the words of Lua 5.1.</summary>
+/// <param name="value">What <c>pcall</c> gets.</param>
+/// <param name="line">The line of the script that has raised it.</param>
+internal sealed partial class ScriptError(LuaValue value, int line) : LuaRuntimeException(null, value)
+{
+    /// <summary>What an exception costs.</summary>
+    public const int Steps = 10_000;
+
+    private const int LongestReply = 64 << 10;
+
+    public int Line => line;
+
+    /// <summary>What the client gets if the script does not catch it.</summary>
+    public string ReplyText => Shortened(
+        ErrorObject.AsTable() is { } table ? table["err"].AsText() ?? "ERR unknown error" : $"ERR {Values.Show(ErrorObject)}");
+
+    [GeneratedRegex(@"^attempt to (?<verb>.+?)( (with )?a (?<type>[a-z ]+?) value(?<name> \(\w+ '[^']*'\)|))+$",
+        RegexOptions.ExplicitCapture, matchTimeoutMilliseconds: Timeout.Infinite)]
+    private static partial Regex Attempt { get; }
+
+    /// <summary>An error with the position of the present function's caller, or of a caller further up.</summary>
+    public static ScriptError Of(string message, int level = 1)
+    {
+        var frames = Sandbox.Current.State.GetCallStackFrames();
+        Budget.Current.ReserveText(message.Length);
+        return new(PositionOf(frames, level) + message, LineOf(frames));
+    }
+
+    /// <summary>An error that is exactly this value.</summary>
+    public static ScriptError With(LuaValue value) => new(value, LineOf(Sandbox.Current.State.GetCallStackFrames()));
+
+    /// <summary>The body of a function that always fails.</summary>
+    public static LuaValue Throw(string message) => throw Of(message);
+
+    /// <summary>"attempt to index local 'x' (a nil value)". The name is empty if it is unknown.</summary>
+    public static string Attempted(string verb, string name, string type) =>
+        name.Length == 0 ? $"attempt to {verb} a {type} value" : $"attempt to {verb} {name} (a {type} value)";
+
+    /// <summary>Translates whatever the virtual machine throws.</summary>
+    public static ScriptError From(Exception exception)
+    {
+        var cause = exception.GetBaseException();
+        if (cause is ScriptError known)
+        {
+            return known;
+        }
+
+        if (cause is OutOfMemoryException or (not LuaRuntimeException and { Message: "stack overflow" }))
+        {
+            return Budget.Current.Exceed(cause is OutOfMemoryException ? "the node has no memory for it" : Sandbox.TooDeep);
+        }
+
+        var frames = exception is LuaRuntimeException { LuaTraceback: { } trace } ? trace.StackFrames : [];
+        var message = cause is LuaRuntimeException raised ? Reworded(raised.ErrorObject.ToString()) : cause.Message;
+        return new(PositionOf(frames, 1) + message, LineOf(frames));
+    }
+
+    private static string Shortened(string text) => text[..Math.Min(text.Length, LongestReply)];
+
+    private static string Reworded(string message)
+    {
+        const int LongestReworded = 1000;
+        if (message.Length > LongestReworded || Attempt.Match(message) is not { Success: true, Groups: var parts })
+        {
+            return message;
+        }
+
+        var verb = parts["verb"].Value;
+        var types = parts["type"].Captures.Select(static type => type.Value.Split(' ')[^1]).ToArray();
+        var culprit = types is ["number", _] or ["string", not ("number" or "string")] ? 1 : 0;
+        var name = parts["name"].Captures[culprit].Value.Trim(' ', '(', ')');
+        return verb == "compare" ? $"attempt to compare {types[0]} with {types[^1]}" : Attempted(
+            verb is "index" or "call" ? verb : "perform arithmetic on",
+            name.StartsWith("constant", StringComparison.Ordinal) ? "" : name, types[culprit]);
+    }
+
+    private static string PositionOf(ReadOnlySpan<CallStackFrame> frames, int level) =>
+        LineAt(frames, level) is { } at ? $"{frames[^(level + 1)].Function.Name}:{at}: " : "";
+
+    private static int LineOf(ReadOnlySpan<CallStackFrame> frames)
+    {
+        for (var level = 1; level < frames.Length; level++)
+        {
+            if (LineAt(frames, level) is { } at)
+            {
+                return at;
+            }
+        }
+
+        return 1;
+    }
+
+    private static int? LineAt(ReadOnlySpan<CallStackFrame> frames, int level) =>
+        level > 0 && level < frames.Length && frames[^(level + 1)].Function is LuaClosure { Proto: var code }
+            ? code.LineInfo[Math.Clamp(frames[^level].CallerInstructionIndex, 0, code.LineInfo.Length - 1)]
+            : null;
+}

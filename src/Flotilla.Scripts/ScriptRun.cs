@@ -1,0 +1,155 @@
+using System.Text;
+using Flotilla.Scripts.Libraries;
+using Lua.Runtime;
+
+namespace Flotilla.Scripts;
+
+/// <summary>Where <see cref="ScriptRun.Continue"/> has left a script.</summary>
+public enum ScriptState
+{
+    /// <summary>It has had its turn, and can continue at once.</summary>
+    Paused,
+
+    /// <summary>Its host could not run a command yet.</summary>
+    Waiting,
+
+    /// <summary>It has returned, or raised an error. As in Redis, its commands count either way.</summary>
+    Done,
+
+    /// <summary>It has exceeded a limit. Its commands must be undone.</summary>
+    Stopped,
+}
+
+/// <summary>One run of a script. It works only within <see cref="Continue"/>, on the caller's thread. Not thread-safe.</summary>
+public sealed class ScriptRun
+{
+    [ThreadStatic]
+    private static ScriptRun? _current;
+
+    private readonly Script _script;
+    private readonly ReadOnlyMemory<ReadOnlyMemory<byte>> _arguments;
+    private readonly int _keys;
+    private TaskCompletionSource? _pause;
+    private ScriptState _state;
+
+    /// <summary>Prepares a run.</summary>
+    /// <param name="engine">Has the limits.</param>
+    /// <param name="script">The script.</param>
+    /// <param name="host">Runs its commands.</param>
+    /// <param name="arguments">Its keys, and then its other arguments.</param>
+    /// <param name="keys">The number of keys.</param>
+    public ScriptRun(ScriptEngine engine, Script script, IScriptHost host, ReadOnlyMemory<ReadOnlyMemory<byte>> arguments, int keys)
+    {
+        (Engine, _script, Host, _arguments, _keys) = (engine, script, host, arguments, keys);
+        Sandbox = engine.Rent();
+        Budget = new Budget(engine, Sandbox);
+    }
+
+    /// <summary>The client speaks RESP2.</summary>
+    public bool IsResp2 { get; init; } = true;
+
+    /// <summary>The state of <c>math.random</c>.</summary>
+    public ulong Seed { get; set; }
+
+    /// <summary>The reply, once it is done or stopped. A null has the form of RESP3.</summary>
+    public ReadOnlyMemory<byte> Reply { get; private set; }
+
+    /// <summary>How long it has run.</summary>
+    public double UsedMs => Budget.UsedMs;
+
+    /// <summary>The run on this thread. So all runs can share compiled code and libraries.</summary>
+    internal static ScriptRun Current => _current!;
+
+    internal ScriptEngine Engine { get; }
+
+    internal IScriptHost Host { get; }
+
+    internal Sandbox Sandbox { get; }
+
+    internal Budget Budget { get; }
+
+    /// <summary>What <c>redis.setresp</c> has chosen.</summary>
+    internal bool CallsResp2 { get; set; } = true;
+
+    internal int LogLines { get; set; }
+
+    internal JsonSettings Json => field ??= new();
+
+    /// <summary>Numbers that <c>tostring</c> shows instead of addresses.</summary>
+    internal Dictionary<LuaValue, int> Addresses => field ??= [];
+
+    /// <summary>Runs the script for one turn of a few milliseconds. It must not be done or stopped.</summary>
+    public ScriptState Continue()
+    {
+        // Without a context, whatever awaits the pause continues within SetResult.
+        var (context, pause) = (SynchronizationContext.Current, _pause);
+        SynchronizationContext.SetSynchronizationContext(null);
+        (_current, _pause) = (this, null);
+        Budget.BeginTurn();
+        if (pause is null)
+        {
+            _ = RunAsync();
+        }
+        else
+        {
+            pause.SetResult();
+        }
+
+        Budget.EndTurn();
+        _current = null;
+        SynchronizationContext.SetSynchronizationContext(context);
+        if (Budget.Exceeded is { } limit)
+        {
+            Stop(limit);
+        }
+
+        return _state;
+    }
+
+    /// <summary>Ends a script between two turns. Its reply names the reason.</summary>
+    public void Stop(string reason)
+    {
+        (_state, Reply) = (ScriptState.Stopped, ErrorOf($"ERR the script was stopped, and nothing was written: {reason}"));
+        Engine.Return(Budget.Holder, null);
+    }
+
+    /// <summary>Ends the turn. A stopped script is never continued, so it cannot catch that.</summary>
+    internal Task PauseAsync(ScriptState state = ScriptState.Paused)
+    {
+        (_state, _pause) = (state, new TaskCompletionSource());
+        return _pause.Task;
+    }
+
+    private static byte[] ErrorOf(string text) => Encoding.Latin1.GetBytes($"-{Replies.OneLine(text)}\r\n");
+
+    private static LuaTable ListOf(ReadOnlySpan<ReadOnlyMemory<byte>> items)
+    {
+        var list = Tables.NewList(items.Length);
+        for (var i = 0; i < items.Length; i++)
+        {
+            list[i + 1] = Values.TextOf(items[i].Span);
+        }
+
+        return list;
+    }
+
+    private async Task RunAsync()
+    {
+        Sandbox? reusable = null;
+        try
+        {
+            Budget.ReserveText(_script.LongestConstant);
+            Sandbox.SetArguments(ListOf(_arguments.Span[.._keys]), ListOf(_arguments.Span[_keys..]));
+            Reply = Replies.Encode(await Sandbox.CallAsync(new LuaClosure(Sandbox.State, _script.Code, Sandbox.Globals)));
+            reusable = Budget.Exceeded is null && Sandbox.TryReset() ? Sandbox : null;
+        }
+        catch (Exception e)
+        {
+            var error = ScriptError.From(e);
+            Reply = ErrorOf($"{error.ReplyText} script: {_script.Sha}, on @user_script:{error.Line}.");
+        }
+
+        _state = ScriptState.Done;
+        Engine.Return(Budget.Holder, reusable);
+    }
+}

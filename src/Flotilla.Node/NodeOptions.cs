@@ -2,6 +2,7 @@ using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
+using Flotilla.Scripts;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
 using Flotilla.Storage;
@@ -146,6 +147,9 @@ public sealed record NodeOptions
     /// Host names, besides the addresses, that web browsers may use (docs/operate/security.md). Port 0 is the usual port. Default none.
     /// </summary>
     public IReadOnlyList<HostPort> AllowedHosts { get; init; } = [];
+
+    /// <summary>How long a Lua script may run, without its waits. Default 1 s.</summary>
+    public TimeSpan ScriptTimeout { get; init; } = TimeSpan.FromMilliseconds(ScriptEngine.DefaultTimeLimitMs);
 
     /// <summary>Times and limits of each replica, including Raft's.</summary>
     public ReplicaOptions Replica { get; init; } = new();

@@ -11,7 +11,7 @@ namespace Flotilla.Scripts;
 /// still, and a short one survives a process that was held up.</item>
 /// </list>
 /// </remarks>
-internal sealed class Budget(ScriptEngine engine, Sandbox sandbox)
+internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost host)
 {
     public const int MaxTextLength = 8 << 20;
 
@@ -139,7 +139,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox)
 
     private void Look(long moreBytes)
     {
-        var (nowMs, bytes) = (engine.ClockMs(), Bytes + moreBytes);
+        var (nowMs, bytes) = (engine.ClockMs(), Bytes + host.HeldBytes + moreBytes);
         var turnMs = TurnSoFarMs(nowMs);
         Exceeded ??= bytes > engine.MemoryBytes ? $"it allocated more than {engine.MemoryBytes >> 20} MiB of memory"
             : bytes > SmallBytes && !engine.TryHold(Holder, bytes, nowMs) ? "it needs memory that other scripts are using; try again"

@@ -3,6 +3,9 @@ namespace Flotilla.Scripts;
 /// <summary>All that a script can reach. A command is its name and its arguments.</summary>
 public interface IScriptHost
 {
+    /// <summary>The memory that it holds for the script.</summary>
+    long HeldBytes { get; }
+
     /// <summary>Runs a command. False if it has done nothing: the script pauses, and asks again when it continues.</summary>
     /// <param name="command">The command, which the host may keep.</param>
     /// <param name="isResp2">The script expects the shapes of RESP2.</param>

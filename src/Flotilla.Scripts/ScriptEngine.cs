@@ -43,6 +43,15 @@ public sealed class ScriptEngine
         }
     }
 
+    /// <summary>Whether <see cref="Find"/> would succeed. This is no use of the script.</summary>
+    public bool Has(string sha)
+    {
+        lock (_lock)
+        {
+            return _recent.ContainsKey(sha) || _older.ContainsKey(sha);
+        }
+    }
+
     /// <summary>Finds or compiles a script, or returns null and the error for the client.</summary>
     public Script? Compile(ReadOnlySpan<byte> text, out string error)
     {

@@ -42,7 +42,7 @@ public sealed class ScriptRun
     {
         (Engine, _script, Host, _arguments, _keys) = (engine, script, host, arguments, keys);
         Sandbox = engine.Rent();
-        Budget = new Budget(engine, Sandbox);
+        Budget = new Budget(engine, Sandbox, host);
     }
 
     /// <summary>The client speaks RESP2.</summary>
@@ -77,6 +77,9 @@ public sealed class ScriptRun
 
     /// <summary>Numbers that <c>tostring</c> shows instead of addresses.</summary>
     internal Dictionary<LuaValue, int> Addresses => field ??= [];
+
+    /// <summary>An error as a reply.</summary>
+    public static byte[] ErrorOf(string text) => Encoding.Latin1.GetBytes($"-{Replies.OneLine(text)}\r\n");
 
     /// <summary>Runs the script for one turn of a few milliseconds. It must not be done or stopped.</summary>
     public ScriptState Continue()
@@ -119,8 +122,6 @@ public sealed class ScriptRun
         (_state, _pause) = (state, new TaskCompletionSource());
         return _pause.Task;
     }
-
-    private static byte[] ErrorOf(string text) => Encoding.Latin1.GetBytes($"-{Replies.OneLine(text)}\r\n");
 
     private static LuaTable ListOf(ReadOnlySpan<ReadOnlyMemory<byte>> items)
     {

@@ -174,6 +174,7 @@ public sealed partial class NodeHost
                 Listen = _options.Resp,
                 ListenAsCluster = _options.RespCluster,
                 Database = _options.RespDatabase,
+                Scripts = _options.Replica.Scripts,
                 IfFree = _options.RespIfFree,
                 Audit = _audit,
                 KnowsUsers = () => _audit is null || _shell is { Access.State.IsKnown: true },

@@ -57,7 +57,7 @@ public sealed partial class NodeHost : IAsyncDisposable
 
     private NodeHost(NodeOptions options, ILoggerFactory loggers)
     {
-        _options = options;
+        _options = options with { Replica = options.Replica with { Scripts = NodeScripts.EngineOf(options, loggers) } };
         _loggers = loggers;
         _loops = new EventLoops(options.Loops);
         (Http, Rpc) = (options.Http, options.Rpc);

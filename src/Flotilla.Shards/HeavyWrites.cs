@@ -49,6 +49,9 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
     /// <summary>Whether the next flush can release a write.</summary>
     public bool IsDue(LogIndex applied) => _queue.Count > 0 && !_awaitsRecords && (_roundWork < MaxRoundWork || _roundEnd <= applied);
 
+    /// <summary>Whether a write to a slot waits here.</summary>
+    public bool Holds(Slot slot) => _slots.ContainsKey(slot);
+
     /// <summary>Takes a write if it must wait, or refuses it if too many do. Its memory must not change until its answer.</summary>
     public bool TryHold(RequestId id, in Command command, Instant deadline, Raft.Raft raft, StateMachine machine, ReplicaOutput output)
     {

@@ -12,6 +12,9 @@ public enum HiddenKind : byte
 
     /// <summary>Pages that wait to be removed: <see cref="Collections.Garbage"/>.</summary>
     Garbage = 1,
+
+    /// <summary>The <see cref="Scripting.StoredScripts"/>.</summary>
+    Scripts = 2,
 }
 
 /// <summary>

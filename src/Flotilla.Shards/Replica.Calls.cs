@@ -18,10 +18,10 @@ namespace Flotilla.Shards;
 /// (<see cref="ResultCode.InOtherMode"/>).</item>
 /// <item>A linearizable read of the log's state waits for a read index. If an epoch runs by then, the read goes to the
 /// registers instead. So the frozen state below an overlay answers no such read.</item>
-/// <item>Each request is in one place until it is answered: in <c>HeavyWrites</c>, <c>WaitingWrites</c>, <c>WaitingReads</c>,
-/// <c>RegisterHost</c>, <c>HeldCalls</c> (the way, the in-sync set or its record is unknown) or <c>UnsupportedCalls</c> (the mode may not
-/// support it). It changes its place only if it certainly had no effect. A proposed write stays until its outcome is known or its
-/// deadline passes.</item>
+/// <item>Each request is in one place until it is answered: in <c>ScriptLines</c>, <c>HeavyWrites</c>, <c>WaitingWrites</c>,
+/// <c>WaitingReads</c>, <c>RegisterHost</c>, <c>HeldCalls</c> (the way, the in-sync set or its record is unknown) or
+/// <c>UnsupportedCalls</c> (the mode may not support it). It changes its place only if it certainly had no effect. A proposed write stays
+/// until its outcome is known or its deadline passes.</item>
 /// </list>
 /// </content>
 public sealed partial class Replica
@@ -293,7 +293,8 @@ public sealed partial class Replica
         {
             _output.Replies.Add((id, new CommandResult(ResultCode.ReplicaUnavailable, default, Encoding.ASCII.GetBytes(silent.Value))));
         }
-        else if (!_heavy.TryHold(id, in command, deadline, Raft, _machine, _output))
+        else if (!_scripts.TryHold(id, in command, deadline, Raft, _output)
+            && !_heavy.TryHold(id, in command, deadline, Raft, _machine, _output))
         {
             _writes.Gather(id, in command, deadline);
         }

@@ -13,7 +13,7 @@ public sealed partial class Replica
     private Instant _nextTimeEntry;
 
     // Writes have waited for entries that the last flush has applied.
-    private bool MayProposeMore => (_writes.IsBehind && _writes.HasGathered) || _heavy.IsDue(LastApplied);
+    private bool MayProposeMore => (_writes.IsBehind && _writes.HasGathered) || _heavy.IsDue(LastApplied) || _scripts.IsDue(LastApplied);
 
     /// <summary>Proposes an entry with nothing but a stamp, if this replica leads. It advances the applied index.</summary>
     public void ProposeTime(ClockReading clock)
@@ -30,6 +30,7 @@ public sealed partial class Replica
     {
         _writes.IsBehind = IsBehind;
         _writes.AwaitsDisk = Lag >= CheckpointLag.HoldsWrites;
+        _scripts.Release(Raft, _machine, _logClock.Stamp(clock), clock.Now, _output);
         _heavy.Release(Raft, _machine, clock.Now, _output);
         if (Raft.ReplicasDiffer && Raft.Role == Role.Leader)
         {
@@ -49,6 +50,7 @@ public sealed partial class Replica
         var stampMs = _logClock.Stamp(clock);
         var last = _writes.Propose(Raft, stampMs, clock.Now, _output);
         _heavy.Proposed(Raft, _output);
+        _scripts.Proposed(Raft);
         if (last != LogIndex.Zero)
         {
             _lastProposed = (last, Raft.Term, stampMs);

@@ -82,6 +82,7 @@ public sealed partial class Replica
         }
 
         _reads.Fetched();
+        _scripts.Fetched();
         _moves.Stir();
         _registers.Step(new RegisterInput.Fetched(), clock);
         for (var n = _fetching.Count; n > 0 && _fetching.TryTake(out var call); n--)

@@ -3,9 +3,10 @@ using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Registers;
 using Flotilla.Shards.Epochs;
-using Flotilla.Shards.Moves;
 using Flotilla.Shards.Image;
 using Flotilla.Shards.Modes;
+using Flotilla.Shards.Moves;
+using Flotilla.Shards.Scripting;
 using Flotilla.Shards.Watching;
 
 namespace Flotilla.Shards;
@@ -34,6 +35,7 @@ public sealed partial class Replica
     private readonly NodeId _self;
     private readonly WaitingWrites _writes;
     private readonly HeavyWrites _heavy;
+    private readonly ScriptLines _scripts;
     private readonly WaitingReads _reads;
     private readonly CommittedEntries _committed;
     private readonly LogClock _logClock;
@@ -89,6 +91,7 @@ public sealed partial class Replica
         _checkpoints = new CheckpointSchedule(options, _machine.Records.Bytes);
         _writes = new WaitingWrites(options);
         _heavy = new HeavyWrites(options, _writes);
+        _scripts = new ScriptLines(options, _writes, _heavy);
         _reads = new WaitingReads(options);
         _waiters = new(options, (id, result) => _output.Replies.Add((id, result)));
         _moves = new MoveHost(options.Moves, genesis.Shard, genesis.Group);
@@ -128,8 +131,8 @@ public sealed partial class Replica
     public IRecordView Records => _machine.Records;
 
     /// <summary>Commands and reads without an answer; at most <see cref="ReplicaOptions.MaxWaiting"/>.</summary>
-    public int Waiting =>
-        _writes.Count + _heavy.Count + _reads.Count + _held.Count + _fetching.Count + _unsupported.Count + _registers.Calls;
+    public int Waiting => _scripts.Count
+        + _writes.Count + _heavy.Count + _reads.Count + _held.Count + _fetching.Count + _unsupported.Count + _registers.Calls;
 
     /// <summary>When <see cref="Tick"/> and <see cref="Flush"/> have work, if nothing else happens before.</summary>
     public Instant NextDeadline
@@ -144,7 +147,7 @@ public sealed partial class Replica
             var waiting = Instant.Min(
                 Instant.Min(Instant.Min(_writes.EarliestDeadline, _heavy.EarliestDeadline), _reads.EarliestDeadline),
                 Instant.Min(Instant.Min(_held.EarliestDeadline, _fetching.EarliestDeadline), _unsupported.EarliestDeadline));
-            waiting = Instant.Min(waiting, _waiters.NextDeadline);
+            waiting = Instant.Min(waiting, Instant.Min(_waiters.NextDeadline, _scripts.EarliestDeadline));
             var doubt = _held.Count > 0 && _inSync.DoubtEndsAt > _now ? _inSync.DoubtEndsAt : Instant.Never;
             var own = Instant.Min(
                 Instant.Min(Instant.Min(doubt, _expiryDeadline), _committed.RetryAt),

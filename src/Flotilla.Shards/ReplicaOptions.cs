@@ -1,5 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Registers;
+using Flotilla.Scripts;
 using Flotilla.Shards.Moves;
 
 namespace Flotilla.Shards;
@@ -18,6 +19,9 @@ public sealed record ReplicaOptions
 
     /// <summary>Times and sizes of the moves that this replica drives when it leads.</summary>
     public MoveOptions Moves { get; init; } = new();
+
+    /// <summary>Runs scripts when this replica leads. The replicas of a node share it.</summary>
+    public ScriptEngine Scripts { get; init; } = new();
 
     /// <summary>Times and limits of registers, in the modes quorum and async.</summary>
     public RegisterOptions Registers { get; init; } = new();

@@ -1,6 +1,7 @@
 using System.Text;
 using Flotilla.Raft.Membership;
 using Flotilla.Shards.Redis;
+using Flotilla.Shards.Scripting;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
@@ -52,7 +53,8 @@ public sealed partial class StateMachine
             {
                 Prefix = batch.Head.Prefix,
                 Slot = Slot.Of(command.Key.Span),
-                NowMs = LogTimeMs,
+                NowMs = ScriptTrace.TimeOf(in batch) ?? LogTimeMs,
+                LogTimeMs = LogTimeMs,
                 MaxValueBytes = command.MaxValueBytes,
                 Version = version,
                 HasCollections = Level >= FormatLevel.Collections,
@@ -94,6 +96,7 @@ public sealed partial class StateMachine
     private sealed class RunningBatch(StateMachine machine, DecodedBatch batch, Workspace records, int room)
     {
         private int _next;
+        private ScriptReplay? _replay; // of the next command
 
         /// <summary>The next command lacks records.</summary>
         public bool IsFetching { get; private set; }
@@ -111,6 +114,24 @@ public sealed partial class StateMachine
             if (isWhole && machine._changes.Bytes > RedisBatch.MaxWrittenBytes)
             {
                 return Exceeded(WritesTooMuch);
+            }
+
+            _replay ??= ScriptTrace.Of(batch.Commands[_next]) is { } trace ? new ScriptReplay(trace) : null;
+            if (_replay is { HasEnded: false })
+            {
+                IsFetching = !_replay.TryRunNext(records, machine._changes);
+                machine.EntryWork += records.LastWork;
+                return null;
+            }
+
+            if (_replay is { IsConfirmed: false } || batch.Commands[_next].Command.IsScript)
+            {
+                return new CommandResult(ResultCode.Ok, records.Version, isPiece ? records.Reply.Kept : default);
+            }
+
+            if (_replay is { Trace.IsStopped: true } && !isPiece)
+            {
+                return Exceeded(Encoding.ASCII.GetString(_replay.Trace.Reply.Span["-ERR ".Length..]).TrimEnd());
             }
 
             var reply = Execute(isCut: !isWhole && records.WrittenBytes > RedisBatch.MaxWrittenBytes);
@@ -152,6 +173,12 @@ public sealed partial class StateMachine
                 // As earlier releases do. Leaders of this one propose no such batch (RedisBatchCost.MayBeCut).
                 records.Reply.Begin(batch.Head.ReplyBytes - records.Reply.KeptBytes);
                 records.Reply.Error("ERR the transaction has written too much, so this command was not executed");
+            }
+            else if (_replay is not null)
+            {
+                records.Reply.Begin(batch.Head.ReplyBytes - records.Reply.KeptBytes);
+                records.Reply.Whole(_replay.Trace.Reply.Span);
+                _replay = null;
             }
             else
             {

@@ -126,6 +126,7 @@ internal static class Introspection
             "client" or "command" or "ping" or "echo" or "hello" or "auth" or "select" or "quit" or "reset" or "wait" or "asking"
                 or "readonly" or "readwrite" => "connection",
             "multi" or "exec" or "discard" or "watch" or "unwatch" => "transaction",
+            "script" when entry.Subcommands.Count == 0 => "scripting",
             var name => entry.Data?.Group ?? (entry.IsListing && name != "cluster" ? "keyspace" : null),
         };
         var (isAdmin, isFast) = (entry.Flags.Contains("admin"), entry.Flags.Contains("fast"));
@@ -135,6 +136,7 @@ internal static class Introspection
             (group!, entry.Data is not null && group != "keyspace"), ("pubsub", entry.Flags.Contains("pubsub")), ("admin", isAdmin),
             ("fast", isFast), ("slow", !isFast), ("dangerous", isAdmin || entry.Name is "keys" or "flushdb" or "flushall" or "info"),
             ("connection", group == "connection"), ("transaction", group == "transaction"),
+            ("scripting", group == "scripting" && entry.Data is null),
         ];
         return all.Where(static one => one.Applies).Select(static one => one.Name);
     }

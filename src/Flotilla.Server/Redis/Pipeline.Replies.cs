@@ -80,6 +80,11 @@ internal sealed partial class Pipeline
 
     private ValueTask SendAsync(in QueuedCommand command)
     {
+        if (command.Data.IsScript)
+        {
+            return ScriptRequests.ReplyAsync(_client, command.Reply);
+        }
+
         if (!command.IsValue)
         {
             _client.Reply.WriteEncoded(command.Reply.Span);

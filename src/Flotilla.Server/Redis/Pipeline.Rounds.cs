@@ -27,7 +27,7 @@ internal sealed partial class Pipeline
 
         foreach (ref readonly var command in Commands)
         {
-            if (command.Data.IsWrite || command.Way != Way.Piece || command.IsAnswered || command.Count > RedisBatch.MaxArguments
+            if (command.Data.IsLogged || command.Way != Way.Piece || command.IsAnswered || command.Count > RedisBatch.MaxArguments
                 || (_client.Served.Gate is not null && !_client.HasRights(in command)))
             {
                 return default;

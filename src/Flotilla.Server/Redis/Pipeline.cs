@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft.Membership;
+using Flotilla.Scripts;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
 using Flotilla.Topology;
@@ -61,7 +62,7 @@ internal sealed partial class Pipeline
     }
 
     /// <summary>Adds a command, or returns false if it is neither about records nor a message.</summary>
-    public bool TryAdd(RedisCommand entry, RespCommand command)
+    public bool TryAdd(RedisCommand entry, RespCommand command, Script? script = null)
     {
         if (entry.Data is null)
         {
@@ -69,7 +70,7 @@ internal sealed partial class Pipeline
         }
 
         var slot = _client.SlotOf(entry, command);
-        var queued = new QueuedCommand(entry, command) { Slot = slot.GetValueOrDefault() };
+        var queued = new QueuedCommand(entry, command) { Slot = slot.GetValueOrDefault(), Script = script };
         var isLong = queued.Bytes > RedisBatch.MaxBytes;
         queued.Way = WayOf(in queued);
         if (isLong || slot is null)

@@ -36,7 +36,7 @@ internal sealed class Publishing(RedisClient client)
         }
 
         var alone = new Publishing(client);
-        alone.Add(command);
+        alone.Add(command[1], command[2]);
         return alone.PublishAsync();
     }
 
@@ -49,7 +49,7 @@ internal sealed class Publishing(RedisClient client)
         }
 
         _entry = entry;
-        Add(command);
+        Add(command[1], command[2]);
         return true;
     }
 
@@ -65,12 +65,15 @@ internal sealed class Publishing(RedisClient client)
         (_bytes, _work) = (0, 0);
     }
 
-    private static string? SizeRefusal(RedisClient client, RespCommand command) =>
-        client.Server.Options is var options && (command[1].Length > options.MaxKeyBytes || command[2].Length > options.MaxValueBytes)
-            ? $"ERR a channel may have {options.MaxKeyBytes} bytes and a message {options.MaxValueBytes}; nothing was published"
-            : null;
+    public void Add(ReadOnlyMemory<byte> channel, ReadOnlyMemory<byte> message)
+    {
+        _messages.Add(new ChannelMessage(channel, message));
+        _bytes += channel.Length + message.Length;
+        _work += client.Server.Subscribers.CountOf(channel) + client.Server.Subscribers.PatternCount;
+    }
 
-    private async ValueTask PublishAsync()
+    /// <summary>Publishes the messages without a reply, and returns how many subscribers each has reached.</summary>
+    public async ValueTask<int[]> SendAsync()
     {
         var subscribers = client.Server.Subscribers;
         if (EventLoop.Current is not null && (_work > QuickWork || subscribers.PatternCount > 0))
@@ -78,6 +81,18 @@ internal sealed class Publishing(RedisClient client)
             await Task.Yield();
         }
 
+        return client.Served.Broadcast is not { } all ? [.. _messages.Select(message => subscribers.Take(message, ISubscribers.Released))]
+            : client.Ends.IsCluster ? all.Publish(_messages)
+            : await all.PublishInOrderAsync(_messages);
+    }
+
+    private static string? SizeRefusal(RedisClient client, RespCommand command) =>
+        client.Server.Options is var options && (command[1].Length > options.MaxKeyBytes || command[2].Length > options.MaxValueBytes)
+            ? $"ERR a channel may have {options.MaxKeyBytes} bytes and a message {options.MaxValueBytes}; nothing was published"
+            : null;
+
+    private async ValueTask PublishAsync()
+    {
         // Each refusal is a reply, and a line of the audit log.
         while (Any && ConnectionCommands.Refuses(client, "publish", right: null))
         {
@@ -85,11 +100,7 @@ internal sealed class Publishing(RedisClient client)
             EndReply();
         }
 
-        int[] counts = !Any ? []
-            : client.Served.Broadcast is not { } all ? [.. _messages.Select(message => subscribers.Take(message, ISubscribers.Released))]
-            : client.Ends.IsCluster ? all.Publish(_messages)
-            : await all.PublishInOrderAsync(_messages);
-        foreach (var count in counts)
+        foreach (var count in Any ? await SendAsync() : [])
         {
             client.Reply.WriteInteger(count);
             EndReply();
@@ -102,12 +113,5 @@ internal sealed class Publishing(RedisClient client)
         {
             client.EndReply();
         }
-    }
-
-    private void Add(RespCommand command)
-    {
-        _messages.Add(new ChannelMessage(command[1], command[2]));
-        _bytes += command.Bytes;
-        _work += client.Server.Subscribers.CountOf(command[1]) + client.Server.Subscribers.PatternCount;
     }
 }

@@ -1,3 +1,4 @@
+using Flotilla.Scripts;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
 using Flotilla.Topology;
@@ -14,7 +15,7 @@ internal enum Way : byte
     /// <summary>In a piece of its own, because it may be refused.</summary>
     Alone,
 
-    /// <summary>While the client has nothing else under way, with memory for the longest reply.</summary>
+    /// <summary>While the client has nothing else under way, with memory for the longest reply, and with the text of its script.</summary>
     Long,
 
     /// <summary>As one of the <see cref="PlainRequests"/>.</summary>
@@ -34,6 +35,9 @@ internal struct QueuedCommand(RedisCommand entry, RespCommand command)
     public int SplitAt { get; init; }
 
     public Slot Slot { get; init; }
+
+    /// <summary>What it runs, if it is <c>EVAL</c> or one of its forms.</summary>
+    public Script? Script { get; init; }
 
     public Way Way { get; set; }
 
@@ -77,7 +81,7 @@ internal struct QueuedCommand(RedisCommand entry, RespCommand command)
     {
         var arguments = new ReadOnlyMemory<byte>[Count];
         CopyTo(arguments);
-        return arguments;
+        return Way == Way.Long ? ScriptRequests.WithText(arguments, Data, Script) : arguments;
     }
 
     public readonly void CopyTo(Span<ReadOnlyMemory<byte>> arguments)

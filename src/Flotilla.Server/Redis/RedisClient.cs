@@ -312,6 +312,9 @@ internal sealed partial class RedisClient : IDisposable
         }
 
         refusal ??= Refusal(entry!, command);
+        (var script, refusal) = refusal is null && !Transaction.IsOpen && entry!.Data is { IsScript: true } form
+            ? await ScriptRequests.AdmitAsync(this, form, command)
+            : (null, refusal);
         var isAlone = Transaction.IsOpen || refusal is not null;
         if (!isAlone && _pipeline.WouldBeHeldUpBy(entry!, command))
         {
@@ -319,7 +322,7 @@ internal sealed partial class RedisClient : IDisposable
         }
 
         var hasRun = !isAlone && entry!.Data is { MayBlock: true } && await TryRunBlockingAsync(entry, command);
-        if (!hasRun && (isAlone || !_pipeline.TryAdd(entry!, command)))
+        if (!hasRun && (isAlone || !_pipeline.TryAdd(entry!, command, script)))
         {
             await FinishPipelineAsync();
             await RunAloneAsync(entry, command, refusal);

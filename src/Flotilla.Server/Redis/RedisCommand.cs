@@ -31,7 +31,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
         RedisCommand[] all =
         [
             .. ConnectionCommands.All, ClientCommands.Client, .. ServerCommands.All, Introspection.Command, InfoCommand.Info,
-            .. ClusterCommands.All, .. ListingCommands.All, .. Transaction.All, .. Subscriptions.All,
+            .. ClusterCommands.All, .. ListingCommands.All, .. Transaction.All, .. Subscriptions.All, ScriptRequests.Command,
             .. InspectionCommands.All, .. named.Select(Of),
         ];
         All = [.. all.OrderBy(static command => command.Name, StringComparer.Ordinal)];
@@ -57,7 +57,8 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
         : Flags.Contains("write") || Name == "exec" ? CommandClass.Write : CommandClass.Other;
 
     /// <summary>It asks shards, so it may have to wait for one.</summary>
-    public bool AsksShards => Class != CommandClass.Other || IsListing || Name is "watch" or "wait";
+    public bool AsksShards =>
+        Class != CommandClass.Other || IsListing || Name is "watch" or "wait" or "script|load" or "script|exists" or "script|flush";
 
     /// <summary>It is served while the node loads its data.</summary>
     public bool IsServedWhileLoading => Flags.Contains("loading");

@@ -33,6 +33,7 @@ public sealed partial class RedisServer : IAsyncDisposable
     {
         Options = options;
         Intake = new Intake(options);
+        Scripts = new KnownScripts(options.Scripts);
         _log = loggers.CreateLogger<RedisServer>();
         Connections = new ConnectionLimit("redis", 1, options.MaxConnections, _log, keepsIdle: true);
         Metrics = new RedisMetrics(options.MetricsScope ?? this, () => Clients.Values, Connections.Most);
@@ -64,6 +65,8 @@ public sealed partial class RedisServer : IAsyncDisposable
     internal long Accepted => Volatile.Read(ref _lastId);
 
     internal RedisServerOptions Options { get; }
+
+    internal KnownScripts Scripts { get; }
 
     /// <summary>The requests under way, and their memory.</summary>
     internal Intake Intake { get; }

@@ -2,6 +2,7 @@ using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
 using Flotilla.Machines.Sockets;
 using Flotilla.Node.Access;
+using Flotilla.Scripts;
 using Flotilla.Shards.Redis;
 
 namespace Flotilla.Server.Redis;
@@ -20,6 +21,9 @@ public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(li
 
     /// <summary>Database 0 at <see cref="Listen"/>, unless a user has its own. Null, the default, for the sharded key space.</summary>
     public RedisDatabase? Database { get; init; }
+
+    /// <summary>Compiles scripts. A node shares it with its replicas.</summary>
+    public ScriptEngine Scripts { get; init; } = new();
 
     /// <summary>If another process uses a port, do without it instead of failing.</summary>
     public bool IfFree { get; init; }

@@ -116,6 +116,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         }
 
         (piece.Bytes, piece.Flags) = (piece.Bytes + command.Bytes, piece.Flags | command.Data.Flags);
+        piece.HasScripts |= command.Data.IsScript;
         piece.Room = command.Way == Way.Long ? RedisBatch.MaxReplyBytes : Math.Min(piece.Room + room, RedisBatch.MaxReplyBytes);
         return last;
     }
@@ -127,8 +128,9 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
     private Command RequestOf(in Piece piece, in QueuedCommand first)
     {
         var room = Math.Max(piece.Room, RequestMemory.Small / _pieces.Count);
+        var head = client.HeadOf(BatchForm.Piece, room) with { Rights = piece.HasScripts ? ScriptRequests.RightsOf(client) : default };
         return (piece.Several is null ? PlainRequests.Of(client, in first) : null)
-            ?? RedisBatch.Of(piece.Several ?? [first.Arguments()], [], client.HeadOf(BatchForm.Piece, room));
+            ?? RedisBatch.Of(piece.Several ?? [first.Arguments()], [], head);
     }
 
     private void Take(ref QueuedCommand command, ref Piece piece, CommandKind kind, in Answer answer, bool isFirst)
@@ -189,6 +191,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         public int First;
         public List<ReadOnlyMemory<byte>[]>? Several; // null for one command
         public DataFlags Flags;
+        public bool HasScripts;
         public int Bytes;
         public int Room;
         public ReadOnlyMemory<byte> Replies; // those that are not taken yet

@@ -2,6 +2,7 @@ using System.Collections;
 using System.Globalization;
 using Flotilla.Node;
 using Flotilla.Raft.Membership;
+using Flotilla.Scripts;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
 using Flotilla.Topology;
@@ -22,7 +23,7 @@ internal sealed class Transaction
 {
     private static readonly byte[] Exists = "EXISTS"u8.ToArray();
 
-    private readonly List<(RedisCommand Entry, DataCommand? Data, RespCommand Command)> _commands = [];
+    private readonly List<Kept> _commands = [];
     private readonly List<(ReadOnlyMemory<byte> Key, Version Version)> _watched = [];
     private bool _isAborted; // A command was refused, so EXEC answers an error.
     private bool _isUnguarded; // It is not known whether a watched record has changed, so EXEC answers as if one had.
@@ -74,7 +75,7 @@ internal sealed class Transaction
 
         if (!_isAborted)
         {
-            _commands.Add((entry, data, command));
+            _commands.Add(new Kept(entry, data, command));
         }
 
         return null;
@@ -98,7 +99,7 @@ internal sealed class Transaction
     {
         var isTransient = RedisErrors.IsTransient(word);
         var breaksWatch = (!IsOpen && entry?.Name is "watch") || (_watched.Count > 0 && (isTransient || word is "NOPERM" or "NOAUTH"));
-        if (breaksWatch && !IsOpen && word is "MOVED")
+        if (breaksWatch && !IsOpen && word is "MOVED" && entry?.Data is not { IsScript: true }) // A script can make up any error.
         {
             (_movedSlots ??= new BitArray(Slot.Count))[int.Parse(error.Split(' ')[1], CultureInfo.InvariantCulture)] = true;
         }
@@ -230,6 +231,7 @@ internal sealed class Transaction
             return;
         }
 
+        await AdmitScriptsAsync(client, commands);
         var data = Array.FindAll(commands, static one => one.Data is not null);
         var keyed = Array.FindAll(data, static one => one.Data!.KeysIn(one.Command).Count > 0);
         var slots = (keyed.Length > 0 ? keyed : data).Select(one => client.SlotOf(one.Data!, one.Command))
@@ -246,8 +248,7 @@ internal sealed class Transaction
             return;
         }
 
-        var arguments = Array.ConvertAll(data, static one => DataRequests.ArgumentsOf(one.Command));
-        if ((slots is [{ } slot] ? await TryRunAsync(client, slot, arguments, watched) : []) is not { } replies)
+        if ((slots is [{ } slot] ? await TryRunAsync(client, slot, data, watched) : []) is not { } replies)
         {
             return;
         }
@@ -255,9 +256,13 @@ internal sealed class Transaction
         client.Reply.WriteArrayHeader(commands.Length);
         var next = 0;
         transaction.IsRunning = true;
-        foreach (var (entry, ran, kept) in commands)
+        foreach (var (entry, ran, kept, script, error) in commands)
         {
-            if (ran is not null)
+            if (script is not null || error is not null)
+            {
+                await (error is null ? ScriptRequests.ReplyAsync(client, replies[next++]) : client.Fail(error));
+            }
+            else if (ran is not null)
             {
                 client.Reply.WriteEncoded(replies[next++].Span);
             }
@@ -272,19 +277,49 @@ internal sealed class Transaction
         transaction.IsRunning = false;
     }
 
+    // A script that is unknown or wrong gets its error, and the other commands run without it.
+    private static async ValueTask AdmitScriptsAsync(RedisClient client, Kept[] commands)
+    {
+        for (var i = 0; i < commands.Length; i++)
+        {
+            if (commands[i].Data is { IsScript: true } form)
+            {
+                var (script, error) = await ScriptRequests.AdmitAsync(client, form, commands[i].Command);
+                commands[i] = commands[i] with { Data = script is null ? null : form, Script = script, Error = error };
+            }
+            else if (commands[i].Entry.Name == "script|load")
+            {
+                _ = await client.Server.Scripts.AddAsync(client, commands[i].Command[2], isLoaded: false); // A later command may use it.
+            }
+        }
+    }
+
     private static string Aborted(string error) =>
         "EXECABORT Transaction discarded because of: " + error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..];
 
     // Null if it has written the reply to EXEC, because the commands have not run.
     private static async ValueTask<IReadOnlyList<ReadOnlyMemory<byte>>?> TryRunAsync(
-        RedisClient client, Slot slot, ReadOnlyMemory<byte>[][] commands, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
+        RedisClient client, Slot slot, Kept[] data, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
     {
         var isEarlier = client.Database is null && client.LevelOf(slot) < FormatLevel.RedisDatabases;
         var head = client.HeadOf(isEarlier ? BatchForm.Earlier : BatchForm.Transaction);
+        head = Array.Exists(data, static one => one.Script is not null) ? head with { Rights = ScriptRequests.RightsOf(client) } : head;
 
         // Something must run to find out whether the records have changed.
-        commands = commands.Length > 0 ? commands : [[Exists, watched[0].Key[head.Prefix.Length..]]];
-        var answer = await DataRequests.ExecuteAsync(client, RedisBatch.Of(commands, watched, head));
+        var commands = data.Length > 0 ? Array.ConvertAll(data, static one => DataRequests.ArgumentsOf(one.Command))
+            : [[Exists, watched[0].Key[head.Prefix.Length..]]];
+        var answer = await client.Served.Gateway.ExecuteAsync(RedisBatch.Of(commands, watched, head), client.Options);
+        if (answer.Result is { Code: ResultCode.Ok, Value.IsEmpty: true })
+        {
+            // It has not run, perhaps because the leader does not know a script.
+            foreach (var (i, first) in data.Index().DistinctBy(static one => one.Item.Script))
+            {
+                commands[i] = ScriptRequests.WithText(commands[i], first.Data!, first.Script);
+            }
+
+            answer = await DataRequests.ExecuteAsync(client, RedisBatch.Of(commands, watched, head));
+        }
+
         if (answer.Result.Code == ResultCode.VersionMismatch)
         {
             client.Reply.WriteNullArray();
@@ -297,4 +332,7 @@ internal sealed class Transaction
 
         return answer.Result.Code == ResultCode.Ok ? RedisBatch.RepliesOf(answer.Result) : null;
     }
+
+    private readonly record struct Kept(
+        RedisCommand Entry, DataCommand? Data, RespCommand Command, Script? Script = null, string? Error = null);
 }

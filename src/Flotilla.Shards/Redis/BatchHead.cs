@@ -22,4 +22,11 @@ public enum BatchForm : byte
 /// <param name="ReplyBytes">The most bytes of their replies, for which the sender has memory.</param>
 /// <param name="IsResp2">Replies take the shapes for a client of that protocol (<see cref="ReplyWriter.IsResp2"/>).</param>
 public readonly record struct BatchHead(
-    BatchForm Form, ReadOnlyMemory<byte> Prefix, int ReplyBytes = RedisBatch.MaxReplyBytes, bool IsResp2 = false);
+    BatchForm Form, ReadOnlyMemory<byte> Prefix, int ReplyBytes = RedisBatch.MaxReplyBytes, bool IsResp2 = false)
+{
+    /// <summary>A command is a script, or the trace of one.</summary>
+    public bool HasScripts { get; init; }
+
+    /// <summary>The <see cref="Scripting.ScriptRights"/> for its scripts.</summary>
+    public ReadOnlyMemory<byte> Rights { get; init; }
+}

@@ -44,7 +44,7 @@ public enum Joining
 /// <summary>A Redis command for records. It depends only on its arguments, the records and the time.</summary>
 public sealed record DataCommand : CommandSpec
 {
-    private static readonly CommandTable<DataCommand> Table = new(DataCommands.All);
+    private static readonly CommandTable<DataCommand> Table = new(DataCommands.All.Concat(DataCommands.OfNodes));
 
     internal DataCommand(string name, int arity, DataFlags flags, (int First, int Last, int Step) keys, Action<DataRun> run)
         : base(name, arity) => (Flags, FirstKey, LastKey, KeyStep, Run) = (flags, keys.First, keys.Last, keys.Step, run);
@@ -60,6 +60,12 @@ public sealed record DataCommand : CommandSpec
 
     /// <summary>See <see cref="DataFlags.Blocks"/>.</summary>
     public bool MayBlock => (Flags & DataFlags.Blocks) != DataFlags.None;
+
+    /// <summary>It is <c>EVAL</c> or one of its forms.</summary>
+    public bool IsScript { get; init; }
+
+    /// <summary>It goes to the leader and into the log. A script does so even if it only reads.</summary>
+    public bool IsLogged => IsWrite || IsScript;
 
     /// <summary>Its category in Redis, such as <c>hash</c>.</summary>
     public string Group { get; init; } = "";

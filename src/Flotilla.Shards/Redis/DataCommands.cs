@@ -19,6 +19,7 @@ internal static partial class DataCommands
 
     public static IReadOnlyList<DataCommand> All { get; } =
     [
+        .. In(ScriptingGroup, Evals, FormatLevel.Collections),
         .. In("string", Strings),
         .. In("keyspace", Keys),
         .. In("hash", Hashes),

@@ -10,16 +10,23 @@ internal static class DatabaseCommands
 
     public static void Keys(DataRun call)
     {
-        var (keys, pattern) = (call.Records.AllKeys(), call[1]);
+        if (TryMatch(call, call[1], out var keys))
+        {
+            call.Reply.Array(keys.Count);
+            keys.ForEach(key => call.Reply.Bytes(key.Span));
+        }
+    }
+
+    public static bool TryMatch(DataRun call, ReadOnlyMemory<byte> pattern, out List<ReadOnlyMemory<byte>> keys)
+    {
+        keys = call.Records.AllKeys();
         if (keys.Sum(static key => key.Length + 1L) * (pattern.Length - Glob.PrefixOf(pattern).Length) > MaxMatchSteps)
         {
-            _ = call.Fail("ERR this pattern would take too long inside a transaction");
-            return;
+            return call.Fail("ERR this pattern would take too long inside a transaction");
         }
 
         keys.RemoveAll(key => !Glob.Matches(pattern.Span, key.Span));
-        call.Reply.Array(keys.Count);
-        keys.ForEach(key => call.Reply.Bytes(key.Span));
+        return true;
     }
 
     public static void Flush(DataRun call)

@@ -1,4 +1,5 @@
 using Flotilla.Raft.Membership;
+using Flotilla.Shards.Scripting;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
@@ -15,7 +16,8 @@ namespace Flotilla.Shards.Redis;
 /// <see cref="FormatLevel.WholeTransactions"/> it loses its later commands or its long replies instead.</para>
 /// <code>
 /// batch    = [head]   watched:varint   watched × (key:bytes  version)   command …  (1 or more, to the end)
-/// head     = 0:u8  0:u8   form:u8 (BatchForm, not 0)   prefix:bytes   replyBytes:varint   isResp2:u8      since format level 8
+/// head     = 0:u8  0:u8   form:u8 (BatchForm, not 0)   prefix:bytes   replyBytes:varint   flags:u8   [rights:bytes]
+///            since format level 8; flags: 1 for RESP2, 2 for scripts, which have rights
 /// command  = arguments:varint   arguments × bytes              the first is the name
 /// replies  = (reply:bytes  [found:varint]) …                   found: only of a piece; a reply is empty if it was not kept
 /// </code>
@@ -70,7 +72,8 @@ public static class RedisBatch
         ArgumentNullException.ThrowIfNull(commands);
         ArgumentNullException.ThrowIfNull(watched);
         var key = RedisDatabase.KeyOf(head.Prefix, FirstKeyOf(commands) ?? (head.Prefix.IsEmpty ? NoKey : default));
-        var kind = head.Form == BatchForm.Piece && commands.All(static one => DataCommand.Find(one[0].Span) is { IsWrite: false })
+        head = head with { HasScripts = commands.Any(static one => one.Count > 0 && DataCommand.Find(one[0].Span) is { IsScript: true }) };
+        var kind = head.Form == BatchForm.Piece && commands.All(static one => DataCommand.Find(one[0].Span) is { IsLogged: false })
             ? CommandKind.RedisRead
             : CommandKind.RedisBatch;
         return new Command(kind, key, RedisBatchCodec.Encode(head, commands, watched), default, 0, 0);
@@ -166,7 +169,8 @@ public static class RedisBatch
         var (form, prefix, _, _) = decoded.Head;
         if ((form != BatchForm.Earlier && batch.WriteIdentity is WriteIdentity.ByKey)
             || (!prefix.IsEmpty && decoded.Commands.Count(static one => one.Command.IsOfDatabase) > MaxOfDatabase)
-            || (batch.IsRead && (form != BatchForm.Piece || decoded.Commands.Any(static one => one.Command.IsWrite))))
+            || decoded.Commands.Any(static one => one.Command.Name == ScriptTrace.Name)
+            || (batch.IsRead && (form != BatchForm.Piece || decoded.Commands.Any(static one => one.Command.IsLogged))))
         {
             return ResultCode.BadRequest;
         }

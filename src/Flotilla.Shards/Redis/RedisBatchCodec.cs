@@ -1,3 +1,4 @@
+using Flotilla.Shards.Scripting;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Redis;
@@ -17,7 +18,7 @@ public readonly record struct DecodedBatch(
     /// <summary>The keys of the records that the commands name. One that works on the whole database names its prefix.</summary>
     public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> Keys()
     {
-        foreach (var (command, arguments) in Commands)
+        foreach (var (command, arguments) in Head.HasScripts ? Commands.SelectMany(ScriptTrace.Expand) : Commands)
         {
             foreach (var key in command.IsOfDatabase ? [default] : command.KeysOf(arguments))
             {
@@ -32,9 +33,18 @@ internal static class RedisBatchCodec
 {
     private const int MinWatchedBytes = 1 + 1 + 4; // a key of one byte, and four numbers
     private const int FormAt = 2;
+    private const int Resp2Flag = 1;
+    private const int ScriptsFlag = 2;
 
     /// <summary>The form of a batch, without a look at the rest.</summary>
     public static BatchForm FormOf(ReadOnlySpan<byte> batch) => batch is [0, 0, var form, ..] ? (BatchForm)form : BatchForm.Earlier;
+
+    /// <summary>The head of a valid batch, likewise.</summary>
+    public static BatchHead HeadOf(ReadOnlyMemory<byte> batch)
+    {
+        var reader = new EncodedReader<MalformedPayloadException>(batch);
+        return ReadHead(ref reader, FormOf(batch.Span));
+    }
 
     /// <summary>A copy of a transaction, as <see cref="BatchForm.Spoilt"/>.</summary>
     public static byte[] Spoil(ReadOnlySpan<byte> batch) => [.. batch[..FormAt], (byte)BatchForm.Spoilt, .. batch[(FormAt + 1)..]];
@@ -45,7 +55,8 @@ internal static class RedisBatchCodec
         IReadOnlyList<IReadOnlyList<ReadOnlyMemory<byte>>> commands, IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> watched)
     {
         var size = Encoded.VarintSize((uint)watched.Count) + (head.Form == BatchForm.Earlier ? 0
-            : FormAt + 1 + Encoded.BytesSize(head.Prefix.Length) + Encoded.VarintSize((uint)head.ReplyBytes) + 1);
+            : FormAt + 1 + Encoded.BytesSize(head.Prefix.Length) + Encoded.VarintSize((uint)head.ReplyBytes) + 1
+                + (head.HasScripts ? Encoded.BytesSize(head.Rights.Length) : 0));
         foreach (var (key, version) in watched)
         {
             size = checked(size + Encoded.BytesSize(key.Length) + VersionEncoding.SizeOf(version));
@@ -61,7 +72,8 @@ internal static class RedisBatchCodec
         {
             bytes[FormAt] = (byte)head.Form;
             at = Encoded.WriteVarint(bytes, Encoded.WriteBytes(bytes, FormAt + 1, head.Prefix.Span), (uint)head.ReplyBytes);
-            bytes[at++] = head.IsResp2 ? (byte)1 : (byte)0;
+            bytes[at++] = (byte)((head.IsResp2 ? Resp2Flag : 0) | (head.HasScripts ? ScriptsFlag : 0));
+            at = head.HasScripts ? Encoded.WriteBytes(bytes, at, head.Rights.Span) : at;
         }
 
         at = Encoded.WriteVarint(bytes, at, (uint)watched.Count);
@@ -100,15 +112,7 @@ internal static class RedisBatchCodec
         List<(DataCommand, ReadOnlyMemory<byte>[])>? commands)
     {
         var reader = new EncodedReader<MalformedPayloadException>(batch);
-        var head = new BatchHead(FormOf(batch.Span), default);
-        if (head.Form != BatchForm.Earlier)
-        {
-            _ = reader.Take(FormAt + 1);
-            head = new BatchHead(head.Form, reader.Bytes(), reader.Int32(1, RedisBatch.MaxReplyBytes), IsResp2: reader.Int32(0, 1) == 1);
-            reader.Require(head.Form <= BatchForm.Spoilt, "there is no such form of a Redis batch");
-            reader.Require(RedisDatabase.PrefixLength(head.Prefix.Span) == head.Prefix.Length, "there is no such Redis database");
-        }
-
+        var head = ReadHead(ref reader, FormOf(batch.Span));
         for (var left = reader.Int32(0, reader.Remaining / MinWatchedBytes); left > 0; left--)
         {
             var key = reader.Bytes();
@@ -129,6 +133,22 @@ internal static class RedisBatchCodec
         }
         while (reader.Remaining > 0);
         return head;
+    }
+
+    private static BatchHead ReadHead(ref EncodedReader<MalformedPayloadException> reader, BatchForm form)
+    {
+        if (form == BatchForm.Earlier)
+        {
+            return new BatchHead(form, default);
+        }
+
+        _ = reader.Take(FormAt + 1);
+        var (prefix, replyBytes) = (reader.Bytes(), reader.Int32(1, RedisBatch.MaxReplyBytes));
+        var flags = reader.Int32(0, Resp2Flag | ScriptsFlag);
+        reader.Require(form <= BatchForm.Spoilt, "there is no such form of a Redis batch");
+        reader.Require(RedisDatabase.PrefixLength(prefix.Span) == prefix.Length, "there is no such Redis database");
+        var head = new BatchHead(form, prefix, replyBytes, IsResp2: (flags & Resp2Flag) != 0);
+        return (flags & ScriptsFlag) == 0 ? head : head with { HasScripts = true, Rights = reader.Bytes() };
     }
 
     private static DataCommand ReadCommand(

@@ -57,6 +57,9 @@ internal sealed class ReplyWriter
 
     public void Clear() => (_end, KeptBytes) = (0, 0);
 
+    /// <summary>A reply that is encoded already.</summary>
+    public void Whole(ReadOnlySpan<byte> reply) => Append(reply);
+
     public void Ok() => Append("+OK\r\n"u8);
 
     public void Null() => Append("_\r\n"u8);

@@ -21,6 +21,9 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
 
     public required long NowMs { get; init; }
 
+    /// <summary>Records that have expired by then are missing. It is after <see cref="NowMs"/> only for scripts.</summary>
+    public long LogTimeMs { get => Math.Max(field, NowMs); init; }
+
     public required int MaxValueBytes { get; init; }
 
     /// <summary>What the records get. No other workspace whose changes are decided has the same.</summary>
@@ -38,7 +41,10 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
     public ReplyWriter Reply => Call.Reply;
 
     /// <summary>What must be in memory together, for the last command to get further, and for the changes to be decided.</summary>
-    public IEnumerable<ReadOnlyMemory<byte>> Needed => changes.StoredKeys.Concat(_needed ?? []).Concat(StoredKeys ?? []);
+    public IEnumerable<ReadOnlyMemory<byte>> Needed => changes.StoredKeys.Concat(Lacking).Concat(StoredKeys ?? []);
+
+    /// <summary>The part of it for the last command.</summary>
+    public IEnumerable<ReadOnlyMemory<byte>> Lacking => _needed ?? [];
 
     /// <summary>The bytes that all commands have written, also if a later one has replaced them.</summary>
     public long WrittenBytes { get; private set; }
@@ -71,7 +77,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
 
     public bool TryFind(ReadOnlyMemory<byte> key, out Record record)
     {
-        var isThere = changes.TryFind(Fetched(key), NowMs, out record);
+        var isThere = changes.TryFind(Fetched(key), LogTimeMs, out record);
         (Found, _touchedBytes) = isThere ? (Found + 1, _touchedBytes + record.Value.Length) : (Found, _touchedBytes);
         return isThere;
     }
@@ -85,7 +91,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
 
     public List<ReadOnlyMemory<byte>> AllKeys()
     {
-        var keys = changes.KeysOf(Prefix, StoredKeys!, NowMs);
+        var keys = changes.KeysOf(Prefix, StoredKeys!, LogTimeMs);
         LastWork += (changes.Count + keys.Sum(static key => (long)key.Length)) * Work.OfCommand;
         return keys.ConvertAll(key => key[Prefix.Length..]);
     }
@@ -131,7 +137,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
     // The same value is written when only the expiry changes. The state machine drops the pages of a record that has expired.
     private void DropPages(ReadOnlyMemory<byte> key, ReadOnlySpan<byte> next)
     {
-        if ((changes.Count > 0 || store.HasHidden) && changes.TryFind(key, NowMs, out var old)
+        if ((changes.Count > 0 || store.HasHidden) && changes.TryFind(key, LogTimeMs, out var old)
             && Garbage.Of(old.Value) is { } garbage && !old.Value.Span.SequenceEqual(next))
         {
             PutHidden(garbage.Key, garbage.Value, NowMs + 1, isNew: true);

@@ -31,6 +31,9 @@ public sealed record MemoryBudget(long HeapBytes)
     /// <summary>The limit for requests and answers under way with clients.</summary>
     public long RequestBytes => AtMost(256L << 20, 8);
 
+    /// <summary>What the running Lua scripts may allocate.</summary>
+    public long ScriptBytes => AtMost(Scripts.ScriptEngine.DefaultMemoryBytes, 8);
+
     /// <summary>
     /// The limit for messages that wait for one peer: twice the bytes that Raft has in flight to it. With less, the queue would
     /// drop messages that Raft has just sent again, and nothing would arrive.

@@ -1,0 +1,28 @@
+using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Scripts;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Server;
+
+/// <summary>Gives the Lua engine the limits, the clock and the log of its node.</summary>
+internal static partial class NodeScripts
+{
+    private static readonly LogLevel[] Levels = [LogLevel.Trace, LogLevel.Debug, LogLevel.Information, LogLevel.Warning];
+
+    public static ScriptEngine EngineOf(NodeOptions options, ILoggerFactory loggers)
+    {
+        var (machine, log) = (Machine.Current, loggers.CreateLogger<ScriptEngine>());
+        var began = machine.GetTimestamp();
+        return new ScriptEngine
+        {
+            TimeLimitMs = (int)options.ScriptTimeout.TotalMilliseconds,
+            MemoryBytes = MemoryBudget.OfProcess.ScriptBytes,
+            ClockMs = () => machine.GetElapsedTime(began).TotalMilliseconds,
+            Log = (level, text) => ScriptSays(log, Levels[level], text),
+        };
+    }
+
+    [LoggerMessage(EventId = 1090, Message = "A script says: {Text}")]
+    private static partial void ScriptSays(ILogger logger, LogLevel level, string text);
+}

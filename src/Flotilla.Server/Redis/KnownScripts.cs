@@ -1,0 +1,141 @@
+using System.Text;
+using Flotilla.Scripts;
+using Flotilla.Shards;
+using Flotilla.Shards.Scripting;
+
+namespace Flotilla.Server.Redis;
+
+/// <summary>What this node knows of the <see cref="StoredScripts"/>. Thread-safe.</summary>
+/// <remarks>
+/// It trusts its knowledge for a short lease, and then compares the generation. <c>SCRIPT FLUSH</c> waits as long. While the stored
+/// scripts can't be reached, known ones and <c>EVAL</c> go on working.
+/// </remarks>
+internal sealed class KnownScripts(ScriptEngine engine)
+{
+    public const string NoScript = "NOSCRIPT No matching script. Please use EVAL.";
+
+    private const int LeaseMs = 250;
+    private const int OptionalTimeoutMs = 500;
+    private const int AfterFailureMs = 5000;
+    private const int MaxKnown = 10_000;
+
+    private readonly Lock _lock = new();
+    private readonly HashSet<string> _known = new(StringComparer.Ordinal);
+    private readonly long _began = Machine.Current.GetTimestamp();
+    private string _generation = "";
+    private double _leaseEndMs;
+    private double _retryAtMs;
+
+    private double NowMs => Machine.Current.GetElapsedTime(_began).TotalMilliseconds;
+
+    /// <summary>The script with a SHA-1, or the error.</summary>
+    public async ValueTask<(Script? Script, string? Error)> FindAsync(RedisClient client, ReadOnlyMemory<byte> name)
+    {
+        if (name.Length != Script.ShaLength)
+        {
+            return (null, NoScript);
+        }
+
+        var sha = Encoding.Latin1.GetString(name.Span).ToLowerInvariant();
+        if (await RecallAsync(client, sha) is { } known)
+        {
+            return (known, null);
+        }
+
+        var (fields, error) = await AskAsync(client, StoredScripts.Read(sha), isOptional: false);
+        var found = fields.FindLastIndex(text => !text.IsEmpty && Script.ShaOf(text.Span) == sha);
+        return found > 0 ? Remember(await CompileAsync(fields[found])) : (null, error ?? NoScript);
+    }
+
+    /// <summary>Compiles and stores a script. For <c>EVAL</c>, which does not load it, the storing may fail.</summary>
+    public async ValueTask<(Script? Script, string? Error)> AddAsync(RedisClient client, ReadOnlyMemory<byte> text, bool isLoaded)
+    {
+        if (!isLoaded && await RecallAsync(client, Script.ShaOf(text.Span)) is { } known)
+        {
+            return (known, null);
+        }
+
+        var compiled = await CompileAsync(text);
+        if (compiled.Script is { } script && (isLoaded || NowMs >= _retryAtMs))
+        {
+            var write = StoredScripts.Write(script, isLoaded, $"{Machine.Current.Random.NextInt64():x}");
+            var (_, error) = await AskAsync(client, write, isOptional: !isLoaded);
+            compiled = isLoaded && error is not null ? (null, error) : compiled;
+        }
+
+        return Remember(compiled);
+    }
+
+    /// <summary>Removes all scripts of the cluster, or returns the error.</summary>
+    public async ValueTask<string?> FlushAsync(RedisClient client)
+    {
+        var (_, error) = await AskAsync(client, StoredScripts.Flush(), isOptional: false);
+        await Machine.Current.Delay(LeaseMs);
+        return error;
+    }
+
+    private async ValueTask<(Script? Script, string? Error)> CompileAsync(ReadOnlyMemory<byte> text)
+    {
+        await Task.Yield(); // It may take too long for a loop.
+        return engine.Compile(text.Span, out var error) is { } script ? (script, null) : (null, error);
+    }
+
+    private (Script? Script, string? Error) Remember((Script? Script, string? Error) compiled)
+    {
+        lock (_lock)
+        {
+            if (_known.Count >= MaxKnown)
+            {
+                _known.RemoveWhere(sha => !engine.Has(sha));
+            }
+
+            _ = compiled.Script is { } script && _known.Add(script.Sha);
+            return compiled;
+        }
+    }
+
+    private async ValueTask<Script?> RecallAsync(RedisClient client, string sha)
+    {
+        if (NowMs >= Math.Max(_leaseEndMs, _retryAtMs) && Knows(sha))
+        {
+            _ = await AskAsync(client, StoredScripts.Read(null), isOptional: true);
+        }
+
+        return Knows(sha) ? engine.Find(sha) : null;
+    }
+
+    private bool Knows(string sha)
+    {
+        lock (_lock)
+        {
+            return _known.Contains(sha);
+        }
+    }
+
+    private async ValueTask<(List<ReadOnlyMemory<byte>> Fields, string? Error)> AskAsync(
+        RedisClient client, Command request, bool isOptional)
+    {
+        var (askedMs, options) = (NowMs, isOptional ? client.Options with { TimeoutMs = OptionalTimeoutMs } : client.Options);
+        var answer = await client.Served.Gateway.ExecuteAsync(request, options);
+        if (answer.Result.Code != ResultCode.Ok)
+        {
+            _retryAtMs = NowMs + AfterFailureMs;
+            return ([], RedisErrors.Of(in answer));
+        }
+
+        // A flush that found nothing has no stored reply for its retry.
+        var fields = answer.Result.Value.IsEmpty ? [] : StoredScripts.FieldsOf(in request, answer.Result);
+        var generation = Encoding.ASCII.GetString(fields.FirstOrDefault().Span);
+        lock (_lock)
+        {
+            if (generation != _generation)
+            {
+                _known.Clear();
+            }
+
+            (_generation, _leaseEndMs, _retryAtMs) = (generation, askedMs + LeaseMs, 0);
+        }
+
+        return (fields, null);
+    }
+}

@@ -1,0 +1,126 @@
+using System.Text;
+using Flotilla.Scripts;
+using Flotilla.Shards.Redis;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Scripting;
+
+/// <summary>Checks and runs the commands of one script at the leader, and collects its <see cref="ScriptTrace"/>.</summary>
+internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOptions options) : IScriptHost
+{
+    private const int MaxMessages = 10_000;
+    private const long MicrosecondsPerSecond = 1_000_000;
+    private const string NoRight = "ERR ACL failure in script: No permissions to access a key";
+    private const string OtherSlot = "ERR Script attempted to access keys that do not hash to the same slot. Declare a key and give all "
+        + "one hash tag, or use a database, where any keys go together: SELECT 1, or --resp-database";
+
+    private readonly EncodedWriter _calls = new(256);
+    private readonly EncodedWriter _reply = new(32);
+    private StableHash _digest = new(0);
+    private int _messages;
+
+    /// <summary>See <see cref="ScriptRights"/>.</summary>
+    public required ReadOnlyMemory<byte> Rights { get; init; }
+
+    public required bool MayWrite { get; init; }
+
+    /// <summary>What <c>TIME</c> answers.</summary>
+    public required long NowMicroseconds { get; init; }
+
+    /// <summary>The room for its trace in the log entry.</summary>
+    public required int MaxTraceBytes { get; init; }
+
+    public long HeldBytes => changes.Bytes + (2L * TraceBytes);
+
+    /// <summary>Why the script must be stopped; null if it need not.</summary>
+    public string? Exceeded =>
+        TraceBytes > MaxTraceBytes ? "its commands, messages and reply exceed the limit of 4 MiB"
+        : changes.Bytes > RedisBatch.MaxWrittenBytes ? "its writes exceed the limit of 16 MiB"
+        : _messages > MaxMessages ? $"its messages exceed the limit of {MaxMessages}"
+        : null;
+
+    private int TraceBytes => ScriptTrace.FrameBytes + _calls.Length + _reply.Length;
+
+    public bool TryCall(ReadOnlyMemory<byte>[] command, bool isResp2, out ReadOnlyMemory<byte> reply)
+    {
+        reply = default;
+        var known = ScriptCommands.Find(command[0].Span);
+        if ((known is null ? ScriptCommands.RefusalOf(command[0]) : RefusalOf(known, command)) is { } refusal)
+        {
+            reply = Encoding.ASCII.GetBytes($"-{refusal}\r\n");
+            return true;
+        }
+
+        var call = new ScriptCall(known!, command, isResp2);
+        if (!call.TryRun(records, changes))
+        {
+            return false;
+        }
+
+        Note(in call);
+        reply = records.Reply.Last;
+        return Exceeded is null;
+    }
+
+    public bool? Allows(ReadOnlyMemory<byte>[] command) =>
+        ScriptCommands.Find(command[0].Span) is { } known && known.Accepts(command.Length) ? HasRights(known, command) : null;
+
+    /// <summary>The trace of a script that is done. It counts only if nothing is <see cref="Exceeded"/> afterwards.</summary>
+    public ScriptTrace End(ReadOnlySpan<byte> reply)
+    {
+        _reply.Append(reply);
+        return new ScriptTrace(records.NowMs, IsStopped: false, _digest.Value, _reply.Written, _calls.Written);
+    }
+
+    private void Note(in ScriptCall call)
+    {
+        switch (call.Command.Name)
+        {
+            case "time":
+                records.Reply.Bytes(Encoding.ASCII.GetBytes($"{NowMicroseconds / MicrosecondsPerSecond}"));
+                records.Reply.Bytes(Encoding.ASCII.GetBytes($"{NowMicroseconds % MicrosecondsPerSecond}"));
+                break;
+            case "publish":
+                ScriptReply.AddMessage(_reply, call.Arguments[1].Span, call.Arguments[2].Span);
+                _messages++;
+                break;
+            default:
+                ScriptTrace.AddCall(_calls, in call);
+                _digest.Add(records.Reply.Last.Span);
+                break;
+        }
+    }
+
+    private string? RefusalOf(DataCommand command, ReadOnlyMemory<byte>[] arguments) =>
+        !command.Accepts(arguments.Length) ? "ERR Wrong number of args calling Redis command from script"
+        : command.IsWrite && !MayWrite ? "ERR Write commands are not allowed from read-only scripts."
+        : command.IsOfDatabase && !records.IsDatabase ? "ERR in a script this command needs a database: SELECT 1, or --resp-database"
+        : !HasRights(command, arguments) ? NoRight
+        : ArgumentRefusal(command, arguments);
+
+    private string? ArgumentRefusal(DataCommand command, ReadOnlyMemory<byte>[] arguments)
+    {
+        var longestKey = (command.MayAdd ? options.MaxKeyBytes : ReplicaOptions.LongestKeyBytes) - records.Prefix.Length;
+        for (var (keys, at) = (command.KeysAmong(arguments), 1); at < arguments.Length; at++)
+        {
+            var longest = keys.Contains(at) ? longestKey
+                : at == 1 && command.Name == "publish" ? options.MaxKeyBytes : records.MaxValueBytes;
+            if (arguments[at].Length > longest || at >= RedisBatch.MaxArguments)
+            {
+                return $"ERR a key has up to {options.MaxKeyBytes} bytes, a value up to {records.MaxValueBytes}, "
+                    + $"and a command up to {RedisBatch.MaxArguments} arguments";
+            }
+
+            if (keys.Contains(at) && !records.IsDatabase && !records.MayUse(arguments[at]))
+            {
+                return OtherSlot;
+            }
+        }
+
+        return null;
+    }
+
+    private bool HasRights(DataCommand command, ReadOnlyMemory<byte>[] arguments) => Rights.IsEmpty
+        || new DecodedBatch(new BatchHead(BatchForm.Transaction, records.Prefix), [], [(command, arguments)]).Keys()
+            .All(one => ScriptRights.Allow(Rights, one.Command.IsWrite, one.Key.Span));
+}

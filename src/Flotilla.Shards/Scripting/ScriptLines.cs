@@ -1,0 +1,246 @@
+using Flotilla.Raft;
+using Flotilla.Raft.Membership;
+using Flotilla.Shards.Redis;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Scripting;
+
+/// <summary>
+/// The writes that wait at the leader because of scripts: one line for each slot. Safety rests on <see cref="ScriptTrace"/> alone. The
+/// lines only see to it that scripts read what their traces will find, so that they need not run again.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>No write here is in a log, so every refusal is definite.</item>
+/// <item>While a slot has a line, all its writes join it. Those without scripts keep their order.</item>
+/// <item>A <see cref="ScriptRound"/> begins when all earlier writes to the slot are applied. At its end its batches go into the log
+/// together, and behind them all writes without scripts. So these wait for one round at most.</item>
+/// <item>A flush gives the lines a few milliseconds, in turns. So no script holds up the loop, or another slot.</item>
+/// </list>
+/// </remarks>
+internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, HeavyWrites heavy)
+{
+    private const double MsPerFlush = 2;
+
+    /// <summary>Each takes memory while it pauses.</summary>
+    private const int MaxRounds = 16;
+
+    private readonly Dictionary<Slot, Line> _lines = [];
+    private readonly Queue<Line> _turns = new();
+    private int _rounds;
+    private long _stampMs;
+    private long _lastMicroseconds;
+
+    /// <summary>Writes without an answer.</summary>
+    public int Count { get; private set; }
+
+    /// <summary>A time not after the earliest deadline of the waiting writes.</summary>
+    public Instant EarliestDeadline { get; private set; } = Instant.Never;
+
+    /// <summary>Whether the next flush can run a script.</summary>
+    public bool IsDue(LogIndex applied)
+    {
+        foreach (var line in _turns)
+        {
+            if (MayRun(line, applied))
+            {
+                return true;
+            }
+        }
+
+        return false;
+    }
+
+    /// <summary>Takes a write if it must wait, or refuses it if too many do. Its memory must not change until its answer.</summary>
+    public bool TryHold(RequestId id, in Command command, Instant deadline, Raft.Raft raft, ReplicaOutput output)
+    {
+        var hasScripts = command.Kind == CommandKind.RedisBatch && RedisBatchCodec.HeadOf(command.Value).HasScripts
+            && raft.Level >= FormatLevel.Collections;
+        if (!hasScripts && (Count == 0 || !command.NamesKey || !_lines.ContainsKey(Slot.Of(command.Key.Span))))
+        {
+            return false;
+        }
+
+        if (Count > options.MaxWaiting / 2)
+        {
+            output.Replies.Add((id, CommandResult.Of(ResultCode.Overloaded)));
+            return true;
+        }
+
+        var slot = Slot.Of(command.Key.Span);
+        if (!_lines.TryGetValue(slot, out var line))
+        {
+            _turns.Enqueue(_lines[slot] = line = new Line(slot));
+        }
+
+        (hasScripts ? line.Scripts : line.Others).Enqueue(new Waiter(id, command, deadline));
+        (Count, EarliestDeadline) = (Count + 1, Instant.Min(EarliestDeadline, deadline));
+        return true;
+    }
+
+    /// <summary>Records have come from the disk.</summary>
+    public void Fetched()
+    {
+        foreach (var line in _turns)
+        {
+            line.AwaitsRecords = false;
+        }
+    }
+
+    /// <summary>Refuses writes at their deadline, runs scripts, and passes on the rounds that end. Call it before proposing.</summary>
+    public void Release(Raft.Raft raft, StateMachine machine, long stampMs, Instant now, ReplicaOutput output)
+    {
+        if (raft.Role != Role.Leader || now >= EarliestDeadline)
+        {
+            Refuse(raft, machine, now, output);
+        }
+
+        Proposed(raft);
+        _stampMs = Math.Max(stampMs, machine.LogTimeMs);
+        for (var (left, usedMs) = (_turns.Count, 0.0); left > 0 && usedMs < MsPerFlush; left--)
+        {
+            var line = _turns.Dequeue();
+            if (MayRun(line, machine.LastApplied) && !Continue(line, machine, ref usedMs))
+            {
+                EndRound(line, raft, machine, output);
+            }
+
+            Requeue(line);
+        }
+    }
+
+    /// <summary>Notes for which entry each line must wait. Call it after writes were proposed.</summary>
+    public void Proposed(Raft.Raft raft)
+    {
+        foreach (var line in _turns)
+        {
+            line.Awaited ??= writes.HasGathered || heavy.Holds(line.Slot) ? null : raft.Log.LastIndex;
+        }
+    }
+
+    private bool MayRun(Line line, LogIndex applied) =>
+        line.Round is null ? line.Awaited <= applied && _rounds < MaxRounds : !line.AwaitsRecords;
+
+    // False if the round has ended.
+    private bool Continue(Line line, StateMachine machine, ref double usedMs)
+    {
+        if (line.Round is null)
+        {
+            line.Round = new ScriptRound(machine, options, MicrosecondsAt);
+            line.Steps = StepsOf(line, line.Round);
+            _rounds++;
+        }
+
+        var (beforeMs, goesOn) = (usedMs - line.Round.UsedMs, true);
+        while (goesOn && usedMs < MsPerFlush && !line.AwaitsRecords)
+        {
+            goesOn = line.Steps!.MoveNext();
+            (usedMs, line.AwaitsRecords) = (beforeMs + line.Round.UsedMs, line.Steps.Current == Pause.ForRecords);
+        }
+
+        return goesOn;
+    }
+
+    private IEnumerator<Pause> StepsOf(Line line, ScriptRound round)
+    {
+        while (!round.IsOver && line.Scripts.TryPeek(out var next))
+        {
+            foreach (var pause in round.Run(next.Command, _stampMs))
+            {
+                yield return pause;
+            }
+
+            line.Traced.Enqueue(line.Scripts.Dequeue() with { Command = round.Result });
+        }
+    }
+
+    // Scripts use TIME as a unique name, so those of one millisecond get different microseconds.
+    private long MicrosecondsAt(long nowMs) => _lastMicroseconds = Math.Clamp(_lastMicroseconds + 1, nowMs * 1000, (nowMs * 1000) + 999);
+
+    private void EndRound(Line line, Raft.Raft raft, StateMachine machine, ReplicaOutput output)
+    {
+        line.Round?.Abandon();
+        _rounds -= line.Round is null ? 0 : 1;
+        (line.Round, line.Steps, line.Awaited, line.AwaitsRecords) = (null, null, null, false);
+        for (; line.Traced.TryDequeue(out var next) || line.Others.TryDequeue(out next); Count--)
+        {
+            if (!heavy.TryHold(next.Id, next.Command, next.Deadline, raft, machine, output))
+            {
+                writes.Gather(next.Id, next.Command, next.Deadline);
+            }
+        }
+    }
+
+    private void Requeue(Line line)
+    {
+        if (line.Scripts.Count > 0)
+        {
+            _turns.Enqueue(line);
+        }
+        else
+        {
+            _lines.Remove(line.Slot);
+        }
+    }
+
+    private void Refuse(Raft.Raft raft, StateMachine machine, Instant now, ReplicaOutput output)
+    {
+        var (until, code) = raft.Role == Role.Leader ? (now, ResultCode.Overloaded) : (Instant.Never, ResultCode.NotLeader);
+        EarliestDeadline = Instant.Never;
+        for (var left = _turns.Count; left > 0; left--)
+        {
+            var line = _turns.Dequeue();
+            var endsRound = line.Scripts.Peek().Deadline <= until;
+            Refuse(line.Traced, until, code, output);
+            Refuse(line.Scripts, until, code, output);
+            Refuse(line.Others, until, code, output);
+            if (endsRound)
+            {
+                EndRound(line, raft, machine, output);
+            }
+
+            Requeue(line);
+        }
+    }
+
+    private void Refuse(Queue<Waiter> waiters, Instant until, ResultCode code, ReplicaOutput output)
+    {
+        for (var left = waiters.Count; left > 0; left--)
+        {
+            var waiter = waiters.Dequeue();
+            if (waiter.Deadline <= until)
+            {
+                output.Replies.Add((waiter.Id, CommandResult.Of(code)));
+                Count--;
+            }
+            else
+            {
+                waiters.Enqueue(waiter);
+                EarliestDeadline = Instant.Min(EarliestDeadline, waiter.Deadline);
+            }
+        }
+    }
+
+    private sealed record Waiter(RequestId Id, Command Command, Instant Deadline);
+
+    private sealed class Line(Slot slot)
+    {
+        public Slot Slot => slot;
+
+        /// <summary>Never empty between two flushes. During a round the first one is running.</summary>
+        public Queue<Waiter> Scripts { get; } = new();
+
+        public Queue<Waiter> Traced { get; } = new();
+
+        public Queue<Waiter> Others { get; } = new();
+
+        /// <summary>The last entry that may write to the slot; null while earlier writes are not proposed yet.</summary>
+        public LogIndex? Awaited { get; set; }
+
+        public ScriptRound? Round { get; set; }
+
+        public IEnumerator<Pause>? Steps { get; set; }
+
+        public bool AwaitsRecords { get; set; }
+    }
+}

@@ -28,10 +28,7 @@ internal static partial class Numbers
             return double.IsNaN(number) ? "nan" : double.IsFinite(number) ? ((long)number).ToString() : Format(number);
         }
 
-        var text = number.ToString("r").ToLowerInvariant();
-        return text.Contains('e', StringComparison.Ordinal) && Math.Abs(number) < 1 && Math.Round(number, 6) == number
-            ? number.ToString("0.######")
-            : text.Replace("e-0", "e-", StringComparison.Ordinal);
+        return (number < 0 ? "-" : "") + DoubleText.Arranged(Math.Abs(number).ToString("R"));
     }
 
     /// <summary>A cast as x86 does it: what does not fit becomes the lowest number.</summary>

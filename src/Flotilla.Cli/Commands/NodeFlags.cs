@@ -76,6 +76,10 @@ internal static class NodeFlags
     private static Flag<TimeSpan> RequestTimeout { get; } = new(
         "--request-timeout", "TIME", "How long a node tries to carry out a request", Readers.Time(OneMillisecond, OneHour), "5s");
 
+    private static Flag<TimeSpan> ScriptTimeout { get; } = new(
+        "--script-timeout", "TIME", "How long a Lua script may run, without waits for the disk; at most half of --request-timeout",
+        Readers.Time(OneMillisecond, TimeSpan.FromSeconds(30)), "1s");
+
     /// <summary>The memory of a node.</summary>
     public static Flag<long> Memory { get; } = new(
         "--memory", "SIZE",
@@ -111,7 +115,7 @@ internal static class NodeFlags
     public static IReadOnlyList<Flag> Tuning { get; } =
     [
         ElectionTimeout, Heartbeat, DiskStall, RequestTimeout, Memory, SegmentSize, MaxKey, MaxValue, MaxEntry, MaxWaiting, MaxUncommitted,
-        LogCache, Leaders, Reads,
+        LogCache, Leaders, Reads, ScriptTimeout,
         AllowedHosts,
     ];
 
@@ -154,11 +158,18 @@ internal static class NodeFlags
                     + "one lost heartbeat would start elections");
         }
 
+        var (script, longestScript) = (invocation.Get(ScriptTimeout), invocation.Get(RequestTimeout) / 2);
+        if (invocation.Has(ScriptTimeout) && script > longestScript)
+        {
+            throw new UsageException("--script-timeout is more than half of --request-timeout: raise that too");
+        }
+
         return options with
         {
             AllowedHosts = AllowedHostsOf(invocation),
             SpreadsLeaders = invocation.Get(Leaders) == "spread",
             RequestTimeout = invocation.Get(RequestTimeout),
+            ScriptTimeout = script < longestScript ? script : longestScript,
             Memory = invocation.TryGet(Memory, out var memory) ? memory : null,
             Wal = new WalOptions { SegmentBytes = invocation.Get(SegmentSize) },
             Replica = new ReplicaOptions

@@ -19,7 +19,8 @@ internal static class Compiler
         try
         {
             var translated = Translate(source, out var jumps);
-            return jumps > MaxJumps ? null : new Rewriter(LuaState.Create().Load(translated.AsSpan(), name).Proto).Rewrite();
+            var code = jumps > MaxJumps ? null : LuaState.Create().Load(translated.AsSpan(), name).Proto;
+            return code is null ? null : new Rewriter(code, source.Contains("__eq", StringComparison.Ordinal)).Rewrite();
         }
         catch (LuaCompileException e)
         {

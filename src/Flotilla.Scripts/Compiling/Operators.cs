@@ -17,6 +17,10 @@ internal static class Operators
         (call.At(0).AsNumber(), call.At(1).AsNumber()) is ({ } a, { } b) ? a - (Math.Floor(a / b) * b)
         : await ByMetamethodAsync(call, "__mod", 0, call.At(1), isLeftWrong: call.At(0).AsNumber() is null)));
 
+    public static LuaValue Equal { get; } = new LuaFunction(static async (call, _) => call.Return(call.At(0) == call.At(1)
+        || (call.At(0).Metamethod("__eq") is { Type: not LuaValueType.Nil } method && method == call.At(1).Metamethod("__eq")
+            && (await Sandbox.Current.CallAsync(method, call.At(0), call.At(1))).ToBoolean())));
+
     public static LuaValue MakeRoom { get; } = new LuaFunction(static (call, _) =>
     {
         var target = call.At(0);
@@ -30,7 +34,7 @@ internal static class Operators
 
     public static LuaValue Nothing { get; } = new LuaFunction(static (call, _) => new(call.Return()));
 
-    public static LuaValue[] All { get; } = [Concat, Length, Modulo, MakeRoom, Nothing];
+    public static LuaValue[] All { get; } = [Concat, Length, Modulo, Equal, MakeRoom, Nothing];
 
     private static string? Join(params ReadOnlySpan<LuaValue> values)
     {

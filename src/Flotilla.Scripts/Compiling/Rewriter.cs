@@ -3,7 +3,9 @@ using Lua.Runtime;
 namespace Flotilla.Scripts.Compiling;
 
 /// <summary>Replaces the instructions of one function that LuaCSharp runs without a bound, or differently from Lua 5.1.</summary>
-internal sealed class Rewriter(Prototype function)
+/// <param name="function">The function.</param>
+/// <param name="definesEquality">The script names <c>__eq</c>, which LuaCSharp would call even to compare a table with nil.</param>
+internal sealed class Rewriter(Prototype function, bool definesEquality)
 {
     /// <summary>For the calls of <see cref="Operators"/>, and for the arguments of an iterator, which LuaCSharp does not count.</summary>
     private const int SpareRegisters = 4;
@@ -35,7 +37,7 @@ internal sealed class Rewriter(Prototype function)
         return new Prototype(
             function.ChunkName, function.LineDefined, function.LastLineDefined, function.ParameterCount,
             function.MaxStackSize + SpareRegisters, function.HasVariableArguments, [.. _constants], [.. _code],
-            [.. function.ChildPrototypes.ToArray().Select(static child => new Rewriter(child).Rewrite())], [.. lines],
+            [.. function.ChildPrototypes.ToArray().Select(child => new Rewriter(child, definesEquality).Rewrite())], [.. lines],
             [.. function.LocalVariables.ToArray().Select(one => one with { StartPc = starts[one.StartPc], EndPc = starts[one.EndPc] })],
             [.. function.UpValues]);
     }
@@ -59,6 +61,10 @@ internal sealed class Rewriter(Prototype function)
             case OpCode.Mod:
                 AddCall(Operators.Modulo, spare, old.A, old.B, old.C);
                 return;
+            case OpCode.Eq when definesEquality:
+                AddCall(Operators.Equal, spare, spare, old.B, old.C);
+                old = new() { OpCode = OpCode.Test, A = spare, C = old.A };
+                break;
             case OpCode.SetTable when !IsName(old.B):
                 AddCall(Operators.MakeRoom, spare, null, old.A, old.B);
                 break;

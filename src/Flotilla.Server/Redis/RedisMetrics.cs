@@ -23,6 +23,9 @@ internal struct CommandCounts
 /// <summary>The counters of both Redis ports, which <c>INFO</c> and <c>/metrics</c> show. Thread-safe.</summary>
 internal sealed class RedisMetrics : IDisposable
 {
+    private const int MaxErrorCodes = 128;
+    private const int LongestErrorCode = 32;
+
     private static readonly string[] Ports = ["resp", "resp-cluster"];
 
     // They are shown before they occur, because Prometheus does not see the first rise of a new series.
@@ -120,6 +123,10 @@ internal sealed class RedisMetrics : IDisposable
     /// <param name="hasBegun">The command was not refused before it began.</param>
     public void CountError(ClientEnds ends, string word, RedisCommand? entry, bool hasBegun)
     {
+        // A script can make up any number of codes, and each would be a series of its own.
+        var isMadeUp = entry is { Data.IsScript: true } or { Name: "exec" } && !_errors.ContainsKey((PortOf(ends), word))
+            && (_errors.Count >= MaxErrorCodes || word.Length is 0 or > LongestErrorCode || !word.All(char.IsAsciiLetterUpper));
+        word = isMadeUp ? "ERR" : word;
         _errors.AddOrUpdate((PortOf(ends), word), 1, static (_, count) => count + 1);
         if (entry is not null)
         {

@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Globalization;
 using System.Text;
+using Flotilla.Scripts;
 
 namespace Flotilla.Shards.Redis.Elements;
 
@@ -26,7 +27,7 @@ internal static class Doubles
     {
         double.PositiveInfinity => "inf",
         <= LargestInteger and var size when double.IsInteger(size) => ((long)size).ToString(CultureInfo.InvariantCulture),
-        var size => Arranged(size.ToString("R", CultureInfo.InvariantCulture)),
+        var size => DoubleText.Arranged(size.ToString("R", CultureInfo.InvariantCulture)),
     });
 
     public static void Score(this ReplyWriter reply, double? score)
@@ -39,28 +40,6 @@ internal static class Doubles
         {
             reply.Null();
         }
-    }
-
-    // Redis chooses between a point and an exponent by other rules than .NET.
-    private static string Arranged(string shortest)
-    {
-        var parts = shortest.Split('E');
-        var decimals = parts[0].IndexOf('.', StringComparison.Ordinal) is >= 0 and var point ? parts[0].Length - point - 1 : 0;
-        var padded = parts[0].Replace(".", "", StringComparison.Ordinal).TrimStart('0');
-        var digits = padded.TrimEnd('0');
-        var whole = padded.Length - decimals + (parts.Length > 1 ? int.Parse(parts[1], CultureInfo.InvariantCulture) : 0);
-        var zeros = whole - digits.Length;
-        if (zeros is >= 0 and < 8)
-        {
-            return digits.PadRight(whole, '0');
-        }
-
-        if (zeros < 0 && (zeros > -7 || Math.Abs(whole - 1) < 4))
-        {
-            return whole > 0 ? digits.Insert(whole, ".") : "0." + digits.PadLeft(-zeros, '0');
-        }
-
-        return string.Create(CultureInfo.InvariantCulture, $"{(digits.Length > 1 ? digits.Insert(1, ".") : digits)}e{whole - 1:+0;-0}");
     }
 
     private static bool TryRead(ReadOnlySpan<byte> text, out double number, out bool isInRange)

@@ -25,6 +25,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     private const double ShortestStepMs = 2e-6;
     private const double LongestStepMs = 200e-6;
     private const int StepsPerLook = 4096;
+    private const int MaxLateLooks = 8;
     private const int CharactersPerStep = 16;
     private const int CharactersPerTick = 2 << 20;
     private const int MaxMetatablesPerLookup = 100;
@@ -37,7 +38,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     private long _mark;
     private long _longestText = 1;
     private bool _hasMetatables;
-    private bool _isTurnOver;
+    private int _lateLooks; // since the turn is over
 
     public static Budget Current => ScriptRun.Current.Budget;
 
@@ -53,11 +54,11 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     public long Bytes => _bytes + GC.GetAllocatedBytesForCurrentThread() - _mark;
 
     /// <summary>The script must pause where it next can.</summary>
-    public bool MustPause => _isTurnOver || Exceeded is not null;
+    public bool MustPause => _lateLooks > 0 || Exceeded is not null;
 
     public void BeginTurn()
     {
-        (_steps, _nextLook, _isTurnOver, _turnBeganMs) = (0, StepsPerLook, false, engine.ClockMs());
+        (_steps, _nextLook, _lateLooks, _turnBeganMs) = (0, StepsPerLook, 0, engine.ClockMs());
         CountMemory();
         SetInterval();
     }
@@ -144,9 +145,10 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
         Exceeded ??= bytes > engine.MemoryBytes ? $"it allocated more than {engine.MemoryBytes >> 20} MiB of memory"
             : bytes > SmallBytes && !engine.TryHold(Holder, bytes, nowMs) ? "it needs memory that other scripts are using; try again"
             : UsedMs + turnMs > engine.TimeLimitMs ? $"it ran longer than the time limit of {engine.TimeLimitMs} ms (--script-timeout)"
-            : turnMs > LongestTurnMs && _isTurnOver ? $"one call of a library function ran longer than its time limit of {LongestTurnMs} ms"
+            : turnMs > LongestTurnMs && _lateLooks > MaxLateLooks
+                ? $"one call of a library function ran longer than its time limit of {LongestTurnMs} ms"
             : null;
-        (_nextLook, _isTurnOver) = (_steps + StepsPerLook, turnMs > TurnMs);
+        (_nextLook, _lateLooks) = (_steps + StepsPerLook, turnMs > TurnMs ? _lateLooks + 1 : 0);
         if (MustPause)
         {
             SetInterval();

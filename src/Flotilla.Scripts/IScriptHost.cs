@@ -6,6 +6,9 @@ public interface IScriptHost
     /// <summary>The memory that it holds for the script.</summary>
     long HeldBytes { get; }
 
+    /// <summary>The work of the last command, in steps of 2 to 200 ns.</summary>
+    long LastSteps { get; }
+
     /// <summary>Runs a command. False if it has done nothing: the script pauses, and asks again when it continues.</summary>
     /// <param name="command">The command, which the host may keep.</param>
     /// <param name="isResp2">The script expects the shapes of RESP2.</param>

@@ -9,7 +9,7 @@ public sealed class ScriptEngine
     /// <summary>The default of <see cref="MemoryBytes"/>.</summary>
     public const long DefaultMemoryBytes = 64 << 20;
 
-    private const int GenerationBytes = 2 << 20;
+    private const int GenerationBytes = 4 << 20;
     private const int BytesPerScript = 512;
 
     /// <summary>A script that has not run for so long was dropped with its replica.</summary>
@@ -105,7 +105,7 @@ public sealed class ScriptEngine
                 (_older, _recent, _recentBytes) = (_recent, new(StringComparer.Ordinal), 0);
             }
 
-            _recentBytes += BytesPerScript + script.Text.Length;
+            _recentBytes += BytesPerScript + (3 * script.Text.Length) + Compiling.Compiler.SizeOf(script.Code);
             return _recent[script.Sha] = script;
         }
     }

@@ -12,6 +12,9 @@ internal static class Compiler
     /// <summary>The compiler's time grows with the square of a chain of such jumps.</summary>
     private const int MaxJumps = 4000;
 
+    private static readonly string[] Tokens = ("and break do else elseif end false for function goto if in local nil not or repeat return "
+        + "then true until while .. ... == >= <= ~= :: <eof> <number> <name> <string>").Split(' ');
+
     /// <summary>Returns the code, or null and an error with its position.</summary>
     public static Prototype? Compile(string source, string name, out string error)
     {
@@ -25,7 +28,7 @@ internal static class Compiler
         catch (LuaCompileException e)
         {
             var near = e.NearToken is { Length: > 0 } token ? $" near '{token[..Math.Min(token.Length, 80)].Trim('\'')}'" : "";
-            error = $"{name}:{e.Position.Line}: {e.MainMessage.Replace("Go levels", "syntax levels", StringComparison.Ordinal)}{near}";
+            error = $"{name}:{e.Position.Line}: {Reworded(e.MainMessage)}{near}";
         }
         catch (Exception e)
         {
@@ -37,6 +40,15 @@ internal static class Compiler
 
     public static int LongestConstant(Prototype code) => code.Constants.ToArray().Select(static value => value.AsString()?.Length ?? 0)
         .Concat(code.ChildPrototypes.ToArray().Select(LongestConstant)).Append(0).Max();
+
+    /// <summary>About how many bytes the code takes, without its strings.</summary>
+    public static int SizeOf(Prototype code) => 256 + (8 * code.Code.Length) + code.ChildPrototypes.ToArray().Sum(SizeOf)
+        + (48 * (code.Constants.Length + code.LocalVariables.Length + code.UpValues.Length));
+
+    // LuaCSharp writes an expected token as the character with its number.
+    private static string Reworded(string message) => string.Concat(
+        message.Replace("Go levels", "syntax levels", StringComparison.Ordinal)
+            .Select(static character => Tokens.ElementAtOrDefault(character - 256) is { } token ? $"'{token}'" : $"{character}"));
 
     private static string Translate(ReadOnlySpan<char> source, out int jumps)
     {

@@ -71,7 +71,7 @@ internal static class RedisFunctions
             await run.PauseAsync(ScriptState.Waiting);
         }
 
-        run.Budget.Tick(CommandSteps);
+        run.Budget.Tick(CommandSteps + run.Host.LastSteps);
         if (run.Budget.MustPause)
         {
             await run.PauseAsync();

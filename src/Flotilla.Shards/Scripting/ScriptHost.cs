@@ -30,6 +30,8 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     /// <summary>The room for its trace in the log entry.</summary>
     public required int MaxTraceBytes { get; init; }
 
+    public long LastSteps => records.LastWork;
+
     public long HeldBytes => changes.Bytes + (2L * TraceBytes);
 
     /// <summary>Why the script must be stopped; null if it need not.</summary>
@@ -121,6 +123,9 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     }
 
     private bool HasRights(DataCommand command, ReadOnlyMemory<byte>[] arguments) => Rights.IsEmpty
-        || new DecodedBatch(new BatchHead(BatchForm.Transaction, records.Prefix), [], [(command, arguments)]).Keys()
-            .All(one => ScriptRights.Allow(Rights, one.Command.IsWrite, one.Key.Span));
+        || (Allows(command.IsWrite, command.IsOfDatabase ? [default] : command.KeysOf(arguments))
+            && Allows(isWrite: false, command.FindPrefixes?.Invoke(arguments) ?? []));
+
+    private bool Allows(bool isWrite, IEnumerable<ReadOnlyMemory<byte>> prefixes) =>
+        prefixes.All(prefix => ScriptRights.Allow(Rights, isWrite, RedisDatabase.KeyOf(records.Prefix, prefix).Span));
 }

@@ -54,7 +54,11 @@ internal sealed partial class Waiters
     {
         for (var hasGiven = true; hasGiven;)
         {
-            hasGiven = changed.SelectMany(static line => line.Next()).Order(Waiter.ByPlace).Count(TryGiveTurn) > 0;
+            hasGiven = false;
+            foreach (var waiter in changed.SelectMany(static line => line.Next()).Order(Waiter.ByPlace))
+            {
+                hasGiven |= TryGiveTurn(waiter);
+            }
         }
 
         foreach (var waiter in _arrived.Order(Waiter.ByPlace))

@@ -42,7 +42,7 @@ public sealed class BlockingTests
             ("PING", "BLMPOP 0 2 x q LEFT COUNT 2", "PING", "MULTI, RPUSH q a, RPUSH q b c, EXEC", "*[$q *[$a $b]]"),
             ("PING", "BZPOPMIN q 0", "RPUSH q a, DEL q", "ZADD q 2 b 1 a", "*[$q $a $1]"),
             ("PING", "BZPOPMAX q 0", "PING", "ZADD x 2 b 1 a, ZUNIONSTORE q 1 x", "*[$q $b $2]"),
-            ("PING", "BZMPOP 0 1 q MIN", "PING", "ZADD q 1 a", "*[$q *[*[$a $1]]]"),
+            ("PING", "BZMPOP 0 1 q MIN", "PING", "EVAL redis.call('zadd','q',1,'a') 0", "*[$q *[*[$a $1]]]"),
             ("XADD q 5 f v", "XREAD BLOCK 0 STREAMS x q $ $", "DEL q, XADD q 4 f v", "XADD q 6 f v", "*[*[$q *[*[$6-0 *[$f $v]]]]]"),
             ("PING", "XREAD BLOCK 0 STREAMS q +", "MULTI, XADD q 1 f v, XDEL q 1, EXEC", "XADD q 2 f v", "*[*[$q *[*[$2-0 *[$f $v]]]]]"),
             (

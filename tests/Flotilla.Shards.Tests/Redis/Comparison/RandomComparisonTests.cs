@@ -27,9 +27,8 @@ public sealed class RandomComparisonTests
     {
         var grammar = new CommandGrammar(seed: 1);
         var compared = Enumerable.Range(0, 10_000).Select(_ => DataCommand.Find(Encoding.ASCII.GetBytes(grammar.Next().Words[0])));
-        var groups = compared.ToLookup(static command => command!.Group, StringComparer.Ordinal);
-        var others = DataCommand.All.Where(one => !one.IsOfDatabase && groups.Contains(one.Group) && !groups[one.Group].Contains(one));
-        Assert.Equal("object memory", string.Join(' ', others.Select(static command => command.Name)));
+        var others = DataCommand.All.Where(static one => one is { IsOfDatabase: false, Group: not "scripting" }).Except(compared);
+        Assert.Equal("object memory", string.Join(' ', others.Select(static command => command!.Name)));
     }
 
     private static string? FirstDifference(int port, int seed)

@@ -96,7 +96,7 @@ internal sealed class SideBySide : IDisposable
         }
     }
 
-    // Redis writes 17 digits in 7.0 and in scans. Else it does not always find the fewest. It keeps the sign of 0 only in large sorted sets.
+    // Redis writes 17 digits in 7.0 and in scans. Else it may miss the fewest. It keeps the sign of 0 only in large sorted sets.
     private Reply WithOurScores(Reply theirs, Reply ours, bool isScan = false) =>
         theirs.Items.Length > 0 && theirs.Items.Length == ours.Items.Length
             ? theirs with { Items = [.. theirs.Items.Zip(ours.Items, (their, our) => WithOurScores(their, our, isScan))] }

@@ -187,21 +187,33 @@ public sealed class BlockingTests
         Assert.Matches("^-ERR .*mode", await answer);
     }
 
-    [SimulatedFact(Seeds = "1")]
+    /// <summary>Tokens need TLS or the loopback address, so the node has real sockets.</summary>
+    [Fact]
     public async Task A_waiter_whose_rights_have_ended_gets_no_element()
     {
-        await StartAsync(static options => options with { Gate = new GateOptions(AuthMode.On) });
-        var (users, patience, waiter) = (new UserChanges(Node(1).Access), TimeSpan.FromSeconds(3), await ConnectAsync(1));
-        foreach (var (name, client) in new[] { ("ann", waiter), ("bob", _other) })
+        var folder = Directory.CreateTempSubdirectory("flotilla-blocking-");
+        try
         {
-            await users.SetAsync(name, [Right.Parse("write", out _)!], patience);
-            Assert.Equal("+OK", await client.AskAsync("AUTH", name, (await users.AddTokenAsync(name, life: null, patience)).Token!));
-        }
+            await using var node = await RealNode.StartAsync(folder, static o => o with { Gate = new GateOptions(AuthMode.On) });
+            var (users, patience) = (new UserChanges(node.Access), TimeSpan.FromMinutes(1));
+            using var waiter = await RedisConnection.OpenAsync(node.Resp!.Value);
+            using var other = await RedisConnection.OpenAsync(node.Resp!.Value);
+            foreach (var (name, client) in new[] { ("ann", waiter), ("bob", other) })
+            {
+                await users.SetAsync(name, [Right.Parse("write", out _)!], patience);
+                Assert.Equal("+OK", await client.AskAsync("AUTH", (await users.AddTokenAsync(name, life: null, patience)).Token!));
+            }
 
-        await BlockAsync(waiter, "BLPOP q 0");
-        await users.SetAsync("ann", [Right.Parse("read", out _)!], patience);
-        Assert.Equal(":1 *[$q $a]", await AskAsync("RPUSH q a, BLPOP q 0.1"));
-        Assert.Equal(("-NOPERM", "-NOPERM"), (Shown(await waiter.ReadAsync()), await AskAsync(waiter, "BLPOP q 0")));
+            await waiter.WriteAsync("PING\r\nBLPOP q 0\r\n");
+            Assert.Equal("+PONG", await waiter.ReadAsync()); // It is sent when the wait begins.
+            await users.SetAsync("ann", [Right.Parse("read", out _)!], patience);
+            Assert.Equal(":1 *[$q $a]", await AskAsync(other, "RPUSH q a, BLPOP q 0"));
+            Assert.Equal(("-NOPERM", "-NOPERM"), (Shown(await waiter.ReadAsync()), await AskAsync(waiter, "BLPOP q 0")));
+        }
+        finally
+        {
+            folder.Delete(recursive: true);
+        }
     }
 
     private static string? Shown(string? reply) => reply is ['-', ..] ? reply.Split(' ')[0] : reply;

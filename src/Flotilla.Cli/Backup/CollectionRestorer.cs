@@ -20,6 +20,12 @@ internal sealed class CollectionRestorer(FlotillaClient client, RetryBudget budg
     private RecordSpool? _spool;
     private long _stored;
     private long _expired;
+    private long _failed;
+    private string? _firstProblem;
+
+    /// <summary>Says that some collections could not be built; null if all could.</summary>
+    public LoadFailure? Failure =>
+        _failed == 0 ? null : new($"collections that are not restored: {_failed:N0}. The first: {_firstProblem}", ExitCode.Failed);
 
     /// <summary>Collections stored.</summary>
     public long Stored => Interlocked.Read(ref _stored);
@@ -47,7 +53,7 @@ internal sealed class CollectionRestorer(FlotillaClient client, RetryBudget budg
     }
 
     /// <summary>Builds the collections of the image that has ended.</summary>
-    /// <exception cref="CopyException">One can't be built.</exception>
+    /// <exception cref="CopyException">The cluster has not answered for too long.</exception>
     public async Task BuildAsync(int workers, CancellationToken stop)
     {
         using var spool = _spool;
@@ -74,11 +80,20 @@ internal sealed class CollectionRestorer(FlotillaClient client, RetryBudget budg
 
         var source = new CollectionSource(RecordTypes.Of(record.Value.Span), key, command =>
             Task.FromResult(RespReplyReader.ReadAll(new StoredCollection(record, spool.Find, time.UtcMs()).Read(command).Span)[0]));
-        if (await _cluster.BuildAsync(source, key, record.ExpiresAtMs, stop) is { } error)
+        try
         {
-            throw new CopyException($"the cluster refused the collection {Printable.Field(key)}: {error.Message} ({error.Code})");
-        }
+            if (await _cluster.BuildAsync(source, key, record.ExpiresAtMs, stop) is { } error)
+            {
+                throw new CopyException($"the cluster refused {Printable.Field(key)}: {error.Message} ({error.Code})");
+            }
 
-        Interlocked.Increment(ref _stored);
+            Interlocked.Increment(ref _stored);
+        }
+        catch (CopyException problem) when (budget.Failure is null)
+        {
+            // One collection must not keep the rest of a backup from being restored.
+            Interlocked.CompareExchange(ref _firstProblem, problem.Message, null);
+            Interlocked.Increment(ref _failed);
+        }
     }
 }

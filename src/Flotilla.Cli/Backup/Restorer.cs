@@ -45,8 +45,8 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
     /// <summary>Puts that were repeated.</summary>
     public long Repeated => _budget.Repeated;
 
-    /// <summary>Why the restore stopped, or null.</summary>
-    public LoadFailure? Failure => _budget.Failure;
+    /// <summary>Why the restore is not complete, or null.</summary>
+    public LoadFailure? Failure => _budget.Failure ?? _collections?.Failure;
 
     /// <summary>
     /// Restores the records that count, until the backup ends, <paramref name="stop"/> is cancelled, or a put fails for good.
@@ -56,7 +56,8 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
     {
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(stop);
         var puts = _puts = new BulkPuts(client, workers, _budget, Ended, halt);
-        using var collections = _collections = new CollectionRestorer(client, _budget);
+        using var collections = new CollectionRestorer(client, _budget);
+        _collections = collections;
         backup.AfterImage = () => collections.BuildAsync(workers, halt.Token);
         puts.Start();
         var block = new List<OutgoingRecord>();
@@ -122,7 +123,7 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
             // After a stop, only wait for the requests that were already sent.
             while (!halt.IsCancellationRequested && !await TryPutKeysAsync(batch.Key, batch.Body, batch.Count))
             {
-                if (Failure is not null)
+                if (_budget.Failure is not null)
                 {
                     await halt.CancelAsync();
                 }

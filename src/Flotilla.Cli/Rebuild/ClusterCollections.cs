@@ -62,7 +62,7 @@ internal sealed class ClusterCollections(FlotillaClient client, RetryBudget budg
         for (var (attempt, most) = (1, MaxSteps); ; attempt++)
         {
             var error = await TryBuildAsync(source, key, expiresAtMs, most, stop);
-            if (error?.Code is "bad_request" && most > 1)
+            if (error?.Code is "bad_request" && error.Message.Contains("16 MiB", StringComparison.Ordinal) && most > 1)
             {
                 most /= 30; // Short elements between long ones may exceed the limits of a command.
             }

@@ -1,7 +1,6 @@
 using System.Text;
 using System.Text.RegularExpressions;
 using Flotilla.Cli.Rebuild;
-using Flotilla.Cli.Tests.Backups;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
 
@@ -40,7 +39,7 @@ public sealed class Copying_collections : CopyTest
         using var client = await RedisConnection.OpenAsync(restored.Nodes[0].Resp!.Value);
         string[] reads =
         [
-            "LRANGE list 0 -1", "PEXPIRETIME list", "TTL zset", "ZRANGE zset 0 -1", "HLEN hash", "XRANGE stream - +", "XPENDING stream one",
+            "LRANGE list 0 -1", "PERSIST list", "TTL zset", "ZRANGE zset 0 -1", "HLEN hash", "XRANGE stream - +", "XPENDING stream one",
             "XPENDING stream two", "XPENDING trimmed group", "XINFO GROUPS stream", "XINFO STREAM stream", "XINFO STREAM trimmed", "DBSIZE",
         ];
         foreach (var read in reads)
@@ -48,9 +47,9 @@ public sealed class Copying_collections : CopyTest
             Assert.Equal(WithoutTree(await Redis.DoAsync(read)), WithoutTree(await client.AskAsync(read.Split(' '))));
         }
 
-        await SucceedAsync($"backup {PathOf("second")}");
-        var (first, second) = (await Samples.ReadAsync(PathOf("first")), await Samples.ReadAsync(PathOf("second")));
-        Assert.Equal((9, first.Summary.Content), (second.Summary.Records, second.Summary.Content));
+        var first = await SucceedAsync($"backup --verify {PathOf("first")}");
+        Says("whole: 9 records", first);
+        Says(first.Err.Split("content")[1], await SucceedAsync($"backup {PathOf("second")}"));
 
         static string WithoutTree(string? reply) => Regex.Replace(reply!, @"radix-tree-\w+ :\d+", "", default, Regex.InfiniteMatchTimeout);
     }
@@ -117,6 +116,20 @@ public sealed class Copying_collections : CopyTest
         Assert.StartsWith("jobs\told\njobs.partial-", (await SucceedAsync("scan")).Out, StringComparison.Ordinal);
         await SucceedAsync($"restore {PathOf("file")} --force");
         await CopyAsync(0, Redis.Url, "--compare-only");
+    }
+
+    [Fact]
+    public async Task A_restore_that_cannot_build_a_collection_fails_after_all_other_records()
+    {
+        await Redis.DoAsync("MSET a 1 b 1 c 1 d 1", "RPUSH {a} x", "RPUSH {b} x", "RPUSH {c} x", "RPUSH {d} x");
+        await CopyAsync(0, Redis.Url);
+        await SucceedAsync($"backup {PathOf("file")}");
+        Env = Cluster.Env;
+        await SucceedAsync("mode quorum");
+        var restore = await FlotillaAsync($"restore {PathOf("file")} --force");
+        Assert.Equal(1, restore.Exit);
+        Says("stopped after 4 of 8", restore);
+        Says("is in mode quorum", restore);
     }
 
     [Fact]

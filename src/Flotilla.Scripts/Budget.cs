@@ -7,8 +7,9 @@ namespace Flotilla.Scripts;
 /// longest string is, the fewer they are.</item>
 /// <item>Every loop of a library calls <see cref="Spend"/>. Such a loop cannot pause, so a turn has a limit of its own.</item>
 /// <item>Whatever may allocate much calls <see cref="Reserve"/> first. Garbage counts too.</item>
-/// <item>A turn counts as long as the clock says, but within bounds that follow from its steps. So a script ends under a clock that stands
-/// still, and a short one survives a process that was held up.</item>
+/// <item>One step may pass all the empty places of a table. So the limits of a script with much memory are looked at more often.</item>
+/// <item>The time between two looks counts as the clock says, but within bounds that follow from its steps. So a script ends under a clock
+/// that stands still, and survives a process that was held up.</item>
 /// </list>
 /// </remarks>
 internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost host)
@@ -18,27 +19,25 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     /// <summary>The steps for making or visiting one value. A step is about one instruction.</summary>
     public const int ValueSteps = 32;
 
-    public const int MaxInterval = 200;
-
     private const double TurnMs = 2;
     private const double LongestTurnMs = 100;
     private const double ShortestStepMs = 2e-6;
     private const double LongestStepMs = 200e-6;
-    private const int StepsPerLook = 4096;
-    private const int MaxLateLooks = 8;
+    private const double LongestHoldUpMs = 10;
     private const int CharactersPerStep = 16;
     private const int CharactersPerTick = 2 << 20;
     private const int MaxMetatablesPerLookup = 100;
     private const int SmallBytes = 1 << 20;
 
-    private long _steps; // of this turn
-    private long _nextLook;
-    private double _turnBeganMs;
+    private long _steps; // since the last look
+    private double _lookedMs;
+    private double _turnMs;
+    private long _heldBytes; // what the engine knows; 0 for a small script
     private long _bytes; // before the mark
     private long _mark;
     private long _longestText = 1;
     private bool _hasMetatables;
-    private int _lateLooks; // since the turn is over
+    private bool _isTurnOver;
 
     public static Budget Current => ScriptRun.Current.Budget;
 
@@ -54,18 +53,23 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     public long Bytes => _bytes + GC.GetAllocatedBytesForCurrentThread() - _mark;
 
     /// <summary>The script must pause where it next can.</summary>
-    public bool MustPause => _lateLooks > 0 || Exceeded is not null;
+    public bool MustPause => _isTurnOver || Exceeded is not null;
+
+    private int MaxInterval => _heldBytes == 0 ? 200 : 32;
+
+    private int StepsPerLook => _heldBytes == 0 ? 4096 : 128;
 
     public void BeginTurn()
     {
-        (_steps, _nextLook, _lateLooks, _turnBeganMs) = (0, StepsPerLook, 0, engine.ClockMs());
+        (_turnMs, _isTurnOver, _lookedMs) = (0, false, engine.ClockMs());
         CountMemory();
         SetInterval();
     }
 
     public void EndTurn()
     {
-        UsedMs += TurnSoFarMs(engine.ClockMs());
+        ReadClock();
+        UsedMs += _turnMs;
         IgnoreMemory();
     }
 
@@ -83,7 +87,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
 
     public void Spend(long steps)
     {
-        if ((_steps += steps) >= _nextLook)
+        if ((_steps += steps) >= StepsPerLook)
         {
             Demand(0);
         }
@@ -94,7 +98,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
 
     public void Reserve(long bytes)
     {
-        if ((_steps += bytes / (sizeof(char) * CharactersPerStep)) >= _nextLook)
+        if ((_steps += bytes / (sizeof(char) * CharactersPerStep)) >= StepsPerLook)
         {
             Demand(bytes);
         }
@@ -126,8 +130,12 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
         return new ScriptError(Exceeded, 0);
     }
 
-    private double TurnSoFarMs(double nowMs) =>
-        Math.Clamp(nowMs - _turnBeganMs, _steps * ShortestStepMs, (5 * TurnMs) + (_steps * LongestStepMs));
+    private void ReadClock()
+    {
+        var nowMs = engine.ClockMs();
+        _turnMs += Math.Clamp(nowMs - _lookedMs, _steps * ShortestStepMs, LongestHoldUpMs + (_steps * LongestStepMs));
+        (_steps, _lookedMs) = (0, nowMs);
+    }
 
     private void Demand(long bytes)
     {
@@ -140,16 +148,16 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
 
     private void Look(long moreBytes)
     {
-        var (nowMs, bytes) = (engine.ClockMs(), Bytes + host.HeldBytes + moreBytes);
-        var turnMs = TurnSoFarMs(nowMs);
+        ReadClock();
+        var bytes = Bytes + host.HeldBytes + moreBytes;
+        var hasGrown = bytes > _heldBytes + SmallBytes;
         Exceeded ??= bytes > engine.MemoryBytes ? $"it allocated more than {engine.MemoryBytes >> 20} MiB of memory"
-            : bytes > SmallBytes && !engine.TryHold(Holder, bytes, nowMs) ? "it needs memory that other scripts are using; try again"
-            : UsedMs + turnMs > engine.TimeLimitMs ? $"it ran longer than the time limit of {engine.TimeLimitMs} ms (--script-timeout)"
-            : turnMs > LongestTurnMs && _lateLooks > MaxLateLooks
-                ? $"one call of a library function ran longer than its time limit of {LongestTurnMs} ms"
+            : hasGrown && !engine.TryHold(Holder, bytes, _lookedMs) ? "it needs memory that other scripts are using; try again"
+            : UsedMs + _turnMs > engine.TimeLimitMs ? $"it ran longer than the time limit of {engine.TimeLimitMs} ms (--script-timeout)"
+            : _turnMs > LongestTurnMs && _isTurnOver ? $"one call of a library function ran longer than its limit of {LongestTurnMs} ms"
             : null;
-        (_nextLook, _lateLooks) = (_steps + StepsPerLook, turnMs > TurnMs ? _lateLooks + 1 : 0);
-        if (MustPause)
+        (_heldBytes, _isTurnOver) = (hasGrown ? bytes : _heldBytes, _turnMs > TurnMs);
+        if (MustPause || hasGrown)
         {
             SetInterval();
         }

@@ -10,12 +10,20 @@ internal sealed class Rewriter(Prototype function, bool definesEquality)
     /// <summary>For the calls of <see cref="Operators"/>, and for the arguments of an iterator, which LuaCSharp does not count.</summary>
     private const int SpareRegisters = 4;
 
+    /// <summary>As in Lua 5.1. Making a closure searches all open upvalues for each of its own.</summary>
+    private const int MaxUpValues = 60;
+
     private readonly List<Instruction> _code = [];
     private readonly List<LuaValue> _constants = [.. function.Constants.ToArray().Select(Restored), .. Operators.All];
 
-    /// <exception cref="FormatException">A jump has become too long.</exception>
+    /// <exception cref="FormatException">It has too many upvalues, or a jump has become too long.</exception>
     public Prototype Rewrite()
     {
+        if (function.UpValues.Length > MaxUpValues + 1) // One is for the global names.
+        {
+            throw new FormatException($"function at line {function.LineDefined} has more than {MaxUpValues} upvalues");
+        }
+
         var (starts, lines) = (new int[function.Code.Length + 1], new List<int>());
         for (var at = 0; at < function.Code.Length; at++)
         {

@@ -57,10 +57,8 @@ internal static class BaseFunctions
 
     private static int Next(Call call)
     {
-        const int PlacesPerStep = 1024; // It may pass many empty places, so the clock is read more often for a large table.
-        var table = call.Table(0).Content();
-        Budget.Current.Spend(Budget.ValueSteps + Math.Min(4 * Budget.ValueSteps, table.GetArraySpan().Length / PlacesPerStep));
-        return table.TryGetNext(call.At(1), out var pair) ? call.Return(pair.Key, pair.Value) : call.Return(LuaValue.Nil);
+        Budget.Current.Spend(Budget.ValueSteps);
+        return call.Table(0).Content().TryGetNext(call.At(1), out var pair) ? call.Return(pair.Key, pair.Value) : call.Return(LuaValue.Nil);
     }
 
     private static LuaValue GetMetatable(Call call) =>

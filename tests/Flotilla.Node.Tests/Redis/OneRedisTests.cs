@@ -128,7 +128,7 @@ public sealed class OneRedisTests
     }
 
     // Sends commands together. Errors are cut behind their first word.
-    private static async Task<string> AskAsync(RedisConnection client, params string[] commands)
+    internal static async Task<string> AskAsync(RedisConnection client, params string[] commands)
     {
         await client.WriteAsync(string.Concat(commands.Select(static command => RedisConnection.Encode(command.Split(' ')))));
         var replies = new List<string?>();

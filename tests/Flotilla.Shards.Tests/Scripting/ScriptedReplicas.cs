@@ -1,0 +1,50 @@
+using System.Text;
+using Flotilla.Scripts;
+using Flotilla.Shards.Redis;
+using Flotilla.Shards.Scripting;
+using Flotilla.Shards.Tests.Redis;
+
+namespace Flotilla.Shards.Tests.Scripting;
+
+/// <summary>Runs scripts at the one of <see cref="TwoReplicas"/> that has a small cache, and applies their traces at both.</summary>
+internal sealed class ScriptedReplicas(ScriptEngine? engine = null)
+{
+    private readonly ReplicaOptions _options = new() { Scripts = engine ?? new() };
+
+    public TwoReplicas Replicas { get; } = new() { Head = new(BatchForm.Piece, "{redis:1}"u8.ToArray(), IsResp2: true) };
+
+    public static Command Eval(string script, BatchHead head, string key = "key") => RedisBatch.Of(
+        [[.. new[] { "EVAL", script, "1", key, "argument" }.Select(static word => (ReadOnlyMemory<byte>)Encoding.UTF8.GetBytes(word))]],
+        [], head);
+
+    /// <summary>The reply with a bar for each end of a line; empty if the script has not run.</summary>
+    public static string Shown(CommandResult result)
+    {
+        var replies = result.Value;
+        Assert.Equal(ResultCode.Ok, result.Code);
+        var hasMore = RedisBatch.TryTakeReply(ref replies, out var reply, out _);
+        while (hasMore)
+        {
+            hasMore = ScriptReply.TryTakeMessage(ref reply, out _, out _);
+        }
+
+        var text = Encoding.Latin1.GetString(reply.Span).Replace("\r\n", "|", StringComparison.Ordinal);
+        return string.Concat(text.Select(static one => one is >= ' ' and <= '~' ? $"{one}" : $"\\x{(int)one:x2}"));
+    }
+
+    public string Run(string script) => Apply(Trace(script)[0]);
+
+    public string Apply(Command traced) => Shown(Replicas.Apply(traced)[0]);
+
+    /// <summary>What one round puts into the log.</summary>
+    public Command[] Trace(params string[] scripts)
+    {
+        var round = new ScriptRound(Replicas.Cold, _options, static nowMs => nowMs * 1000);
+        return Array.ConvertAll(scripts, script =>
+        {
+            using var steps = round.Run(Eval(script, Replicas.Head) with { MaxValueBytes = 1 << 20 }, Replicas.NowMs).GetEnumerator();
+            Replicas.Until(() => !steps.MoveNext());
+            return round.Result;
+        });
+    }
+}

@@ -1,0 +1,119 @@
+using Flotilla.Raft.Membership;
+using Flotilla.Scripts;
+using Flotilla.Shards.Redis;
+using Flotilla.Shards.Scripting;
+using Flotilla.Shards.Tests.Harness;
+using static Flotilla.Shards.Tests.Harness.Words;
+using static Flotilla.Shards.Tests.Scripting.ScriptedReplicas;
+
+namespace Flotilla.Shards.Tests.Scripting;
+
+/// <summary>The invariants of <see cref="ScriptTrace"/> and <see cref="ScriptLines"/>.</summary>
+public sealed class TraceTests
+{
+    private const string Count = "local n = (redis.call('get', KEYS[1]) or 0) + 1 redis.call('set', KEYS[1], n) return n";
+
+    private static readonly BatchHead Sharded = new(BatchForm.Piece, default);
+
+    private readonly ScriptedReplicas _shard = new();
+
+    [Fact]
+    public void A_trace_has_no_effect_where_its_script_would_have_read_something_else()
+    {
+        var traces = _shard.Trace(Count, Count, "return redis.call('get', 'key')");
+        Assert.Equal("", _shard.Apply(traces[1]));
+        Assert.Equal("", _shard.Apply(traces[2]));
+        Assert.Equal([":1|", ":2|", "$1|2|"], traces.Select(_shard.Apply), StringComparer.Ordinal);
+    }
+
+    [Fact]
+    public void A_trace_keeps_its_time_but_does_not_bring_back_what_has_expired()
+    {
+        // More expire than one entry removes, so the lock is still stored.
+        _ = _shard.Run("for i = 1, 1100 do redis.call('set', i, 1, 'px', 90) end redis.call('set', 'lock', 1, 'px', 100)");
+        var traces = _shard.Trace("return redis.call('pttl', 'lock')", "return redis.call('pexpire', 'lock', 5000)");
+        _shard.Replicas.NowMs += 50;
+        Assert.Equal(":100|", _shard.Apply(traces[0]));
+        _shard.Replicas.NowMs += 50;
+        Assert.Equal("", _shard.Apply(traces[1]));
+    }
+
+    [Fact]
+    public void Waiting_for_the_disk_does_not_count_and_picks_from_large_collections_repeat()
+    {
+        ScriptedReplicas shard = null!;
+        shard = new(new ScriptEngine { TimeLimitMs = 100, ClockMs = () => shard.Replicas.DiskReads * 1000 });
+        _ = shard.Run("for i = 1, 500 do redis.call('sadd', 's', ('x'):rep(50) .. i) end");
+        var reads = shard.Replicas.DiskReads;
+        Assert.Equal(":470|", shard.Run("""
+            string.gsub(('x'):rep(30), '.', function() pcall(redis.call, 'spop', 's') redis.call('srandmember', 's') end)
+            redis.call('copy', 's', 't') redis.call('sscan', 't', 0) redis.call('memory', 'usage', 't') redis.call('spop', 't')
+            return #redis.call('smembers', 's')
+            """));
+        Assert.True(shard.Replicas.DiskReads > reads);
+    }
+
+    [Theory]
+    [InlineData("'set', 'w1', 1", true)]
+    [InlineData("'get', 'r1'", true)]
+    [InlineData("'set', 'r1', 1", false)]
+    [InlineData("'mget', 'r1', 'secret'", false)]
+    [InlineData("'sort', 'w1', 'get', 'secret*'", false)]
+    [InlineData("'scan', 0", false)]
+    public void Each_command_needs_the_rights_for_its_keys(string command, bool isAllowed)
+    {
+        _shard.Replicas.Head = _shard.Replicas.Head with { Rights = ScriptRights.Of([(true, B("{redis:1}w")), (false, B("{redis:1}r"))]) };
+        Assert.Equal(isAllowed ? ":1|" : "_|", _shard.Run($"return redis.acl_check_cmd({command})"));
+        Assert.StartsWith(isAllowed ? "_|" : "-ERR ACL failure", _shard.Run($"redis.call({command})"), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Outside_of_a_database_a_script_stays_in_its_slot()
+    {
+        _shard.Replicas.Head = Sharded;
+        Assert.Equal(":1|", _shard.Run("return redis.call('incr', '{key}:undeclared')"));
+        Assert.Contains("the same slot", _shard.Run("return redis.call('incr', 'other')"), StringComparison.Ordinal);
+        Assert.Contains("needs a database", _shard.Run("return redis.call('keys', '*')"), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Scripts_of_one_slot_share_an_entry_with_the_writes_between_them()
+    {
+        var fleet = Raised();
+        _ = fleet.Execute(fleet.Leader, Eval(Count, Sharded)); // The others arrive while it commits.
+        var before = fleet.Leader.Replica!.Raft.Log.LastIndex;
+        var calls = Enumerable.Range(0, 50)
+            .Select(i => fleet.Execute(fleet.Leader, i == 20 ? Command.Increment(B("key"), 1) : Eval(Count, Sharded))).ToArray();
+        Assert.Equal(":50|", Shown(fleet.Result(calls[^1])));
+        Assert.Equal("51", Text(fleet.Result(calls[20]).Value));
+        Assert.Equal(before.Next, fleet.Leader.Replica.Raft.Log.LastIndex);
+    }
+
+    [Fact]
+    public void A_long_script_holds_up_no_other_slot()
+    {
+        var fleet = Raised();
+        var (endless, other) = (Eval("while true do end", Sharded), Eval(Count, Sharded, "other"));
+        var calls = new[] { endless, Eval(Count, Sharded), other }.Select(one => fleet.Execute(fleet.Leader, one)).ToArray();
+        Assert.Equal(":1|", Shown(fleet.Result(calls[1])));
+        Assert.Equal([calls[2], calls[0], calls[1]], fleet.Answered[^3..]);
+    }
+
+    [Fact]
+    public void Only_a_leader_makes_traces_and_only_after_the_upgrade()
+    {
+        var fleet = Fleet.Led(3);
+        Assert.Equal(ResultCode.NeedsUpgrade, fleet.Result(fleet.Execute(fleet.Leader, Eval(Count, Sharded))).Code);
+        fleet.Raise(FormatLevel.Collections);
+        Assert.Equal(ResultCode.BadRequest, fleet.Result(fleet.Execute(fleet.Leader, _shard.Trace(Count)[0])).Code);
+        var follower = fleet.Nodes.First(node => node != fleet.Leader);
+        Assert.Equal(ResultCode.NotLeader, fleet.Result(fleet.Execute(follower, Eval(Count, Sharded))).Code);
+    }
+
+    private static Fleet Raised()
+    {
+        var fleet = Fleet.Led(3, new ReplicaOptions { Scripts = new() { TimeLimitMs = 10 } });
+        fleet.Raise(FormatLevel.Collections);
+        return fleet;
+    }
+}

@@ -171,7 +171,13 @@ public sealed partial class StateMachine
                 (_next, _rangeFits) = (_next + 1, null);
             }
 
-            if (_redisBatch is not { IsFetching: true } && EntryWork >= _pauseAt && _next < _batch.Count)
+            if (_redisBatch is { IsFetching: true })
+            {
+                _store.Cache!.Keep(KeysOf(command).Concat(_redisBatch.Needed));
+                return Pause.ForRecords;
+            }
+
+            if (EntryWork >= _pauseAt && _next < _batch.Count)
             {
                 return Pause.ForOthers;
             }

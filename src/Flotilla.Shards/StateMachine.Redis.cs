@@ -113,7 +113,8 @@ public sealed partial class StateMachine
             var (isPiece, isWhole) = (batch.Head.Form == BatchForm.Piece, machine.Level >= FormatLevel.WholeTransactions);
             if (isWhole && machine._changes.Bytes > RedisBatch.MaxWrittenBytes)
             {
-                return Exceeded(WritesTooMuch);
+                // A refusal would say that the earlier commands of a piece have not run either.
+                return isPiece && _next > 0 ? new(ResultCode.Ok, records.Version, records.Reply.Kept) : Exceeded(WritesTooMuch);
             }
 
             _replay ??= ScriptTrace.Of(batch.Commands[_next]) is { } trace ? new ScriptReplay(trace) : null;

@@ -100,12 +100,17 @@ public sealed partial class RecordCache : IRecordStore, IKeyIndex
         }
 
         // A single key is used as soon as it arrives.
-        foreach (var key in unknown > 0 && keys.Count > 1 ? keys.Where(static key => key.Length <= MaxKeyBytes) : [])
+        Keep(unknown > 0 && keys.Count > 1 ? keys : []);
+        return unknown == 0;
+    }
+
+    /// <summary>The records of these keys stay in memory until the next answer.</summary>
+    public void Keep(IEnumerable<ReadOnlyMemory<byte>> keys)
+    {
+        foreach (var key in keys.Where(static key => key.Length <= MaxKeyBytes))
         {
             _pinned.Add(KeyRange.Of(key.Span));
         }
-
-        return unknown == 0;
     }
 
     /// <inheritdoc/>

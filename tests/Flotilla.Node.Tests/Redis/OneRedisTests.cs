@@ -112,6 +112,28 @@ public sealed class OneRedisTests
             "+OK +OK $1 +OK *[$22 $3] :2", await AskAsync(client, "SELECT 0", "SET a 1", "GET a", "MSET a 22 b 3", "MGET a b", "STRLEN a"));
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_script_lists_and_flushes_a_database_that_is_on_disk()
+    {
+        var (_, client) = await StartAsync(cacheBytes: 2000);
+        _ = await AskAsync(client, [.. Enumerable.Range(0, 20).Select(static i => $"RPUSH l{i % 10} {new string('j', 800)}")]);
+        const string script = "local c = redis.call c('LPOP', 'l0') return {#c('KEYS', '*'), c('FLUSHDB'), c('DBSIZE')}";
+        Assert.Equal("*[:10 +OK :0]", await client.AskAsync("EVAL", script, "0"));
+    }
+
+    [SimulatedFact(Seeds = "1..3")]
+    [Trait("Hazard", "74")]
+    public async Task Writes_of_a_pipeline_that_wait_for_a_new_leader_keep_their_order()
+    {
+        var (cluster, _) = await StartAsync();
+        var (leader, numbers) = (cluster.LeaderOf(new ShardId(1)), Enumerable.Range(1, 100));
+        using var client = await cluster.RedisToAsync((leader + 1) % 3);
+        Assert.Equal("+OK :0", await AskAsync(client, "SELECT 1", "INCRBY n 0"));
+        var counted = AskAsync(client, [.. numbers.Select(static _ => "INCR n")]);
+        await cluster[leader].KillAsync();
+        Assert.Equal(string.Join(' ', numbers.Select(static i => $":{i}")), await counted);
+    }
+
     private static async Task<(SimulatedCluster, RedisConnection)> StartAsync(int database = 1, long cacheBytes = long.MaxValue)
     {
         var cluster = await SimulatedCluster.StartAsync(

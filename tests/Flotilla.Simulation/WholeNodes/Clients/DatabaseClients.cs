@@ -26,7 +26,7 @@ internal sealed class DatabaseClients(WholeRun run)
         {
             if (await session.OpenAsync())
             {
-                var reads = run.Random.Next(3) == 0 ? 1 : 0.4;
+                var reads = run.Pick([0, 0.4, 1]);
                 await (run.Random.Next(4) == 0
                     ? GuardAsync(session, name)
                     : SendAsync(session, name, Some(6, () => Some(run.Random.Next(5) == 0 ? 3 : 1, () => AnyCommand(reads)))));

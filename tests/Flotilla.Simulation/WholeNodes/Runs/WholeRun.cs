@@ -141,12 +141,13 @@ public sealed class WholeRun
 
         var scanner = await Scanner.LoadAsync(this);
         Watcher[] watchers = [new(this), new(this)];
-        var (channel, database) = (new ChannelClients(this), new DatabaseClients(this));
+        var (channel, database, queues) = (new ChannelClients(this), new DatabaseClients(this), new QueueClients(this));
         Task[] clients =
         [
             .. Enumerable.Range(0, 3).Select(i => new HttpWriter(this, $"http{i}").RunAsync()),
             .. Enumerable.Range(0, 3).Select(i => new RedisWriter(this, $"redis{i}").RunAsync()),
             .. Enumerable.Range(0, 3).Select(i => database.RunAsync($"database{i}")),
+            queues.PushAsync(), queues.PushAsync(), .. Enumerable.Range(0, 4).Select(_ => queues.WorkAsync()),
             new Banker(this).RunAsync(), new ExpiryReader(this).RunAsync(), scanner.RunAsync(), channel.PublishAsync(),
         ];
         clients = [.. clients.Select(BeginAsync)];
@@ -166,6 +167,7 @@ public sealed class WholeRun
 
         await new HttpWriter(this, HttpWriter.Last).ReadAllAsync();
         await database.CheckAsync();
+        await queues.CheckAsync();
         await Task.WhenAll([.. watchers.Select(static one => one.CheckAsync()), channel.CheckAsync(), Healing.CheckReplicasAsync(this)]);
     }
 }

@@ -8,12 +8,8 @@ cd "$(dirname "$0")/.."
 flotilla=(dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll)
 . bench/nodes.sh
 . bench/records.sh
+. bench/redis.sh
 records=${1:-1048576} bytes=${2:-1024}
-
-# The shard that has the database, by the first node's replicas.
-shard() {
-    curl -s "http://127.0.0.1:${http[0]}/raft/status" | sed 's/{"shard":/\n/g' | awk -F, '/"databases"/ { print $1; exit }'
-}
 
 staged() { curl -s "http://127.0.0.1:${http[0]}/config" | awk -F'"records":' '{ print $2 + 0 }'; }
 
@@ -32,9 +28,9 @@ until_serving "$EPOCHREALTIME" >/dev/null
 echo "load: $(PREFIX='{redis:1}' STRIDE=1 each_record set "$records" "$bytes"), after $SECONDS s"
 for i in 1 2 3; do write before; done
 
-from=$(shard) began=$SECONDS
+from=$(database_shard) began=$SECONDS
 "${flotilla[@]}" remove-shard "$from" "${endpoint[@]}"
-while now=$(shard) && [ "${now:-$from}" = "$from" ]; do write "$((SECONDS - began)) s, $(staged) staged"; done
+while now=$(database_shard) && [ "${now:-$from}" = "$from" ]; do write "$((SECONDS - began)) s, $(staged) staged"; done
 echo "moved from shard $from to $now in $((SECONDS - began)) s"
 write after
 echo "$(redis-cli -p $resp -n 1 dbsize) of $((records + 1)) keys"

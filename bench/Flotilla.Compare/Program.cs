@@ -6,6 +6,7 @@ using Flotilla.Contracts;
 // Creates the load for bench/compare.sh, with the same loop, keys and values for every system.
 //   Flotilla.Compare SYSTEM HOST:PORT,… PID,… SECONDS CLIENTS…    measures puts and gets; prints a line for each point
 //   Flotilla.Compare SYSTEM HOST:PORT,… PID,… SECONDS load        measures a load of many records
+//   Flotilla.Compare SYSTEM HOST:PORT,… PID,… SECONDS run COMMAND…   measures Redis commands (CommandConnection.cs), with 50 clients
 //   Flotilla.Compare report < LINES                               prints the medians as tables
 // SYSTEM is an id of Report.cs. For Redis the first address must be the master; for Flotilla the addresses are those of HTTP.
 // The PIDs are those of the servers.
@@ -43,6 +44,16 @@ else if (system is "flotilla" or "flotilla-leader" or "flotilla-resp" or "flotil
 
 var speaksRedis = system is "redis" or "garnet" or "flotilla-resp" or "flotilla-resp-all" or "flotilla-resp-lease";
 
+if (args[4] == "run")
+{
+    foreach (var words in args[5..].Select(static command => command.Split(' ')))
+    {
+        await MeasureAsync(Operation.Put, 50, words);
+    }
+
+    return 0;
+}
+
 // Warms up first: fills caches, and compiles code in client and server.
 if (args[4] == "load")
 {
@@ -76,7 +87,7 @@ static HostPort Address(string text) =>
 
 static int Number(string text) => int.Parse(text, CultureInfo.InvariantCulture);
 
-Task MeasureAsync(Operation operation, int count) => WithAsync(count, async loop =>
+Task MeasureAsync(Operation operation, int count, string[]? words = null) => WithAsync(count, async loop =>
 {
     await loop.RunAsync(operation, time / 6);
     var before = ServerUse.Of(pids);
@@ -85,7 +96,7 @@ Task MeasureAsync(Operation operation, int count) => WithAsync(count, async loop
     var done = (double)result.Milliseconds.Count * ClosedLoop.RecordsOf(operation);
     Console.WriteLine(new Measurement(
         system,
-        operation.ToString().ToLowerInvariant(),
+        words is [var name, var key, ..] ? $"{name} {key}" : operation.ToString().ToLowerInvariant(),
         count,
         done / result.Seconds,
         result.At(0.5),
@@ -93,12 +104,12 @@ Task MeasureAsync(Operation operation, int count) => WithAsync(count, async loop
         (after.CpuMicroseconds - before.CpuMicroseconds) / done,
         after.SwitchesSince(before) / done,
         result.Errors));
-});
+}, words);
 
-async Task WithAsync(int count, Func<ClosedLoop, Task> run)
+async Task WithAsync(int count, Func<ClosedLoop, Task> run, string[]? words = null)
 {
     var connections = await ConnectAsync(count);
-    await run(new ClosedLoop(connections));
+    await run(new ClosedLoop([.. connections.Select(one => words is null ? one : new CommandConnection((RedisConnection)one, words))]));
     foreach (var connection in connections)
     {
         connection.Dispose();

@@ -53,6 +53,14 @@ internal sealed class RedisConnection(bool waits) : IConnection
         return SendAsync(answers: keys.Count + (waits ? 1 : 0));
     }
 
+    /// <summary>Sends any command whose reply is no array.</summary>
+    public Task<bool> RunAsync(byte[][] words)
+    {
+        Command(words[0], words.AsSpan(1));
+        _request.Write(waits ? Wait : []);
+        return SendAsync(answers: waits ? 2 : 1);
+    }
+
     public void Dispose() => _socket.Dispose();
 
     private void Command(ReadOnlySpan<byte> name, params ReadOnlySpan<byte[]> arguments)

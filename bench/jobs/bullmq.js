@@ -1,0 +1,39 @@
+// @ts-check
+// bullmq.js JOBS FOLDER PORT plain|wait|sentinel: adds jobs and does them, until it is killed. See ../jobs.sh.
+const { openSync, writeSync } = require('node:fs');
+const { setImmediate, setTimeout } = require('node:timers/promises');
+const { Queue, Worker } = require('bullmq');
+const { Redis } = require('ioredis');
+
+const [jobs, folder, port, kind] = process.argv.slice(2);
+const [accepted, done] = ['accepted', 'done'].map(name => openSync(`${folder}/${name}`, 'a'));
+const address = { host: '127.0.0.1', port: Number(port) };
+const connect = () => new Redis({ ...kind === 'sentinel' ? { sentinels: [address], name: 'jobs' } : address, maxRetriesPerRequest: null });
+const connection = connect();
+const queue = new Queue('jobs', { connection }).on('error', console.error);
+
+const options = { connection: connect(), concurrency: 50, lockDuration: 10_000, stalledInterval: 5000, maxStalledCount: 10 };
+new Worker('jobs', async job => writeSync(done, `${job.data}\n`), options)
+  .on('stalled', id => console.error(`the library repeats ${id}`))
+  .on('error', console.error);
+
+let next = 0;
+
+/** @type {Promise<unknown> | undefined} */
+let waiting;
+
+// WAIT blocks its connection, so the jobs that were answered together share one.
+const replicated = () => waiting ??= setImmediate().then(() => {
+  waiting = undefined;
+  return connection.wait(1, 0);
+});
+
+async function produce() {
+  for (let number; (number = ++next) <= Number(jobs);) {
+    while (!await queue.add('job', number, { jobId: `job${number}` }).catch(console.error)) await setTimeout(100);
+    if (kind === 'wait') await replicated();
+    writeSync(accepted, `${number}\n`);
+  }
+}
+
+Array.from({ length: 50 }, produce);

@@ -1,0 +1,42 @@
+"""tasks.py JOBS FOLDER PORT plain|sentinel: adds Celery tasks and does them, until it is killed. See ../jobs.sh."""
+import itertools
+import os
+import sys
+import time
+
+from celery import Celery
+from kombu.exceptions import OperationalError
+
+jobs, folder, port, kind = sys.argv[1:]
+app = Celery("jobs", broker=f"{'sentinel' if kind == 'sentinel' else 'redis'}://127.0.0.1:{port}")
+app.conf.update(broker_transport_options={"master_name": "jobs", "visibility_timeout": 20}, task_publish_retry=False)
+
+
+def note(name: str, number: int) -> None:
+    with open(f"{folder}/{name}", "a", encoding="ascii") as file:
+        print(number, file=file)
+
+
+@app.task
+def work(number: int) -> None:
+    note("done", number)
+
+
+def try_add(number: int) -> bool:
+    try:
+        work.delay(number)
+    except OperationalError as error:
+        print(error, file=sys.stderr)
+        time.sleep(0.1)
+        return False
+    return True
+
+
+for worker in range(4):
+    if os.fork() == 0:
+        app.worker_main(["worker", "--pool=solo", f"--hostname=w{worker}", "--without-mingle", "--without-gossip", "--loglevel=warning"])
+        sys.exit()
+
+for accepted in itertools.islice(filter(try_add, itertools.count()), int(jobs)):
+    note("accepted", accepted)
+os.wait()

@@ -1,6 +1,6 @@
 namespace Flotilla.Data;
 
-/// <summary>The keys of the records that a store keeps for itself. They lie among those of clients, who neither see nor name them.</summary>
+/// <summary>The keys of the records that a store keeps for itself. They lie among those of clients, who never see them.</summary>
 public static class HiddenRange
 {
     private static readonly byte[] End = [.. Mark[..^1], (byte)(Mark[^1] + 1)];

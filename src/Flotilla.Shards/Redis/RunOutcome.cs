@@ -1,5 +1,3 @@
-using System.Diagnostics.CodeAnalysis;
-
 namespace Flotilla.Shards.Redis;
 
 /// <summary>How the run of one command has ended.</summary>
@@ -20,7 +18,6 @@ internal enum RunOutcome
 /// read from the disk.
 /// </summary>
 /// <param name="error">The reply; null for <see cref="RunOutcome.NotFetched"/>.</param>
-[SuppressMessage("Design", "CA1064", Justification = "It never leaves DataRun.")]
 internal sealed class CommandInterruptedException(string? error) : Exception(error)
 {
     public string? Error { get; } = error;

@@ -6,7 +6,7 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Redis;
 
-/// <summary>The records of one slot for commands that may write: a store with a set of changes over it. It never changes the store.</summary>
+/// <summary>The records of one slot for commands that may write: a set of changes over a store, which stays as it is.</summary>
 internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDataRecords
 {
     private List<ReadOnlyMemory<byte>>? _needed;

@@ -9,7 +9,7 @@ namespace Flotilla.Scripts;
 /// <item>Whatever may allocate much calls <see cref="Reserve"/> first. Garbage counts too.</item>
 /// <item>One step may pass all the empty places of a table. So the limits of a script with much memory are looked at more often.</item>
 /// <item>The time between two looks counts as the clock says, but within bounds that follow from its steps. So a script ends under a clock
-/// that stands still, and survives a process that was held up.</item>
+/// that stands still, and survives a process that was held up a few times.</item>
 /// </list>
 /// </remarks>
 internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost host)
@@ -24,6 +24,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     private const double ShortestStepMs = 2e-6;
     private const double LongestStepMs = 200e-6;
     private const double LongestHoldUpMs = 10;
+    private const int ForgivenHoldUps = 3;
     private const int CharactersPerStep = 16;
     private const int CharactersPerTick = 2 << 20;
     private const int MaxMetatablesPerLookup = 100;
@@ -32,6 +33,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     private long _steps; // since the last look
     private double _lookedMs;
     private double _turnMs;
+    private int _holdUps;
     private long _heldBytes; // what the engine knows; 0 for a small script
     private long _bytes; // before the mark
     private long _mark;
@@ -133,8 +135,9 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     private void ReadClock()
     {
         var nowMs = engine.ClockMs();
-        _turnMs += Math.Clamp(nowMs - _lookedMs, _steps * ShortestStepMs, LongestHoldUpMs + (_steps * LongestStepMs));
-        (_steps, _lookedMs) = (0, nowMs);
+        var countedMs = Math.Clamp(nowMs - _lookedMs, _steps * ShortestStepMs, LongestHoldUpMs + (_steps * LongestStepMs));
+        UsedMs += nowMs - _lookedMs - countedMs is > 0 and var heldUpMs && ++_holdUps > ForgivenHoldUps ? heldUpMs : 0;
+        (_steps, _lookedMs, _turnMs) = (0, nowMs, _turnMs + countedMs);
     }
 
     private void Demand(long bytes)

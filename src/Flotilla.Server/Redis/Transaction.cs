@@ -301,9 +301,10 @@ internal sealed class Transaction
     private static async ValueTask<IReadOnlyList<ReadOnlyMemory<byte>>?> TryRunAsync(
         RedisClient client, Slot slot, Kept[] data, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
     {
-        var isEarlier = client.Database is null && client.LevelOf(slot) < FormatLevel.RedisDatabases;
+        var hasScripts = Array.Exists(data, static one => one.Script is not null);
+        var isEarlier = !hasScripts && client.Database is null && client.LevelOf(slot) < FormatLevel.RedisDatabases;
         var head = client.HeadOf(isEarlier ? BatchForm.Earlier : BatchForm.Transaction);
-        head = Array.Exists(data, static one => one.Script is not null) ? head with { Rights = ScriptRequests.RightsOf(client) } : head;
+        head = hasScripts ? head with { Rights = ScriptRequests.RightsOf(client) } : head;
 
         // Something must run to find out whether the records have changed.
         var commands = data.Length > 0 ? Array.ConvertAll(data, static one => DataRequests.ArgumentsOf(one.Command))

@@ -1,0 +1,34 @@
+using Flotilla.Raft.Membership;
+using Flotilla.Server.Requests;
+using Flotilla.Server.Tests.Fakes;
+using Flotilla.Shards;
+using Flotilla.Shards.Redis;
+using Flotilla.Shards.Scripting;
+
+namespace Flotilla.Server.Tests.Redis;
+
+public sealed class ScriptRightsTests : RedisTest
+{
+    [Fact]
+    public async Task Declared_keys_are_checked_here_and_the_rights_for_others_travel_with_the_script()
+    {
+        var (access, heads) = (new FakeAccess(), new List<BatchHead>());
+        var token = await access.AddAsync("ann", "read r");
+        Store.View = Store.View with { Shards = [.. Store.View.Shards.Select(static shard => shard with { Level = FormatLevel.Newest })] };
+        Store.OnExecute = (command, _) =>
+        {
+            heads.Add(RedisBatch.Decode(in command).Head);
+            return new(FakeGateway.Answered(ResultCode.Overloaded));
+        };
+        await StartAsync(static options => options, isLoading: true);
+        Server.Serve(new Served(Store, access.Gate()));
+
+        var client = await OpenAsync();
+        Assert.Equal("+OK -NOPERM -NOPERM", await AskAsync(client, $"AUTH {token}", "EVAL return 1 r1", "SCRIPT FLUSH"));
+        _ = await AskAsync(client, "SELECT 1", "EVAL return 0", "MULTI", "EVAL_RO return 0", "EXEC");
+        var rights = Convert.ToHexString(ScriptRights.Of([(false, "r"u8.ToArray())]));
+        Assert.Equal(
+            [(BatchForm.Piece, rights), (BatchForm.Transaction, rights)],
+            heads.Where(static head => head.HasScripts).Select(static head => (head.Form, Convert.ToHexString(head.Rights.Span))));
+    }
+}

@@ -11,6 +11,9 @@ public sealed class ApplyTurns(long workPerPass = 512 << 10)
     private long _workBehind;
     private long _workOfOthers;
 
+    /// <summary>The replicas share this too.</summary>
+    internal Redis.LongReadTurn LongReads { get; } = new();
+
     /// <summary>Begins a pass, and puts its replicas into the order in which to flush them.</summary>
     public void Begin<T>(List<T> flushed, Func<T, Replica> replicaOf)
     {

@@ -24,7 +24,7 @@ internal sealed class ChangeSet(ChecksummedStore store)
     /// <summary>The number of changed keys.</summary>
     public int Count => _changes.Count;
 
-    /// <summary>The bytes of their last values, and of the pages that they remove. These too must be in memory at the end.</summary>
+    /// <summary>The bytes of their last values, or of longer pages that they replace. These too must be in memory at the end.</summary>
     public long Bytes { get; private set; }
 
     /// <summary>The present point, for <see cref="Undo"/>.</summary>
@@ -50,22 +50,20 @@ internal sealed class ChangeSet(ChecksummedStore store)
     /// <summary>Writes a record, or with null removes it.</summary>
     public void Set(ReadOnlyMemory<byte> key, in Record? record, bool isNew = false)
     {
-        var bytes = record?.Value.Length ?? 0;
         if (_indexes.TryAdd(key, Count))
         {
+            var pageBytes = !isNew && HiddenRange.Contains(key.Span) && store.TryGet(key.Span, out var page) ? page.Value.Length : 0;
             _undo.Add((Count, null, Bytes));
-            _changes.Add(new Change(key, record, record is not null, isNew));
-            Bytes += record is null && !isNew && HiddenRange.Contains(key.Span) && store.TryGet(key.Span, out var page)
-                ? page.Value.Length
-                : bytes;
+            _changes.Add(new Change(key, record, record is not null, isNew) { PageBytes = pageBytes });
+            Bytes += _changes[^1].Bytes;
             return;
         }
 
         var index = _indexes[key];
         var before = _changes[index];
         _undo.Add((index, before, Bytes));
-        Bytes += bytes - (before.Record?.Value.Length ?? 0);
         _changes[index] = before with { Record = record, WasWritten = before.WasWritten || record is not null };
+        Bytes += _changes[index].Bytes - before.Bytes;
     }
 
     /// <summary>Takes back the changes since a <see cref="Mark"/>.</summary>
@@ -142,7 +140,13 @@ internal sealed class ChangeSet(ChecksummedStore store)
     /// <param name="Record">The record; null if it is removed.</param>
     /// <param name="WasWritten">It was written, even if it was removed afterwards.</param>
     /// <param name="IsNew">The store certainly has no such record, so it was not fetched.</param>
-    internal readonly record struct Change(ReadOnlyMemory<byte> Key, Record? Record, bool WasWritten, bool IsNew);
+    internal readonly record struct Change(ReadOnlyMemory<byte> Key, Record? Record, bool WasWritten, bool IsNew)
+    {
+        /// <summary>The length of the stored page. Leaders measure other records before they propose a batch.</summary>
+        public int PageBytes { get; init; }
+
+        public int Bytes => Math.Max(PageBytes, Record?.Value.Length ?? 0);
+    }
 
     private struct Range(List<ReadOnlyMemory<byte>>? keys) : IRecordVisitor
     {

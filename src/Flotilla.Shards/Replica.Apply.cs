@@ -19,7 +19,11 @@ public sealed partial class Replica
     private Instant _behindSince = Instant.Never;
 
     /// <summary>The work that the replicas of one loop share; null if this replica shares none.</summary>
-    public ApplyTurns? Turns { get; set; }
+    public ApplyTurns? Turns
+    {
+        get;
+        set => (field, _reads.LongReads) = (value, value?.LongReads ?? new());
+    }
 
     /// <summary>
     /// A part of the entry after <see cref="LastApplied"/> is applied, so the records are not those of any index. The flush that ends

@@ -328,7 +328,7 @@ public sealed partial class Replica
         // Deadlines come last, so that every request is answered if it can be.
         if (MayRead)
         {
-            _reads.Serve(_machine, Raft, _logClock.Stamp(clock), _output);
+            _reads.Serve(_machine, Raft, _logClock.Stamp(clock), clock.Now, _output);
         }
 
         _writes.Expire(_now, _output);

@@ -15,6 +15,7 @@ public sealed partial class StateMachine
 {
     // Results are stored, so these texts are part of the format.
     private const string WritesTooMuch = "it would write more than 16 MiB";
+    private const string WorksTooMuch = "its commands would take more than four million steps";
     private const string RepliesTooMuch = "its replies would have more than 8 MiB";
     private const string ListsTooMuch = "it needs the whole database, which has more than 10000 keys or 8 MiB";
 
@@ -111,10 +112,13 @@ public sealed partial class StateMachine
         public CommandResult? RunNext()
         {
             var (isPiece, isWhole) = (batch.Head.Form == BatchForm.Piece, machine.Level >= FormatLevel.WholeTransactions);
-            if (isWhole && machine._changes.Bytes > RedisBatch.MaxWrittenBytes)
+            var limit = machine._changes.Bytes > RedisBatch.MaxWrittenBytes ? WritesTooMuch
+                : _replay is null && records.Steps > (isPiece ? DataRun.MaxSteps : RedisBatch.MaxSteps) ? WorksTooMuch
+                : null;
+            if (isWhole && limit is not null)
             {
                 // A refusal would say that the earlier commands of a piece have not run either.
-                return isPiece && _next > 0 ? new(ResultCode.Ok, records.Version, records.Reply.Kept) : Exceeded(WritesTooMuch);
+                return isPiece && _next > 0 ? new(ResultCode.Ok, records.Version, records.Reply.Kept) : Exceeded(limit);
             }
 
             _replay ??= ScriptTrace.Of(batch.Commands[_next]) is { } trace ? new ScriptReplay(trace) : null;
@@ -157,6 +161,7 @@ public sealed partial class StateMachine
                 return new CommandResult(ResultCode.Ok, records.Version, reply.Kept);
             }
 
+            records.BeginCommand(_next);
             if (isPiece)
             {
                 machine.Decide(records.Version);

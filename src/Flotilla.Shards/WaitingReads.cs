@@ -48,6 +48,10 @@ internal sealed class WaitingReads(ReplicaOptions options)
     private ulong _lastId;
     private bool _isDeferred;
     private bool _hasFetched;
+    private Instant _now;
+
+    /// <summary>Which read may keep much in memory.</summary>
+    public LongReadTurn LongReads { get; set; } = new();
 
     /// <summary>Reads without an answer.</summary>
     public int Count { get; private set; }
@@ -157,9 +161,11 @@ internal sealed class WaitingReads(ReplicaOptions options)
     /// <param name="machine">The applied state.</param>
     /// <param name="raft">The group.</param>
     /// <param name="nowMs">The stamp that this replica would give an entry now.</param>
+    /// <param name="now">The time.</param>
     /// <param name="output">Receives the answers.</param>
-    public void Serve(StateMachine machine, Raft.Raft raft, long nowMs, ReplicaOutput output)
+    public void Serve(StateMachine machine, Raft.Raft raft, long nowMs, Instant now, ReplicaOutput output)
     {
+        _now = now;
         if (_late.Reads.Count > 0 && (machine.LogTimeMs >= _lateUntilMs || nowMs < _lateUntilMs || RefusalOfLate(raft) is not null))
         {
             Repeat(ref _late);
@@ -213,6 +219,8 @@ internal sealed class WaitingReads(ReplicaOptions options)
         Expire(_gathered, now, output);
         Expire(_late, now, output);
         Expire(_fetching, now, output);
+        _hasFetched |= _fetching.Reads.Exists(static read => read.Commands is { IsLong: true, LacksTurn: true });
+        _isDeferred |= _hasFetched;
         Expire(_fetchingStale, now, output);
         for (var i = _requested.Count - 1; i >= 0; i--)
         {
@@ -246,7 +254,7 @@ internal sealed class WaitingReads(ReplicaOptions options)
             var (atMs, empty) = (Math.Min(read.FirstTryMs, nowMs), read.Empty);
             var dueMs = read.Scan is { } request
                 ? TryScan(read.Id, in request, ref empty, stale, atMs, machine, output, ref budget)
-                : read.Commands is { } commands ? TryRun(read.Id, commands, atMs, machine, output, ref budget)
+                : read.Commands is { } commands ? TryRun(in read, commands, atMs, machine, output, ref budget)
                 : TryGet(in read, stale, atMs, machine, output, ref budget);
             if (dueMs == NextTurn)
             {
@@ -299,12 +307,22 @@ internal sealed class WaitingReads(ReplicaOptions options)
         return 0;
     }
 
-    private static long TryRun(RequestId id, RedisRead commands, long atMs, StateMachine machine, ReplicaOutput output, ref int budget)
+    private long TryRun(in Read read, RedisRead commands, long atMs, StateMachine machine, ReplicaOutput output, ref int budget)
     {
+        commands.LacksTurn = LongReads.IsTakenByOther(commands, _now);
         var dueMs = commands.Run(machine, atMs, ref budget, out var result);
+        if (!commands.LacksTurn)
+        {
+            LongReads.Ran(commands, read.Deadline, waits: dueMs == NotFetched);
+        }
+        else if (commands.IsLong)
+        {
+            EarliestDeadline = Instant.Min(EarliestDeadline, _now.PlusMs(LongReadTurn.RetryMs));
+        }
+
         if (dueMs == 0)
         {
-            output.Replies.Add((id, result));
+            output.Replies.Add((read.Id, result));
         }
 
         return dueMs;

@@ -76,7 +76,7 @@ internal sealed partial class Collection
     {
         if (count is > 1 and <= DataRun.MaxSteps / StepsOfSearch && _top.Height > 0 && !call.Records.IsInMemory)
         {
-            var peeks = new Peeks(this, DataRun.MaxBytes);
+            var peeks = new Peeks(this, call, DataRun.MaxBytes);
             search(peeks);
             if (peeks.HasMissed)
             {
@@ -100,7 +100,7 @@ internal sealed partial class Collection
         {
             if ((page = Fetch(number, parent.Height - 1)) is null)
             {
-                new Peeks(this, Math.Clamp(call.ReadBytes, LeastReadAheadBytes, DataRun.MaxBytes / 4)).Range(_top, ahead);
+                new Peeks(this, call, Math.Clamp(call.ReadBytes, LeastReadAheadBytes, DataRun.MaxBytes / 4)).Range(_top, ahead);
                 throw new CommandInterruptedException(error: null);
             }
 
@@ -120,7 +120,7 @@ internal sealed partial class Collection
         call.Records.TryFetchPage(Root.KeyOf(HiddenKind.Page, stored.Id.Span, number), out var bytes) ? new(number, height, bytes) : null;
 
     // Requests pages, up to so many bytes. They do not count as read, since only some replicas do this.
-    private sealed class Peeks(Collection collection, long bytes)
+    private sealed class Peeks(Collection collection, DataRun call, long bytes)
     {
         private readonly Dictionary<long, Page?> _pages = [];
         private long _leftBytes = bytes;
@@ -132,7 +132,8 @@ internal sealed partial class Collection
             var link = parent.LinkOf(cell);
             if (!collection.Pages.TryGetValue(link.Number, out var page) && !_pages.TryGetValue(link.Number, out page) && _leftBytes > 0)
             {
-                _leftBytes -= Math.Max(Page.FullBytes / 2, parent.Height == 1 ? link.Bytes : link.Bytes / link.Count);
+                var pageBytes = Math.Max(Page.FullBytes / 2, parent.Height == 1 ? link.Bytes : link.Bytes / link.Count);
+                (_leftBytes, call.WantedBytes) = (_leftBytes - pageBytes, call.WantedBytes + pageBytes);
                 page = _pages[link.Number] = collection.Fetch(link.Number, parent.Height - 1);
                 HasMissed |= page is null;
             }

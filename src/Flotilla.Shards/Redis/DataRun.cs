@@ -19,6 +19,7 @@ internal sealed class DataRun(IDataRecords records)
 
     private const string TooLong = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
     private const int LongestWord = 16;
+    private const int MuchBytes = 64 << 10;
 
     private readonly Dictionary<ReadOnlyMemory<byte>, Collection> _opened = new(SameBytes.Instance);
     private long _writtenBytes;
@@ -41,10 +42,16 @@ internal sealed class DataRun(IDataRecords records)
     /// <summary>The bytes of the pages that it has read.</summary>
     public long ReadBytes { get; private set; }
 
+    /// <summary>The bytes of the pages that it has looked for ahead. Replicas differ in this.</summary>
+    public long WantedBytes { get; set; }
+
+    /// <summary>It keeps so much in memory while it waits for the disk that such commands must take turns.</summary>
+    public bool NeedsMuch => ReadBytes + WantedBytes > MuchBytes;
+
     /// <summary>Runs a command.</summary>
     public RunOutcome Run(DataCommand command, ArraySegment<ReadOnlyMemory<byte>> arguments, int maxReplyBytes)
     {
-        (_command, _arguments, Steps, ReadBytes, _writtenBytes) = (command, arguments, 0, 0, 0);
+        (_command, _arguments, Steps, ReadBytes, WantedBytes, _writtenBytes) = (command, arguments, 0, 0, 0, 0);
         Reply.Begin(maxReplyBytes);
         try
         {

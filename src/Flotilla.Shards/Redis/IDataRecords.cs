@@ -25,8 +25,11 @@ internal interface IDataRecords
     /// <summary>Whether a command may use a key that is not among its arguments: it is valid, and of the same slot.</summary>
     bool MayUse(ReadOnlyMemory<byte> key) => false;
 
-    /// <summary>A number that varies the random picks of reads. In a log it is 0.</summary>
+    /// <summary>A number that varies random picks. In a log it is the same at all replicas.</summary>
     ulong NextChance() => 0;
+
+    /// <summary>Requests records from the disk. Their sizes are unknown, so they may be evicted before they are used.</summary>
+    void Prefetch(IEnumerable<byte[]> keys) => throw new NotSupportedException();
 
     /// <summary>Reads a page by its whole key. False if it must come from the disk.</summary>
     bool TryFetchPage(byte[] key, out ReadOnlyMemory<byte> page) => throw new CommandInterruptedException(

@@ -45,6 +45,9 @@ public static class RedisBatch
     /// </summary>
     internal const long MaxWrittenBytes = 16 << 20;
 
+    /// <summary>The most <see cref="Workspace.Steps"/> before its last command, since the shard waits. Part of the format too.</summary>
+    internal const long MaxSteps = 4 * DataRun.MaxSteps;
+
     /// <summary>The longest value of a result.</summary>
     internal const int MaxResultBytes = MaxReplyBytes + (MaxCommands * ReplyWriter.FrameBytes);
 

@@ -1,5 +1,6 @@
 using System.Collections.Frozen;
 using Flotilla.Data;
+using Flotilla.Shards.Collections;
 
 namespace Flotilla.Shards.Redis;
 
@@ -17,6 +18,11 @@ internal static class RedisBatchCost
         "set", "setex", "psetex", "setnx", "getset", "getdel", "mset", "msetnx", "del", "unlink",
         "incr", "decr", "incrby", "decrby", "incrbyfloat");
 
+    // These may pass all elements of their collections.
+    private static readonly FrozenSet<string> Linear = FrozenSet.Create(
+        StringComparer.Ordinal,
+        "copy", "sort", "linsert", "sunionstore", "sinterstore", "sdiffstore", "zunionstore", "zinterstore", "zdiffstore");
+
     /// <summary>An estimate of its <see cref="Work"/>, beside its bytes in the log.</summary>
     public static long WorkOf(in DecodedBatch batch, IRecordView records)
     {
@@ -32,6 +38,9 @@ internal static class RedisBatchCost
                     ? BytesOf(RedisDatabase.KeyOf(batch.Head.Prefix, arguments[at]), records)
                     : arguments[at].Length;
                 longest = Math.Max(longest, bytes ?? 0);
+                work += keys.Contains(at) && Linear.Contains(command.Name)
+                    ? Math.Min(DataRun.MaxSteps, ElementsOf(RedisDatabase.KeyOf(batch.Head.Prefix, arguments[at]), records)) * Work.OfStep
+                    : 0;
             }
 
             work += command.IsOfDatabase ? ChangeSet.MaxRangeRecords * Work.OfCommand : Work.OfRecords(2 * longest, arguments.Length);
@@ -82,6 +91,9 @@ internal static class RedisBatchCost
         long SizeOf(ReadOnlyMemory<byte> key) =>
             sizes.TryGetValue(key, out var size) ? size : Math.Max(unknownBytes, BytesOf(key, records) ?? ReplicaOptions.LongestValueBytes);
     }
+
+    private static long ElementsOf(ReadOnlyMemory<byte> key, IRecordView records) =>
+        records.Knows(key.Span) && records.TryGet(key.Span, out var record) ? Root.Read(record.Value)?.Count ?? 0 : 0;
 
     // Null if the record must come from the disk.
     private static int? BytesOf(ReadOnlyMemory<byte> key, IRecordView records) =>

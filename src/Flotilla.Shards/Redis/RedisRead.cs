@@ -51,6 +51,12 @@ public sealed class RedisRead : IDataRecords
     /// <summary>The approximate memory that it keeps for its next use.</summary>
     public int Bytes => _call.Reply.Capacity + _key.Length + (2 * _arguments.Length * ArgumentBytes);
 
+    /// <summary>Its next command needs the <see cref="LongReadTurn"/>.</summary>
+    internal bool IsLong { get; private set; }
+
+    /// <summary>Another read has that turn.</summary>
+    internal bool LacksTurn { get; set; }
+
     long IDataRecords.NowMs => _nowMs;
 
     bool IDataRecords.IsDatabase => !Head.Prefix.IsEmpty;
@@ -77,7 +83,7 @@ public sealed class RedisRead : IDataRecords
         _arguments.AsSpan(0, _argumentCount).Clear();
         _commands.Clear();
         _call.Reply.Clear();
-        (_argumentCount, Answered, _prefetched, _machine, _needed) = (0, 0, 0, null, null);
+        (_argumentCount, Answered, _prefetched, _machine, _needed, IsLong) = (0, 0, 0, null, null, false);
     }
 
     /// <summary>Continues. Returns 0 with the result, or else what it waits for, as <see cref="WaitingReads"/> names it.</summary>
@@ -93,7 +99,7 @@ public sealed class RedisRead : IDataRecords
                 return WaitingReads.NextTurn;
             }
 
-            if ((IsInMemory ? true : Fetch(machine.Store)) is not { } fits)
+            if ((IsLong && LacksTurn) || (IsInMemory ? true : Fetch(machine.Store)) is not { } fits)
             {
                 return WaitingReads.NotFetched;
             }
@@ -105,11 +111,13 @@ public sealed class RedisRead : IDataRecords
             if (outcome == RunOutcome.NotFetched)
             {
                 _needed!.AddRange(KeysOf(Answered));
-                _ = machine.Store.Fetch(_needed);
+                IsLong = _call.NeedsMuch;
+                _needed = IsLong && LacksTurn ? null : _needed;
+                _ = machine.Store.Fetch(_needed ?? []);
                 return WaitingReads.NotFetched;
             }
 
-            _needed = null;
+            (_needed, IsLong) = (null, false);
             if (_seen.DueMs > 0)
             {
                 return _seen.DueMs;
@@ -129,6 +137,9 @@ public sealed class RedisRead : IDataRecords
     }
 
     bool IDataRecords.MayUse(ReadOnlyMemory<byte> key) => RedisBatch.MayUse(KeyOf(key.Span), _commands[Answered].Slot);
+
+    void IDataRecords.Prefetch(IEnumerable<byte[]> keys) =>
+        _machine!.Store.Prefetch(keys.Select(key => RedisDatabase.KeyOf(Head.Prefix, key)));
 
     ulong IDataRecords.NextChance() => StableHash.Mix(++_machine!.ReadPicks);
 
@@ -158,7 +169,7 @@ public sealed class RedisRead : IDataRecords
     private bool Fetch(ReadOnlyMemory<byte> key)
     {
         (IsInMemory ? null : _needed ??= [])?.Add(key);
-        return _machine!.Store.Fetch(key.Span);
+        return _machine!.Store.Knows(key.Span) && _machine.Store.Fetch(key.Span); // Run requests the others, if it may.
     }
 
     // Whether the records of the next command fit into memory together; null if it has requested some from the disk.

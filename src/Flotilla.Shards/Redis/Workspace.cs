@@ -9,9 +9,12 @@ namespace Flotilla.Shards.Redis;
 /// <summary>The records of one slot for commands that may write: a set of changes over a store, which stays as it is.</summary>
 internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDataRecords
 {
+    private const int BytesPerStep = 128;
+
     private List<ReadOnlyMemory<byte>>? _needed;
-    private (int Changes, long WrittenBytes, uint Ids) _before; // the present command
+    private (int Changes, long WrittenBytes, uint Ids, ulong Picks) _before; // the present command
     private uint _ids;
+    private ulong _picks;
     private long _touchedBytes;
 
     /// <summary>That of the database; empty for the sharded key space.</summary>
@@ -55,22 +58,32 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
     /// <summary>Its <see cref="Work"/>.</summary>
     public long LastWork { get; private set; }
 
+    /// <summary>The steps of all commands, with their bytes of pages. Unlike work, they are the same at all replicas.</summary>
+    public long Steps { get; private set; }
+
+    /// <inheritdoc cref="DataRun.NeedsMuch"/>
+    public bool NeedsMuch => Call.NeedsMuch;
+
     private DataRun Call => field ??= new DataRun(this);
+
+    /// <summary>The next command of the batch begins. Its picks must not depend on earlier reads, which a leader does not run.</summary>
+    public void BeginCommand(int index) => _picks = (ulong)index << 32;
 
     /// <summary>Runs a command. After <see cref="RunOutcome.NotFetched"/>, fetch what is <see cref="Needed"/>.</summary>
     public RunOutcome Run(DataCommand command, ArraySegment<ReadOnlyMemory<byte>> arguments, int maxReplyBytes)
     {
-        (_before, Found, LastWork, _touchedBytes) = ((changes.Mark, WrittenBytes, _ids), 0, 0, 0);
+        (_before, Found, LastWork, _touchedBytes) = ((changes.Mark, WrittenBytes, _ids, _picks), 0, 0, 0);
         _needed?.Clear();
         var outcome = Call.Run(command, arguments, maxReplyBytes);
         LastWork += Work.OfCommand + Work.OfRecords(_touchedBytes, arguments.Count) + (Call.Steps * Work.OfStep);
+        Steps += outcome == RunOutcome.NotFetched ? 0 : Call.Steps + (Call.ReadBytes / BytesPerStep);
         return outcome;
     }
 
     public void Undo()
     {
         changes.Undo(_before.Changes);
-        (_, WrittenBytes, _ids) = _before;
+        (_, WrittenBytes, _ids, _picks) = _before;
     }
 
     public bool MayUse(ReadOnlyMemory<byte> key) => RedisBatch.MayUse(KeyOf(key).Span, Slot);
@@ -81,6 +94,10 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
         (Found, _touchedBytes) = isThere ? (Found + 1, _touchedBytes + record.Value.Length) : (Found, _touchedBytes);
         return isThere;
     }
+
+    public void Prefetch(IEnumerable<byte[]> keys) => store.Prefetch(keys.Select(key => KeyOf(key)));
+
+    public ulong NextChance() => StableHash.Mix(++_picks);
 
     public bool TryFetchPage(byte[] key, out ReadOnlyMemory<byte> page)
     {

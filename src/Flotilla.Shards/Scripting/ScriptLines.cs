@@ -27,6 +27,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
 
     private readonly Dictionary<Slot, Line> _lines = [];
     private readonly Queue<Line> _turns = new();
+    private Line? _needsMuch; // Only its round may keep many pages in memory.
     private int _rounds;
     private long _stampMs;
     private long _lastMicroseconds;
@@ -126,7 +127,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
     {
         if (line.Round is null)
         {
-            line.Round = new ScriptRound(machine, options, MicrosecondsAt);
+            line.Round = new ScriptRound(machine, options, MicrosecondsAt) { MayNeedMuch = () => (_needsMuch ??= line) == line };
             line.Steps = StepsOf(line, line.Round);
             _rounds++;
         }
@@ -159,6 +160,12 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
 
     private void EndRound(Line line, Raft.Raft raft, StateMachine machine, ReplicaOutput output)
     {
+        if (_needsMuch == line)
+        {
+            _needsMuch = null;
+            Fetched();
+        }
+
         line.Round?.Abandon();
         _rounds -= line.Round is null ? 0 : 1;
         (line.Round, line.Steps, line.Awaited, line.AwaitsRecords) = (null, null, null, false);

@@ -25,6 +25,9 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     private ulong _batches;
     private int _loggedBytes;
 
+    /// <summary>Asks whether it may keep many pages in memory while it waits for the disk.</summary>
+    public Func<bool> MayNeedMuch { get; init; } = static () => true;
+
     /// <summary>The time that it has taken, without its pauses.</summary>
     public double UsedMs { get; private set; }
 
@@ -61,6 +64,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
                 break;
             }
 
+            records.BeginCommand(i);
             var others = bytes - call.Arguments.Sum(static argument => argument.Length);
             foreach (var pause in call.Command.IsScript ? RunScript(call, batch.Head, records, others) : RunCommand(call, records))
             {
@@ -87,7 +91,8 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
     private IEnumerable<Pause> RunCommand(ScriptCall call, Workspace records)
     {
-        while (call.Command.IsWrite && _changes.Bytes <= RedisBatch.MaxWrittenBytes && !call.TryRun(records, _changes))
+        while (call.Command.IsWrite && _changes.Bytes <= RedisBatch.MaxWrittenBytes && records.Steps <= RedisBatch.MaxSteps
+            && !call.TryRun(records, _changes))
         {
             foreach (var pause in Fetch(records))
             {
@@ -164,11 +169,12 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     // It pauses once at least, since a command may also wait for a range.
     private IEnumerable<Pause> Fetch(Workspace records)
     {
-        _ = machine.Store.Fetch(records.Lacking);
+        var hasTurn = !records.NeedsMuch || MayNeedMuch();
+        _ = hasTurn && machine.Store.Fetch(records.Lacking);
         do
         {
             yield return Pause.ForRecords;
         }
-        while (!machine.Store.Fetch(records.Lacking));
+        while (hasTurn ? !machine.Store.Fetch(records.Lacking) : !MayNeedMuch());
     }
 }

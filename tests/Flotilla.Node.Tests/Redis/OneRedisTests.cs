@@ -134,6 +134,23 @@ public sealed class OneRedisTests
         Assert.Equal(string.Join(' ', numbers.Select(static i => $":{i}")), await counted);
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public async Task Long_reads_and_scripts_on_disk_all_get_their_turn()
+    {
+        var (cluster, first) = await StartAsync(database: 0, cacheBytes: 2000);
+        var (items, keys) = (string.Join(' ', Enumerable.Repeat(new string('j', 10_000), 20)), Enumerable.Range(0, 6));
+        _ = await AskAsync(first, [.. keys.Select(key => $"RPUSH {key} {items} last")]);
+        var replies = await Task.WhenAll(keys.Select(async key =>
+        {
+            using var client = await cluster.RedisToAsync(0);
+            return await AskAsync(client, key < 3 ? $"LPOS {key} last" : $"EVAL return(redis.call('LPOS',KEYS[1],'last')) 1 {key}");
+        }));
+        Assert.All(replies, static reply => Assert.Equal(":20", reply));
+
+        const string picks = "local function pick() return redis.call('SRANDMEMBER', 's') end repeat until pick() ~= pick() return 1";
+        Assert.Equal((":2", ":1"), (await first.AskAsync("SADD", "s", "a", "b"), await first.AskAsync("EVAL", picks, "1", "s")));
+    }
+
     private static async Task<(SimulatedCluster, RedisConnection)> StartAsync(int database = 1, long cacheBytes = long.MaxValue)
     {
         var cluster = await SimulatedCluster.StartAsync(

@@ -62,7 +62,7 @@ internal static class Picks
         }
     }
 
-    // In a log it depends only on the collection and the log time.
+    // In a log it depends only on the collection, the log time, and the place in its batch.
     private static SplitMix64 RandomOf(DataRun call, long length)
     {
         var hash = new StableHash(call.Records.NextChance());

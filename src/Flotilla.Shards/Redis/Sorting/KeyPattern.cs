@@ -9,8 +9,7 @@ internal sealed class KeyPattern(ReadOnlyMemory<byte> text)
         + "give them its hash tag, or select another database than 0";
 
     private const int StepsOfLookup = 16;
-    private const int LeastRequests = 16;
-    private const int MostRequests = 256;
+    private const int RequestedAhead = 256;
 
     private readonly int _star = text.Span.IndexOf((byte)'*');
 
@@ -44,11 +43,11 @@ internal sealed class KeyPattern(ReadOnlyMemory<byte> text)
         return FindAll(call, keys, field);
     }
 
-    // It goes on behind a record that is on disk. Otherwise the command would run again for each of them.
+    // Behind a record that is on disk it requests the next ones. Otherwise the command would run again for each.
     private static ReadOnlyMemory<byte>?[] FindAll(DataRun call, List<byte[]> keys, ReadOnlyMemory<byte> field)
     {
-        var (values, requests) = (new ReadOnlyMemory<byte>?[keys.Count], 0);
-        for (var i = 0; i < keys.Count && requests < Math.Clamp(i / 2, LeastRequests, MostRequests); i++)
+        var values = new ReadOnlyMemory<byte>?[keys.Count];
+        for (var i = 0; i < keys.Count; i++)
         {
             try
             {
@@ -56,11 +55,12 @@ internal sealed class KeyPattern(ReadOnlyMemory<byte> text)
             }
             catch (CommandInterruptedException interrupted) when (interrupted.Error is null)
             {
-                requests++;
+                call.Records.Prefetch(keys.Skip(i).Take(RequestedAhead));
+                throw;
             }
         }
 
-        return requests == 0 ? values : throw new CommandInterruptedException(error: null);
+        return values;
     }
 
     private static ReadOnlyMemory<byte>? Find(DataRun call, byte[] key, ReadOnlyMemory<byte> field)

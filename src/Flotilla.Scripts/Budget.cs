@@ -136,7 +136,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     {
         var nowMs = engine.ClockMs();
         var countedMs = Math.Clamp(nowMs - _lookedMs, _steps * ShortestStepMs, LongestHoldUpMs + (_steps * LongestStepMs));
-        UsedMs += nowMs - _lookedMs - countedMs is > 0 and var heldUpMs && ++_holdUps > ForgivenHoldUps ? heldUpMs : 0;
+        countedMs = nowMs - _lookedMs > countedMs && ++_holdUps > ForgivenHoldUps ? nowMs - _lookedMs : countedMs;
         (_steps, _lookedMs, _turnMs) = (0, nowMs, _turnMs + countedMs);
     }
 

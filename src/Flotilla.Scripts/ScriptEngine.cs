@@ -34,6 +34,9 @@ public sealed class ScriptEngine
     /// <summary>Gets the level, from 0 to 3, and the text of <c>redis.log</c>.</summary>
     public Action<int, string>? Log { get; init; }
 
+    /// <summary>By <see cref="ClockMs"/>: after a long turn, no replica of the process begins another before this time.</summary>
+    public double RestsUntilMs { get; set; }
+
     /// <summary>A script that was used lately; null for another.</summary>
     public Script? Find(string sha)
     {

@@ -16,11 +16,13 @@ namespace Flotilla.Shards.Scripting;
 /// <item>A <see cref="ScriptRound"/> begins when all earlier writes to the slot are applied. At its end its batches go into the log
 /// together, and behind them all writes without scripts. So these wait for one round at most.</item>
 /// <item>A flush gives the lines a few milliseconds, in turns. So no script holds up the loop, or another slot.</item>
+/// <item>A library call may take longer. Then all scripts of the node rest for as long, or such turns could add up to an election.</item>
 /// </list>
 /// </remarks>
 internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, HeavyWrites heavy)
 {
     private const double MsPerFlush = 2;
+    private const double LongTurnMs = 25;
 
     /// <summary>Each takes memory while it pauses.</summary>
     private const int MaxRounds = 16;
@@ -29,14 +31,16 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
     private readonly Queue<Line> _turns = new();
     private Line? _needsMuch; // Only its round may keep many pages in memory.
     private int _rounds;
+    private Instant _restEnd = Instant.Never;
+    private Instant _earliestDeadline = Instant.Never;
     private long _stampMs;
     private long _lastMicroseconds;
 
     /// <summary>Writes without an answer.</summary>
     public int Count { get; private set; }
 
-    /// <summary>A time not after the earliest deadline of the waiting writes.</summary>
-    public Instant EarliestDeadline { get; private set; } = Instant.Never;
+    /// <summary>A time not after the earliest deadline of the waiting writes, or the end of a rest.</summary>
+    public Instant EarliestDeadline => Instant.Min(_earliestDeadline, _restEnd);
 
     /// <summary>Whether the next flush can run a script.</summary>
     public bool IsDue(LogIndex applied)
@@ -45,7 +49,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
         {
             if (MayRun(line, applied))
             {
-                return true;
+                return _restEnd == Instant.Never;
             }
         }
 
@@ -75,7 +79,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
         }
 
         (hasScripts ? line.Scripts : line.Others).Enqueue(new Waiter(id, command, deadline));
-        (Count, EarliestDeadline) = (Count + 1, Instant.Min(EarliestDeadline, deadline));
+        (Count, _earliestDeadline) = (Count + 1, Instant.Min(_earliestDeadline, deadline));
         return true;
     }
 
@@ -91,14 +95,17 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
     /// <summary>Refuses writes at their deadline, runs scripts, and passes on the rounds that end. Call it before proposing.</summary>
     public void Release(Raft.Raft raft, StateMachine machine, long stampMs, Instant now, ReplicaOutput output)
     {
-        if (raft.Role != Role.Leader || now >= EarliestDeadline)
+        if (raft.Role != Role.Leader || now >= _earliestDeadline)
         {
             Refuse(raft, machine, now, output);
         }
 
         Proposed(raft);
         _stampMs = Math.Max(stampMs, machine.LogTimeMs);
-        for (var (left, usedMs) = (_turns.Count, 0.0); left > 0 && usedMs < MsPerFlush; left--)
+        var (engine, usedMs) = (options.Scripts, 0.0);
+        var beganMs = Count == 0 ? double.MaxValue : engine.ClockMs();
+        _restEnd = engine.RestsUntilMs - beganMs is > 0 and var restMs ? now.PlusMs(restMs + 1) : Instant.Never;
+        for (var left = _restEnd == Instant.Never ? _turns.Count : 0; left > 0 && usedMs < MsPerFlush; left--)
         {
             var line = _turns.Dequeue();
             if (MayRun(line, machine.LastApplied) && !Continue(line, machine, ref usedMs))
@@ -107,6 +114,11 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
             }
 
             Requeue(line);
+        }
+
+        if (usedMs > LongTurnMs && engine.ClockMs() is var endedMs)
+        {
+            engine.RestsUntilMs = endedMs + Math.Min(usedMs, endedMs - beganMs);
         }
     }
 
@@ -193,7 +205,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
     private void Refuse(Raft.Raft raft, StateMachine machine, Instant now, ReplicaOutput output)
     {
         var (until, code) = raft.Role == Role.Leader ? (now, ResultCode.Overloaded) : (Instant.Never, ResultCode.NotLeader);
-        EarliestDeadline = Instant.Never;
+        _earliestDeadline = Instant.Never;
         for (var left = _turns.Count; left > 0; left--)
         {
             var line = _turns.Dequeue();
@@ -223,7 +235,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
             else
             {
                 waiters.Enqueue(waiter);
-                EarliestDeadline = Instant.Min(EarliestDeadline, waiter.Deadline);
+                _earliestDeadline = Instant.Min(_earliestDeadline, waiter.Deadline);
             }
         }
     }

@@ -100,6 +100,18 @@ public sealed class TraceTests
     }
 
     [Fact]
+    public void Scripts_rest_after_a_long_turn_at_any_replica_of_their_node()
+    {
+        Fleet fleet = null!;
+        var engine = new ScriptEngine { ClockMs = () => fleet.NowMicroseconds / 1000.0 };
+        fleet = Fleet.Led(3, new ReplicaOptions { Scripts = engine });
+        fleet.Raise(FormatLevel.Collections);
+        engine.RestsUntilMs = engine.ClockMs() + 100;
+        Assert.Equal(":1|", Shown(fleet.Result(fleet.Execute(fleet.Leader, Eval(Count, Sharded)))));
+        Assert.InRange(engine.ClockMs() - engine.RestsUntilMs, 0, 20);
+    }
+
+    [Fact]
     public void Only_a_leader_makes_traces_and_only_after_the_upgrade()
     {
         var fleet = Fleet.Led(3);

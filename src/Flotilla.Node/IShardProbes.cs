@@ -1,3 +1,4 @@
+using Flotilla.Shards;
 using Flotilla.Topology;
 
 namespace Flotilla.Node;
@@ -18,7 +19,7 @@ public interface IShardProbes
     ILocalReads? BeginReads();
 
     /// <summary>A shard's records outside Redis databases, and those with an expiry; null if no replica here votes.</summary>
-    (long Keys, long Expiring)? CountKeys(ShardId shard);
+    (long Keys, long Expiring, IReadOnlyList<DatabaseSize> Databases)? CountKeys(ShardId shard);
 
     /// <summary>
     /// How many replicas have every write that was acknowledged before this call, in the shard where they are fewest. Asks the voters if

@@ -45,6 +45,10 @@ public static class HiddenKeys
     /// <summary>A short tag with its braces.</summary>
     public static byte[] TagOf(Slot slot) => [(byte)'{', (byte)(Tags[slot.Value] >> 8), (byte)Tags[slot.Value], (byte)'}'];
 
+    /// <summary>The length of a hidden key up to the end of its tag; 0 for other keys.</summary>
+    internal static int PrefixLength(ReadOnlySpan<byte> key) =>
+        HiddenRange.Contains(key) && TagAndNameOf(key) is [(byte)'{', not (byte)'}', ..] ? key.IndexOf((byte)'}') + 1 : 0;
+
     // Four pairs of bytes hash to each slot.
     private static ushort[] FindTags()
     {

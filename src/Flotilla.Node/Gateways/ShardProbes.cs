@@ -57,7 +57,8 @@ internal sealed class ShardProbes : IShardProbes
     public bool MayWait(ReadOnlySpan<byte> key) => Outages.Any && Outages.IsSilent(_cluster.Table.Of(key));
 
     /// <inheritdoc/>
-    public (long Keys, long Expiring)? CountKeys(ShardId shard) => _cluster.Table.Of(shard)?.Serving?.Counts;
+    public (long Keys, long Expiring, IReadOnlyList<DatabaseSize> Databases)? CountKeys(ShardId shard) =>
+        _cluster.Table.Of(shard)?.Serving?.Counts;
 
     /// <inheritdoc/>
     public async Task<int> CountCopiesAsync(long wanted, int timeoutMs)

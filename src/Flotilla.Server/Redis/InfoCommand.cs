@@ -115,7 +115,7 @@ internal static class InfoCommand
         var shards = view.Shards.Where(shard => shard.Ranges is [var (first, _), ..]
             && (!client.Ends.IsCluster || client.Masters.Of(new Slot((ushort)first)).IsSelf)).ToArray();
         var counts = Array.ConvertAll(shards, shard => served.Probes?.CountKeys(shard.Shard) is { } here
-            ? new ShardKeys(here.Keys, here.Expiring, view.Local.FirstOrDefault(replica => replica.Shard == shard.Shard)?.Databases ?? [])
+            ? new ShardKeys(here.Keys, here.Expiring, here.Databases)
             : null);
         var isLost = Array.Exists(shards, shard => !shard.Voters.Except(view.Silent).Any());
         for (var looks = 0; Array.IndexOf(counts, null) >= 0; looks++)

@@ -49,9 +49,11 @@ public sealed class RedisDatabase
     /// <summary>The first key behind all that have a database's prefix: '~' follows '}'.</summary>
     public static byte[] Behind(ReadOnlySpan<byte> prefix) => [.. prefix[..^1], (byte)'~'];
 
-    /// <summary>Where a walk for some slots goes on: at this key, or behind its database if that is in another slot.</summary>
+    /// <summary>Where a walk for some slots goes on: at this key, or behind the database or the pages of another slot.</summary>
     internal static byte[]? SkipOther(byte[]? key, SlotSet slots) =>
-        PrefixLength(key) is > 0 and var length && !slots.Contains(Slot.Of(key)) ? Behind(key.AsSpan(0, length)) : key;
+        PrefixLength(key) + HiddenKeys.PrefixLength(key) is > 0 and var length && !slots.Contains(Slot.Of(key))
+            ? Behind(key.AsSpan(0, length))
+            : key;
 
     /// <summary>The key of the record that a client's key names behind a prefix.</summary>
     public static ReadOnlyMemory<byte> KeyOf(ReadOnlyMemory<byte> prefix, ReadOnlyMemory<byte> key) =>

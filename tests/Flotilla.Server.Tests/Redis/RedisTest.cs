@@ -5,6 +5,7 @@ using Flotilla.Node.Replicas.Memory;
 using Flotilla.Server.Redis;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
+using Flotilla.Shards;
 using Flotilla.Testing;
 using Flotilla.Topology;
 using Microsoft.Extensions.Logging.Abstractions;
@@ -79,7 +80,8 @@ public abstract class RedisTest : IAsyncDisposable
 
         public bool MayWait(ReadOnlySpan<byte> key) => Ascii.Equals(key, "dead");
 
-        public (long Keys, long Expiring)? CountKeys(ShardId shard) => (10 * shard.Value, shard.Value);
+        public (long Keys, long Expiring, IReadOnlyList<DatabaseSize> Databases)? CountKeys(ShardId shard) =>
+            (10 * shard.Value, shard.Value, []);
 
         public Task<int> CountCopiesAsync(long wanted, int timeoutMs) => Task.FromResult(2);
     }

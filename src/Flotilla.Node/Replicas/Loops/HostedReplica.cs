@@ -23,6 +23,8 @@ internal sealed partial class HostedReplica : ILocalReplica
     private Instant _published;
     private long _keys;
     private long _expiring;
+    private long _keysOfDatabases;
+    private volatile IReadOnlyList<DatabaseSize> _databases = [];
     private ShardMode _mode = ShardMode.Raft;
     private volatile ReplicaView _view;
     private volatile LeaderElsewhere? _preferred;
@@ -146,7 +148,8 @@ internal sealed partial class HostedReplica : ILocalReplica
     public ReplicaView View => _view;
 
     /// <summary>Its records outside Redis databases after the last pass, and those of them with an expiry. Any thread.</summary>
-    public (long Keys, long Expiring) Counts => (Volatile.Read(ref _keys) + (_view.Epoch?.Keys ?? 0), Volatile.Read(ref _expiring));
+    public (long Keys, long Expiring, IReadOnlyList<DatabaseSize> Databases) Counts =>
+        (Volatile.Read(ref _keys) + (_view.Epoch?.Keys ?? 0), Volatile.Read(ref _expiring), _databases);
 
     /// <summary>
     /// How many entries another voter lacked recently, if this replica leads. The first call for a voter returns the highest
@@ -197,11 +200,17 @@ internal sealed partial class HostedReplica : ILocalReplica
     {
         Volatile.Write(ref _keys, Replica.Keys - Replica.InDatabases.Keys);
         Volatile.Write(ref _expiring, Replica.ExpiringKeys - Replica.InDatabases.Expiring);
+        if (_keysOfDatabases != Replica.InDatabases.Keys)
+        {
+            (_keysOfDatabases, _databases) = (Replica.InDatabases.Keys, Replica.Databases());
+        }
+
         if (important || now.MsSince(_published) >= 50)
         {
             _published = now;
             NoteRefusals(now);
             _view = MakeView();
+            _databases = _view.Databases;
             if (important)
             {
                 _configuration = MakeConfiguration();

@@ -43,7 +43,7 @@ internal static class Healing
             var view = node.Gateway.View;
             if (view.Shards.FirstOrDefault(static shard => shard.State is "joining" or "leaving" || shard.Moves is [_, ..]) is { } moving)
             {
-                return $"{node.Host} says that slots of shard {moving.Shard} move";
+                return $"{node.Host} says that slots of shard {moving.Shard} move: {string.Join(", ", moving.Moves ?? [])}";
             }
 
             var shards = view.Shards.Select(static shard => shard.Shard.Value).ToList();

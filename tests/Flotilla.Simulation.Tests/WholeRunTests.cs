@@ -30,7 +30,6 @@ public sealed class WholeRunTests
     public void A_joining_shard_that_was_switched_to_raft_does_not_take_the_old_mode_of_the_others_again() =>
         Assert.Null(Simulation.Run(5_000_044).Failure);
 
-    /// <summary>The first also needs moves that jump over the pages of slots that stay.</summary>
     [Theory, InlineData(5_000_105UL), InlineData(5_000_128UL)]
     public void A_node_that_a_new_shard_adds_during_its_removal_leaves_that_shard_too(ulong seed) =>
         Assert.Null(Simulation.Run(seed).Failure);

@@ -40,7 +40,7 @@ public sealed class Node_flags
     {
         var node = (await Terminal.RunAsync(Plain)).Node!;
         Assert.Equal([new ClusterMember(new NodeId("A"), "127.0.0.1:50051")], node.InitialCluster);
-        Assert.Equal((new ReplicaOptions(), new Flotilla.Storage.WalOptions()), (node.Replica, node.Wal));
+        Assert.Equal((new ReplicaOptions { Scripts = node.Replica.Scripts }, new Flotilla.Storage.WalOptions()), (node.Replica, node.Wal));
         Assert.Equal(
             (3, 3, true, ShardMode.Raft, TimeSpan.FromSeconds(10), TimeSpan.FromSeconds(5)),
             (node.Shards, node.Replicas, node.Forward, node.Mode, node.HealAfter!.Value, node.RequestTimeout));

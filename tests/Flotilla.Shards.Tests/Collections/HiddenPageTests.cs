@@ -1,9 +1,11 @@
 using Flotilla.Data;
+using Flotilla.Shards.Moves;
 using Flotilla.Shards.Redis;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;
 using Flotilla.Shards.Tests.Redis;
 using Flotilla.Shards.Watching;
+using Flotilla.Topology;
 
 namespace Flotilla.Shards.Tests.Collections;
 
@@ -97,6 +99,24 @@ public sealed class HiddenPageTests
         _replicas.Until(() => (page = _replicas.Cold.TryScan(scan, stale: false, 0, ref empty)) is not null);
         Assert.Equal([Key, behind], page!.Records.Select(static one => one.Key.ToArray()));
         Assert.Equal(2, page.Count);
+    }
+
+    [Fact]
+    public void A_move_reads_only_the_pages_of_its_slots()
+    {
+        Assert.Equal((_replicas.Warm.Records.Count, 10), (LookedAt(Slot.Of(Key)), LookedAt(default)));
+
+        long LookedAt(Slot slot)
+        {
+            var content = new MoveContent(_replicas.Warm.Store, SlotEpochs.Of(SlotSet.Of([slot]), SlotEpoch.First));
+            content.Compare();
+            for (var looks = 10; !content.IsDone; looks = 10)
+            {
+                _ = content.Next(1000, ref looks);
+            }
+
+            return content.Looked;
+        }
     }
 
     [Fact]

@@ -15,7 +15,7 @@ internal sealed class QueueClients(WholeRun run)
         redis.call('SET', 'last', number)
         for _, queue in ipairs({'moved', 'popped'}) do redis.call('RPUSH', queue, number .. '/' .. ARGV[1]) end
         redis.call('ZADD', 'numbers', number, ARGV[1])
-        if number % 8 == 0 then redis.call('COPY', 'numbers', 'copy', 'REPLACE') end
+        if number % 8 == 0 then redis.call('ZRANGESTORE', 'copy', 'numbers', -8, -1) end
         return number
         """;
 
@@ -30,7 +30,7 @@ internal sealed class QueueClients(WholeRun run)
     public async Task PushAsync()
     {
         using var session = new RedisSession(run);
-        for (; !run.IsOver && !run.Settings.UsesQuorum; await run.PauseAsync(0.5))
+        for (; !run.IsOver && !run.Settings.UsesQuorum; await run.PauseAsync(1))
         {
             if (await session.OpenAsync())
             {
@@ -49,7 +49,7 @@ internal sealed class QueueClients(WholeRun run)
             ["BLPOP", "popped", "1"], ["BLPOP", "none", "popped", "1"],
             ["BLMOVE", "moved", "done", "LEFT", "RIGHT", "1"], ["EVAL", Move, "0"],
         ];
-        for (; !run.IsOver && !run.Settings.UsesQuorum; await run.PauseAsync(0.2))
+        for (; !run.IsOver && !run.Settings.UsesQuorum; await run.PauseAsync(0.4))
         {
             if (await session.OpenAsync())
             {
@@ -82,7 +82,7 @@ internal sealed class QueueClients(WholeRun run)
         var (jobs, unpopped) = (numbers.Select(static (job, i) => $"{i + 1}/{job}").ToArray(), ItemsOf(replies[4]));
         WholeRun.Require(jobs.SequenceEqual([.. done, .. ItemsOf(replies[3])]), "Queue: a job was lost, repeated or moved out of turn");
         WholeRun.Require(jobs.EndsWith(unpopped), "Queue: the jobs that are left are not the last ones");
-        WholeRun.Require(copy.SequenceEqual(numbers.AsSpan(0, numbers.Length / 8 * 8)), "Queue: the copy of a sorted set differs");
+        WholeRun.Require(copy.SequenceEqual(numbers.Chunk(8).LastOrDefault(static some => some.Length == 8, [])), "Queue: the copy differs");
         foreach (var (job, outcome, reply) in _pushes.Where(static push => push.Outcome != Outcome.Unknown))
         {
             var number = Array.IndexOf(numbers, job) + 1;

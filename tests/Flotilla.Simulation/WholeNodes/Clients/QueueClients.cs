@@ -82,7 +82,7 @@ internal sealed class QueueClients(WholeRun run)
         var (jobs, unpopped) = (numbers.Select(static (job, i) => $"{i + 1}/{job}").ToArray(), ItemsOf(replies[4]));
         WholeRun.Require(jobs.SequenceEqual([.. done, .. ItemsOf(replies[3])]), "Queue: a job was lost, repeated or moved out of turn");
         WholeRun.Require(jobs.EndsWith(unpopped), "Queue: the jobs that are left are not the last ones");
-        WholeRun.Require(copy.SequenceEqual(numbers.Chunk(8).LastOrDefault(static some => some.Length == 8, [])), "Queue: the copy differs");
+        WholeRun.Require(copy.SequenceEqual(numbers.Chunk(8).LastOrDefault(static some => some.Length == 8, [])), "Queue: a wrong copy");
         foreach (var (job, outcome, reply) in _pushes.Where(static push => push.Outcome != Outcome.Unknown))
         {
             var number = Array.IndexOf(numbers, job) + 1;

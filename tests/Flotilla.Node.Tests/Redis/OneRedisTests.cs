@@ -123,15 +123,16 @@ public sealed class OneRedisTests
 
     [SimulatedFact(Seeds = "1..3")]
     [Trait("Hazard", "74")]
-    public async Task Writes_of_a_pipeline_that_wait_for_a_new_leader_keep_their_order()
+    public async Task Writes_of_a_pipeline_stay_together_at_a_new_leader_that_has_few_places()
     {
-        var (cluster, _) = await StartAsync();
+        var cluster = await SimulatedCluster.StartAsync(
+            3, shards: 1, change: static options => options with { Replica = options.Replica with { MaxWaiting = 16 } });
         var (leader, numbers) = (cluster.LeaderOf(new ShardId(1)), Enumerable.Range(1, 100));
         using var client = await cluster.RedisToAsync((leader + 1) % 3);
-        Assert.Equal("+OK :0", await AskAsync(client, "SELECT 1", "INCRBY n 0"));
-        var counted = AskAsync(client, [.. numbers.Select(static _ => "INCR n")]);
+        Assert.Equal("+OK :0", await AskAsync(client, "SELECT 1", "INCRBY k1 0"));
+        var renamed = AskAsync(client, [.. numbers.SelectMany(static i => new[] { $"INCR k{i}", $"RENAME k{i} k{i + 1}" })]);
         await cluster[leader].KillAsync();
-        Assert.Equal(string.Join(' ', numbers.Select(static i => $":{i}")), await counted);
+        Assert.Equal(string.Join(' ', numbers.Select(static i => $":{i} +OK")), await renamed);
     }
 
     [SimulatedFact(Seeds = "1")]

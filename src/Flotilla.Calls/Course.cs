@@ -91,7 +91,7 @@ internal sealed class Course
         // An answer that names another leader than we knew is worth one attempt at once.
         var told = outcome.Leader;
         Hint = Hint.IsNone && !told.IsNone && told != target.Leader ? told : default;
-        Note(target, outcome.Detail, Hint.IsNone ? target.WaitMs : 0);
+        Note(target, outcome.Code == ResultCode.Locked ? StepCall.KeyIsLocked : outcome.Detail, Hint.IsNone ? target.WaitMs : 0);
     }
 
     /// <summary>

@@ -46,8 +46,8 @@ public interface IGateway
     ValueTask<ScanAnswer> ScanAsync(ScanRequest request, CallOptions options);
 
     /// <summary>
-    /// Reads several records at one moment, in the order of the keys. Missing records are left out. All keys must be in one shard
-    /// (else <see cref="ResultCode.CrossShard"/>), which keys with one hash tag are. The answer never has a next key.
+    /// Reads several records at one moment, in the order of the keys. Missing records are left out. The keys may be of any shards.
+    /// The answer never has a next key.
     /// </summary>
     /// <param name="keys">1 to <see cref="ScanRequest.MaxKeys"/>.</param>
     /// <param name="options">As for a get.</param>

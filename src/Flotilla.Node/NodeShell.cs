@@ -4,6 +4,7 @@ using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Earlier;
 using Flotilla.Node.Gateways;
+using Flotilla.Node.Gateways.Transactions;
 using Flotilla.Node.Gateways.Watching;
 using Flotilla.Node.Network;
 using Flotilla.Node.Operations;
@@ -109,6 +110,7 @@ public sealed partial class NodeShell : IAsyncDisposable
         Watches = new Watches(_cluster, new WatchSources(_cluster, _transport, watches), options.MaxWatches, options.RequestTimeout, _log);
 
         _operations = new NodeOperations(options, state, _transport, _cluster, _gossip, _replicas, views, _gateway, _log);
+        _operations.Add(new TransactionSweeper(_replicas, _gossip, _gateway.Coordinator.Settler));
         if ((options.Resp ?? options.RespCluster) is not null)
         {
             _operations.Add(new PeriodicCheck("the search for shards that are down", () =>

@@ -3,22 +3,24 @@ using System.Runtime.InteropServices;
 using System.Text;
 using Flotilla.Shards.Redis;
 using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards;
 
 /// <summary>
-/// Several commands for keys of one slot that take effect together or not at all. etcd calls this a transaction.
+/// Several commands that take effect together or not at all. etcd calls this a transaction.
 /// <see cref="Command.Atomic"/> makes a batch; this class reads its commands and its results.
 /// </summary>
 /// <remarks>
 /// <para>Each command sees the effects of those before it. The batch fails at the first command whose condition does not
 /// hold, or that is not valid for its record. Then nothing is written. A delete that finds no record is no failure.</para>
-/// <para>All records that a batch writes get one version, as all writes of an etcd transaction get one revision.</para>
+/// <para>All records that a batch writes in one slot get one version.</para>
 /// <code>
 /// commands = command …   as a log entry has them (CommandCodec), to the end
 /// results  = result …    one for each command, to the end, if all was done
 /// result   = 0: written, under the batch's version   1: done, without a version (a delete, a check)   2: nothing was there
 ///          | 3  number:zigzag varint: the record's new number
+///          | 4  version  result: with several slots, this is the batch's version from here on
 /// index    = varint      of the command that failed, from 0
 /// </code>
 /// </remarks>
@@ -33,6 +35,9 @@ public static class AtomicBatch
     /// <summary>The longest result of a batch, in bytes.</summary>
     internal const int MaxResultBytes = MaxCommands * (1 + Encoded.MaxVarintBytes);
 
+    /// <summary>The same if its keys have several slots.</summary>
+    internal const int MaxResultBytesWithVersions = MaxResultBytes + (MaxCommands * (1 + (3 * Encoded.MaxVarintBytes)));
+
     // More than MaxCommands and MaxBytes allow, so a larger batch can be refused before it is decoded.
     private const int MaxEncodedBytes = MaxBytes + (MaxCommands * 64);
 
@@ -40,6 +45,7 @@ public static class AtomicBatch
     private const byte Done = 1;
     private const byte NotFound = 2;
     private const byte Number = 3;
+    private const byte OtherVersion = 4;
 
     /// <summary>The result of each command, in order. Empty unless the batch took effect.</summary>
     /// <param name="result">The result of the batch.</param>
@@ -50,17 +56,18 @@ public static class AtomicBatch
             return [];
         }
 
-        var results = new List<CommandResult>();
+        var (results, version) = (new List<CommandResult>(), result.Version);
         var reader = new EncodedReader<MalformedPayloadException>(result.Value);
         while (reader.Remaining > 0)
         {
             var kind = reader.Byte();
+            (version, kind) = kind == OtherVersion ? (reader.Version(), reader.Byte()) : (version, kind);
             results.Add(kind switch
             {
-                Written => new CommandResult(ResultCode.Ok, result.Version, default),
+                Written => new CommandResult(ResultCode.Ok, version, default),
                 Done => CommandResult.Of(ResultCode.Ok),
                 NotFound => CommandResult.Of(ResultCode.NotFound),
-                Number => new CommandResult(ResultCode.Ok, result.Version, TextOf(Encoded.UnZigZag(reader.Varint(ulong.MaxValue)))),
+                Number => new CommandResult(ResultCode.Ok, version, TextOf(Encoded.UnZigZag(reader.Varint(ulong.MaxValue)))),
                 _ => throw new MalformedPayloadException($"there is no result of kind {kind}", reader.At - 1),
             });
         }
@@ -88,8 +95,14 @@ public static class AtomicBatch
     }
 
     /// <summary>Appends the result of a command that did not fail.</summary>
-    internal static void Write(EncodedWriter to, in CommandResult result)
+    internal static void Write(EncodedWriter to, in CommandResult result, ref Version version)
     {
+        if (!result.Version.IsNone && result.Version != version)
+        {
+            to.Byte(OtherVersion);
+            to.Version(version = result.Version);
+        }
+
         if (StateMachine.TryParseInteger(result.Value.Span, out var number))
         {
             to.Byte(Number);

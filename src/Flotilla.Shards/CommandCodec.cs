@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using Flotilla.Raft;
 using Flotilla.Shards.ExactlyOnce;
 using Flotilla.Shards.Redis;
+using Flotilla.Shards.Transactions;
 
 namespace Flotilla.Shards;
 
@@ -47,6 +48,8 @@ namespace Flotilla.Shards;
 ///
 /// Since format level 8:
 ///   Expire               ttl:varint
+///   Transact             longestValue:varint   step:bytes (Transactions.TransactionStep)
+///   Settle               no key   settlement:bytes (Transactions.Settlement)
 ///   kinds 17, 19 to 21   the kinds 1 and 3 to 5 with KeepsExpiry, also in an Atomic; such an Increment ends with ttl:varint
 /// </code>
 /// Nothing follows the last command. A count of 0 is a time entry, which only advances the log time. Plain commands
@@ -160,8 +163,8 @@ public static class CommandCodec
                 + (command.KeepsExpiry ? Encoded.VarintSize((ulong)command.TtlMs) : 0),
             CommandKind.Expire => size + Encoded.VarintSize((ulong)command.TtlMs),
             CommandKind.CompareAndDelete or CommandKind.Check => size + VersionEncoding.SizeOf(command.Expected),
-            CommandKind.LearnKeys or CommandKind.Atomic => checked(size + Encoded.BytesSize(command.Value.Length)),
-            CommandKind.RedisBatch =>
+            CommandKind.LearnKeys or CommandKind.Atomic or CommandKind.Settle => checked(size + Encoded.BytesSize(command.Value.Length)),
+            CommandKind.RedisBatch or CommandKind.Transact =>
                 checked(size + Encoded.VarintSize((ulong)command.MaxValueBytes) + Encoded.BytesSize(command.Value.Length)),
             _ => size,
         };
@@ -241,9 +244,9 @@ public static class CommandCodec
                 return Encoded.WriteVarint(to, at, (ulong)command.TtlMs);
             case CommandKind.CompareAndDelete or CommandKind.Check:
                 return VersionEncoding.Write(to, at, command.Expected);
-            case CommandKind.LearnKeys or CommandKind.Atomic:
+            case CommandKind.LearnKeys or CommandKind.Atomic or CommandKind.Settle:
                 return Encoded.WriteBytes(to, at, command.Value.Span);
-            case CommandKind.RedisBatch:
+            case CommandKind.RedisBatch or CommandKind.Transact:
                 return Encoded.WriteBytes(to, Encoded.WriteVarint(to, at, (ulong)command.MaxValueBytes), command.Value.Span);
             default:
                 return at;
@@ -299,10 +302,18 @@ public static class CommandCodec
         var last = format == 1 ? CommandKind.CompareAndDelete : format < 5 ? CommandKind.CloseSession : CommandKind.Expire;
         var isKnown = isInner
             ? head <= KindBits && kind is (>= CommandKind.Put and <= CommandKind.CompareAndDelete) or CommandKind.Check
-            : kind >= CommandKind.Put && kind <= last && kind != CommandKind.Check;
+            : (kind >= CommandKind.Put && kind <= last && kind != CommandKind.Check)
+                || (format >= 5 && (kind == CommandKind.Transact || head == (byte)CommandKind.Settle));
         if (!isKnown)
         {
             throw new MalformedPayloadException($"there is no command kind {head} in format {format}", at);
+        }
+
+        if (kind == CommandKind.Settle)
+        {
+            var settlement = reader.Bytes();
+            _ = Settlement.Decode(settlement);
+            return Command.Settle(settlement);
         }
 
         var once = kind switch
@@ -344,6 +355,11 @@ public static class CommandCodec
                 var batch = reader.Bytes();
                 RedisBatchCodec.Check(batch);
                 return new Command(kind, key, batch, default, 0, 0, once) { MaxValueBytes = longestValue };
+            case CommandKind.Transact:
+                var step = new Command(kind, key, default, default, 0, 0, once) { MaxValueBytes = (int)reader.Varint(int.MaxValue) };
+                step = step with { Value = reader.Bytes() };
+                _ = TransactionStep.Of(in step);
+                return step;
             case CommandKind.CompareAndSwap:
                 expected = reader.Version();
                 break;

@@ -14,7 +14,8 @@ internal static class CommandRules
         CommandKind.OpenSession =>
             command.WriteIdentity is WriteIdentity.Opening { Terms.IsValid: true } ? null : "A session must be opened under valid terms.",
         CommandKind.CloseSession => command.WriteIdentity is WriteIdentity.Closing ? null : "The session to close must be named.",
-        >= CommandKind.Put and <= CommandKind.Expire and not CommandKind.Check =>
+        CommandKind.Settle => command.WriteIdentity is null ? null : "A settlement has no name.",
+        (>= CommandKind.Put and <= CommandKind.Expire and not CommandKind.Check) or CommandKind.Transact =>
             command.Key.IsEmpty ? "A key must not be empty."
             : Data.HiddenRange.Contains(command.Key.Span) ? HiddenKeys.Refusal
             : command.TtlMs < 0 ? "A time to live must not be negative."
@@ -36,6 +37,7 @@ internal static class CommandRules
     {
         CommandKind.RedisBatch or CommandKind.RedisRead => Redis.RedisBatch.LevelOf(in command),
         CommandKind.RedisWait => FormatLevel.Collections,
+        CommandKind.Transact or CommandKind.Settle => FormatLevel.Transactions,
         CommandKind.Expire => FormatLevel.Expiries,
         CommandKind.Atomic => AnyKeepsExpiry(in command) ? FormatLevel.Expiries : FormatLevel.Batches,
         CommandKind.LearnKeys when RestoredKeys.Refusal(in command) is null => Chunk.LevelOf(command.Value),
@@ -47,7 +49,9 @@ internal static class CommandRules
     /// </summary>
     public static Command UnderTerms(in Command command, ReplicaOptions options)
     {
-        var limited = command.Kind == CommandKind.RedisBatch ? command with { MaxValueBytes = options.MaxValueBytes } : command;
+        var limited = command.Kind is CommandKind.RedisBatch or CommandKind.Transact
+            ? command with { MaxValueBytes = options.MaxValueBytes }
+            : command;
         return UnderLife(in limited, options);
     }
 

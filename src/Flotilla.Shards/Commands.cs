@@ -70,6 +70,15 @@ public enum CommandKind : byte
 
     /// <summary>A blocked Redis client asks for its turn (<see cref="Redis.Blocking.WaitMessage"/>). A log holds none.</summary>
     RedisWait = 15,
+
+    /// <summary>
+    /// A <see cref="Transactions.TransactionStep"/>. Logs may contain it, and the next kind, since format level
+    /// <see cref="Raft.Membership.FormatLevel.Transactions"/>.
+    /// </summary>
+    Transact = 16,
+
+    /// <summary>A <see cref="Transactions.Settlement"/>. It has no key. Logs use 17 and 19 to 21 for other kinds.</summary>
+    Settle = 18,
 }
 
 /// <summary>
@@ -103,8 +112,8 @@ public readonly record struct Command(
     /// <summary>Whether the command only reads, and so stays out of the log.</summary>
     public bool IsRead => Kind is CommandKind.Get or CommandKind.RedisRead or CommandKind.RedisWait;
 
-    /// <summary>Whether the command names a key. The opening and the closing of a session do not.</summary>
-    public bool NamesKey => Kind is not (CommandKind.OpenSession or CommandKind.CloseSession);
+    /// <summary>Whether the command names a key. Settlements, and the opening and the closing of a session, do not.</summary>
+    public bool NamesKey => Kind is not (CommandKind.OpenSession or CommandKind.CloseSession or CommandKind.Settle);
 
     /// <summary>Whether the register modes support the command: a put or a delete that does not depend on the record.</summary>
     public bool FitsRegisters => Kind is CommandKind.Put or CommandKind.Delete && !KeepsExpiry;
@@ -156,9 +165,9 @@ public readonly record struct Command(
 
     /// <summary>Executes several commands as one: all take effect, or none does. <see cref="AtomicBatch"/> reads the result.</summary>
     /// <param name="commands">
-    /// 1 to <see cref="AtomicBatch.MaxCommands"/> puts, deletes, increments and checks for keys of one slot, without a
+    /// 1 to <see cref="AtomicBatch.MaxCommands"/> puts, deletes, increments and checks, without a
     /// <see cref="WriteIdentity"/> of their own. They are copied. The replica refuses other batches with
-    /// <see cref="ResultCode.BadRequest"/>, <see cref="ResultCode.TooLarge"/> or <see cref="ResultCode.CrossShard"/>.
+    /// <see cref="ResultCode.BadRequest"/> or <see cref="ResultCode.TooLarge"/>. A gateway makes a transaction of several slots.
     /// </param>
     public static Command Atomic(IReadOnlyList<Command> commands)
     {
@@ -170,6 +179,9 @@ public readonly record struct Command(
     /// Fails an atomic batch unless the record has this version; with <see cref="Data.Version.None"/>, unless there is no record.
     /// </summary>
     public static Command Check(ReadOnlyMemory<byte> key, Data.Version expected) => new(CommandKind.Check, key, default, expected, 0, 0);
+
+    /// <summary>Carries an encoded <see cref="Transactions.Settlement"/>.</summary>
+    public static Command Settle(ReadOnlyMemory<byte> settlement) => new(CommandKind.Settle, default, settlement, default, 0, 0);
 
     /// <summary>Opens a session, under the terms of the replica that proposes it.</summary>
     public static Command OpenSession() => new(CommandKind.OpenSession, default, default, default, 0, 0, new WriteIdentity.Opening());
@@ -250,7 +262,7 @@ public enum ResultCode : byte
     ReplicaUnavailable = 14,
 
     /// <summary>
-    /// The keys of a call belong to several shards, or those of an atomic batch to several slots. Nothing was read or written.
+    /// The keys of a batch belong to several slots, and it is no part of a transaction. Nothing was read or written.
     /// </summary>
     CrossShard = 15,
 
@@ -289,6 +301,9 @@ public enum ResultCode : byte
     /// The process that the client asks met a defect, and nothing was written. No message between nodes has this code either.
     /// </summary>
     Internal = 21,
+
+    /// <summary>An open transaction holds a key; nothing was written or read. The gateway retries; clients never see this code.</summary>
+    Locked = 22,
 }
 
 /// <summary>The answer to one <see cref="Command"/> or one get.</summary>
@@ -344,4 +359,10 @@ public sealed record ScanPage(ResultCode Code, IReadOnlyList<Record> Records, bo
 
     /// <summary>The number of all records in these slots, if it was asked for and is known without reading them.</summary>
     public long? Count { get; init; }
+
+    /// <summary>
+    /// For <see cref="ScanRequest.Keys"/>: if two pages have the same number, the missing keys were missing all the time between them.
+    /// 0 below <see cref="Raft.Membership.FormatLevel.Transactions"/>.
+    /// </summary>
+    public ulong Absences { get; init; }
 }

@@ -28,6 +28,10 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
     private byte[] _from = []; // Only skipped entries lie below it.
     private bool _isAtFirst; // _from is an entry, or the end.
     private long _skippedMs; // the time of the last skipped entry
+    private bool _hasSkippedLocked;
+
+    /// <summary>Whether a transaction holds a key. Such a key is skipped too, until <see cref="Unlocked"/>.</summary>
+    public Func<byte[], bool> IsLocked { get; set; } = static _ => false;
 
     /// <summary>How many keys have an expiry.</summary>
     public long Count => entries.Count;
@@ -93,7 +97,11 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
         while (keys.Count < limit && !HiddenKeys.Is(HiddenKind.Garbage, keys.LastOrDefault()) && FindFirst() && MayBeDue(logTimeMs))
         {
             var key = _from[sizeof(long)..];
-            if (Held.IsEmpty || !Held.Contains(Slot.Of(key)))
+            if (IsLocked(key))
+            {
+                _hasSkippedLocked = true;
+            }
+            else if (Held.IsEmpty || !Held.Contains(Slot.Of(key)))
             {
                 entries.Delete(_from);
                 keys.Add(key);
@@ -107,6 +115,15 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
         }
 
         return keys;
+    }
+
+    /// <summary>Some keys are no longer locked.</summary>
+    public void Unlocked()
+    {
+        if (_hasSkippedLocked)
+        {
+            (_from, _isAtFirst, _skippedMs, _hasSkippedLocked) = ([], false, 0, false);
+        }
     }
 
     /// <summary>Makes <see cref="NextMs"/> exact. False if it has requested entries from the disk.</summary>

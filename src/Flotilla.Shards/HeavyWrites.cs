@@ -1,6 +1,7 @@
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Shards.Redis;
+using Flotilla.Shards.Transactions;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards;
@@ -55,11 +56,11 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
     /// <summary>Takes a write if it must wait, or refuses it if too many do. Its memory must not change until its answer.</summary>
     public bool TryHold(RequestId id, in Command command, Instant deadline, Raft.Raft raft, StateMachine machine, ReplicaOutput output)
     {
-        var mustWait = _queue.Count > 0 && command.NamesKey && _slots.ContainsKey(Slot.Of(command.Key.Span));
+        var mustWait = _queue.Count > 0 && command.NamesKey
+            && (command.Kind == CommandKind.Transact || _slots.ContainsKey(Slot.Of(command.Key.Span)));
         var (mayBeCut, work, watchesMissing) = (false, 0L, false);
-        if (command.Kind == CommandKind.RedisBatch)
+        if (BatchOf(in command) is { } batch)
         {
-            var batch = RedisBatchCodec.Decode(command.Value);
             mayBeCut = raft.Level == FormatLevel.RedisCommands && batch.Commands.Count > 1
                 && RedisBatchCost.MayBeCut(in batch, machine.Records, options.MaxValueBytes);
             work = RedisBatchCost.WorkOf(in batch, machine.Records);
@@ -122,7 +123,7 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
             }
 
             Forget(_queue.Dequeue());
-            DecodedBatch? batch = command.Kind == CommandKind.RedisBatch ? RedisBatchCodec.Decode(command.Value) : null;
+            var batch = BatchOf(in command);
             var work = batch is not null ? RedisBatchCost.WorkOf(batch.Value, machine.Records)
                 : command.Kind == CommandKind.Expire ? Work.OfExpire(machine.Records, command.Key)
                 : 0;
@@ -161,6 +162,12 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
         }
     }
 
+    private static DecodedBatch? BatchOf(in Command command) =>
+        command.Kind is CommandKind.RedisBatch or CommandKind.Transact
+        && TransactionStep.ShareOf(in command) is { Kind: CommandKind.RedisBatch } batch
+            ? RedisBatch.Decode(in batch)
+            : null;
+
     // A Redis batch that has run only gets its stored result. The records of a slot that is still arriving may be incomplete.
     private static CommandResult? RefusalOf(Waiter waiter, in DecodedBatch batch, StateMachine machine) =>
         machine.SlotRefusal(waiter.Slot, stale: false)
@@ -190,7 +197,8 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
 
     // Null if the whole shard is in memory, and fits there at every replica.
     private NamedRecords? ToMeasure(in Command command, Raft.Raft raft, StateMachine machine) =>
-        command.Kind is CommandKind.RedisBatch or CommandKind.Atomic or CommandKind.Expire && raft.Role == Role.Leader
+        command.Kind is CommandKind.RedisBatch or CommandKind.Atomic or CommandKind.Expire or CommandKind.Transact
+        && raft.Role == Role.Leader
         && (machine.Store.Cache is { IsWhole: false } || machine.Records.Bytes / 2 > MaxBatchBytes) ? new NamedRecords(in command) : null;
 
     private void Refuse(Instant until, ResultCode code, ReplicaOutput output)

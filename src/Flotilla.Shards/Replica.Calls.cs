@@ -19,7 +19,7 @@ namespace Flotilla.Shards;
 /// <item>A linearizable read of the log's state waits for a read index. If an epoch runs by then, the read goes to the
 /// registers instead. So the frozen state below an overlay answers no such read.</item>
 /// <item>Each request is in one place until it is answered: in <c>ScriptLines</c>, <c>HeavyWrites</c>, <c>WaitingWrites</c>,
-/// <c>WaitingReads</c>, <c>RegisterHost</c>, <c>HeldCalls</c> (the way, the in-sync set or its record is unknown) or
+/// <c>LockLine</c>, <c>WaitingReads</c>, <c>RegisterHost</c>, <c>HeldCalls</c> (the way, the in-sync set or its record is unknown) or
 /// <c>UnsupportedCalls</c> (the mode may not support it). It changes its place only if it certainly had no effect. A proposed write stays
 /// until its outcome is known or its deadline passes.</item>
 /// </list>
@@ -84,7 +84,11 @@ public sealed partial class Replica
         {
             _output.Replies.Add((id, CommandResult.Of(ResultCode.BadRequest)));
         }
-        else if (SizeRefusalOf(in proposed) is { } refusal)
+        else if (proposed.Kind == CommandKind.Settle)
+        {
+            Settle(id, in proposed, deadline);
+        }
+        else if (SizeRefusalOf(ref proposed) is { } refusal)
         {
             _output.Replies.Add((id, refusal));
         }
@@ -294,6 +298,7 @@ public sealed partial class Replica
             _output.Replies.Add((id, new CommandResult(ResultCode.ReplicaUnavailable, default, Encoding.ASCII.GetBytes(silent.Value))));
         }
         else if (!_scripts.TryHold(id, in command, deadline, Raft, _output)
+            && !_locks.TryHold(id, in command, deadline, Transactions, _output)
             && !_heavy.TryHold(id, in command, deadline, Raft, _machine, _output))
         {
             _writes.Gather(id, in command, deadline);
@@ -437,16 +442,17 @@ public sealed partial class Replica
         : Waiting >= _options.MaxWaiting ? CommandResult.Of(ResultCode.Overloaded)
         : null;
 
-    private CommandResult? SizeRefusalOf(in Command command)
+    private CommandResult? SizeRefusalOf(ref Command command)
     {
         ResultCode? refusal = command.Kind switch
         {
             CommandKind.Atomic => AtomicBatch.Refusal(in command, _options),
             CommandKind.RedisBatch => RedisBatch.Refusal(in command, _options, out _),
+            CommandKind.Transact => Admit(ref command),
             _ => RecordTypes.RefusalOf(command.Value) is null ? null : ResultCode.BadRequest,
         };
         return refusal is { } code ? CommandResult.Of(code)
-            : command.Kind is CommandKind.Atomic or CommandKind.RedisBatch ? SizeRefusal(command.Kind, 0, 0)
+            : command.Kind is CommandKind.Atomic or CommandKind.RedisBatch or CommandKind.Transact ? SizeRefusal(command.Kind, 0, 0)
             : SizeRefusal(command.Kind, command.Key.Length, command.Value.Length);
     }
 

@@ -164,6 +164,11 @@ public sealed partial class Replica
                 step = accept with { Renewal = default }; // Versions may repeat, as after all recoveries below that level.
             }
 
+            if (step is ShardLogEntry.Freeze freeze)
+            {
+                DrainFor(freeze, clock.Now);
+            }
+
             var stampMs = _logClock.Stamp(clock);
             if (Raft.Propose(EntryKind.Command, ShardLogCodec.Encode(stampMs, step), clock.Now, out var index) == ProposeOutcome.Accepted)
             {

@@ -31,6 +31,7 @@ public sealed partial class Replica
         _writes.IsBehind = IsBehind;
         _writes.AwaitsDisk = Lag >= CheckpointLag.HoldsWrites;
         _scripts.Release(Raft, _machine, _logClock.Stamp(clock), clock.Now, _output);
+        ReleaseLocked(clock);
         _heavy.Release(Raft, _machine, clock.Now, _output);
         if (Raft.ReplicasDiffer && Raft.Role == Role.Leader)
         {

@@ -91,7 +91,8 @@ public sealed partial class Replica
         _checkpoints = new CheckpointSchedule(options, _machine.Records.Bytes);
         _writes = new WaitingWrites(options);
         _heavy = new HeavyWrites(options, _writes);
-        _scripts = new ScriptLines(options, _writes, _heavy);
+        (_locks, _group) = (new(options), genesis.Group);
+        _scripts = new ScriptLines(options, _writes, _heavy, _locks);
         _reads = new WaitingReads(options);
         _waiters = new(options, (id, result) => _output.Replies.Add((id, result)));
         _moves = new MoveHost(options.Moves, genesis.Shard, genesis.Group);
@@ -132,7 +133,8 @@ public sealed partial class Replica
 
     /// <summary>Commands and reads without an answer; at most <see cref="ReplicaOptions.MaxWaiting"/>.</summary>
     public int Waiting => _scripts.Count
-        + _writes.Count + _heavy.Count + _reads.Count + _held.Count + _fetching.Count + _unsupported.Count + _registers.Calls;
+        + _writes.Count + _heavy.Count + _reads.Count + _held.Count + _fetching.Count + _unsupported.Count + _registers.Calls
+        + _locks.Count;
 
     /// <summary>When <see cref="Tick"/> and <see cref="Flush"/> have work, if nothing else happens before.</summary>
     public Instant NextDeadline
@@ -147,7 +149,7 @@ public sealed partial class Replica
             var waiting = Instant.Min(
                 Instant.Min(Instant.Min(_writes.EarliestDeadline, _heavy.EarliestDeadline), _reads.EarliestDeadline),
                 Instant.Min(Instant.Min(_held.EarliestDeadline, _fetching.EarliestDeadline), _unsupported.EarliestDeadline));
-            waiting = Instant.Min(waiting, Instant.Min(_waiters.NextDeadline, _scripts.EarliestDeadline));
+            waiting = Instant.Min(Instant.Min(waiting, _locks.NextDeadline), Instant.Min(_waiters.NextDeadline, _scripts.EarliestDeadline));
             var doubt = _held.Count > 0 && _inSync.DoubtEndsAt > _now ? _inSync.DoubtEndsAt : Instant.Never;
             var own = Instant.Min(
                 Instant.Min(Instant.Min(doubt, _expiryDeadline), _committed.RetryAt),
@@ -312,6 +314,7 @@ public sealed partial class Replica
         FollowChain();
         CarryOut(Raft.TakeEffects());
         Apply(clock);
+        NoteEndedParts();
         KeepInSync();
         if (DriveEpochs(clock) | AddTimeEntry(clock) | DriveMoves(clock))
         {
@@ -337,6 +340,7 @@ public sealed partial class Replica
         _fetching.Expire(_now, _output);
         _unsupported.Expire(_now, _output);
         _waiters.Serve(_machine, ServesWaiters, _hasFetched, _output.Replies, _now);
+        _locks.NoteAnswers(_output.Replies);
         TendCache();
 
         (_output, _lastOutput) = (_lastOutput, _output);

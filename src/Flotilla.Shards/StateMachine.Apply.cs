@@ -4,6 +4,7 @@ using Flotilla.Registers.Epochs;
 using Flotilla.Shards.Epochs;
 using Flotilla.Shards.Moves;
 using Flotilla.Shards.Redis;
+using Flotilla.Shards.Transactions;
 using Flotilla.Shards.Watching;
 using Flotilla.Topology.Descriptors;
 
@@ -100,6 +101,7 @@ public sealed partial class StateMachine
         CommandKind.Atomic => [command.Key, .. AtomicBatch.CommandsOf(in command).Select(static inner => inner.Key)],
         CommandKind.RedisBatch when RedisBatch.Decode(in command) is var batch =>
             [command.Key, .. batch.Watched.Select(static one => one.Key), .. batch.Keys().Select(static one => one.Key)],
+        CommandKind.Transact => KeysOf(TransactionStep.Of(in command).Share),
         _ => [command.Key],
     };
 
@@ -138,7 +140,7 @@ public sealed partial class StateMachine
     // A command runs only with all its records in memory. While it waits, those of the next ones are read too.
     private bool FetchNext()
     {
-        if (_store.Cache is not { IsWhole: false } || (_batch[_next] is { Kind: not (CommandKind.Atomic or CommandKind.RedisBatch) } one
+        if (_store.Cache is not { IsWhole: false } || (_batch[_next] is { Kind: not (CommandKind.Atomic or CommandKind.RedisBatch or CommandKind.Transact) } one
             ? one.Key.IsEmpty || _store.Fetch(one.Key.Span)
             : _store.Fetch(KeysOf(_batch[_next]).Concat(_redisBatch?.Needed ?? []))))
         {
@@ -163,7 +165,14 @@ public sealed partial class StateMachine
             }
 
             var (command, digested) = (_batch[_next], _store.DigestedBytes);
-            var result = isFrozen ? WhileEpochRuns(in command) : Execute(in command, index, (uint)_next, _results is not null);
+            var ended = command.Kind == CommandKind.Settle ? Settle(Settlement.Decode(command.Value))
+                : isFrozen ? WhileEpochRuns(in command)
+                : Execute(in command, index, (uint)_next, _results is not null);
+            if (ended is not { } result)
+            {
+                return Pause.ForRecords;
+            }
+
             if (_redisBatch is null)
             {
                 _results?.Add(isFrozen || result.Version.Counter == index.Value ? result : Renamed(in result, in command));

@@ -1,4 +1,5 @@
 using Flotilla.Data;
+using Flotilla.Shards.Transactions;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards;
@@ -22,12 +23,13 @@ public sealed partial class StateMachine
         var results = new EncodedWriter(_inner.Count);
         CommandResult? failed = null;
         _isUndecided = true;
-        for (var index = 0; index < _inner.Count && failed is null; index++)
+        var (others, own, written) = (_step?.Results ?? [], 0, _step is null ? version : Version.None);
+        for (var index = 0; index < Math.Max(others.Count, _inner.Count) && failed is null; index++)
         {
-            var result = Execute(_inner[index], version, wanted: true);
+            var result = others.ElementAtOrDefault(index) ?? Execute(_inner[own], VersionFor(_inner[own++].Key, version), wanted: true);
             if (result.Code is ResultCode.Ok or ResultCode.NotFound)
             {
-                AtomicBatch.Write(results, in result);
+                AtomicBatch.Write(results, in result, ref written);
             }
             else
             {
@@ -47,29 +49,43 @@ public sealed partial class StateMachine
         return new CommandResult(ResultCode.Ok, version, results.ToArray());
     }
 
-    // Writes the changes to the records.
+    // Writes the changes to the records, or keeps them for a part.
     private void Decide(Version version)
     {
-        foreach (var (key, record, wasWritten, isNew) in _changes.Take())
+        if (_step is { MakesPart: true })
         {
-            if (HiddenRange.Contains(key.Span))
+            _prepared = [.. _changes.Take().Select(Part.Copy)];
+        }
+        else
+        {
+            foreach (var change in _changes.Take())
             {
-                WriteHidden(key.Span, record, isNew);
-            }
-            else if (record is { } written)
-            {
-                _ = Write(key, written.Value, version, ExpiryThere(key), written.ExpiresAtMs);
-            }
-            else if (TryFind(key, out var removed))
-            {
-                _ = Remove(key, in removed);
-            }
-            else if (wasWritten)
-            {
-                MissingKeys.Note(key.Span, version, Entry.Index);
+                Write(in change, version);
             }
         }
 
         _changes.Clear();
+    }
+
+    private void Write(in ChangeSet.Change change, Version version)
+    {
+        var (key, record, wasWritten, isNew) = change;
+        version = VersionFor(key, version);
+        if (HiddenRange.Contains(key.Span))
+        {
+            WriteHidden(key.Span, record is { } page ? page with { Version = version } : null, isNew);
+        }
+        else if (record is { } written)
+        {
+            _ = Write(key, written.Value, version, ExpiryThere(key), written.ExpiresAtMs);
+        }
+        else if (TryFind(key, out var removed))
+        {
+            _ = Remove(key, in removed);
+        }
+        else if (wasWritten)
+        {
+            MissingKeys.Note(key.Span, version, Entry.Index);
+        }
     }
 }

@@ -4,6 +4,7 @@ using Flotilla.Data;
 using Flotilla.Raft;
 using Flotilla.Shards.ExactlyOnce;
 using Flotilla.Shards.Redis;
+using Flotilla.Shards.Transactions;
 using Flotilla.Shards.Watching;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
@@ -32,6 +33,11 @@ public sealed partial class StateMachine
             return refusal;
         }
 
+        if (Transactions.HasParts && _redisBatch is null && MeetsLock(in command))
+        {
+            return CommandResult.Of(ResultCode.Locked);
+        }
+
         var version = new Version(Ownership.EpochOf(slot), Epochs.State.ModeEpoch, index.Value, Renewal.SubOf(offset + _furtherVersions));
         switch (command.WriteIdentity)
         {
@@ -44,10 +50,12 @@ public sealed partial class StateMachine
                 if (_sessions.Admits(key, once, slot, LogTimeMs, out var answer))
                 {
                     var (isWhole, bytes) = (RedisBatch.FormOf(in command) > BatchForm.Earlier, 0);
-                    answer = isWhole ? Run(in command, version, _sessions.RoomOf(key), out bytes) : Execute(command, version, wanted: true);
+                    answer = isWhole ? Run(in command, version, _sessions.RoomOf(key), out bytes)
+                        : command.Kind == CommandKind.Transact ? Transact(in command, version, _sessions.RoomOf(key))
+                        : Execute(command, version, wanted: true);
                     if (_redisBatch is null)
                     {
-                        var stored = isWhole ? answer.Value[..Math.Min(bytes, answer.Value.Length)] : RedisBatch.Kept(in answer);
+                        var stored = isWhole ? answer.Value[..Math.Min(bytes, answer.Value.Length)] : Kept(in command, in answer);
                         _sessions.Record(key, once, slot, answer with { Value = stored });
                     }
                 }
@@ -62,9 +70,9 @@ public sealed partial class StateMachine
                     }
 
                     answer = Execute(in command, version, wanted: true);
-                    if (_redisBatch is null)
+                    if (_redisBatch is null && !Conflict.Is(in answer)) // The next attempt has the same key.
                     {
-                        _keys.Record(once, identity, slot, in answer, LogTimeMs);
+                        _keys.Record(once, identity, slot, answer with { Value = Kept(in command, in answer) }, LogTimeMs);
                     }
                 }
 
@@ -73,6 +81,9 @@ public sealed partial class StateMachine
                 return Execute(in command, version, wanted);
         }
     }
+
+    private static ReadOnlyMemory<byte> Kept(in Command command, in CommandResult result) =>
+        command.Kind == CommandKind.RedisBatch ? RedisBatch.Kept(in result) : result.Value;
 
     private CommandResult Execute(in Command command, Version version, bool wanted)
     {
@@ -108,6 +119,8 @@ public sealed partial class StateMachine
                 return ExecuteAll(in command, version);
             case CommandKind.RedisBatch:
                 return Run(in command, version, RedisBatch.MaxReplyBytes, out _);
+            case CommandKind.Transact:
+                return Transact(in command, version, RedisBatch.MaxReplyBytes);
             case CommandKind.Check:
                 return Matches(in command, out var found) || found.Version == command.Expected // no version, and no record
                     ? CommandResult.Of(ResultCode.Ok)
@@ -185,6 +198,7 @@ public sealed partial class StateMachine
         DropPages(key.Span, []);
         _store.Remove(key.Span);
         _removals.Note(key.Span, Epochs.State.ModeEpoch);
+        _removalMarks.Note(key.Span, Entry.Index);
         MissingKeys.Note(key.Span, version, Entry.Index);
         _expiry.Change(key.Span, expiresAtMs, 0);
         Events?.Add(ShardEventKind.Delete, key.Span, [], version);

@@ -27,6 +27,7 @@ namespace Flotilla.Shards;
 /// them and whether the shard is retired. Nothing else reads them: neither commands, moves, registers nor a merge. It never advances log
 /// time. So it has the same effect anywhere between its neighbours in the log, and 1 to 3 hold for all other state. Images and digests
 /// contain the document as of their last entry, within an epoch too.</item>
+/// <item>So do settlements of transactions. No epoch opens while the shard has parts, so they change only decisions and the floor.</item>
 /// </list>
 /// </content>
 public sealed partial class StateMachine : IMergeTarget
@@ -214,7 +215,7 @@ public sealed partial class StateMachine : IMergeTarget
     // The slots and voters of an epoch are fixed, so nothing that would change them may be under way.
     private bool MayOpen(RegisterKind kind, LogIndex configuration) =>
         configuration == ConfigurationIndex && !IsConfigurationJoint
-        && !Ownership.HasMoves && Ownership.State == ShardState.Active && KindOf(Ownership.Mode) == kind;
+        && !Ownership.HasMoves && Ownership.State == ShardState.Active && KindOf(Ownership.Mode) == kind && !Transactions.HasParts;
 
     private IEnumerable<Pause> Apply((EpochStep Step, LogIndex Configuration) entry, LogIndex index)
     {

@@ -7,6 +7,8 @@ namespace Flotilla.Shards;
 /// <content>Hidden records (<see cref="HiddenKeys"/>). Watchers hear nothing of them.</content>
 public sealed partial class StateMachine
 {
+    private bool WritesForRedis => _redisBatch is not null || _finishing is { IsOfRedis: true };
+
     private void WriteHidden(ReadOnlySpan<byte> key, in Record? record, bool isNew)
     {
         if (isNew)
@@ -30,7 +32,7 @@ public sealed partial class StateMachine
     // A slot that has left gets no new record, which its purge might miss.
     private void DropPages(ReadOnlySpan<byte> key, ReadOnlySpan<byte> next)
     {
-        if (_store.HasHidden && _store.TryGet(key, out var old) && (_redisBatch is null || IsExpired(old.ExpiresAtMs, LogTimeMs))
+        if (_store.HasHidden && _store.TryGet(key, out var old) && (!WritesForRedis || IsExpired(old.ExpiresAtMs, LogTimeMs))
             && Garbage.Of(old.Value) is { } garbage && !old.Value.Span.SequenceEqual(next) && Ownership.EpochOf(Slot.Of(key)) != 0)
         {
             WriteHidden(garbage.Key, new Record(garbage.Key, garbage.Value, old.Version, LogTimeMs + 1), isNew: true);

@@ -16,7 +16,7 @@ public sealed partial class StateMachine
     // Results are stored, so these texts are part of the format.
     private const string WritesTooMuch = "it would write more than 16 MiB";
     private const string WorksTooMuch = "its commands would take more than four million steps";
-    private const string RepliesTooMuch = "its replies would have more than 8 MiB";
+    internal const string RepliesTooMuch = "its replies would have more than 8 MiB";
     private const string ListsTooMuch = "it needs the whole database, which has more than 10000 keys or 8 MiB";
 
     private RunningBatch? _redisBatch; // Set from a batch's first command to its last, so also in a pause between them.
@@ -29,7 +29,7 @@ public sealed partial class StateMachine
     /// <summary>Counts the reads that pick at random, so that they differ. Not part of the state.</summary>
     internal ulong ReadPicks { get; set; }
 
-    private static CommandResult Exceeded(string limit) => new(ResultCode.BadRequest, default, Encoding.ASCII.GetBytes(limit));
+    internal static CommandResult Exceeded(string limit) => new(ResultCode.BadRequest, default, Encoding.ASCII.GetBytes(limit));
 
     // False if a transaction needs its whole database, and a part must come from the disk.
     private bool FetchRange(in Command command) =>
@@ -145,7 +145,7 @@ public sealed partial class StateMachine
                 return null;
             }
 
-            var hasChanged = machine._changes.Count > 0;
+            var hasChanged = machine._changes.Count > 0 || machine._step is not null;
             if (isWhole && (reply.IsTooLong || (hasChanged && reply.KeptBytes + reply.Length > room)))
             {
                 return reply.IsTooLong && batch.Head.ReplyBytes == RedisBatch.MaxReplyBytes && (!isPiece || _next == 0)

@@ -54,6 +54,12 @@ public sealed partial class StateMachine
             }
         }
 
+        foreach (var part in Transactions.Parts.Where(part => part.Index > confirmed).ToArray())
+        {
+            Transactions.Remove(part);
+            Transactions.Add(part with { Version = renewal.Renamed(part.Version) });
+        }
+
         _sessions.EndOwnAfter(confirmed);
         _moves.ForgetAfter(confirmed);
     }

@@ -7,6 +7,7 @@ using Flotilla.Shards.Epochs;
 using Flotilla.Shards.ExactlyOnce;
 using Flotilla.Shards.Image;
 using Flotilla.Shards.Moves;
+using Flotilla.Shards.Transactions;
 using Flotilla.Shards.Watching;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -63,7 +64,7 @@ public sealed partial class StateMachine
     {
         _store = new ChecksummedStore(store, checksum);
         _changes = new ChangeSet(_store);
-        MissingKeys = new(lastApplied);
+        (MissingKeys, _removalMarks) = (new(lastApplied), new(lastApplied));
         _expiry = expiry;
         Ownership = ownership;
         _sessions = sessions;
@@ -77,7 +78,8 @@ public sealed partial class StateMachine
         ConfigurationIndex = epochs.Configuration;
         IsConfigurationJoint = epochs.IsJoint;
         Renewal = renewal;
-        _moves = new MoveRules(_store, expiry, staged, sessions, _lifetimes, ownership);
+        _moves = new MoveRules(_store, expiry, staged, sessions, _lifetimes, ownership, Transactions);
+        expiry.IsLocked = key => Transactions.HolderOf(key) is not null;
         expiry.Held = ownership.Held;
     }
 
@@ -155,7 +157,7 @@ public sealed partial class StateMachine
     /// </summary>
     /// <param name="configuration">The group's configuration as of <see cref="LastApplied"/>, which becomes part of the
     /// image. Up to <see cref="StateImage.MaxConfigurationBytes"/>; must never change.</param>
-    /// <param name="forBackup">Leaves out what earlier releases can't read: renewal, checksum, sessions with long results.</param>
+    /// <param name="forBackup">Leaves out what earlier releases can't read: renewal, checksum, transactions, long results.</param>
     /// <exception cref="InvalidOperationException"><see cref="MayTakeImage"/> is false.</exception>
     public StateImage TakeImage(ReadOnlyMemory<byte> configuration, bool forBackup = false)
     {
@@ -175,6 +177,7 @@ public sealed partial class StateMachine
             Changes = changes,
             Renewal = forBackup ? default : Renewal,
             Checksum = forBackup ? 0 : _store.Checksum,
+            Transactions = forBackup ? TransactionImage.Empty : Transactions.Snapshot(),
         };
     }
 
@@ -221,7 +224,12 @@ public sealed partial class StateMachine
         var slots = stale ? Ownership.Slots.Slots : Ownership.Served;
         nowMs = Math.Max(LogTimeMs, nowMs);
         return (!request.Counts || _expiry.FindFirst()) && ScanPages.Read(_store, slots, nowMs, in request, ref empty) is { } page
-            ? page with { Slots = slots, Count = request.Counts && !_expiry.MayBeDue(nowMs) ? _store.Counts.Of(slots, in request) : null }
+            ? page with
+            {
+                Slots = slots,
+                Count = request.Counts && !_expiry.MayBeDue(nowMs) ? _store.Counts.Of(slots, in request) : null,
+                Absences = request.Keys is { } keys && Level >= FormatLevel.Transactions ? AbsencesOf(keys, page) | 1 : 0,
+            }
             : null;
     }
 
@@ -278,7 +286,7 @@ public sealed partial class StateMachine
             visitor.Hash.Add(((ulong)epoch.Value << 32) | (uint)slots);
         }
 
-        visitor.Hash.Add(Ownership.Encoded);
+        visitor.Hash.Add([.. Ownership.Encoded, .. Transactions.Snapshot().Encode().Span]);
         visitor.Hash.Add((ConfigurationIndex.Value << 1) | (IsConfigurationJoint ? 1UL : 0));
         Epochs.AddTo(ref visitor.Hash);
         visitor.Hash.Add(((ulong)Renewal.ModeEpoch << 32) | Renewal.Mark);
@@ -321,6 +329,7 @@ public sealed partial class StateMachine
         {
             Events?.Add(ShardEventKind.Expire, key, [], record.Version);
             MissingKeys.Note(key, record.Version, Entry.Index);
+            _removalMarks.Note(key, Entry.Index);
         }
 
         KeepEnd(key);

@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using Flotilla.Raft;
 using Flotilla.Shards.Redis;
+using Flotilla.Shards.Transactions;
 
 namespace Flotilla.Shards;
 
@@ -30,6 +31,9 @@ internal sealed class WaitingReads(ReplicaOptions options)
 
     /// <summary>Likewise: it continues in the next flush.</summary>
     public const long NextTurn = -2;
+
+    /// <summary>Likewise: it waits for the end of a <see cref="Part"/>.</summary>
+    private const long Locked = -3;
 
     // The most concurrent requests for a read index. Later reads share the next one, so under load the batches grow and
     // not the number of rounds.
@@ -253,7 +257,7 @@ internal sealed class WaitingReads(ReplicaOptions options)
             ref readonly var read = ref batch.Open[0];
             var (atMs, empty) = (Math.Min(read.FirstTryMs, nowMs), read.Empty);
             var dueMs = read.Scan is { } request
-                ? TryScan(read.Id, in request, ref empty, stale, atMs, machine, output, ref budget)
+                ? TryScan(in read, in request, ref empty, stale, atMs, machine, output, ref budget)
                 : read.Commands is { } commands ? TryRun(in read, commands, atMs, machine, output, ref budget)
                 : TryGet(in read, stale, atMs, machine, output, ref budget);
             if (dueMs == NextTurn)
@@ -269,6 +273,10 @@ internal sealed class WaitingReads(ReplicaOptions options)
             else if (dueMs == NotFetched)
             {
                 (stale ? _fetchingStale : _fetching).Reads.Add(read with { HasMissed = true, Empty = empty });
+            }
+            else if (dueMs == Locked)
+            {
+                _fetching.Reads.Add(read with { FirstLook = read.FirstLook ?? machine.LastApplied });
             }
             else if (RefusalOfLate(raft) is { } code)
             {
@@ -290,6 +298,11 @@ internal sealed class WaitingReads(ReplicaOptions options)
     // Answers the read and returns 0, or returns what it must wait for: a log time, or NotFetched.
     private static long TryGet(in Read read, bool stale, long atMs, StateMachine machine, ReplicaOutput output, ref int budget)
     {
+        if (!stale && machine.HoldsUp(read.Key, read.FirstLook ?? machine.LastApplied))
+        {
+            return Locked;
+        }
+
         if (!machine.Store.Fetch(read.Key.Span))
         {
             return NotFetched;
@@ -329,12 +342,24 @@ internal sealed class WaitingReads(ReplicaOptions options)
     }
 
     private static long TryScan(
-        RequestId id, in ScanRequest request, ref EmptyRange? empty, bool stale, long atMs,
+        in Read read, in ScanRequest request, ref EmptyRange? empty, bool stale, long atMs,
         StateMachine machine, ReplicaOutput output, ref int budget)
     {
         if (machine.TryScan(in request, stale, stale ? atMs : 0, ref empty) is not { } page)
         {
             return NotFetched;
+        }
+
+        if (!stale && machine.Transactions.HasParts)
+        {
+            if (machine.HoldsUp(request, page, read.FirstLook ?? machine.LastApplied))
+            {
+                return Locked;
+            }
+
+            // Keys that are read together can't each take place before another part.
+            var isTorn = request.Keys?.Count > 1 && machine.HoldsUp(request, page, machine.LastApplied.Next);
+            page = isTorn ? new ScanPage(Conflict.Of().Code, [], More: false) : page;
         }
 
         var dueMs = request.Counts && !stale && machine.NextExpiryMs <= atMs && machine.LogTimeMs < atMs ? atMs : 0;
@@ -346,7 +371,7 @@ internal sealed class WaitingReads(ReplicaOptions options)
 
         if (dueMs == 0)
         {
-            output.Pages.Add((id, page));
+            output.Pages.Add((read.Id, page));
         }
 
         return dueMs;
@@ -360,7 +385,7 @@ internal sealed class WaitingReads(ReplicaOptions options)
         {
             if (open[i].Deadline <= now)
             {
-                Refuse(in open[i], ResultCode.NoQuorum, output);
+                Refuse(in open[i], open[i].FirstLook is null ? ResultCode.NoQuorum : ResultCode.Locked, output);
                 continue;
             }
 
@@ -417,6 +442,9 @@ internal sealed class WaitingReads(ReplicaOptions options)
 
         /// <summary>It has waited for the disk.</summary>
         public bool HasMissed { get; init; }
+
+        /// <summary>The last applied entry when it first met a lock.</summary>
+        public LogIndex? FirstLook { get; init; }
 
         /// <summary>What a scan need not read again.</summary>
         public EmptyRange? Empty { get; init; }

@@ -110,7 +110,7 @@ internal sealed class WaitingWrites(ReplicaOptions options)
         }
 
         if (raft.Role == Role.Leader && IsBehind
-            && _commands.Exists(static command => command.Kind is CommandKind.RedisBatch or CommandKind.Expire))
+            && _commands.Exists(static command => command.Kind is CommandKind.RedisBatch or CommandKind.Expire or CommandKind.Transact))
         {
             return last;
         }
@@ -341,7 +341,7 @@ internal sealed class WaitingWrites(ReplicaOptions options)
         entry.HasWrites = false;
         foreach (ref readonly var command in commands)
         {
-            entry.HasWrites |= command.NamesKey;
+            entry.HasWrites |= command.NamesKey || command.Kind == CommandKind.Settle;
         }
 
         _proposed.Enqueue(entry);

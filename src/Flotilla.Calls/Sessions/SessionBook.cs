@@ -23,7 +23,7 @@ public sealed class SessionBook(ITargets targets, double openingMs, ulong seed, 
     private bool _closed;
 
     /// <summary>Whom to ask.</summary>
-    internal ITargets Targets => targets;
+    public ITargets Targets => targets;
 
     /// <summary>
     /// A call that opens or closes a session, to be carried out now; null if there is none. To be asked after each step of any call.

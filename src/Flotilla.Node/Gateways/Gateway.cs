@@ -1,12 +1,14 @@
 using Flotilla.Calls;
 using Flotilla.Calls.Sessions;
 using Flotilla.Node.Cluster;
+using Flotilla.Node.Gateways.Transactions;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
+using Flotilla.Shards.Transactions;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 using Microsoft.Extensions.Logging;
@@ -48,7 +50,11 @@ internal sealed class Gateway : IGateway, IDisposable
         _book = new SessionBook(_targets, defaultTimeout.TotalMilliseconds, (ulong)Machine.Current.Random.NextInt64());
         _runner = new CallRunner(_book, new ReachableReplicas(transport));
         Probes = new ShardProbes(cluster, transport, _targets, _runner, Meter, defaultTimeout);
+        Coordinator = new Coordinator(cluster, _book, _runner, OutageOf);
     }
+
+    /// <summary>Carries out transactions.</summary>
+    public Coordinator Coordinator { get; }
 
     /// <summary>Finds out about the shards without a client's request.</summary>
     public ShardProbes Probes { get; }
@@ -75,6 +81,11 @@ internal sealed class Gateway : IGateway, IDisposable
                 return ToAnswer(in command, began, in refusal, options);
             }
 
+            if (IsTransaction(in command))
+            {
+                return await TransactAsync(command, options, began);
+            }
+
             // Most calls end with their first attempt, and need no task of their own.
             var call = CallOf(in command, options, began);
             var step = _runner.Go(call, null, out var housekept);
@@ -84,7 +95,9 @@ internal sealed class Gateway : IGateway, IDisposable
                 await _runner.FinishAsync(call, step, housekept);
             }
 
-            return ToAnswer(in command, began, ToldOf(in command, in call.Outcome, options), options);
+            return Conflict.Is(call.Outcome.Result)
+                ? await ReadInLogAsync(command, options, began)
+                : ToAnswer(in command, began, ToldOf(in command, in call.Outcome, options), options);
         }
         catch (Exception e)
         {
@@ -159,7 +172,7 @@ internal sealed class Gateway : IGateway, IDisposable
                 default,
                 null,
                 $"1 to {ScanRequest.MaxKeys} keys can be read together, none of them empty")
-            : await new TogetherRead(_cluster, ask => ReadAsync(ask, options), _runner)
+            : await new TogetherRead(_cluster, ask => ReadAsync(ask, options), _runner, Coordinator)
                 .RunAsync(keys, MaxPageBytes, options, DeadlineOf(began, options));
         Meter.Count(CallKind.Scan, answer.Code, began);
         return WithMissing(answer);
@@ -196,6 +209,13 @@ internal sealed class Gateway : IGateway, IDisposable
                 continue;
             }
 
+            if (IsTransaction(in command))
+            {
+                await RunTogetherAsync();
+                answers[i] = await TransactAsync(command, options, start);
+                continue;
+            }
+
             var isRead = command.IsRead;
             if (calls.Count == MaxTogether || (reads is not null && reads.TryGetValue(command.Key, out var other) && other != isRead))
             {
@@ -216,13 +236,32 @@ internal sealed class Gateway : IGateway, IDisposable
             for (var i = 0; i < calls.Count; i++)
             {
                 var (index, command) = asked[i];
-                answers[index] = ToAnswer(in command, began, ToldOf(in command, in calls[i].Outcome, options), options);
+                answers[index] = Conflict.Is(calls[i].Outcome.Result)
+                    ? await ReadInLogAsync(command, options, start)
+                    : ToAnswer(in command, began, ToldOf(in command, in calls[i].Outcome, options), options);
             }
 
             calls.Clear();
             asked.Clear();
             reads?.Clear();
         }
+    }
+
+    private static bool IsTransaction(in Command command) =>
+        command.WriteIdentity is null or WriteIdentity.ByKey && Division.IsNeededFor(in command);
+
+    private async Task<Answer> TransactAsync(Command request, CallOptions options, Instant began)
+    {
+        var outcome = await Coordinator.RunAsync(request, options, DeadlineOf(began, options));
+        return ToAnswer(in request, began, ToldOf(in request, in outcome, options), options);
+    }
+
+    // Redis commands that only read have met a lock. As writes they wait in its line.
+    private async Task<Answer> ReadInLogAsync(Command read, CallOptions options, Instant began)
+    {
+        var call = CallOf(read with { Kind = CommandKind.RedisBatch }, options, began);
+        await _runner.RunAsync(call);
+        return ToAnswer(in read, began, in call.Outcome, options);
     }
 
     private const string EmptyKey = "a key must not be empty";

@@ -74,6 +74,9 @@ public static class FormatLevel
     /// <summary>From this level on, records may be lists, sets, sorted sets, streams, and hashes with pages.</summary>
     public const int Collections = 8;
 
+    /// <summary>From this level on, logs and images may contain transactions over several slots.</summary>
+    public const int Transactions = 8;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = Checksums;
 

@@ -74,7 +74,7 @@ internal sealed partial class Pipeline
         {
             await _client.FlushAsync();
             var options = _client.Options with { TimeoutMs = leftMs };
-            await (_commands[_answered].Way == Way.Long || PlainRequests.IsByItself(in Commands[_answered])
+            await (_commands[_answered].Way is Way.Long or Way.Spanning || PlainRequests.IsByItself(in Commands[_answered])
                 ? RunByItselfAsync()
                 : RunRoundAsync(options));
             await ReplyAsync();
@@ -123,10 +123,14 @@ internal sealed partial class Pipeline
         }
     }
 
+    private ValueTask<QueuedCommand> RunAsync(QueuedCommand command) => command is { Way: Way.Spanning, Data.IsWrite: true }
+        ? SpanningCommands.WriteAsync(_client, command)
+        : PlainRequests.RunAsync(_client, command);
+
     // The turn ends before the reply is sent, because a client may read slowly. From then on it counts as the client's memory.
     private async ValueTask RunByItselfAsync()
     {
-        var fits = _commands[_answered] is { Way: Way.Plain, Data.IsWrite: true } || _memory.TryFit(RedisBatch.MaxReplyBytes);
+        var fits = _commands[_answered] is { Way: Way.Plain or Way.Spanning, Data.IsWrite: true } || _memory.TryFit(RedisBatch.MaxReplyBytes);
         using var turn = fits ? null : await _client.Server.Options.Memory.BeginPageAsync();
         if (!fits && turn is null)
         {
@@ -138,7 +142,7 @@ internal sealed partial class Pipeline
             var answer = await DataRequests.ExecuteAsync(_client, _round.Requests[0]);
             _round.End(Commands.Slice(_answered, 1), [answer]);
         }
-        else if ((_commands[_answered] = await PlainRequests.RunAsync(_client, _commands[_answered])).Code
+        else if ((_commands[_answered] = await RunAsync(_commands[_answered])).Code
             is ResultCode.NeedsUpgrade or ResultCode.UnsupportedInMode or ResultCode.TooLarge or ResultCode.BadRequest)
         {
             Split(_answered);

@@ -72,8 +72,8 @@ internal sealed partial class Pipeline
         var slot = _client.SlotOf(entry, command);
         var queued = new QueuedCommand(entry, command) { Slot = slot.GetValueOrDefault(), Script = script };
         var isLong = queued.Bytes > RedisBatch.MaxBytes;
-        queued.Way = WayOf(in queued);
-        if (isLong || slot is null)
+        queued.Way = slot is null && SpanningCommands.Fits(_client, in queued) ? Way.Spanning : WayOf(in queued);
+        if (isLong || (slot is null && queued.Way != Way.Spanning))
         {
             queued.Fail(ResultCode.BadRequest, isLong || !_client.HasUsualSizes(in queued) ? _client.SizeRefusal : _client.CrossSlot);
         }

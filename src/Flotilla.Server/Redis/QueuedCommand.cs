@@ -20,6 +20,9 @@ internal enum Way : byte
 
     /// <summary>As one of the <see cref="PlainRequests"/>.</summary>
     Plain,
+
+    /// <summary>As one of the <see cref="SpanningCommands"/>: after all earlier commands, and before all later ones.</summary>
+    Spanning,
 }
 
 /// <summary>A command about records that waits in a <see cref="Pipeline"/>, or one key of a command that is split.</summary>

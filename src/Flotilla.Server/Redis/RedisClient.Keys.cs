@@ -11,6 +11,9 @@ internal sealed partial class RedisClient
     /// <summary>What the keys of its records begin with.</summary>
     public ReadOnlyMemory<byte> Prefix => Database?.Prefix ?? default;
 
+    /// <summary>Its transactions may have keys of several slots.</summary>
+    public bool SpansSlots => !Ends.IsCluster && Database is null;
+
     /// <summary>The error for keys of several slots.</summary>
     public string CrossSlot => Ends.IsCluster ? RedisErrors.CrossSlot : RedisErrors.CrossSlot + RedisErrors.CrossSlotRemedy;
 

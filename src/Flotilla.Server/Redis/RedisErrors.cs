@@ -50,6 +50,7 @@ internal static class RedisErrors
             + $"{RedisBatch.MaxArguments} arguments, and {RedisBatch.MaxOfDatabase} of KEYS, DBSIZE and FLUSHDB; nothing was written",
         ResultCode.BadRequest when isTransaction => $"EXECABORT Transaction discarded because of: {Shown(answer.Result.Value)}",
         ResultCode.BadRequest => $"ERR {Shown(answer.Result.Value)}; nothing was written",
+        ResultCode.CrossShard => client.CrossSlot,
         ResultCode.UnsupportedInMode =>
             $"ERR {NotInMode(client.Database is { } database ? $"database {database.Name}" : "this command", in answer)}",
         _ => Of(in answer),

@@ -40,7 +40,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
             ref var command = ref commands[_count];
             var room = command.IsAnswered ? 0 : memory.BytesOf(in command);
             var fits = memory.TryFit(bytes + room);
-            if (!fits && _count > 0)
+            if ((!fits || command is { Way: Way.Spanning, IsAnswered: false }) && _count > 0)
             {
                 break;
             }

@@ -13,7 +13,7 @@ namespace Flotilla.Server.Redis;
 
 /// <summary>
 /// The commands of a client between <c>MULTI</c> and <c>EXEC</c>, and the versions of the records that it watches. Those about records are
-/// one entry in the log of their shard: they run in their order with nothing between them, and none if a watched record has changed.
+/// one log entry, or one transaction: they run in their order with nothing between them, and none if a watched record has changed.
 /// </summary>
 /// <remarks>
 /// One Redis never fails to watch or read a key, so libraries do not look at these replies. Therefore such an error makes <c>EXEC</c> fail.
@@ -242,13 +242,15 @@ internal sealed class Transaction
             return;
         }
 
-        if (slots is not ([] or [not null]) || Array.Exists(watched, one => !one.Key.Span.StartsWith(client.Prefix.Span)))
+        var spans = slots is not ([] or [not null]);
+        if ((spans && (!client.SpansSlots || client.LevelOf(slots[0].GetValueOrDefault()) < FormatLevel.Transactions))
+            || Array.Exists(watched, one => !one.Key.Span.StartsWith(client.Prefix.Span)))
         {
             client.Reply.WriteError(client.Database is null ? client.CrossSlot : "CROSSSLOT a watched key is of another database");
             return;
         }
 
-        if ((slots is [{ } slot] ? await TryRunAsync(client, slot, data, watched) : []) is not { } replies)
+        if ((slots is [var slot, ..] ? await TryRunAsync(client, slot.GetValueOrDefault(), data, watched) : []) is not { } replies)
         {
             return;
         }

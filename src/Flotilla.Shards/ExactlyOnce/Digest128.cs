@@ -40,6 +40,11 @@ internal ref struct Digest128
     /// <summary>The digest of a command without its <see cref="WriteIdentity"/>, so it is equal for all attempts.</summary>
     public static UInt128 Of(in Command command)
     {
+        if (command.Kind == CommandKind.Transact)
+        {
+            return Transactions.TransactionStep.Of(in command).Digest;
+        }
+
         var digest = new Digest128(Key0, Key1);
         digest.Add(CommandCodec.KindOf(in command));
         digest.Add((ulong)command.TtlMs);

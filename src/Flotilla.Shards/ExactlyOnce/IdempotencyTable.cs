@@ -1,6 +1,5 @@
 using System.Globalization;
 using System.Text;
-using Flotilla.Shards.Redis;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.ExactlyOnce;
@@ -103,7 +102,7 @@ internal sealed class IdempotencyTable
         long? number = result.Code == ResultCode.Ok && StateMachine.TryParseInteger(result.Value.Span, out var parsed) ? parsed : null;
         var record = new KeyRecord(identity.Name, identity.Digest, slot, result.Code, result.Version, number, dueMs)
         {
-            Batch = number is null && !result.Value.IsEmpty ? RedisBatch.Kept(in result).ToArray() : null,
+            Batch = number is null && !result.Value.IsEmpty ? result.Value.ToArray() : null,
         };
         if (!record.IsValid)
         {

@@ -20,7 +20,7 @@ internal readonly record struct KeyRecord(UInt128 Name, ulong Digest, Slot Slot,
 
     /// <summary>Whether such a record can have been stored.</summary>
     public bool IsValid =>
-        RecordedResult.MayBeKept(Code, 0) && Batch is not { Length: > RecordedResult.MaxValueBytes }
+        RecordedResult.MayBeKept(Code, 0) && Batch is not { Length: > AtomicBatch.MaxResultBytesWithVersions }
         && (Number is null || (Code == ResultCode.Ok && Batch is null)) && Batch is not { Length: 0 } && DueMs > 0;
 
     /// <summary>Adds the record to a hash.</summary>

@@ -15,6 +15,7 @@ namespace Flotilla.Shards.Image;
 ///               if versions were renewed: modeEpoch:varint  id:varint (not 0)  eventsFrom:varint (only since format level 6)
 /// slots       = runs of (epoch:varint  count:varint), 16384 slots in all; epoch 0: not owned
 /// ownership   = OwnershipCodec, in one or more pieces
+/// transactions = TransactionImage, in any number of pieces
 /// sessions    = SessionBlocks
 /// keys        = KeyBlocks
 /// records     = RecordBlocks; a large record and its pieces stand among the others, in the order of keys
@@ -79,6 +80,9 @@ internal enum BlockKind : byte
     /// The state of the shard, its moves and their traces, in one or more blocks after the slots. Since format 3.
     /// </summary>
     Ownership = 9,
+
+    /// <summary>Parts and decisions, in any number of blocks after the ownership. Since format level 8.</summary>
+    Transactions = 10,
 }
 
 /// <summary>

@@ -5,6 +5,7 @@ using Flotilla.Registers.Epochs;
 using Flotilla.Shards.Epochs;
 using Flotilla.Shards.ExactlyOnce;
 using Flotilla.Shards.Moves;
+using Flotilla.Shards.Transactions;
 using Flotilla.Topology;
 using Flotilla.Topology.Access;
 using Version = Flotilla.Data.Version;
@@ -25,6 +26,7 @@ public sealed class ImageReader
     private SlotEpochs _slots = SlotEpochs.Empty;
     private readonly ArrayBufferWriter<byte> _value = new(); // of the current large record
     private readonly ArrayBufferWriter<byte> _ownershipBytes = new();
+    private readonly ArrayBufferWriter<byte> _transactionBytes = new();
     private Ownership? _ownership;
     private Header _header;
     private SessionBlocksReader? _sessionBlocks;
@@ -155,6 +157,9 @@ public sealed class ImageReader
             case BlockKind.Ownership:
                 _ownershipBytes.Write(reader.Take(reader.Remaining).Span);
                 break;
+            case BlockKind.Transactions:
+                _transactionBytes.Write(reader.Take(reader.Remaining).Span);
+                break;
             case BlockKind.Sessions:
                 _sessionBlocks!.Read(ref reader);
                 break;
@@ -179,7 +184,7 @@ public sealed class ImageReader
         reader.Require(reader.At > from, "it has no content");
     }
 
-    // The order is header, slots, ownership, sessions, keys, records, end. Sessions, keys and records may be missing. A
+    // The order is header, slots, ownership, transactions, sessions, keys, records, end. The four before the end may be missing. A
     // record or session that was begun must be completed first.
     private bool MayFollow(BlockKind kind) => _last switch
     {
@@ -189,7 +194,8 @@ public sealed class ImageReader
         BlockKind.Sessions when !_sessionBlocks!.IsComplete => kind == BlockKind.Sessions,
         BlockKind.Slots when _header.Format > 2 => kind == BlockKind.Ownership,
         BlockKind.Ownership when kind == BlockKind.Ownership => true,
-        BlockKind.Slots or BlockKind.Ownership or BlockKind.Sessions =>
+        BlockKind.Ownership or BlockKind.Transactions when kind == BlockKind.Transactions => true,
+        BlockKind.Slots or BlockKind.Ownership or BlockKind.Transactions or BlockKind.Sessions =>
             kind is BlockKind.Sessions or BlockKind.Keys or BlockKind.Records or BlockKind.LargeRecord or BlockKind.End,
         BlockKind.Keys => kind is BlockKind.Keys or BlockKind.Records or BlockKind.LargeRecord or BlockKind.End,
         _ => kind is BlockKind.Records or BlockKind.LargeRecord or BlockKind.End,
@@ -277,6 +283,7 @@ public sealed class ImageReader
             _records.Store, _records.Due, _records.Staged, _ownership!, _sessions, _keys,
             _header.LastApplied, _header.LastTerm, _header.LogTimeMs, _header.Epochs, _header.Renewal, _header.Checksum);
         _machine.Store.Counts = _records.Counts;
+        _machine.Transactions.Restore(TransactionImage.Decode(_transactionBytes.WrittenMemory));
     }
 
     private readonly record struct Header(

@@ -16,7 +16,10 @@ public sealed class ImageWriter
     public const int BytesBesideRecord = 12;
 
     private static readonly BlockKind[] Order =
-        [BlockKind.Header, BlockKind.Slots, BlockKind.Ownership, BlockKind.Sessions, BlockKind.Keys, BlockKind.Records, BlockKind.End];
+    [
+        BlockKind.Header, BlockKind.Slots, BlockKind.Ownership, BlockKind.Transactions, BlockKind.Sessions, BlockKind.Keys,
+        BlockKind.Records, BlockKind.End,
+    ];
 
     private readonly StateImage _image;
     private readonly SessionBlocks _sessions;
@@ -24,7 +27,8 @@ public sealed class ImageWriter
     private readonly RecordBlocks _records;
     private readonly long _recordCount;
     private int _next; // in Order
-    private int _ownershipAt;
+    private ReadOnlyMemory<byte> _ownership; // what is left of it
+    private ReadOnlyMemory<byte> _transactions; // likewise
     private long _number;
 
     /// <summary>Creates a writer at the first block.</summary>
@@ -37,6 +41,7 @@ public sealed class ImageWriter
     internal ImageWriter(StateImage image, IRecordView records)
     {
         (_image, _recordCount) = (image, records.Count);
+        (_ownership, _transactions) = (image.Ownership, image.Transactions.Encode());
         _sessions = new SessionBlocks(image.Sessions);
         _keys = new KeyBlocks(image.Keys);
         _records = new RecordBlocks(records);
@@ -54,7 +59,8 @@ public sealed class ImageWriter
             {
                 BlockKind.Header => WriteHeader(block.Span, at),
                 BlockKind.Slots => WriteSlots(block.Span, at),
-                BlockKind.Ownership => WriteOwnership(block.Span, at),
+                BlockKind.Ownership => WritePiece(block.Span, at, ref _ownership),
+                BlockKind.Transactions => WritePiece(block.Span, at, ref _transactions),
                 BlockKind.Sessions => _sessions.Write(block.Span, at),
                 BlockKind.Keys => _keys.Write(block.Span, at),
                 BlockKind.Records => _records.Write(block, at),
@@ -118,18 +124,17 @@ public sealed class ImageWriter
         return at;
     }
 
-    private int WriteOwnership(Span<byte> to, int at)
+    private int WritePiece(Span<byte> to, int at, ref ReadOnlyMemory<byte> rest)
     {
-        var rest = _image.Ownership.AsSpan(_ownershipAt);
         if (rest.IsEmpty)
         {
             return 0;
         }
 
-        to[at++] = (byte)BlockKind.Ownership;
-        var piece = rest[..Math.Min(rest.Length, to.Length - at)];
+        to[at++] = (byte)Order[_next];
+        var piece = rest.Span[..Math.Min(rest.Length, to.Length - at)];
         piece.CopyTo(to[at..]);
-        _ownershipAt += piece.Length;
+        rest = rest[piece.Length..];
         return at + piece.Length;
     }
 

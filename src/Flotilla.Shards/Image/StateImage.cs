@@ -2,6 +2,7 @@ using Flotilla.Data;
 using Flotilla.Data.Cache;
 using Flotilla.Raft;
 using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Shards.Transactions;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Image;
@@ -62,6 +63,9 @@ public sealed class StateImage
 
     /// <summary>The running checksum of the applied entries; 0 for none.</summary>
     internal ulong Checksum { get; init; }
+
+    /// <summary>The parts and decisions.</summary>
+    internal TransactionImage Transactions { get; init; } = TransactionImage.Empty;
 
     /// <summary>The changes that the disk lacks; null if all records are in memory.</summary>
     public StoreCheckpoint? Changes { get; internal init; }

@@ -241,6 +241,7 @@ internal static class Chunk
     {
         ChunkItemKind.Result when item.Result.LongBytes > 0 => FormatLevel.RedisDatabases,
         ChunkItemKind.Result when item.Result.IsLong => FormatLevel.Batches,
+        ChunkItemKind.Key when item.KeyRecord.Batch?.Length > RecordedResult.MaxValueBytes => FormatLevel.Transactions,
         ChunkItemKind.Key when item.KeyRecord.Batch is not null => FormatLevel.Batches,
         _ => FormatLevel.First,
     }).DefaultIfEmpty(FormatLevel.First).Max();

@@ -1,6 +1,7 @@
 using Flotilla.Raft;
 using Flotilla.Shards.ExactlyOnce;
 using Flotilla.Shards.Modes;
+using Flotilla.Shards.Transactions;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 
@@ -47,7 +48,8 @@ namespace Flotilla.Shards.Moves;
 /// and copied sessions. While a slot is staged, the target stores its keys twice.</para>
 /// </remarks>
 internal sealed class MoveRules(
-    ChecksummedStore store, ExpiryIndex expiry, StagedKeys staged, SessionTable sessions, Lifetimes lifetimes, Ownership ownership)
+    ChecksummedStore store, ExpiryIndex expiry, StagedKeys staged, SessionTable sessions, Lifetimes lifetimes, Ownership ownership,
+    TransactionTable transactions)
 {
     private IEnumerable<Pause> _rest = [];
 
@@ -190,6 +192,11 @@ internal sealed class MoveRules(
 
     private bool Freeze(OutgoingMove move, LogIndex index, long logTimeMs)
     {
+        if (transactions.PartsIn(move.Slots.Slots).Any())
+        {
+            return false;
+        }
+
         move.Phase = OutgoingPhase.Frozen;
         move.FrozenAt = index;
         move.FrozenTimeMs = logTimeMs;
@@ -403,7 +410,8 @@ internal sealed class MoveRules(
             (ShardState.Joining, ShardState.Active or ShardState.Leaving) => true,
             (ShardState.Active, ShardState.Leaving) => true,
             (ShardState.Leaving, ShardState.Active) => true,
-            (ShardState.Joining or ShardState.Leaving, ShardState.Retired) => ownership.Slots.Count == 0 && ownership.IsSettled,
+            (ShardState.Joining or ShardState.Leaving, ShardState.Retired) =>
+                ownership.Slots.Count == 0 && ownership.IsSettled && transactions.IsEmpty,
             _ => false,
         };
         ownership.State = may ? state : ownership.State;

@@ -3,6 +3,9 @@ namespace Flotilla.Shards.Redis;
 /// <summary>Errors in the words of Redis that both replicas and the Redis port give.</summary>
 public static class DataErrors
 {
+    /// <summary>For <c>RENAME</c> and <c>COPY</c>. The pages of a collection belong to its slot.</summary>
+    public const string CollectionLeavesSlot = "CROSSSLOT Keys in request don't hash to the same slot. Only a string can change its slot";
+
     /// <summary>For an unknown or misplaced option.</summary>
     public const string Syntax = "ERR syntax error";
 

@@ -1,5 +1,6 @@
 using System.Text;
 using Flotilla.Shards.Collections;
+using Flotilla.Topology;
 
 namespace Flotilla.Shards.Redis;
 
@@ -82,6 +83,10 @@ internal static class KeyCommands
         {
             _ = call.Fail("ERR source and destination objects are the same");
         }
+        else if (LeavesSlot(call))
+        {
+            _ = call.Fail(DataErrors.CollectionLeavesSlot);
+        }
         else if (!call.Records.TryFind(call[1], out var record) || (!replaces && call.Records.TryFind(call[2], out _)))
         {
             call.Reply.Number(0);
@@ -100,12 +105,21 @@ internal static class KeyCommands
         }
     }
 
+    private static bool LeavesSlot(DataRun call) =>
+        !call.Records.IsDatabase && Slot.Of(call[1].Span) != Slot.Of(call[2].Span)
+        && call.Records.TryFind(call[1], out var record) && RecordTypes.Of(record.Value.Span) != RecordType.String;
+
     private static bool TryRename(DataRun call, bool onlyIfAbsent, out bool isRenamed)
     {
         isRenamed = false;
         if (!call.Records.TryFind(call[1], out var record))
         {
             return call.Fail("ERR no such key");
+        }
+
+        if (LeavesSlot(call))
+        {
+            return call.Fail(DataErrors.CollectionLeavesSlot);
         }
 
         if (!call[1].Span.SequenceEqual(call[2].Span) && !(onlyIfAbsent && call.Records.TryFind(call[2], out _)))

@@ -15,6 +15,10 @@ public readonly record struct DecodedBatch(
     /// <summary>A command works on the whole database.</summary>
     public bool HasRange => !Head.Prefix.IsEmpty && Commands.Any(static one => one.Command.IsOfDatabase);
 
+    /// <summary>A command also reads keys of its slot that it does not name.</summary>
+    public bool ReadsByPattern => (Head.HasScripts ? Commands.SelectMany(ScriptTrace.Expand) : Commands)
+        .Any(static one => one.Command.FindPrefixes?.Invoke(one.Arguments).Any() == true);
+
     /// <summary>The keys of the records that the commands name. One that works on the whole database names its prefix.</summary>
     public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> Keys()
     {

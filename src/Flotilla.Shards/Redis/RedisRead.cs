@@ -1,4 +1,6 @@
 using Flotilla.Data;
+using Flotilla.Raft;
+using Flotilla.Shards.Transactions;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Redis;
@@ -23,6 +25,7 @@ public sealed class RedisRead : IDataRecords
     private byte[] _key = [];
     private StateMachine? _machine;
     private long _nowMs;
+    private bool _hasMetLock;
     private int _prefetched; // commands
     private (int Found, long Bytes, long DueMs) _seen; // by the present command
 
@@ -57,6 +60,9 @@ public sealed class RedisRead : IDataRecords
     /// <summary>Another read has that turn.</summary>
     internal bool LacksTurn { get; set; }
 
+    /// <summary>Parts of later entries are no <see cref="Conflict"/>. Only for a single key: see <see cref="Part.HoldsUp"/>.</summary>
+    internal LogIndex FirstLook { get; init; } = new(ulong.MaxValue);
+
     long IDataRecords.NowMs => _nowMs;
 
     bool IDataRecords.IsDatabase => !Head.Prefix.IsEmpty;
@@ -89,7 +95,7 @@ public sealed class RedisRead : IDataRecords
     /// <summary>Continues. Returns 0 with the result, or else what it waits for, as <see cref="WaitingReads"/> names it.</summary>
     internal long Run(StateMachine machine, long atMs, ref int budget, out CommandResult result)
     {
-        (_machine, _nowMs, result) = (machine, Math.Max(machine.LogTimeMs, atMs), default);
+        (_machine, _nowMs, _hasMetLock, result) = (machine, Math.Max(machine.LogTimeMs, atMs), false, default);
         CommandResult? refusal = null;
         for (; Answered < Count && (refusal = machine.SlotRefusal(_commands[Answered].Slot, stale: false)) is null; Answered++)
         {
@@ -118,6 +124,12 @@ public sealed class RedisRead : IDataRecords
             }
 
             (_needed, IsLong) = (null, false);
+            if (_hasMetLock)
+            {
+                refusal = Conflict.Of(); // The gateway sends it through the log, where it waits in line.
+                break;
+            }
+
             if (_seen.DueMs > 0)
             {
                 return _seen.DueMs;
@@ -156,7 +168,8 @@ public sealed class RedisRead : IDataRecords
             throw new CommandInterruptedException(error: null);
         }
 
-        if (!_machine!.Store.TryGet(KeyOf(key.Span), out record) || StateMachine.IsExpired(record.ExpiresAtMs, _machine.LogTimeMs))
+        _hasMetLock |= _machine!.HoldsUp(Head.Prefix.IsEmpty ? key : Head.Prefix, FirstLook);
+        if (!_machine.Store.TryGet(KeyOf(key.Span), out record) || StateMachine.IsExpired(record.ExpiresAtMs, _machine.LogTimeMs))
         {
             return false;
         }

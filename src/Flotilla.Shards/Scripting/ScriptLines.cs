@@ -1,6 +1,7 @@
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Shards.Redis;
+using Flotilla.Shards.Transactions;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Scripting;
@@ -19,7 +20,7 @@ namespace Flotilla.Shards.Scripting;
 /// <item>A library call may take longer. Then all scripts of the node rest for as long, or such turns could add up to an election.</item>
 /// </list>
 /// </remarks>
-internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, HeavyWrites heavy)
+internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, HeavyWrites heavy, LockLine locks)
 {
     private const double MsPerFlush = 2;
     private const double LongTurnMs = 25;
@@ -183,7 +184,8 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
         (line.Round, line.Steps, line.Awaited, line.AwaitsRecords) = (null, null, null, false);
         for (; line.Traced.TryDequeue(out var next) || line.Others.TryDequeue(out next); Count--)
         {
-            if (!heavy.TryHold(next.Id, next.Command, next.Deadline, raft, machine, output))
+            if (!locks.TryHold(next.Id, next.Command, next.Deadline, machine.Transactions, output)
+                && !heavy.TryHold(next.Id, next.Command, next.Deadline, raft, machine, output))
             {
                 writes.Gather(next.Id, next.Command, next.Deadline);
             }

@@ -53,7 +53,8 @@ internal sealed record ScriptTrace(long NowMs, bool IsStopped, ulong Digest, Rea
         batch.Head.HasScripts ? batch.Commands.Select(Of).FirstOrDefault(static trace => trace is not null)?.NowMs : null;
 
     /// <summary>A command, or those of its trace.</summary>
-    public static IEnumerable<(DataCommand, ReadOnlyMemory<byte>[])> Expand((DataCommand, ReadOnlyMemory<byte>[]) logged) =>
+    public static IEnumerable<(DataCommand Command, ReadOnlyMemory<byte>[] Arguments)> Expand(
+        (DataCommand, ReadOnlyMemory<byte>[]) logged) =>
         Of(logged)?.ReadCalls().Select(static call => (call.Command, call.Arguments)) ?? [logged];
 
     public static void AddCall(EncodedWriter calls, in ScriptCall call)

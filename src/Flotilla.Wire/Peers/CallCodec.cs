@@ -287,7 +287,7 @@ internal static class CallCodec
 
     private static Proto.Page ToProto(ScanPage page)
     {
-        var proto = new Proto.Page { Code = (uint)page.Code, More = page.More, Slots = SlotBits.Of(page.Slots) };
+        var proto = new Proto.Page { Code = (uint)page.Code, More = page.More, Slots = SlotBits.Of(page.Slots), Absences = page.Absences };
         if (page.Count is { } count)
         {
             proto.Count = (ulong)count;
@@ -324,13 +324,14 @@ internal static class CallCodec
         return new ScanPage(Code(proto.Code), records, proto.More)
         {
             Slots = SlotBits.Read(proto.Slots),
+            Absences = proto.Absences,
             Count = proto.HasCount ? Check.NonNegative(proto.Count) : null,
         };
     }
 
     private static ResultCode Code(uint code)
     {
-        Check.That(code <= (uint)ResultCode.NeedsUpgrade, "an answer has no code that is known here");
+        Check.That(code is <= (uint)ResultCode.NeedsUpgrade or (uint)ResultCode.Locked, "an answer has no code that is known here");
         return (ResultCode)code;
     }
 

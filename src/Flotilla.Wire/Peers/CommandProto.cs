@@ -17,7 +17,8 @@ internal static class CommandProto
         {
             CommandKind.OpenSession => command is { Key.IsEmpty: true, WriteIdentity: WriteIdentity.Opening },
             CommandKind.CloseSession => command is { Key.IsEmpty: true, WriteIdentity: WriteIdentity.Closing { Session.Index.Value: > 0 } },
-            >= CommandKind.Put and <= CommandKind.RedisWait and not CommandKind.Check =>
+            CommandKind.Settle => command is { Key.IsEmpty: true, WriteIdentity: null },
+            >= CommandKind.Put and <= CommandKind.Transact and not CommandKind.Check =>
                 !command.Key.IsEmpty
                     && command.TtlMs >= 0
                     && IsSound(command.WriteIdentity)
@@ -88,6 +89,9 @@ internal static class CommandProto
                 Check.That(
                     IsBare(proto) && proto.OnceCase == Proto.Command.OnceOneofCase.None, "the opening of a session says more than that");
                 return Command.OpenSession();
+            case (uint)CommandKind.Settle:
+                Check.That(proto is { Key.IsEmpty: true, OnceCase: Proto.Command.OnceOneofCase.None }, "a settlement has a key or a name");
+                return Command.Settle(proto.Value.Memory);
             case (uint)CommandKind.CloseSession:
                 Check.That(
                     IsBare(proto) && proto.OnceCase == Proto.Command.OnceOneofCase.Closing,
@@ -95,7 +99,7 @@ internal static class CommandProto
                 return Command.CloseSession(Read(proto.Closing));
             default:
                 Check.That(
-                    proto.Kind is >= (uint)CommandKind.Put and <= (uint)CommandKind.RedisWait and not (uint)CommandKind.Check,
+                    proto.Kind is >= (uint)CommandKind.Put and <= (uint)CommandKind.Transact and not (uint)CommandKind.Check,
                     "a command is of no kind that is known here");
                 var once = OnceOf(proto);
                 Check.That(

@@ -24,6 +24,7 @@ internal sealed partial class HostedReplica : ILocalReplica
     private long _keys;
     private long _expiring;
     private long _keysOfDatabases;
+    private volatile bool _hasTransactions;
     private volatile IReadOnlyList<DatabaseSize> _databases = [];
     private ShardMode _mode = ShardMode.Raft;
     private volatile ReplicaView _view;
@@ -96,8 +97,12 @@ internal sealed partial class HostedReplica : ILocalReplica
         var mode = Replica.Ownership.Mode;
         (AnswersIn, _mode) = (_mode == ShardMode.Async ? ShardMode.Async : mode, mode);
         Cache.Note(Replica);
+        _hasTransactions = !Replica.Transactions.IsEmpty;
         return Output;
     }
+
+    /// <summary>It had parts or decisions after its last flush. Any thread.</summary>
+    public bool HasTransactions => _hasTransactions;
 
     /// <summary>
     /// Runs an action on the loop between two entries: at once, or else at the end of the paused entry. False if the loop has ended.

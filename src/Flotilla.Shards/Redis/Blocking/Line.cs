@@ -47,12 +47,12 @@ internal sealed class Line(ReadOnlyMemory<byte> key, RecordType type, ReadOnlyMe
         }
     }
 
-    /// <summary>Reads the key. False if a record must come from the disk, or the slot is not served now.</summary>
+    /// <summary>Reads the key. False if a record must come from the disk or is locked, or the slot is not served now.</summary>
     public bool TryLook(StateMachine machine, ref int budget)
     {
         if (_look is null)
         {
-            _look = new RedisRead { Head = new BatchHead(BatchForm.Piece, default) };
+            _look = new RedisRead { Head = new BatchHead(BatchForm.Piece, default), FirstLook = machine.LastApplied };
             _look.Add(new DataCommand("look", 2, DataFlags.None, (1, 1, 1), Look), Slot.Of(key.Span), 2)[1] = key;
         }
 

@@ -1,0 +1,16 @@
+using Flotilla.Contracts.Calls;
+using Flotilla.Raft;
+
+namespace Flotilla.Calls;
+
+/// <summary>A step of a transaction that may be repeated, at one shard. It does not follow a slot that has left.</summary>
+/// <param name="targets">Chooses the replica.</param>
+/// <param name="ask">The step, and its shard.</param>
+public sealed class StepCall(ITargets targets, in Ask ask) : ClientCall(targets, in ask)
+{
+    /// <summary>Why a request that has waited for a transaction gets no result.</summary>
+    public const string KeyIsLocked = "transactions have kept a key locked; flotilla status shows whether one waits for a shard";
+
+    private protected override Step? Judge(in Outcome outcome, Instant now) =>
+        Answers.SaidIn(in outcome) is Said.Nothing or Said.NotNow or Said.OtherMode ? null : End(in outcome, now);
+}

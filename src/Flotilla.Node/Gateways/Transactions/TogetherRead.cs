@@ -1,0 +1,128 @@
+using Flotilla.Calls;
+using Flotilla.Data;
+using Flotilla.Node.Cluster;
+using Flotilla.Raft;
+using Flotilla.Shards;
+using Flotilla.Topology;
+using Flotilla.Topology.Descriptors;
+
+namespace Flotilla.Node.Gateways.Transactions;
+
+/// <summary>Reads several keys at one moment. A round asks each of their shards for a page with only its keys.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A page comes from one state after a read index, which serves all its slots, and has none of its keys locked. So one page is
+/// enough for the keys of one shard.</item>
+/// <item>Otherwise two rounds must agree in all versions, and in what they say of missing keys. The second begins after the first has
+/// ended, so all records were like that at the moment between them (Afek et al., JACM 1993).</item>
+/// <item>If that keeps failing, the keys are pinned meanwhile. Only progress rests on that.</item>
+/// </list>
+/// </remarks>
+internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Outcome>> read, CallRunner runner, Coordinator coordinator)
+{
+    private const int TriesWithoutPins = 2;
+    private const double MaxPauseMs = 20;
+
+    private static readonly Comparer<ReadOnlyMemory<byte>> ByBytes =
+        Comparer<ReadOnlyMemory<byte>>.Create(static (a, b) => a.Span.SequenceCompareTo(b.Span));
+
+    private static readonly ScanAnswer Changing = Refusal(ResultCode.NoQuorum, "time ran out: the keys changed during each attempt");
+
+    private static readonly ScanAnswer Moving =
+        Refusal(ResultCode.SlotMoving, "the keys' slots were on their way to another shard during each attempt");
+
+    private static readonly ScanAnswer Unknown = Refusal(ResultCode.NoQuorum, "this process has not learned yet which shard owns these keys");
+
+    /// <summary>Reads until it has one moment, a shard refuses, or the deadline passes. The records have the order of the keys.</summary>
+    public async Task<ScanAnswer> RunAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, int maxBytes, CallOptions options, Instant deadline)
+    {
+        var (sorted, bornMs) = (keys.Distinct(KeyComparer.Instance).Order(ByBytes).ToArray(), NodeClock.Read().WallMs);
+        for (var (tries, changes) = (0, 0); ; tries++)
+        {
+            var (changed, table) = (cluster.TableChanged, cluster.Table);
+            var owned = sorted.GroupBy(key => table.Of(key.Span)).ToArray();
+            (ShardRoute, IReadOnlyList<ReadOnlyMemory<byte>>)[] shares = [.. owned.Select(static share => (share.Key!, share.ToArray()))];
+            var how = new Ask(default, default, options.Stale, options.Forward || shares.Length > 1, deadline);
+            var answer = Array.Exists(owned, static share => share.Key is null) ? Unknown
+                : changes < TriesWithoutPins ? await TryAsync(shares, how, maxBytes)
+                : await coordinator.WhilePinnedAsync(shares, bornMs, deadline, () => TryAsync(shares, how, maxBytes));
+            if (answer.Code == ResultCode.Ok)
+            {
+                var found = answer.Records.ToDictionary(static record => record.Key, KeyComparer.Instance);
+                return answer with { Records = [.. keys.Where(found.ContainsKey).Select(key => found[key])] };
+            }
+
+            if ((answer != Changing && answer != Moving && answer != Unknown) || NodeClock.Now >= deadline || runner.HasEnded)
+            {
+                return answer;
+            }
+
+            changes += answer == Changing ? 1 : 0;
+            await runner.UntilAsync(changed, Math.Min(Math.Min(tries, MaxPauseMs), deadline.MsSince(NodeClock.Now)));
+        }
+    }
+
+    private static ScanAnswer Refusal(ResultCode code, string? detail) => new(code, [], null, default, default, null, detail);
+
+    private static bool Agree(ScanPage first, ScanPage second) =>
+        first.Absences == second.Absences && first.Records.Count == second.Records.Count
+        && first.Records.Zip(second.Records, IsSame).All(static same => same);
+
+    private static bool IsSame(Record first, Record second) => first.Version == second.Version && first.Key.Span.SequenceEqual(second.Key.Span);
+
+    private async Task<ScanAnswer> TryAsync((ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)[] shares, Ask how, int maxBytes)
+    {
+        var (answer, first) = await RoundAsync(shares, how, maxBytes);
+        if (answer.Code != ResultCode.Ok || shares.Length == 1 || how.Stale)
+        {
+            return answer;
+        }
+
+        if (first.Exists(static page => page.Absences == 0))
+        {
+            return Refusal(ResultCode.NeedsUpgrade, null);
+        }
+
+        (answer, var second) = await RoundAsync(shares, how, maxBytes);
+        return answer.Code != ResultCode.Ok || first.Zip(second, Agree).All(static same => same) ? answer : Changing;
+    }
+
+    private async Task<(ScanAnswer Answer, List<ScanPage> Pages)> RoundAsync(
+        (ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)[] shares, Ask how, int maxBytes)
+    {
+        var outcomes = await Task.WhenAll(shares.Select(share => read(how with
+        {
+            Shard = share.Route.Shard,
+            Page = new ScanRequest(default, default, share.Keys.Count, maxBytes) { Keys = share.Keys },
+        }).AsTask()));
+        var (pages, modes, bytes) = (new List<ScanPage>(), new SortedSet<ShardMode>(), 0L);
+        foreach (var ((route, keys), outcome) in shares.Zip(outcomes))
+        {
+            var mode = outcome.Mode ?? route.Facts.Mode;
+            if (outcome is not { Code: ResultCode.Ok, Page: { } page })
+            {
+                var refusal = new ScanAnswer(outcome.Code, [], null, route.Shard, outcome.Leader, cluster.HttpOf(outcome.Leader), outcome.Detail);
+                return (outcome.Code == ResultCode.VersionMismatch ? Changing : refusal with { Modes = [mode] }, []);
+            }
+
+            bytes += page.Records.Sum(static record => (long)record.Value.Length);
+            if (page.More || bytes > maxBytes)
+            {
+                var tooLarge = $"the values take more than {maxBytes >> 20} MiB together: ask for fewer keys at once";
+                return (Refusal(ResultCode.TooLarge, tooLarge) with { Shard = route.Shard }, []);
+            }
+
+            if (!keys.All(key => page.Slots.Contains(Slot.Of(key.Span))))
+            {
+                return (Moving, []);
+            }
+
+            pages.Add(page);
+            modes.Add(mode);
+        }
+
+        Record[] records = [.. pages.SelectMany(static page => page.Records)];
+        var answer = new ScanAnswer(ResultCode.Ok, records, null, shares is [var only] ? only.Route.Shard : default, default, null, null);
+        return (answer with { Modes = [.. modes], IsStale = how.Stale || modes.Contains(ShardMode.Async) }, pages);
+    }
+}

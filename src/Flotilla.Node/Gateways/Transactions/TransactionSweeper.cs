@@ -1,0 +1,90 @@
+using System.Collections.Concurrent;
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Replicas;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Raft;
+using Flotilla.Shards.Moves;
+using Flotilla.Shards.Transactions;
+
+namespace Flotilla.Node.Gateways.Transactions;
+
+/// <summary>
+/// Ends what transactions have left at the shards that this node leads, so that nobody depends on a gateway. It asks the anchors of overdue
+/// parts. And it repeats the Finish of overdue decisions, many at once, and then has them forgotten.
+/// </summary>
+/// <remarks>Each pair of shards has its own task, so a shard that is down delays no other. A retired one has nothing left.</remarks>
+internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, Settler settler) : PeriodicTask("the end of transactions")
+{
+    private readonly ConcurrentQueue<(Party Own, Part[] Parts, Decision[] Decisions)> _overdue = new();
+    private readonly Dictionary<(Party Anchor, Party Holder, bool IsOfParts), Task> _running = [];
+    private Instant _nextLook;
+
+    /// <inheritdoc/>
+    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    {
+        foreach (var (pair, ended) in _running.Where(static one => one.Value.IsCompleted).ToArray())
+        {
+            _running.Remove(pair);
+            await ended;
+        }
+
+        while (_overdue.TryDequeue(out var next))
+        {
+            Sweep(next.Own, next.Parts, next.Decisions);
+        }
+
+        if (NodeClock.Now >= _nextLook)
+        {
+            _nextLook = NodeClock.Now.PlusMs(Wheel.TickMs / 2.0);
+            foreach (var hosted in replicas.Host.Replicas.Where(static hosted => hosted.HasTransactions))
+            {
+                Ask(hosted);
+            }
+        }
+
+        return TimeSpan.FromMilliseconds(Wheel.TickMs);
+    }
+
+    // Followers are asked too, so that a new leader knows how old the parts are.
+    private void Ask(HostedReplica hosted) => hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, clock) =>
+    {
+        var (parts, decisions) = replica.Overdue(clock.Now);
+        if (parts.Length + decisions.Length > 0)
+        {
+            _overdue.Enqueue((new Party(hosted.Genesis.Shard, hosted.Genesis.Group), parts, decisions));
+            Wake();
+        }
+    }));
+
+    private void Sweep(Party own, Part[] parts, Decision[] decisions)
+    {
+        var retired = ShardLife.Gone(gossip.View);
+        foreach (var attempts in parts.Select(static part => part.Attempt).GroupBy(static attempt => attempt.Anchor))
+        {
+            Begin((attempts.Key, own, IsOfParts: true), attempts, some => retired.Contains(attempts.Key.Group)
+                ? settler.FinishAsync(own, [.. some.Select(static attempt => (attempt.Id, LogIndex.Zero))])
+                : settler.ResolveAsync(own, some));
+        }
+
+        // An aborted attempt has no part to finish, and so comes under no party.
+        var committed = decisions.SelectMany(static one => one.Committed.DefaultIfEmpty(), static (one, part) => (one.Attempt.Id, part));
+        foreach (var held in committed.GroupBy(static one => one.part.Party, static one => (one.Id, one.part.Index)))
+        {
+            Begin((own, held.Key, IsOfParts: false), held, async some =>
+            {
+                if (held.Key == default || retired.Contains(held.Key.Group) || await settler.FinishAsync(held.Key, some))
+                {
+                    await settler.SendAsync(own, new Settlement.Forget(own.Group, held.Key.Group, [.. some.Select(static one => one.Id)]));
+                }
+            });
+        }
+    }
+
+    private void Begin<T>((Party Anchor, Party Holder, bool IsOfParts) pair, IEnumerable<T> attempts, Func<T[], Task> settle)
+    {
+        if (!_running.ContainsKey(pair))
+        {
+            _running[pair] = Task.WhenAll(attempts.Chunk(Settlement.MaxAttempts).Select(settle));
+        }
+    }
+}

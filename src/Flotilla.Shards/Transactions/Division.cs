@@ -1,0 +1,57 @@
+using Flotilla.Shards.Redis;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Transactions;
+
+/// <summary>
+/// A request with keys of several slots, divided into a share for each shard. Share 0 is the anchor's. Each attempt divides anew, since
+/// slots move.
+/// </summary>
+public abstract class Division
+{
+    /// <summary>Whether a command is a valid atomic batch or Redis transaction with keys of several slots.</summary>
+    public static bool IsNeededFor(in Command request)
+    {
+        if (request.Kind != CommandKind.Atomic && RedisBatch.FormOf(in request) != BatchForm.Transaction)
+        {
+            return false;
+        }
+
+        try
+        {
+            return (request.Kind == CommandKind.Atomic || RedisBatchCodec.HeadOf(request.Value).Prefix.IsEmpty)
+                && HaveSeveralSlots(StateMachine.KeysOf(request))
+                && (request.Kind == CommandKind.Atomic || RedisDivision.Allows(RedisBatch.Decode(in request)));
+        }
+        catch (MalformedPayloadException)
+        {
+            return false; // Its replica refuses it.
+        }
+    }
+
+    /// <summary>Divides a request.</summary>
+    /// <param name="request">One that it <see cref="IsNeededFor"/>.</param>
+    /// <param name="shareOf">Numbers the shards from 0, in the order in which it is asked for their keys.</param>
+    public static Division Of(in Command request, Func<ReadOnlyMemory<byte>, int> shareOf) =>
+        request.Kind == CommandKind.Atomic ? new AtomicDivision(AtomicBatch.CommandsOf(in request), shareOf)
+        : RedisBatch.Decode(in request) is var batch && CopyDivision.Fits(in batch) ? new CopyDivision(batch, shareOf)
+        : new RedisDivision(batch, request.Key, shareOf);
+
+    /// <summary>The commands for a shard. Ask for those of the anchor when the others are prepared.</summary>
+    public abstract Command Share(int number);
+
+    /// <summary>Takes the result of a prepared share. Returns the client's result if that is known by now, and writes nothing.</summary>
+    public abstract CommandResult? Prepared(int number, in CommandResult result);
+
+    /// <inheritdoc cref="TransactionStep.Results"/>
+    public virtual IReadOnlyList<CommandResult?> Results => [];
+
+    /// <summary>The client's result, from that of the anchor.</summary>
+    public virtual CommandResult Join(in CommandResult decided) => decided;
+
+    private protected static bool HaveSeveralSlots(IEnumerable<ReadOnlyMemory<byte>> keys)
+    {
+        Slot? first = null;
+        return keys.Select(static key => Slot.Of(key.Span)).Any(slot => slot != (first ??= slot));
+    }
+}

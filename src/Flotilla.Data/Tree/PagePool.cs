@@ -58,6 +58,16 @@ internal sealed class PagePool
             : GC.AllocateUninitializedArray<byte>(length);
     }
 
+    /// <summary>Frees the pages that it keeps.</summary>
+    public void Clear()
+    {
+        Array.Clear(_keptCount);
+        for (var size = 1; size <= Steps; size++)
+        {
+            Array.Clear(_kept[size]);
+        }
+    }
+
     /// <summary>Returns a page that is not used any more.</summary>
     public void Return(byte[] page)
     {

@@ -27,7 +27,7 @@ internal sealed class TreeWriter(TreeLimits limits, Node root)
     public void BeginEdit() => _edit++;
 
     /// <summary>Removes all records.</summary>
-    public void Clear() => Root = Leaf.Empty(_edit);
+    public void Clear() => ShrinkTo(Leaf.Empty(_edit));
 
     /// <summary>Inserts or replaces a record. Returns true if it replaced a value of length
     /// <paramref name="oldValueLength"/>.</summary>
@@ -348,6 +348,14 @@ internal sealed class TreeWriter(TreeLimits limits, Node root)
         return count - 1;
     }
 
+    // A process has many trees, so one that was large must not keep its old nodes and spare pages.
+    private void ShrinkTo(Node top)
+    {
+        Root = top;
+        Array.Clear(_path);
+        _pool.Clear();
+    }
+
     private void Recycle(Leaf leaf)
     {
         if (leaf.Edit == _edit)
@@ -364,7 +372,7 @@ internal sealed class TreeWriter(TreeLimits limits, Node root)
         {
             if (node.Count == 1)
             {
-                Root = node.Child(0);
+                ShrinkTo(node.Child(0));
             }
 
             return;

@@ -62,6 +62,9 @@ public abstract class Machine : TimeProvider
     /// <summary>The processor time of the process so far.</summary>
     public abstract (TimeSpan User, TimeSpan System) ProcessorTime { get; }
 
+    /// <summary>How long the calling thread has had a processor, and how long the garbage collector has stopped all threads.</summary>
+    public abstract (TimeSpan Running, TimeSpan Collecting) ThreadTime { get; }
+
     /// <summary>The limit of the heap, in bytes.</summary>
     public abstract long HeapBytes { get; }
 

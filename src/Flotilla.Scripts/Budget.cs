@@ -10,6 +10,7 @@ namespace Flotilla.Scripts;
 /// <item>One step may pass all the empty places of a table. So the limits of a script with much memory are looked at more often.</item>
 /// <item>The time between two looks counts as the clock says, but within bounds that follow from its steps. So a script ends under a clock
 /// that stands still, and survives a process that was held up a few times.</item>
+/// <item>A turn ends by the clock. But waits for a processor or for the garbage collector count towards no limit.</item>
 /// </list>
 /// </remarks>
 internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost host)
@@ -32,7 +33,11 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
 
     private long _steps; // since the last look
     private double _lookedMs;
+    private double _workedMs; // in earlier turns
     private double _turnMs;
+    private long _turnSteps;
+    private double _beganMs;
+    private (TimeSpan Running, TimeSpan Collecting) _began;
     private int _holdUps;
     private long _heldBytes; // what the engine knows; 0 for a small script
     private long _bytes; // before the mark
@@ -46,13 +51,15 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     /// <summary>Names the run at the engine, which must not keep its memory alive.</summary>
     public object Holder { get; } = new();
 
-    /// <summary>The time of the turns that have ended.</summary>
+    /// <summary>The time of the turns that have ended, with their waits.</summary>
     public double UsedMs { get; private set; }
 
     /// <summary>Why the script must stop; null if it may go on.</summary>
     public string? Exceeded { get; private set; }
 
     public long Bytes => _bytes + GC.GetAllocatedBytesForCurrentThread() - _mark;
+
+    public long UnsharedBytes => Math.Min(_bytes, SmallBytes);
 
     /// <summary>The script must pause where it next can.</summary>
     public bool MustPause => _isTurnOver || Exceeded is not null;
@@ -64,6 +71,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     public void BeginTurn()
     {
         (_turnMs, _isTurnOver, _lookedMs) = (0, false, engine.ClockMs());
+        (_turnSteps, _beganMs, _began) = (0, _lookedMs, engine.ThreadTime?.Invoke() ?? default);
         CountMemory();
         SetInterval();
     }
@@ -71,7 +79,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     public void EndTurn()
     {
         ReadClock();
-        UsedMs += _turnMs;
+        (UsedMs, _workedMs) = (UsedMs + _turnMs, _workedMs + WorkedInTurnMs());
         IgnoreMemory();
     }
 
@@ -137,7 +145,20 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
         var nowMs = engine.ClockMs();
         var countedMs = Math.Clamp(nowMs - _lookedMs, _steps * ShortestStepMs, LongestHoldUpMs + (_steps * LongestStepMs));
         countedMs = nowMs - _lookedMs > countedMs && ++_holdUps > ForgivenHoldUps ? nowMs - _lookedMs : countedMs;
-        (_steps, _lookedMs, _turnMs) = (0, nowMs, _turnMs + countedMs);
+        (_steps, _turnSteps, _lookedMs, _turnMs) = (0, _turnSteps + _steps, nowMs, _turnMs + countedMs);
+    }
+
+    // The thread's time costs a system call, so it is read only in a long turn. It includes the collections that this thread has run.
+    private double WorkedInTurnMs()
+    {
+        if (_turnMs <= TurnMs || engine.ThreadTime?.Invoke() is not var (running, collecting))
+        {
+            return _turnMs;
+        }
+
+        var workedMs = Math.Min(
+            (running - _began.Running).TotalMilliseconds, _lookedMs - _beganMs - (collecting - _began.Collecting).TotalMilliseconds);
+        return Math.Min(_turnMs, Math.Max(workedMs, _turnSteps * ShortestStepMs));
     }
 
     private void Demand(long bytes)
@@ -152,12 +173,12 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     private void Look(long moreBytes)
     {
         ReadClock();
-        var bytes = Bytes + host.HeldBytes + moreBytes;
+        var (bytes, turnMs) = (Bytes + host.HeldBytes + moreBytes, WorkedInTurnMs());
         var hasGrown = bytes > _heldBytes + SmallBytes;
         Exceeded ??= bytes > engine.MemoryBytes ? $"it allocated more than {engine.MemoryBytes >> 20} MiB of memory"
             : hasGrown && !engine.TryHold(Holder, bytes, _lookedMs) ? "it needs memory that other scripts are using; try again"
-            : UsedMs + _turnMs > engine.TimeLimitMs ? $"it ran longer than the time limit of {engine.TimeLimitMs} ms (--script-timeout)"
-            : _turnMs > LongestTurnMs && _isTurnOver ? $"one call of a library function ran longer than its limit of {LongestTurnMs} ms"
+            : _workedMs + turnMs > engine.TimeLimitMs ? $"it ran longer than the time limit of {engine.TimeLimitMs} ms (--script-timeout)"
+            : turnMs > LongestTurnMs && _isTurnOver ? $"one call of a library function ran longer than its limit of {LongestTurnMs} ms"
             : null;
         (_heldBytes, _isTurnOver) = (hasGrown ? bytes : _heldBytes, _turnMs > TurnMs);
         if (MustPause || hasGrown)

@@ -31,6 +31,9 @@ public sealed class ScriptEngine
     /// <summary>A monotonic clock. If it stands still, as in a simulation, the steps of a script alone measure its time.</summary>
     public Func<double> ClockMs { get; init; } = static () => 0;
 
+    /// <summary>The processor time of the calling thread, and the pauses for garbage collection; null if only the clock counts.</summary>
+    public Func<(TimeSpan Running, TimeSpan Collecting)>? ThreadTime { get; init; }
+
     /// <summary>Gets the level, from 0 to 3, and the text of <c>redis.log</c>.</summary>
     public Action<int, string>? Log { get; init; }
 

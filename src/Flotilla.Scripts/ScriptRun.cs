@@ -57,6 +57,9 @@ public sealed class ScriptRun
     /// <summary>How long it has run.</summary>
     public double UsedMs => Budget.UsedMs;
 
+    /// <summary>Between two turns: the part of its memory that it may have whatever other scripts use.</summary>
+    public long UnsharedBytes => Budget.UnsharedBytes;
+
     /// <summary>The run on this thread. So all runs can share compiled code and libraries.</summary>
     internal static ScriptRun Current => _current!;
 

@@ -19,6 +19,7 @@ internal static partial class NodeScripts
             TimeLimitMs = (int)options.ScriptTimeout.TotalMilliseconds,
             MemoryBytes = MemoryBudget.OfProcess.ScriptBytes,
             ClockMs = () => machine.GetElapsedTime(began).TotalMilliseconds,
+            ThreadTime = () => machine.ThreadTime,
             Log = (level, text) => ScriptSays(log, Levels[level], text),
         };
     }

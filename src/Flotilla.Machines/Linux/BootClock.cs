@@ -9,6 +9,7 @@ namespace Flotilla.Machines.Linux;
 /// </summary>
 internal static partial class BootClock
 {
+    private const int ClockThreadCputime = 3;
     private const int ClockBoottime = 7;
 
     /// <summary>Nanoseconds since the machine started. Other systems than Linux run no nodes, and use the framework's clock.</summary>
@@ -16,6 +17,11 @@ internal static partial class BootClock
         !OperatingSystem.IsLinux() ? Stopwatch.GetElapsedTime(0).Ticks * TimeSpan.NanosecondsPerTick
         : GetTime(ClockBoottime, out var time) == 0 ? (time.Seconds * 1_000_000_000L) + time.Nanoseconds
         : throw new PlatformNotSupportedException("This kernel has no CLOCK_BOOTTIME.");
+
+    /// <summary>The processor time of the calling thread; all time if the system can't tell.</summary>
+    public static TimeSpan OfThread() => OperatingSystem.IsLinux() && GetTime(ClockThreadCputime, out var time) == 0
+        ? new((time.Seconds * TimeSpan.TicksPerSecond) + (time.Nanoseconds / TimeSpan.NanosecondsPerTick))
+        : Stopwatch.GetElapsedTime(0);
 
     [LibraryImport("libc", EntryPoint = "clock_gettime")]
     [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]

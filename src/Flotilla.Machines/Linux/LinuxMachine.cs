@@ -42,6 +42,8 @@ internal sealed class LinuxMachine : Machine
     public override (TimeSpan User, TimeSpan System) ProcessorTime =>
         Environment.CpuUsage is var usage ? (usage.UserTime, usage.PrivilegedTime) : default;
 
+    public override (TimeSpan Running, TimeSpan Collecting) ThreadTime => (BootClock.OfThread(), GC.GetTotalPauseDuration());
+
     public override long HeapBytes => HeapLimit.Bytes;
 
     public override long ResidentBytes => Environment.WorkingSet;

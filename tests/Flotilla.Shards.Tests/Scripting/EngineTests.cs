@@ -39,6 +39,21 @@ public sealed class EngineTests
         limit, new ScriptedReplicas(new ScriptEngine { TimeLimitMs = 5, MemoryBytes = 24 << 20 }).Run(script), StringComparison.Ordinal);
 
     [Theory]
+    [InlineData(0, 0, ":20000|")]
+    [InlineData(9, 9, ":20000|")]
+    [InlineData(9, 0, "limit of 100 ms")]
+    public void Waits_for_a_processor_or_the_garbage_collector_do_not_count(int runningMs, int collectingMs, string reply)
+    {
+        var looks = 0;
+        var shard = new ScriptedReplicas(new ScriptEngine
+        {
+            ClockMs = () => ++looks * 9,
+            ThreadTime = () => (TimeSpan.FromMilliseconds(looks * runningMs), TimeSpan.FromMilliseconds(looks * collectingMs)),
+        });
+        Assert.Contains(reply, shard.Run("return #cjson.decode('[' .. ('1,'):rep(19999) .. '1]')"), StringComparison.Ordinal);
+    }
+
+    [Theory]
     [InlineData("(", 100_000, "syntax levels")]
     [InlineData("x and ", 5000, "more than 4000 of the words")]
     [InlineData(" ", Script.MaxBytes, "a script may have")]

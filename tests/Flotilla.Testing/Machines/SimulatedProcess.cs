@@ -75,11 +75,16 @@ public sealed class SimulatedProcess : Machine
         }
     }
 
+    public override (TimeSpan Running, TimeSpan Collecting) ThreadTime => default;
+
     public override long HeapBytes => Host.HeapBytes;
 
     public override long ResidentBytes => Host.OtherBytes;
 
     public override long MaxOpenFiles => 1 << 16;
+
+    /// <summary>Returns the bytes of the records that its node has in memory now.</summary>
+    public Func<long> RecordBytes { get; private set; } = static () => 0;
 
     /// <summary>What its kernel closes when it dies: sockets and locks.</summary>
     internal List<Action> Handles { get; } = [];
@@ -169,7 +174,7 @@ public sealed class SimulatedProcess : Machine
 
     public override ILogFile OpenLog(string path, long maxBytes, int kept) => new LogFile(this, path);
 
-    public override IMemoryMeter MeasureMemory(Func<long> records) => new Memory(Host, records);
+    public override IMemoryMeter MeasureMemory(Func<long> records) => new Memory(Host, RecordBytes = records);
 
     /// <summary>Runs an action under another context, or none.</summary>
     internal static void Under(SynchronizationContext? context, Action action)

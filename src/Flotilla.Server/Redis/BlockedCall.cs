@@ -62,6 +62,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         finally
         {
             client.IsBlocked = false;
+            _ = TryEnd(Unblocking.Error); // If it has failed, it must not count as waiting.
             _ = _isServed ? null : LeaveAsync(client.Served.Gateway);
         }
     }

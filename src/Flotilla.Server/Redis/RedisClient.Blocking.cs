@@ -10,9 +10,21 @@ internal sealed partial class RedisClient
     private const int CopiesOfCommand = 4;
 
     private volatile BlockedCall? _blocked;
+    private volatile bool _abortsAfterPop;
 
     /// <summary>Ends its blocking command. False if none waits. Any thread.</summary>
     public bool TryUnblock(Unblocking reason) => _blocked?.TryEnd(reason) == true;
+
+    /// <summary>Closes its connection, but first sends the reply of a blocking command that has begun to pop. Any thread.</summary>
+    public void AbortAfterPop()
+    {
+        _abortsAfterPop = true;
+        Interlocked.MemoryBarrier();
+        if (_blocked?.TryEnd(Unblocking.HangUp) != false)
+        {
+            Abort();
+        }
+    }
 
     /// <summary>Returns what <see cref="TryHold"/> has reserved.</summary>
     public void ReleaseMemory() => _permit.Release();
@@ -58,13 +70,15 @@ internal sealed partial class RedisClient
         }
         finally
         {
-            _blocked = null;
             _server.Intake.Resume();
         }
 
         Meter.Begin(); // As in Redis, waiting is no latency.
         EndReply();
         Meter.End();
-        await FlushAsync(FlushBytes);
+        await FlushAsync(Subscriptions.Count > 0 ? 1 : FlushBytes);
+        _blocked = null;
+        Interlocked.MemoryBarrier();
+        IsLeaving |= _abortsAfterPop;
     }
 }

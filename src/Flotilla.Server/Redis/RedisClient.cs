@@ -83,7 +83,7 @@ internal sealed partial class RedisClient : IDisposable
     public bool IsBlocked { get; set; }
 
     /// <summary>It sends no more, or the listener stops.</summary>
-    public bool HasEnded => _stream.HasEnded;
+    public bool HasEnded => _stream.HasEnded || _abortsAfterPop;
 
     /// <summary>Where the reply to the present command goes.</summary>
     public RespWriter Reply => Silence == ReplySilence.None ? _replies : _nowhere;

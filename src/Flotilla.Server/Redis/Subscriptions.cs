@@ -173,7 +173,7 @@ internal sealed class Subscriptions(RedisClient client)
             _isClosed = true;
         }
 
-        client.Abort();
+        client.AbortAfterPop();
         Drop(int.MaxValue);
     }
 

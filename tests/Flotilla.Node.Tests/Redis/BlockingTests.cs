@@ -187,6 +187,23 @@ public sealed class BlockingTests
         Assert.Matches("^-ERR .*mode", await answer);
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_subscriber_that_may_have_missed_messages_gets_the_reply_of_its_pop_before_it_is_closed()
+    {
+        await StartAsync();
+        using var worker = await ConnectAsync(0);
+        _ = await AskAsync("RPUSH q a");
+        _ = await AskAsync(worker, "HELLO 3, SUBSCRIBE news");
+        _cluster.CutOff(_leader);
+        await worker.SendAsync("BRPOP", "q", "0");
+        await Claim.PassAsync(2);
+        Assert.Equal(":0", await AskAsync("PUBLISH news missed"));
+        await Claim.PassAsync(3);
+        _cluster.World.Network.MendAll();
+        Assert.Equal("*[$q $a]", await worker.ReadAsync());
+        Assert.Null(await worker.ReadAsync());
+    }
+
     /// <summary>Tokens need TLS or the loopback address, so the node has real sockets.</summary>
     [Fact]
     public async Task A_waiter_whose_rights_have_ended_gets_no_element()

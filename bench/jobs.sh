@@ -3,9 +3,10 @@
 # Needs redis-server, bullmq and ioredis in NODE_PATH, and celery and redis for PYTHON.
 #
 #   bench/jobs.sh rate [JOBS]                     BullMQ's jobs a second (20,000). With Redis, WAIT 1 follows the adding of a job.
-#   bench/jobs.sh flotilla bullmq|celery [JOBS]   two leaders are killed, a node restarts, the database moves. Fails if a job is lost.
+#   bench/jobs.sh flotilla bullmq|celery [JOBS]   two leaders are killed, a node restarts, the database moves
 #   bench/jobs.sh redis bullmq|celery [JOBS]      the master is killed twice, and Sentinel chooses another
 #
+# Flotilla fails if a job is lost, or runs again although the library has not put it back.
 # Before the second kill the replicas stand still for a moment, as if cut off. Those of Redis also lose their connections: on
 # one machine the kernel would otherwise deliver all that the dead master has sent, and nothing would be lost.
 set -euo pipefail
@@ -23,7 +24,7 @@ trap 'stop_app; stop_nodes; rm -rf "$work"' EXIT
 start_app() {
     local program=(node bench/jobs/bullmq.js)
     [ "$library" = bullmq ] || program=("${PYTHON:-python3}" bench/jobs/tasks.py)
-    truncate -s 0 "$work/accepted" "$work/done"
+    truncate -s 0 "$work/accepted" "$work/done" "$work/repeated"
     setsid "${program[@]}" "$jobs" "$work" "$@" >"$work/app.log" 2>&1 &
     app=$!
 }
@@ -31,6 +32,8 @@ start_app() {
 stop_app() { [ -z "$app" ] || { kill -9 -- "-$app" && wait "$app"; } 2>/dev/null || app=; }
 count() { wc -l <"$work/$1"; }
 lost() { comm -23 <(sort -u "$work/accepted") <(sort -u "$work/done") | wc -l; }
+# The runs of a job beyond its first one and those for which the library has put it back.
+unexplained() { comm -23 <(sort "$work/done") <(sort -u "$work/done" | sort - "$work/repeated") | wc -l; }
 say() { echo "$SECONDS s, $(count accepted) accepted, $(count "done") done: $*"; }
 
 # await PERCENT: until so many jobs are done, or none for 40 s.
@@ -44,7 +47,7 @@ await() {
 
 judge() {
     await 100
-    say "$(lost) lost, $(sort "$work/done" | uniq -d | wc -l) twice; the library has repeated $(grep -c 'library repeats' "$work/app.log")"
+    say "$(lost) lost, $(sort "$work/done" | uniq -d | wc -l) twice; $(count repeated) put back by the library, $(unexplained) unexplained"
     grep -E 'Error|ERR' "$work/app.log" | cut -c1-140 | sort | uniq -c | sort -rn | sed 5q || true
 }
 
@@ -84,7 +87,8 @@ with_flotilla() {
     await 40 && kill_leader 2 stalled
     await 70 && restart TERM 1
     judge
-    [ "$(lost) $(count accepted)" = "0 $jobs" ]
+    grep -ho 'subscribers are closed[^:]*' "$work/n1.log" | sort | uniq -c || true
+    [ "$(lost) $(unexplained) $(count accepted)" = "0 0 $jobs" ]
 }
 
 with_redis() {

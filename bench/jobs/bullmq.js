@@ -6,7 +6,7 @@ const { Queue, Worker } = require('bullmq');
 const { Redis } = require('ioredis');
 
 const [jobs, folder, port, kind] = process.argv.slice(2);
-const [accepted, done] = ['accepted', 'done'].map(name => openSync(`${folder}/${name}`, 'a'));
+const [accepted, done, repeated] = ['accepted', 'done', 'repeated'].map(name => openSync(`${folder}/${name}`, 'a'));
 const address = { host: '127.0.0.1', port: Number(port) };
 const connect = () => new Redis({ ...kind === 'sentinel' ? { sentinels: [address], name: 'jobs' } : address, maxRetriesPerRequest: null });
 const connection = connect();
@@ -14,7 +14,7 @@ const queue = new Queue('jobs', { connection }).on('error', console.error);
 
 const options = { connection: connect(), concurrency: 50, lockDuration: 10_000, stalledInterval: 5000, maxStalledCount: 10 };
 new Worker('jobs', async job => writeSync(done, `${job.data}\n`), options)
-  .on('stalled', id => console.error(`the library repeats ${id}`))
+  .on('stalled', id => writeSync(repeated, `${id.slice('job'.length)}\n`))
   .on('error', console.error);
 
 let next = 0;

@@ -1,4 +1,5 @@
 """tasks.py JOBS FOLDER PORT plain|sentinel: adds Celery tasks and does them, until it is killed. See ../jobs.sh."""
+import ast
 import itertools
 import os
 import sys
@@ -6,6 +7,7 @@ import time
 
 from celery import Celery
 from kombu.exceptions import OperationalError
+from kombu.transport.redis import Channel
 
 jobs, folder, port, kind = sys.argv[1:]
 app = Celery("jobs", broker=f"{'sentinel' if kind == 'sentinel' else 'redis'}://127.0.0.1:{port}")
@@ -22,6 +24,12 @@ def work(number: int) -> None:
     note("done", number)
 
 
+def restore(channel: Channel, payload: dict, *rest, original=Channel._do_restore_message) -> None:
+    """A worker puts a job back that it has not acknowledged, for example after it has lost one of its connections."""
+    note("repeated", ast.literal_eval(payload["headers"]["argsrepr"])[0])
+    original(channel, payload, *rest)
+
+
 def try_add(number: int) -> bool:
     try:
         work.delay(number)
@@ -32,6 +40,7 @@ def try_add(number: int) -> bool:
     return True
 
 
+Channel._do_restore_message = restore
 for worker in range(4):
     if os.fork() == 0:
         app.worker_main(["worker", "--pool=solo", f"--hostname=w{worker}", "--without-mingle", "--without-gossip", "--loglevel=warning"])

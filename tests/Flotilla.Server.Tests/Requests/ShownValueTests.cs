@@ -13,7 +13,7 @@ using ScanRequest = Flotilla.Contracts.Protos.ScanRequest;
 
 namespace Flotilla.Server.Tests.Requests;
 
-/// <summary>How HTTP and gRPC show a hash. <see cref="WatchTests"/> has the events.</summary>
+/// <summary>How HTTP and gRPC show hashes and collections. <see cref="WatchTests"/> has the events.</summary>
 public sealed class ShownValueTests
 {
     private const string Ada = """{"name":"Ada","age":"36"}""";
@@ -114,6 +114,23 @@ public sealed class ShownValueTests
         Assert.Equal(expected, (await kv.ScanAsync(new ScanRequest())).Records.Select(static one => (one.Value.ToStringUtf8(), one.Type)));
     }
 
+    [Theory]
+    [InlineData("list", "RPUSH k a b", 2)]
+    [InlineData("set", "SADD k a b c", 3)]
+    [InlineData("zset", "ZADD k 1 a 2 b", 2)]
+    [InlineData("stream", "XADD k 1 f v", 1)]
+    public async Task Every_read_of_gRPC_shows_the_type_and_length_of_a_collection(string type, string command, int length)
+    {
+        await using var kv = await KvFixture.StartAsync();
+        await PutAsync(kv.Gateway, StoredBy(command), "k");
+        var got = await kv.GetAsync(Get("k").Get);
+        using var json = JsonDocument.Parse(got.Value.Memory);
+        Assert.Equal((type, length), (got.Type, json.RootElement.GetProperty("length").GetInt32()));
+        Assert.Equal(got, (await kv.BatchAsync(new BatchRequest { Commands = { Get("k") } })).Results[0].Get);
+        var listed = Assert.Single((await kv.ScanAsync(new ScanRequest())).Records);
+        Assert.Equal((type, got.Value), (listed.Type, listed.Value));
+    }
+
     [Fact]
     public async Task Pages_and_batches_of_gRPC_end_before_the_JSON_is_too_long_for_clients()
     {
@@ -135,6 +152,17 @@ public sealed class ShownValueTests
         var get = await Assert.ThrowsAsync<RpcException>(() => kv.GetAsync(Get("h").Get));
         var scan = await Assert.ThrowsAsync<RpcException>(() => kv.ScanAsync(new ScanRequest()));
         Assert.Equal((RpcCode.ResourceExhausted, RpcCode.ResourceExhausted), (get.Status.Code, scan.Status.Code));
+    }
+
+    // The value that a Redis command leaves under the key k.
+    private static byte[] StoredBy(string command)
+    {
+        var machine = new StateMachine(new Data.BTree(), [Topology.Slot.Of("k"u8)], level: Raft.Membership.FormatLevel.Newest);
+        var words = Array.ConvertAll(command.Split(' '), static word => (ReadOnlyMemory<byte>)Encoding.UTF8.GetBytes(word));
+        var batch = RedisBatch.Of([words], [], new BatchHead(BatchForm.Piece, default)) with { MaxValueBytes = 1 << 20 };
+        machine.Apply(new Raft.Entry(new(1), new(1), Raft.EntryKind.Command, CommandCodec.Encode(1, [batch])), results: null);
+        Assert.True(machine.Records.TryGet("k"u8, out var record));
+        return record.Value.ToArray();
     }
 
     private static BatchCommand Get(string key) => new() { Get = new GetRequest { Key = KvFixture.Bytes(key) } };

@@ -8,8 +8,13 @@ internal sealed class NamedRecords
     private int _prefetched;
 
     public NamedRecords(in Command command)
+        : this(StateMachine.KeysOf(command))
     {
-        _keys = [.. StateMachine.KeysOf(command)];
+    }
+
+    public NamedRecords(IEnumerable<ReadOnlyMemory<byte>> keys)
+    {
+        _keys = [.. keys];
         _keys.Sort(StateMachine.ByKey);
     }
 

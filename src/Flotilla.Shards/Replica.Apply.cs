@@ -32,7 +32,7 @@ public sealed partial class Replica
     public bool IsPaused => _machine.IsPaused;
 
     /// <summary>The last flush has left committed entries that it could have applied.</summary>
-    public bool IsBehind => _behindSince != Instant.Never && _machine.Pause != Pause.ForRecords && !AwaitsCheckpoint;
+    public bool IsBehind => _behindSince != Instant.Never && _machine.Pause != Pause.ForRecords && !AwaitsCheckpoint && !_claim.Waits;
 
     /// <summary>Its place among the replicas that are behind, lowest first; 0 for none. Only for <see cref="ApplyTurns"/>.</summary>
     internal long Turn { get; set; }
@@ -45,12 +45,12 @@ public sealed partial class Replica
 
     private void Apply(ClockReading clock)
     {
-        var budget = Turns?.MayApply(this) == false ? 0 : _options.ApplyBytesPerFlush;
+        var budget = _claim.Waits || Turns?.MayApply(this) == false ? 0 : _options.ApplyBytesPerFlush;
         var (before, work, fetching) = (_machine.LastApplied, 0L, false);
         if (IsPaused)
         {
             // Records that have arrived are used at once, before they can be evicted.
-            var mayResume = _machine.Pause == Pause.ForRecords ? _hasFetched : budget > 0;
+            var mayResume = _machine.Pause == Pause.ForRecords ? _hasFetched && !_claim.Waits : budget > 0;
             work = mayResume ? Apply(_machine.Entry, clock) : 0;
         }
         else
@@ -62,7 +62,7 @@ public sealed partial class Replica
             }
         }
 
-        if (_machine.IsFetchingForCommand)
+        if (_machine.IsFetchingForCommand && !_claim.Waits)
         {
             _committed.Ahead(Raft, LastApplied.Next).ForEach(_machine.Prefetch);
         }

@@ -4,6 +4,7 @@ using Flotilla.Raft.Membership;
 using Flotilla.Registers;
 using Flotilla.Shards.Epochs;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.Memory;
 
 namespace Flotilla.Shards;
 
@@ -18,6 +19,7 @@ public sealed partial class Replica
 
     private readonly HeldCalls _fetching = new(); // requests for the registers
     private readonly CheckpointSchedule _checkpoints;
+    private readonly MemoryClaim _claim;
     private bool _hasFetched;
     private bool _evictsMore;
 
@@ -74,8 +76,12 @@ public sealed partial class Replica
         }
     }
 
+    /// <summary>It gets no more flushes, so the other replicas must not wait for its <see cref="IWorkingMemory"/>.</summary>
+    public void ReleaseMemory() => _claim.Release();
+
     private void RetryAfterFetch(ClockReading clock)
     {
+        _hasFetched |= _claim.BeginFlush(Cache, HasUnapplied || _scripts.Count > 0, AwaitsCheckpoint, _now);
         if (!_hasFetched)
         {
             return;
@@ -121,6 +127,20 @@ public sealed partial class Replica
     {
         Cache?.MaxBytes = Math.Min(Cache.MaxBytes, _options.MaxCacheBytes);
         (_hasFetched, _evictsMore) = (false, Cache?.Evict() == false);
-        Cache?.TakeReads(_output.Reads, warmsUp: !HasUnapplied); // After a start, the log needs the disk first.
+        if (Cache is not { } cache)
+        {
+            return;
+        }
+
+        _claim.EndFlush(cache, _machine.RunningBytes + _scripts.RunningBytes, IsPaused || _scripts.IsRunning);
+        if (!_claim.Waits)
+        {
+            cache.TakeReads(_output.Reads, warmsUp: !HasUnapplied); // After a start, the log needs the disk first.
+        }
+        else if (cache.Records.KeepsAny)
+        {
+            cache.Records.KeepNone();
+            _evictsMore = !cache.Evict();
+        }
     }
 }

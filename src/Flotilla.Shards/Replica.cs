@@ -91,7 +91,8 @@ public sealed partial class Replica
         _checkpoints = new CheckpointSchedule(options, _machine.Records.Bytes);
         _writes = new WaitingWrites(options);
         _heavy = new HeavyWrites(options, _writes);
-        _scripts = new ScriptLines(options, _writes, _heavy);
+        _claim = new(options.WorkingMemory);
+        _scripts = new ScriptLines(options, _writes, _heavy, _claim);
         _reads = new WaitingReads(options);
         _waiters = new(options, (id, result) => _output.Replies.Add((id, result)));
         _moves = new MoveHost(options.Moves, genesis.Shard, genesis.Group);
@@ -150,7 +151,7 @@ public sealed partial class Replica
             waiting = Instant.Min(waiting, Instant.Min(_waiters.NextDeadline, _scripts.EarliestDeadline));
             var doubt = _held.Count > 0 && _inSync.DoubtEndsAt > _now ? _inSync.DoubtEndsAt : Instant.Never;
             var own = Instant.Min(
-                Instant.Min(Instant.Min(doubt, _expiryDeadline), _committed.RetryAt),
+                Instant.Min(Instant.Min(doubt, _expiryDeadline), Instant.Min(_committed.RetryAt, _claim.NextDeadline)),
                 _machine.MayTakeImage ? Instant.Min(_snapshots.RetryAt, _checkpoints.NextAt) : Instant.Never);
             var registers = Instant.Min(_registers.NextDeadline, _epochs.NextDeadline);
             return Instant.Min(Instant.Min(Instant.Min(Raft.NextDeadline, _moves.NextDeadline), registers), Instant.Min(waiting, own));

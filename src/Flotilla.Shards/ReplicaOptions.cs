@@ -23,6 +23,9 @@ public sealed record ReplicaOptions
     /// <summary>Runs scripts when this replica leads. The replicas of a node share it.</summary>
     public ScriptEngine Scripts { get; init; } = new();
 
+    /// <summary>Bounds what long commands hold. The replicas of a node share it; null for no bound.</summary>
+    public Memory.IWorkingMemory? WorkingMemory { get; init; }
+
     /// <summary>Times and limits of registers, in the modes quorum and async.</summary>
     public RegisterOptions Registers { get; init; } = new();
 

@@ -140,7 +140,7 @@ public sealed partial class StateMachine
     {
         if (_store.Cache is not { IsWhole: false } || (_batch[_next] is { Kind: not (CommandKind.Atomic or CommandKind.RedisBatch) } one
             ? one.Key.IsEmpty || _store.Fetch(one.Key.Span)
-            : _store.Fetch(KeysOf(_batch[_next]).Concat(_redisBatch?.Needed ?? []))))
+            : _store.Fetch(_redisBatch?.Resume() ?? KeysOf(_batch[_next]))))
         {
             return true;
         }
@@ -173,7 +173,7 @@ public sealed partial class StateMachine
 
             if (_redisBatch is { IsFetching: true })
             {
-                _store.Cache!.Keep(KeysOf(command).Concat(_redisBatch.Needed));
+                _store.Cache!.Keep(_redisBatch.Needed);
                 return Pause.ForRecords;
             }
 

@@ -16,6 +16,7 @@ public sealed partial class StateMachine
     // Results are stored, so these texts are part of the format.
     private const string WritesTooMuch = "it would write more than 16 MiB";
     private const string WorksTooMuch = "its commands would take more than four million steps";
+    private const string CopiesTooMuch = "it has over 1000 commands, and they would copy more than 1 GiB";
     private const string RepliesTooMuch = "its replies would have more than 8 MiB";
     private const string ListsTooMuch = "it needs the whole database, which has more than 10000 keys or 8 MiB";
 
@@ -28,6 +29,9 @@ public sealed partial class StateMachine
 
     /// <summary>Counts the reads that pick at random, so that they differ. Not part of the state.</summary>
     internal ulong ReadPicks { get; set; }
+
+    /// <summary>The changes and replies of a batch that has paused.</summary>
+    internal long RunningBytes => _changes.Bytes + (_redisBatch?.ReplyBytes ?? 0);
 
     private static CommandResult Exceeded(string limit) => new(ResultCode.BadRequest, default, Encoding.ASCII.GetBytes(limit));
 
@@ -98,15 +102,29 @@ public sealed partial class StateMachine
     {
         private int _next;
         private ScriptReplay? _replay; // of the next command
+        private bool _hasPaused; // So the records that it has changed may be evicted.
 
         /// <summary>The next command lacks records.</summary>
         public bool IsFetching { get; private set; }
 
-        /// <summary>What must be in memory when it continues.</summary>
-        public IEnumerable<ReadOnlyMemory<byte>> Needed => records.Needed;
+        /// <summary>What must be in memory when it continues. To keep all at each pause would take quadratic time.</summary>
+        public IEnumerable<ReadOnlyMemory<byte>> Needed => NeedsAll ? records.Needed : records.Lacking;
+
+        public int ReplyBytes => records.Reply.KeptBytes;
 
         /// <summary>The bytes of the result up to the reply of the last change.</summary>
         public int StoredBytes { get; private set; }
+
+        // The next command may list the database, or its changes are decided after it.
+        private bool NeedsAll => _replay is not { HasEnded: false }
+            && (records.StoredKeys is not null || batch.Head.Form == BatchForm.Piece || _next == batch.Commands.Count - 1);
+
+        /// <summary>A pause is over. Returns what is <see cref="Needed"/>.</summary>
+        public IEnumerable<ReadOnlyMemory<byte>> Resume()
+        {
+            _hasPaused = true;
+            return Needed;
+        }
 
         /// <summary>Runs one command. Returns the result if the batch has ended.</summary>
         public CommandResult? RunNext()
@@ -114,6 +132,7 @@ public sealed partial class StateMachine
             var (isPiece, isWhole) = (batch.Head.Form == BatchForm.Piece, machine.Level >= FormatLevel.WholeTransactions);
             var limit = machine._changes.Bytes > RedisBatch.MaxWrittenBytes ? WritesTooMuch
                 : _replay is null && records.Steps > (isPiece ? DataRun.MaxSteps : RedisBatch.MaxSteps) ? WorksTooMuch
+                : _next >= RedisBatch.MaxCommands && records.WrittenBytes > RedisBatch.MaxCopiedBytes ? CopiesTooMuch
                 : null;
             if (isWhole && limit is not null)
             {
@@ -137,6 +156,11 @@ public sealed partial class StateMachine
             if (_replay is { Trace.IsStopped: true } && !isPiece)
             {
                 return Exceeded(Encoding.ASCII.GetString(_replay.Trace.Reply.Span["-ERR ".Length..]).TrimEnd());
+            }
+
+            if (_hasPaused && NeedsAll && (IsFetching = _hasPaused = !machine._store.Fetch(Needed)))
+            {
+                return null;
             }
 
             var reply = Execute(isCut: !isWhole && records.WrittenBytes > RedisBatch.MaxWrittenBytes);

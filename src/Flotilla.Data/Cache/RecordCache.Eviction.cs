@@ -25,6 +25,12 @@ public sealed partial class RecordCache
     /// <summary>The same if it had all records.</summary>
     public long WholeBytes => RecordMemory.Of(Bytes, Count);
 
+    /// <summary>Some records stay for callers that wait.</summary>
+    public bool KeepsAny => _pinned.Bytes > 0;
+
+    /// <summary>These may be evicted too. Their callers will request them again.</summary>
+    public void KeepNone() => _pinned.Clear();
+
     /// <summary>Evicts records until the cache is within its limit. Memory that it has handed out becomes invalid.</summary>
     /// <returns>False if it has stopped early, so that its thread is not held up.</returns>
     public bool Evict()

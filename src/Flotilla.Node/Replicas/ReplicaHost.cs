@@ -45,6 +45,7 @@ internal sealed class ReplicaHost
     private readonly Lock _gate = new();
     private readonly NodeOptions _options;
     private readonly MemoryBudget _budget;
+    private readonly WorkingMemory _working;
     private readonly NodeState _state;
     private readonly ClusterState _cluster;
     private readonly ILogger _log;
@@ -62,7 +63,7 @@ internal sealed class ReplicaHost
         ILogger log)
     {
         _options = options;
-        _budget = budget;
+        (_budget, _working) = (budget, new WorkingMemory(budget.WorkingBytes));
         _state = state;
         _cluster = cluster;
         _log = log;
@@ -430,6 +431,7 @@ internal sealed class ReplicaHost
         var replica = _budget.Fit(_options.Replica, replicas);
         return replica with
         {
+            WorkingMemory = _working,
             HealAfterMs = (int)Math.Min(int.MaxValue, _options.HealAfter?.TotalMilliseconds ?? 0),
             EventBytes = Math.Min(replica.EventBytes, EventBytesOfAll / replicas),
             Raft = replica.Raft with

@@ -31,6 +31,7 @@ internal static class ServerCommands
             new("config|get", -3, Admin, GetSettings),
             new("config|set", -4, Admin, static (client, _) => client.Fail("ERR Settings are flags of flotilla node"))),
         new("time", 1, ["loading", "stale", "fast"], Time),
+        new("role", 1, ["noscript", "loading", "stale", "fast"], Role),
         RedisCommand.Of(
             "acl", [],
             new RedisCommand("acl|whoami", 2, ["noscript", "loading", "stale"], static (client, _) => client.ReplyWith(client.User))),
@@ -44,6 +45,16 @@ internal static class ServerCommands
     /// <summary>Whether a pattern in any case matches a name in small letters.</summary>
     public static bool Matches(ReadOnlyMemory<byte> pattern, string name) =>
         Glob.Matches(Encoding.UTF8.GetBytes(Encoding.UTF8.GetString(pattern.Span).ToLowerInvariant()), Encoding.ASCII.GetBytes(name));
+
+    // As in INFO: every node takes writes, and has no replicas of Redis's kind.
+    private static ValueTask Role(RedisClient client, RespCommand command)
+    {
+        client.Reply.WriteArrayHeader(3);
+        client.Reply.WriteBulkString("master");
+        client.Reply.WriteInteger(0);
+        client.Reply.WriteArrayHeader(0);
+        return default;
+    }
 
     private static ValueTask Time(RedisClient client, RespCommand command)
     {

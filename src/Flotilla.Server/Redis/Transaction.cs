@@ -21,6 +21,12 @@ namespace Flotilla.Server.Redis;
 /// </remarks>
 internal sealed class Transaction
 {
+    /// <summary>The most commands that run at this node, where nothing else bounds their replies.</summary>
+    private const int MaxOthers = 1000;
+
+    /// <summary>The approximate memory of a kept command beside its bytes.</summary>
+    private const int KeptBytes = 128;
+
     private static readonly byte[] Exists = "EXISTS"u8.ToArray();
 
     private readonly List<Kept> _commands = [];
@@ -28,6 +34,7 @@ internal sealed class Transaction
     private bool _isAborted; // A command was refused, so EXEC answers an error.
     private bool _isUnguarded; // It is not known whether a watched record has changed, so EXEC answers as if one had.
     private BitArray? _movedSlots; // The same for these slots only. The client was sent elsewhere, but a slot can come back.
+    private int _others;
     private int _bytes;
     private int _watchedBytes;
 
@@ -54,7 +61,7 @@ internal sealed class Transaction
     public int Count => _commands.Count;
 
     /// <summary>The bytes of the commands and the watched keys that are kept.</summary>
-    public int Bytes => (_commands.Count == 0 ? 0 : _bytes) + _watchedBytes;
+    public int Bytes => (_commands.Count == 0 ? 0 : _bytes + (_commands.Count * KeptBytes)) + _watchedBytes;
 
     /// <summary>How many of them can return a record's value.</summary>
     public int Values => _commands.Count(static one => one.Data is { } data && LongReplies.ReturnsValue(data, one.Command));
@@ -66,11 +73,13 @@ internal sealed class Transaction
         var isRefused = (entry.IsListing && data is null)
             || (entry.Name == "select" && RespInteger.TryParse(command[1].Span, out var number) && number != client.DatabaseNumber);
         _bytes = Math.Min(_bytes + command.Bytes, RedisBatch.MaxBytes + 1);
-        if (isRefused || _commands.Count == RedisBatch.MaxCommands || _bytes > RedisBatch.MaxBytes)
+        _others += data is null ? 1 : 0;
+        if (isRefused || _commands.Count == RedisBatch.MaxTransactionCommands || _others > MaxOthers || _bytes > RedisBatch.MaxBytes)
         {
             _commands.Clear();
             return Refuse(command, isRefused ? "ERR Command not allowed inside a transaction"
-                : $"ERR a transaction has at most {RedisBatch.MaxCommands} commands and {RedisBatch.MaxBytes} bytes");
+                : $"ERR a transaction has at most {RedisBatch.MaxTransactionCommands} commands, {MaxOthers} of them without keys, "
+                    + $"and {RedisBatch.MaxBytes} bytes");
         }
 
         if (!_isAborted)
@@ -122,7 +131,7 @@ internal sealed class Transaction
     /// <summary>Forgets everything.</summary>
     public void End()
     {
-        (IsOpen, _isAborted, _isUnguarded, _movedSlots, _bytes, _watchedBytes) = (false, false, false, null, 0, 0);
+        (IsOpen, _isAborted, _isUnguarded, _movedSlots, _others, _bytes, _watchedBytes) = (false, false, false, null, 0, 0, 0);
         _commands.Clear();
         _watched.Clear();
     }
@@ -302,7 +311,8 @@ internal sealed class Transaction
         RedisClient client, Slot slot, Kept[] data, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
     {
         var hasScripts = Array.Exists(data, static one => one.Script is not null);
-        var isEarlier = !hasScripts && client.Database is null && client.LevelOf(slot) < FormatLevel.RedisDatabases;
+        var isEarlier = !hasScripts && client.Database is null && data.Length <= RedisBatch.MaxCommands
+            && client.LevelOf(slot) < FormatLevel.RedisDatabases;
         var head = client.HeadOf(isEarlier ? BatchForm.Earlier : BatchForm.Transaction);
         head = hasScripts ? head with { Rights = ScriptRequests.RightsOf(client) } : head;
 

@@ -14,12 +14,14 @@ internal sealed class DataRun(IDataRecords records)
     /// <summary>The most bytes of pages that a command reads, and of elements that it writes. Part of the format too.</summary>
     public const int MaxBytes = 16 << 20;
 
+    /// <summary>See <see cref="NeedsMuch"/>.</summary>
+    public const int MuchBytes = 64 << 10;
+
     private const string TooMuch =
         "ERR a command may handle 16 MiB of elements, pass a million, or look up 130000; nothing was written. Work on a part at a time";
 
     private const string TooLong = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
     private const int LongestWord = 16;
-    private const int MuchBytes = 64 << 10;
 
     private readonly Dictionary<ReadOnlyMemory<byte>, Collection> _opened = new(SameBytes.Instance);
     private long _writtenBytes;

@@ -24,8 +24,11 @@ namespace Flotilla.Shards.Redis;
 /// </remarks>
 public static class RedisBatch
 {
-    /// <summary>The most commands.</summary>
+    /// <summary>The most commands of a piece, and of a batch without a head.</summary>
     public const int MaxCommands = 1000;
+
+    /// <summary>The most commands of a <see cref="BatchForm.Transaction"/>.</summary>
+    public const int MaxTransactionCommands = 10_000;
 
     /// <summary>The most of them that work on a whole database.</summary>
     public const int MaxOfDatabase = 8;
@@ -48,8 +51,11 @@ public static class RedisBatch
     /// <summary>The most <see cref="Workspace.Steps"/> before its last command, since the shard waits. Part of the format too.</summary>
     internal const long MaxSteps = 4 * DataRun.MaxSteps;
 
+    /// <summary>Likewise, the most bytes of all writes, even to one key, if it goes on beyond <see cref="MaxCommands"/>.</summary>
+    internal const long MaxCopiedBytes = 1 << 30;
+
     /// <summary>The longest value of a result.</summary>
-    internal const int MaxResultBytes = MaxReplyBytes + (MaxCommands * ReplyWriter.FrameBytes);
+    internal const int MaxResultBytes = MaxReplyBytes + (MaxTransactionCommands * ReplyWriter.FrameBytes);
 
     private static readonly ReadOnlyMemory<byte> NotKept =
         "-ERR The command was executed, but its reply was too long to keep\r\n"u8.ToArray();
@@ -57,9 +63,12 @@ public static class RedisBatch
     /// <summary>Commands without a key, such as those with a wrong count of keys, go to the slot of this one.</summary>
     public static ReadOnlyMemory<byte> NoKey { get; } = "-"u8.ToArray();
 
+    /// <summary>The refusal of a write whose deadline has passed while scripts of its slot ran or waited.</summary>
+    public static CommandResult OutOfTime { get; } = new(ResultCode.Overloaded, new(0, 0, 0, 1), default);
+
     /// <summary>A request that runs Redis commands. A piece that only reads stays out of the log.</summary>
     /// <param name="commands">
-    /// 1 to <see cref="MaxCommands"/> commands that <see cref="DataCommand"/> knows, each with its name as the first argument,
+    /// One or more commands that <see cref="DataCommand"/> knows, each with its name as the first argument,
     /// and a valid number of arguments. All keys belong to one slot. The replica refuses others with
     /// <see cref="ResultCode.BadRequest"/>, <see cref="ResultCode.TooLarge"/> or <see cref="ResultCode.CrossShard"/>.
     /// </param>

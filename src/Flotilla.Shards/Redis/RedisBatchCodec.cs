@@ -122,9 +122,10 @@ internal static class RedisBatchCodec
         }
 
         var (count, most) = (0, RedisBatch.MaxArguments);
+        var maxCommands = head.Form is BatchForm.Earlier or BatchForm.Piece ? RedisBatch.MaxCommands : RedisBatch.MaxTransactionCommands;
         do
         {
-            reader.Require(++count <= RedisBatch.MaxCommands, "there are too many commands");
+            reader.Require(++count <= maxCommands, "there are too many commands");
             var arguments = reader.Int32(1, Math.Min(most, reader.Remaining));
             most -= arguments;
             var into = commands is null ? null : new ReadOnlyMemory<byte>[arguments];

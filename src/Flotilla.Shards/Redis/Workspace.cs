@@ -47,7 +47,10 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
     public IEnumerable<ReadOnlyMemory<byte>> Needed => changes.StoredKeys.Concat(Lacking).Concat(StoredKeys ?? []);
 
     /// <summary>The part of it for the last command.</summary>
-    public IEnumerable<ReadOnlyMemory<byte>> Lacking => _needed ?? [];
+    public IEnumerable<ReadOnlyMemory<byte>> Lacking => Named.Concat(_needed ?? []);
+
+    /// <summary>The stored records that it names, if it lacked one. Without them it would run again for each.</summary>
+    public IReadOnlyList<ReadOnlyMemory<byte>> Named { get; private set; } = [];
 
     /// <summary>The bytes that all commands have written, also if a later one has replaced them.</summary>
     public long WrittenBytes { get; private set; }
@@ -77,6 +80,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
         var outcome = Call.Run(command, arguments, maxReplyBytes);
         LastWork += Work.OfCommand + Work.OfRecords(_touchedBytes, arguments.Count) + (Call.Steps * Work.OfStep);
         Steps += outcome == RunOutcome.NotFetched ? 0 : Call.Steps + (Call.ReadBytes / BytesPerStep);
+        Named = outcome == RunOutcome.NotFetched ? [.. command.KeysOf(arguments).Select(KeyOf).Where(key => !changes.Has(key))] : [];
         return outcome;
     }
 

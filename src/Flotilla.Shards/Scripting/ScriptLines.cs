@@ -1,5 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
+using Flotilla.Shards.Memory;
 using Flotilla.Shards.Redis;
 using Flotilla.Topology;
 
@@ -19,7 +20,7 @@ namespace Flotilla.Shards.Scripting;
 /// <item>A library call may take longer. Then all scripts of the node rest for as long, or such turns could add up to an election.</item>
 /// </list>
 /// </remarks>
-internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, HeavyWrites heavy)
+internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, HeavyWrites heavy, MemoryClaim claim)
 {
     private const double MsPerFlush = 2;
     private const double LongTurnMs = 25;
@@ -27,10 +28,13 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
     /// <summary>Each takes memory while it pauses.</summary>
     private const int MaxRounds = 16;
 
+    /// <summary>Once the rounds hold so many bytes together, they finish one by one.</summary>
+    private const int MaxRunningBytes = 8 << 20;
+
     private readonly Dictionary<Slot, Line> _lines = [];
     private readonly Queue<Line> _turns = new();
+    private readonly List<Line> _running = []; // Those with a round, oldest first.
     private Line? _needsMuch; // Only its round may keep many pages in memory.
-    private int _rounds;
     private Instant _restEnd = Instant.Never;
     private Instant _earliestDeadline = Instant.Never;
     private long _stampMs;
@@ -38,6 +42,12 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
 
     /// <summary>Writes without an answer.</summary>
     public int Count { get; private set; }
+
+    /// <summary>A round has begun, and not ended.</summary>
+    public bool IsRunning => _running.Count > 0;
+
+    /// <summary>The memory of these rounds.</summary>
+    public long RunningBytes => IsRunning ? _running.Sum(static line => line.Round!.HeldBytes) : 0;
 
     /// <summary>A time not after the earliest deadline of the waiting writes, or the end of a rest.</summary>
     public Instant EarliestDeadline => Instant.Min(_earliestDeadline, _restEnd);
@@ -131,8 +141,9 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
         }
     }
 
-    private bool MayRun(Line line, LogIndex applied) =>
-        line.Round is null ? line.Awaited <= applied && _rounds < MaxRounds : !line.AwaitsRecords;
+    private bool MayRun(Line line, LogIndex applied) => !claim.Waits
+        && (line.Round is null ? line.Awaited <= applied && _running.Count < MaxRounds && !claim.IsOverdue : !line.AwaitsRecords)
+        && (RunningBytes <= MaxRunningBytes || line == (_needsMuch ?? _running[0]));
 
     // False if the round has ended.
     private bool Continue(Line line, StateMachine machine, ref double usedMs)
@@ -141,7 +152,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
         {
             line.Round = new ScriptRound(machine, options, MicrosecondsAt) { MayNeedMuch = () => (_needsMuch ??= line) == line };
             line.Steps = StepsOf(line, line.Round);
-            _rounds++;
+            _running.Add(line);
         }
 
         var (beforeMs, goesOn) = (usedMs - line.Round.UsedMs, true);
@@ -179,7 +190,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
         }
 
         line.Round?.Abandon();
-        _rounds -= line.Round is null ? 0 : 1;
+        _running.Remove(line);
         (line.Round, line.Steps, line.Awaited, line.AwaitsRecords) = (null, null, null, false);
         for (; line.Traced.TryDequeue(out var next) || line.Others.TryDequeue(out next); Count--)
         {
@@ -204,15 +215,15 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
 
     private void Refuse(Raft.Raft raft, StateMachine machine, Instant now, ReplicaOutput output)
     {
-        var (until, code) = raft.Role == Role.Leader ? (now, ResultCode.Overloaded) : (Instant.Never, ResultCode.NotLeader);
+        var (until, why) = raft.Role == Role.Leader ? (now, RedisBatch.OutOfTime) : (Instant.Never, CommandResult.Of(ResultCode.NotLeader));
         _earliestDeadline = Instant.Never;
         for (var left = _turns.Count; left > 0; left--)
         {
             var line = _turns.Dequeue();
             var endsRound = line.Scripts.Peek().Deadline <= until;
-            Refuse(line.Traced, until, code, output);
-            Refuse(line.Scripts, until, code, output);
-            Refuse(line.Others, until, code, output);
+            Refuse(line.Traced, until, why, output);
+            Refuse(line.Scripts, until, why, output);
+            Refuse(line.Others, until, why, output);
             if (endsRound)
             {
                 EndRound(line, raft, machine, output);
@@ -222,14 +233,14 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
         }
     }
 
-    private void Refuse(Queue<Waiter> waiters, Instant until, ResultCode code, ReplicaOutput output)
+    private void Refuse(Queue<Waiter> waiters, Instant until, CommandResult why, ReplicaOutput output)
     {
         for (var left = waiters.Count; left > 0; left--)
         {
             var waiter = waiters.Dequeue();
             if (waiter.Deadline <= until)
             {
-                output.Replies.Add((waiter.Id, CommandResult.Of(code)));
+                output.Replies.Add((waiter.Id, why));
                 Count--;
             }
             else

@@ -22,6 +22,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     private ScriptRun? _run;
     private ScriptTrace? _trace; // of the last script; null if it has not run
     private bool _isSpoilt; // The log will not make all the changes.
+    private bool _namesTooMuch; // The records of the last command don't fit into memory together.
     private ulong _batches;
     private int _loggedBytes;
 
@@ -31,8 +32,12 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     /// <summary>The time that it has taken, without its pauses.</summary>
     public double UsedMs { get; private set; }
 
+    /// <summary>The memory of its changes and its script, as far as the engine does not bound it.</summary>
+    public long HeldBytes => _changes.Bytes + (_run?.UnsharedBytes ?? 0);
+
     /// <summary>Later scripts wait for the next round.</summary>
-    public bool IsOver => _isSpoilt || UsedMs > LongestMs || Math.Max(_loggedBytes, _changes.Bytes) > options.MaxEntryBytes;
+    public bool IsOver =>
+        _isSpoilt || _namesTooMuch || UsedMs > LongestMs || Math.Max(_loggedBytes, _changes.Bytes) > options.MaxEntryBytes;
 
     /// <summary>What goes into the log for the last batch.</summary>
     public Command Result { get; private set; }
@@ -92,7 +97,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     private IEnumerable<Pause> RunCommand(ScriptCall call, Workspace records)
     {
         while (call.Command.IsWrite && _changes.Bytes <= RedisBatch.MaxWrittenBytes && records.Steps <= RedisBatch.MaxSteps
-            && !call.TryRun(records, _changes))
+            && !_namesTooMuch && !call.TryRun(records, _changes))
         {
             foreach (var pause in Fetch(records))
             {
@@ -153,9 +158,9 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
     private ScriptState Continue(ScriptRun run, ScriptHost host, long nowMs)
     {
-        var state = run.Continue();
+        var state = _namesTooMuch ? ScriptState.Stopped : run.Continue();
         _trace = state == ScriptState.Done ? host.End(run.Reply.Span) : null;
-        if (host.Exceeded is { } limit)
+        if ((_namesTooMuch ? "the records of one command exceed the limit of 16 MiB" : host.Exceeded) is { } limit)
         {
             run.Stop(limit);
             state = ScriptState.Stopped;
@@ -169,12 +174,17 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     // It pauses once at least, since a command may also wait for a range.
     private IEnumerable<Pause> Fetch(Workspace records)
     {
-        var hasTurn = !records.NeedsMuch || MayNeedMuch();
-        _ = hasTurn && machine.Store.Fetch(records.Lacking);
-        do
+        var (named, mustPause) = (new NamedRecords(records.Named.Count > 2 ? records.Named : []), true);
+        for (; !named.TryMeasure(machine.Store, DataRun.MaxBytes); mustPause = false)
         {
             yield return Pause.ForRecords;
         }
-        while (hasTurn ? !machine.Store.Fetch(records.Lacking) : !MayNeedMuch());
+
+        _namesTooMuch = named.Bytes > DataRun.MaxBytes;
+        var needsMuch = records.NeedsMuch || named.Bytes > DataRun.MuchBytes;
+        for (; !_namesTooMuch && ((needsMuch && !MayNeedMuch()) || !machine.Store.Fetch(records.Lacking) || mustPause); mustPause = false)
+        {
+            yield return Pause.ForRecords;
+        }
     }
 }

@@ -53,6 +53,24 @@ public sealed class TraceTests
         Assert.True(shard.Replicas.DiskReads > reads);
     }
 
+    [Fact]
+    public void A_script_reads_each_of_many_records_from_the_disk_only_a_few_times()
+    {
+        const string Keys = "local keys = {} for i = 1, 500 do keys[i] = i redis.call('incr', i) end";
+        _ = _shard.Run(Keys);
+        var reads = _shard.Replicas.DiskReads;
+        Assert.Equal(":500|", _shard.Run($"{Keys} return redis.call('del', unpack(keys))"));
+        Assert.InRange(_shard.Replicas.DiskReads - reads, 500, 5 * 500);
+    }
+
+    [Fact]
+    public void A_command_of_a_script_does_not_fetch_more_than_fits_into_memory()
+    {
+        var keys = Enumerable.Range(0, 17).ToList();
+        keys.ForEach(key => _shard.Replicas.Run($"SETRANGE {key} 1000000 x"));
+        Assert.Contains("limit of 16 MiB", _shard.Run($"return redis.call('exists', {string.Join(',', keys)})"), StringComparison.Ordinal);
+    }
+
     [Theory]
     [InlineData("'set', 'w1', 1", true)]
     [InlineData("'get', 'r1'", true)]

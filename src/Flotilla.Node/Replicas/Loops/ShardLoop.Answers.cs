@@ -3,6 +3,7 @@ using Flotilla.Calls;
 using Flotilla.Node.Cluster;
 using Flotilla.Raft;
 using Flotilla.Shards;
+using Flotilla.Shards.Redis;
 
 namespace Flotilla.Node.Replicas.Loops;
 
@@ -49,6 +50,12 @@ internal sealed partial class ShardLoop
         {
             return $"the records that this batch names have more than {limit >> 20} MiB, and must all be in memory at once. "
                 + "Nothing was written. Name fewer, or start the nodes with more memory (--memory)";
+        }
+
+        if (result.Code == ResultCode.Overloaded && result.Version == RedisBatch.OutOfTime.Version)
+        {
+            return "the request timed out (--request-timeout) while scripts of its slot or database ran, or waited for the disk. "
+                + "Nothing was written. Send fewer or shorter scripts";
         }
 
         if (result.Code is not (ResultCode.NoRoom or ResultCode.ReplicaUnavailable or ResultCode.Overloaded) || result.Value.IsEmpty)

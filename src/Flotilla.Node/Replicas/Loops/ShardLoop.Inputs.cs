@@ -118,6 +118,7 @@ internal sealed partial class ShardLoop
     private void End(HostedReplica target)
     {
         target.End();
+        target.Replica.ReleaseMemory();
         _replicas.Remove(target);
         _quiet.Forget(target);
         foreach (var call in target.Calls.RemoveAll())

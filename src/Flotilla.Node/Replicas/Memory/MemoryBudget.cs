@@ -40,6 +40,9 @@ public sealed record MemoryBudget(long HeapBytes)
     /// </summary>
     public int PeerQueueBytes => (int)AtMost(64L << 20, 12);
 
+    /// <summary>See <see cref="WorkingMemory"/>.</summary>
+    internal long WorkingBytes => HeapBytes / 32;
+
     /// <summary>The limits of one loop's inbox.</summary>
     internal LoopLimits Loop
     {

@@ -46,7 +46,7 @@ public sealed class OneRedisTests
         Assert.Equal("+OK +OK _ +OK -CROSSSLOT", await AskAsync(client, "WATCH c", "SELECT 2", "GET c", "MULTI", "EXEC"));
         Assert.Equal("+RESET _", await AskAsync(client, "RESET", "GET c"));
         Assert.Equal("*[_ _]", await AskAsync(client, $"MGET a {new string('k', 5000)}"));
-        Assert.Contains("--resp-database", await client.AskAsync("RENAME", "a", "b"), StringComparison.Ordinal);
+        Assert.Contains("--resp-database", await client.AskAsync("SUNION", "a", "b"), StringComparison.Ordinal);
     }
 
     [SimulatedFact(Seeds = "1")]

@@ -124,7 +124,7 @@ public sealed class RedisClientTests
         Assert.Equal("+OK", await client.AskAsync("MULTI"));
         Assert.Equal("+QUEUED", await client.AskAsync("SET a 1".Split(' ')));
         Assert.Equal("+QUEUED", await client.AskAsync("SET b 1".Split(' ')));
-        Assert.StartsWith("-CROSSSLOT ", await client.AskAsync("EXEC"), StringComparison.Ordinal);
+        Assert.Equal("*[+OK +OK]", await client.AskAsync("EXEC"));
     }
 
     [SimulatedFact(Seeds = "1")]

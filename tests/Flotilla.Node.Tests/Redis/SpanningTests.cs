@@ -1,0 +1,82 @@
+using static Flotilla.Node.Tests.Redis.OneRedisTests;
+
+namespace Flotilla.Node.Tests.Redis;
+
+/// <summary>Commands and transactions of the sharded database whose keys have several slots.</summary>
+public sealed class SpanningTests
+{
+    // K is a key of a string, L of a list, and V a value.
+    private static readonly string[] Queued =
+    [
+        "MSET K V K V K V", "MSET K V K", "MGET K L K K", "DEL K K", "UNLINK K L", "EXISTS K L K", "INCR K", "INCR L", "GET K", "LPOP L 2",
+        "RPUSH L V V V", "LRANGE L 0 -1", "SET K V PXAT 9000000000000", "PEXPIRETIME K", "APPEND K V", "DBSIZE",
+    ];
+
+    private static readonly string[] Lone =
+        ["MSETNX K V K V", "MSETNX K V K", "RENAME K K", "RENAMENX K K", "COPY K K", "COPY K K REPLACE", "COPY K K what", .. Queued];
+
+    [SimulatedFact(Seeds = "1..2")]
+    public async Task They_answer_as_in_a_database_of_one_slot()
+    {
+        var cluster = await SimulatedCluster.StartAsync(
+            3, shards: 3, change: static options => options with { Replica = options.Replica with { MaxCacheBytes = 4096 } });
+        using var sharded = await cluster.RedisToAsync(0);
+        using var single = await cluster.RedisToAsync(1);
+        var random = cluster.World.Random;
+        Assert.Equal("+OK", await AskAsync(single, "SELECT 1"));
+        for (var round = 0; round < 150; round++)
+        {
+            string[] commands = round % 2 == 0 ? [.. Some(Lone)] : ["MULTI", .. Some(Queued[..^1]), "EXEC"];
+            var asked = string.Join(", ", commands);
+            Assert.Equal((asked, await AskAsync(single, commands)), (asked, await AskAsync(sharded, commands)));
+        }
+
+        IEnumerable<string> Some(string[] forms) =>
+            Enumerable.Range(0, 5).Select(_ => string.Join(' ', forms[random.Next(forms.Length)].Split(' ').Select(word => word switch
+            {
+                "K" => $"k{random.Next(10)}",
+                "L" => $"l{random.Next(4)}",
+                "V" => random.Next(4) == 0 ? new string('v', 700) : $"{random.Next(100)}",
+                _ => word,
+            })));
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_changed_key_of_any_shard_refuses_the_whole_and_collections_keep_their_slot()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
+        using var client = await cluster.RedisToAsync(0);
+        foreach (var i in Enumerable.Range(0, 8))
+        {
+            Assert.Equal(
+                "+OK +OK +OK +QUEUED _ :0", await AskAsync(client, $"WATCH w{i}", $"SET w{i} 1", "MULTI", "MSET a 1 b 1", "EXEC", "DEL a b"));
+            Assert.Equal("+OK +OK +QUEUED *[+OK] :2", await AskAsync(client, $"WATCH w{i}", "MULTI", "MSET a 1 b 1", "EXEC", "DEL a b"));
+            Assert.Equal(":1 -CROSSSLOT -CROSSSLOT :1", await AskAsync(client, "SADD s m", $"RENAME s t{i}", $"COPY s t{i}", $"DEL s t{i}"));
+        }
+
+        foreach (var command in new[] { "SUNIONSTORE c d", "EVAL return(1) 1 b", "SORT {b}s BY {b}*", "RENAME a b" })
+        {
+            Assert.Equal("+OK +QUEUED +QUEUED -CROSSSLOT _", await AskAsync(client, "MULTI", "SET a 1", command, "EXEC", "GET a"));
+        }
+    }
+
+    [SimulatedFact(Seeds = "1..2")]
+    public async Task Nobody_starves_or_sees_half_of_an_MSET_or_DEL()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
+        await Task.WhenAll(Enumerable.Range(0, 9).Select(async number =>
+        {
+            using var client = await cluster.RedisToAsync(number % 3);
+            var keys = Enumerable.Range(number, 6).Select(static i => $"k{i % 6}").ToArray();
+            for (var round = 0; round < 15; round++)
+            {
+                Assert.Matches(@"^(\+OK|:[06]|\*\[(\S+)( \2){5}\])$", await AskAsync(client, ((number + round) % 3) switch
+                {
+                    0 => $"MSET {string.Join(' ', keys.Select(key => $"{key} {number}.{round}"))}",
+                    1 => $"MGET {string.Join(' ', keys)}",
+                    _ => $"DEL {string.Join(' ', keys)}",
+                }));
+            }
+        }));
+    }
+}

@@ -140,7 +140,8 @@ public sealed partial class StateMachine
     // A command runs only with all its records in memory. While it waits, those of the next ones are read too.
     private bool FetchNext()
     {
-        if (_store.Cache is not { IsWhole: false } || (_batch[_next] is { Kind: not (CommandKind.Atomic or CommandKind.RedisBatch or CommandKind.Transact) } one
+        if (_store.Cache is not { IsWhole: false }
+            || (_batch[_next] is { Kind: not (CommandKind.Atomic or CommandKind.RedisBatch or CommandKind.Transact) } one
             ? one.Key.IsEmpty || _store.Fetch(one.Key.Span)
             : _store.Fetch(_redisBatch?.Resume() ?? KeysOf(_batch[_next]))))
         {

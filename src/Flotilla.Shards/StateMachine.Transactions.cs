@@ -21,7 +21,8 @@ public sealed partial class StateMachine
     public TransactionTable Transactions { get; } = new();
 
     /// <summary>Whether a read of one key must wait; see <see cref="Part.HoldsUp"/>.</summary>
-    internal bool HoldsUp(ReadOnlyMemory<byte> key, LogIndex firstLook) => Transactions.HolderOf(key)?.HoldsUp(firstLook, LogTimeMs) == true;
+    internal bool HoldsUp(ReadOnlyMemory<byte> key, LogIndex firstLook) =>
+        Transactions.HolderOf(key)?.HoldsUp(firstLook, LogTimeMs) == true;
 
     /// <summary>The same for all keys that a page has, or would have if they existed.</summary>
     internal bool HoldsUp(ScanRequest request, ScanPage page, LogIndex firstLook) =>

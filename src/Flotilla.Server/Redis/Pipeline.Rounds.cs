@@ -130,7 +130,8 @@ internal sealed partial class Pipeline
     // The turn ends before the reply is sent, because a client may read slowly. From then on it counts as the client's memory.
     private async ValueTask RunByItselfAsync()
     {
-        var fits = _commands[_answered] is { Way: Way.Plain or Way.Spanning, Data.IsWrite: true } || _memory.TryFit(RedisBatch.MaxReplyBytes);
+        var fits = _commands[_answered] is { Way: Way.Plain or Way.Spanning, Data.IsWrite: true }
+            || _memory.TryFit(RedisBatch.MaxReplyBytes);
         using var turn = fits ? null : await _client.Server.Options.Memory.BeginPageAsync();
         if (!fits && turn is null)
         {

@@ -29,11 +29,13 @@ internal sealed class CopyDivision : Division
         _decided = RedisBatch.Of([[arguments[0], _source, .. arguments[2..]]], [], _head);
     }
 
-    public static bool Fits(in DecodedBatch batch) => batch is { Watched: [], Commands: [{ Command.Name: "rename" or "renamenx" or "copy" }] };
+    public static bool Fits(in DecodedBatch batch) =>
+        batch is { Watched: [], Commands: [{ Command.Name: "rename" or "renamenx" or "copy" }] };
 
     public override Command Share(int number) => number == 0
         ? _decided
-        : RedisBatch.Of([[Word("GET"), _source], [Word("PEXPIRETIME"), _source], [Word(_name == "copy" ? "TYPE" : "DEL"), _source]], [], _head);
+        : RedisBatch.Of(
+            [[Word("GET"), _source], [Word("PEXPIRETIME"), _source], [Word(_name == "copy" ? "TYPE" : "DEL"), _source]], [], _head);
 
     public override CommandResult? Prepared(int number, in CommandResult result)
     {
@@ -49,7 +51,8 @@ internal sealed class CopyDivision : Division
 
         ReadOnlyMemory<byte>[] until = RedisDivision.NumberIn(expiry.Span) > 0 ? [Word("PXAT"), expiry[1..^2]] : [];
         _decided = RedisBatch.Of(
-            [[Word("SET"), _target, RedisDivision.BodyOf(value)[..^2], .. until]], _replaces == true ? [] : [(_target, Version.None)], _head);
+            [[Word("SET"), _target, RedisDivision.BodyOf(value)[..^2], .. until]],
+            _replaces == true ? [] : [(_target, Version.None)], _head);
         return null;
     }
 

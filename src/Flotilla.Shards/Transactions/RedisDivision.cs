@@ -46,7 +46,8 @@ internal sealed class RedisDivision : Division
     public static bool Allows(in DecodedBatch batch) =>
         batch.Head is { Form: BatchForm.Transaction, Prefix.IsEmpty: true, HasScripts: false } && !batch.ReadsByPattern
         && (CopyDivision.Fits(in batch)
-            || batch.Commands.All(static one => one.Command.Joining != Joining.None || !HaveSeveralSlots(one.Command.KeysOf(one.Arguments))));
+            || batch.Commands.All(static one =>
+                one.Command.Joining != Joining.None || !HaveSeveralSlots(one.Command.KeysOf(one.Arguments))));
 
     public override Command Share(int number)
     {
@@ -81,7 +82,8 @@ internal sealed class RedisDivision : Division
     }
 
     /// <summary>The number in the first line of a reply.</summary>
-    internal static long NumberIn(ReadOnlySpan<byte> reply) => long.Parse(reply[1..reply.IndexOf((byte)'\r')], CultureInfo.InvariantCulture);
+    internal static long NumberIn(ReadOnlySpan<byte> reply) =>
+        long.Parse(reply[1..reply.IndexOf((byte)'\r')], CultureInfo.InvariantCulture);
 
     /// <summary>What follows that line.</summary>
     internal static ReadOnlyMemory<byte> BodyOf(ReadOnlyMemory<byte> reply) => reply[(reply.Span.IndexOf((byte)'\n') + 1)..];

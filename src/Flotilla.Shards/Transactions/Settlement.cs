@@ -23,7 +23,7 @@ public abstract record Settlement(GroupId Group)
     /// <summary>Ends parts. One is applied if it is the committed one of its attempt, and otherwise dropped. Index 0 is none.</summary>
     public sealed record Finish(GroupId Group, IReadOnlyList<(UInt128 Id, LogIndex Committed)> Attempts) : Settlement(Group);
 
-    /// <summary>At the anchor: aborts those attempts that are not decided. The result's value is the asker's <see cref="Finish"/>.</summary>
+    /// <summary>At the anchor: aborts the undecided attempts. The result's value is the asker's <see cref="Finish"/>.</summary>
     public sealed record Abort(GroupId Group, GroupId Asker, IReadOnlyList<TransactionAttempt> Attempts) : Settlement(Group);
 
     /// <summary>At the anchor: a shard has finished its parts of these attempts. A decision that names no more parts goes.</summary>

@@ -49,9 +49,11 @@ public sealed class SpanningTests
         foreach (var i in Enumerable.Range(0, 8))
         {
             Assert.Equal(
-                "+OK +OK +OK +QUEUED _ :0", await AskAsync(client, $"WATCH w{i}", $"SET w{i} 1", "MULTI", "MSET a 1 b 1", "EXEC", "DEL a b"));
+                "+OK +OK +OK +QUEUED _ :0",
+                await AskAsync(client, $"WATCH w{i}", $"SET w{i} 1", "MULTI", "MSET a 1 b 1", "EXEC", "DEL a b"));
             Assert.Equal("+OK +OK +QUEUED *[+OK] :2", await AskAsync(client, $"WATCH w{i}", "MULTI", "MSET a 1 b 1", "EXEC", "DEL a b"));
-            Assert.Equal(":1 -CROSSSLOT -CROSSSLOT :1", await AskAsync(client, "SADD s m", $"RENAME s t{i}", $"COPY s t{i}", $"DEL s t{i}"));
+            Assert.Equal(
+                ":1 -CROSSSLOT -CROSSSLOT :1", await AskAsync(client, "SADD s m", $"RENAME s t{i}", $"COPY s t{i}", $"DEL s t{i}"));
         }
 
         foreach (var command in new[] { "SUNIONSTORE c d", "EVAL return(1) 1 b", "SORT {b}s BY {b}*", "RENAME a b" })

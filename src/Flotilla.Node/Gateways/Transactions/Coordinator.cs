@@ -54,7 +54,8 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
 
     /// <summary>Reads while writers are kept off some keys, as far as the shards agree to that.</summary>
     public async Task<T> WhilePinnedAsync<T>(
-        IReadOnlyList<(ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)> shares, long bornMs, Instant deadline, Func<Task<T>> read)
+        IReadOnlyList<(ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)> shares, long bornMs, Instant deadline,
+        Func<Task<T>> read)
     {
         var attempt = Begin(shares[0].Route, bornMs, TransactionAttempt.FirstPatienceMs);
         var pins = await Task.WhenAll(shares.Select(share =>
@@ -98,7 +99,8 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         }
 
         var answers = await Task.WhenAll(holders.Select((route, i) => PrepareAsync(
-            route, new(StepKind.Prepare, attempt, route.Group, division.Share(i + 1)) { IsOneOfSeveral = holders.Count > 1 }, run.Deadline)));
+            route, new(StepKind.Prepare, attempt, route.Group, division.Share(i + 1)) { IsOneOfSeveral = holders.Count > 1 },
+            run.Deadline)));
         if (Array.Exists(answers, static answer => answer.Code != ResultCode.Ok))
         {
             Drop(attempt, holders);

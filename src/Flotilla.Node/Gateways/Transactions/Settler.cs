@@ -26,7 +26,8 @@ internal sealed class Settler(ITargets targets, CallRunner runner)
     public async Task<CommandResult> SendAsync(Party shard, Settlement settlement)
     {
         var deadline = NodeClock.Now.PlusMs(TransactionAttempt.MaxPatienceMs);
-        var call = new StepCall(targets, new Ask(settlement.ToCommand(), shard.Shard, Stale: false, Forward: true, deadline) { AsOpen = false });
+        var call = new StepCall(
+            targets, new Ask(settlement.ToCommand(), shard.Shard, Stale: false, Forward: true, deadline) { AsOpen = false });
         await runner.RunAsync(call);
         return call.Outcome.Result;
     }

@@ -31,7 +31,8 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
     private static readonly ScanAnswer Moving =
         Refusal(ResultCode.SlotMoving, "the keys' slots were on their way to another shard during each attempt");
 
-    private static readonly ScanAnswer Unknown = Refusal(ResultCode.NoQuorum, "this process has not learned yet which shard owns these keys");
+    private static readonly ScanAnswer Unknown =
+        Refusal(ResultCode.NoQuorum, "this process has not learned yet which shard owns these keys");
 
     /// <summary>Reads until it has one moment, a shard refuses, or the deadline passes. The records have the order of the keys.</summary>
     public async Task<ScanAnswer> RunAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, int maxBytes, CallOptions options, Instant deadline)
@@ -68,7 +69,8 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
         first.Absences == second.Absences && first.Records.Count == second.Records.Count
         && first.Records.Zip(second.Records, IsSame).All(static same => same);
 
-    private static bool IsSame(Record first, Record second) => first.Version == second.Version && first.Key.Span.SequenceEqual(second.Key.Span);
+    private static bool IsSame(Record first, Record second) =>
+        first.Version == second.Version && first.Key.Span.SequenceEqual(second.Key.Span);
 
     private async Task<ScanAnswer> TryAsync((ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)[] shares, Ask how, int maxBytes)
     {
@@ -101,7 +103,8 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
             var mode = outcome.Mode ?? route.Facts.Mode;
             if (outcome is not { Code: ResultCode.Ok, Page: { } page })
             {
-                var refusal = new ScanAnswer(outcome.Code, [], null, route.Shard, outcome.Leader, cluster.HttpOf(outcome.Leader), outcome.Detail);
+                var refusal = new ScanAnswer(
+                    outcome.Code, [], null, route.Shard, outcome.Leader, cluster.HttpOf(outcome.Leader), outcome.Detail);
                 return (outcome.Code == ResultCode.VersionMismatch ? Changing : refusal with { Modes = [mode] }, []);
             }
 

@@ -1,0 +1,86 @@
+using Flotilla.Raft.Membership;
+using Flotilla.Shards.Tests.Harness;
+using Flotilla.Shards.Transactions;
+using static Flotilla.Shards.Tests.Harness.Words;
+using static Flotilla.Shards.Tests.Transactions.StepWords;
+
+namespace Flotilla.Shards.Tests.Transactions;
+
+/// <summary>What replicas do with requests that meet a part.</summary>
+public sealed class WaitingTests
+{
+    private readonly Fleet _fleet = Fleet.Led(3);
+
+    public WaitingTests() => _fleet.Raise(FormatLevel.Newest);
+
+    [Fact]
+    public void Writes_wait_in_their_order_and_other_keys_do_not()
+    {
+        var prepared = Send(Prepare(1, Count("a")));
+        RequestId[] writes = [Send(Command.Increment(B("a"), 10)), Send(Command.Increment(B("a"), 100))];
+        Assert.Equal(ResultCode.Ok, Run(Count("{a}other")).Code);
+        Assert.Equal(ResultCode.Locked, _fleet.Result(_fleet.Execute(_fleet.Leader, Count("a"), deadlineMs: 200)).Code);
+        Run(Commit(1, _fleet.Result(prepared)));
+        Assert.Equal("11 111", string.Join(' ', writes.Select(write => Text(_fleet.Result(write).Value))));
+    }
+
+    [Fact]
+    public void A_step_waits_only_for_younger_ones()
+    {
+        Run(Prepare(5, Count("a")));
+        Assert.True(Conflict.Is(Run(Prepare(6, Count("a")))));
+        var (older, oldest) = (Send(Prepare(4, Count("a"))), Send(Decide(3, Count("a"))));
+        Assert.True(Conflict.Is(_fleet.Result(older)));
+        Run(Drop(5));
+        Assert.Equal(ResultCode.Ok, _fleet.Result(oldest).Code);
+    }
+
+    [Fact]
+    public void Reads_wait_for_the_part_that_they_find_but_not_for_the_next()
+    {
+        var (prepared, follower) = (Run(Prepare(1, Count("a"))), _fleet.Nodes.First(node => node != _fleet.Leader));
+        var (get, scan, elsewhere) = (_fleet.Get(follower, "a"), _fleet.Scan(follower, ScanOf()), _fleet.Scan(follower, ScanOf("b")));
+        var together = _fleet.Scan(follower, ScanOf() with { Keys = [B("a"), B("b")] });
+        Assert.Equal(ResultCode.NotFound, _fleet.Result(_fleet.Get(follower, "a", stale: true)).Code);
+        _fleet.Run(200);
+        Assert.Equal((null, elsewhere), (_fleet.Code(get), Assert.Single(_fleet.Pages).Key));
+
+        // Both go into one entry.
+        foreach (var step in new[] { Commit(1, prepared), Prepare(2, Count("a")) })
+        {
+            _fleet.Leader.Replica!.Execute(_fleet.NextId(), step, _fleet.Now.PlusMs(1000), _fleet.Clock(_fleet.Leader));
+        }
+
+        _fleet.Step(_fleet.Leader);
+        Assert.Equal(("1", "a"), (Text(_fleet.Result(get).Value), Keys(_fleet.Pages[scan])));
+        Assert.Equal(Conflict.Of().Code, _fleet.Pages[together].Code);
+    }
+
+    [Fact]
+    public void A_repeated_Decide_gets_its_result_although_an_older_part_has_its_key()
+    {
+        var session = SessionId.Of(Run(Command.OpenSession()));
+        Run(Decide(2, Count("a")).In(session, 1));
+        Run(Prepare(1, Count("a")));
+        Assert.Equal(Attempt(2).Mark, Run(Decide(2, Count("a")).In(session, 1, isRetry: true)).Version);
+    }
+
+    [Fact]
+    public void Steps_for_another_group_and_malformed_ones_have_no_effect()
+    {
+        Assert.True(Conflict.Is(Run(Decide(1, Count("a"), anchor: There))));
+        Assert.Equal(ResultCode.NotLeader, Run(new Settlement.Abort(There.Group, Here.Group, [Attempt(1)]).ToCommand()).Code);
+        foreach (var step in new[] { Prepare(1, Count("a")), Abort(1) })
+        {
+            Assert.All(
+                Enumerable.Range(0, step.Value.Length),
+                length => Assert.Equal(ResultCode.BadRequest, Run(step with { Value = step.Value[..length] }).Code));
+        }
+
+        Assert.Equal((true, 0), (_fleet.Leader.Replica!.Transactions.IsEmpty, _fleet.Leader.Replica.Keys));
+    }
+
+    private RequestId Send(Command command) => _fleet.Execute(_fleet.Leader, command);
+
+    private CommandResult Run(Command command) => _fleet.Result(Send(command));
+}

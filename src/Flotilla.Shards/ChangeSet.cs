@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using Flotilla.Data;
 using Version = Flotilla.Data.Version;
 
@@ -15,7 +16,7 @@ internal sealed class ChangeSet(ChecksummedStore store)
     /// <summary>Their most bytes, likewise.</summary>
     public const int MaxRangeBytes = 8 << 20;
 
-    private const int RetainedChanges = 16;
+    private const int RetainedChanges = 64;
 
     private readonly Dictionary<ReadOnlyMemory<byte>, int> _indexes = new(SameBytes.Instance);
     private readonly List<Change> _changes = [];
@@ -47,22 +48,21 @@ internal sealed class ChangeSet(ChecksummedStore store)
         return store.TryGet(key.Span, out record) && !StateMachine.IsExpired(record.ExpiresAtMs, nowMs);
     }
 
-    /// <summary>Writes a record, or with null removes it.</summary>
-    public void Set(ReadOnlyMemory<byte> key, in Record? record, bool isNew = false)
+    /// <summary>Writes a record, or with null removes it. <see cref="Change"/> explains the last two arguments.</summary>
+    public void Set(ReadOnlyMemory<byte> key, in Record? record, bool isNew = false, int pageBytes = 0)
     {
-        if (_indexes.TryAdd(key, Count))
+        ref var index = ref CollectionsMarshal.GetValueRefOrAddDefault(_indexes, key, out var isChanged);
+        if (!isChanged)
         {
-            var pageBytes = !isNew && HiddenRange.Contains(key.Span) && store.TryGet(key.Span, out var page) ? page.Value.Length : 0;
-            _undo.Add((Count, null, Bytes));
+            _undo.Add((index = Count, null, Bytes));
             _changes.Add(new Change(key, record, record is not null, isNew) { PageBytes = pageBytes });
             Bytes += _changes[^1].Bytes;
             return;
         }
 
-        var index = _indexes[key];
         var before = _changes[index];
         _undo.Add((index, before, Bytes));
-        _changes[index] = before with { Record = record, WasWritten = before.WasWritten || record is not null };
+        _changes[index] = new Change(key, record, before.WasWritten || record is not null, before.IsNew) { PageBytes = before.PageBytes };
         Bytes += _changes[index].Bytes - before.Bytes;
     }
 
@@ -140,7 +140,7 @@ internal sealed class ChangeSet(ChecksummedStore store)
     /// <param name="Record">The record; null if it is removed.</param>
     /// <param name="WasWritten">It was written, even if it was removed afterwards.</param>
     /// <param name="IsNew">The store certainly has no such record, so it was not fetched.</param>
-    internal readonly record struct Change(ReadOnlyMemory<byte> Key, Record? Record, bool WasWritten, bool IsNew)
+    internal sealed record Change(ReadOnlyMemory<byte> Key, Record? Record, bool WasWritten, bool IsNew)
     {
         /// <summary>The length of the stored page. Leaders measure other records before they propose a batch.</summary>
         public int PageBytes { get; init; }

@@ -23,6 +23,11 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <summary>How many records or commands are fetched together, so that their reads overlap.</summary>
     public const int FetchedTogether = 64;
 
+    private const int MaxDeferred = 256;
+
+    private readonly Dictionary<ReadOnlyMemory<byte>, Record>.AlternateLookup<ReadOnlySpan<byte>> _deferred =
+        new Dictionary<ReadOnlyMemory<byte>, Record>(SameBytes.Instance).GetAlternateLookup<ReadOnlySpan<byte>>();
+
     // A sum, so that the order of changes within an entry does not count.
     private ulong _changes;
 
@@ -42,7 +47,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public SlotCounts Counts { get; set; } = new();
 
     /// <summary>False if certainly no record has pages.</summary>
-    public bool HasHidden => Counts.Hidden.Keys > 0;
+    public bool HasHidden => Counts.Hidden.Keys > 0 || HasDeferred;
 
     /// <summary>The store, if it is a cache.</summary>
     public RecordCache? Cache => store as RecordCache;
@@ -55,6 +60,8 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
 
     /// <summary>Likewise, the keys that blocked clients wait for.</summary>
     public Redis.Blocking.Lines? Lines { get; set; }
+
+    private bool HasDeferred => _deferred.Dictionary.Count > 0;
 
     /// <inheritdoc/>
     public bool Fetch(ReadOnlySpan<byte> key) => Cache?.Fetch(key) ?? true;
@@ -123,6 +130,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         Note(key, value, version, expiresAtMs); // First, since the spans may be of the store.
+        _ = DropDeferred(key);
         var before = BeginChange(key, RecordCount.Of(key, value, expiresAtMs));
         store.Put(key, value, version, expiresAtMs);
         EndChange(before);
@@ -132,9 +140,46 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
     {
         Note(key, value.Span, version, expiresAtMs);
+        _ = DropDeferred(key);
         var before = BeginChange(key, RecordCount.Of(key, value.Span, expiresAtMs));
         store.PutKept(key, value, version, expiresAtMs);
         EndChange(before);
+    }
+
+    /// <summary>
+    /// Writes a record that the next commands probably write again, such as an upper page of a collection. Reads, moves and the checksum
+    /// see it at once. The store and the counts get only its last value, in <see cref="WriteDeferred"/>. Its memory must never change.
+    /// </summary>
+    public void PutDeferred(in Record record)
+    {
+        Note(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs);
+        _deferred.Dictionary[record.Key] = record;
+        if (_deferred.Dictionary.Count == MaxDeferred)
+        {
+            WriteDeferred();
+        }
+    }
+
+    /// <summary>Call it before the state machine pauses or ends an entry, since others use the cache and the counts directly.</summary>
+    public void WriteDeferred()
+    {
+        foreach (var (key, value, version, expiresAtMs) in _deferred.Dictionary.Values)
+        {
+            if (Cache is { } cache && HiddenKeys.Is(HiddenKind.Page, key.Span))
+            {
+                var (count, bytes) = (cache.Count, cache.Bytes);
+                cache.PutKept(key.Span, value, version, expiresAtMs); // So only a page's last value waits for the checkpoint.
+                Counts.Add(Slot.Of(key.Span), key.Span, new RecordCount(cache.Count - count, Expiring: 0, cache.Bytes - bytes));
+            }
+            else
+            {
+                var before = BeginChange(key.Span, RecordCount.Of(key.Span, value.Span, expiresAtMs));
+                store.Put(key.Span, value.Span, version, expiresAtMs);
+                EndChange(before);
+            }
+        }
+
+        _deferred.Dictionary.Clear();
     }
 
     /// <inheritdoc/>
@@ -143,29 +188,38 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         TellMoves(key, [], version: null, 0);
         Lines?.Note(key);
         var change = StableHash.Mix(Crc32C.Compute(0, key));
-        var (before, existed) = (BeginChange(key, default), store.Remove(key));
+        var (before, existed) = (BeginChange(key, default), DropDeferred(key) | store.Remove(key));
         EndChange(before);
         _changes += existed ? change : 0;
         return existed;
     }
 
     /// <inheritdoc/>
-    public IRecordView Snapshot() => store.Snapshot();
+    public IRecordView Snapshot() => Written().Snapshot();
 
     /// <inheritdoc/>
-    public bool TryGet(ReadOnlySpan<byte> key, out Record record) => store.TryGet(key, out record);
+    public bool TryGet(ReadOnlySpan<byte> key, out Record record) =>
+        (HasDeferred && _deferred.TryGetValue(key, out record)) || store.TryGet(key, out record);
 
     /// <inheritdoc/>
     public void Visit<TVisitor>(ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IRecordVisitor => store.Visit(from, ref visitor);
+        where TVisitor : struct, IRecordVisitor => Written().Visit(from, ref visitor);
 
     /// <inheritdoc/>
     public void VisitPrefix<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IRecordVisitor => store.VisitPrefix(prefix, from, ref visitor);
+        where TVisitor : struct, IRecordVisitor => Written().VisitPrefix(prefix, from, ref visitor);
 
     /// <inheritdoc/>
     public byte[]? VisitKnown<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IRecordVisitor => store.VisitKnown(prefix, from, ref visitor);
+        where TVisitor : struct, IRecordVisitor => Written().VisitKnown(prefix, from, ref visitor);
+
+    private bool DropDeferred(ReadOnlySpan<byte> key) => HasDeferred && _deferred.Remove(key);
+
+    private IRecordStore Written()
+    {
+        WriteDeferred();
+        return store;
+    }
 
     // Only databases and hidden records count expiries, and so need the old record. Other changes follow from the store's totals.
     private (Slot Slot, long Count, long Bytes)? BeginChange(ReadOnlySpan<byte> key, RecordCount next)

@@ -32,20 +32,3 @@ public readonly struct RecordsByKey(IReadOnlyList<Record> records)
         return false;
     }
 }
-
-/// <summary>Compares keys or names by their bytes.</summary>
-internal sealed class SameBytes : IEqualityComparer<ReadOnlyMemory<byte>>
-{
-    public static SameBytes Instance { get; } = new();
-
-    public bool Equals(ReadOnlyMemory<byte> x, ReadOnlyMemory<byte> y) => x.Span.SequenceEqual(y.Span);
-
-#pragma warning disable RS0030 // No table is listed, so no result depends on the seed. Clients must not be able to cause collisions.
-    public int GetHashCode(ReadOnlyMemory<byte> bytes)
-    {
-        var hash = default(HashCode);
-        hash.AddBytes(bytes.Span);
-        return hash.ToHashCode();
-    }
-#pragma warning restore RS0030
-}

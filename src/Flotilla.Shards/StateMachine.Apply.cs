@@ -129,6 +129,7 @@ public sealed partial class StateMachine
         _beginning = _beginning?.MoveNext() == true ? _beginning : null;
         EntryWork += Math.Max(0, records - _store.Count) * Work.OfRemoval;
         Pause = _beginning?.Current ?? RunCommands(work);
+        _store.WriteDeferred();
         if (!IsPaused)
         {
             EndEntry();

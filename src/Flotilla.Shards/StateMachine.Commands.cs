@@ -2,6 +2,8 @@ using System.Buffers.Text;
 using System.Runtime.InteropServices;
 using Flotilla.Data;
 using Flotilla.Raft;
+using Flotilla.Raft.Membership;
+using Flotilla.Shards.Collections;
 using Flotilla.Shards.ExactlyOnce;
 using Flotilla.Shards.Redis;
 using Flotilla.Shards.Watching;
@@ -149,7 +151,12 @@ public sealed partial class StateMachine
 
         KeepEnd(key.Span);
         DropPages(key.Span, value.Span);
-        if (value.Length < Data.Record.LongBytes)
+        if (_redisBatch is not null && Level >= FormatLevel.Collections && Root.Read(value) is { } root)
+        {
+            _store.PutDeferred(new Record(key, value, version, expiryMs));
+            Events?.Add(ShardEventKind.Put, key.Span, value.Span[..^root.Top.Length], version); // Watchers get only type and size.
+        }
+        else if (value.Length < Data.Record.LongBytes)
         {
             _store.Put(key.Span, value.Span, version, expiryMs);
             Events?.Add(ShardEventKind.Put, key.Span, value.Span, version);

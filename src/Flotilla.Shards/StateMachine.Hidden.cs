@@ -14,9 +14,13 @@ public sealed partial class StateMachine
             _store.Cache?.KnowMissing(key);
         }
 
-        var mayExpire = !isNew && !HiddenKeys.Is(HiddenKind.Page, key);
-        _expiry.Change(key, mayExpire && _store.TryGet(key, out var old) ? old.ExpiresAtMs : 0, record?.ExpiresAtMs ?? 0);
-        if (record is { } written)
+        var isPage = HiddenKeys.Is(HiddenKind.Page, key);
+        _expiry.Change(key, !isNew && !isPage && _store.TryGet(key, out var old) ? old.ExpiresAtMs : 0, record?.ExpiresAtMs ?? 0);
+        if (isPage && record is { } page)
+        {
+            _store.PutDeferred(in page);
+        }
+        else if (record is { } written)
         {
             _store.Put(in written);
         }

@@ -110,6 +110,32 @@ public sealed class RecordCacheTests
     }
 
     [Fact]
+    public void An_empty_cache_with_little_room_does_not_warm_up_without_end()
+    {
+        for (var maxBytes = 0; maxBytes < 100; maxBytes++)
+        {
+            var cache = new RecordCache { MaxBytes = maxBytes };
+            cache.Evict();
+            cache.WarmUp();
+            Assert.Empty(ReadsOf(cache));
+        }
+    }
+
+    [Fact]
+    public void A_checkpoint_sorts_keys_with_nested_prefixes()
+    {
+        var (random, records, model) = (new Random(1), new CachedRecords(long.MaxValue), new BTree());
+        for (var step = 1UL; step < 2000; step++)
+        {
+            byte[] key = [.. Enumerable.Range(0, random.Next(1, 8)).SelectMany(_ => Enumerable.Repeat((byte)random.Next(2), 9))];
+            records.Cache.Put(key, [], new Version(1, 0, step, 0), 0);
+            model.Put(key, [], new Version(1, 0, step, 0), 0);
+        }
+
+        Assert.Equal(RecordLines.Of(model, [], []), RecordLines.Of(records.All(), [], []));
+    }
+
+    [Fact]
     public void A_hanging_disk_gets_a_limited_number_of_reads()
     {
         var cache = new RecordCache(count: 1, bytes: 2);

@@ -36,6 +36,9 @@ public readonly struct Change
         }
     }
 
+    /// <summary>See <see cref="DropValue"/>.</summary>
+    internal bool IsDropped => _outside is { Value.IsEmpty: true };
+
     /// <summary>A later change of the same log replaces this one, so nobody will read it. Returns the bytes that this frees.</summary>
     internal int DropValue()
     {

@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using Flotilla.Data.Tree;
 
 namespace Flotilla.Data.Cache;
@@ -13,7 +14,7 @@ internal sealed class ChangeLog
 
     private readonly List<Change> _changes = [];
     private readonly BTree _index = new(); // The counter of a key's version is the number of its last change.
-    private readonly BTree _outside = new(); // The same, at once, for the values outside of the pages.
+    private readonly Dictionary<ReadOnlyMemory<byte>, int> _outside = new(SameBytes.Instance); // The same, for values outside the pages.
     private int _indexed;
     private byte[] _page = [];
     private int _used;
@@ -33,14 +34,15 @@ internal sealed class ChangeLog
             (_page, _used) = (new byte[Math.Max(draft.Length, Math.Min(2 * _page.Length, PageBytes))], 0);
         }
 
+        _changes.Add(new Change(_page, _used, in draft, isRemoval));
         if (draft.IsOutside)
         {
             // A short command may rewrite a long value, again and again.
-            Bytes -= _outside.TryGet(draft.Key, out var earlier) ? _changes[(int)earlier.Version.Counter].DropValue() : 0;
-            _outside.Put(draft.Key, [], new Version(0, 0, (ulong)_changes.Count, 0), 0);
+            ref var last = ref CollectionsMarshal.GetValueRefOrAddDefault(_outside, _page.AsMemory(_used, draft.Key.Length), out var had);
+            Bytes -= had ? _changes[last].DropValue() : 0;
+            last = _changes.Count - 1;
         }
 
-        _changes.Add(new Change(_page, _used, in draft, isRemoval));
         _used += draft.Length;
         Bytes += draft.Length + BytesBesideCell + (draft.IsOutside ? draft.Value.Length : 0);
         return _changes[^1];

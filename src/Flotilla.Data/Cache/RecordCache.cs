@@ -153,7 +153,8 @@ public sealed partial class RecordCache : IRecordStore, IKeyIndex
     /// <summary>Requests the next unknown records, if all of them fit. So data that fits is in memory soon after a start.</summary>
     public void WarmUp()
     {
-        if (!IsWhole && WholeBytes + (WholeBytes / 16) + _known.Bytes < MaxBytes)
+        // Even an empty cache needs room for its one known range. Otherwise it would read and evict without end.
+        if (!IsWhole && WholeBytes + (WholeBytes / 16) + Math.Max(_known.Bytes, RecordMemory.Of(1, 1)) < MaxBytes)
         {
             Ask(new KeyRange(_known.Around([])?.To ?? [], null), MaxReadBytes);
         }
@@ -268,7 +269,7 @@ public sealed partial class RecordCache : IRecordStore, IKeyIndex
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs) =>
         Put(new Cell.Draft(key, value, version, expiresAtMs, outside: IsOutside(value)));
 
-    /// <inheritdoc/>
+    /// <summary>As <see cref="IRecordStore.PutKept"/>, also for a shorter value that is a whole array, and not empty.</summary>
     public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs) =>
         Put(new Cell.Draft(key, value, version, expiresAtMs));
 

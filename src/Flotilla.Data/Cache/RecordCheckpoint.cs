@@ -9,6 +9,8 @@ namespace Flotilla.Data.Cache;
 /// </summary>
 public sealed class RecordCheckpoint : IRecordView
 {
+    private const int MaxSortsByHeads = 4;
+
     private readonly List<IReadOnlyList<Change>> _logs = [];
     private List<Change>? _sorted;
     private IStoredRecords? _disk;
@@ -72,60 +74,65 @@ public sealed class RecordCheckpoint : IRecordView
 
     internal bool Includes(ChangeLog log) => _logs.Contains(log.Changes);
 
-    // Sorts by the heads after the shared prefix, which needs no key. Only changes with equal heads are compared.
     private static List<Change> Sort(Change[] all)
     {
-        var shared = all.Length == 0 ? [] : all[0].Key;
-        foreach (var change in all)
+        var order = Enumerable.Range(0, all.Length).Where(at => !all[at].IsDropped).ToArray();
+        var sorted = new List<Change>(order.Length);
+        if (order.Length > 0)
         {
-            shared = shared[..shared.CommonPrefixLength(change.Key)];
-        }
-
-        var skip = shared.Length;
-        var heads = Array.ConvertAll(all, change => KeyOrder.Head(change.Key, skip));
-        var order = Enumerable.Range(0, all.Length).ToArray();
-        Array.Sort(heads, order);
-
-        Comparison<int> newestFirst = (a, b) => all[a].Key.SequenceCompareTo(all[b].Key) is not 0 and var byKey ? byKey : b - a;
-        var sorted = new List<Change>(all.Length);
-        for (int from = 0, equal; from < all.Length; from += equal)
-        {
-            equal = heads.AsSpan(from).IndexOfAnyExcept(heads[from]) is > 0 and var other ? other : all.Length - from;
-            var run = order.AsSpan(from, equal);
-            if (NewestOfOneKey(all, run) is { } newest)
-            {
-                sorted.Add(all[newest]);
-                continue;
-            }
-
-            run.Sort(newestFirst);
-            for (var i = 0; i < run.Length; i++)
-            {
-                if (i == 0 || !all[run[i]].Key.SequenceEqual(sorted[^1].Key))
-                {
-                    sorted.Add(all[run[i]]);
-                }
-            }
+            SortByHeads(all, order, new ulong[order.Length], sorted, MaxSortsByHeads);
         }
 
         return sorted;
     }
 
-    // Null if the changes have several keys. Those of a key that is written often need no sorting.
-    private static int? NewestOfOneKey(Change[] all, ReadOnlySpan<int> run)
+    // Sorts by the heads after the shared prefix, which needs no key. Changes with equal heads share a longer prefix, as the keys of one
+    // database or the pages of one collection do, so they are sorted in the same way.
+    private static void SortByHeads(Change[] all, Span<int> order, Span<ulong> heads, List<Change> sorted, int sortsLeft)
     {
-        var newest = run[0];
-        foreach (var other in run[1..])
+        var shared = all[order[0]].Key;
+        var (newest, longest) = (order[0], shared.Length);
+        foreach (var at in order[1..])
         {
-            if (!all[other].Key.SequenceEqual(all[run[0]].Key))
-            {
-                return null;
-            }
-
-            newest = Math.Max(newest, other);
+            shared = shared[..shared.CommonPrefixLength(all[at].Key)];
+            (newest, longest) = (Math.Max(newest, at), Math.Max(longest, all[at].Key.Length));
         }
 
-        return newest;
+        if (shared.Length == longest)
+        {
+            sorted.Add(all[newest]);
+            return;
+        }
+
+        if (sortsLeft == 0)
+        {
+            SortByKeys(all, order, sorted);
+            return;
+        }
+
+        for (var i = 0; i < order.Length; i++)
+        {
+            heads[i] = KeyOrder.Head(all[order[i]].Key, shared.Length);
+        }
+
+        heads.Sort(order);
+        for (int from = 0, equal; from < order.Length; from += equal)
+        {
+            equal = heads[from..].IndexOfAnyExcept(heads[from]) is > 0 and var other ? other : order.Length - from;
+            SortByHeads(all, order.Slice(from, equal), heads.Slice(from, equal), sorted, sortsLeft - 1);
+        }
+    }
+
+    private static void SortByKeys(Change[] all, Span<int> order, List<Change> sorted)
+    {
+        order.Sort((a, b) => all[a].Key.SequenceCompareTo(all[b].Key) is not 0 and var byKey ? byKey : b - a);
+        for (var i = 0; i < order.Length; i++)
+        {
+            if (i == 0 || !all[order[i]].Key.SequenceEqual(sorted[^1].Key))
+            {
+                sorted.Add(all[order[i]]);
+            }
+        }
     }
 
     // The first change that is not below a key.

@@ -48,11 +48,11 @@ internal sealed partial class Collection
         return cell.End > cell.Start;
     }
 
-    /// <summary>Adds an element without a key, at an index up to <see cref="Count"/>.</summary>
-    public void Insert(long index, ReadOnlySpan<byte> value)
+    /// <summary>Adds an element at an index up to <see cref="Count"/>. Only at the end may it have a key, above all others.</summary>
+    public void Insert(long index, ReadOnlySpan<byte> value, ReadOnlySpan<byte> key = default)
     {
         var (_, cell) = Seek(index);
-        Change(cell.Start, cell.Start, Cell.Encode([], value), 1, GrowthAt(index));
+        Change(cell.Start, cell.Start, Cell.Encode(key, value), 1, GrowthAt(index));
     }
 
     /// <summary>Changes the value at an index below <see cref="Count"/>.</summary>

@@ -9,9 +9,10 @@ internal sealed partial class Collection
 
     private long _nextPage = stored.NextPage;
     private Garbage? _garbage;
+    private Dictionary<long, Page>? _pages;
 
     /// <summary>Those that this command has read or made, without the top.</summary>
-    private Dictionary<long, Page> Pages => field ??= [];
+    private Dictionary<long, Page> Pages => _pages ??= new(2 * stored.Height);
 
     /// <summary>
     /// Names keys that the command will look for. Without this it runs again for each page that is on disk. It changes no result.
@@ -51,17 +52,14 @@ internal sealed partial class Collection
 
         var records = call.Records;
         var id = stored.Id.IsEmpty && _nextPage > 0 ? records.NewId(name) : stored.Id;
-        foreach (var (number, page) in Pages)
+        if (_pages is not null)
         {
-            if (page.IsChanged)
-            {
-                records.PutHidden(Root.KeyOf(HiddenKind.Page, id.Span, number), Checked(page.Bytes), 0, isNew: number >= stored.NextPage);
-            }
+            SavePages(id.Span);
         }
 
         if (_garbage is not null)
         {
-            records.PutHidden(Root.KeyOf(HiddenKind.Garbage, id.Span, _nextPage++), _garbage.Encode(), records.NowMs + 1, isNew: true);
+            records.PutHidden(Root.KeyOf(HiddenKind.Garbage, id.Span, _nextPage++), _garbage.Encode(), records.NowMs + 1, oldBytes: 0);
         }
 
         var root = new Root(Type, Head, id, _nextPage, Count, Bytes, _top.Height, _top.Bytes);
@@ -71,6 +69,17 @@ internal sealed partial class Collection
     private static ReadOnlyMemory<byte> Checked(ReadOnlyMemory<byte> value) => value.Length <= ReplicaOptions.LongestValueBytes
         ? value
         : throw new CommandInterruptedException("ERR an element with its name must be shorter than 4 MiB; nothing was written");
+
+    private void SavePages(ReadOnlySpan<byte> id)
+    {
+        foreach (var (number, page) in Pages)
+        {
+            if (page.IsChanged)
+            {
+                call.Records.PutHidden(page.Key ?? Root.KeyOf(HiddenKind.Page, id, number), Checked(page.Bytes), 0, page.StoredBytes);
+            }
+        }
+    }
 
     private void Expect(int count, Action<Peeks> search)
     {
@@ -116,8 +125,11 @@ internal sealed partial class Collection
         return page;
     }
 
-    private Page? Fetch(long number, int height) =>
-        call.Records.TryFetchPage(Root.KeyOf(HiddenKind.Page, stored.Id.Span, number), out var bytes) ? new(number, height, bytes) : null;
+    private Page? Fetch(long number, int height)
+    {
+        var key = Root.KeyOf(HiddenKind.Page, stored.Id.Span, number);
+        return call.Records.TryFetchPage(key, out var bytes) ? new(number, height, bytes) { Key = key } : null;
+    }
 
     // Requests pages, up to so many bytes. They do not count as read, since only some replicas do this.
     private sealed class Peeks(Collection collection, DataRun call, long bytes)

@@ -18,7 +18,7 @@ internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name
 {
     public const int StepsOfSearch = 8;
 
-    private readonly List<(Page Page, Cell Cell)> _path = []; // of the last search, from the top
+    private readonly List<(Page Page, Cell Cell)> _path = new(stored.Height + 1); // of the last search, from the top
     private Page _top = new(0, stored.Height, stored.Top);
 
     /// <summary>The key that its client uses.</summary>
@@ -44,6 +44,9 @@ internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name
 
     /// <summary>The element at an index below <see cref="Count"/>.</summary>
     public Element this[long index] => Seek(index).Page.ElementOf(_path[^1].Cell);
+
+    /// <summary>The first or last element. If it is on disk, its neighbours come with it, since the next pops take them.</summary>
+    public Element Outermost(bool atEnd) => Seek(atEnd ? Count - 1 : 0, ahead: (0, Count, atEnd)).Page.ElementOf(_path[^1].Cell);
 
     /// <summary>Finds the value of a key.</summary>
     public bool TryGet(ReadOnlySpan<byte> key, out ReadOnlyMemory<byte> value)

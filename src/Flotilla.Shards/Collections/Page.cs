@@ -100,14 +100,21 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes)
     /// <summary>Empty once the page is removed.</summary>
     public ReadOnlyMemory<byte> Bytes { get; private set; } = bytes;
 
+    /// <summary>The key of its record; null for a new page.</summary>
+    public byte[]? Key { get; init; }
+
+    /// <summary>Its length before the command; 0 for a new page.</summary>
+    public int StoredBytes { get; } = bytes.Length;
+
     public bool IsChanged => _own is not null;
 
     public List<Cell> Cells()
     {
-        var cells = new List<Cell>();
-        for (var at = 0; at < Bytes.Length; at = cells[^1].End)
+        var page = Bytes.Span;
+        var cells = new List<Cell>(page.IsEmpty ? 0 : (Math.Min(page.Length, 2 * FullBytes) / Cell.At(page, 0).End) + 1);
+        for (var at = 0; at < page.Length; at = cells[^1].End)
         {
-            cells.Add(Cell.At(Bytes.Span, at));
+            cells.Add(Cell.At(page, at));
         }
 
         return cells;
@@ -132,7 +139,7 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes)
         while (found.End < page.Length)
         {
             var next = Cell.At(page, found.End);
-            var order = page[next.KeyAt..next.ValueAt].SequenceCompareTo(key);
+            var order = Compare(page[next.KeyAt..next.ValueAt], key);
             if (order > 0 || (order == 0 && height == 0))
             {
                 return order > 0 ? found : next;
@@ -178,5 +185,20 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes)
             Bytes = _own ??= Bytes.ToArray();
             new Link(link.Number, link.Count + count, link.Bytes + leafBytes).Write(_own.AsSpan(cell.ValueAt));
         }
+    }
+
+    // Most keys differ early, and then a call would cost more than the comparison.
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static int Compare(ReadOnlySpan<byte> a, ReadOnlySpan<byte> b)
+    {
+        for (var i = 0; i < sizeof(long) && i < a.Length && i < b.Length; i++)
+        {
+            if (a[i] != b[i])
+            {
+                return a[i] - b[i];
+            }
+        }
+
+        return a.SequenceCompareTo(b);
     }
 }

@@ -61,13 +61,15 @@ public readonly record struct Root(
 
     internal byte[] Encode()
     {
-        Span<byte> fields = stackalloc byte[Head.Length + Id.Length + (6 * Encoded.MaxVarintBytes)];
-        var at = Encoded.WriteBytes(fields, Encoded.WriteBytes(fields, 0, Head.Span), Id.Span);
+        Span<byte> fields = stackalloc byte[2 + Head.Length + Id.Length + (6 * Encoded.MaxVarintBytes)];
+        (fields[0], fields[1]) = ((byte)Type, 0);
+        var at = Encoded.WriteBytes(fields, Encoded.WriteBytes(fields, 2, Head.Span), Id.Span);
         foreach (var number in (ReadOnlySpan<long>)[NextPage, Count, Bytes, Height])
         {
             at = Encoded.WriteVarint(fields, at, (ulong)number);
         }
 
-        return [.. RecordTypes.Mark, (byte)Type, 0, .. fields[..at], .. Top.Span];
+        // With more than three parts, the compiler would gather them in a list first.
+        return [.. RecordTypes.Mark, .. fields[..at], .. Top.Span];
     }
 }

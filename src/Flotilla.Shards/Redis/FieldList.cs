@@ -1,3 +1,5 @@
+using Flotilla.Data;
+
 namespace Flotilla.Shards.Redis;
 
 /// <summary>The fields of a hash in their order, with an index, for many changes at once.</summary>

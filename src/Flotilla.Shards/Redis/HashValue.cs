@@ -17,6 +17,7 @@ public readonly record struct HashField(ReadOnlyMemory<byte> Name, ReadOnlyMemor
 public sealed class HashValue
 {
     private const int FewSearches = 4;
+    private const int FewBytes = 256;
     private const int SearchedNameBytes = 32;
 
     private ReadOnlyMemory<byte> _bytes; // All fields, encoded. Not used once there is a list.
@@ -233,7 +234,8 @@ public sealed class HashValue
         return value;
     }
 
-    private FieldList? ListAfterFewSearches() => _list ??= ++_searches > FewSearches ? new FieldList(EncodedFields(), _count) : null;
+    private FieldList? ListAfterFewSearches() =>
+        _list ??= ++_searches > FewSearches && _bytes.Length > FewBytes ? new FieldList(EncodedFields(), _count) : null;
 
     // Where a field is in the bytes. Its value ends where the field does.
     private readonly record struct FieldOffsets(int Start, int Name, int NameBytes, int Value, int End);

@@ -50,8 +50,8 @@ internal interface IDataRecords
     /// <summary>Writes a record, or removes it for an empty value. Unlike the two above, this leaves the pages of the old one.</summary>
     void PutRoot(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs) => throw new NotSupportedException();
 
-    /// <summary>Writes a hidden record by its whole key, or removes it for an empty value. It was fetched, or never existed.</summary>
-    void PutHidden(byte[] key, ReadOnlyMemory<byte> value, long expiresAtMs, bool isNew) => throw new NotSupportedException();
+    /// <summary>Writes a hidden record by its whole key, or removes it for an empty value. It replaces so many bytes; 0 if new.</summary>
+    void PutHidden(byte[] key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes) => throw new NotSupportedException();
 
     /// <summary>A new <see cref="Collections.Root.Id"/> for the collection under a key.</summary>
     byte[] NewId(ReadOnlyMemory<byte> key) => throw new NotSupportedException();

@@ -132,8 +132,8 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
     public void PutRoot(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs) =>
         Set(key = KeyOf(key), value.IsEmpty ? null : new Record(key, value, Version, expiresAtMs));
 
-    public void PutHidden(byte[] key, ReadOnlyMemory<byte> value, long expiresAtMs, bool isNew) =>
-        Set(key, value.IsEmpty ? null : new Record(key, value, Version, expiresAtMs), isNew);
+    public void PutHidden(byte[] key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes) =>
+        Set(key, value.IsEmpty ? null : new Record(key, value, Version, expiresAtMs), isNew: oldBytes == 0, oldBytes);
 
     // A slot never repeats a version. Two hashes of them would have to be equal within one millisecond.
     public byte[] NewId(ReadOnlyMemory<byte> key)
@@ -148,11 +148,11 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
         return [.. HiddenKeys.TagOf(KeyOf(key).Span), .. name[2..]];
     }
 
-    private void Set(ReadOnlyMemory<byte> key, in Record? record, bool isNew = false)
+    private void Set(ReadOnlyMemory<byte> key, in Record? record, bool isNew = false, int pageBytes = 0)
     {
         var bytes = record?.Value.Length ?? 0;
         (WrittenBytes, _touchedBytes) = (WrittenBytes + bytes, _touchedBytes + bytes);
-        changes.Set(key, in record, isNew);
+        changes.Set(key, in record, isNew, pageBytes);
     }
 
     // The same value is written when only the expiry changes. The state machine drops the pages of a record that has expired.
@@ -161,7 +161,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
         if ((changes.Count > 0 || store.HasHidden) && changes.TryFind(key, LogTimeMs, out var old)
             && Garbage.Of(old.Value) is { } garbage && !old.Value.Span.SequenceEqual(next))
         {
-            PutHidden(garbage.Key, garbage.Value, NowMs + 1, isNew: true);
+            PutHidden(garbage.Key, garbage.Value, NowMs + 1, oldBytes: 0);
         }
     }
 

@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Flotilla.Data;
 
 namespace Flotilla.Shards.Redis.Blocking;
 

@@ -95,7 +95,7 @@ internal static class ListPops
     private static ReadOnlyMemory<byte> Take(Collection list, bool atEnd)
     {
         var index = atEnd ? list.Count - 1 : 0;
-        var item = list[index].Value;
+        var item = list.Outermost(atEnd).Value;
         list.RemoveRange(index, index + 1);
         return item;
     }

@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Flotilla.Data;
 using Flotilla.Shards.Collections;
 using Flotilla.Shards.Redis.Elements;
 using Flotilla.Shards.Redis.SortedSets;

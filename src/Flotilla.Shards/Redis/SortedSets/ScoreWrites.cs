@@ -1,3 +1,4 @@
+using Flotilla.Data;
 using Flotilla.Shards.Redis.Elements;
 
 namespace Flotilla.Shards.Redis.SortedSets;
@@ -49,7 +50,7 @@ internal static class ScoreWrites
 
     private static int Add(ScoredSet set, Options options, byte[][] keys, Scored[] members)
     {
-        var stored = Array.ConvertAll(keys, set.ScoreOf);
+        var stored = Array.ConvertAll(keys, key => set.ScoreOf(key)); // The runtime is slow to make a delegate of a struct's method.
         Dictionary<ReadOnlyMemory<byte>, double>? written = null; // A member may be named twice.
         if (keys.Length > 1)
         {

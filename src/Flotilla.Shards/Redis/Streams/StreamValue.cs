@@ -50,7 +50,7 @@ internal sealed class StreamValue(DataRun call, Collection elements)
     public void Append(StreamId id, ReadOnlySpan<byte> fields)
     {
         var head = Head;
-        Entries.Set(id, fields);
+        elements.Insert(elements.Count, fields, Entries.KeyOf(id));
         Head = head with { Length = head.Length + 1, Added = head.Added + 1, LastId = id };
     }
 

@@ -39,10 +39,11 @@ writes() {
         "XADD stream$1 * job $value")
 }
 
-# run SYSTEM PORT: all $commands, after a first run that compiles the code.
+# run SYSTEM PORT: all $commands, after a shorter run that compiles the servers' code, and one command that compiles the client's.
 run() {
     local servers=${pids[*]}
-    "${compare[@]}" "$1" "127.0.0.1:$2" "${servers// /,}" 2 run "${commands[@]}" "${commands[@]}" | tail -n ${#commands[@]}
+    "${compare[@]}" "$1" "127.0.0.1:$2" "${servers// /,}" 2 run "${commands[@]}" >/dev/null
+    "${compare[@]}" "$1" "127.0.0.1:$2" "${servers// /,}" 6 run "${commands[0]}" "${commands[@]}" | tail -n ${#commands[@]}
 }
 
 rates() {

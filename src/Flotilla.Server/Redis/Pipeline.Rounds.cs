@@ -74,7 +74,7 @@ internal sealed partial class Pipeline
         {
             await _client.FlushAsync();
             var options = _client.Options with { TimeoutMs = leftMs };
-            await (_commands[_answered].Way is Way.Long or Way.Spanning || PlainRequests.IsByItself(in Commands[_answered])
+            await (_commands[_answered].Way == Way.Long || PlainRequests.IsByItself(in Commands[_answered])
                 ? RunByItselfAsync()
                 : RunRoundAsync(options));
             await ReplyAsync();
@@ -106,14 +106,16 @@ internal sealed partial class Pipeline
     private async ValueTask RunRoundAsync(CallOptions options)
     {
         _round.Plan(Commands[_answered..]);
-        if (_round.Requests.Count == 1)
+        var spanning = _round.Spanning?.RunAsync(options);
+        if (_round.Requests.Count == 1 && spanning is null)
         {
             var answer = await _client.Served.Gateway.ExecuteAsync(_round.Requests[0], options);
             _round.End(Commands[_answered..], [answer]);
         }
         else
         {
-            var answers = await _client.Served.Gateway.ExecuteManyAsync(_round.Requests, options);
+            var answers = _round.Requests.Count == 0 ? [] : await _client.Served.Gateway.ExecuteManyAsync(_round.Requests, options);
+            await (spanning ?? Task.CompletedTask);
             if (answers.Sum(static answer => (long)answer.Result.Value.Length) > MaxBytesOnLoop)
             {
                 await Task.Yield();
@@ -123,15 +125,10 @@ internal sealed partial class Pipeline
         }
     }
 
-    private ValueTask<QueuedCommand> RunAsync(QueuedCommand command) => command is { Way: Way.Spanning, Data.IsWrite: true }
-        ? SpanningCommands.WriteAsync(_client, command)
-        : PlainRequests.RunAsync(_client, command);
-
     // The turn ends before the reply is sent, because a client may read slowly. From then on it counts as the client's memory.
     private async ValueTask RunByItselfAsync()
     {
-        var fits = _commands[_answered] is { Way: Way.Plain or Way.Spanning, Data.IsWrite: true }
-            || _memory.TryFit(RedisBatch.MaxReplyBytes);
+        var fits = _commands[_answered] is { Way: Way.Plain, Data.IsWrite: true } || _memory.TryFit(RedisBatch.MaxReplyBytes);
         using var turn = fits ? null : await _client.Server.Options.Memory.BeginPageAsync();
         if (!fits && turn is null)
         {
@@ -143,8 +140,8 @@ internal sealed partial class Pipeline
             var answer = await DataRequests.ExecuteAsync(_client, _round.Requests[0]);
             _round.End(Commands.Slice(_answered, 1), [answer]);
         }
-        else if ((_commands[_answered] = await RunAsync(_commands[_answered])).Code
-            is ResultCode.NeedsUpgrade or ResultCode.UnsupportedInMode or ResultCode.TooLarge or ResultCode.BadRequest)
+        else if (_commands[_answered] is { Spans: true, Data.IsWrite: true }
+            || SpanningCommands.IsUnfit((_commands[_answered] = await PlainRequests.RunAsync(_client, _commands[_answered])).Code))
         {
             Split(_answered);
         }

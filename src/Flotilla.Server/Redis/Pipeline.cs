@@ -70,12 +70,16 @@ internal sealed partial class Pipeline
         }
 
         var slot = _client.SlotOf(entry, command);
-        var queued = new QueuedCommand(entry, command) { Slot = slot.GetValueOrDefault(), Script = script };
+        var queued = new QueuedCommand(entry, command) { Slot = slot.GetValueOrDefault(), Spans = slot is null, Script = script };
         var isLong = queued.Bytes > RedisBatch.MaxBytes;
-        queued.Way = slot is null && SpanningCommands.Fits(_client, in queued) ? Way.Spanning : WayOf(in queued);
-        if (isLong || (slot is null && queued.Way != Way.Spanning))
+        queued.Way = queued.Spans ? Way.Alone : WayOf(in queued);
+        if (isLong || (queued.Spans && !SpanningCommands.Fits(_client, in queued)))
         {
             queued.Fail(ResultCode.BadRequest, isLong || !_client.HasUsualSizes(in queued) ? _client.SizeRefusal : _client.CrossSlot);
+        }
+        else if (queued.Spans && (command.Count - 1) % entry.KeyStep != 0)
+        {
+            queued.Fail(ResultCode.BadRequest, DataErrors.WrongCount(entry.Name));
         }
 
         _commands.Add(queued);

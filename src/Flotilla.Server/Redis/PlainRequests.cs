@@ -95,11 +95,7 @@ internal static class PlainRequests
             return command;
         }
 
-        if (command.Way != Way.Spanning)
-        {
-            await Task.Yield(); // Matching a pattern may take too long for a loop.
-        }
-
+        await Task.Yield(); // Matching a pattern may take too long for a loop.
         var keys = command.Data.KeysOf(arguments).Select(key => RedisDatabase.KeyOf(client.Prefix, key));
         var page = await gateway.GetManyAsync([.. keys], client.Options);
         if (page.Code == ResultCode.Ok)

@@ -20,9 +20,6 @@ internal enum Way : byte
 
     /// <summary>As one of the <see cref="PlainRequests"/>.</summary>
     Plain,
-
-    /// <summary>As one of the <see cref="SpanningCommands"/>: after all earlier commands, and before all later ones.</summary>
-    Spanning,
 }
 
 /// <summary>A command about records that waits in a <see cref="Pipeline"/>, or one key of a command that is split.</summary>
@@ -38,6 +35,9 @@ internal struct QueuedCommand(RedisCommand entry, RespCommand command)
     public int SplitAt { get; init; }
 
     public Slot Slot { get; init; }
+
+    /// <summary>Its keys have several slots: see <see cref="SpanningCommands"/>.</summary>
+    public bool Spans { get; init; }
 
     /// <summary>What it runs, if it is <c>EVAL</c> or one of its forms.</summary>
     public Script? Script { get; init; }

@@ -14,6 +14,7 @@ namespace Flotilla.Server.Redis;
 /// <item>A piece has the first commands of its slot that have no answer. Later ones wait for a later round.</item>
 /// <item>It is one request with one name. So it runs once and in order, whichever leader or shard has the slot by then.</item>
 /// <item>A command goes into another round only if it certainly has not run, nor any behind it in its piece.</item>
+/// <item>A command with keys of several slots has them all to itself. Only such reads share theirs.</item>
 /// </list>
 /// A slot has several requests only for the keys of one <c>MGET</c>, or if its shard takes no pieces.
 /// </remarks>
@@ -24,12 +25,18 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
 
     private const int RetainedRequests = 32;
 
+    /// <summary>In place of a request: only reads of several slots may follow.</summary>
+    private const int ReadTogether = -2;
+
     private readonly Dictionary<Slot, int> _last = []; // the last request of each slot; negative if later commands must wait
     private readonly List<Piece> _pieces = [];
     private int _count; // of the commands that it has looked at
 
     /// <summary>What to send.</summary>
     public List<Command> Requests { get; } = [];
+
+    /// <summary>What runs beside the requests; null for nothing.</summary>
+    public SpanningCommands? Spanning { get; private set; }
 
     /// <summary>Makes the requests. The first command must have no answer, and not run by itself unless it is the only one.</summary>
     public void Plan(Span<QueuedCommand> commands)
@@ -38,9 +45,15 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         for (_count = 0; _count < Math.Min(commands.Length, RedisBatch.MaxCommands); _count++)
         {
             ref var command = ref commands[_count];
+            if (command is { Spans: true, IsAnswered: false })
+            {
+                PlaceSpanning(ref command, ref bytes);
+                continue;
+            }
+
             var room = command.IsAnswered ? 0 : memory.BytesOf(in command);
             var fits = memory.TryFit(bytes + room);
-            if ((!fits || command is { Way: Way.Spanning, IsAnswered: false }) && _count > 0)
+            if (!fits && _count > 0)
             {
                 break;
             }
@@ -72,6 +85,8 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
             }
         }
 
+        Spanning?.End(commands);
+        Spanning = null;
         memory.EndRound();
         _last.Clear();
         _pieces.Clear();
@@ -86,6 +101,19 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
             (_pieces.Capacity, Requests.Capacity) = (0, 0);
             _last.TrimExcess();
         }
+    }
+
+    private void PlaceSpanning(ref QueuedCommand command, ref long bytes)
+    {
+        var slots = command.Data.KeysOf(command.Arguments()).Select(static key => Slot.Of(key.Span)).ToArray();
+        var isRead = !command.Data.IsWrite;
+        var room = isRead && Spanning is not { HasReads: true } ? RedisBatch.MaxReplyBytes : 0;
+        var isPlaced = command.Way != Way.Plain
+            && Array.TrueForAll(slots, slot => !_last.TryGetValue(slot, out var last) || (isRead && last == ReadTogether))
+            && (room == 0 || memory.TryFit(bytes + room)) && (Spanning ??= new(client, memory)).TryAdd(_count, in command);
+        Array.ForEach(slots, slot => _last[slot] = isPlaced && isRead ? ReadTogether : -1);
+        (command.Request, bytes) = (-1, bytes + (isPlaced ? room : 0));
+        command.Way = isPlaced || _count > 0 ? command.Way : Way.Plain; // It waits for a turn, since there is no memory.
     }
 
     // Returns the number of the next command's request, or -1 if it must wait.

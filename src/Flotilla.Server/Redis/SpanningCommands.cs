@@ -1,3 +1,4 @@
+using Flotilla.Node;
 using Flotilla.Raft.Membership;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
@@ -6,12 +7,24 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary>Commands whose keys have several slots. Each is a transaction, or a read of one moment.</summary>
-internal static class SpanningCommands
+/// <summary>
+/// The commands of a <see cref="Round"/> whose keys have several slots. Each write is a transaction. All reads share one moment. Those
+/// that meet a limit or a register mode are left for <see cref="Way.Plain"/>.
+/// </summary>
+internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory)
 {
     private static readonly byte[] SetMany = "MSET"u8.ToArray();
     private static readonly byte[] Zero = ":0\r\n"u8.ToArray();
     private static readonly byte[] One = ":1\r\n"u8.ToArray();
+
+    private readonly List<(int Index, Command Request)> _writes = [];
+    private readonly List<int> _reads = [];
+    private readonly List<ReadOnlyMemory<byte>> _keys = []; // of the reads
+    private int _writtenKeys;
+    private Answer[] _answers = [];
+    private ScanAnswer? _page;
+
+    public bool HasReads => _reads.Count > 0;
 
     /// <summary>Whether a command can be one.</summary>
     public static bool Fits(RedisClient client, in QueuedCommand command) =>
@@ -19,35 +32,96 @@ internal static class SpanningCommands
         && command.Keys <= ScanRequest.MaxKeys && client.SpansSlots && client.HasUsualSizes(in command)
         && client.LevelOf(Slot.Of(command[1].Span)) >= FormatLevel.Transactions;
 
-    /// <summary>Carries one out that writes, and returns it with its answer.</summary>
-    public static async ValueTask<QueuedCommand> WriteAsync(RedisClient client, QueuedCommand command)
+    /// <summary>False if the round has enough keys.</summary>
+    public bool TryAdd(int index, in QueuedCommand command)
     {
-        var (arguments, isIfAbsent) = (command.Arguments(), command.Data.Name == "msetnx");
-        if ((arguments.Length - 1) % command.Entry.KeyStep != 0)
+        if (_keys.Count + _writtenKeys + command.Keys > ScanRequest.MaxKeys)
         {
-            command.Fail(ResultCode.BadRequest, DataErrors.WrongCount(command.Data.Name));
-            return command;
+            return false;
+        }
+
+        var (arguments, isIfAbsent) = (command.Arguments(), command.Data.Name == "msetnx");
+        if (!command.Data.IsWrite)
+        {
+            _reads.Add(index);
+            _keys.AddRange(command.Data.KeysOf(arguments));
+            return true;
         }
 
         var absent = isIfAbsent ? command.Data.KeysOf(arguments).Select(static key => (key, Version.None)).ToArray() : [];
         arguments[0] = isIfAbsent ? SetMany : arguments[0];
-        var request = RedisBatch.Of([arguments], absent, client.HeadOf(BatchForm.Transaction));
-        var answer = await client.Served.Gateway.ExecuteAsync(request, client.Options);
-        switch (answer.Result.Code)
+        _writes.Add((index, RedisBatch.Of([arguments], absent, client.HeadOf(BatchForm.Transaction))));
+        _writtenKeys += command.Keys;
+        return true;
+    }
+
+    /// <summary>Sends all at once. After its first wait it leaves the client alone, so the pieces may run meanwhile.</summary>
+    public async Task RunAsync(CallOptions options)
+    {
+        var gateway = client.Served.Gateway;
+        var writes = Task.WhenAll(_writes.Select(write => gateway.ExecuteAsync(write.Request, options).AsTask()));
+        _page = HasReads ? await gateway.GetManyAsync(_keys, options) : null;
+        _answers = await writes;
+    }
+
+    /// <summary>Gives the commands their replies or errors, or another way.</summary>
+    public void End(Span<QueuedCommand> commands)
+    {
+        for (var i = 0; i < _writes.Count; i++)
         {
-            case ResultCode.Ok:
-                command.Answer(isIfAbsent ? One : RedisBatch.RepliesOf(answer.Result)[0]);
-                break;
-            case ResultCode.VersionMismatch:
-                command.Answer(Zero);
-                break;
-            default:
-                // Records that do not fit into memory together are above a limit, like too many keys.
-                var isTooLarge = answer.Result is { Code: ResultCode.Overloaded, Version.Counter: > 0 };
-                command.Fail(isTooLarge ? ResultCode.TooLarge : answer.Result.Code, RedisErrors.OfRedisBatch(client, in answer));
-                break;
+            TakeWrite(ref commands[_writes[i].Index], in _answers[i]);
         }
 
-        return command;
+        if (_page is null)
+        {
+            return;
+        }
+
+        var records = new FetchedRecords(_page.Records, nowMs: 0);
+        var (isRefused, bytes) = (IsUnfit(_page.Code) || _page.Code == ResultCode.Forbidden, 0);
+        foreach (var index in _reads)
+        {
+            ref var command = ref commands[index];
+            var reply = _page.Code == ResultCode.Ok && !isRefused ? records.Read(command.Arguments()) : default;
+
+            // A key may be named many times. Later reads must not overtake one that is left.
+            isRefused |= _page.Code == ResultCode.Ok && (reply.IsEmpty || (bytes += reply.Length) > RedisBatch.MaxReplyBytes / 2);
+            if (isRefused)
+            {
+                command.Way = Way.Plain;
+            }
+            else if (_page.Code != ResultCode.Ok)
+            {
+                command.Fail(_page.Code, RedisErrors.Of(_page.Code, _page.Detail));
+            }
+            else
+            {
+                command.Answer(reply);
+                client.Meter.CountLookups(in command, records.Found);
+                _ = memory.TryHold(ref command); // The round has reserved it.
+            }
+        }
+    }
+
+    /// <summary>Whether a command that is refused so may still work key by key.</summary>
+    public static bool IsUnfit(ResultCode code) =>
+        code is ResultCode.NeedsUpgrade or ResultCode.UnsupportedInMode or ResultCode.TooLarge or ResultCode.BadRequest;
+
+    private void TakeWrite(ref QueuedCommand command, in Answer answer)
+    {
+        var code = answer.Result.Code;
+        if (code is ResultCode.Ok or ResultCode.VersionMismatch)
+        {
+            command.Answer(code != ResultCode.Ok ? Zero : command.Data.Name == "msetnx" ? One : RedisBatch.RepliesOf(answer.Result)[0]);
+        }
+        else if (command.Data.Joining != Joining.None
+            && (IsUnfit(code) || answer.Result is { Code: ResultCode.Overloaded, Version.Counter: > 0 }))
+        {
+            command.Way = Way.Plain;
+        }
+        else
+        {
+            command.Fail(code, RedisErrors.OfRedisBatch(client, in answer));
+        }
     }
 }

@@ -11,6 +11,9 @@ public sealed class FetchedRecords(IReadOnlyList<Record> records, long nowMs, Re
 {
     private readonly RecordsByKey _records = new(records);
 
+    /// <summary>How many records the last command has found.</summary>
+    public int Found { get; private set; }
+
     long IDataRecords.NowMs => nowMs;
 
     /// <summary>Runs a command that only reads. Returns its reply as RESP3; empty if that is too long.</summary>
@@ -21,10 +24,14 @@ public sealed class FetchedRecords(IReadOnlyList<Record> records, long nowMs, Re
             throw new ArgumentException("Only a valid command that reads can run outside of a log.", nameof(command));
         }
 
-        var call = new DataRun(this);
+        (var call, Found) = (new DataRun(this), 0);
         return call.Run(known, command, RedisBatch.MaxReplyBytes) == RunOutcome.Done ? call.Reply.Last : default;
     }
 
-    bool IDataRecords.TryFind(ReadOnlyMemory<byte> key, out Record record) =>
-        _records.TryFind(RedisDatabase.KeyOf(prefix, key), out record);
+    bool IDataRecords.TryFind(ReadOnlyMemory<byte> key, out Record record)
+    {
+        var isThere = _records.TryFind(RedisDatabase.KeyOf(prefix, key), out record);
+        Found += isThere ? 1 : 0;
+        return isThere;
+    }
 }

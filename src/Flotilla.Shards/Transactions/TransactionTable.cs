@@ -1,3 +1,4 @@
+using Flotilla.Data;
 using Flotilla.Raft;
 using Flotilla.Shards.Redis;
 using Flotilla.Topology;

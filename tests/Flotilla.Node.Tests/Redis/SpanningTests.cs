@@ -62,6 +62,17 @@ public sealed class SpanningTests
         }
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public async Task Above_the_limits_they_work_key_by_key_and_in_order()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
+        using var client = await cluster.RedisToAsync(0);
+        var many = string.Join(' ', Enumerable.Range(0, 2400));
+        Assert.Equal("+OK *[$1 $3] :1200 :0", await AskAsync(client, $"MSET {many}", "MGET 0 2", $"DEL {many}", "EXISTS 0 2"));
+        _ = await AskAsync(client, [.. "abcde".Select(static key => $"SETRANGE {key} 999999 x")]);
+        Assert.Equal(":5 :2 :2 :3", await AskAsync(client, "EXISTS a b c d e", "EXISTS a b", "DEL a b", "EXISTS a b c d e"));
+    }
+
     [SimulatedFact(Seeds = "1..2")]
     public async Task Nobody_starves_or_sees_half_of_an_MSET_or_DEL()
     {

@@ -34,22 +34,19 @@ public sealed class LongCommandTests
         (cluster[0].Host.HeapBytes, cluster[0].Host.OtherBytes) = (32 << 20, 0);
         await cluster[0].StartAsync();
         var clients = await Task.WhenAll(Enumerable.Range(0, Lists).Select(_ => cluster.RedisToAsync(0)));
-        var items = string.Join(' ', Enumerable.Repeat(new string('x', 20_000), 40));
+        var items = string.Join(' ', Enumerable.Repeat(new string('x', 20_000), 80));
         foreach (var (i, client) in clients.Index())
         {
-            Assert.Equal(":40", await AskAsync(client, $"RPUSH {i} {items}"));
+            Assert.Equal(":80", await AskAsync(client, $"RPUSH {i} {items}"));
         }
 
+        var mostBytes = 0L;
+        cluster[0].Host.Records!.OnRead = () => mostBytes = Math.Max(mostBytes, cluster[0].Process.RecordBytes());
         foreach (var command in new[] { "LREM @ 0 y", "EVAL return(redis.call('lrem',KEYS[1],0,'y')) 1 @" })
         {
             var replies = Task.WhenAll(clients.Select((one, i) => AskAsync(one, command.Replace("@", $"{i}", StringComparison.Ordinal))));
-            while (!replies.IsCompleted)
-            {
-                Assert.InRange(cluster[0].Process.RecordBytes(), 0, 5 << 20);
-                await Claim.PassAsync(0.001);
-            }
-
             Assert.All(await replies, static reply => Assert.Equal(":0", reply));
+            Assert.InRange(mostBytes, 1, 5 << 20);
         }
     }
 

@@ -54,7 +54,7 @@ public sealed partial class StateMachine
     {
         if (_step is { MakesPart: true })
         {
-            _prepared = [.. _changes.Take().Select(Part.Copy)];
+            _prepared = _prepared! with { Changes = [.. _changes.Take().Select(Part.Copy)] };
         }
         else
         {

@@ -164,7 +164,7 @@ public sealed partial class StateMachine
 
         KeepEnd(key.Span);
         DropPages(key.Span, value.Span);
-        if (_redisBatch is not null && Level >= FormatLevel.Collections && Root.Read(value) is { } root)
+        if (WritesForRedis && Level >= FormatLevel.Collections && Root.Read(value) is { } root)
         {
             _store.PutDeferred(new Record(key, value, version, expiryMs));
             Events?.Add(ShardEventKind.Put, key.Span, value.Span[..^root.Top.Length], version); // Watchers get only type and size.

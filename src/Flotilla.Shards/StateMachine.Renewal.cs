@@ -66,8 +66,8 @@ public sealed partial class StateMachine
 
     // The stored result of a write, with the version that its record has now.
     private CommandResult Renamed(in CommandResult stored, in Command command) =>
-        !Renewal.IsNone && stored.Code == ResultCode.Ok && command.NamesKey
-            && _store.TryGet(command.Key.Span, out var record) && Renewal.IsRenamed(record.Version, stored.Version)
+        !Renewal.IsNone && stored.Code == ResultCode.Ok && command is { NamesKey: true, Kind: not CommandKind.Transact }
+        && _store.TryGet(command.Key.Span, out var record) && Renewal.IsRenamed(record.Version, stored.Version)
             ? stored with { Version = record.Version }
             : stored;
 

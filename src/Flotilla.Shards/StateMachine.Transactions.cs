@@ -14,7 +14,7 @@ public sealed partial class StateMachine
 {
     private readonly RemovalMarks _removalMarks;
     private TransactionStep? _step; // Set while its share runs, so also in a pause.
-    private ChangeSet.Change[] _prepared = [];
+    private Part? _prepared; // by that step
     private Part? _finishing;
 
     /// <summary>The shard's parts and decisions.</summary>
@@ -70,14 +70,11 @@ public sealed partial class StateMachine
     private CommandResult Transact(in Command command, Version version, int room)
     {
         var step = _step ?? TransactionStep.Of(in command);
-        var keys = KeysOf(step.Share);
-        if (!Transactions.Admits(step)
-            || keys.Any(key => SlotRefusal(Slot.Of(key.Span), stale: false) is not null || Transactions.HolderOf(key) is not null))
+        if (_step is null && !TryBegin(step, version))
         {
             return Conflict.Of(Transactions.Floor);
         }
 
-        _step = step;
         var result = step.Share.Kind == CommandKind.Atomic ? ExecuteAll(step.Share, version) : Run(step.Share, version, room, out _);
         _step = _redisBatch is null ? null : step;
         if (result is { Code: ResultCode.Ok, Value.IsEmpty: true })
@@ -87,7 +84,8 @@ public sealed partial class StateMachine
 
         if (step.MakesPart)
         {
-            AddPart(step, [.. keys.Skip(1).Select(static key => key.ToArray())], version);
+            Transactions.Add(_prepared!);
+            _prepared = null;
             return TransactionStep.Prepared(version, in result);
         }
 
@@ -99,18 +97,26 @@ public sealed partial class StateMachine
         return result.Code == ResultCode.Ok ? result with { Version = step.Attempt.Mark } : result;
     }
 
-    private void AddPart(TransactionStep step, ReadOnlyMemory<byte>[] keys, Version version)
+    // Only now are all its records in memory.
+    private bool TryBegin(TransactionStep step, Version version)
     {
-        Transactions.Add(new Part(step.Attempt, Entry.Index, LogTimeMs)
+        var keys = KeysOf(step.Share);
+        if (!Transactions.Admits(step)
+            || keys.Any(key => SlotRefusal(Slot.Of(key.Span), stale: false) is not null || Transactions.HolderOf(key) is not null))
+        {
+            return false;
+        }
+
+        _step = step;
+        _prepared = !step.MakesPart ? null : new Part(step.Attempt, Entry.Index, LogTimeMs)
         {
             Version = version,
             DueMs = keys.Select(ExpiryThere).Where(dueMs => dueMs > LogTimeMs).DefaultIfEmpty(long.MaxValue).Min(),
             IsPin = step.Kind == StepKind.Pin,
             IsOfRedis = step.Share.Kind == CommandKind.RedisBatch,
-            Keys = keys,
-            Changes = _prepared,
-        });
-        _prepared = [];
+            Keys = [.. keys.Skip(1).Select(static key => key.ToArray())],
+        };
+        return true;
     }
 
     // Null if it has requested records from the disk. It then begins again, and finds some of its parts gone.

@@ -14,8 +14,8 @@ public sealed class PieceTests : RedisTest
     public async Task Each_slot_gets_one_piece_and_then_what_has_not_run()
     {
         Answer(static _ => null, most: 2);
-        var replies = await AskAsync(await StartAsync(), "INCR a", "HLEN b", "STRLEN {a}1", "DECR a", "EXISTS a b");
-        Assert.Equal(":1 :1 :1 :1 :2", replies);
+        var replies = await AskAsync(await StartAsync(), "INCR a", "HLEN b", "STRLEN {a}1", "DECR a", "EXISTS a", "EXISTS b");
+        Assert.Equal(":1 :1 :1 :1 :1 :1", replies);
         Assert.Equal(["incr strlen decr exists", "hlen exists", "decr exists"], _pieces);
     }
 

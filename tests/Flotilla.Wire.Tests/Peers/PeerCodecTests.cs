@@ -251,7 +251,7 @@ public sealed class PeerCodecTests
         {
             Requests =
             {
-                new Proto.CallRequest { Shard = 1, TimeoutMs = 1, Command = new() { Kind = 16, Key = ByteString.CopyFromUtf8("k") } },
+                new Proto.CallRequest { Shard = 1, TimeoutMs = 1, Command = new() { Kind = 17, Key = ByteString.CopyFromUtf8("k") } },
             },
         },
         ["a check that is in no atomic batch"] = Write(new() { Kind = 11, Key = ByteString.CopyFromUtf8("k") }),

@@ -121,6 +121,14 @@ export interface Replica {
     writes: number;
     /** The shard's Redis databases with records: the numbered ones and the largest others. */
     databases: { name: string; keys: number; bytes: number }[];
+    /** Transactions of several shards. A replica counts while it leads. */
+    transactions: {
+        committed: number;
+        conflicts: number;
+        open: number;
+        oldestMs: number | null;
+        waitsFor: number | null;
+    } | null;
 }
 
 /** One second of the whole cluster. */

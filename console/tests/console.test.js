@@ -49,6 +49,13 @@ const show = (view, on = page) => showOn(view, on);
 const value = () => page.getByRole("textbox", { name: "Value", exact: true });
 const row = (name, on = page) => on.locator("tr", { has: on.getByRole("rowheader", { name, exact: true }) });
 
+test("The view of the shards counts transactions", async () => {
+    await call("POST", "/batch", { atomic: true, commands: [..."abcdefgh"].map(key => ({ op: "delete", key })) });
+    await show("shards");
+    const table = page.getByRole("region", { name: "Table of transactions" });
+    await table.getByRole("cell", { name: "1", exact: true }).waitFor();
+});
+
 test("Each view shows what the cluster does now", async () => {
     await call("PUT", "/kv/hello", { value: "world" });
     await show("overview");

@@ -12,7 +12,12 @@ public interface IBackups
     /// Returns the state of a shard from this node's replica, which may be a leader or a follower. The state contains every write
     /// that was acknowledged before the call. Later writes continue meanwhile. Expected failures are results, not exceptions.
     /// </summary>
-    ValueTask<BackupAnswer> TakeAsync(ShardId shard);
+    /// <param name="shard">The shard.</param>
+    /// <param name="awaitsTransactions">If false, the state may lack the writes of transactions that are still open here.</param>
+    ValueTask<BackupAnswer> TakeAsync(ShardId shard, bool awaitsTransactions);
+
+    /// <summary>Returns the state of a shard in a view of <see cref="IBackupViews"/>; NotFound if this node does not keep it.</summary>
+    BackupAnswer Open(ShardId shard, ulong view);
 }
 
 /// <summary>A shard's state, or the reason why there is none.</summary>

@@ -298,6 +298,9 @@ public sealed record ReplicaView(
     /// <summary>Those of its records that belong to Redis databases.</summary>
     public long DatabaseKeys { get; init; }
 
+    /// <summary>Its transactions of several shards; null if it has seen none.</summary>
+    public TransactionsView? Transactions { get; init; }
+
     /// <summary>See <see cref="Replica.Databases"/>.</summary>
     public IReadOnlyList<DatabaseSize> Databases { get; init; } = [];
 

@@ -1,4 +1,5 @@
 using Flotilla.Node.Cluster;
+using Flotilla.Node.Gateways.Backups;
 using Flotilla.Node.Network;
 using Flotilla.Raft;
 using Flotilla.Raft.Identity;
@@ -28,7 +29,12 @@ public sealed partial class NodeShell : IPeerEvents
 
     void IPeerEvents.OnRequest(PeerSession session, in CallRequest request)
     {
-        if (request.Change is { } change)
+        if (request.Change is { Kind: >= ChangeKind.ViewCheck and <= ChangeKind.ViewDrop } step)
+        {
+            var asked = request;
+            _ = Machine.Current.Pool.Run(() => ViewPeers.ServeAsync(_keptViews, session, asked, step));
+        }
+        else if (request.Change is { } change)
         {
             var asked = request;
             _ = Machine.Current.Pool.Run(() => _operations.Changes.ServeAsync(session, asked, change)); // It may wait for a lock or a file.

@@ -4,6 +4,7 @@ using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Earlier;
 using Flotilla.Node.Gateways;
+using Flotilla.Node.Gateways.Backups;
 using Flotilla.Node.Gateways.Transactions;
 using Flotilla.Node.Gateways.Watching;
 using Flotilla.Node.Network;
@@ -54,6 +55,7 @@ public sealed partial class NodeShell : IAsyncDisposable
     private readonly LocalReplicas _replicas;
     private readonly Gateway _gateway;
     private readonly RequestServer _requests;
+    private readonly KeptViews _keptViews;
     private readonly NodeOperations _operations;
     private readonly TaskCompletionSource<Exception> _failed = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private int _ended;
@@ -106,11 +108,15 @@ public sealed partial class NodeShell : IAsyncDisposable
         var watches = new WatchServer();
         _gateway = new Gateway(_cluster, _transport, views, options.RequestTimeout, _log);
         _requests = new RequestServer(_cluster, _transport, watches);
-        Backups = new BackupServer(_cluster, _replicas.Records.Writer, options.RequestTimeout);
+        var viewPeers = new ViewPeers(_cluster, _transport);
+        _keptViews = new KeptViews(_cluster, _replicas.Records.Writer, viewPeers);
+        BackupViews = new ViewCoordinator(_cluster, viewPeers, _keptViews, options.RequestTimeout);
+        Backups = new BackupServer(_cluster, _replicas.Records.Writer, _keptViews, options.RequestTimeout);
         Watches = new Watches(_cluster, new WatchSources(_cluster, _transport, watches), options.MaxWatches, options.RequestTimeout, _log);
 
         _operations = new NodeOperations(options, state, _transport, _cluster, _gossip, _replicas, views, _gateway, _log);
         _operations.Add(new TransactionSweeper(_replicas, _gossip, _gateway.Coordinator.Settler));
+        _operations.Add(_keptViews);
         if ((options.Resp ?? options.RespCluster) is not null)
         {
             _operations.Add(new PeriodicCheck("the search for shards that are down", () =>
@@ -135,6 +141,9 @@ public sealed partial class NodeShell : IAsyncDisposable
 
     /// <summary>Backs up shards.</summary>
     public IBackups Backups { get; }
+
+    /// <summary>Makes views for backups.</summary>
+    public IBackupViews BackupViews { get; }
 
     /// <summary>Watches records.</summary>
     public IWatches Watches { get; }
@@ -269,6 +278,7 @@ public sealed partial class NodeShell : IAsyncDisposable
 
     private async Task EndStreamsAsync()
     {
+        _keptViews.DropAll();
         await _replicas.DisposeAsync();
         await _gossip.DisposeAsync();
         await _saver.DisposeAsync();

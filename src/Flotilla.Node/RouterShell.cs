@@ -5,6 +5,7 @@ using Flotilla.Contracts.Http;
 using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Gateways;
+using Flotilla.Node.Gateways.Backups;
 using Flotilla.Node.Gateways.Watching;
 using Flotilla.Node.Network;
 using Flotilla.Node.Operations.Changes;
@@ -78,6 +79,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
             _cluster, new WatchSources(_cluster, _transport, here: null), options.MaxWatches, options.RequestTimeout, _log);
         var changes = new ClusterChanges(_cluster, _transport, _views, here: null);
         Changes = changes;
+        BackupViews = new ViewCoordinator(_cluster, new ViewPeers(_cluster, _transport), here: null, options.RequestTimeout);
         _access = new ClusterAccess(_cluster, changes);
         Obstacles.Add(() => SecurityWarnings.Of($"router {_self}", options.Credentials, options.Gate, _access));
         _meters = new NodeMeters(
@@ -104,6 +106,9 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
 
     /// <summary>Carries out the commands of operators.</summary>
     public IClusterChanges Changes { get; }
+
+    /// <summary>Makes views for backups.</summary>
+    public IBackupViews BackupViews { get; }
 
     /// <summary>The users of the cluster and their rights.</summary>
     public IAccess Access => _access;

@@ -202,6 +202,7 @@ public sealed partial class NodeHost
             Broadcast = shell.Broadcast,
             Probes = shell.Probes,
             Changes = shell.Changes,
+            BackupViews = shell.BackupViews,
             Backups = shell.Backups,
             Users = new UserChanges(shell.Access),
             Reports = shell.Reports,

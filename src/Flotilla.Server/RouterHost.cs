@@ -74,6 +74,7 @@ public sealed class RouterHost : IAsyncDisposable
         var served = new Served(shell.Gateway, gate, shell.Watches, loggers)
         {
             Changes = shell.Changes,
+            BackupViews = shell.BackupViews,
             Users = new UserChanges(shell.Access),
             Reports = shell.Reports,
         };

@@ -149,6 +149,11 @@ public sealed partial class Replica
                 continue; // The step would have no effect now. It is requested again.
             }
 
+            if (step is ShardLogEntry.Freeze && clock.Now < _locks.HeldUntil)
+            {
+                continue; // It would spoil the view of a backup, and is requested again.
+            }
+
             if (step is ShardLogEntry.Begin or ShardLogEntry.Freeze && Raft.ReplicasDiffer)
             {
                 continue; // The move would keep the leader's data, and delete those of the other side.

@@ -15,6 +15,9 @@ public sealed partial class Replica
     /// <summary>The shard's parts and decisions, as applied here. Only for the replica's thread.</summary>
     public TransactionTable Transactions => _machine.Transactions;
 
+    /// <summary>The steps that this replica has refused for a locked key, as the leader.</summary>
+    public long Conflicts => _locks.Conflicts;
+
     /// <summary>
     /// The parts and decisions that have outlived their patience. Call it regularly: their age counts from the first call that has seen
     /// them, so no wall clock matters. In sync and chain nobody hears of a decision before all members in sync hold it.

@@ -94,6 +94,7 @@ public sealed partial class StateMachine
         if (step.Parts.Count > 0)
         {
             Transactions.Add(new Decision(step.Attempt, Entry.Index, result.Code == ResultCode.Ok ? step.Parts : []));
+            Transactions.Commits += result.Code == ResultCode.Ok ? 1 : 0;
         }
 
         return result.Code == ResultCode.Ok ? result with { Version = step.Attempt.Mark } : result;

@@ -5,6 +5,7 @@ import { byName, bytes, compact, plural } from "../format";
 import { Choice, Explain } from "../parts";
 import { ShardPanel } from "../shard-panel";
 import { lagOf, useKnown } from "../store";
+import { Transactions } from "../transactions";
 
 const measures = {
     role: ["Role", r => letters[r.role]],
@@ -106,6 +107,7 @@ export function ShardsView(props: { rest: string }) {
                 <span class="replica candidate">C</span> candidate, asking for votes <span class="replica gone">?</span>{" "}
                 does not answer. {plural(shown.length, "shard")} shown.
             </p>
+            <Transactions replicas={shown.map(shard => byShard.get(shard.shard) ?? [])} />
             <Databases replicas={shown.map(shard => byShard.get(shard.shard) ?? [])} />
         </>
     );

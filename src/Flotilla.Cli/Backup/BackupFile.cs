@@ -92,6 +92,14 @@ internal sealed class BackupFile : IDisposable
         _file.Position = length;
     }
 
+    /// <summary>Removes all shards.</summary>
+    public void Clear()
+    {
+        (_shardFrom, HasCollections) = ((_head.EncodeStart().Length, _head.ChecksumBehind(), default), false);
+        _shards.Clear();
+        Drop();
+    }
+
     /// <summary>Ends the file, syncs it and gives it its final name.</summary>
     public void Complete()
     {

@@ -1,6 +1,7 @@
 using System.Globalization;
 using Flotilla.Contracts;
 using Flotilla.Data;
+using Flotilla.Raft.Membership;
 using Flotilla.Shards.ExactlyOnce;
 using Flotilla.Shards.Image;
 using Flotilla.Topology;
@@ -205,6 +206,9 @@ internal sealed class ShardBlocks(TimeProvider time, ImageRecordHandler? record,
 
     /// <summary>See <see cref="Owned"/>.</summary>
     public SlotSet Frozen => _image.FrozenSlots;
+
+    /// <summary>The format level of the shard; see <see cref="Owned"/>.</summary>
+    public int Level => ConfigurationCodec.Decode(_image.Configuration.Span)?.Level ?? FormatLevel.First;
 
     /// <summary>The users in the shard's log; see <see cref="Owned"/>.</summary>
     public AccessPages Users => _image.Access;

@@ -1,3 +1,4 @@
+using System.Net;
 using System.Text.Json;
 using Flotilla.Cli.Flags;
 using Flotilla.Client;
@@ -25,7 +26,13 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
     public long Records => Volatile.Read(ref _records);
 
     /// <summary>Which image counts for each slot, among the images received so far.</summary>
-    public SlotCover Cover { get; } = new();
+    public SlotCover Cover { get; private set; } = new();
+
+    /// <summary>The highest format level among them.</summary>
+    public int Level { get; private set; }
+
+    /// <summary>The node that was asked last has answered that it does not keep the view.</summary>
+    public bool IsViewGone { get; private set; }
 
     /// <summary>When data last arrived, in milliseconds of the client's clock.</summary>
     public long LastNews { get; private set; } = options.TimeProvider.MonotonicMs();
@@ -34,8 +41,11 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
     /// Fetches a shard from one node. Returns null if the whole shard is in the file. Otherwise returns the reason, and the file
     /// holds nothing of it. Throws if the file can't be written.
     /// </summary>
-    public async Task<string?> TryFetchAsync(string node, HostPort http, BackupShard shard, BackupFile into, CancellationToken cancel)
+    public async Task<string?> TryFetchAsync(
+        string node, HostPort http, BackupShard shard, string? view, BackupFile into, CancellationToken cancel)
     {
+        IsViewGone = false;
+        var path = $"/backup?shard={shard.Shard}{(view is null ? "" : $"&view={view}")}";
         var ways = options.Endpoints.Prepend(http).Distinct().ToList();
         if (_unreached.IsSupersetOf(ways))
         {
@@ -45,15 +55,22 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
         string? reason = null;
         foreach (var way in ways.Where(way => !_unreached.Contains(way)).ToList())
         {
-            var by = way == http ? "" : $"&node={Uri.EscapeDataString(node)}";
-            (reason, var isSilent) = await TryFetchAsync(way, $"/backup?shard={shard.Shard}{by}", shard, into, cancel);
-            if (reason is null || isSilent)
+            var by = way == http && view is null ? "" : $"&node={Uri.EscapeDataString(node)}";
+            (reason, var isSilent) = await TryFetchAsync(way, path + by, shard, into, cancel);
+            if (reason is null || isSilent || IsViewGone)
             {
                 break; // A silent node answers no more if others ask it. Another node may have the shard.
             }
         }
 
         return reason;
+    }
+
+    /// <summary>Forgets the images received so far.</summary>
+    public void Clear()
+    {
+        Cover = new();
+        Volatile.Write(ref _records, 0);
     }
 
     /// <inheritdoc/>
@@ -74,6 +91,7 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
             using var answer = await OfTheNode(asked, cancel);
             if (!answer.IsSuccessStatusCode)
             {
+                IsViewGone = answer.StatusCode == HttpStatusCode.NotFound;
                 return (await OfTheNode(RefusalAsync(answer, silence.Token), cancel), false);
             }
 
@@ -101,6 +119,7 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
                 {
                     into.End(new BackupShardEnd(blocks.Blocks, blocks.Records));
                     Cover.End(blocks.Owned, blocks.Frozen);
+                    Level = Math.Max(Level, blocks.Level);
                     isWhole = true;
                     return (null, false);
                 }
@@ -167,7 +186,8 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
         public bool IsUnreached { get; init; }
     }
 
-    private static async Task<string> RefusalAsync(HttpResponseMessage answer, CancellationToken cancel)
+    /// <summary>An error of a node in words.</summary>
+    internal static async Task<string> RefusalAsync(HttpResponseMessage answer, CancellationToken cancel)
     {
         var body = await answer.Content.ReadAsByteArrayAsync(cancel);
         try

@@ -6,9 +6,7 @@ using Flotilla.Cli.Load;
 using Flotilla.Cli.Output;
 using Flotilla.Cli.Status;
 using Flotilla.Client;
-using Flotilla.Contracts;
-using Flotilla.Contracts.Http;
-using Flotilla.Topology;
+using Flotilla.Raft.Membership;
 using Flotilla.Wire.Backups;
 
 namespace Flotilla.Cli.Commands;
@@ -16,15 +14,13 @@ namespace Flotilla.Cli.Commands;
 /// <summary><c>flotilla backup</c>.</summary>
 internal sealed class BackupCommand : CliCommand
 {
-    /// <summary>How often shards are read again at most, while slots keep moving.</summary>
-    private const int MaxRounds = 8;
-
-    private static readonly TimeSpan RetryPause = TimeSpan.FromMilliseconds(200);
-
     private static readonly Toggle Verify = new("--verify", "Check that FILE is complete, and show what it contains");
 
     private static readonly Flag<string> Node = new(
         "--node", "NAME", "Read the shards of this node only from it; exports its side if replicas differ", Readers.NodeName);
+
+    private static readonly Toggle IgnoreTransactions = new(
+        "--ignore-transactions", "Do not wait for transactions that are stuck; the file may then hold half of any transaction");
 
     private readonly Argument<string> _file = new("FILE") { Description = "The backup file; replaced only when the new one is complete" };
 
@@ -32,12 +28,12 @@ internal sealed class BackupCommand : CliCommand
         : base(
             "backup",
             "Writes all records of a cluster into one file while clients read and write. "
-                + "The file has every write that was acknowledged before the backup began.",
+                + "The file has every write that was acknowledged before the backup began, and never half a transaction.",
             "flotilla backup monday.flotilla", "with progress on a terminal",
             "flotilla backup --verify monday.flotilla", "checks the file; needs no cluster")
     {
         Add(_file);
-        Use(Verify, Node);
+        Use(Verify, Node, IgnoreTransactions);
         Use(CommonFlags.Client);
     }
 
@@ -55,9 +51,9 @@ internal sealed class BackupCommand : CliCommand
         var node = invocation.TryGet(Node, out var named) ? named : null;
         if (invocation.Get(Verify))
         {
-            if (node is not null)
+            if (node is not null || invocation.Get(IgnoreTransactions))
             {
-                throw new UsageException("--verify reads only the file: leave out --node");
+                throw new UsageException($"--verify reads only the file: leave out {(node is null ? "--ignore-transactions" : "--node")}");
             }
 
             using var reader = BackupReader.Open(file, shell.Time);
@@ -114,7 +110,7 @@ internal sealed class BackupCommand : CliCommand
         using var source = new ShardSource(client.Options);
         using var backup = BackupFile.Create(file, new BackupHead(clusterId, begun.ToUnixTimeMilliseconds(), shards.Count));
         var progress = new ProgressLine(shell, Math.Max(1, cluster.Shards.Sum(s => s.Keys)), 0);
-        var fetching = FetchAsync(invocation, client, source, backup, clusterId, shards, node);
+        var fetching = FetchAsync(cluster.FormatLevel >= FormatLevel.Transactions, invocation.Get(IgnoreTransactions));
         await progress.FollowAsync(fetching, () => (source.Records, source.Records));
         if (await fetching is { } reason)
         {
@@ -130,6 +126,24 @@ internal sealed class BackupCommand : CliCommand
         return await ReportAsync(
             invocation, summary,
             string.Create(CultureInfo.InvariantCulture, $"backed up in {shell.Time.GetElapsedTime(started).TotalSeconds:0.0} s:"));
+
+        async Task<string?> FetchAsync(bool hasTransactions, bool ignoresThem)
+        {
+            if (!hasTransactions || ignoresThem)
+            {
+                var separate = new SeparateFetcher(client, source, backup, node, hasTransactions ? "none" : null);
+                var failure = await separate.FetchAsync(clusterId, shards, shell.Stop);
+
+                // If the upgrade was finished meanwhile, transactions may have begun.
+                if (failure is not null || ignoresThem || source.Level < FormatLevel.Transactions)
+                {
+                    return failure;
+                }
+            }
+
+            using var fetcher = new ViewFetcher(client, source, backup, node);
+            return await fetcher.FetchAsync(clusterId, shell.Stop);
+        }
     }
 
     /// <summary>Checks the whole backup and shows progress. Reports a damaged backup and returns null.</summary>
@@ -166,104 +180,5 @@ internal sealed class BackupCommand : CliCommand
             $"{what} {summary.Records:N0} records of {summary.Shards} shards, {summary.Bytes:N0} bytes, "
                 + $"begun {summary.BegunAt}, cluster {summary.ClusterId}, content {summary.Content}"));
         return ExitCode.Done;
-    }
-
-    /// <summary>
-    /// Fetches every shard from any node that can provide it. Shards are read one after the other, so a slot that moves meanwhile
-    /// may be missing from all images. Then its present owner is read again. Returns null, or the reason for a failure.
-    /// </summary>
-    private static async Task<string?> FetchAsync(
-        Invocation invocation, FlotillaClient client, ShardSource source, BackupFile backup, ulong clusterId, IReadOnlyList<int> shards,
-        string? only)
-    {
-        var (stop, time) = (invocation.Shell.Stop, invocation.Shell.Time);
-        var patience = invocation.Get(CommonFlags.Timeout);
-        var most = MaxRounds * shards.Count;
-        var lastNew = time.MonotonicMs();
-        while (true)
-        {
-            foreach (var shard in shards)
-            {
-                if (await FetchAsync(client, source, backup, new BackupShard(clusterId, shard), only, patience, stop) is { } reason)
-                {
-                    return reason;
-                }
-
-                lastNew = time.MonotonicMs();
-            }
-
-            var missing = source.Cover.Missing;
-            if (missing.IsEmpty)
-            {
-                return null;
-            }
-
-            if (source.Cover.Images >= most || time.MonotonicMs() - lastNew > patience.TotalMilliseconds)
-            {
-                return $"{missing.Count} slots kept moving while the shards were read: try again when flotilla status shows no moves";
-            }
-
-            // The slot moved away before its shard was read, or it was frozen. Another shard owns it now, or will in a moment.
-            await Task.Delay(RetryPause, time, stop);
-            var status = await client.StatusAsync(stop);
-            shards = status.Document is { } document
-                ? [.. document.Shards.Where(s => s.Ranges.Any(range => Overlaps(missing, range))).Select(static s => s.Id).Order()]
-                : [];
-        }
-    }
-
-    private static bool Overlaps(SlotSet slots, int[] range) =>
-        SlotSet.Of(Enumerable.Range(range[0], range[1] - range[0] + 1).Select(static i => new Slot((ushort)i))).Overlaps(slots);
-
-    /// <summary>Fetches one shard. Also returns null if the shard is gone, because then other shards have its slots.</summary>
-    private static async Task<string?> FetchAsync(
-        FlotillaClient client, ShardSource source, BackupFile backup, BackupShard shard, string? only, TimeSpan patience,
-        CancellationToken stop)
-    {
-        var time = client.Options.TimeProvider;
-        for (var begun = time.MonotonicMs(); ;)
-        {
-            var reason = "no node is known that has it";
-            var status = await client.StatusAsync(stop);
-            if (status.Document is { Shards.Count: > 0 } known && known.Shards.All(s => s.Id != shard.Shard))
-            {
-                return null;
-            }
-
-            foreach (var node in status.Document is { } document ? Candidates(document, shard.Shard, only) : [])
-            {
-                reason = await source.TryFetchAsync(node.Id, node.Http, shard, backup, stop);
-                if (reason is null)
-                {
-                    return null;
-                }
-
-                reason = $"node {node.Id}: {reason}";
-            }
-
-            if (time.MonotonicMs() - Math.Max(begun, source.LastNews) > patience.TotalMilliseconds)
-            {
-                return $"shard {shard.Shard} could not be read: {status.Error?.Message ?? reason}";
-            }
-
-            await Task.Delay(RetryPause, time, stop);
-        }
-    }
-
-    /// <summary>
-    /// The voters of a shard, the leader first: it has the newest state and need not ask for a read index. If <paramref name="only"/> is
-    /// one of them, no other.
-    /// </summary>
-    private static IEnumerable<(string Id, HostPort Http)> Candidates(StatusDocument status, int shard, string? only)
-    {
-        var known = status.Shards.FirstOrDefault(s => s.Id == shard);
-        var voters = known?.Voters ?? [];
-        voters = only is not null && voters.Contains(only, StringComparer.Ordinal) ? [only] : voters;
-        return status.Nodes
-            .Where(n => voters.Contains(n.Id, StringComparer.Ordinal))
-            .OrderByDescending(n => string.Equals(n.Id, known?.Leader, StringComparison.Ordinal)).ThenByDescending(n => n.Alive)
-            .Select(n => (n.Id, Parsed: HostPort.TryParse(n.Http, out var http, out _) ? http : (HostPort?)null))
-            .Where(n => n.Parsed is not null)
-            .Select(n => (n.Id, n.Parsed!.Value));
     }
 }

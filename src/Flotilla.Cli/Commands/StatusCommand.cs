@@ -55,6 +55,12 @@ internal sealed class StatusCommand : CliCommand
             Databases(overview).Write(shell);
         }
 
+        if (overview.Shards.Any(static s => s.Transactions is not null))
+        {
+            shell.Out.WriteLine();
+            Transactions(overview).Write(shell);
+        }
+
         if (overview.Shards.Any(static s => s.Moves.Count > 0))
         {
             shell.Out.WriteLine();
@@ -160,6 +166,23 @@ internal sealed class StatusCommand : CliCommand
         foreach (var (shard, database) in rows.OrderByDescending(static row => row.Database.Bytes))
         {
             grid.Add(database.Name, Text(shard), Text(database.Keys), Size(database.Bytes));
+        }
+
+        return grid;
+    }
+
+    private static Grid Transactions(ClusterOverview overview)
+    {
+        var grid = new Grid("transactions of several shards", "shard", "committed", "conflicts", "open", "oldest", "waits for");
+        foreach (var shard in overview.Shards)
+        {
+            if (shard.Transactions is var (committed, conflicts, open, oldestMs, waitsFor))
+            {
+                grid.Add(
+                    Text(shard.Id), Text(committed), Text(conflicts), Text(open),
+                    oldestMs is null ? "-" : string.Create(CultureInfo.InvariantCulture, $"{oldestMs / 1000.0:0.0}s"),
+                    waitsFor is null ? "-" : $"shard {waitsFor}");
+            }
         }
 
         return grid;

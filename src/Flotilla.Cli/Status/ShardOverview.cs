@@ -39,6 +39,9 @@ internal sealed record ShardOverview(
     /// <summary>Its Redis databases; null for none.</summary>
     public IReadOnlyList<DatabaseDocument>? Databases { get; init; }
 
+    /// <summary>Its transactions of several shards; null if it has seen none.</summary>
+    public TransactionsDocument? Transactions { get; init; }
+
     /// <summary>Combines what the asked node reports about a shard with what its replicas report.</summary>
     public static ShardOverview Of(ShardDocument shard, IReadOnlyList<(string Node, ReplicaDocument Replica)> replicas)
     {
@@ -53,6 +56,7 @@ internal sealed record ShardOverview(
             .ThenByDescending(KeysOf)
             .FirstOrDefault();
         var epoch = (leading.Replica ?? best)?.Epoch;
+        var counts = replicas.Select(static r => r.Replica.Transactions).OfType<TransactionsDocument>().ToList();
         return new ShardOverview(
             shard.Id, shard.State, shard.Mode, shard.Open,
             epoch is { Phase: not "open" } ? epoch.Phase : null,
@@ -65,6 +69,11 @@ internal sealed record ShardOverview(
             [.. replicas.Select(r => ReplicaOverview.Of(r.Node, r.Replica, commit))], shard.Moves ?? [])
         {
             Databases = best?.Databases,
+            Transactions = counts.Count == 0 ? null : ((leading.Replica ?? best)?.Transactions ?? new(0, 0, 0)) with
+            {
+                Committed = counts.Sum(static count => count.Committed),
+                Conflicts = counts.Sum(static count => count.Conflicts),
+            },
         };
     }
 

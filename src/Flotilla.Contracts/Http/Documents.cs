@@ -220,7 +220,18 @@ public sealed record ReplicaDocument(
 {
     /// <summary>The shard's Redis databases with records: the numbered ones and the largest others, up to 64. Absent for none.</summary>
     public IReadOnlyList<DatabaseDocument>? Databases { get; init; }
+
+    /// <summary>Its transactions of several shards. Absent if it has seen none.</summary>
+    public TransactionsDocument? Transactions { get; init; }
 }
+
+/// <summary>The transactions of several shards at one shard (docs/operate/monitor.md).</summary>
+/// <param name="Committed">Those that it has decided to commit, while this process led it.</param>
+/// <param name="Conflicts">Attempts that it has turned away in that time.</param>
+/// <param name="Open">Those that have keys locked here.</param>
+/// <param name="OldestMs">The age of the oldest open one; absent for none.</param>
+/// <param name="WaitsFor">The shard that decides that one.</param>
+public sealed record TransactionsDocument(long Committed, long Conflicts, int Open, long? OldestMs = null, int? WaitsFor = null);
 
 /// <summary>A Redis database. <paramref name="Bytes"/> is the size of its keys and values.</summary>
 public sealed record DatabaseDocument(string Name, long Keys, long Bytes);
@@ -316,4 +327,5 @@ public sealed record ShardLifeDocument(int Shard, string State, string? Node, st
 [JsonSerializable(typeof(RingRequest))]
 [JsonSerializable(typeof(ChangeDocument))]
 [JsonSerializable(typeof(ShardLifeDocument))]
+[JsonSerializable(typeof(BackupViewDocument))]
 public sealed partial class DocumentsJson : JsonSerializerContext;

@@ -80,6 +80,7 @@ internal sealed class NodeOperations : IAsyncDisposable
                 .Select(static text => new StatusProblem(StatusProblem.Warning, text)),
             .. SecurityWarnings.Of($"node {options.NodeId}", options.Credentials, options.Gate, access),
             .. diverged.Problems,
+            .. TransactionsView.Problems(replicas.Host.Replicas.Select(static replica => replica.View)),
             .. OtherDirectories.Warnings(replicas.Host.Replicas, transport.Links),
         ]);
     }

@@ -30,7 +30,7 @@ internal sealed record RingPart(int Shard, IReadOnlyList<int> Ranges, IReadOnlyL
 
 internal sealed record ReplicaPart(
     int Shard, string Node, string Role, ulong Term, ulong Commit, ulong Applied, ulong LastLog, ulong Snapshot, long Keys,
-    long Bytes, long Reads, long Writes, IReadOnlyList<DatabaseDocument> Databases);
+    long Bytes, long Reads, long Writes, IReadOnlyList<DatabaseDocument> Databases, TransactionsDocument? Transactions = null);
 
 internal sealed record NumbersSection(long Time, SamplePart Total, IReadOnlyDictionary<string, SamplePart> Nodes);
 

@@ -95,7 +95,7 @@ internal static class ConsoleSections
                 replica.Shard.Value, process.Name.ToString(), ClusterDocuments.RoleName(replica.Role, replica.IsRemoved),
                 replica.Term.Value, replica.Commit.Value, replica.Applied.Value,
                 replica.LastLog.Value, replica.Snapshot.Value, replica.Keys, replica.Bytes, replica.Reads, replica.Writes,
-                ClusterDocuments.Databases(replica.Databases))))
+                ClusterDocuments.Databases(replica.Databases), replica.Transactions)))
             .OrderBy(static replica => replica.Shard).ThenBy(static replica => replica.Node, StringComparer.Ordinal)];
 
     /// <summary>The last second of each node, and of the cluster.</summary>

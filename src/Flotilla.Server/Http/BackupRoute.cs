@@ -31,7 +31,8 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
     /// <summary>Answers a request.</summary>
     public Task Stream(HttpExchange exchange, RequestTarget target)
     {
-        if (!QueryParameters.TryParse(target.Query, Parameters.Shard | Parameters.Node, strict: true, out var query, out var problem))
+        const Parameters Known = Parameters.Shard | Parameters.Node | Parameters.View;
+        if (!QueryParameters.TryParse(target.Query, Known, strict: true, out var query, out var problem))
         {
             return exchange.Fail(Problems.BadRequest, problem);
         }
@@ -41,13 +42,19 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
             return exchange.Fail(Problems.BadRequest, "\"shard\" must be the number of a shard: /config lists them.");
         }
 
+        var view = query.Has(Parameters.View) ? query.View.ToString() : null;
+        if (view is not (null or "none") && BackupViewRoute.Parse(view) is null)
+        {
+            return exchange.Fail(Problems.BadRequest, BackupViewRoute.BadName);
+        }
+
         exchange.Act = $"shard {number}";
-        if (_relay.Passes(exchange, query.Node, $"/backup?shard={number}", out var answered))
+        if (_relay.Passes(exchange, query.Node, $"/backup?shard={number}{(view is null ? "" : $"&view={view}")}", out var answered))
         {
             return answered;
         }
 
-        return backups is null ? Elsewhere(exchange, new ShardId(number)) : Stream(exchange, backups, new ShardId(number));
+        return backups is null ? Elsewhere(exchange, new ShardId(number)) : Stream(exchange, backups, new ShardId(number), view);
     }
 
     /// <summary>A router has no replicas, but it can name a node that has one.</summary>
@@ -68,7 +75,7 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
                 new LeaderHint(known.Leader.Value, leader?.Http)));
     }
 
-    private async Task Stream(HttpExchange exchange, IBackups from, ShardId shard)
+    private async Task Stream(HttpExchange exchange, IBackups from, ShardId shard, string? view)
     {
         if (Interlocked.Increment(ref _underWay) > MaxAtOnce)
         {
@@ -80,8 +87,10 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
 
         try
         {
-            var answer = await from.TakeAsync(shard);
-            using var view = answer.View;
+            var answer = BackupViewRoute.Parse(view) is { } id
+                ? from.Open(shard, id)
+                : await from.TakeAsync(shard, awaitsTransactions: view is null);
+            using var disk = answer.View;
             if (answer.Image is null)
             {
                 var kind = Problems.Of(answer.Code);
@@ -90,6 +99,11 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
                     Problems.Document(
                         kind, answer.Detail, kind == Problems.NotLeader ? new LeaderHint(answer.Leader.Value, answer.LeaderHttp) : null));
                 return;
+            }
+
+            if (view is null && gateway.View.Local.Any(replica => replica.Shard == shard && replica.Transactions is not null))
+            {
+                LogWithoutView(logger, shard);
             }
 
             var output = await exchange.Begin(200, ContentType);
@@ -146,6 +160,12 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
         frames.Write(output, BackupFrameKind.ShardEnd, new BackupShardEnd(count, image.Records.Count).Encode());
         await output.FlushAsync();
     }
+
+    [LoggerMessage(
+        1043, LogLevel.Warning,
+        "Shard {Shard} takes part in transactions, and is backed up without a view, as by flotilla backup before 1.8.0. "
+        + "That backup may hold half a transaction: use the command of this release.")]
+    private static partial void LogWithoutView(ILogger logger, ShardId shard);
 
     [LoggerMessage(
         1013, LogLevel.Error,

@@ -131,6 +131,7 @@ internal static class ClusterDocuments
         replica.Bytes,
         replica.Epoch is { } epoch ? Epoch(epoch) : null)
     {
+        Transactions = replica.Transactions?.Now,
         Databases = replica.Databases.Count > 0 ? Databases(replica.Databases) : null,
     };
 

@@ -60,6 +60,9 @@ internal enum Parameters
 
     /// <summary><c>keepExpiry</c>: a put keeps the record's expiry.</summary>
     KeepExpiry = 131072,
+
+    /// <summary><c>view</c>: the view that a backup reads.</summary>
+    View = 262144,
 }
 
 /// <summary>The parameters of one request, split but not decoded.</summary>
@@ -120,6 +123,9 @@ internal ref struct QueryParameters
 
     /// <summary>Raw <c>keepExpiry</c>.</summary>
     public ReadOnlySpan<char> KeepExpiry { get; private set; }
+
+    /// <summary>Raw <c>view</c>.</summary>
+    public ReadOnlySpan<char> View { get; private set; }
 
     /// <summary>True if the parameter was given, even with an empty value.</summary>
     public readonly bool Has(Parameters parameter) => (_present & parameter) != Parameters.None;
@@ -190,6 +196,7 @@ internal ref struct QueryParameters
         "values" => Parameters.Values,
         "heartbeatSeconds" => Parameters.HeartbeatSeconds,
         "keepExpiry" => Parameters.KeepExpiry,
+        "view" => Parameters.View,
         _ => Parameters.None,
     };
 
@@ -199,7 +206,7 @@ internal ref struct QueryParameters
         ReadOnlySpan<string> all =
         [
             "key", "val", "keyBase64", "prefix", "limit", "cursor", "consistency", "forward", "ttlSeconds", "verbose", "shard", "from",
-            "keys", "prepare", "node", "values", "heartbeatSeconds", "keepExpiry",
+            "keys", "prepare", "node", "values", "heartbeatSeconds", "keepExpiry", "view",
         ];
         foreach (var name in all)
         {
@@ -267,6 +274,9 @@ internal ref struct QueryParameters
                 break;
             case Parameters.HeartbeatSeconds:
                 HeartbeatSeconds = value;
+                break;
+            case Parameters.View:
+                View = value;
                 break;
             case Parameters.KeepExpiry:
                 KeepExpiry = value;

@@ -77,7 +77,7 @@ internal enum Route
     /// <summary>The OpenAPI document.</summary>
     OpenApi,
 
-    /// <summary>The state of one shard.</summary>
+    /// <summary>The states of shards.</summary>
     Backup,
 
     /// <summary>Watch.</summary>
@@ -209,7 +209,7 @@ internal static class Routes
         new(Route.Readyz, "/readyz", Read, RouteAccess.Open),
         new(Route.Metrics, "/metrics", Read, RouteAccess.User),
         new(Route.OpenApi, "/openapi/v1.json", Read, RouteAccess.Open),
-        new(Route.Backup, "/backup", Verbs.Get, RouteAccess.Operate),
+        new(Route.Backup, "/backup", Verbs.Get | Verbs.Post | Verbs.Delete, RouteAccess.Operate),
         new(Route.Watch, "/watch", Verbs.Get, RouteAccess.Records),
         new(Route.AddShard, "/addshard", Verbs.Get | Verbs.Post, RouteAccess.Operate),
         new(Route.RemoveShard, "/removeshard", Verbs.Get | Verbs.Post, RouteAccess.Operate),

@@ -85,8 +85,10 @@ internal sealed class ServedRoutes(
                 return _elements.Answer(exchange, target);
             case Route.Redis:
                 return _redis.Answer(exchange, target);
-            case Route.Backup:
+            case Route.Backup when exchange.Verb == Verbs.Get:
                 return _backup.Stream(exchange, target);
+            case Route.Backup when served.BackupViews is { } views:
+                return BackupViewRoute.Answer(exchange, target, views);
             case Route.Watch when served.Watches is not null:
                 return _watch.Stream(exchange, target);
             case Route.RaftJoin or Route.RaftLeave or Route.AddVoter or Route.RaftTransfer or Route.RaftSnapshot or Route.RaftRecover
@@ -97,7 +99,7 @@ internal sealed class ServedRoutes(
                 return _users.Answer(exchange, target);
             case Route.Page or Route.Console or Route.Report or Route.ScaleNote:
                 return _console.Answer(exchange, target);
-            case Route.Watch:
+            case Route.Watch or Route.Backup:
                 return exchange.Fail(
                     Problems.NotImplemented, $"{exchange.Method} {info.Template} is not in this build yet. Nothing was changed.");
             default:

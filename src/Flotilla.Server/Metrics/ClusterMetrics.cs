@@ -22,6 +22,7 @@ internal sealed class ClusterMetrics : IDisposable
         _meter = new Meter(new MeterOptions("Flotilla.Process") { Scope = scope });
         Process(version);
         Replicas();
+        Transactions();
         _meter.CreateObservableGauge("flotilla_node_alive", Nodes, null, "1 for a node that answers, as far as this process knows.");
         _meter.CreateObservableGauge(
             "flotilla_problems", Problems, null,
@@ -121,6 +122,27 @@ internal sealed class ClusterMetrics : IDisposable
             "flotilla_memory_budget_bytes", () => Memory(static memory => memory.Budget), "By",
             "Memory that the node's data may take; at 95 % of it the node takes no more records.");
         Gauge("flotilla_shard_bytes", "By", "Bytes of the keys and values that the replica holds.", r => r.Bytes);
+    }
+
+    private void Transactions()
+    {
+        _meter.CreateObservableCounter(
+            "flotilla_transactions_committed_total", () => OfEach(static t => t.Committed), "{transaction}",
+            "Transactions of several shards that the shard has decided to commit while this node led it.");
+        _meter.CreateObservableCounter(
+            "flotilla_transaction_conflicts_total", () => OfEach(static t => t.Conflicts), "{attempt}",
+            "Attempts of transactions that the shard has turned away while this node led it. Their gateways repeat them.");
+        _meter.CreateObservableGauge(
+            "flotilla_transactions_open", () => OfEach(static t => t.Open), null, "Transactions that have keys locked at the replica.");
+        _meter.CreateObservableGauge(
+            "flotilla_transaction_oldest_seconds", () => OfEach(static t => (t.OldestMs ?? 0) / 1000.0), "s",
+            "Age of the oldest transaction that has keys locked at the replica; 0 for none.");
+        _meter.CreateObservableGauge(
+            "flotilla_transaction_awaited_shard", () => OfEach(static t => t.WaitsFor ?? 0), null,
+            "The shard that decides the replica's oldest open transaction; 0 for none.");
+
+        IEnumerable<Measurement<double>> OfEach(Func<TransactionsDocument, double> value) =>
+            _gateway.View.Local.Select(r => new Measurement<double>(r.Transactions is { } seen ? value(seen.Now) : 0, Shard(r)));
     }
 
     private IEnumerable<Measurement<long>> Memory(Func<MemoryView, long> value) =>

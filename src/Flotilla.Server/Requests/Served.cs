@@ -37,6 +37,9 @@ public sealed class Served(IGateway gateway, Gate? gate = null, IWatches? watche
     /// <summary>Backs up the shards of this process; null for a router.</summary>
     public IBackups? Backups { get; init; }
 
+    /// <summary>Makes views for backups; null if the process can't.</summary>
+    public IBackupViews? BackupViews { get; init; }
+
     /// <summary>Changes users; null if the process can't.</summary>
     public UserChanges? Users { get; init; }
 

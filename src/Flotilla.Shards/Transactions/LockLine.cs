@@ -43,6 +43,15 @@ internal sealed class LockLine(ReplicaOptions options)
     /// <summary>When <see cref="Release"/> has work.</summary>
     public Instant NextDeadline => Count == 0 ? Instant.Never : _isStirred ? default : _earliestEnd;
 
+    /// <summary>Until then all new parts are refused, for a backup.</summary>
+    public Instant HeldUntil { get; set; }
+
+    /// <summary>A step that makes a part has passed, and has no answer yet.</summary>
+    public bool IsPreparing => _prepares.Count > 0;
+
+    /// <summary>Counts the steps that were refused for a locked key.</summary>
+    public long Conflicts { get; private set; }
+
     /// <summary>Refuses new parts in these slots for a while, so that they can be frozen.</summary>
     public void Drain(SlotSet slots, Instant until) => _draining = (_draining.Slots.Union(slots), until);
 
@@ -110,6 +119,7 @@ internal sealed class LockLine(ReplicaOptions options)
     {
         _lastRank.BornMs = Count == 0 ? clock.WallMs : Math.Max(_lastRank.BornMs, clock.WallMs);
         _draining.Slots = clock.Now < _draining.Until ? _draining.Slots : SlotSet.Empty;
+        HeldUntil = clock.Now < HeldUntil ? HeldUntil : default;
         if (Count == 0 || (leads && clock.Now < NextDeadline))
         {
             return [];
@@ -135,6 +145,7 @@ internal sealed class LockLine(ReplicaOptions options)
             {
                 var refusal = !leads ? CommandResult.Of(ResultCode.NotLeader) : dies ? Conflict.Of() : CommandResult.Of(ResultCode.Locked);
                 output.Replies.Add((waiter.Id, refusal));
+                Conflicts += leads && waiter.Step is not null && !IsDrained(waiter) ? 1 : 0;
             }
             else
             {
@@ -148,8 +159,8 @@ internal sealed class LockLine(ReplicaOptions options)
     }
 
     private bool IsDrained(Waiter waiter) =>
-        waiter.Step is { MakesPart: true } && !_draining.Slots.IsEmpty
-        && Array.Exists(waiter.Locks, key => _draining.Slots.Contains(Slot.Of(key.Span)));
+        waiter.Step is { MakesPart: true } && (HeldUntil != default
+            || (!_draining.Slots.IsEmpty && Array.Exists(waiter.Locks, key => _draining.Slots.Contains(Slot.Of(key.Span)))));
 
     private Obstacle ObstacleOf(Waiter waiter, TransactionTable table)
     {

@@ -43,7 +43,13 @@ public sealed class TransactionTable
     internal ulong Floor { get; private set; }
 
     /// <summary>Counts the parts that have ended, so that waiters know when to look again. Not part of the state.</summary>
-    internal long Ended { get; private set; }
+    public long Ended { get; private set; }
+
+    /// <summary>Counts the commits of attempts with parts. Not part of the state.</summary>
+    public long Commits { get; internal set; }
+
+    /// <summary>The part that was prepared first; null for none.</summary>
+    public Part? Oldest => HasParts ? Parts.MinBy(static part => part.Index.Value) : null;
 
     /// <summary>What is locked for a key: itself, or its whole Redis database, whose commands need not name their keys.</summary>
     internal static ReadOnlyMemory<byte> LockOf(ReadOnlyMemory<byte> key) =>

@@ -144,7 +144,7 @@ internal static class CallCodec
             case Proto.CallRequest.CallOneofCase.Change:
                 var change = proto.Change;
                 Check.That(
-                    change.Kind is >= (uint)ChangeKind.AddMember and <= (uint)ChangeKind.RenewVersions,
+                    change.Kind is >= (uint)ChangeKind.AddMember and <= (uint)ChangeKind.ViewDrop,
                     "a change is of no kind that is known here");
                 Check.That(
                     change.Kind == (uint)ChangeKind.SetMode

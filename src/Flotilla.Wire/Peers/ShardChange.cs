@@ -66,6 +66,27 @@ public enum ChangeKind : byte
 
     /// <summary>Begin new versions of records, as before a restore. Only for processes that read level 6.</summary>
     RenewVersions = 16,
+
+    /// <summary>Begin a backup's view (docs/internals/backups.md). Its steps go to any voter that reads level 8.</summary>
+    ViewCheck = 17,
+
+    /// <summary>Begin no transaction of several shards, and answer when none is open.</summary>
+    ViewHold = 18,
+
+    /// <summary>Note which transactions and slots the replica has.</summary>
+    ViewMark = 19,
+
+    /// <summary>Keep the state, if these are still the same.</summary>
+    ViewKeep = 20,
+
+    /// <summary>End the holds of all shards at the node.</summary>
+    ViewRelease = 21,
+
+    /// <summary>The view is still being read.</summary>
+    ViewRenew = 22,
+
+    /// <summary>End the view.</summary>
+    ViewDrop = 23,
 }
 
 /// <summary>The state of a change. Explicit and append-only.</summary>
@@ -126,7 +147,7 @@ public enum ChangeCode : byte
 /// <param name="Address">The node's address, if the sender knows it; else null.</param>
 /// <param name="Incarnation">The data directory to remove; none for the present member.</param>
 /// <param name="Index">For a snapshot: the index that it must reach, from the first reply; 0 in the first request. For a renewal of an
-/// epoch: the epoch to end. For new versions: the id of the renewal.</param>
+/// epoch: the epoch to end. For new versions: the id of the renewal. For a view: its id.</param>
 /// <param name="Mode">For a switch: the mode.</param>
 /// <param name="Force">For a switch out of async: do not wait for voters that do not answer.</param>
 public sealed record ShardChange(
@@ -164,7 +185,7 @@ public sealed record ShardChange(
 /// <param name="Code">The state.</param>
 /// <param name="Incarnation">The data directory of the node that is the member, or none.</param>
 /// <param name="Index">For a snapshot: the index that it must reach. For a survey: the last entry. For the ring: 0 until the
-/// change is applied.</param>
+/// change is applied. For a view: the number of the shard's slots.</param>
 /// <param name="Term">For a survey: the term of the last entry.</param>
 public sealed record ChangeReply(ChangeCode Code, Incarnation Incarnation = default, LogIndex Index = default, Term Term = default)
 {

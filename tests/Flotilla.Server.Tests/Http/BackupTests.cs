@@ -25,6 +25,8 @@ public sealed class BackupTests
     [InlineData("/backup?shard=1&shard=2")]
     [InlineData("/backup?shrad=1")]
     [InlineData("/backup?shard=99")]
+    [InlineData("/backup?shard=1&view=")]
+    [InlineData("/backup?shard=1&view=12")]
     public async Task A_request_that_names_no_shard_is_refused(string target)
     {
         await using var door = await HttpFixture.StartAsync();
@@ -102,7 +104,9 @@ public sealed class BackupTests
             return backups;
         }
 
-        public ValueTask<BackupAnswer> TakeAsync(ShardId shard) => ValueTask.FromResult(answer);
+        public BackupAnswer Open(ShardId shard, ulong view) => throw new NotSupportedException();
+
+        public ValueTask<BackupAnswer> TakeAsync(ShardId shard, bool awaitsTransactions) => ValueTask.FromResult(answer);
 
         public ValueTask DisposeAsync() => _door!.DisposeAsync();
     }

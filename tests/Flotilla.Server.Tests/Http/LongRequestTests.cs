@@ -112,7 +112,9 @@ public sealed class LongRequestTests
 
     private sealed class Backups(Func<Task> meanwhile) : IBackups
     {
-        public async ValueTask<BackupAnswer> TakeAsync(ShardId shard)
+        public BackupAnswer Open(ShardId shard, ulong view) => throw new NotSupportedException();
+
+        public async ValueTask<BackupAnswer> TakeAsync(ShardId shard, bool awaitsTransactions)
         {
             await meanwhile();
             return new BackupAnswer(ResultCode.Ok, 77, new StateMachine(new BTree(), []).TakeImage(default), default, null, null);

@@ -106,6 +106,9 @@ public sealed class FakeServer : IAsyncDisposable
     /// <summary>The state of a shard for a backup, or null.</summary>
     public Func<int, byte[]>? Backup { get; set; }
 
+    /// <summary>Answers the method and query of a request for <c>/backup</c> instead. A null from it is 404.</summary>
+    public Func<string, byte[]?>? BackupView { get; set; }
+
     /// <summary>The state of a change, one answer for each question. The last answer is repeated.</summary>
     public ConcurrentQueue<ChangeDocument> Changes { get; } = new();
 
@@ -201,6 +204,14 @@ public sealed class FakeServer : IAsyncDisposable
         if (key is ForbiddenKey)
         {
             await ProblemAsync(context, new Twist.Refuse(403, "forbidden"));
+            return;
+        }
+
+        if (path == "/backup" && BackupView is { } view)
+        {
+            var answer = view(context.Request.Method + context.Request.QueryString.Value);
+            context.Response.StatusCode = answer is null ? 404 : 200;
+            await context.Response.Body.WriteAsync(answer);
             return;
         }
 

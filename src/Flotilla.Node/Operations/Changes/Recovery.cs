@@ -89,6 +89,7 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
         var warning = best.Detail is { } may ? $". {may}" : "";
         var words = $"{best.Node} has the newest log, up to entry {best.Reply.Index} of term {best.Reply.Term}. "
             + "Writes that were acknowledged later, or in quorum and async by other nodes, are lost. "
+            + (cluster.Level < FormatLevel.Transactions ? "" : "Transactions with other shards may be left half: check your data. ")
             + $"{string.Join(", ", lost)} {(lost.Length == 1 ? "is" : "are")} shut out for good: "
             + $"to use {(lost.Length == 1 ? "that node" : "those nodes")} again, start with an empty data directory and --join{warning}";
         var present = string.Join(',', survivors.Select(static s => $"{s.Node}:{s.Reply.Term.Value}:{s.Reply.Index.Value}"));

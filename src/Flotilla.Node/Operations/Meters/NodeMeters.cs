@@ -196,6 +196,7 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
         Snapshot = replica.SnapshotIndex,
         Keys = replica.Keys + (replica.Epoch?.Keys ?? 0),
         DatabaseKeys = replica.DatabaseKeys,
+        Transactions = replica.Transactions?.Now,
         Databases = replica.Databases,
         Bytes = replica.Bytes + (replica.Epoch?.Bytes ?? 0),
         Reads = answered.Reads - before.Reads,

@@ -18,6 +18,7 @@ namespace Flotilla.Node.Replicas.Loops;
 /// </summary>
 internal sealed partial class HostedReplica : ILocalReplica
 {
+    private readonly TransactionMeter _transactions = new();
     private readonly NodeId _self;
     private readonly Queue<Action<Replica>> _afterEntry = new();
     private Instant _published;
@@ -270,6 +271,7 @@ internal sealed partial class HostedReplica : ILocalReplica
             Divergence = raft.Divergence,
             DatabaseKeys = Replica.InDatabases.Keys,
             Databases = Replica.Databases(),
+            Transactions = _transactions.Look(Replica, _published),
             SendsLargeSlot = Replica.SendsLargeSlot,
             Epoch = Replica.Epoch is { Phase: not EpochPhase.Closed } epoch ? epoch : null,
         };

@@ -147,6 +147,9 @@ public sealed record ReplicaSample(ShardId Shard, Role Role, bool IsRemoved)
     /// <summary>Those of its records that belong to Redis databases.</summary>
     public long DatabaseKeys { get; init; }
 
+    /// <summary>Its transactions of several shards; null if it has seen none.</summary>
+    public TransactionsDocument? Transactions { get; init; }
+
     /// <summary>See <see cref="Replica.Databases"/>.</summary>
     public IReadOnlyList<DatabaseSize> Databases { get; init; } = [];
 

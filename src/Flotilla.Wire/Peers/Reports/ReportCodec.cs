@@ -151,6 +151,7 @@ internal static class ReportCodec
         Keys = (ulong)replica.Keys,
         ExpiringKeys = (ulong)replica.ExpiringKeys,
         DatabaseKeys = (ulong)replica.DatabaseKeys,
+        Transactions = replica.Transactions is { } transactions ? ToProto(transactions) : null,
         Databases = { replica.Databases.Select(ToProto) },
         Bytes = (ulong)replica.Bytes,
         Reads = (ulong)replica.Reads,
@@ -167,11 +168,25 @@ internal static class ReportCodec
         Keys = Number(proto.Keys),
         ExpiringKeys = Number(proto.ExpiringKeys),
         DatabaseKeys = Number(proto.DatabaseKeys),
+        Transactions = proto.Transactions is { } transactions ? FromProto(transactions) : null,
         Databases = proto.Databases.Select(FromProto).ToArray(),
         Bytes = Number(proto.Bytes),
         Reads = Number(proto.Reads),
         Writes = Number(proto.Writes),
     };
+
+    private static Proto.TransactionCounts ToProto(TransactionsDocument transactions) => new()
+    {
+        Committed = (ulong)transactions.Committed,
+        Conflicts = (ulong)transactions.Conflicts,
+        Open = (uint)transactions.Open,
+        OldestMs = (ulong)(transactions.OldestMs ?? 0),
+        WaitsFor = (uint)(transactions.WaitsFor ?? 0),
+    };
+
+    private static TransactionsDocument FromProto(Proto.TransactionCounts proto) => new(
+        Number(proto.Committed), Number(proto.Conflicts), int.CreateSaturating(proto.Open),
+        proto.Open > 0 ? Number(proto.OldestMs) : null, proto.Open > 0 ? ShardOf(proto.WaitsFor).Value : null);
 
     private static Proto.DatabaseSize ToProto(DatabaseSize database) => new()
     {

@@ -1,0 +1,155 @@
+using System.Net.Http.Json;
+using System.Text.Json;
+using Flotilla.Client;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Wire.Backups;
+
+namespace Flotilla.Cli.Backup;
+
+/// <summary>Fetches all shards from one view, so that the file has each transaction whole or not at all. Not thread-safe.</summary>
+/// <param name="client">Tells the addresses of the nodes.</param>
+/// <param name="source">Fetches one shard.</param>
+/// <param name="backup">The file.</param>
+/// <param name="only">The node whose shards are read only from it; null for none.</param>
+internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, BackupFile backup, string? only) : IDisposable
+{
+    /// <summary>How often the backup begins at most, if all nodes that keep a shard's state restart or vanish.</summary>
+    private const int MaxViews = 8;
+
+    private static readonly TimeSpan RetryPause = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan DropPatience = TimeSpan.FromSeconds(1);
+
+    private readonly FlotillaClientOptions _options = client.Options;
+
+    private readonly HttpClient _http =
+        DirectHttp.Client(TimeSpan.FromSeconds(1), Timeout.InfiniteTimeSpan, client.Options.Credentials, client.Options.TimeProvider);
+
+    private StatusDocument? _status;
+    private string? _reason;
+
+    private long NowMs => _options.TimeProvider.MonotonicMs();
+
+    /// <summary>The endpoints, then the living nodes. A node may reach leaders that an endpoint does not.</summary>
+    private IEnumerable<HostPort> Ways => _options.Endpoints.Union(AddressesOf(static node => node.Alive));
+
+    /// <summary>Replaces all shards in the file. Returns null, or the reason for a failure.</summary>
+    public async Task<string?> FetchAsync(ulong clusterId, CancellationToken stop)
+    {
+        for (var views = 0; views < MaxViews && await CreateAsync(stop) is var (view, way); views++)
+        {
+            try
+            {
+                source.Clear();
+                backup.Clear();
+                if (await view.Shards.ToAsyncEnumerable().AllAsync((shard, cancel) => TryFetchAsync(clusterId, view, shard, cancel), stop))
+                {
+                    return source.Cover.Missing.IsEmpty ? null : $"no shard has {source.Cover.Missing.Count} of the slots";
+                }
+            }
+            finally
+            {
+                await DropAsync(view, way);
+            }
+        }
+
+        return _reason;
+    }
+
+    /// <inheritdoc/>
+    public void Dispose() => _http.Dispose();
+
+    private async Task<(BackupViewDocument View, HostPort Way)?> CreateAsync(CancellationToken stop)
+    {
+        _reason = null;
+        for (var (begun, turn) = (NowMs, 0); ; turn++)
+        {
+            _status = (await client.StatusAsync(stop)).Document ?? _status;
+            var way = Ways.ElementAt(turn % Ways.Count());
+            using var answer = await SendAsync(HttpMethod.Post, $"http://{way}/backup", _options.Timeout, stop);
+            if (answer is { IsSuccessStatusCode: true } && await ViewOfAsync(answer, stop) is { Shards: not null } view)
+            {
+                return (view, way);
+            }
+
+            _reason = answer is null ? _reason ?? $"{way} does not answer" : await ShardSource.RefusalAsync(answer, stop);
+
+            // One silent node may use up all the time, so a second one is always asked.
+            if (turn > 0 && NowMs - begun > _options.Timeout.TotalMilliseconds)
+            {
+                return null;
+            }
+
+            await Task.Delay(RetryPause, _options.TimeProvider, stop);
+        }
+    }
+
+    private async ValueTask<bool> TryFetchAsync(ulong clusterId, BackupViewDocument view, KeptShardDocument shard, CancellationToken stop)
+    {
+        var isOnly = only is not null && _status?.Shards.Any(known => known.Id == shard.Shard && known.Voters.Contains(only)) != false;
+        List<string> nodes = isOnly ? [only!] : [.. shard.Nodes];
+        for (var begun = NowMs; nodes.Count > 0 && NowMs - Math.Max(begun, source.LastNews) <= _options.Timeout.TotalMilliseconds;)
+        {
+            foreach (var node in nodes.ToArray())
+            {
+                var http = AddressesOf(known => known.Id == node).Concat(_options.Endpoints).First();
+                if (await source.TryFetchAsync(node, http, new BackupShard(clusterId, shard.Shard), view.View, backup, stop) is not { } why)
+                {
+                    return true;
+                }
+
+                _reason = $"shard {shard.Shard} could not be read: node {node}: {why}";
+                if (source.IsViewGone)
+                {
+                    nodes.Remove(node);
+                }
+            }
+
+            await Task.Delay(RetryPause, _options.TimeProvider, stop);
+        }
+
+        return false;
+    }
+
+    // Also after Ctrl+C. If it fails, the view ends by itself.
+    private async Task DropAsync(BackupViewDocument view, HostPort first)
+    {
+        foreach (var way in Ways.Prepend(first).Distinct().Take(2))
+        {
+            using var answer = await SendAsync(HttpMethod.Delete, $"http://{way}/backup?view={view.View}", DropPatience, default);
+            if (answer is { IsSuccessStatusCode: true })
+            {
+                return;
+            }
+        }
+    }
+
+    private async Task<HttpResponseMessage?> SendAsync(HttpMethod method, string url, TimeSpan patience, CancellationToken stop)
+    {
+        using var limit = new TimeLimit(patience, _options.TimeProvider, stop);
+        using var request = new HttpRequestMessage(method, url);
+        try
+        {
+            return await _http.SendAsync(request, limit.Token);
+        }
+        catch (Exception e) when (e is HttpRequestException or IOException or OperationCanceledException && !stop.IsCancellationRequested)
+        {
+            return null;
+        }
+    }
+
+    private static async Task<BackupViewDocument?> ViewOfAsync(HttpResponseMessage answer, CancellationToken stop)
+    {
+        try
+        {
+            return await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.BackupViewDocument, stop);
+        }
+        catch (JsonException)
+        {
+            return null;
+        }
+    }
+
+    private IEnumerable<HostPort> AddressesOf(Func<NodeDocument, bool> which) => (_status?.Nodes ?? []).Where(which)
+        .Select(static node => HostPort.TryParse(node.Http, out var http, out _) ? http : (HostPort?)null).OfType<HostPort>();
+}

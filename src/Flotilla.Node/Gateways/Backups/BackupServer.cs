@@ -1,0 +1,94 @@
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Records;
+using Flotilla.Raft;
+using Flotilla.Shards;
+using Flotilla.Topology;
+
+namespace Flotilla.Node.Gateways.Backups;
+
+/// <summary>Gives out the states of the replicas here: as they are now, or as a view has kept them.</summary>
+internal sealed class BackupServer(ClusterState cluster, RecordWriter records, KeptViews views, TimeSpan timeout) : IBackups
+{
+    // The pause between two checks whether a register epoch has ended.
+    private const int EndingPauseMs = 20;
+
+    /// <inheritdoc/>
+    public async ValueTask<BackupAnswer> TakeAsync(ShardId shard, bool awaitsTransactions)
+    {
+        var table = cluster.Table;
+        if (table.Shards.FirstOrDefault(r => r.Shard == shard) is not { } route)
+        {
+            return new BackupAnswer(
+                ResultCode.BadRequest,
+                table.ClusterId,
+                null,
+                default,
+                null,
+                $"There is no shard {shard}; there are {string.Join(", ", table.Shards.Select(static r => r.Shard))}.");
+        }
+
+        if (route.Serving is not { } local)
+        {
+            return Refused(ResultCode.NotLeader, $"this node has no replica of shard {shard} that votes");
+        }
+
+        var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
+        var reader = new ReplicaReader(route, local, deadline);
+        while (true)
+        {
+            // Each round needs a new read. The end of a register epoch adds writes that an earlier read does not cover.
+            if (await reader.CatchUpAsync() is { } failure)
+            {
+                return Refused(failure.Code, failure.Detail!);
+            }
+
+            // A transaction is acknowledged before its parts are applied.
+            LogIndex? read = null;
+            if (awaitsTransactions && await reader.AwaitAsync(replica => replica.PartRefusal(read ??= replica.LastApplied)) is { } open)
+            {
+                return Refused(ResultCode.NoQuorum, open);
+            }
+
+            if (await reader.TakeAsync(records, static _ => true) is var (image, disk))
+            {
+                return new BackupAnswer(ResultCode.Ok, table.ClusterId, image, route.Leader.Leader, null, null) { View = disk };
+            }
+
+            if (local.View.Epoch is null && NodeClock.Now.PlusMs(EndingPauseMs) >= deadline)
+            {
+                return Refused(ResultCode.NoQuorum, ReplicaReader.Late);
+            }
+
+            if (local.View.Role != Role.Leader)
+            {
+                return Refused(ResultCode.NotLeader, $"shard {shard} is open in a register mode, which its leader ends for a backup");
+            }
+
+            if (NodeClock.Now.PlusMs(2 * EndingPauseMs) >= deadline)
+            {
+                return Refused(
+                    ResultCode.NoQuorum,
+                    $"shard {shard} is open in a register mode, and not every voter answers, so that it can't be ended");
+            }
+
+            await Machine.Current.Delay(EndingPauseMs);
+        }
+
+        BackupAnswer Refused(ResultCode code, string detail) => new(
+            code, table.ClusterId, null, route.Leader.Leader, cluster.HttpOf(route.Leader.Leader), detail);
+    }
+
+    /// <inheritdoc/>
+    public BackupAnswer Open(ShardId shard, ulong view)
+    {
+        var (code, state) = views.Lend(view, shard);
+        var detail = code switch
+        {
+            ResultCode.NotFound => $"This node does not keep shard {shard} of that view. Ask another node, or make a new view.",
+            ResultCode.Overloaded => $"Shard {shard} of that view is being read here. Try again later, or ask another node.",
+            _ => null,
+        };
+        return new BackupAnswer(code, cluster.Table.ClusterId, state?.Image, default, null, detail) { View = state };
+    }
+}

@@ -1,0 +1,226 @@
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Records;
+using Flotilla.Raft;
+using Flotilla.Shards;
+using Flotilla.Topology;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Node.Gateways.Backups;
+
+/// <summary>
+/// Executes the steps of <see cref="ViewCoordinator"/> at the replicas here, and keeps their states while a backup reads the view at any
+/// node. Nothing of it enters a log, so it also works with full disks. Thread-safe.
+/// </summary>
+internal sealed class KeptViews(ClusterState cluster, RecordWriter records, ViewPeers peers) : PeriodicTask("the expiry of backup views")
+{
+    /// <summary>The longest time for a step and its messages. A hold ends so long after the last step.</summary>
+    public const int RoundMs = 1_500;
+
+    private const int StepMs = 1_000;
+    private const int LifeMs = 30_000;
+
+    /// <summary>Each view keeps old records on the disk, and the changes of one checkpoint in memory.</summary>
+    private const int MaxViews = 4;
+
+    private static readonly TimeSpan Period = TimeSpan.FromSeconds(5);
+
+    private readonly Lock _gate = new();
+    private readonly List<Kept> _kept = [];
+
+    /// <summary>Executes Check, Hold, Mark or Keep.</summary>
+    public async Task<ViewReply> StepAsync(ShardId shard, ChangeKind step, ulong id)
+    {
+        if (cluster.Table.Of(shard) is not { Serving: { } local } route)
+        {
+            return new(ChangeCode.NotLeader, $"node {cluster.Self} has no replica of it that votes");
+        }
+
+        if ((step == ChangeKind.ViewCheck ? Add(id, local) : Find(id, shard)) is not { } kept)
+        {
+            return step == ChangeKind.ViewCheck
+                ? new(ChangeCode.Busy, $"{MaxViews} backups are under way; one that was interrupted counts for {LifeMs / 1000} s")
+                : new(ChangeCode.NotReady, $"node {cluster.Self} has started again");
+        }
+
+        var reader = new ReplicaReader(route, local, NodeClock.Now.PlusMs(StepMs));
+        if (step != ChangeKind.ViewCheck)
+        {
+            _ = local.PostBetweenEntries(replica => replica.HoldForBackup(id, NodeClock.Now.PlusMs(RoundMs)));
+        }
+
+        var refusal = await (step switch
+        {
+            ChangeKind.ViewCheck => CheckAsync(reader),
+            ChangeKind.ViewKeep => KeepAsync(reader, kept),
+            _ => MarkAsync(reader, kept),
+        });
+        return new(refusal is null ? ChangeCode.Done : ChangeCode.NotReady, refusal, kept.Mark?.Slots.Count ?? 0);
+    }
+
+    /// <summary>Executes Release, Renew or Drop, for all shards.</summary>
+    public void Hear(ChangeKind news, ulong id)
+    {
+        lock (_gate)
+        {
+            foreach (var kept in _kept.Where(kept => kept.Id == id))
+            {
+                _ = kept.Local.PostBetweenEntries(replica => replica.HoldForBackup(id, until: default));
+                kept.Until = news == ChangeKind.ViewDrop ? default : NodeClock.Now.PlusMs(LifeMs);
+            }
+
+            RemoveExpired();
+        }
+    }
+
+    /// <summary>Lends a state to one reader at a time, until it is disposed. The code is Ok, NotFound or Overloaded.</summary>
+    public (ResultCode Code, OpenImage? State) Lend(ulong id, ShardId shard)
+    {
+        lock (_gate)
+        {
+            if (Find(id, shard) is not { State: { } state } kept)
+            {
+                return (ResultCode.NotFound, null);
+            }
+
+            if (kept.IsLent)
+            {
+                return (ResultCode.Overloaded, null);
+            }
+
+            (kept.IsLent, kept.WasRead) = (true, true);
+            Wake();
+            return (ResultCode.Ok, state with { Disk = new Loan(this, kept) });
+        }
+    }
+
+    /// <summary>Ends all views, before the disk is closed.</summary>
+    public void DropAll()
+    {
+        lock (_gate)
+        {
+            _kept.ForEach(static kept => kept.Until = default);
+            RemoveExpired();
+        }
+    }
+
+    /// <inheritdoc/>
+    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    {
+        List<ulong> read;
+        lock (_gate)
+        {
+            read = [.. _kept.Where(static kept => kept.WasRead && kept.Until != default).Select(static kept => kept.Id).Distinct()];
+            _kept.ForEach(static kept => kept.WasRead = kept.IsLent);
+            read.ForEach(id => Hear(ChangeKind.ViewRenew, id));
+            RemoveExpired();
+        }
+
+        read.ForEach(id => peers.TellAll(ChangeKind.ViewRenew, id));
+        return new(Period);
+    }
+
+    // What may take long happens before any hold: the end of a register epoch, and the wait for a leader or a stuck transaction.
+    private static async Task<string?> CheckAsync(ReplicaReader reader)
+    {
+        LogIndex? begun = null;
+        return (await reader.CatchUpAsync())?.Detail
+            ?? await reader.AwaitAsync(replica => replica.MarkRefusal(begun ??= replica.LastApplied));
+    }
+
+    // Hold ends with a mark too, but transactions that drain at other shards may still change it.
+    private static async Task<string?> MarkAsync(ReplicaReader reader, Kept kept)
+    {
+        BackupMark? mark = null;
+        var refusal = (await reader.CatchUpAsync())?.Detail ?? await reader.AwaitAsync(replica =>
+        {
+            mark = replica.Mark;
+            return replica.DrainRefusal();
+        });
+        kept.Mark = refusal is null ? mark : null;
+        return refusal;
+    }
+
+    private async Task<string?> KeepAsync(ReplicaReader reader, Kept kept)
+    {
+        if (await reader.CatchUpAsync() is { } failure)
+        {
+            return failure.Detail;
+        }
+
+        var state = await reader.TakeAsync(records, replica => replica.Mark is { } mark && mark == kept.Mark);
+        lock (_gate)
+        {
+            if (state is not null && kept.State is null && _kept.Contains(kept))
+            {
+                kept.State = state;
+                return null;
+            }
+        }
+
+        state?.Dispose();
+        return "its transactions or moves did not pause; ask a node that reaches its leader";
+    }
+
+    private Kept? Add(ulong id, HostedReplica local)
+    {
+        lock (_gate)
+        {
+            if (_kept.Where(kept => kept.Id != id).DistinctBy(static kept => kept.Id).Count() >= MaxViews)
+            {
+                return null;
+            }
+
+            _kept.Add(new Kept(id, local) { Until = NodeClock.Now.PlusMs(Period.TotalMilliseconds + RoundMs) });
+            return _kept[^1];
+        }
+    }
+
+    private Kept? Find(ulong id, ShardId shard)
+    {
+        lock (_gate)
+        {
+            return _kept.Find(kept => kept.Id == id && kept.Local.Genesis.Shard == shard);
+        }
+    }
+
+    private void RemoveExpired()
+    {
+        foreach (var kept in _kept.FindAll(static kept => !kept.IsLent && kept.Until <= NodeClock.Now))
+        {
+            kept.State?.Dispose();
+            _kept.Remove(kept);
+        }
+    }
+
+    /// <summary>One shard of one view.</summary>
+    private sealed class Kept(ulong id, HostedReplica local)
+    {
+        public ulong Id => id;
+
+        public HostedReplica Local => local;
+
+        public Instant Until { get; set; }
+
+        public BackupMark? Mark { get; set; }
+
+        public OpenImage? State { get; set; }
+
+        public bool IsLent { get; set; }
+
+        /// <summary>It was lent at some time since the last renewal.</summary>
+        public bool WasRead { get; set; }
+    }
+
+    private sealed class Loan(KeptViews views, Kept kept) : IDisposable
+    {
+        public void Dispose()
+        {
+            lock (views._gate)
+            {
+                kept.IsLent = false;
+                views.RemoveExpired();
+            }
+        }
+    }
+}

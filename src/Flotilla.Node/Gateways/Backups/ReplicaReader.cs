@@ -1,0 +1,88 @@
+using Flotilla.Calls;
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Records;
+using Flotilla.Raft;
+using Flotilla.Shards;
+using Flotilla.Shards.Image;
+
+namespace Flotilla.Node.Gateways.Backups;
+
+/// <summary>A shard's state. <paramref name="Disk"/> keeps its records readable until it is disposed.</summary>
+internal sealed record OpenImage(StateImage Image, IDisposable Disk) : IDisposable
+{
+    /// <inheritdoc/>
+    public void Dispose() => Disk.Dispose();
+}
+
+/// <summary>Reaches a local replica from outside its loop, for a backup, until a deadline.</summary>
+internal sealed class ReplicaReader(ShardRoute route, HostedReplica local, Instant deadline)
+{
+    /// <summary>Why a replica gave no answer.</summary>
+    public const string Late = "time ran out";
+
+    private const int LongestPauseMs = 20;
+
+    /// <summary>
+    /// Makes a linearizable read, and returns its failure. The replica then has applied all that was committed before, so a follower is as
+    /// good as the leader. If the replicas differ, each gives its state as it is, so that an operator can compare them.
+    /// </summary>
+    public async Task<Outcome?> CatchUpAsync()
+    {
+        var read = new Ask(default, route.Shard, Stale: false, Forward: false, deadline)
+        {
+            Page = ScanRequest.Nothing, // A read that meets an expired record needs the leader, and room in the log.
+        };
+        var outcome = local.View.Divergence is null ? await Attempts.LocalAsync(local, read, route.Leader.Leader) : (Outcome?)null;
+        return outcome is { Code: not ResultCode.Ok } failure
+            ? failure with { Detail = failure.Detail ?? $"shard {route.Shard} has no leader that confirms what the replica here has" }
+            : null;
+    }
+
+    /// <summary>Asks on the loop until there is no refusal. Returns the last one if time runs out.</summary>
+    public async Task<string?> AwaitAsync(Func<Replica, string?> refusal)
+    {
+        var last = Late;
+        for (var pauseMs = 1; NodeClock.Now < deadline; pauseMs = Math.Min(pauseMs + 1, LongestPauseMs))
+        {
+            last = await RunAsync(replica => Task.FromResult(refusal(replica)), last);
+            if (last is null)
+            {
+                break;
+            }
+
+            await Machine.Current.Delay(pauseMs);
+        }
+
+        return last;
+    }
+
+    /// <summary>Takes the state if a condition holds for it. Null also while a register epoch runs, and if time runs out.</summary>
+    public Task<OpenImage?> TakeAsync(RecordWriter records, Func<Replica, bool> condition) => RunAsync(
+        async replica =>
+            condition(replica) && replica.TakeBackup() is { } image ? new OpenImage(image, await records.OpenAsync(image)) : null,
+        otherwise: null);
+
+    // The work begins on the loop, between two entries.
+    private async Task<T> RunAsync<T>(Func<Replica, Task<T>> work, T otherwise)
+    {
+        var done = new TaskCompletionSource<T>(TaskCreationOptions.RunContinuationsAsynchronously);
+        if (local.PostBetweenEntries(replica => _ = CompleteAsync(work(replica))))
+        {
+            // If the loop ends meanwhile, the task never completes, so the wait has a limit.
+            await ((Task)done.Task).Within(TimeSpan.FromMilliseconds(Math.Max(1, deadline.MsSince(NodeClock.Now)))).Quietly();
+        }
+
+        done.TrySetResult(otherwise);
+        return await done.Task;
+
+        async Task CompleteAsync(Task<T> working)
+        {
+            var result = await working;
+            if (!done.TrySetResult(result))
+            {
+                (result as IDisposable)?.Dispose();
+            }
+        }
+    }
+}

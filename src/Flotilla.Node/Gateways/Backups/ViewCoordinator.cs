@@ -1,0 +1,121 @@
+using Flotilla.Node.Cluster;
+using Flotilla.Raft;
+using Flotilla.Raft.Membership;
+using Flotilla.Shards;
+using Flotilla.Topology;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Node.Gateways.Backups;
+
+/// <summary>Makes a view in four rounds at the voters of all shards: Check, Hold, Mark and Keep (docs/internals/backups.md).</summary>
+/// <remarks>
+/// <list type="number">
+/// <item><b>Keep is sent only after the round of Mark, and only to replicas that answered it.</b> Call the moment in between T.</item>
+/// <item><b>A replica keeps its state only if it still has its <see cref="BackupMark"/>, after a linearizable read.</b> The marked entry
+/// was committed before T, and the kept state has all that was committed at T. So that state has exactly the slots, and the transactions
+/// of several shards, that its shard had at T. Since no shard had a part at T, these transactions are whole.</item>
+/// <item><b>The states have all slots.</b> So no shard that this process does not know had any at T.</item>
+/// <item><b>Hold only makes success likely.</b> If it ends early, or misses a leader, a mark changes and all begins again.</item>
+/// </list>
+/// </remarks>
+internal sealed class ViewCoordinator(ClusterState cluster, ViewPeers peers, KeptViews? here, TimeSpan timeout) : IBackupViews
+{
+    private const int ShortestPauseMs = 50;
+
+    /// <summary>How long a round waits for the other replicas of a shard once one has succeeded.</summary>
+    private static readonly TimeSpan Grace = TimeSpan.FromMilliseconds(200);
+
+    private static readonly ChangeKind[] Rounds = [ChangeKind.ViewCheck, ChangeKind.ViewHold, ChangeKind.ViewMark, ChangeKind.ViewKeep];
+
+    /// <inheritdoc/>
+    public async Task<BackupView> CreateAsync()
+    {
+        if (cluster.Table.Shards.Count > 0 && cluster.Level < FormatLevel.Transactions)
+        {
+            return new(ResultCode.NeedsUpgrade, "Until the upgrade is finished no transaction spans shards: read them without a view.");
+        }
+
+        var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
+        while (true)
+        {
+            var (id, begun) = (Machine.Current.UniqueNumber(), NodeClock.Now);
+            var view = await TryCreateAsync(id);
+            TellAll(view.Code == ResultCode.Ok ? ChangeKind.ViewRelease : ChangeKind.ViewDrop, id);
+
+            // Transactions get at least as much time as the attempt has taken from them.
+            var pauseMs = ShortestPauseMs + (int)NodeClock.Now.MsSince(begun);
+            if (view.Code != ResultCode.NoQuorum || NodeClock.Now.PlusMs(2 * pauseMs) >= deadline)
+            {
+                return view;
+            }
+
+            await Machine.Current.Delay(pauseMs);
+        }
+    }
+
+    /// <inheritdoc/>
+    public void Drop(ulong view) => TellAll(ChangeKind.ViewDrop, view);
+
+    private async Task<BackupView> TryCreateAsync(ulong id)
+    {
+        Keepers[] shards = [.. cluster.Table.Shards.Select(
+            static route => new Keepers(route, [.. route.Voters.OrderBy(voter => voter != route.Leader.Leader)], default))];
+        foreach (var step in Rounds)
+        {
+            shards = await Task.WhenAll(shards.Select(shard => AskAsync(shard, step, id)));
+            if (Array.Find(shards, static shard => shard.Nodes.Count == 0) is { } failed)
+            {
+                return new(
+                    failed.Reply.Code == ChangeCode.Busy ? ResultCode.Overloaded : ResultCode.NoQuorum,
+                    $"shard {failed.Route.Shard} could not be read: {failed.Reply.Detail}");
+            }
+        }
+
+        return shards.Sum(static shard => shard.Reply.Slots) < Slot.Count
+            ? new(ResultCode.NoQuorum, "the owners of some slots are not known here yet")
+            : new(ResultCode.Ok, null) { Id = id, Shards = [.. shards.Select(static shard => (shard.Route.Shard, shard.Nodes))] };
+    }
+
+    /// <summary>Returns the replicas at which a step has succeeded in time.</summary>
+    private async Task<Keepers> AskAsync(Keepers shard, ChangeKind step, ulong id)
+    {
+        Task<ViewReply>[] asked = [.. shard.Nodes.Select(node => node == cluster.Self && here is not null
+            ? here.StepAsync(shard.Route.Shard, step, id)
+            : peers.AskAsync(node, shard.Route, step, id))];
+        var failure = new ViewReply(ChangeCode.Unreachable, "none of its voters answers");
+        await foreach (var reply in Waits.Each(asked))
+        {
+            if (reply.Code == ChangeCode.Done)
+            {
+                await Waits.All(asked).Within(Grace).Quietly();
+                return new(shard.Route, await SuccessfulAsync(shard.Nodes, asked), reply);
+            }
+
+            failure = reply.Code == ChangeCode.Unreachable ? failure : reply;
+        }
+
+        return new(shard.Route, [], failure);
+    }
+
+    private static async Task<List<NodeId>> SuccessfulAsync(IReadOnlyList<NodeId> nodes, Task<ViewReply>[] asked)
+    {
+        var successful = new List<NodeId>();
+        foreach (var (node, reply) in nodes.Zip(asked))
+        {
+            if (reply.IsCompleted && (await reply).Code == ChangeCode.Done)
+            {
+                successful.Add(node);
+            }
+        }
+
+        return successful;
+    }
+
+    private void TellAll(ChangeKind news, ulong id)
+    {
+        here?.Hear(news, id);
+        peers.TellAll(news, id);
+    }
+
+    private sealed record Keepers(ShardRoute Route, IReadOnlyList<NodeId> Nodes, ViewReply Reply);
+}

@@ -1,0 +1,59 @@
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Network;
+using Flotilla.Raft;
+using Flotilla.Raft.Membership;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Node.Gateways.Backups;
+
+/// <summary>A replica's answer to a step of a view. <paramref name="Slots"/> counts those of its shard.</summary>
+internal readonly record struct ViewReply(ChangeCode Code, string? Detail = null, int Slots = 0);
+
+/// <summary>Carries the steps of views between processes. Thread-safe, and never throws.</summary>
+internal sealed class ViewPeers(ClusterState cluster, PeerTransport transport)
+{
+    /// <summary>Executes a step that another process has sent, and answers it.</summary>
+    public static async Task ServeAsync(KeptViews views, PeerSession session, CallRequest request, ShardChange step)
+    {
+        var reply = new ViewReply(ChangeCode.Done);
+        if (step.Kind <= ChangeKind.ViewKeep)
+        {
+            reply = await views.StepAsync(request.Shard, step.Kind, step.Index.Value);
+        }
+        else
+        {
+            views.Hear(step.Kind, step.Index.Value);
+        }
+
+        var change = new ChangeReply(reply.Code, Index: new LogIndex((ulong)reply.Slots));
+        session.Reply(new CallReply(request.Id, default, null, default, null, reply.Detail) { Change = change });
+    }
+
+    /// <summary>Asks another node, once.</summary>
+    public async Task<ViewReply> AskAsync(NodeId node, ShardRoute route, ChangeKind step, ulong id)
+    {
+        if (transport.LinkOf(node)?.Session is not { } session || !session.Remote.Release.Reads(FormatLevel.Transactions))
+        {
+            return new(ChangeCode.Unreachable);
+        }
+
+        var call = new AwaitedReply(route, anyReplica: true, NodeClock.Now.PlusMs(KeptViews.RoundMs));
+        var request = CallRequest.ChangeOf(0, route.Shard, KeptViews.RoundMs, new ShardChange(step, default, Index: new LogIndex(id)));
+        var (outcome, reply) = await session.ForwardAsync(call, request);
+        return outcome == ForwardOutcome.Answered && reply.Change is { } change
+            ? new(change.Code, reply.Detail, (int)change.Index.Value)
+            : new(ChangeCode.Unreachable);
+    }
+
+    /// <summary>Tells all other nodes, and does not wait. Holds and views end by themselves at a node that misses it.</summary>
+    public void TellAll(ChangeKind news, ulong id)
+    {
+        if (cluster.Table.Shards is [var any, ..])
+        {
+            foreach (var node in cluster.Nodes.Keys.Where(node => node != cluster.Self).Order())
+            {
+                _ = AskAsync(node, any, news, id);
+            }
+        }
+    }
+}

@@ -1,0 +1,27 @@
+using Flotilla.Contracts.Http;
+using Flotilla.Raft;
+using Flotilla.Topology;
+
+namespace Flotilla.Node;
+
+/// <summary>A replica's transactions of several shards: see <see cref="TransactionsDocument"/>.</summary>
+public sealed record TransactionsView(long Committed, long Conflicts, int Open, (Instant Since, ShardId WaitsFor)? Oldest)
+{
+    /// <summary>An election and the abort of an overdue part together take less, in milliseconds.</summary>
+    private const int StuckMs = 5_000;
+
+    /// <summary>With the present age, because a quiet replica publishes no new view.</summary>
+    public TransactionsDocument Now => Oldest is var (since, anchor)
+        ? new(Committed, Conflicts, Open, (long)Math.Max(0, NodeClock.Now.MsSince(since)), anchor.Value)
+        : new(Committed, Conflicts, Open);
+
+    /// <summary>The stuck transactions. Only leaders report them, because a follower may just be behind.</summary>
+    internal static IEnumerable<StatusProblem> Problems(IEnumerable<ReplicaView> replicas) =>
+        from replica in replicas
+        let now = replica.Transactions?.Now
+        where replica.Role == Role.Leader && now?.OldestMs >= StuckMs
+        select new StatusProblem(
+            StatusProblem.Bad,
+            $"Shard {replica.Shard} has keys locked by a transaction that has waited for shard {now.WaitsFor} for over {StuckMs / 1000} s. "
+                + "They become free once both shards take writes and reach each other.");
+}

@@ -1,0 +1,49 @@
+using System.Globalization;
+using Flotilla.Contracts.Http;
+using Flotilla.Node;
+using Flotilla.Shards;
+
+namespace Flotilla.Server.Http;
+
+/// <summary><c>POST /backup</c> makes a view, and <c>DELETE /backup?view=…</c> ends it (docs/internals/backups.md).</summary>
+internal static class BackupViewRoute
+{
+    /// <summary>The error for a malformed name.</summary>
+    public const string BadName = "\"view\" must be the 16 hexadecimal digits that POST /backup has returned.";
+
+    /// <summary>The view that a name stands for; null if it is malformed.</summary>
+    public static ulong? Parse(ReadOnlySpan<char> name) =>
+        name.Length == 16 && ulong.TryParse(name, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var id) ? id : null;
+
+    /// <summary>Answers a request.</summary>
+    public static Task Answer(HttpExchange exchange, RequestTarget target, IBackupViews views)
+    {
+        if (exchange.Verb == Verbs.Post)
+        {
+            return target.Query.IsEmpty ? CreateAsync(exchange, views) : exchange.Fail(Problems.BadRequest, "POST /backup takes no query.");
+        }
+
+        if (!QueryParameters.TryParse(target.Query, Parameters.View, strict: true, out var query, out var problem)
+            || Parse(query.View) is not { } id)
+        {
+            return exchange.Fail(Problems.BadRequest, problem ?? BadName);
+        }
+
+        views.Drop(id);
+        return exchange.SendNothing(204);
+    }
+
+    private static async Task CreateAsync(HttpExchange exchange, IBackupViews views)
+    {
+        exchange.Act = "a view";
+        var view = await views.CreateAsync();
+        if (view.Code != ResultCode.Ok)
+        {
+            await exchange.Fail(Problems.Of(view.Code), view.Detail);
+            return;
+        }
+
+        var shards = view.Shards.Select(static kept => new KeptShardDocument(kept.Shard.Value, [.. kept.Nodes.Select(node => $"{node}")]));
+        await exchange.Send(200, new BackupViewDocument($"{view.Id:x16}", [.. shards]), DocumentsJson.Default.BackupViewDocument);
+    }
+}

@@ -103,6 +103,30 @@ public sealed class BackupViewTests
         Assert.True(cluster.Log.Has(1043, "may hold half a transaction"));
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_view_needs_no_log_entry()
+    {
+        var cluster = await StartAsync();
+        await Claim.PassAsync(3);
+        var applied = cluster[0].Applied().ToArray();
+        await cluster.RestoreAsync(await cluster.HttpTo(0).CreateViewAsync());
+        await Claim.PassAsync(0.2);
+        Assert.Equal(applied, cluster[0].Applied());
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task The_holds_of_a_process_that_dies_end_by_themselves()
+    {
+        var cluster = await StartAsync();
+        await Claim.PassAsync(0.1);
+        cluster.World.Network.Latency = TimeSpan.FromMilliseconds(10);
+        var creating = cluster.HttpTo(2).PostAsync("/backup", null);
+        await Claim.PassAsync(0.11);
+        await cluster[2].KillAsync();
+        await Assert.ThrowsAnyAsync<HttpRequestException>(() => creating);
+        Assert.InRange((await cluster[0].TransferDuringAsync(Claim.PassAsync(1))).TotalSeconds, 1, 2);
+    }
+
     private static async Task<SimulatedCluster> StartAsync()
     {
         var cluster = await SimulatedCluster.StartAsync(3);

@@ -112,7 +112,17 @@ public sealed class DivergenceTests
 
     private static async Task<string> ExportAsync(SimulatedCluster cluster, int node)
     {
-        using var backup = await cluster.HttpTo(node).GetAsync("/backup?shard=1");
+        using var http = cluster.HttpTo(node);
+        var view = (await http.CreateViewAsync()).View;
+        var side = await SideAsync(http, "/backup?shard=1");
+        Assert.Equal(side, await SideAsync(http, $"/backup?shard=1&view={view}"));
+        await http.DeleteAsync($"/backup?view={view}");
+        return side;
+    }
+
+    private static async Task<string> SideAsync(HttpClient http, string path)
+    {
+        using var backup = await http.GetAsync(path);
         var bytes = await backup.Content.ReadAsByteArrayAsync();
         return Assert.Single(["of the witness", "of the majority"], value => bytes.AsSpan().IndexOf(GatewayText.Bytes(value).Span) >= 0);
     }

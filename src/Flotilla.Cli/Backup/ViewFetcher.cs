@@ -86,7 +86,8 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
 
     private async ValueTask<bool> TryFetchAsync(ulong clusterId, BackupViewDocument view, KeptShardDocument shard, CancellationToken stop)
     {
-        var isOnly = only is not null && _status?.Shards.Any(known => known.Id == shard.Shard && known.Voters.Contains(only)) != false;
+        var isOnly = only is not null
+            && _status?.Shards.Any(known => known.Id == shard.Shard && known.Voters.Contains(only, StringComparer.Ordinal)) != false;
         List<string> nodes = isOnly ? [only!] : [.. shard.Nodes];
         for (var begun = NowMs; nodes.Count > 0 && NowMs - Math.Max(begun, source.LastNews) <= _options.Timeout.TotalMilliseconds;)
         {

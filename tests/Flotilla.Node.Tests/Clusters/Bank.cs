@@ -56,14 +56,14 @@ internal static class Bank
         var balances = new List<KeyValuePair<string, long>>();
         foreach (var (shard, nodes) in view.Shards)
         {
-            var node = cluster.Running.Last(node => nodes.Contains(SimulatedCluster.Id(node).Value));
+            var node = cluster.Running.Last(node => nodes.Contains(SimulatedCluster.Id(node).Value, StringComparer.Ordinal));
             balances.AddRange(await cluster.BalancesAsync(node, $"/backup?shard={shard}&view={view.View}"));
         }
 
         Assert.Equal((Accounts.Length, 0), (balances.Count, balances.Sum(static account => account.Value)));
         using var http = cluster.HttpTo(cluster.Running.First());
         (await http.DeleteAsync($"/backup?view={view.View}")).EnsureSuccessStatusCode();
-        return new(balances);
+        return new(balances, StringComparer.Ordinal);
     }
 
     public static async Task<Dictionary<string, long>> BalancesAsync(this SimulatedCluster cluster, int node, string path)
@@ -71,7 +71,7 @@ internal static class Bank
         using var http = cluster.HttpTo(node);
         using var answer = await http.GetAsync(path);
         var frames = new BackupFrameReader(await answer.EnsureSuccessStatusCode().Content.ReadAsStreamAsync());
-        var balances = new Dictionary<string, long>();
+        var balances = new Dictionary<string, long>(StringComparer.Ordinal);
         var image = ImageReader.Passing(
             (key, value, _, _) => balances[Text(key.ToArray())] = long.Parse(value, CultureInfo.InvariantCulture));
         while (await frames.ReadAsync(default) is { } frame)

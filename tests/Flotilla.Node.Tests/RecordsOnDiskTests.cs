@@ -178,6 +178,7 @@ public sealed class RecordsOnDiskTests
         small.Host.Disk.CapacityBytes = 1 << 30;
         await Claim.WithinAsync(5, () => small.Gateway.View.Local is [{ Standing: Standing.Voter }], "it votes");
         await Claim.WithinAsync(0.1, () => !cluster.Nodes().Any(HasSnapshot), "both delete the file");
+        await Claim.WithinAsync(0.2, () => cluster[0].Replica().Voters.Count == 2, "its promotion is on both disks");
         await small.KillAsync(losesPower: true);
         await small.StartAsync();
         Assert.True(await small.Gateway.HasKeysAsync(Keys, Value, options: Steps.OwnReplica));

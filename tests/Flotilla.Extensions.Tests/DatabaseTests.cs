@@ -109,9 +109,8 @@ public sealed partial class DatabaseTests(SharedCluster shared)
     {
         await _database.PutAsync(_own, "text");
         Assert.Equal((CallOutcome.Failed, "bad_request"), await FailureAsync(async () => await _database.IncrementAsync(_own)));
-        var (large, apart) = (new byte[1_100_000], new AtomicBatch().Delete("a").Delete("b"));
+        var large = new byte[1_100_000];
         Assert.Equal((CallOutcome.Failed, "too_large"), await FailureAsync(async () => await _database.PutAsync(_own, large)));
-        Assert.Equal((CallOutcome.Failed, "cross_shard"), await FailureAsync(async () => await _database.CommitAsync(apart)));
         Assert.Equal(
             (CallOutcome.Failed, "bad_request"),
             await FailureAsync(async () => await _database.WatchAsync(_own, new() { Heartbeat = TimeSpan.FromMinutes(1) }).FirstAsync()));

@@ -62,16 +62,16 @@ public sealed class LockTests(SharedCluster shared)
 
         Assert.Null(await second.TryAcquireAsync("a"));
         await _clock.TimerAsync(Lease / 3);
-        Assert.True(await WritesAsync(handle, "{a}x"));
+        Assert.True(await WritesAsync(handle, "{b}x"));
 
         await shared.Database.DeleteAsync(lease);
         await using var next = await second.AcquireAsync("a");
-        Assert.False(await WritesAsync(handle, "{a}x"));
+        Assert.False(await WritesAsync(handle, "{b}x"));
         _clock.Advance(Lease / 3);
         await Eventually.IsTrueAsync(() => handle.HandleLostToken.IsCancellationRequested, "the first holder knows");
         await handle.DisposeAsync();
         Assert.Null(await first.TryAcquireAsync("a"));
-        Assert.True(await WritesAsync(next, "{a}x"));
+        Assert.True(await WritesAsync(next, "{b}x"));
     }
 
     [Fact]

@@ -17,7 +17,7 @@ internal sealed class GetCommand : CliCommand
 
     private readonly Argument<string[]> _keys = new("KEY")
     {
-        Description = "The key; several must share a shard, as with a common hash tag",
+        Description = "The key; several are read at one moment",
         Arity = ArgumentArity.OneOrMore,
     };
 
@@ -27,7 +27,7 @@ internal sealed class GetCommand : CliCommand
             "Prints a key's value, or those of several keys. Linearizable unless --stale is given.",
             "flotilla get hello", "prints the value and a newline; exit code 3 if there is none",
             "flotilla get hello --output json", "with its version and expiry",
-            "flotilla get {ann}name {ann}mail", "both at one moment: key, tab, value",
+            "flotilla get users/ann users/bob", "both at one moment: key, tab, value",
             "flotilla get photo --raw > cat.jpg", "the bytes as they are")
     {
         Add(_keys);

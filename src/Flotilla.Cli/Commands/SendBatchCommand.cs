@@ -12,7 +12,7 @@ namespace Flotilla.Cli.Commands;
 internal sealed class SendBatchCommand : CliCommand
 {
     private const int MaxCommands = 10_000;
-    private static readonly Toggle Atomic = new("--atomic", "Carry out all commands or none; their keys must share a hash tag");
+    private static readonly Toggle Atomic = new("--atomic", "Carry out all commands or none");
 
     // The gravest exit code first: the command ends with the first of these that occurred.
     private static readonly CallOutcome[] Gravest =

@@ -30,8 +30,7 @@ public sealed class FlotillaLockHandle : IDistributedSynchronizationHandle
     public CancellationToken HandleLostToken => _lease.Lost;
 
     /// <summary>
-    /// Begins a batch that commits only if nobody has acquired the lock since, and it has not been released. Its keys need the lock's
-    /// hash tag: for the locks <c>ann</c> and <c>{ann}orders</c>, keys such as <c>{ann}balance</c>.
+    /// Begins a batch that commits only if nobody has acquired the lock since, and it has not been released. It may name any keys.
     /// </summary>
     /// <exception cref="InvalidOperationException">This is a read lock.</exception>
     public AtomicBatch Fenced() => _lease.Fenced();

@@ -44,6 +44,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         services.Admission = (call, bytes) => (bytes > RequestMemory.Small ? Refusal(call, right: null) : null)
             ?? (TryHold(call, bytes) ? null : TooMuch());
         Add(services, "Get", GetRequest.Parser, GetAsync);
+        Add(services, "GetMany", GetManyRequest.Parser, GetManyAsync);
         Add(
             services, "Put", PutRequest.Parser, PutAsync,
             maxBytes: Math.Max(RpcFraming.DefaultMaxMessageBytes, limits.MaxKeyBytes + limits.MaxValueBytes + (64 << 10)));
@@ -78,6 +79,39 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         return answer.Result.Code == ResultCode.Ok
             ? KvStatus.Done(KvCommands.Got(answer, value), Guarantees.Of(answer))
             : KvStatus.Of(answer);
+    }
+
+    private async ValueTask<RpcReply<GetManyResponse>> GetManyAsync(GetManyRequest request, RpcCall call)
+    {
+        if (request.Keys.Count is 0 or > Shards.ScanRequest.MaxKeys)
+        {
+            return KvStatus.BadRequest($"Give 1 to {Shards.ScanRequest.MaxKeys} keys.");
+        }
+
+        foreach (var key in request.Keys)
+        {
+            if (_commands.Read(new GetRequest { Key = key }, out _) is { } problem)
+            {
+                return problem;
+            }
+        }
+
+        using var permit = _intake.Enter();
+        using var turn = permit.IsFree ? await limits.Memory.BeginPageAsync(call.Cancellation) : null;
+        if (turn is null)
+        {
+            return TooMuch();
+        }
+
+        var how = Options(call, request.HasForward, request.Forward);
+        var answer = await _gateway.GetManyAsync([.. request.Keys.Distinct().Select(static key => key.Memory)], how);
+        if (answer.Code != ResultCode.Ok)
+        {
+            return KvStatus.Of(answer);
+        }
+
+        var response = new GetManyResponse { Records = { answer.Records.Select(static one => RecordOf(one, ShownValue.Of(one.Value))) } };
+        return TryHoldAnswer(call, response.CalculateSize()) ? KvStatus.Done(response, Guarantees.Of(answer)) : TooMuch();
     }
 
     private ValueTask<RpcReply<PutResponse>> PutAsync(PutRequest request, RpcCall call) =>
@@ -201,15 +235,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             }
 
             bytes += length;
-            response.Records.Add(
-                new Contracts.Protos.Record
-                {
-                    Key = UnsafeByteOperations.UnsafeWrap(record.Key),
-                    Value = UnsafeByteOperations.UnsafeWrap(value.Bytes),
-                    Version = record.Version.ToString(),
-                    Type = value.Type ?? "",
-                    ExpiresAtMs = (ulong)record.ExpiresAtMs,
-                });
+            response.Records.Add(RecordOf(record, value));
         }
 
         if (next is { } key)
@@ -219,6 +245,15 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
 
         return response;
     }
+
+    private static Contracts.Protos.Record RecordOf(Data.Record record, ShownValue value) => new()
+    {
+        Key = UnsafeByteOperations.UnsafeWrap(record.Key),
+        Value = UnsafeByteOperations.UnsafeWrap(value.Bytes),
+        Version = record.Version.ToString(),
+        Type = value.Type ?? "",
+        ExpiresAtMs = (ulong)record.ExpiresAtMs,
+    };
 
     private async ValueTask<RpcReply<AddNodeResponse>> AddNodeAsync(AddNodeRequest request, RpcCall call)
     {

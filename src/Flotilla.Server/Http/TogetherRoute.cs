@@ -3,7 +3,7 @@ using Flotilla.Shards;
 
 namespace Flotilla.Server.Http;
 
-/// <summary><c>GET /kv?keys=a,b</c>: reads several records of one shard at one moment.</summary>
+/// <summary><c>GET /kv?keys=a,b</c>: reads several records at one moment.</summary>
 internal sealed class TogetherRoute(IGateway gateway, RequestLimits limits)
 {
     /// <summary>Answers with the records that exist, and with the keys of the missing ones.</summary>

@@ -1,7 +1,5 @@
-using System.Text;
 using Flotilla.Node;
 using Flotilla.Shards;
-using Flotilla.Topology;
 
 namespace Flotilla.Server.Requests;
 
@@ -31,15 +29,6 @@ internal static class AtomicRequest
                 + "Nothing was written.");
         }
 
-        var first = commands[0].Key;
-        if (commands.FirstOrDefault(c => Slot.Of(c.Key.Span) != Slot.Of(first.Span)).Key is { IsEmpty: false } other)
-        {
-            return Refused(
-                ResultCode.CrossShard,
-                $"\"{Shown(first)}\" and \"{Shown(other)}\" are not in one slot, and an atomic batch is. "
-                + $"Give its keys the same hash tag, like {{user1}}name and {{user1}}mail. Nothing was written.");
-        }
-
         atomic = Command.Atomic(commands) with { WriteIdentity = once };
         return null;
     }
@@ -49,6 +38,4 @@ internal static class AtomicRequest
         [.. AtomicBatch.ResultsOf(answer.Result).Select(result => answer with { Result = result })];
 
     private static Answer Refused(ResultCode code, string detail) => new(CommandResult.Of(code), default, default, null, detail);
-
-    private static string Shown(ReadOnlyMemory<byte> key) => Encoding.UTF8.GetString(key.Span[..Math.Min(key.Length, 60)]);
 }

@@ -121,7 +121,7 @@ public sealed class Records
     public async Task Several_keys_are_read_in_one_request_and_a_missing_one_is_told()
     {
         await using var server = await FakeServer.StartAsync();
-        server.Script = seen => seen.Target.Contains("keys=x", StringComparison.Ordinal) ? new Twist.Refuse(400, "cross_shard") : null;
+        server.Script = seen => seen.Target.Contains("keys=x", StringComparison.Ordinal) ? new Twist.Refuse(413, "too_large") : null;
         server.Set("{u}a", "1"u8.ToArray());
         server.Set("{u}b", "2\t3"u8.ToArray());
         Env env = new() { ["FLOTILLA_ENDPOINT"] = server.Url };

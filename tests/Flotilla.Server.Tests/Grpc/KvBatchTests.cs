@@ -9,7 +9,7 @@ using static Flotilla.Server.Tests.Grpc.KvFixture;
 
 namespace Flotilla.Server.Tests.Grpc;
 
-/// <summary>The method Batch.</summary>
+/// <summary>The methods Batch and GetMany.</summary>
 public sealed class KvBatchTests
 {
     [Fact]
@@ -90,8 +90,8 @@ public sealed class KvBatchTests
     public async Task All_or_nothing_goes_as_one_command()
     {
         await using var kv = await StartAsync();
-        var check = new BatchCommand { Check = new CheckRequest { Key = Bytes("{a}2"), ExpectedVersion = "1.0.3.0" } };
-        var batch = Batch(Put("{a}1", "x"), check);
+        var check = new BatchCommand { Check = new CheckRequest { Key = Bytes("b"), ExpectedVersion = "1.0.3.0" } };
+        var batch = Batch(Put("a", "x"), check);
         Assert.Equal("bad_request", (await Assert.ThrowsAsync<RpcException>(() => kv.BatchAsync(batch))).Status.FlotillaCode);
         batch.Atomic = true;
         kv.Gateway.OnExecute = (_, _) => new(Answered(ResultCode.Ok, new byte[] { 0, 1 }));
@@ -105,8 +105,19 @@ public sealed class KvBatchTests
         var status = (await Assert.ThrowsAsync<RpcException>(() => kv.BatchAsync(batch))).Status;
         Assert.Equal(("version_mismatch", "1"), (status.FlotillaCode, status.Trailer("flotilla-command")));
         Assert.Equal("1.0.9.0", status.Trailer("flotilla-version"));
-        batch.Commands.Add(Put("b", "x"));
-        Assert.Equal("cross_shard", (await Assert.ThrowsAsync<RpcException>(() => kv.BatchAsync(batch))).Status.FlotillaCode);
+    }
+
+    [Fact]
+    public async Task Up_to_1000_keys_are_read_together_in_their_order()
+    {
+        await using var kv = await StartAsync();
+        await kv.BatchAsync(Batch(Put("a", "1"), Put("b", "2")));
+        var records = (await kv.GetManyAsync("b", "none", "a", "b")).Records;
+        Assert.Equal(["b=2", "a=1"], records.Select(static record => $"{record.Key.ToStringUtf8()}={record.Value.ToStringUtf8()}"));
+        foreach (var keys in new string[][] { [], ["a", ""], [.. Enumerable.Repeat("a", 1001)] })
+        {
+            Assert.Equal("bad_request", (await Assert.ThrowsAsync<RpcException>(() => kv.GetManyAsync(keys))).Status.FlotillaCode);
+        }
     }
 
     private static Answer Answered(ResultCode code, byte[] value) =>

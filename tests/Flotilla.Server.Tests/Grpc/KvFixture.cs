@@ -57,6 +57,9 @@ internal sealed class KvFixture : IAsyncDisposable
     public Task<DeleteResponse> DeleteAsync(DeleteRequest request) =>
         Channel.UnaryAsync("/flotilla.v1.KV/Delete", request, DeleteResponse.Parser, null, Token);
 
+    public Task<GetManyResponse> GetManyAsync(params string[] keys) =>
+        Channel.UnaryAsync("/flotilla.v1.KV/GetMany", new GetManyRequest { Keys = { keys.Select(Bytes) } }, GetManyResponse.Parser);
+
     public Task<BatchResponse> BatchAsync(BatchRequest request, params (string Name, string Value)[] metadata) =>
         Channel.UnaryAsync("/flotilla.v1.KV/Batch", request, BatchResponse.Parser,
             [.. metadata.Select(m => KeyValuePair.Create(m.Name, m.Value))], null, Token);

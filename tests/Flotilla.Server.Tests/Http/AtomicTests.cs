@@ -18,9 +18,9 @@ public sealed class AtomicTests
             "POST",
             "/batch",
             """
-            {"atomic":true,"commands":[{"op":"put","key":"{a}1","value":"x","ifAbsent":true},
-            {"op":"delete","key":"{a}2"},{"op":"delete","key":"{a}3"},
-            {"op":"increment","key":"{a}4","increment":7},{"op":"check","key":"{a}5","ifVersion":"1.0.3.0"}]}
+            {"atomic":true,"commands":[{"op":"put","key":"k1","value":"x","ifAbsent":true},
+            {"op":"delete","key":"k2"},{"op":"delete","key":"k3"},
+            {"op":"increment","key":"k4","increment":7},{"op":"check","key":"k5","ifVersion":"1.0.3.0"}]}
             """,
             headers: ("Idempotency-Key", "k"));
         Assert.Equal(
@@ -46,8 +46,6 @@ public sealed class AtomicTests
     }
 
     [Theory]
-    [InlineData("""{"op":"put","key":"a","value":"1"},{"op":"put","key":"b","value":"1"}""", 400, "cross_shard",
-        "\"a\" and \"b\" are not in one slot")]
     [InlineData("""{"op":"get","key":"a"}""", 400, "bad_request", "no gets")]
     [InlineData("""{"op":"delete","key":"a"},null""", 400, "bad_request", "no gaps")]
     [InlineData("", 400, "bad_request", "at least one")]

@@ -23,19 +23,6 @@ public sealed class TogetherTests
         Assert.Equal("""[{"key":"none"},{"keyBase64":"/w=="}]""", answer.Json.GetProperty("missing").ToString());
     }
 
-    [Fact]
-    public async Task Keys_of_several_shards_are_refused_with_what_to_do()
-    {
-        var gateway = new FakeGateway
-        {
-            OnScan = _ =>
-                new ScanAnswer(ResultCode.CrossShard, [], null, default, default, null, "\"a\" lives in shard 1 and \"b\" in shard 2"),
-        };
-        await using var door = await HttpFixture.StartAsync(gateway: gateway);
-        var answer = await door.GetAsync("/kv?keys=a,b");
-        Assert.Equal("\"a\" lives in shard 1 and \"b\" in shard 2", answer.IsProblem(400, "cross_shard"));
-    }
-
     [Theory]
     [InlineData("/kv?keys=a,b")]
     [InlineData("/kv?prefix=")]

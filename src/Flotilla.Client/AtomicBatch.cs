@@ -3,8 +3,8 @@ using System.Runtime.CompilerServices;
 namespace Flotilla.Client;
 
 /// <summary>
-/// Writes and conditions that take effect together or not at all (<see cref="IFlotillaDatabase.CommitAsync"/>). All keys need the same
-/// hash tag, as <c>{ann}balance</c> and <c>{ann}order</c> have. Each step sees those before it. Not thread-safe.
+/// Writes and conditions that take effect together or not at all (<see cref="IFlotillaDatabase.CommitAsync"/>). They may name any keys.
+/// Each step sees those before it. Not thread-safe.
 /// </summary>
 public sealed class AtomicBatch
 {
@@ -37,6 +37,13 @@ public sealed class AtomicBatch
     /// <summary>Adds to a counter, which gets the time to live unless it has an expiry.</summary>
     public AtomicBatch Increment(FlotillaBytes key, long delta, TimeSpan? timeToLive) =>
         Add(new AtomicStep.Increment(key, delta) { TimeToLive = timeToLive });
+
+    internal static AtomicBatch Of(IEnumerable<AtomicStep> steps)
+    {
+        var batch = new AtomicBatch();
+        batch._steps.AddRange(steps);
+        return batch;
+    }
 
     private AtomicBatch Add(AtomicStep step)
     {
@@ -90,8 +97,14 @@ public abstract record AtomicStep
 /// <param name="Committed">False if a check did not hold. Nothing was written then.</param>
 public sealed record CommitResult(bool Committed)
 {
-    /// <summary>The version of all records that the batch wrote; <see cref="RecordVersion.None"/> if it wrote none.</summary>
+    /// <summary>
+    /// The version of the first record that the batch wrote, and of all with the same hash tag; <see cref="RecordVersion.None"/> if it
+    /// wrote none.
+    /// </summary>
     public RecordVersion Version { get; init; }
+
+    /// <summary>The version that each step wrote, in their order; <see cref="RecordVersion.None"/> for checks and deletes.</summary>
+    public IReadOnlyList<RecordVersion> Versions { get; init; } = [];
 
     /// <summary>The result of each increment, in their order.</summary>
     public IReadOnlyList<long> Sums { get; init; } = [];

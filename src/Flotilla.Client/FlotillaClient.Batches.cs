@@ -27,9 +27,8 @@ public sealed partial class FlotillaClient
     }
 
     /// <summary>
-    /// Executes several commands atomically: all take effect, or none does. All keys must be in one slot. Keys with the same hash
-    /// tag are, for example <c>{ann}name</c> and <c>{ann}mail</c>. The batch takes effect at most once, like a single write.
-    /// Shards in the modes quorum and async refuse it.
+    /// Executes commands for any keys atomically: all take effect, or none does. The batch takes effect at most once, like a single
+    /// write. Shards in the modes quorum and async refuse it.
     /// </summary>
     /// <param name="commands">1 to 1000 puts, deletes, increments and checks, with at most 1 MiB of keys and values.</param>
     /// <param name="cancel">Ends the call.</param>

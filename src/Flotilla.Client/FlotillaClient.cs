@@ -144,11 +144,10 @@ public sealed partial class FlotillaClient : IDisposable
     }
 
     /// <summary>
-    /// Reads several records from one state. Missing records are listed in <see cref="TogetherResponse.Missing"/>. All keys must
-    /// belong to one shard, like keys with the same hash tag; otherwise the call fails with <c>cross_shard</c>.
+    /// Reads any records as they are at one moment. Missing records are listed in <see cref="TogetherResponse.Missing"/>.
     /// </summary>
     /// <param name="keys">1 to 1000 keys.</param>
-    /// <param name="stale">Reads from the state of the node that is asked, which may be old.</param>
+    /// <param name="stale">Reads states that may be old, and of another moment for each shard.</param>
     /// <param name="cancel">Cancels the call.</param>
     public ValueTask<DocumentResult<TogetherResponse>> GetManyAsync(
         IReadOnlyList<ReadOnlyMemory<byte>> keys, bool stale = false, CancellationToken cancel = default) => DocumentAsync(

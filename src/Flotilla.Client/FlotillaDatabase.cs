@@ -14,6 +14,9 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
 
     private const int PageSize = 1000;
 
+    // A node takes request lines of 64 KiB.
+    private const int MaxQueryLength = 65_000;
+
     private readonly CancellationTokenSource _closed = new();
 
     /// <summary>The client below, which returns outcomes instead of throwing. It also has large batches and administration.</summary>
@@ -160,10 +163,12 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
             return new CommitResult(Committed: false) { FailedCheck = failed as AtomicStep.Check };
         }
 
-        var written = Array.FindIndex(steps, static step => step is AtomicStep.Put or AtomicStep.Increment);
+        RecordVersion[] versions = [.. steps.Zip(
+            end.Results, static (step, done) => step is AtomicStep.Put or AtomicStep.Increment ? VersionOf(done.Version) : default)];
         return new CommitResult(Committed: true)
         {
-            Version = written < 0 ? RecordVersion.None : VersionOf(end.Results[written].Version),
+            Version = Array.Find(versions, static version => version != RecordVersion.None),
+            Versions = versions,
             Sums = [.. end.Results.Where((_, index) => steps[index] is AtomicStep.Increment)
                 .Select(static sum => long.Parse(sum.Value.Span, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture))],
         };
@@ -179,11 +184,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
             var page = await ListAsync(prefix, cursor, cancel).ConfigureAwait(false);
             foreach (var item in page.Items)
             {
-                yield return new FlotillaRecord(RecordBytes.KeyOf(item), RecordBytes.ValueOf(item), VersionOf(item.Version))
-                {
-                    Type = item.Type,
-                    ExpiresAt = FlotillaRecord.ExpiryOf(item.ExpiresAtMs),
-                };
+                yield return RecordOf(item);
             }
 
             cursor = page.Cursor;
@@ -222,6 +223,29 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         Client.Dispose();
     }
 
+    /// <summary>As <see cref="GetManyAsync"/> for distinct keys, but at one moment. Null if one request can't read them.</summary>
+    internal async ValueTask<IReadOnlyList<FlotillaRecord?>?> TryGetTogetherAsync(
+        IReadOnlyCollection<FlotillaBytes> keys, CancellationToken cancel)
+    {
+        if (keys.Sum(static key => KvRequest.EscapeQuery(key.Memory.Span).Length + 1) > MaxQueryLength)
+        {
+            return null;
+        }
+
+        await LeaveContext();
+        using var call = Begin("GET_MANY");
+        var got = await Client.GetManyAsync([.. keys.Select(static key => key.Memory)], stale: false, cancel);
+        if (got.Outcome == CallOutcome.Failed)
+        {
+            call?.End(got.Error);
+            return null;
+        }
+
+        var items = IsOk(call, got.Outcome, got.Error, cancel) ? got.Document!.Items : throw Unexpected(got.Error);
+        var found = items.Select(RecordOf).ToDictionary(static record => record.Key);
+        return [.. keys.Select(found.GetValueOrDefault)];
+    }
+
     /// <summary>
     /// Continues on the thread pool if the caller runs on a user interface's thread or in a grain. The client's work would else wait for
     /// that caller, and with it the calls of others in the same batch.
@@ -250,6 +274,13 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     private static RecordVersion VersionOf(string? text) => RecordVersion.TryParse(text, out var version)
         ? version
         : throw new FlotillaException(CallOutcome.Unknown, "bad_answer", "bad_answer: the answer has no version. Is this a Flotilla node?");
+
+    private static FlotillaRecord RecordOf(RecordDocument item) =>
+        new(RecordBytes.KeyOf(item), RecordBytes.ValueOf(item), VersionOf(item.Version))
+        {
+            Type = item.Type,
+            ExpiresAt = FlotillaRecord.ExpiryOf(item.ExpiresAtMs),
+        };
 
     private static FlotillaChange ChangeOf(WatchedChange change) => new(
         change.Kind switch { "put" => FlotillaChangeKind.Put, "delete" => FlotillaChangeKind.Delete, _ => FlotillaChangeKind.Expire },

@@ -1,0 +1,147 @@
+using System.Text.Json.Serialization.Metadata;
+
+namespace Flotilla.Client;
+
+/// <summary>
+/// One run of the function of <c>TransactAsync</c> (<see cref="FlotillaTransactions"/>). It notes reads, and holds writes back
+/// until the function has ended. A key that is read again gives the same record, or what this run has written. Thread-safe.
+/// </summary>
+/// <remarks>
+/// Keys read and writes may be 1,000 together, with 1 MiB of keys and written values. Beyond that, a method throws a
+/// <see cref="FlotillaException"/> with the code <c>too_large</c>.
+/// </remarks>
+public sealed class FlotillaTransaction
+{
+    private const int MaxSteps = 1000;
+    private const int MaxBytes = 1 << 20;
+
+    private readonly Lock _gate = new();
+    private readonly Dictionary<FlotillaBytes, FlotillaRecord?> _read = [];
+    private readonly Dictionary<FlotillaBytes, FlotillaRecord?> _written = [];
+    private readonly List<AtomicStep> _writes = [];
+    private readonly IFlotillaDatabase _database;
+    private readonly ReadAhead _ahead;
+    private readonly CancellationToken _cancel;
+    private int _bytes;
+    private bool _hasEnded;
+
+    internal FlotillaTransaction(IFlotillaDatabase database, ReadAhead ahead, CancellationToken cancel) =>
+        (_database, _ahead, _cancel) = (database, ahead, cancel);
+
+    /// <summary>The keys read from the database. Like the other internal properties, only for after <see cref="End"/>.</summary>
+    internal IReadOnlyCollection<FlotillaBytes> ReadKeys => _read.Keys;
+
+    /// <summary>The conditions that nothing read has changed.</summary>
+    internal IEnumerable<AtomicStep> Checks =>
+        _read.Select(static read => new AtomicStep.Check(read.Key, read.Value?.Version ?? RecordVersion.None));
+
+    internal IReadOnlyList<AtomicStep> Writes => _writes;
+
+    /// <summary>Whether the reads are known to fit together without a check.</summary>
+    internal bool SawOneMoment => _read.Count <= 1 || (_ahead.IsOneMoment && _read.Keys.All(_ahead.Records.ContainsKey));
+
+    /// <summary>Reads a record; null if there is none. A record that this run has written has no version and no expiry yet.</summary>
+    public async Task<FlotillaRecord?> GetAsync(FlotillaBytes key) =>
+        Note(key, IsKnown(key) ? null : await _database.GetAsync(key, _cancel).ConfigureAwait(false));
+
+    /// <summary>Reads a value as JSON; the type's default if there is no record.</summary>
+    public async Task<T?> GetAsync<T>(FlotillaBytes key, JsonTypeInfo<T> type) =>
+        await GetAsync(key).ConfigureAwait(false) is { } record ? record.Value.As(type) : default;
+
+    /// <summary>Reads a value as UTF-8; null if there is no record.</summary>
+    public async Task<string?> GetStringAsync(FlotillaBytes key) => (await GetAsync(key).ConfigureAwait(false))?.Value.ToString();
+
+    /// <summary>Reads the record of each key, or null, in the order of the keys. This is faster than one read after the other.</summary>
+    public async Task<IReadOnlyList<FlotillaRecord?>> GetManyAsync(IEnumerable<FlotillaBytes> keys)
+    {
+        FlotillaBytes[] all = [.. keys], unknown = [.. all.Distinct().Where(key => !IsKnown(key))];
+        var records = unknown.Length <= MaxSteps ? await _database.GetManyAsync(unknown, _cancel).ConfigureAwait(false) : throw TooLarge();
+        var fetched = unknown.Zip(records).ToDictionary();
+        return Array.ConvertAll(all, key => Note(key, fetched.GetValueOrDefault(key)));
+    }
+
+    /// <inheritdoc cref="GetManyAsync(IEnumerable{FlotillaBytes})"/>
+    public Task<IReadOnlyList<FlotillaRecord?>> GetManyAsync(IEnumerable<string> keys) =>
+        GetManyAsync(keys.Select(static key => (FlotillaBytes)key));
+
+    /// <summary>Writes a value at the commit. Without a time to live it stays; but see <see cref="PutOptions.KeepExpiry"/>.</summary>
+    public void Put(FlotillaBytes key, FlotillaBytes value, TimeSpan? timeToLive = null, bool keepExpiry = false)
+    {
+        var record = new FlotillaRecord(key.ToArray(), value.ToArray(), RecordVersion.None);
+        Write(record.Key, record, new AtomicStep.Put(record.Key, record.Value, timeToLive) { KeepExpiry = keepExpiry });
+    }
+
+    /// <summary>Writes a value as JSON at the commit.</summary>
+    public void Put<T>(FlotillaBytes key, T value, JsonTypeInfo<T> type, TimeSpan? timeToLive = null, bool keepExpiry = false) =>
+        Put(key, FlotillaBytes.Json(value, type), timeToLive, keepExpiry);
+
+    /// <summary>Deletes a record at the commit, if there is one.</summary>
+    public void Delete(FlotillaBytes key)
+    {
+        var delete = new AtomicStep.Delete(key.ToArray());
+        Write(delete.Key, record: null, delete);
+    }
+
+    /// <summary>Refuses further reads and writes, which the commit would miss.</summary>
+    internal void End()
+    {
+        lock (_gate)
+        {
+            _hasEnded = true;
+        }
+    }
+
+    private static FlotillaException TooLarge() => new(
+        CallOutcome.Failed,
+        "too_large",
+        $"too_large: A transaction has at most {MaxSteps} reads and writes together, and {MaxBytes} bytes of keys and written values.");
+
+    private bool IsKnown(FlotillaBytes key)
+    {
+        lock (_gate)
+        {
+            ThrowIfEnded();
+            return _written.ContainsKey(key) || _read.ContainsKey(key) || _ahead.Records.ContainsKey(key);
+        }
+    }
+
+    /// <summary>The record that this run sees. The fetched one counts only if no other is known, so simultaneous reads agree.</summary>
+    private FlotillaRecord? Note(FlotillaBytes key, FlotillaRecord? fetched)
+    {
+        lock (_gate)
+        {
+            if (_written.TryGetValue(key, out var record) || _read.TryGetValue(key, out record))
+            {
+                return record;
+            }
+
+            CountStep(key.Memory.Length);
+            return _read[key.ToArray()] = _ahead.Records.GetValueOrDefault(key, fetched);
+        }
+    }
+
+    private void Write(FlotillaBytes key, FlotillaRecord? record, AtomicStep step)
+    {
+        lock (_gate)
+        {
+            CountStep(key.Memory.Length + (record?.Value.Memory.Length ?? 0));
+            _writes.Add(step);
+            _written[key] = record;
+        }
+    }
+
+    private void CountStep(int bytes)
+    {
+        ThrowIfEnded();
+        _bytes += _read.Count + _writes.Count < MaxSteps && bytes <= MaxBytes - _bytes ? bytes : throw TooLarge();
+    }
+
+    private void ThrowIfEnded()
+    {
+        _cancel.ThrowIfCancellationRequested();
+        if (_hasEnded)
+        {
+            throw new InvalidOperationException("The transaction has ended. Use it only inside its function, and await each read.");
+        }
+    }
+}

@@ -1,0 +1,135 @@
+// Optimistic concurrency control (Kung and Robinson, TODS 1981), with an atomic batch as its validation and write phase.
+// 1. A run's writes go into one batch with a check for each key read. So the run takes effect at the moment of that batch.
+// 2. The caller gets a result or an exception of the function only if its reads held at one moment during the call.
+// 3. The function runs again only if it is certain that the last run wrote nothing.
+using Flotilla.Contracts;
+
+namespace Flotilla.Client;
+
+/// <summary>Transactions over any keys, for any <see cref="IFlotillaDatabase"/>.</summary>
+public static class FlotillaTransactions
+{
+    private const int CommitsPerPause = 16;
+    private static readonly TimeSpan LongestPause = TimeSpan.FromMilliseconds(100);
+    private static readonly FlotillaClientOptions Defaults = new() { Endpoints = [] };
+
+    /// <summary>
+    /// Runs a function that reads and writes records, and commits its writes if nothing that it read has changed. Otherwise it runs the
+    /// function again. The transaction is strictly serializable, and takes effect at most once.
+    /// </summary>
+    /// <param name="database">The database.</param>
+    /// <param name="function">Should have no effect outside its transaction. If it throws, nothing is written; the exception reaches the
+    /// caller unless the reads were out of date. Each run begins in the caller's context.</param>
+    /// <param name="cancel">Cancels the reads and the commit. A commit that is under way may still happen.</param>
+    /// <exception cref="FlotillaException">A read or the commit failed. The code is <c>conflict</c> if other writers were faster for as
+    /// long as <see cref="FlotillaClientOptions.Timeout"/>.</exception>
+    public static Task TransactAsync(
+        this IFlotillaDatabase database, Func<FlotillaTransaction, Task> function, CancellationToken cancel = default)
+    {
+        ArgumentNullException.ThrowIfNull(function);
+        return database.TransactAsync(WithResultAsync, cancel);
+
+        async Task<bool> WithResultAsync(FlotillaTransaction transaction)
+        {
+            await function(transaction).ConfigureAwait(false);
+            return true;
+        }
+    }
+
+    /// <inheritdoc cref="TransactAsync(IFlotillaDatabase, Func{FlotillaTransaction, Task}, CancellationToken)"/>
+    /// <returns>The result of the function's last run.</returns>
+    public static async Task<T> TransactAsync<T>(
+        this IFlotillaDatabase database, Func<FlotillaTransaction, Task<T>> function, CancellationToken cancel = default)
+    {
+        ArgumentNullException.ThrowIfNull(database);
+        ArgumentNullException.ThrowIfNull(function);
+        var options = (database as FlotillaDatabase)?.Client.Options ?? Defaults;
+        var (time, ahead) = (options.TimeProvider, ReadAhead.None);
+        long? firstConflict = null;
+        for (var runs = 1; ; runs++)
+        {
+            cancel.ThrowIfCancellationRequested();
+            var transaction = new FlotillaTransaction(database, ahead, cancel);
+            var run = RunAsync(function, transaction);
+            var writes = await ReturnsAsync(run) && transaction.Writes.Count > 0;
+            cancel.ThrowIfCancellationRequested();
+            var sent = time.GetTimestamp();
+            if (await (writes ? TryCommitAsync(database, transaction, cancel) : ReadsHoldAsync(database, transaction, cancel)))
+            {
+                return await run;
+            }
+
+            if (time.GetElapsedTime(firstConflict ??= time.GetTimestamp()) >= options.Timeout)
+            {
+                throw new FlotillaException(
+                    CallOutcome.Unavailable,
+                    "conflict",
+                    $"conflict: Other writers changed what the transaction read, {runs} times in a row. Nothing was written.");
+            }
+
+            // The pause follows the cluster's load, and not the number of runs: that would favour new transactions over old ones.
+            var pause = time.GetElapsedTime(sent) * CommitsPerPause;
+            await Task.Delay(time.Jitter() * (pause < LongestPause ? pause : LongestPause), time, cancel);
+            ahead = await ReadAhead.ForAsync(transaction, database, cancel);
+        }
+    }
+
+    private static async Task<T> RunAsync<T>(Func<FlotillaTransaction, Task<T>> function, FlotillaTransaction transaction)
+    {
+        try
+        {
+            return await function(transaction).ConfigureAwait(false);
+        }
+        finally
+        {
+            transaction.End();
+        }
+    }
+
+    /// <summary>False if the function throws. An outage or a write in doubt is thrown at once, since it allows no other run.</summary>
+    private static async Task<bool> ReturnsAsync(Task run)
+    {
+        try
+        {
+            await run.ConfigureAwait(false);
+            return true;
+        }
+        catch (Exception failure) when (failure is not FlotillaException { Outcome: CallOutcome.Unavailable or CallOutcome.Unknown })
+        {
+            return false;
+        }
+    }
+
+    private static async Task<bool> TryCommitAsync(IFlotillaDatabase database, FlotillaTransaction transaction, CancellationToken cancel)
+    {
+        try
+        {
+            var batch = AtomicBatch.Of(transaction.Checks.Concat(transaction.Writes));
+            return (await database.CommitAsync(batch, cancel).ConfigureAwait(false)).Committed;
+        }
+        catch (FlotillaException refusal) when (refusal.Outcome == CallOutcome.Failed)
+        {
+            // A bad key or time to live may also come from reads that did not fit together.
+            if (await ReadsHoldAsync(database, transaction, cancel).ConfigureAwait(false))
+            {
+                throw;
+            }
+
+            return false;
+        }
+    }
+
+    private static async Task<bool> ReadsHoldAsync(IFlotillaDatabase database, FlotillaTransaction transaction, CancellationToken cancel)
+    {
+        try
+        {
+            return transaction.SawOneMoment
+                || (await database.CommitAsync(AtomicBatch.Of(transaction.Checks), cancel).ConfigureAwait(false)).Committed;
+        }
+        catch (FlotillaException lost) when (lost.Outcome == CallOutcome.Unknown)
+        {
+            throw new FlotillaException(
+                CallOutcome.Unavailable, lost.Code, $"{lost.Code}: The transaction's reads could not be checked. Nothing was written.");
+        }
+    }
+}

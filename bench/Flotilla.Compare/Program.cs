@@ -7,6 +7,7 @@ using Flotilla.Contracts;
 //   Flotilla.Compare SYSTEM HOST:PORT,… PID,… SECONDS CLIENTS…    measures puts and gets; prints a line for each point
 //   Flotilla.Compare SYSTEM HOST:PORT,… PID,… SECONDS load        measures a load of many records
 //   Flotilla.Compare SYSTEM HOST:PORT,… PID,… SECONDS run COMMAND…   measures Redis commands (CommandConnection.cs), with 50 clients
+//   Flotilla.Compare transfers HOST:PORT,… PID,… HOST:PORT,… PID,… ROUNDS SECONDS   compares transactions of Flotilla and etcd
 //   Flotilla.Compare report < LINES                               prints the medians as tables
 // SYSTEM is an id of Report.cs. For Redis the first address must be the master; for Flotilla the addresses are those of HTTP.
 // The PIDs are those of the servers.
@@ -18,6 +19,13 @@ if (args is ["report"])
     return 0;
 }
 
+if (args is ["transfers", var nodes, var nodePids, var members, var memberPids, var rounds, var seconds])
+{
+    await Transfers.CompareAsync(
+        nodes, Pids(nodePids), Addresses(members), Pids(memberPids), Number(rounds), TimeSpan.FromSeconds(Number(seconds)));
+    return 0;
+}
+
 if (args.Length < 5)
 {
     Console.Error.WriteLine("usage: Flotilla.Compare SYSTEM HOST:PORT,… PID,… SECONDS CLIENTS…|load; Flotilla.Compare report < LINES");
@@ -25,8 +33,8 @@ if (args.Length < 5)
 }
 
 var system = args[0];
-HostPort[] endpoints = [.. args[1].Split(',').Select(Address)];
-int[] pids = [.. args[2].Split(',').Select(Number)];
+var endpoints = Addresses(args[1]);
+var pids = Pids(args[2]);
 var time = TimeSpan.FromSeconds(double.Parse(args[3], CultureInfo.InvariantCulture));
 if (system == "etcd-leader")
 {
@@ -84,6 +92,10 @@ return 0;
 
 static HostPort Address(string text) =>
     HostPort.TryParse(text, out var address, out var problem) ? address : throw new FormatException(problem);
+
+static HostPort[] Addresses(string list) => [.. list.Split(',').Select(Address)];
+
+static int[] Pids(string list) => [.. list.Split(',').Select(Number)];
 
 static int Number(string text) => int.Parse(text, CultureInfo.InvariantCulture);
 

@@ -160,6 +160,9 @@ public sealed partial class NodeShell : IAsyncDisposable
     /// <summary>The reports of all nodes, for the console.</summary>
     public IReports Reports => _operations.Reports;
 
+    /// <summary>The replicas here. They belong to their loops, so only the simulator may look at them, between two events.</summary>
+    public IEnumerable<Shards.Replica> Replicas => _replicas.Host.Replicas.Select(static hosted => hosted.Replica);
+
     /// <summary>
     /// Completes, with the reason, when the node can't continue. Its host must then end the process without any further answer.
     /// </summary>

@@ -80,6 +80,9 @@ public sealed partial class NodeHost : IAsyncDisposable
     /// <summary>The reports of all nodes.</summary>
     public IReports Reports => Shell.Reports;
 
+    /// <inheritdoc cref="NodeShell.Replicas"/>
+    public IEnumerable<Shards.Replica> Replicas => Shell.Replicas;
+
     /// <summary>
     /// Completes with the reason if the node can't continue. The host must then call <see cref="AbortAsync"/> and end the process.
     /// </summary>

@@ -4,7 +4,7 @@ namespace Flotilla.Linearizability;
 /// <param name="Key">The key.</param>
 /// <param name="Token">What it appends, which no other command does; null for a GET.</param>
 /// <param name="Length">The length of the value afterwards; null without a reply.</param>
-/// <param name="Read">What a GET has returned.</param>
+/// <param name="Read">What a GET has returned; null if it has asked only for the length.</param>
 public sealed record AppendCommand(string Key, string? Token, int? Length, string? Read = null);
 
 /// <summary>Commands that take effect at one moment: a single one, or those of a transaction.</summary>
@@ -20,65 +20,125 @@ public sealed record AppendStep(string Client, long StartUs, long EndUs, Outcome
 }
 
 /// <summary>
-/// Checks that a single Redis could have given a history over several keys. The final values show the order of each key's writes, as in
-/// Elle (Kingsbury and Alvaro, VLDB 2020). So it needs no search: it replays any step that may be next, until none is left.
+/// Checks that a history over several keys is strictly serializable, so that a single Redis could have given it. The final values show the
+/// order of each key's writes, as in Elle (Kingsbury and Alvaro, VLDB 2020). So it needs no search. A step comes after:
+/// <list type="number">
+/// <item>the step whose write it reads or continues;</item>
+/// <item>each step that has read the value that it changes;</item>
+/// <item>each step that was answered before it began, and each earlier answered step of its client.</item>
+/// </list>
+/// An order of all steps exists exactly if these dependencies have no cycle.
 /// </summary>
-public static class AppendHistory
+public sealed class AppendHistory
 {
-    /// <summary>Why no single Redis gives this history; null if one does.</summary>
+    private readonly List<Effect> _effects;
+    private readonly ILookup<(string Key, int Length), int> _writers;
+    private readonly ILookup<(string Key, int Length), int> _readers;
+    private readonly bool[] _isOrdered;
+
+    /// <summary>Each of these steps must come before the one in front of it, for its reason.</summary>
+    private readonly List<(int Step, string Why)> _path = [];
+
+    private AppendHistory(List<Effect> effects)
+    {
+        (_effects, _isOrdered) = (effects, new bool[effects.Count]);
+        var all = effects.SelectMany(static (effect, step) => effect.Accesses.Select(access => (Access: access, Step: step))).ToList();
+        (_writers, _readers) = (Steps(writes: true), Steps(writes: false));
+
+        ILookup<(string, int), int> Steps(bool writes) =>
+            all.Where(one => one.Access.Writes == writes).ToLookup(static one => (one.Access.Key, one.Access.To), static one => one.Step);
+    }
+
+    /// <summary>Why no order of the steps gives this history; null if one does.</summary>
     /// <param name="history">The steps.</param>
     /// <param name="final">The values at the end. They were empty at the beginning.</param>
     public static string? Check(IReadOnlyList<AppendStep> history, IReadOnlyDictionary<string, string> final)
     {
-        // For each command of a step that took effect: the length of its value before and after it.
-        var left = new List<(AppendStep Step, (string Key, int From, int To)[] Spans)>();
-        foreach (var step in history)
+        var effects = new List<Effect>();
+        foreach (var step in history.OrderBy(static step => step.StartUs))
         {
-            var spans = step.Commands.Where(static one => (one.Token ?? one.Read) is not null).Select(SpanOf).ToArray();
-            var took = Array.Exists(spans, static span => span.From >= 0);
-            if (step.Outcome == Outcome.Fail ? took : (took || step.Outcome == Outcome.Ok) && spans.Any(static span => span.From < 0))
+            var isSeen = step.Commands.Any(one => one.Token is { } token && final[one.Key].Contains(token, StringComparison.Ordinal));
+            if (isSeen || step.Outcome == Outcome.Ok)
             {
-                return $"the final values contradict {step}";
+                var known = step.Commands.Where(static one => one is not { Token: null, Length: null });
+                effects.Add(new Effect(step, [.. known.Select(one => Access.Of(one, final[one.Key]))]));
             }
-
-            left.AddRange(took ? [(step, spans)] : []);
         }
 
-        left = [.. left.OrderBy(static one => one.Step.StartUs)];
-        var waiting = left.SelectMany(static one => one.Spans).CountBy(static span => (span.Key, span.From)).ToDictionary();
-        var lengths = final.Keys.ToDictionary(static key => key, static _ => 0, StringComparer.Ordinal);
-        while (left.Count > 0)
+        var graph = new AppendHistory(effects);
+        return effects.Select(graph.Contradiction)
+            .Concat(final.Select(one => graph.WasWritten(one.Key, one.Value.Length) ? null : $"{one.Key} ends with a repeated write"))
+            .Concat(effects.Select((_, step) => graph.CycleBefore(step, why: "")))
+            .FirstOrDefault(static violation => violation is not null);
+    }
+
+    private bool WasWritten(string key, int length) => length == 0 || _writers.Contains((key, length));
+
+    private string? Contradiction(Effect effect)
+    {
+        var isIsolated = effect.Accesses.GroupBy(static access => access.Key, StringComparer.Ordinal)
+            .All(static key => key.Zip(key.Skip(1)).All(static pair => pair.First.To == pair.Second.From));
+        return effect.Step.Outcome == Outcome.Fail ? $"a refused step has taken effect: {effect.Step}"
+            : effect.Accesses.Any(static access => access.From < 0) ? $"the final values contradict {effect.Step}"
+            : !effect.Accesses.All(access => WasWritten(access.Key, access.From)) ? $"a repeated write precedes {effect.Step}"
+            : !isIsolated ? $"a value has changed during {effect.Step}"
+            : null;
+    }
+
+    /// <summary>A depth-first search. It stays shallow, because the steps that began earlier are ordered already.</summary>
+    private string? CycleBefore(int step, string why)
+    {
+        if (_isOrdered[step])
         {
-            if (Enumerable.Range(0, left.Count).FirstOrDefault(MayBeNext, -1) is not (>= 0 and var next))
-            {
-                return $"none of these can be next:\n{string.Join('\n', left.Take(12).Select(static one => one.Step))}";
-            }
-
-            foreach (var (key, from, to) in left[next].Spans)
-            {
-                (lengths[key], waiting[(key, from)]) = (to, waiting[(key, from)] - 1);
-            }
-
-            left.RemoveAt(next);
+            return null;
         }
 
-        return final.All(one => lengths[one.Key] == one.Value.Length) ? null : "a value ends with a write that was repeated";
-
-        (string Key, int From, int To) SpanOf(AppendCommand command)
+        var first = _path.FindIndex(one => one.Step == step);
+        _path.Add((step, why));
+        if (first >= 0)
         {
-            var from = command.Token is { } token ? final[command.Key].IndexOf(token, StringComparison.Ordinal)
-                : final[command.Key].StartsWith(command.Read!, StringComparison.Ordinal) ? command.Read!.Length
+            return "a cycle:" + string.Concat(_path.Skip(first + 1).Reverse().Select(one => $"\n{_effects[one.Step].Step}\n  {one.Why}"));
+        }
+
+        foreach (var (before, reason) in Predecessors(step))
+        {
+            if (before != step && CycleBefore(before, reason) is { } cycle)
+            {
+                return cycle;
+            }
+        }
+
+        _path.RemoveAt(_path.Count - 1);
+        _isOrdered[step] = true;
+        return null;
+    }
+
+    private IEnumerable<(int Step, string Why)> Predecessors(int index)
+    {
+        var (step, accesses) = _effects[index];
+        var earlier = Enumerable.Range(0, index).Where(other => _effects[other].Step is { Outcome: Outcome.Ok } answered
+            && (answered.EndUs < step.StartUs || answered.Client == step.Client));
+        return earlier.Select(static other => (other, "is answered before the next"))
+            .Concat(accesses.SelectMany(one => _writers[(one.Key, one.From)].Select(other => (other, $"writes {one.Key} for the next"))))
+            .Concat(accesses.Where(static one => one.Writes)
+                .SelectMany(one => _readers[(one.Key, one.From)].Select(other => (other, $"reads {one.Key} before the next writes it"))));
+    }
+
+    /// <summary>A step that has taken effect.</summary>
+    private sealed record Effect(AppendStep Step, Access[] Accesses);
+
+    /// <summary>The length of a value before and after a command. The first is negative if the final value contradicts it.</summary>
+    private readonly record struct Access(string Key, int From, int To)
+    {
+        public bool Writes => To > From;
+
+        public static Access Of(AppendCommand command, string final)
+        {
+            var from = command.Token is { } token ? final.IndexOf(token, StringComparison.Ordinal)
+                : command.Length <= final.Length && final.StartsWith(command.Read ?? "", StringComparison.Ordinal) ? command.Length.Value
                 : -1;
             var to = from + (command.Token?.Length ?? 0);
-            return (command.Key, (command.Length ?? to) == to ? from : -1, to);
+            return new Access(command.Key, (command.Length ?? to) == to ? from : -1, to);
         }
-
-        // It fits the values, overwrites nothing that another step must still read, and overtakes no step that came before it.
-        bool MayBeNext(int index) => left[index] is var (step, spans)
-            && spans.Index().All(one => one.Item is var (key, from, to)
-                && from == spans.Take(one.Index).Where(span => span.Key == key).Select(static span => span.To).LastOrDefault(lengths[key])
-                && (from == to || waiting[(key, from)] == spans.Count(span => span.Key == key && span.From == from)))
-            && !left.Take(index).Any(other => other.Step.Outcome == Outcome.Ok
-                && (other.Step.EndUs < step.StartUs || other.Step.Client == step.Client));
     }
 }

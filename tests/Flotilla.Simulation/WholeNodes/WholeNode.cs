@@ -47,6 +47,8 @@ public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLo
 
     public IReports Reports => In(Process, Running.Reports);
 
+    public IEnumerable<Shards.Replica> Replicas => Running.Replicas;
+
     /// <inheritdoc cref="NodeHost.Failed"/>
     public Task<Exception> Failed => Running.Failed;
 

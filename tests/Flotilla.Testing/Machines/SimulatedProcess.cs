@@ -37,6 +37,9 @@ public sealed class SimulatedProcess : Machine
     /// <summary>Its world.</summary>
     public SimulatedWorld World => Host.World;
 
+    /// <summary>What it has got from <see cref="Machine.UniqueNumber"/>. So an id shows which process has made it.</summary>
+    public List<ulong> UniqueNumbers { get; } = [];
+
     /// <summary>It was killed: see <see cref="Kill"/>.</summary>
     public bool IsDead { get; private set; }
 
@@ -138,6 +141,7 @@ public sealed class SimulatedProcess : Machine
     {
         var secret = new byte[bytes];
         Random.NextBytes(secret);
+        UniqueNumbers.AddRange(bytes == sizeof(ulong) ? [BitConverter.ToUInt64(secret)] : []);
         return secret;
     }
 

@@ -29,6 +29,9 @@ public sealed class SimulatedWorld
         Client = AddHost("client");
     }
 
+    /// <summary>Raised after each event, outside all processes. A fault that strikes here meets an exact step.</summary>
+    public event EventHandler? Stepped;
+
     /// <summary>The world of the code that runs now.</summary>
     public static SimulatedWorld Current => SimulatedProcess.Running.World;
 
@@ -123,7 +126,11 @@ public sealed class SimulatedWorld
     private void RunTask(SimulatedProcess process, Func<Task> work)
     {
         var task = process.Pool.Run(() => work());
-        _scheduler.RunUntil(NowUs + LongestUs, () => task.IsCompleted || _escape is not null);
+        _scheduler.RunUntil(NowUs + LongestUs, () =>
+        {
+            Stepped?.Invoke(this, EventArgs.Empty);
+            return task.IsCompleted || _escape is not null;
+        });
         if (_escape is { } stack)
         {
             throw new InvalidOperationException($"Work has left the simulator for another thread. It came back here:\n{stack}");

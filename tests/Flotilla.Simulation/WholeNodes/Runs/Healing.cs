@@ -31,6 +31,12 @@ internal static class Healing
             .All(static shard => shard.Distinct().Count() == 1),
         "Healing: the replicas are equal");
 
+    /// <summary>Without requests, all parts end and all decisions are forgotten, also those with the longest patience.</summary>
+    public static Task CheckTransactionsAsync(WholeRun run) => Claim.WithinAsync(
+        10,
+        () => run.Supervisor.Nodes.SelectMany(static node => node.Replicas).All(static replica => replica.Transactions.IsEmpty),
+        "Healing: no part or decision is left");
+
     private static async Task<string?> TroubleAsync(WholeRun run)
     {
         foreach (var node in run.Supervisor.Nodes)

@@ -44,6 +44,20 @@ internal sealed class HostFaults(WholeRun run)
         }
     }
 
+    /// <summary>Gives a node this fault now, or any for null, unless it has one. Returns at its end.</summary>
+    public async Task StrikeAsync(WholeNode node, string? fault)
+    {
+        if (node.HasProcess && _struck.Add(node))
+        {
+            var (name, strike) = fault is null ? run.Pick(All) : All.Single(one => one.Name == fault);
+            run.Count(name);
+            run.World.Say($"FAULT {name}: {node.Host}");
+            await strike(node);
+            run.World.Say($"FAULT {name} ends: {node.Host}");
+            _struck.Remove(node);
+        }
+    }
+
     private static Task StopAsync(WholeNode node) => node.Runs ? node.StopAsync().Within(LongestStop) : node.KillAsync();
 
     private async Task StrikeAsync()
@@ -52,16 +66,7 @@ internal sealed class HostFaults(WholeRun run)
 
         // Leaders have more to lose.
         var leader = run.Cluster.LeaderOf(new ShardId(1));
-        var node = leader >= 0 && run.Random.Next(2) == 0 ? run.Cluster[leader] : run.Pick(run.Supervisor.Nodes);
-        if (node.HasProcess && _struck.Add(node))
-        {
-            var (name, strike) = run.Pick(All);
-            run.Count(name);
-            run.World.Say($"FAULT {name}: {node.Host}");
-            await strike(node);
-            run.World.Say($"FAULT {name} ends: {node.Host}");
-            _struck.Remove(node);
-        }
+        await StrikeAsync(leader >= 0 && run.Random.Next(2) == 0 ? run.Cluster[leader] : run.Pick(run.Supervisor.Nodes), fault: null);
     }
 
     /// <summary>Most faults last about as long as an election. Some outlast the time limit of a request.</summary>

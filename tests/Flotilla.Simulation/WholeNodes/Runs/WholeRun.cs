@@ -4,6 +4,7 @@ using Flotilla.Linearizability;
 using Flotilla.Machines;
 using Flotilla.Node;
 using Flotilla.Simulation.WholeNodes.Clients;
+using Flotilla.Simulation.WholeNodes.Transactions;
 using Flotilla.Testing.Machines;
 using Flotilla.Topology.Descriptors;
 
@@ -11,12 +12,15 @@ namespace Flotilla.Simulation.WholeNodes.Runs;
 
 /// <summary>
 /// One seed on whole nodes. Clients of HTTP and Redis work while faults strike and an operator changes the cluster. Then the faults end,
-/// the cluster must heal by itself, and each client checks what it has seen. All that is checked is what a user can see.
+/// the cluster must heal by itself, and each client checks what it has seen. Nearly all that is checked is what a user sees.
 /// </summary>
 public sealed class WholeRun
 {
     /// <summary>Seeds from this one on run whole nodes.</summary>
     public const ulong FirstSeed = 5_000_001;
+
+    /// <summary>From this one on, the clients send transactions over keys of several shards.</summary>
+    public const ulong FirstTransactionSeed = 6_000_001;
 
     private const double FaultSeconds = 15;
 
@@ -27,6 +31,7 @@ public sealed class WholeRun
     {
         World = new SimulatedWorld(checked((int)seed));
         Settings = RunSettings.Draw(Random) with { CacheBytes = seed % 2 == 0 ? long.MaxValue : 4 << 10, ReadsByLease = seed % 3 == 0 };
+        Settings = seed < FirstTransactionSeed ? Settings : Settings with { Transacts = true, Shards = Settings.Shards + 1 };
         Shards = [.. Enumerable.Range(1, Settings.Shards)];
     }
 
@@ -104,6 +109,9 @@ public sealed class WholeRun
 
     internal T Pick<T>(IReadOnlyList<T> list) => list[Random.Next(list.Count)];
 
+    /// <summary>So many different items, in any order.</summary>
+    internal T[] Pick<T>(IEnumerable<T> items, int count) => [.. items.OrderBy(_ => Random.Next()).Take(count)];
+
     /// <summary>Lets a random time pass, in seconds.</summary>
     internal Task PauseAsync(double longest) => Claim.PassAsync(longest * Random.NextDouble());
 
@@ -138,7 +146,30 @@ public sealed class WholeRun
         Router = new HostPort($"{(await Cluster.StartRouterAsync()).Process.Host.Address}", 3000);
         Supervisor = new Supervisor(this);
         _ = BeginAsync(Supervisor.RunAsync());
+        await (Settings.Transacts ? ServeTransactionsAsync() : ServeMixedClientsAsync());
+    }
 
+    private async Task ServeTransactionsAsync()
+    {
+        await Claim.WithinAsync(
+            2,
+            () => Supervisor.Nodes.SelectMany(static node => node.Gateway.View.Shards)
+                .All(static shard => shard.Level >= Raft.Membership.FormatLevel.Transactions),
+            "a new cluster has the level for transactions");
+        var (bank, appenders, groups) = (new Bank(this), new Appenders(this), await KeyGroups.LoadAsync(this));
+        Task[] clients =
+        [
+            bank.TransferAsync(), bank.TransferAsync(), bank.AuditAsync(), groups.WriteAsync(), groups.ReadAsync(),
+            .. Enumerable.Range(0, 4).Select(i => appenders.RunAsync($"appender{i}")), new Renewer(this).RunAsync(),
+        ];
+        await StrikeAndHealAsync([.. clients.Select(BeginAsync)], new StepFaults(this).RunAsync);
+        await Healing.CheckTransactionsAsync(this);
+        await Task.WhenAll(bank.CheckAsync(), appenders.CheckAsync());
+        await Healing.CheckReplicasAsync(this);
+    }
+
+    private async Task ServeMixedClientsAsync()
+    {
         var scanner = await Scanner.LoadAsync(this);
         Watcher[] watchers = [new(this), new(this)];
         var (channel, database, queues) = (new ChannelClients(this), new DatabaseClients(this), new QueueClients(this));
@@ -153,7 +184,16 @@ public sealed class WholeRun
         clients = [.. clients.Select(BeginAsync)];
         Array.ForEach([.. watchers.Select(static one => one.RunAsync()), channel.SubscribeAsync()], work => _ = BeginAsync(work));
 
-        var faults = BeginAsync(new HostFaults(this).RunAsync());
+        await StrikeAndHealAsync(clients, new HostFaults(this).RunAsync);
+        await new HttpWriter(this, HttpWriter.Last).ReadAllAsync();
+        await database.CheckAsync();
+        await queues.CheckAsync();
+        await Task.WhenAll([.. watchers.Select(static one => one.CheckAsync()), channel.CheckAsync(), Healing.CheckReplicasAsync(this)]);
+    }
+
+    private async Task StrikeAndHealAsync(Task[] clients, Func<Task> strike)
+    {
+        var faults = BeginAsync(strike());
         var changes = BeginAsync(new ClusterOperator(this).RunAsync());
         await Claim.PassAsync(FaultSeconds);
         FaultsAreOver = true;
@@ -164,11 +204,6 @@ public sealed class WholeRun
         await Claim.PassAsync(1);
         IsOver = true;
         await Claim.WithinAsync(10, () => Array.TrueForAll(clients, static one => one.IsCompleted), "all requests have ended");
-
-        await new HttpWriter(this, HttpWriter.Last).ReadAllAsync();
-        await database.CheckAsync();
-        await queues.CheckAsync();
-        await Task.WhenAll([.. watchers.Select(static one => one.CheckAsync()), channel.CheckAsync(), Healing.CheckReplicasAsync(this)]);
     }
 }
 
@@ -191,6 +226,9 @@ internal sealed record RunSettings(
 
     /// <summary>The nodes run with <c>--reads lease</c>.</summary>
     public bool ReadsByLease { get; init; }
+
+    /// <summary>The clients send transactions, and faults strike at their steps.</summary>
+    public bool Transacts { get; init; }
 
     internal IReadOnlyList<ShardMode> Modes =>
         UsesQuorum ? [ShardMode.Raft, ShardMode.Quorum] : [ShardMode.Raft, ShardMode.Sync, ShardMode.Chain];

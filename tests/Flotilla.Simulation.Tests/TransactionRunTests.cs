@@ -1,0 +1,25 @@
+using Flotilla.Simulation.WholeNodes.Runs;
+
+namespace Flotilla.Simulation.Tests;
+
+/// <summary>Seeds on whole nodes, with transactions over several shards and faults at their steps.</summary>
+public sealed class TransactionRunTests
+{
+    [Fact]
+    [Trait("Hazard", "79")]
+    [Trait("Hazard", "80")]
+    [Trait("Hazard", "81")]
+    [Trait("Hazard", "82")]
+    [Trait("Hazard", "83")]
+    public void Transactions_under_faults_are_strictly_serializable_and_leave_no_lock()
+    {
+        var totals = SimulationTests.RunFrom(WholeRun.FirstTransactionSeed, 4);
+        string[] events =
+        [
+            "add shard", "remove shard", "gateway struck when Prepared", "gateway struck when Decided", "batch committed after a retry",
+            "audit with a missing account", "RENAME", "renewal", "append step Unknown",
+        ];
+        Assert.All(events, what => Assert.True(totals.GetValueOrDefault(what) >= 1, $"{what} never happened"));
+        Assert.All(["transfer Ok", "MULTI Ok", "batch committed"], what => Assert.True(totals[what] >= 100, $"{what}: {totals[what]}"));
+    }
+}

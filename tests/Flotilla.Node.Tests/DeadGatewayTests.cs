@@ -12,9 +12,9 @@ public sealed class DeadGatewayTests
     [SimulatedTheory(Seeds = "1"), Trait("Hazard", "82")]
     [InlineData(Milestone.Prepared, 1, "1")]
     [InlineData(Milestone.Prepared, 2, "1")]
-    [InlineData(Milestone.Decided, 1, "11")]
-    [InlineData(Milestone.Finished, 1, "11")]
-    public async Task Its_keys_are_free_within_3_s_and_all_or_none_are_written(Milestone milestone, int times, string expected)
+    [InlineData(Milestone.Decided, 2, "11")]
+    [InlineData(Milestone.Finished, 0, "11")]
+    public async Task Its_keys_are_free_within_3_s_and_all_or_none_are_written(Milestone milestone, int parts, string expected)
     {
         var cluster = await SimulatedCluster.StartAsync(nodes: 3);
         for (var node = 0; node < cluster.Count; node++)
@@ -23,22 +23,24 @@ public sealed class DeadGatewayTests
             var keys = other.View.Shards.Select(shard => KeyOf(shard, $"{node}-")).ToArray();
             var transaction = Command.Atomic([.. keys.Select(key => Command.Increment(key, 10))]);
             _ = gateway.Gateway.ExecuteAsync(transaction, CallOptions.Default).AsTask();
-            for (var i = 0; i < times; i++)
+            do
             {
                 Assert.NotNull(await cluster.NextAsync(milestone, seconds: 1));
             }
+            while (Replicas().Count(replica => replica is { Raft.Role: Raft.Role.Leader, Transactions.HasParts: true }) < parts);
 
             var killed = gateway.KillAsync(losesPower: true);
             var writes = Task.WhenAll(keys.Select(key => other.ExecuteAsync(Command.Increment(key, 1), CallOptions.Default).AsTask()));
             await writes.TakesAtMost(3);
             Assert.All(await writes, write => Assert.Equal((ResultCode.Ok, expected), (write.Result.Code, Text(write.Result.Value))));
-            await Claim.WithinAsync(
-                3, () => cluster.Nodes().All(one => one.Replicas.All(replica => replica.Transactions.IsEmpty)), "nothing is left of it");
+            await Claim.WithinAsync(3, () => Replicas().All(replica => replica.Transactions.IsEmpty), "nothing is left of it");
 
             await killed;
             await gateway.StartAsync();
             await Claim.WithinAsync(3, cluster.HasLeaders, "the node is back");
         }
+
+        IEnumerable<Replica> Replicas() => cluster.Nodes().SelectMany(node => node.Replicas);
     }
 
     private static ReadOnlyMemory<byte> KeyOf(ShardView shard, string prefix) => Enumerable.Range(0, 1000).Select(i => Bytes(prefix + i))

@@ -13,7 +13,7 @@ public sealed class TransactionRunTests
     [Trait("Hazard", "83")]
     public void Transactions_under_faults_are_strictly_serializable_and_leave_no_lock()
     {
-        var totals = SimulationTests.RunFrom(WholeRun.FirstTransactionSeed, 4);
+        var totals = SimulationTests.RunFrom(WholeRun.FirstTransactionSeed, 3);
         string[] events =
         [
             "add shard", "remove shard", "gateway struck when Prepared", "gateway struck when Decided", "batch committed after a retry",

@@ -57,8 +57,9 @@ internal sealed class TransactionClient(WholeRun run) : IDisposable
         (string, string)[] key = attempts == 1 ? [] : [("Idempotency-Key", $"batch-{run.Random.NextInt64()}")];
         for (var attempt = 0; attempt < attempts; attempt++)
         {
-            var isRetry = outcome == Outcome.Unknown;
-            var reply = await SendAsync(HttpMethod.Post, "/batch", body, isRetry ? [.. key, ("Idempotency-Retry", "true")] : key);
+            // A proxy repeats a request without saying so.
+            var (isRetry, saysSo) = (outcome == Outcome.Unknown, run.Random.Next(2) == 0);
+            var reply = await SendAsync(HttpMethod.Post, "/batch", body, isRetry && saysSo ? [.. key, ("Idempotency-Retry", "true")] : key);
             var isLost = attempt + 1 < attempts && run.Random.Next(8) == 0;
             if (reply.Outcome == Outcome.Ok && !isLost)
             {

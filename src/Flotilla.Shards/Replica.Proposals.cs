@@ -51,7 +51,7 @@ public sealed partial class Replica
         var stampMs = _logClock.Stamp(clock);
         var last = _writes.Propose(Raft, stampMs, clock.Now, _output);
         _heavy.Proposed(Raft, _output);
-        _scripts.Proposed(Raft);
+        _scripts.Proposed(Raft, _machine, clock.Now);
         if (last != LogIndex.Zero)
         {
             _lastProposed = (last, Raft.Term, stampMs);

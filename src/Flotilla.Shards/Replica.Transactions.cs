@@ -24,14 +24,15 @@ public sealed partial class Replica
     /// </summary>
     public (Part[] Parts, Decision[] Decisions) Overdue(Instant now)
     {
-        _looks.Add((now, LogIndex.Min(LastApplied, HeldByAll ?? LastApplied)));
+        var held = HeldByAll ?? LastApplied;
+        _looks.Add((now, LastApplied));
         _looks.RemoveRange(0, Math.Max(0, _looks.FindLastIndex(look => now.MsSince(look.At) >= TransactionAttempt.MaxPatienceMs)));
         return Raft.Role != Role.Leader ? ([], []) : (
             [.. Transactions.Parts.Where(part => IsOverdue(part.Attempt, part.Index))],
             [.. Transactions.Decisions.Where(decision => IsOverdue(decision.Attempt, decision.Index))]);
 
         bool IsOverdue(TransactionAttempt attempt, LogIndex index) =>
-            index <= _looks.FindLast(look => now.MsSince(look.At) >= attempt.PatienceMs).Applied;
+            index <= held && index <= _looks.FindLast(look => now.MsSince(look.At) >= attempt.PatienceMs).Applied;
     }
 
     // A Decide follows its slot to other shards, where its result may be. But only its anchor may decide it.

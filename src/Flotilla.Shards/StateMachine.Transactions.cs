@@ -24,10 +24,10 @@ public sealed partial class StateMachine
     internal bool HoldsUp(ReadOnlyMemory<byte> key, LogIndex firstLook) =>
         Transactions.HolderOf(key)?.HoldsUp(firstLook, LogTimeMs) == true;
 
-    /// <summary>The same for all keys that a page has, or would have if they existed.</summary>
-    internal bool HoldsUp(ScanRequest request, ScanPage page, LogIndex firstLook) =>
-        request.Keys?.Any(key => HoldsUp(key, firstLook))
-        ?? Transactions.Parts.Any(part => part.HoldsUp(firstLook, LogTimeMs) && (request.Counts || Array.Exists(part.Keys, key =>
+    /// <summary>A part that holds up a key that a page has, or would have if it existed; null for none.</summary>
+    internal Part? ObstacleOf(ScanRequest request, ScanPage page, LogIndex firstLook) => request.Keys is { } keys
+        ? keys.Where(key => HoldsUp(key, firstLook)).Select(Transactions.HolderOf).FirstOrDefault()
+        : Transactions.Parts.FirstOrDefault(part => part.HoldsUp(firstLook, LogTimeMs) && (request.Counts || Array.Exists(part.Keys, key =>
             key.Span.StartsWith(request.Prefix.Span) && ByKey.Compare(key, request.From) >= 0
             && (!page.More || ByKey.Compare(key, page.Records[^1].Key) <= 0))));
 

@@ -50,6 +50,7 @@ internal sealed class WaitingReads(ReplicaOptions options)
     private Batch _late = new();
     private long _lateUntilMs;
     private ulong _lastId;
+    private TransactionAttempt? _obstacle; // of the last scan
     private bool _isDeferred;
     private bool _hasFetched;
     private Instant _now;
@@ -276,7 +277,7 @@ internal sealed class WaitingReads(ReplicaOptions options)
             }
             else if (dueMs == Locked)
             {
-                _fetching.Reads.Add(read with { FirstLook = read.FirstLook ?? machine.LastApplied });
+                _fetching.Reads.Add(read with { FirstLook = read.FirstLook ?? machine.LastApplied, Obstacle = _obstacle });
             }
             else if (RefusalOfLate(raft) is { } code)
             {
@@ -341,10 +342,16 @@ internal sealed class WaitingReads(ReplicaOptions options)
         return dueMs;
     }
 
-    private static long TryScan(
+    private long TryScan(
         in Read read, in ScanRequest request, ref EmptyRange? empty, bool stale, long atMs,
         StateMachine machine, ReplicaOutput output, ref int budget)
     {
+        // A page is dear, so it is not read again whenever any part ends.
+        if (read.Obstacle is { } attempt && (_obstacle = machine.Transactions.PartOf(attempt.Id)?.Attempt) is not null)
+        {
+            return Locked;
+        }
+
         if (machine.TryScan(in request, stale, stale ? atMs : 0, ref empty) is not { } page)
         {
             return NotFetched;
@@ -352,13 +359,13 @@ internal sealed class WaitingReads(ReplicaOptions options)
 
         if (!stale && machine.Transactions.HasParts)
         {
-            if (machine.HoldsUp(request, page, read.FirstLook ?? machine.LastApplied))
+            if ((_obstacle = machine.ObstacleOf(request, page, read.FirstLook ?? machine.LastApplied)?.Attempt) is not null)
             {
                 return Locked;
             }
 
             // Keys that are read together can't each take place before another part.
-            var isTorn = request.Keys?.Count > 1 && machine.HoldsUp(request, page, machine.LastApplied.Next);
+            var isTorn = request.Keys?.Count > 1 && machine.ObstacleOf(request, page, machine.LastApplied.Next) is not null;
             page = isTorn ? new ScanPage(Conflict.Of().Code, [], More: false) : page;
         }
 
@@ -445,6 +452,9 @@ internal sealed class WaitingReads(ReplicaOptions options)
 
         /// <summary>The last applied entry when it first met a lock.</summary>
         public LogIndex? FirstLook { get; init; }
+
+        /// <summary>Whose part a scan waits for.</summary>
+        public TransactionAttempt? Obstacle { get; init; }
 
         /// <summary>What a scan need not read again.</summary>
         public EmptyRange? Empty { get; init; }

@@ -50,7 +50,7 @@ internal sealed class Gateway : IGateway, IDisposable
         _book = new SessionBook(_targets, defaultTimeout.TotalMilliseconds, (ulong)Machine.Current.Random.NextInt64());
         _runner = new CallRunner(_book, new ReachableReplicas(transport));
         Probes = new ShardProbes(cluster, transport, _targets, _runner, Meter, defaultTimeout);
-        Coordinator = new Coordinator(cluster, _book, _runner, OutageOf);
+        Coordinator = new Coordinator(cluster, _book, _runner, Probes);
     }
 
     /// <summary>Carries out transactions.</summary>
@@ -314,8 +314,7 @@ internal sealed class Gateway : IGateway, IDisposable
     private Outcome? OutageOf(in Command command, CallOptions options) =>
         options is { FailsFast: true, IsRetry: false } && Probes.Outages.Any ? OutageOf(_cluster.Table.Of(command.Key.Span)) : null;
 
-    private Outcome? OutageOf(ShardRoute? route) =>
-        Probes.Outages.IsDown(route) ? Outcome.Of(ResultCode.NoQuorum, $"shard {route!.Shard} is down; nothing was written") : null;
+    private Outcome? OutageOf(ShardRoute? route) => Probes.Outages.IsDown(route) ? Outages.RefusalFor(route!) : null;
 
     private ClientCall CallOf(in Command command, CallOptions options, Instant began, Func<int, bool>? tryHold = null)
     {

@@ -1,4 +1,6 @@
+using Flotilla.Calls;
 using Flotilla.Node.Cluster;
+using Flotilla.Shards;
 
 namespace Flotilla.Node.Gateways;
 
@@ -32,6 +34,10 @@ internal sealed class Outages(ClusterState cluster, Func<ShardRoute, Task<bool>>
     /// <summary>The shard has been silent for a second longer than a request waits. So the next one would wait in vain, too.</summary>
     public bool IsDown(ShardRoute? route) => HasLasted(route, Math.Max(FailoverMs, requestTimeoutMs + 1000));
 
+    /// <summary>The answer for a shard that <see cref="IsDown"/>.</summary>
+    public static Outcome RefusalFor(ShardRoute route) =>
+        Outcome.Of(ResultCode.NoQuorum, $"shard {route.Shard} is down; nothing was written");
+
     /// <summary>Asks the shards that lack a leader or a majority.</summary>
     public void Look()
     {
@@ -50,7 +56,8 @@ internal sealed class Outages(ClusterState cluster, Func<ShardRoute, Task<bool>>
     private bool HasLasted(ShardRoute? route, double ms) =>
         route is not null && _outages.TryGetValue(route, out var outage) && outage.Ms >= ms && !outage.HasEnded && IsInTrouble(route);
 
-    private bool IsInTrouble(ShardRoute route) =>
+    /// <summary>This process sees no leader or no majority of a shard.</summary>
+    public bool IsInTrouble(ShardRoute route) =>
         route.Leader.Leader is var leader && !route.Slots.IsEmpty
         && (leader.IsNone || !cluster.IsAlive(leader) || route.Voters.Count(cluster.IsAlive) <= route.Voters.Count / 2);
 

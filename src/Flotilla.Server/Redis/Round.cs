@@ -107,10 +107,13 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
     {
         var slots = command.Data.KeysOf(command.Arguments()).Select(static key => Slot.Of(key.Span)).ToArray();
         var isRead = !command.Data.IsWrite;
-        var room = isRead && Spanning is not { HasReads: true } ? RedisBatch.MaxReplyBytes : 0;
+        var room = isRead && Spanning is not { HasReads: true } ? RedisBatch.MaxReplyBytes
+            : command.Data.LastKey == 2 ? 3 * client.Server.Options.MaxValueBytes // RENAME and COPY pass their value through here.
+            : 0;
         var isPlaced = command.Way != Way.Plain
             && Array.TrueForAll(slots, slot => !_last.TryGetValue(slot, out var last) || (isRead && last == ReadTogether))
-            && (room == 0 || memory.TryFit(bytes + room)) && (Spanning ??= new(client, memory)).TryAdd(_count, in command);
+            && (room == 0 || memory.TryFit(bytes + room) || (!isRead && _count == 0))
+            && (Spanning ??= new(client, memory)).TryAdd(_count, in command);
         Array.ForEach(slots, slot => _last[slot] = isPlaced && isRead ? ReadTogether : -1);
         (command.Request, bytes) = (-1, bytes + (isPlaced ? room : 0));
         command.Way = isPlaced || _count > 0 ? command.Way : Way.Plain; // It waits for a turn, since there is no memory.

@@ -78,7 +78,7 @@ internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory
         }
 
         var records = new FetchedRecords(_page.Records, nowMs: 0);
-        var (isRefused, bytes) = (IsUnfit(_page.Code) || _page.Code == ResultCode.Forbidden, 0);
+        var (isRefused, bytes) = (IsUnfit(_page.Code) || (_page.Code != ResultCode.Ok && _reads.Count > 1), 0);
         foreach (var index in _reads)
         {
             ref var command = ref commands[index];

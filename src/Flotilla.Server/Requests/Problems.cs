@@ -198,9 +198,8 @@ internal static class Problems
         ResultCode.Overloaded => Overloaded,
         ResultCode.NoQuorum => NoQuorum,
 
-        // The gateway never returns InOtherMode: it looks up the shard's mode and asks again. If that did not end in time, there
-        // was no quorum.
-        ResultCode.InOtherMode => NoQuorum,
+        // The gateway never returns these: it asks again. If that did not end in time, there was no quorum.
+        ResultCode.InOtherMode or ResultCode.Locked => NoQuorum,
         ResultCode.UnsupportedInMode => UnsupportedInMode,
         ResultCode.NeedsUpgrade => NeedsUpgrade,
         ResultCode.ReplicaUnavailable => ReplicaSilent,

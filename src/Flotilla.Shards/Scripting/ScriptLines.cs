@@ -26,6 +26,9 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
     private const double MsPerFlush = 2;
     private const double LongTurnMs = 25;
 
+    /// <summary>A round waits so long for the transactions in its slot, which would spoil its traces. They may be stuck.</summary>
+    private const double LockWaitMs = 250;
+
     /// <summary>Each takes memory while it pauses.</summary>
     private const int MaxRounds = 16;
 
@@ -38,6 +41,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
     private Line? _needsMuch; // Only its round may keep many pages in memory.
     private Instant _restEnd = Instant.Never;
     private Instant _earliestDeadline = Instant.Never;
+    private Instant _lockWaitEnd = Instant.Never;
     private long _stampMs;
     private long _lastMicroseconds;
 
@@ -51,7 +55,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
     public long RunningBytes => IsRunning ? _running.Sum(static line => line.Round!.HeldBytes) : 0;
 
     /// <summary>A time not after the earliest deadline of the waiting writes, or the end of a rest.</summary>
-    public Instant EarliestDeadline => Instant.Min(_earliestDeadline, _restEnd);
+    public Instant EarliestDeadline => Instant.Min(Instant.Min(_earliestDeadline, _restEnd), _lockWaitEnd);
 
     /// <summary>Whether the next flush can run a script.</summary>
     public bool IsDue(LogIndex applied)
@@ -72,7 +76,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
     {
         var hasScripts = command.Kind == CommandKind.RedisBatch && RedisBatchCodec.HeadOf(command.Value).HasScripts
             && raft.Level >= FormatLevel.Collections;
-        if (!hasScripts && (Count == 0 || !command.NamesKey || !_lines.ContainsKey(Slot.Of(command.Key.Span))))
+        if (!hasScripts && (Count == 0 || !command.NamesKey || !_lines.ContainsKey(SlotOf(in command))))
         {
             return false;
         }
@@ -83,7 +87,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
             return true;
         }
 
-        var slot = Slot.Of(command.Key.Span);
+        var slot = SlotOf(in command);
         if (!_lines.TryGetValue(slot, out var line))
         {
             _turns.Enqueue(_lines[slot] = line = new Line(slot));
@@ -111,7 +115,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
             Refuse(raft, machine, now, output);
         }
 
-        Proposed(raft);
+        Proposed(raft, machine, now);
         _stampMs = Math.Max(stampMs, machine.LogTimeMs);
         var (engine, usedMs) = (options.Scripts, 0.0);
         var beganMs = Count == 0 ? double.MaxValue : engine.ClockMs();
@@ -134,13 +138,25 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
     }
 
     /// <summary>Notes for which entry each line must wait. Call it after writes were proposed.</summary>
-    public void Proposed(Raft.Raft raft)
+    public void Proposed(Raft.Raft raft, StateMachine machine, Instant now)
     {
+        _lockWaitEnd = Instant.Never;
         foreach (var line in _turns)
         {
+            if (line.Awaited is null && locks.Holds(line.Slot, machine.Transactions) && now < (line.LockWaitEnd ??= now.PlusMs(LockWaitMs)))
+            {
+                _lockWaitEnd = Instant.Min(_lockWaitEnd, line.LockWaitEnd.Value);
+                continue;
+            }
+
             line.Awaited ??= writes.HasGathered || heavy.Holds(line.Slot) ? null : raft.Log.LastIndex;
         }
     }
+
+    // A transaction joins the first line that one of its keys has.
+    private Slot SlotOf(in Command command) => command.Kind == CommandKind.Transact
+        ? StateMachine.KeysOf(command).Select(static key => Slot.Of(key.Span)).FirstOrDefault(_lines.ContainsKey, Slot.Of(command.Key.Span))
+        : Slot.Of(command.Key.Span);
 
     private bool MayRun(Line line, LogIndex applied) => !claim.Waits
         && (line.Round is null ? line.Awaited <= applied && _running.Count < MaxRounds && !claim.IsOverdue : !line.AwaitsRecords)
@@ -192,7 +208,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
 
         line.Round?.Abandon();
         _running.Remove(line);
-        (line.Round, line.Steps, line.Awaited, line.AwaitsRecords) = (null, null, null, false);
+        (line.Round, line.Steps, line.Awaited, line.LockWaitEnd, line.AwaitsRecords) = (null, null, null, null, false);
         for (; line.Traced.TryDequeue(out var next) || line.Others.TryDequeue(out next); Count--)
         {
             if (!locks.TryHold(next.Id, next.Command, next.Deadline, machine.Transactions, output)
@@ -268,6 +284,8 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
 
         /// <summary>The last entry that may write to the slot; null while earlier writes are not proposed yet.</summary>
         public LogIndex? Awaited { get; set; }
+
+        public Instant? LockWaitEnd { get; set; }
 
         public ScriptRound? Round { get; set; }
 

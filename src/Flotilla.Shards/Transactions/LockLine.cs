@@ -1,5 +1,6 @@
 using Flotilla.Data;
 using Flotilla.Raft;
+using Flotilla.Shards.Redis;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Transactions;
@@ -15,7 +16,7 @@ namespace Flotilla.Shards.Transactions;
 /// does.</item>
 /// <item>The line is ordered by age. Nobody passes an older write that wants one of its keys.</item>
 /// <item>A step whose attempt may have parts elsewhere waits only for younger parts. If anything older is in its way, it gets a
-/// <see cref="Conflict"/>, and its transaction begins again with the same age. So there is no deadlock, and the oldest one wins
+/// <see cref="Conflict"/>, and its transaction begins again, older than before. So there is no deadlock, and the oldest one wins
 /// (wait-die: Rosenkrantz et al., TODS 1978).</item>
 /// </list>
 /// </remarks>
@@ -23,6 +24,9 @@ internal sealed class LockLine(ReplicaOptions options)
 {
     /// <summary>A write is refused this long before its deadline, so that its gateway still hears that nothing was written.</summary>
     private const double AnswerMs = 50;
+
+    /// <summary>A command that needs its whole slot free is repeated within this time.</summary>
+    private const double RepeatMs = 300;
 
     private readonly List<Waiter> _line = [];
     private readonly HashSet<ReadOnlyMemory<byte>> _wanted = new(SameBytes.Instance);
@@ -34,7 +38,7 @@ internal sealed class LockLine(ReplicaOptions options)
     private readonly Dictionary<RequestId, UInt128[]> _finishes = [];
 
     private (SlotSet Slots, Instant Until) _draining = (SlotSet.Empty, default);
-    private (long BornMs, UInt128 Id) _lastRank; // of the writes that are no steps
+    private Instant _now; // of the last flush
     private Instant _earliestEnd = Instant.Never;
     private bool _isStirred;
 
@@ -67,8 +71,13 @@ internal sealed class LockLine(ReplicaOptions options)
         }
 
         var locks = StateMachine.KeysOf(step?.Share ?? command).Select(TransactionTable.LockOf).ToArray();
-        _lastRank.Id++;
-        var waiter = new Waiter(id, command, deadline, step, step?.Attempt.Rank ?? _lastRank, locks);
+        var waiter = new Waiter(id, command, deadline, step, _now.MsSince(default) - (step?.Attempt.AgeMs ?? 0), locks);
+        if (command.Kind == CommandKind.RedisBatch && RedisBatch.Decode(in command).ReadsByPattern
+            && Slot.Of(command.Key.Span) is var slot && Holds(slot, table))
+        {
+            Drain(SlotSet.Of([slot]), _now.PlusMs(RepeatMs));
+        }
+
         if (!IsDrained(waiter) && ObstacleOf(waiter, table) == Obstacle.None)
         {
             Claim(waiter);
@@ -81,11 +90,17 @@ internal sealed class LockLine(ReplicaOptions options)
             return true;
         }
 
-        _line.Insert(_line.FindLastIndex(other => other.Rank.CompareTo(waiter.Rank) <= 0) + 1, waiter);
+        _line.Insert(_line.FindLastIndex(other => other.BornMs <= waiter.BornMs) + 1, waiter);
         _wanted.UnionWith(locks);
         _isStirred = true;
         return true;
     }
+
+    /// <summary>Whether a key of a slot is locked or waited for.</summary>
+    public bool Holds(Slot slot, TransactionTable table) =>
+        (table.HasParts || _prepares.Count + Count > 0)
+        && table.Parts.Where(part => !_finishing.Contains(part.Attempt.Id)).SelectMany(static part => part.Keys)
+            .Concat(_claims.Keys).Concat(_wanted).Any(key => Slot.Of(key.Span) == slot);
 
     /// <summary>A Finish goes into the log.</summary>
     public void NoteFinish(RequestId id, Settlement.Finish finish, TransactionTable table)
@@ -118,7 +133,7 @@ internal sealed class LockLine(ReplicaOptions options)
     /// <summary>Refuses writes, and returns those whose turn it is. Call it before writes are proposed.</summary>
     public IReadOnlyList<Waiter> Release(TransactionTable table, bool leads, ClockReading clock, ReplicaOutput output)
     {
-        _lastRank.BornMs = Count == 0 ? clock.WallMs : Math.Max(_lastRank.BornMs, clock.WallMs);
+        _now = clock.Now;
         _draining.Slots = clock.Now < _draining.Until ? _draining.Slots : SlotSet.Empty;
         HeldUntil = clock.Now < HeldUntil ? HeldUntil : default;
         if (Count == 0 || (leads && clock.Now < NextDeadline))
@@ -170,7 +185,7 @@ internal sealed class LockLine(ReplicaOptions options)
         {
             var holder = _claims.GetValueOrDefault(key)
                 ?? (table.HolderOf(key)?.Attempt is { } attempt && !_finishing.Contains(attempt.Id) ? attempt : null);
-            if (_wanted.Contains(key) || holder?.Rank.CompareTo(waiter.Rank) <= 0)
+            if (_wanted.Contains(key) || (waiter.Step is { } step && holder?.Rank.CompareTo(step.Attempt.Rank) <= 0))
             {
                 return Obstacle.Older;
             }
@@ -198,5 +213,5 @@ internal sealed class LockLine(ReplicaOptions options)
     }
 
     internal sealed record Waiter(
-        RequestId Id, Command Command, Instant Deadline, TransactionStep? Step, (long, UInt128) Rank, ReadOnlyMemory<byte>[] Locks);
+        RequestId Id, Command Command, Instant Deadline, TransactionStep? Step, double BornMs, ReadOnlyMemory<byte>[] Locks);
 }

@@ -14,9 +14,9 @@ public readonly record struct PartName(Party Party, LogIndex Index);
 /// <param name="Id">No other attempt has it.</param>
 /// <param name="Anchor">The only shard that can decide it.</param>
 /// <param name="Number">It is decided only while the anchor's floor is not above this.</param>
-/// <param name="BornMs">The gateway's wall clock at the transaction's first attempt. It only says who goes first.</param>
+/// <param name="AgeMs">How long its transaction has tried before. That says who goes first, and compares no two clocks.</param>
 /// <param name="PatienceMs">After this time the shards end it without its gateway.</param>
-public sealed record TransactionAttempt(UInt128 Id, Party Anchor, ulong Number, long BornMs, int PatienceMs)
+public sealed record TransactionAttempt(UInt128 Id, Party Anchor, ulong Number, long AgeMs, int PatienceMs)
 {
     /// <summary>The patience of a first attempt.</summary>
     public const int FirstPatienceMs = 1000;
@@ -28,5 +28,5 @@ public sealed record TransactionAttempt(UInt128 Id, Party Anchor, ulong Number, 
     public Version Mark => new(0, 0, (ulong)(Id >> 64), (ulong)Id);
 
     /// <summary>Lower for older transactions.</summary>
-    internal (long BornMs, UInt128 Id) Rank => (BornMs, Id);
+    internal (long, UInt128) Rank => (-AgeMs, Id);
 }

@@ -9,7 +9,7 @@ namespace Flotilla.Shards.Transactions;
 /// <code>
 /// list of X = count:varint  count × X
 /// party     = shard:varint  group:varint
-/// attempt   = id:u128  anchor:party  number:varint  born:varint (ms)  patience:varint (ms)
+/// attempt   = id:u128  anchor:party  number:varint  age:varint (ms)  patience:varint (ms)
 /// parts     = list of (party  index:varint)
 /// result    = code:u8  version  value:bytes
 /// </code>
@@ -57,7 +57,7 @@ internal static class TransactionEncoding
         to.UInt128(attempt.Id);
         to.Party(attempt.Anchor);
         to.Varint(attempt.Number);
-        to.Varint((ulong)attempt.BornMs);
+        to.Varint((ulong)attempt.AgeMs);
         to.Varint((uint)attempt.PatienceMs);
     }
 

@@ -5,7 +5,7 @@ using static Flotilla.Shards.Tests.Harness.Words;
 
 namespace Flotilla.Shards.Tests.Transactions;
 
-/// <summary>Short ways to write steps. An attempt is one number: its id, its age, and its number.</summary>
+/// <summary>Short ways to write steps. An attempt is one number: its id and its number. Lower ones are older.</summary>
 internal static class StepWords
 {
     public static Party Here { get; } = new(new ShardId(1), new GroupId(7));
@@ -15,7 +15,8 @@ internal static class StepWords
     /// <summary>The part that each <see cref="Decide"/> names.</summary>
     public static PartName PartThere { get; } = new(There, new LogIndex(77));
 
-    public static TransactionAttempt Attempt(uint number) => new(number, Here, number, number, TransactionAttempt.FirstPatienceMs);
+    public static TransactionAttempt Attempt(uint number) =>
+        new(number, Here, number, 1000 * (100 - number), TransactionAttempt.FirstPatienceMs);
 
     /// <summary>An atomic batch that adds 1 to each key.</summary>
     public static Command Count(params string[] keys) => Command.Atomic([.. keys.Select(static key => Command.Increment(B(key), 1))]);

@@ -3,8 +3,10 @@ using Flotilla.Calls.Sessions;
 using Flotilla.Machines;
 using Flotilla.Node.Cluster;
 using Flotilla.Raft;
+using Flotilla.Raft.Membership;
 using Flotilla.Shards;
 using Flotilla.Shards.Transactions;
+using Flotilla.Topology;
 
 namespace Flotilla.Node.Gateways.Transactions;
 
@@ -15,8 +17,8 @@ namespace Flotilla.Node.Gateways.Transactions;
 /// <param name="cluster">Says which shard has a key.</param>
 /// <param name="book">Names a Decide that has no idempotency key.</param>
 /// <param name="runner">Runs the calls.</param>
-/// <param name="outageOf">The refusal for a shard that is known to be down.</param>
-internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRunner runner, Func<ShardRoute, Outcome?> outageOf)
+/// <param name="probes">Knows the levels of the shards, and which may be down.</param>
+internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRunner runner, ShardProbes probes)
 {
     private const int MaxPauseMs = 32;
 
@@ -54,10 +56,10 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
 
     /// <summary>Reads while writers are kept off some keys, as far as the shards agree to that.</summary>
     public async Task<T> WhilePinnedAsync<T>(
-        IReadOnlyList<(ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)> shares, long bornMs, Instant deadline,
+        IReadOnlyList<(ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)> shares, Instant born, Instant deadline,
         Func<Task<T>> read)
     {
-        var attempt = Begin(shares[0].Route, bornMs, TransactionAttempt.FirstPatienceMs);
+        var attempt = Begin(shares[0].Route, born, TransactionAttempt.FirstPatienceMs);
         var pins = await Task.WhenAll(shares.Select(share =>
         {
             var checks = Command.Atomic([.. share.Keys.Select(static key => Command.Check(key, default))]);
@@ -73,9 +75,9 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
 
     private static Party PartyOf(ShardRoute route) => new(route.Shard, route.Group);
 
-    private TransactionAttempt Begin(ShardRoute anchor, long bornMs, int patienceMs) => new(
-        new UInt128(_process, Interlocked.Increment(ref _attempts)), PartyOf(anchor), (ulong)(CountMs + patienceMs), Math.Max(0, bornMs),
-        patienceMs);
+    private TransactionAttempt Begin(ShardRoute anchor, Instant born, int patienceMs) => new(
+        new UInt128(_process, Interlocked.Increment(ref _attempts)), PartyOf(anchor), (ulong)(CountMs + patienceMs),
+        (long)NodeClock.Now.MsSince(born), patienceMs);
 
     // Null if another attempt must follow.
     private async ValueTask<Outcome?> AttemptAsync(Run run)
@@ -86,16 +88,17 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             return null;
         }
 
-        if (run.Options.FailsFast && shards.Select(outageOf).FirstOrDefault(static down => down is not null) is { } outage)
-        {
-            return run.Refused(outage);
-        }
-
-        // A result that exists needs no other shard.
-        var (attempt, holders) = (Begin(shards[0], run.BornMs, run.PatienceMs), shards[1..]);
-        if (run.IsInDoubt && holders.Count > 0 && await DecideAsync(run, division, StepKind.Recall, attempt, []) is { } known)
+        // A result that exists needs no other shard. And an anchor that lacks the level could not even abort.
+        var (attempt, holders) = (Begin(shards[0], run.Born, run.PatienceMs), shards[1..]);
+        if (holders.Count > 0 && (run.IsInDoubt || probes.LevelOf(Slot.Of(run.Request.Key.Span)) < FormatLevel.Transactions)
+            && await DecideAsync(run, division, StepKind.Recall, attempt, []) is { } known)
         {
             return known;
+        }
+
+        if (holders.Count > 0 && await OutageAmongAsync(shards, run) is { } outage)
+        {
+            return run.Refused(outage);
         }
 
         var answers = await Task.WhenAll(holders.Select((route, i) => PrepareAsync(
@@ -104,7 +107,9 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         if (Array.Exists(answers, static answer => answer.Code != ResultCode.Ok))
         {
             Drop(attempt, holders);
-            return answers.Select(run.Judge).FirstOrDefault(static end => end is not null);
+            var refusal = answers.Select(run.Judge).FirstOrDefault(static end => end is not null);
+            var mayHaveResult = refusal is not null && run.Request.WriteIdentity is not null;
+            return (mayHaveResult ? await DecideAsync(run, division, StepKind.Recall, attempt, []) : null) ?? refusal;
         }
 
         var parts = new PartName[holders.Count];
@@ -120,6 +125,28 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         }
 
         return await DecideAsync(run, division, StepKind.Decide, attempt, parts);
+    }
+
+    // A shard that seems down must first answer a read. So no keys are locked elsewhere for an attempt that can't end.
+    private async ValueTask<Outcome?> OutageAmongAsync(List<ShardRoute> shards, Run run)
+    {
+        foreach (var route in shards.Where(probes.Outages.IsInTrouble))
+        {
+            if (run.Options.FailsFast && probes.Outages.IsDown(route))
+            {
+                return Outages.RefusalFor(route);
+            }
+
+            var read = new Ask(default, route.Shard, Stale: false, Forward: true, run.Deadline) { Page = ScanRequest.Nothing };
+            var call = new ReadCall(book.Targets, in read);
+            await runner.RunAsync(call);
+            if (call.Outcome.Code != ResultCode.Ok)
+            {
+                return Outcome.Of(call.Outcome.Code, call.Outcome.Detail);
+            }
+        }
+
+        return null;
     }
 
     // Null if the owner of a key is not known.
@@ -201,7 +228,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         private static readonly Outcome Conflicts =
             Outcome.Of(ResultCode.NoQuorum, $"time ran out; nothing was written: {StepCall.KeyIsLocked}");
 
-        public long BornMs { get; } = NodeClock.Read().WallMs;
+        public Instant Born { get; } = NodeClock.Now;
 
         public UInt128 Digest { get; } = Request.WriteIdentity is null ? default : Request.Digest();
 

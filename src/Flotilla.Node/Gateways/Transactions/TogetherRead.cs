@@ -37,7 +37,7 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
     /// <summary>Reads until it has one moment, a shard refuses, or the deadline passes. The records have the order of the keys.</summary>
     public async Task<ScanAnswer> RunAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, int maxBytes, CallOptions options, Instant deadline)
     {
-        var (sorted, bornMs) = (keys.Distinct(KeyComparer.Instance).Order(ByBytes).ToArray(), NodeClock.Read().WallMs);
+        var (sorted, born) = (keys.Distinct(KeyComparer.Instance).Order(ByBytes).ToArray(), NodeClock.Now);
         for (var (tries, changes) = (0, 0); ; tries++)
         {
             var (changed, table) = (cluster.TableChanged, cluster.Table);
@@ -46,7 +46,7 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
             var how = new Ask(default, default, options.Stale, options.Forward || shares.Length > 1, deadline);
             var answer = Array.Exists(owned, static share => share.Key is null) ? Unknown
                 : changes < TriesWithoutPins ? await TryAsync(shares, how, maxBytes)
-                : await coordinator.WhilePinnedAsync(shares, bornMs, deadline, () => TryAsync(shares, how, maxBytes));
+                : await coordinator.WhilePinnedAsync(shares, born, deadline, () => TryAsync(shares, how, maxBytes));
             if (answer.Code == ResultCode.Ok)
             {
                 var found = answer.Records.ToDictionary(static record => record.Key, KeyComparer.Instance);

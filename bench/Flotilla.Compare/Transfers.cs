@@ -40,7 +40,7 @@ internal sealed class Transfers(string name, IBank bank, string[] accounts, int[
             Console.Error.WriteLine(results[^1].Round.Line);
         }
 
-        Console.WriteLine("| accounts | system | a second | p50 / p99 ms | attempts | slowest client ÷ mean | servers' µs |");
+        Console.WriteLine("| accounts | system | a second | p50 / p99 / longest ms | attempts | slowest client ÷ mean | servers' µs |");
         Console.WriteLine("|---|---|---|---|---|---|---|");
         foreach (var row in results.GroupBy(static result => result.Row, static result => result.Round))
         {
@@ -83,8 +83,8 @@ internal sealed class Transfers(string name, IBank bank, string[] accounts, int[
         double done = all.Count;
         return (done / seconds, string.Create(
             CultureInfo.InvariantCulture,
-            $"| {name} | {done / seconds:N0} | {all[all.Count / 2]:N0} / {all[(int)(0.99 * done)]:N0} | {attempts / done:F2} "
-            + $"| {clients.Min(static client => client.Count) * Clients / done:F2} | {cpu / done:N0} |"));
+            $"| {name} | {done / seconds:N0} | {all[all.Count / 2]:N0} / {all[(int)(0.99 * done)]:N0} / {all[^1]:N0} "
+            + $"| {attempts / done:F2} | {clients.Min(static client => client.Count) * Clients / done:F2} | {cpu / done:N0} |"));
     }
 
     private async Task CheckTotalAsync()

@@ -9,8 +9,7 @@ namespace Flotilla.Client;
 /// <summary>Transactions over any keys, for any <see cref="IFlotillaDatabase"/>.</summary>
 public static class FlotillaTransactions
 {
-    private const int CommitsPerPause = 16;
-    private static readonly TimeSpan LongestPause = TimeSpan.FromMilliseconds(100);
+    private const double SlowestCommitMs = 10;
     private static readonly FlotillaClientOptions Defaults = new() { Endpoints = [] };
 
     /// <summary>
@@ -67,12 +66,17 @@ public static class FlotillaTransactions
                     $"conflict: Other writers changed what the transaction read, {runs} times in a row. Nothing was written.");
             }
 
-            // The pause follows the cluster's load, and not the number of runs: that would favour new transactions over old ones.
-            var pause = time.GetElapsedTime(sent) * CommitsPerPause;
-            await Task.Delay(time.Jitter() * (pause < LongestPause ? pause : LongestPause), time, cancel);
+            await Task.Delay(time.Jitter() * LongestPause(runs, time.GetElapsedTime(sent)), time, cancel);
             ahead = await ReadAhead.ForAsync(transaction, database, cancel);
         }
     }
+
+    /// <summary>
+    /// The pause first grows, until few transactions compete: on a key that is never at rest, those of one shard always beat the slower
+    /// ones of several. Then it shrinks, so that the oldest transactions get the most attempts. Its unit is the time of a commit.
+    /// </summary>
+    private static TimeSpan LongestPause(int runs, TimeSpan commit) =>
+        TimeSpan.FromMilliseconds(Math.Min(commit.TotalMilliseconds, SlowestCommitMs) * Math.Min(Math.Pow(8, runs), 256.0 / runs));
 
     private static async Task<T> RunAsync<T>(Func<FlotillaTransaction, Task<T>> function, FlotillaTransaction transaction)
     {

@@ -12,7 +12,7 @@ internal sealed partial class RedisClient
     public ReadOnlyMemory<byte> Prefix => Database?.Prefix ?? default;
 
     /// <summary>Its transactions may have keys of several slots.</summary>
-    public bool SpansSlots => !Ends.IsCluster && Database is null;
+    public bool SpansSlots => !Ends.IsCluster && Database is null && Served.Probes is not null;
 
     /// <summary>The error for keys of several slots.</summary>
     public string CrossSlot => Ends.IsCluster ? RedisErrors.CrossSlot : RedisErrors.CrossSlot + RedisErrors.CrossSlotRemedy;

@@ -1,8 +1,6 @@
 using Flotilla.Node;
-using Flotilla.Raft.Membership;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
-using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Server.Redis;
@@ -26,11 +24,10 @@ internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory
 
     public bool HasReads => _reads.Count > 0;
 
-    /// <summary>Whether a command can be one.</summary>
+    /// <summary>Whether a command can be one. Only the shards can rule that out by mode or level: this node's view may be old.</summary>
     public static bool Fits(RedisClient client, in QueuedCommand command) =>
         (command.Data.Joining != Joining.None || command.Data.Name is "msetnx" or "rename" or "renamenx" or "copy")
-        && command.Keys <= ScanRequest.MaxKeys && client.SpansSlots && client.HasUsualSizes(in command)
-        && client.LevelOf(Slot.Of(command[1].Span)) >= FormatLevel.Transactions;
+        && command.Keys <= ScanRequest.MaxKeys && client.SpansSlots && client.HasUsualSizes(in command);
 
     /// <summary>False if the round has enough keys.</summary>
     public bool TryAdd(int index, in QueuedCommand command)

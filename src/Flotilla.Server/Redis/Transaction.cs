@@ -252,14 +252,13 @@ internal sealed class Transaction
         }
 
         var spans = slots is not ([] or [not null]);
-        if ((spans && (!client.SpansSlots || client.LevelOf(slots[0].GetValueOrDefault()) < FormatLevel.Transactions))
-            || Array.Exists(watched, one => !one.Key.Span.StartsWith(client.Prefix.Span)))
+        if ((spans && !client.SpansSlots) || Array.Exists(watched, one => !one.Key.Span.StartsWith(client.Prefix.Span)))
         {
             client.Reply.WriteError(client.Database is null ? client.CrossSlot : "CROSSSLOT a watched key is of another database");
             return;
         }
 
-        if ((slots is [var slot, ..] ? await TryRunAsync(client, slot.GetValueOrDefault(), data, watched) : []) is not { } replies)
+        if ((slots is [var slot, ..] ? await TryRunAsync(client, spans ? null : slot, data, watched) : []) is not { } replies)
         {
             return;
         }
@@ -310,11 +309,11 @@ internal sealed class Transaction
 
     // Null if it has written the reply to EXEC, because the commands have not run.
     private static async ValueTask<IReadOnlyList<ReadOnlyMemory<byte>>?> TryRunAsync(
-        RedisClient client, Slot slot, Kept[] data, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
+        RedisClient client, Slot? slot, Kept[] data, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
     {
         var hasScripts = Array.Exists(data, static one => one.Script is not null);
         var isEarlier = !hasScripts && client.Database is null && data.Length <= RedisBatch.MaxCommands
-            && client.LevelOf(slot) < FormatLevel.RedisDatabases;
+            && slot is { } only && client.LevelOf(only) < FormatLevel.RedisDatabases;
         var head = client.HeadOf(isEarlier ? BatchForm.Earlier : BatchForm.Transaction);
         head = hasScripts ? head with { Rights = ScriptRequests.RightsOf(client) } : head;
 

@@ -1,3 +1,5 @@
+using Flotilla.Node.Tests.Clusters;
+using Flotilla.Topology.Descriptors;
 using static Flotilla.Node.Tests.Redis.OneRedisTests;
 
 namespace Flotilla.Node.Tests.Redis;
@@ -71,6 +73,21 @@ public sealed class SpanningTests
         Assert.Equal("+OK *[$1 $3] :1200 :0", await AskAsync(client, $"MSET {many}", "MGET 0 2", $"DEL {many}", "EXISTS 0 2"));
         _ = await AskAsync(client, [.. "abcde".Select(static key => $"SETRANGE {key} 999999 x")]);
         Assert.Equal(":5 :2 :2 :3", await AskAsync(client, "EXISTS a b c d e", "EXISTS a b", "DEL a b", "EXISTS a b c d e"));
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task The_last_node_in_mode_async_works_key_by_key_and_refuses_MULTI()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
+        using var client = await cluster.RedisToAsync(0);
+        _ = await cluster[0].Changes.SetModeAsync(ShardMode.Async, shards: null, false, TimeSpan.FromSeconds(10));
+        await Claim.PassAsync(1);
+        await Task.WhenAll(cluster[1].KillAsync(losesPower: true), cluster[2].KillAsync(losesPower: true));
+        await Claim.PassAsync(3);
+        var replies = AskAsync(client, "MSET a 1 b 2 c 3", "MGET a b c", "MULTI", "DEL a b c");
+        await replies.TakesAtMost(0.1);
+        Assert.Equal("+OK *[$1 $2 $3] +OK +QUEUED", await replies);
+        Assert.Contains("in mode async", await client.AskAsync("EXEC"), StringComparison.Ordinal);
     }
 
     [SimulatedFact(Seeds = "1..2")]

@@ -113,7 +113,7 @@ public sealed class KvBatchTests
         await using var kv = await StartAsync();
         await kv.BatchAsync(Batch(Put("a", "1"), Put("b", "2")));
         var records = (await kv.GetManyAsync("b", "none", "a", "b")).Records;
-        Assert.Equal(["b=2", "a=1"], records.Select(static record => $"{record.Key.ToStringUtf8()}={record.Value.ToStringUtf8()}"));
+        Assert.Equal("b=2 a=1", string.Join(' ', records.Select(static one => $"{one.Key.ToStringUtf8()}={one.Value.ToStringUtf8()}")));
         foreach (var keys in new string[][] { [], ["a", ""], [.. Enumerable.Repeat("a", 1001)] })
         {
             Assert.Equal("bad_request", (await Assert.ThrowsAsync<RpcException>(() => kv.GetManyAsync(keys))).Status.FlotillaCode);

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using Flotilla.Contracts;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Gateways;
@@ -79,7 +80,14 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
             return new ChangeAnswer(ChangeCode.Unknown, [], $"No node {node} is known, and no shard has it as a member.");
         }
 
-        var (began, wasMember) = (NodeClock.Now, false);
+        return await RemoveInRoundsAsync(node, shards, patience, directory, earlier: []);
+    }
+
+    // The last argument has the data directories that earlier rounds have removed.
+    private async Task<ChangeAnswer> RemoveInRoundsAsync(
+        NodeId node, ShardChoice shards, TimeSpan patience, Incarnation directory, Incarnation[] earlier)
+    {
+        var (began, removed) = (NodeClock.Now, new ConcurrentQueue<Incarnation>());
         var answer = await ForEachAsync(shards with { HostedOnly = false }, patience, async (route, deadline) =>
         {
             // The request names the data directory. If the node is added with a new directory meanwhile, that one stays.
@@ -90,7 +98,12 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
                 return (seen, detail ?? $"{node} is no member");
             }
 
-            wasMember = true;
+            if (earlier.Length > 0 && !seen.Incarnation.IsNone && !earlier.Any(one => one.IsNone || one == seen.Incarnation))
+            {
+                return (seen with { Code = ChangeCode.Done }, $"{node} is a member again, with another data directory");
+            }
+
+            removed.Enqueue(seen.Incarnation);
             return directory.IsNone || directory == seen.Incarnation
                 ? await FollowAsync(route, new ShardChange(ChangeKind.RemoveMember, node, Incarnation: seen.Incarnation), deadline)
                 : (seen with { Code = ChangeCode.MembershipIsTaken }, $"another data directory has the seat of {node}");
@@ -98,8 +111,8 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
 
         // Until the node has left all shards, one that lacks a replica may add it. So only a round that removes nothing ends the change.
         var left = TimeSpan.FromMilliseconds(Math.Max(0, patience.TotalMilliseconds - NodeClock.Now.MsSince(began)));
-        return answer.Code == ChangeCode.Done && wasMember && shards.Only is null
-            ? await RemoveNodeAsync(node, shards, left, directory)
+        return answer.Code == ChangeCode.Done && !removed.IsEmpty && shards.Only is null
+            ? await RemoveInRoundsAsync(node, shards, left, directory, [.. earlier, .. removed])
             : answer;
     }
 

@@ -245,6 +245,9 @@ public sealed class MembershipTests
         await cluster[0].Changes.TransferAsync(Shard, default, Patience).IsDoneAsync();
         Assert.DoesNotContain(cluster.LeaderOf(Shard), new[] { -1, other });
 
+        await Claim.WithinAsync(
+            0.5, () => cluster.Nodes().All(static node => node.Replicas.All(static one => one.LastApplied > LogIndex.Zero)),
+            "all have begun");
         var taken = await cluster[0].Changes.SnapshotAsync(ShardChoice.All, Patience).IsDoneAsync();
         Assert.Equal(2, taken.Shards.Count);
         Assert.All(taken.Shards, done => Assert.Contains(

@@ -56,7 +56,7 @@ public sealed class ScanTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task Keys_of_one_shard_are_read_together_also_while_they_move_and_others_are_named()
+    public async Task Keys_of_any_shards_are_read_together_also_while_they_move()
     {
         var cluster = await SimulatedCluster.StartAsync(3);
         for (var user = 0; user < 40; user++)
@@ -79,10 +79,8 @@ public sealed class ScanTests
         var ring = new Ring([.. Enumerable.Range(1, 4).Select(static s => new ShardId(s))]);
         var owner = ring.Owner(Slot.Of("{0}a"u8));
         var apart = Enumerable.Range(0, 40).Select(static i => $"{{{i}}}a").First(key => ring.Owner(Slot.Of(Bytes(key).Span)) != owner);
-        var refused = await cluster[1].Gateway.GetManyAsync([Bytes("{0}a"), Bytes(apart)], CallOptions.Default);
-        Assert.Equal(ResultCode.CrossShard, refused.Code);
-        Assert.Contains($"\"{{0}}a\" lives in shard {owner} and \"{apart}\" in shard", refused.Detail, StringComparison.Ordinal);
-        Assert.Contains("hash tag", refused.Detail, StringComparison.Ordinal);
+        var both = await cluster[1].Gateway.GetManyAsync([Bytes("{0}a"), Bytes(apart)], CallOptions.Default);
+        Assert.Equal($"{{0}}a {apart}", string.Join(' ', both.Records.Select(static one => Text(one.Key))));
         Assert.Equal(ResultCode.BadRequest, (await cluster[1].Gateway.GetManyAsync([], CallOptions.Default)).Code);
     }
 }

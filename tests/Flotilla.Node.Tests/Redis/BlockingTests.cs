@@ -262,8 +262,9 @@ public sealed class BlockingTests
 
     private async Task StartAsync(Func<NodeOptions, NodeOptions>? change = null)
     {
-        _cluster = await SimulatedCluster.StartAsync(
-            3, shards: 1, change: options => (change?.Invoke(options) ?? options) with { RespDatabase = RedisDatabase.Named("1") });
+        // The leader stays, since a handover would add an entry to the log.
+        _cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: options =>
+            (change?.Invoke(options) ?? options) with { RespDatabase = RedisDatabase.Named("1"), SpreadsLeaders = false });
         await Claim.PassAsync(1);
         _leader = _cluster.LeaderOf(new ShardId(1));
         _other = await ConnectAsync(1);

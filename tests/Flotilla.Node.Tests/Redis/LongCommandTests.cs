@@ -34,10 +34,13 @@ public sealed class LongCommandTests
         (cluster[0].Host.HeapBytes, cluster[0].Host.OtherBytes) = (32 << 20, 0);
         await cluster[0].StartAsync();
         var clients = await Task.WhenAll(Enumerable.Range(0, Lists).Select(_ => cluster.RedisToAsync(0)));
-        var items = string.Join(' ', Enumerable.Repeat(new string('x', 20_000), 80));
+        var items = string.Join(' ', Enumerable.Repeat(new string('x', 20_000), 20)); // A whole list may not fit the memory for requests.
         foreach (var (i, client) in clients.Index())
         {
-            Assert.Equal(":80", await AskAsync(client, $"RPUSH {i} {items}"));
+            for (var length = 20; length <= 80; length += 20)
+            {
+                Assert.Equal($":{length}", await AskAsync(client, $"RPUSH {i} {items}"));
+            }
         }
 
         var mostBytes = 0L;

@@ -22,4 +22,7 @@ public sealed class TransactionRunTests
         Assert.All(events, what => Assert.True(totals.GetValueOrDefault(what) >= 1, $"{what} never happened"));
         Assert.All(["transfer Ok", "MULTI Ok", "batch committed"], what => Assert.True(totals[what] >= 100, $"{what}: {totals[what]}"));
     }
+
+    [Fact]
+    public void Two_transactions_do_not_beat_each_other_in_turn() => Assert.Null(WholeRun.Run(6_000_063).Failure);
 }

@@ -9,7 +9,7 @@ namespace Flotilla.Shards.Transactions;
 /// <code>
 /// list of X = count:varint  count × X
 /// party     = shard:varint  group:varint
-/// attempt   = id:u128  anchor:party  number:varint  age:varint (ms)  patience:varint (ms)
+/// attempt   = id:u128  anchor:party  number:varint  age:varint (ms)  patience:varint (ms)  born:varint (ms)
 /// parts     = list of (party  index:varint)
 /// result    = code:u8  version  value:bytes
 /// </code>
@@ -59,11 +59,15 @@ internal static class TransactionEncoding
         to.Varint(attempt.Number);
         to.Varint((ulong)attempt.AgeMs);
         to.Varint((uint)attempt.PatienceMs);
+        to.Varint((ulong)attempt.BornMs);
     }
 
     public static TransactionAttempt Attempt<T>(this ref EncodedReader<T> reader)
         where T : IMalformed =>
-        new(reader.Id(), reader.Party(), reader.Varint(long.MaxValue), reader.Ms(), reader.Int32(1, TransactionAttempt.MaxPatienceMs));
+        new(reader.Id(), reader.Party(), reader.Varint(long.MaxValue), reader.Ms(), reader.Int32(1, TransactionAttempt.MaxPatienceMs))
+        {
+            BornMs = reader.Ms(),
+        };
 
     public static void Parts(this EncodedWriter writer, IReadOnlyList<PartName> parts) => writer.List(parts, static (to, part) =>
     {

@@ -56,7 +56,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
 
     /// <summary>Reads while writers are kept off some keys, as far as the shards agree to that.</summary>
     public async Task<T> WhilePinnedAsync<T>(
-        IReadOnlyList<(ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)> shares, Instant born, Instant deadline,
+        IReadOnlyList<(ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)> shares, ClockReading born, Instant deadline,
         Func<Task<T>> read)
     {
         var attempt = Begin(shares[0].Route, born, TransactionAttempt.FirstPatienceMs);
@@ -75,9 +75,12 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
 
     private static Party PartyOf(ShardRoute route) => new(route.Shard, route.Group);
 
-    private TransactionAttempt Begin(ShardRoute anchor, Instant born, int patienceMs) => new(
+    private TransactionAttempt Begin(ShardRoute anchor, ClockReading born, int patienceMs) => new(
         new UInt128(_process, Interlocked.Increment(ref _attempts)), PartyOf(anchor), (ulong)(CountMs + patienceMs),
-        (long)NodeClock.Now.MsSince(born), patienceMs);
+        (long)NodeClock.Now.MsSince(born.Now), patienceMs)
+    {
+        BornMs = Math.Max(0, born.WallMs),
+    };
 
     // Null if another attempt must follow.
     private async ValueTask<Outcome?> AttemptAsync(Run run)
@@ -228,7 +231,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         private static readonly Outcome Conflicts =
             Outcome.Of(ResultCode.NoQuorum, $"time ran out; nothing was written: {StepCall.KeyIsLocked}");
 
-        public Instant Born { get; } = NodeClock.Now;
+        public ClockReading Born { get; } = NodeClock.Read();
 
         public UInt128 Digest { get; } = Request.WriteIdentity is null ? default : Request.Digest();
 

@@ -37,7 +37,7 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
     /// <summary>Reads until it has one moment, a shard refuses, or the deadline passes. The records have the order of the keys.</summary>
     public async Task<ScanAnswer> RunAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, int maxBytes, CallOptions options, Instant deadline)
     {
-        var (sorted, born) = (keys.Distinct(KeyComparer.Instance).Order(ByBytes).ToArray(), NodeClock.Now);
+        var (sorted, born) = (keys.Distinct(KeyComparer.Instance).Order(ByBytes).ToArray(), NodeClock.Read());
         for (var (tries, changes) = (0, 0); ; tries++)
         {
             var (changed, table) = (cluster.TableChanged, cluster.Table);

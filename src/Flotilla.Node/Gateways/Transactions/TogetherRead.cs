@@ -34,6 +34,9 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
     private static readonly ScanAnswer Unknown =
         Refusal(ResultCode.NoQuorum, "this process has not learned yet which shard owns these keys");
 
+    private List<ScanPage> _last = []; // The pages of the last round, if it has read all keys by the present table.
+    private RoutingTable? _table;
+
     /// <summary>Reads until it has one moment, a shard refuses, or the deadline passes. The records have the order of the keys.</summary>
     public async Task<ScanAnswer> RunAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, int maxBytes, CallOptions options, Instant deadline)
     {
@@ -41,12 +44,14 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
         for (var (tries, changes) = (0, 0); ; tries++)
         {
             var (changed, table) = (cluster.TableChanged, cluster.Table);
+            (_last, _table) = (table == _table && changes < TriesWithoutPins ? _last : [], table);
             var owned = sorted.GroupBy(key => table.Of(key.Span)).ToArray();
             (ShardRoute, IReadOnlyList<ReadOnlyMemory<byte>>)[] shares = [.. owned.Select(static share => (share.Key!, share.ToArray()))];
             var how = new Ask(default, default, options.Stale, options.Forward || shares.Length > 1, deadline);
             var answer = Array.Exists(owned, static share => share.Key is null) ? Unknown
                 : changes < TriesWithoutPins ? await TryAsync(shares, how, maxBytes)
                 : await coordinator.WhilePinnedAsync(shares, born, deadline, () => TryAsync(shares, how, maxBytes));
+            answer = changes > 0 && answer.Code == ResultCode.NoQuorum && NodeClock.Now >= deadline ? Changing : answer;
             if (answer.Code == ResultCode.Ok)
             {
                 var found = answer.Records.ToDictionary(static record => record.Key, KeyComparer.Instance);
@@ -74,19 +79,21 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
 
     private async Task<ScanAnswer> TryAsync((ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)[] shares, Ask how, int maxBytes)
     {
-        var (answer, first) = await RoundAsync(shares, how, maxBytes);
+        var first = _last;
+        (var answer, _last) = await RoundAsync(shares, how, maxBytes);
         if (answer.Code != ResultCode.Ok || shares.Length == 1 || how.Stale)
         {
             return answer;
         }
 
-        if (first.Exists(static page => page.Absences == 0))
+        if (_last.Exists(static page => page.Absences == 0))
         {
             return Refusal(ResultCode.NeedsUpgrade, null);
         }
 
-        (answer, var second) = await RoundAsync(shares, how, maxBytes);
-        return answer.Code != ResultCode.Ok || first.Zip(second, Agree).All(static same => same) ? answer : Changing;
+        return first.Count == 0 ? await TryAsync(shares, how, maxBytes)
+            : first.Zip(_last, Agree).All(static same => same) ? answer
+            : Changing;
     }
 
     private async Task<(ScanAnswer Answer, List<ScanPage> Pages)> RoundAsync(

@@ -76,7 +76,7 @@ public sealed partial class Replica
             CommandKind.Put or CommandKind.PutIfAbsent or CommandKind.CompareAndSwap or CommandKind.LearnKeys => true,
             CommandKind.Increment => !_machine.Store.Fetch(command.Key.Span) || !_machine.Store.TryGet(command.Key.Span, out _),
             CommandKind.Transact => MayGrow(TransactionStep.ShareOf(in command) with { WriteIdentity = null }),
-        CommandKind.Atomic => AtomicBatch.CommandsOf(in command).Exists(inner => MayGrow(in inner)),
+            CommandKind.Atomic => AtomicBatch.CommandsOf(in command).Exists(inner => MayGrow(in inner)),
             CommandKind.RedisBatch => RedisBatch.Decode(in command).Commands.Any(static one => one.Command.Flags.HasFlag(DataFlags.Grows)),
             _ => false,
         }

@@ -12,7 +12,7 @@ public sealed class IdempotencyMemoryTests
     {
         const int PerSecond = 10_000;
         const int LifeSeconds = 60; // The client library uses a shorter life.
-        var before = GC.GetTotalMemory(forceFullCollection: true);
+        var before = LiveBytes();
         var table = new IdempotencyTable();
         var most = 0L;
         for (var i = 0L; i < PerSecond * LifeSeconds * 2; i++)
@@ -26,12 +26,19 @@ public sealed class IdempotencyMemoryTests
         }
 
         Assert.InRange(most, PerSecond * LifeSeconds, (PerSecond * LifeSeconds) + 1);
-        var bytes = GC.GetTotalMemory(forceFullCollection: true) - before;
+        var bytes = LiveBytes() - before;
         Assert.True(
             bytes < 40 << 20 && bytes < most * IdempotencyTable.CountedBytes,
             $"{most} keys take {bytes} bytes, {bytes / (double)most:0.0} each.");
         TestContext.Current.SendDiagnosticMessage($"{bytes / (double)most:0.0} bytes a key");
         GC.KeepAlive(table);
+    }
+
+    // The size of the heap would also depend on the gaps that earlier tests have left.
+    private static long LiveBytes()
+    {
+        GC.Collect(GC.MaxGeneration, GCCollectionMode.Forced, blocking: true, compacting: true);
+        return GC.GetGCMemoryInfo(GCKind.FullBlocking).PromotedBytes;
     }
 }
 

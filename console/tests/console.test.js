@@ -53,7 +53,7 @@ test("The view of the shards counts transactions", async () => {
     await call("POST", "/batch", { atomic: true, commands: [..."abcdefgh"].map(key => ({ op: "delete", key })) });
     await show("shards");
     const table = page.getByRole("region", { name: "Table of transactions" });
-    await table.getByRole("cell", { name: "1", exact: true }).waitFor();
+    await table.locator("td:first-of-type", { hasText: /^1$/ }).waitFor(); // Another shard may still show one open part.
 });
 
 test("Each view shows what the cluster does now", async () => {

@@ -2,9 +2,11 @@ using System.CommandLine;
 using System.CommandLine.Help;
 using System.CommandLine.Invocation;
 using System.CommandLine.Parsing;
+using Flotilla.Cli.Backup.Stores;
 using Flotilla.Cli.Commands;
 using Flotilla.Cli.Flags;
 using Flotilla.Node;
+using Flotilla.Wire.Backups;
 
 namespace Flotilla.Cli;
 
@@ -31,6 +33,18 @@ internal static class Application
         {
             await shell.Err.WriteLineAsync($"flotilla: {problem.Message}");
             return ExitCode.Usage;
+        }
+        catch (StoreException problem)
+        {
+            await shell.Err.WriteLineAsync($"flotilla: {problem.Message}");
+            return problem.Exit;
+        }
+        catch (BackupDamagedException damage) when (damage.File is var (path, bytes))
+        {
+            await shell.Err.WriteLineAsync(
+                $"flotilla: {path} can't be used: {damage.What} (byte {damage.Offset} of {bytes}). "
+                    + "Nothing was written. Use another backup, or another copy of this one.");
+            return ExitCode.Failed;
         }
         catch (NodeFailedException problem)
         {

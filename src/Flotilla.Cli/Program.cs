@@ -5,6 +5,7 @@ using Flotilla.Cli;
 using Flotilla.Cli.Flags;
 using Flotilla.Machines.Disk;
 using Flotilla.Server;
+using Microsoft.Win32.SafeHandles;
 
 PrivateFiles.Begin();
 
@@ -60,6 +61,7 @@ return await Application.RunAsync(args, new Shell
     Runner = new NodeRunner(),
     StdIn = Console.OpenStandardInput,
     StdOut = stdout,
+    StrictOut = static () => new FileStream(new SafeFileHandle(1, ownsHandle: false), FileAccess.Write, bufferSize: 0),
     Err = stderr,
     Env = new Variables(Environment.GetEnvironmentVariables().Cast<DictionaryEntry>()
         .Select(static variable => KeyValuePair.Create((string)variable.Key, (string?)variable.Value ?? ""))),

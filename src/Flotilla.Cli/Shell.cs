@@ -22,6 +22,9 @@ internal sealed class Shell
     /// <summary>Standard output, for results only.</summary>
     public required Stream StdOut { get; init; }
 
+    /// <summary>Opens standard output so that a write fails if nobody reads it any more. Null if <see cref="StdOut"/> does so.</summary>
+    public Func<Stream>? StrictOut { get; init; }
+
     /// <summary>Standard error, for messages.</summary>
     public required TextWriter Err { get; init; }
 

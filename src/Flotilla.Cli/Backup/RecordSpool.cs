@@ -11,8 +11,8 @@ internal sealed class RecordSpool : IDisposable
 {
     private static readonly int PlaceBytes = Marshal.SizeOf<Place>();
 
-    private readonly FileStream _records = Create();
-    private readonly FileStream _places = Create();
+    private readonly FileStream _records = TemporaryFile.Create();
+    private readonly FileStream _places = TemporaryFile.Create();
     private SafeFileHandle? _recordsHandle;
     private SafeFileHandle? _placesHandle;
     private long _count;
@@ -65,14 +65,6 @@ internal sealed class RecordSpool : IDisposable
     {
         _records.Dispose();
         _places.Dispose();
-    }
-
-    // Only its owner may open it, and without a name it does not outlive the process.
-    private static FileStream Create()
-    {
-        var file = new FileStream(Path.GetTempFileName(), FileMode.Open, FileAccess.ReadWrite, FileShare.Delete, 64 << 10);
-        File.Delete(file.Name);
-        return file;
     }
 
     private static byte[] Read(SafeFileHandle? file, long offset, int length)

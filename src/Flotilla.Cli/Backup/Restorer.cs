@@ -1,3 +1,5 @@
+using Flotilla.Cli.Backup.Format;
+using Flotilla.Cli.Backup.Stores;
 using Flotilla.Cli.Load;
 using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
@@ -52,49 +54,55 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
     /// Restores the records that count, until the backup ends, <paramref name="stop"/> is cancelled, or a put fails for good.
     /// Waits for the outcome of every put that was sent.
     /// </summary>
-    public async Task RunAsync(BackupReader backup, SlotCover counting, CancellationToken stop)
+    public async Task RunAsync(StoredBackup backup, Selection selection, SlotCover counting, CancellationToken stop)
     {
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(stop);
         var puts = _puts = new BulkPuts(client, workers, _budget, Ended, halt);
         using var collections = new CollectionRestorer(client, _budget);
         _collections = collections;
-        backup.AfterImage = () => collections.BuildAsync(workers, halt.Token);
         puts.Start();
         var block = new List<OutgoingRecord>();
         var keys = new KeyBatches(client.Options.TimeProvider);
+        using var reader = new BackupReader(backup, selection, client.Options.TimeProvider)
+        {
+            Counting = counting,
+            OnKey = keys.Add,
+            OnRecord = (key, value, _, expiresAtMs) =>
+            {
+                if (CollectionRestorer.Takes(key, value))
+                {
+                    collections.Add(key, value, expiresAtMs);
+                }
+                else
+                {
+                    block.Add(new OutgoingRecord(key.ToArray(), value.ToArray(), expiresAtMs));
+                }
+            },
+            AfterBlock = async () =>
+            {
+                // All keys of a shard come before its first block with records.
+                await PutKeysAsync(keys.Take(all: block.Count > 0), halt);
+                foreach (var record in block)
+                {
+                    await puts.AddAsync(record);
+                }
+
+                block.Clear();
+            },
+            AfterImage = () => collections.BuildAsync(workers, halt.Token),
+        };
         try
         {
-            await backup.ReadAsync(
-                counting,
-                (key, value, _, expiresAtMs) =>
-                {
-                    if (CollectionRestorer.Takes(key, value))
-                    {
-                        collections.Add(key, value, expiresAtMs);
-                    }
-                    else
-                    {
-                        block.Add(new OutgoingRecord(key.ToArray(), value.ToArray(), expiresAtMs));
-                    }
-                },
-                key => keys.Add(key),
-                async () =>
-                {
-                    // All keys of a shard come before its first block with records.
-                    await PutKeysAsync(keys.Take(all: block.Count > 0), halt);
-                    foreach (var record in block)
-                    {
-                        await puts.AddAsync(record);
-                    }
-
-                    block.Clear();
-                },
-                halt.Token);
+            await reader.ReadAsync(halt.Token);
             await PutKeysAsync(keys.Take(all: true), halt);
         }
         catch (OperationCanceledException) when (halt.IsCancellationRequested)
         {
             // Records that were read but not sent are not counted.
+        }
+        catch (StoreException problem)
+        {
+            _budget.Fail(new LoadFailure(problem.Message, problem.Exit));
         }
         catch (CopyException problem)
         {

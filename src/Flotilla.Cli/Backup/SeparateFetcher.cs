@@ -1,3 +1,4 @@
+using Flotilla.Cli.Backup.Format;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
@@ -12,7 +13,7 @@ namespace Flotilla.Cli.Backup;
 /// <param name="backup">The file.</param>
 /// <param name="only">The node whose shards are read only from it; null for none.</param>
 /// <param name="view">The parameter <c>view</c>; null for nodes that may not know it.</param>
-internal sealed class SeparateFetcher(FlotillaClient client, ShardSource source, BackupFile backup, string? only, string? view)
+internal sealed class SeparateFetcher(FlotillaClient client, ShardSource source, BackupWriter backup, string? only, string? view)
 {
     /// <summary>How often shards are read again at most, while slots keep moving.</summary>
     private const int MaxRounds = 8;

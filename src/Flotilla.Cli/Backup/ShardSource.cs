@@ -1,5 +1,6 @@
 using System.Net;
 using System.Text.Json;
+using Flotilla.Cli.Backup.Format;
 using Flotilla.Cli.Flags;
 using Flotilla.Client;
 using Flotilla.Contracts;
@@ -38,11 +39,11 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
     public long LastNews { get; private set; } = options.TimeProvider.MonotonicMs();
 
     /// <summary>
-    /// Fetches a shard from one node. Returns null if the whole shard is in the file. Otherwise returns the reason, and the file
-    /// holds nothing of it. Throws if the file can't be written.
+    /// Fetches a shard from one node. Returns null if the whole shard is in the file. Otherwise returns the reason, and nothing
+    /// of it counts. Throws if the file can't be written.
     /// </summary>
     public async Task<string?> TryFetchAsync(
-        string node, HostPort http, BackupShard shard, string? view, BackupFile into, CancellationToken cancel)
+        string node, HostPort http, BackupShard shard, string? view, BackupWriter into, CancellationToken cancel)
     {
         IsViewGone = false;
         var path = $"/backup?shard={shard.Shard}{(view is null ? "" : $"&view={view}")}";
@@ -77,13 +78,13 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
     public void Dispose() => _http.Dispose();
 
     private async Task<(string? Reason, bool IsSilent)> TryFetchAsync(
-        HostPort from, string path, BackupShard shard, BackupFile into, CancellationToken cancel)
+        HostPort from, string path, BackupShard shard, BackupWriter into, CancellationToken cancel)
     {
+        await into.BeginImageAsync(shard.Shard, cancel);
         var before = _records;
         using var digest = new ContentDigest();
         using var silence = new TimeLimit(options.Timeout, options.TimeProvider, cancel);
         var isWhole = false;
-        into.Begin(shard);
         Cover.Begin();
         try
         {
@@ -102,9 +103,11 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
             first.Require(
                 first.Kind == BackupFrameKind.Shard && BackupShard.Decode(first) == shard,
                 "the node sent another shard, or the shard of another cluster");
-            var blocks = new ShardBlocks(options.TimeProvider, (key, value, _, _) =>
+            var records = new List<Change>();
+            var blocks = new ShardBlocks(options.TimeProvider, (key, value, version, expiresAtMs) =>
             {
-                into.HasCollections = into.HasCollections || CollectionRestorer.Takes(key, value);
+                records.Add(Change.Of(key, value, expiresAtMs));
+                into.ModeEpoch = Math.Max(into.ModeEpoch, version.ModeEpoch);
                 if (!HiddenRange.Contains(key))
                 {
                     Cover.Add(Slot.Of(key), digest.Of(key, value));
@@ -114,17 +117,27 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
             while (true)
             {
                 var frame = await OfTheNode(NextAsync(frames, cancel), cancel);
-                LastNews = options.TimeProvider.MonotonicMs();
                 if (blocks.Take(frame))
                 {
-                    into.End(new BackupShardEnd(blocks.Blocks, blocks.Records));
+                    await into.EndImageAsync(cancel);
                     Cover.End(blocks.Owned, blocks.Frozen);
                     Level = Math.Max(Level, blocks.Level);
                     isWhole = true;
                     return (null, false);
                 }
 
-                into.Add(frame.Content.Span);
+                if (blocks.IsInHead)
+                {
+                    await into.AddHeadAsync(frame.Content, cancel);
+                }
+
+                foreach (var record in records)
+                {
+                    await into.AddAsync(record, cancel);
+                }
+
+                records.Clear();
+                LastNews = options.TimeProvider.MonotonicMs();
             }
         }
         catch (NodeFailure failure)
@@ -136,7 +149,7 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
 
             return (failure.Message, failure.IsSilent);
         }
-        catch (BackupDamagedException damage)
+        catch (BackupDamagedException damage) when (damage.File is null)
         {
             return (damage.Message, false);
         }
@@ -145,7 +158,6 @@ internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
             if (!isWhole)
             {
                 Volatile.Write(ref _records, before);
-                into.Drop();
             }
         }
     }

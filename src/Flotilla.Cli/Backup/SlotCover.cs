@@ -33,6 +33,9 @@ internal sealed class SlotCover
     /// <summary>The image that counts for a slot, from 1; 0 for none.</summary>
     public int ImageOf(Slot slot) => _images[slot.Value];
 
+    /// <summary>Whether a record of a slot counts.</summary>
+    public bool HasRecords(Slot slot) => _counted[slot.Value].Records > 0;
+
     /// <summary>Begins an image.</summary>
     public void Begin() => Array.Clear(_current);
 

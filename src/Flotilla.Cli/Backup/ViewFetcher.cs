@@ -1,5 +1,6 @@
 using System.Net.Http.Json;
 using System.Text.Json;
+using Flotilla.Cli.Backup.Format;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
@@ -12,7 +13,7 @@ namespace Flotilla.Cli.Backup;
 /// <param name="source">Fetches one shard.</param>
 /// <param name="backup">The file.</param>
 /// <param name="only">The node whose shards are read only from it; null for none.</param>
-internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, BackupFile backup, string? only) : IDisposable
+internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, BackupWriter backup, string? only) : IDisposable
 {
     /// <summary>How often the backup begins at most, if all nodes that keep a shard's state restart or vanish.</summary>
     private const int MaxViews = 8;

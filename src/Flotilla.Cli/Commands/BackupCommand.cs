@@ -1,20 +1,29 @@
 using System.CommandLine;
 using System.Globalization;
 using Flotilla.Cli.Backup;
+using Flotilla.Cli.Backup.Format;
+using Flotilla.Cli.Backup.Stores;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Load;
 using Flotilla.Cli.Output;
 using Flotilla.Cli.Status;
 using Flotilla.Client;
-using Flotilla.Raft.Membership;
-using Flotilla.Wire.Backups;
 
 namespace Flotilla.Cli.Commands;
 
 /// <summary><c>flotilla backup</c>.</summary>
 internal sealed class BackupCommand : CliCommand
 {
-    private static readonly Toggle Verify = new("--verify", "Check that FILE is complete, and show what it contains");
+    private static readonly Toggle Verify = new("--verify", "Check that a backup is complete, and show what it contains");
+    private static readonly Toggle List = new("--list", "Show the backups in a folder") { IsOnlyTyped = true };
+    private static readonly Toggle Incremental = new("--incremental", "Store only what has changed since the last backup in the folder");
+
+    private static readonly Flag<int> FullEvery = new(
+        "--full-every", "N", "With --incremental, every Nth backup is a full one", Readers.Number(1, BackupName.LongestChain), "7");
+
+    private static readonly Flag<int> Keep = new(
+        "--keep", "N", "Then delete this cluster's backups in the folder, except the newest N and what they need [default: keep all]",
+        Readers.Number(1, 100_000));
 
     private static readonly Flag<string> Node = new(
         "--node", "NAME", "Read the shards of this node only from it; exports its side if replicas differ", Readers.NodeName);
@@ -22,63 +31,125 @@ internal sealed class BackupCommand : CliCommand
     private static readonly Toggle IgnoreTransactions = new(
         "--ignore-transactions", "Do not wait for transactions that are stuck; the file may then hold half of any transaction");
 
-    private readonly Argument<string> _file = new("FILE") { Description = "The backup file; replaced only when the new one is complete" };
+    private readonly Argument<string> _place = new("PLACE")
+    {
+        Description = "A file, or a folder with / at its end; both also as s3://BUCKET/…. Or - for a pipe",
+    };
 
     public BackupCommand()
         : base(
             "backup",
-            "Writes all records of a cluster into one file while clients read and write. "
+            "Writes all records of a cluster into one compressed file while clients read and write. "
                 + "The file has every write that was acknowledged before the backup began, and never half a transaction.",
-            "flotilla backup monday.flotilla", "with progress on a terminal",
+            "flotilla backup monday.flotilla", "replaces the file when it is complete",
+            "flotilla backup s3://shop/nightly/ --incremental --keep 14", "every night",
             "flotilla backup --verify monday.flotilla", "checks the file; needs no cluster")
     {
-        Add(_file);
-        Use(Verify, Node, IgnoreTransactions);
+        Add(_place);
+        Use(Incremental, FullEvery, Keep, List, Verify, Node, IgnoreTransactions);
+        Use(S3Flags.All);
         Use(CommonFlags.Client);
     }
 
     /// <inheritdoc/>
     public override async Task<int> RunAsync(Invocation invocation)
     {
-        var shell = invocation.Shell;
-        var file = invocation.Argument(_file)!;
-        if (file is "" or "-")
+        using var place = BackupPlace.Of(invocation, invocation.Argument(_place)!);
+        if (RefusalOf(invocation, place) is { } refusal)
         {
-            throw new UsageException(
-                "a backup can't be written to standard output: give a FILE, and copy it when it is complete");
+            throw new UsageException(refusal);
         }
 
-        var node = invocation.TryGet(Node, out var named) ? named : null;
-        if (invocation.Get(Verify))
+        return await (invocation.Get(List) ? ListAsync(invocation, place.Folder!)
+            : invocation.Get(Verify) ? VerifyAsync(invocation, place)
+            : BackUpAsync(invocation, place));
+    }
+
+    /// <summary>Checks the whole backup and shows progress.</summary>
+    internal static async Task<BackupSummary> CheckAsync(Shell shell, BackupReader reader)
+    {
+        // On another thread: reading a cached file never waits, and would block the progress line.
+        var checking = Task.Run(() => reader.ReadAsync(shell.Stop), shell.Stop);
+        await new ProgressLine(shell, 0, 0, "checking: ").FollowAsync(checking, () => (reader.Records, 0));
+        return await checking;
+    }
+
+    private static string? RefusalOf(Invocation invocation, BackupPlace place)
+    {
+        var reads = invocation.Get(List) ? List : invocation.Get(Verify) ? Verify : null;
+        if (reads is not null && Typed(Verify, Incremental, FullEvery, Keep, Node, IgnoreTransactions) is { } other)
         {
-            if (node is not null || invocation.Get(IgnoreTransactions))
+            return $"{reads.Name} makes no backup: leave out {other.Name}";
+        }
+
+        if (place.Folder is null && (reads == List ? List : Typed(Incremental, FullEvery, Keep)) is { } many)
+        {
+            return $"{many.Name} needs a folder of backups: end its name with /";
+        }
+
+        if (invocation.IsTyped(FullEvery) && !invocation.Get(Incremental))
+        {
+            return $"{FullEvery.Name} needs {Incremental.Name}";
+        }
+
+        return reads is not null || place.Store is not null ? null
+            : invocation.Shell.OutIsTerminal ? "a backup is not written to a terminal: give a file, or a pipe to another command"
+            : CommonFlags.Json(invocation) ? "standard output has the backup itself: leave out --output json"
+            : null;
+
+        Flag? Typed(params Flag[] flags) => flags.FirstOrDefault(flag => flag != reads && invocation.IsTyped(flag));
+    }
+
+    private static async Task<int> ListAsync(Invocation invocation, IStore store)
+    {
+        var folder = await BackupFolder.ListAsync(store, invocation.Shell.Stop);
+        if (folder.Backups.Count == 0)
+        {
+            throw new FileNotFoundException($"there is no backup in {store.PathOf("")}");
+        }
+
+        foreach (var (name, bytes) in folder.Backups)
+        {
+            var listed = new ListedBackup(store.PathOf(name.Text), name.Cluster, $"{name.Begun.UtcDateTime:s}Z", name.Step > 0, bytes);
+            if (CommonFlags.Json(invocation))
             {
-                throw new UsageException($"--verify reads only the file: leave out {(node is null ? "--ignore-transactions" : "--node")}");
+                Json.WriteLine(invocation.Shell.Out, listed);
+            }
+            else
+            {
+                await invocation.Shell.Out.WriteLineAsync($"{listed.File}\t{(listed.Incremental ? "incremental" : "full")}\t{bytes}");
             }
 
-            using var reader = BackupReader.Open(file, shell.Time);
-            var found = await CheckAsync(invocation, reader, "backup", file);
-            if (found is null)
+            if (!folder.IsWhole(name))
             {
-                return ExitCode.Failed;
+                invocation.Warn($"{name.Text} can't be restored, since a backup before it is missing");
             }
+        }
 
-            var exit = await ReportAsync(invocation, found, "whole:");
-            var users = new BackedUpUsers(reader.Users);
-            if (users.Count == 0)
-            {
-                return exit;
-            }
+        return ExitCode.Done;
+    }
 
+    private static async Task<int> VerifyAsync(Invocation invocation, BackupPlace place)
+    {
+        var shell = invocation.Shell;
+        using var backup = await place.OpenAsync(shell);
+        using var reader = new BackupReader(backup, default, shell.Time);
+        await ReportAsync(invocation, await CheckAsync(shell, reader), "whole:");
+        if (new BackedUpUsers(reader.Users) is { Count: > 0 } users)
+        {
             await shell.Err.WriteLineAsync($"{users.Count} users, who come back with restore --users:");
             foreach (var line in users.Lines(shell.Time.GetUtcNow()))
             {
                 await shell.Err.WriteLineAsync(line);
             }
-
-            return exit;
         }
 
+        return ExitCode.Done;
+    }
+
+    private static async Task<int> BackUpAsync(Invocation invocation, BackupPlace place)
+    {
+        var shell = invocation.Shell;
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
         var overview = await ClusterOverview.CollectAsync(client, shell.Stop);
         if (overview.Document is not { } cluster)
@@ -86,88 +157,79 @@ internal sealed class BackupCommand : CliCommand
             return CommonFlags.Explain(invocation, overview.Outcome, overview.Error);
         }
 
-        var begun = shell.Time.GetUtcNow();
-        var started = shell.Time.GetTimestamp();
-        var clusterId = ulong.Parse(cluster.ClusterId, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture);
-        var shards = cluster.Shards.Select(s => s.Id).Order().ToList();
-        if (shards.Count == 0)
+        if (cluster.Shards.Count == 0)
         {
             return CommonFlags.Explain(
                 invocation, CallOutcome.Unavailable,
                 new CallError("no_quorum", $"{cluster.Asked} has not learned yet which shards there are", 0));
         }
 
-        if (node is not null && !cluster.Shards.Any(s => s.Voters.Contains(node, StringComparer.Ordinal)))
+        var started = shell.Time.GetTimestamp();
+        var run = new BackupRun(shell, client, cluster, NodeOf(invocation, cluster), invocation.Get(IgnoreTransactions));
+        var summary = place.Folder is { } folder
+            ? await AddAsync(invocation, run, cluster.ClusterId, folder)
+            : await run.WriteAsync(place.Store, place.Name, hasIndex: false, earlier: null);
+        if (summary is null)
         {
-            throw new UsageException($"--node {node} is a voter of no shard: flotilla status lists the nodes");
+            return CommonFlags.Explain(invocation, CallOutcome.Unavailable, new CallError("unavailable", run.Failure!, 0));
         }
 
-        foreach (var problem in cluster.Problems.Where(p => node is null && p.Text.Contains("replicas differ", StringComparison.Ordinal)))
+        var seconds = shell.Time.GetElapsedTime(started).TotalSeconds;
+        await ReportAsync(invocation, summary, string.Create(CultureInfo.InvariantCulture, $"backed up in {seconds:0.0} s:"));
+        if (place.Folder is not null && invocation.TryGet(Keep, out var keep))
         {
-            await shell.Err.WriteLineAsync($"flotilla backup: the file will hold only one side. {problem}");
-        }
-
-        using var source = new ShardSource(client.Options);
-        using var backup = BackupFile.Create(file, new BackupHead(clusterId, begun.ToUnixTimeMilliseconds(), shards.Count));
-        var progress = new ProgressLine(shell, Math.Max(1, cluster.Shards.Sum(s => s.Keys)), 0);
-        var fetching = FetchAsync(cluster.FormatLevel >= FormatLevel.Transactions, invocation.Get(IgnoreTransactions));
-        await progress.FollowAsync(fetching, () => (source.Records, source.Records));
-        if (await fetching is { } reason)
-        {
-            return CommonFlags.Explain(invocation, CallOutcome.Unavailable, new CallError("unavailable", reason, 0));
-        }
-
-        shell.Stop.ThrowIfCancellationRequested();
-        backup.Complete();
-        var summary = new BackupSummary(
-            file, cluster.ClusterId,
-            begun.ToString("yyyy-MM-dd'T'HH:mm:ss.fff'Z'", CultureInfo.InvariantCulture),
-            backup.Shards, source.Cover.Records, backup.Bytes, ContentDigest.Show(source.Cover.Content));
-        return await ReportAsync(
-            invocation, summary,
-            string.Create(CultureInfo.InvariantCulture, $"backed up in {shell.Time.GetElapsedTime(started).TotalSeconds:0.0} s:"));
-
-        async Task<string?> FetchAsync(bool hasTransactions, bool ignoresThem)
-        {
-            if (!hasTransactions || ignoresThem)
+            var listed = await BackupFolder.ListAsync(place.Folder, shell.Stop);
+            if (await listed.PruneAsync(BackupName.Parse(Path.GetFileName(summary.File))!, keep, shell.Stop) is > 0 and var count)
             {
-                var separate = new SeparateFetcher(client, source, backup, node, hasTransactions ? "none" : null);
-                var failure = await separate.FetchAsync(clusterId, shards, shell.Stop);
-
-                // If the upgrade was finished meanwhile, transactions may have begun.
-                if (failure is not null || ignoresThem || source.Level < FormatLevel.Transactions)
-                {
-                    return failure;
-                }
+                await shell.Err.WriteLineAsync($"older backups deleted: {count}");
             }
-
-            using var fetcher = new ViewFetcher(client, source, backup, node);
-            return await fetcher.FetchAsync(clusterId, shell.Stop);
         }
+
+        return ExitCode.Done;
     }
 
-    /// <summary>Checks the whole backup and shows progress. Reports a damaged backup and returns null.</summary>
-    internal static async Task<BackupSummary?> CheckAsync(Invocation invocation, BackupReader reader, string command, string file)
+    private static string? NodeOf(Invocation invocation, ClusterOverview cluster)
+    {
+        if (invocation.TryGet(Node, out var node))
+        {
+            return cluster.Shards.Any(shard => shard.Voters.Contains(node, StringComparer.Ordinal))
+                ? node
+                : throw new UsageException($"--node {node} is a voter of no shard: flotilla status lists the nodes");
+        }
+
+        foreach (var problem in cluster.Problems.Where(static p => p.Text.Contains("replicas differ", StringComparison.Ordinal)))
+        {
+            invocation.Shell.Err.WriteLine($"flotilla backup: the file will hold only one side. {problem}");
+        }
+
+        return null;
+    }
+
+    private static async Task<BackupSummary?> AddAsync(Invocation invocation, BackupRun run, string cluster, IStore store)
     {
         var shell = invocation.Shell;
-        var progress = new ProgressLine(shell, reader.Bytes, 0);
-        try
+        var longestChain = invocation.Get(Incremental) ? invocation.Get(FullEvery) : 1;
+        var folder = await BackupFolder.ListAsync(store, shell.Stop);
+        var (name, earlier) = await folder.NextAsync(cluster, shell.Time.GetUtcNow(), longestChain, invocation.Warn, shell.Stop);
+        using (earlier)
         {
-            // On another thread: reading a cached file never waits, and would block the progress line.
-            var checking = Task.Run(() => reader.ReadAsync(null, null, null, null, shell.Stop), shell.Stop);
-            await progress.FollowAsync(checking, () => (reader.Records, reader.Offset));
-            return await checking;
-        }
-        catch (BackupDamagedException damage)
-        {
-            await shell.Err.WriteLineAsync(
-                $"flotilla {command}: {file} can't be used: {damage.What} (byte {damage.Offset} of {reader.Bytes}). "
-                    + "Nothing was written. Use another backup, or another copy of this one.");
-            return null;
+            if (await run.WriteAsync(store, name.Text, hasIndex: true, earlier) is not { } summary)
+            {
+                return null;
+            }
+
+            if (earlier is not null || invocation.Has(Keep))
+            {
+                // Fails if somebody has deleted a base meanwhile, or if the store has not kept the file.
+                (await StoredBackup.OpenAsync(store, name.Text, shell.Stop)).Dispose();
+            }
+
+            await shell.Err.WriteLineAsync($"stored as {summary.File}");
+            return summary;
         }
     }
 
-    private static async Task<int> ReportAsync(Invocation invocation, BackupSummary summary, string what)
+    private static async Task ReportAsync(Invocation invocation, BackupSummary summary, string what)
     {
         var shell = invocation.Shell;
         if (CommonFlags.Json(invocation))
@@ -177,8 +239,8 @@ internal sealed class BackupCommand : CliCommand
 
         await shell.Err.WriteLineAsync(string.Create(
             CultureInfo.InvariantCulture,
-            $"{what} {summary.Records:N0} records of {summary.Shards} shards, {summary.Bytes:N0} bytes, "
+            $"{what} {summary.Records:N0} records of {summary.Shards} shards, "
+                + $"{summary.Bytes:N0} bytes{(summary.Base is null ? "" : " of changes")}, "
                 + $"begun {summary.BegunAt}, cluster {summary.ClusterId}, content {summary.Content}"));
-        return ExitCode.Done;
     }
 }

@@ -63,6 +63,9 @@ internal sealed class Invocation
     public string Typed(IEnumerable<Flag> flags) => string.Concat(
         flags.Select(flag => flag.TextGiven(_parse) is { } text ? $" {flag.Name} {ShellLine.Word(text)}" : ""));
 
+    /// <summary>True if the flag is on the command line. Variables and files also have settings for other commands.</summary>
+    public bool IsTyped(Flag flag) => flag.TextGiven(_parse) is not null;
+
     /// <summary>True if the toggle is on.</summary>
     public bool Get(Toggle flag) => Find(flag) is var (text, source) && Toggle.Read(text, source);
 

@@ -1,11 +1,14 @@
 using System.CommandLine;
 using System.Globalization;
+using System.Text;
 using Flotilla.Cli.Backup;
+using Flotilla.Cli.Backup.Stores;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Load;
 using Flotilla.Cli.Output;
 using Flotilla.Client;
 using Flotilla.Server;
+using Flotilla.Shards.Redis;
 using Flotilla.Wire.Backups;
 
 namespace Flotilla.Cli.Commands;
@@ -15,6 +18,10 @@ internal sealed class RestoreCommand : CliCommand
 {
     private static readonly Toggle Force = new(
         "--force", "Restore into a cluster with records: replaces those with the same keys and keeps all others");
+    private static readonly Flag<string> Prefix =
+        new("--prefix", "TEXT", "Only the records whose keys have this prefix", Readers.SomeText) { IsOnlyTyped = true };
+    private static readonly Flag<RedisDatabase?> Database =
+        new("--database", "NAME", "Only this Redis database; --prefix then means its keys", Readers.Database) { IsOnlyTyped = true };
     private static readonly Toggle Users = new(
         "--users", "Also bring back users, their rights and tokens, after a list of them; those of the same names are replaced");
     private static readonly Toggle OnlyUsers = new("--only-users", "Bring back users as --users does, and no records");
@@ -26,7 +33,10 @@ internal sealed class RestoreCommand : CliCommand
         Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(365)),
         "1m");
 
-    private readonly Argument<string> _file = new("FILE") { Description = "A file that `flotilla backup` wrote" };
+    private readonly Argument<string> _place = new("PLACE")
+    {
+        Description = "A backup, or a folder with / at its end for its newest one; both also as s3://BUCKET/…. Or - for a pipe",
+    };
 
     public RestoreCommand()
         : base(
@@ -34,11 +44,13 @@ internal sealed class RestoreCommand : CliCommand
             "Writes the records of a backup into a new cluster with any number of nodes and shards. "
                 + "Checks the whole file first. Expiry times and idempotency keys are restored; versions are new.",
             "flotilla restore monday.flotilla", "into an empty cluster, with progress on a terminal",
+            "flotilla restore nightly/ --prefix orders/", "a part of the newest backup",
             "flotilla restore monday.flotilla --users", "with the users of that day; shows them, and asks",
             "flotilla restore monday.flotilla --force", "into a cluster with records; also after Ctrl-C")
     {
-        Add(_file);
-        Use(Force, Users, OnlyUsers, Yes, Clients, GiveUpAfter);
+        Add(_place);
+        Use(Force, Prefix, Database, Users, OnlyUsers, Yes, Clients, GiveUpAfter);
+        Use(S3Flags.All);
         Use(CommonFlags.Client);
     }
 
@@ -46,45 +58,31 @@ internal sealed class RestoreCommand : CliCommand
     public override async Task<int> RunAsync(Invocation invocation)
     {
         var shell = invocation.Shell;
-        var file = invocation.Argument(_file)!;
-        var clients = invocation.Get(Clients);
-        BackupSummary? found;
-        SlotCover counting;
-        uint modeEpoch;
-        BackedUpUsers? users = null;
-        using (var check = BackupReader.Open(file, shell.Time))
+        using var place = BackupPlace.Of(invocation, invocation.Argument(_place)!);
+        var (clients, selection) = (invocation.Get(Clients), SelectionOf(invocation));
+        var hasUsers = invocation.Get(Users) || invocation.Get(OnlyUsers);
+        if (hasUsers && place.Store is null && !invocation.Get(Yes))
         {
-            found = await BackupCommand.CheckAsync(invocation, check, "restore", file);
-            counting = check.Cover;
-            modeEpoch = check.ModeEpoch;
-            users = found is null || !(invocation.Get(Users) || invocation.Get(OnlyUsers)) ? null : new BackedUpUsers(check.Users);
+            throw new UsageException("standard input has the backup, so nobody can confirm its users: add --yes");
         }
 
-        if (found is null)
+        using var backup = await place.OpenAsync(shell);
+        using var check = new BackupReader(backup, selection, shell.Time);
+        var found = await BackupCommand.CheckAsync(shell, check);
+        var users = hasUsers ? new BackedUpUsers(check.Users) : null;
+        if (found.Records == 0 && !selection.IsAll)
         {
-            return ExitCode.Failed;
+            await shell.Err.WriteLineAsync($"flotilla restore: {found.File} has no record for{invocation.Typed([Database, Prefix])}");
+            return ExitCode.NotFound;
         }
 
         // No idempotency keys: no other client writes these records, so a repeated put does no harm. The time to live is also
         // computed again for each attempt. Keys for millions of records would only cost the cluster memory.
         using var client =
             new FlotillaClient(BulkPuts.Options(CommonFlags.ClientOptions(invocation), clients) with { ExactlyOnce = false });
-        if (!invocation.Get(Force) && !invocation.Get(OnlyUsers))
+        if (!invocation.Get(Force) && !invocation.Get(OnlyUsers) && await RefuseRecordsAsync(invocation, client, selection) is { } taken)
         {
-            var first = await client.ListAsync(default, 1, null, shell.Stop);
-            if (first.Document is not { } page)
-            {
-                return CommonFlags.Explain(invocation, first.Outcome, first.Error);
-            }
-
-            if (page.Items.Count > 0)
-            {
-                await shell.Err.WriteLineAsync(
-                    $"flotilla restore: this cluster holds records, {Printable.Field(RecordBytes.KeyOf(page.Items[0]))} for one. "
-                        + "Nothing was written. "
-                        + "Restore into a new cluster (--endpoint), or write over records with the same keys with --force.");
-                return ExitCode.Failed;
-            }
+            return taken;
         }
 
         if (users is not null && await RefuseUsersAsync(invocation, client, found, users) is { } refused)
@@ -97,7 +95,7 @@ internal sealed class RestoreCommand : CliCommand
             return await RestoreUsersAsync(invocation, client, users);
         }
 
-        var (warning, failure) = await NewVersions.BeginAsync(client.Options, modeEpoch, invocation.Get(GiveUpAfter), shell.Stop);
+        var (warning, failure) = await NewVersions.BeginAsync(client.Options, check.ModeEpoch, invocation.Get(GiveUpAfter), shell.Stop);
         if (failure is { } problem)
         {
             return CommonFlags.Explain(invocation, problem.Outcome, problem.Error);
@@ -112,25 +110,65 @@ internal sealed class RestoreCommand : CliCommand
         var restorer = new Restorer(
             client, clients, invocation.Get(GiveUpAfter), said => shell.Err.WriteLine($"flotilla restore: {said}"));
         var progress = new ProgressLine(shell, Math.Max(1, found.Records), 0);
-        using (var backup = BackupReader.Open(file, shell.Time))
+        var restoring = Task.Run(() => restorer.RunAsync(backup, selection, check.Cover, shell.Stop), CancellationToken.None);
+        await progress.FollowAsync(restoring, () => (restorer.Restored, restorer.Restored + restorer.Expired));
+        try
         {
-            var restoring = Task.Run(() => restorer.RunAsync(backup, counting, shell.Stop), CancellationToken.None);
-            await progress.FollowAsync(restoring, () => (restorer.Restored, restorer.Restored + restorer.Expired));
-            try
-            {
-                await restoring;
-            }
-            catch (BackupDamagedException damage)
-            {
-                await shell.Err.WriteLineAsync(
-                    $"flotilla restore: {file} has changed since it was checked: {damage.Message}. "
-                        + $"{restorer.Restored} records were stored; empty the cluster before you restore another backup.");
-                return ExitCode.Failed;
-            }
+            await restoring;
+        }
+        catch (Exception change) when (change is BackupDamagedException or FileNotFoundException or EndOfStreamException)
+        {
+            await shell.Err.WriteLineAsync(
+                $"flotilla restore: {found.File} has changed since it was checked: {change.Message}. "
+                    + $"{restorer.Restored} records were stored; delete them before you restore another backup.");
+            return ExitCode.Failed;
         }
 
+        return await FinishAsync(invocation, client, restorer, found, users, shell.Time.GetElapsedTime(started).TotalSeconds);
+    }
+
+    private static Selection SelectionOf(Invocation invocation)
+    {
+        var hasDatabase = invocation.TryGet(Database, out var database);
+        var prefix = Encoding.UTF8.GetBytes(invocation.TryGet(Prefix, out var text) ? text : "");
+        var selection = new Selection(RedisDatabase.KeyOf(database?.Prefix ?? default, prefix), hasDatabase && database is null);
+        return selection.IsAll || !invocation.Get(OnlyUsers)
+            ? selection
+            : throw new UsageException("--only-users restores no records: leave out --prefix and --database");
+    }
+
+    /// <summary>Returns an exit code if the cluster has records where the restore would write.</summary>
+    private static async Task<int?> RefuseRecordsAsync(Invocation invocation, FlotillaClient client, Selection selection)
+    {
+        string? cursor = null;
+        do
+        {
+            var listed = await client.ListAsync(selection.Prefix, cursor is null ? 1 : 1000, cursor, invocation.Shell.Stop);
+            if (listed.Document is not { } page)
+            {
+                return CommonFlags.Explain(invocation, listed.Outcome, listed.Error);
+            }
+
+            if (page.Items.Select(RecordBytes.KeyOf).FirstOrDefault(key => selection.Has(key)) is { } key)
+            {
+                await invocation.Shell.Err.WriteLineAsync(
+                    $"flotilla restore: this cluster holds records, {Printable.Field(key)} for one. Nothing was written. "
+                        + "Restore into a new cluster (--endpoint), or write over records with the same keys with --force.");
+                return ExitCode.Failed;
+            }
+
+            cursor = page.Cursor;
+        }
+        while (cursor is not null);
+        return null;
+    }
+
+    /// <summary>Says what was restored, and brings back the users if that was all.</summary>
+    private static async Task<int> FinishAsync(
+        Invocation invocation, FlotillaClient client, Restorer restorer, BackupSummary found, BackedUpUsers? users, double seconds)
+    {
+        var shell = invocation.Shell;
         var complete = restorer.Failure is null && restorer.Restored + restorer.Expired == found.Records;
-        var seconds = shell.Time.GetElapsedTime(started).TotalSeconds;
         if (CommonFlags.Json(invocation))
         {
             Json.WriteLine(shell.Out, new RestoreReport(

@@ -47,6 +47,7 @@ internal sealed record DeletedPrefixDocument(string Prefix, long Deleted);
 [JsonSerializable(typeof(CopyReport))]
 [JsonSerializable(typeof(BatchOutput))]
 [JsonSerializable(typeof(BackupSummary))]
+[JsonSerializable(typeof(ListedBackup))]
 [JsonSerializable(typeof(RestoreReport))]
 [JsonSerializable(typeof(BenchReport))]
 [JsonSerializable(typeof(WatchLine))]

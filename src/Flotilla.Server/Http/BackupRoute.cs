@@ -12,7 +12,7 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Http;
 
-/// <summary><c>GET /backup?shard=N</c>: the state of one shard, as frames of a backup (docs/internals/storage.md).</summary>
+/// <summary><c>GET /backup?shard=N</c>: the state of one shard, as frames of a backup (docs/internals/backups.md).</summary>
 internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, Credentials? credentials, ILogger logger)
 {
     /// <summary>Each backup keeps old records on the disk, and takes processor time from clients.</summary>

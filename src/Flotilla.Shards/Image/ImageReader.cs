@@ -75,6 +75,9 @@ public sealed class ImageReader
     /// <summary>Whether the last block was read.</summary>
     public bool IsComplete => _isComplete;
 
+    /// <summary>Whether all blocks so far come before the records.</summary>
+    public bool IsInHead => _last is not (BlockKind.Records or BlockKind.LargeRecord or BlockKind.Piece or BlockKind.End);
+
     /// <summary>The state machine from the image. Throws before <see cref="IsComplete"/>, and for <see cref="Passing"/>.</summary>
     public StateMachine Machine =>
         _machine ?? throw new InvalidOperationException(_passes ? "The records were passed on." : "The image is not complete.");
@@ -129,6 +132,16 @@ public sealed class ImageReader
         _isBroken = false;
     }
 
+    /// <summary>Says that no block about slots follows, if the caller has only those before the records.</summary>
+    /// <exception cref="MalformedImageException">One is missing.</exception>
+    public void EndOwnership()
+    {
+        _ownership ??= _header.Format < 3
+            ? new Ownership(_slots)
+            : OwnershipCodec.Decode(_ownershipBytes.WrittenMemory, _slots, _header.Format);
+        _records.Expect(_ownership);
+    }
+
     private void Read(ref EncodedReader<MalformedImageException> reader)
     {
         reader.Require(reader.Varint(long.MaxValue) == (ulong)_number, $"it is not block {_number}");
@@ -137,10 +150,7 @@ public sealed class ImageReader
         _last = kind;
         if (_ownership is null && kind is not (BlockKind.Header or BlockKind.Slots or BlockKind.Ownership))
         {
-            _ownership = _header.Format < 3
-                ? new Ownership(_slots)
-                : OwnershipCodec.Decode(_ownershipBytes.WrittenMemory, _slots, _header.Format);
-            _records.Expect(_ownership);
+            EndOwnership();
         }
 
         var from = reader.At;

@@ -4,17 +4,17 @@ using Flotilla.Topology;
 
 namespace Flotilla.Wire.Backups;
 
-/// <summary>The format of a backup (docs/internals/storage.md). Explicit and append-only: backups are kept for years.</summary>
+/// <summary>The format of a backup (docs/internals/backups.md). Explicit and append-only: backups are kept for years.</summary>
 public static class BackupFormat
 {
     /// <summary>
-    /// The format that is written. Format 1 had one image of each shard, so slots that moved during the backup could be missing
-    /// or duplicated. Format 2 may have several images of one shard, and together they have every slot.
+    /// Format 1 had one image of each shard, so slots that moved during the backup could be missing or duplicated. This one may have
+    /// several images of one shard, and together they have every slot. Format 3 is the same with collections.
     /// </summary>
-    public const ushort Version = 2;
+    public const ushort AllSlots = 2;
 
-    /// <summary>The same with collections or hidden records, which earlier releases would take for strings.</summary>
-    public const ushort WithCollections = 3;
+    /// <summary>The format that is written: compressed sections, and a table of contents.</summary>
+    public const ushort Compressed = 4;
 
     /// <summary>Bytes of a frame without its content: kind, length and checksum.</summary>
     public const int FrameOverheadBytes = 1 + sizeof(uint) + sizeof(uint);
@@ -41,8 +41,14 @@ public enum BackupFrameKind : byte
     /// <summary>A <see cref="BackupShardEnd"/>: the shard is complete.</summary>
     ShardEnd = 4,
 
-    /// <summary>A <see cref="BackupFoot"/>: the file is complete.</summary>
+    /// <summary>A <see cref="BackupFoot"/>: a file of the formats 1 to 3 is complete.</summary>
     Foot = 5,
+
+    /// <summary>A piece of a section, compressed with Brotli.</summary>
+    Chunk = 6,
+
+    /// <summary>A <see cref="BackupEnd"/>: the file is complete.</summary>
+    End = 7,
 }
 
 /// <summary>Where a backup came from.</summary>
@@ -52,7 +58,7 @@ public enum BackupFrameKind : byte
 public readonly record struct BackupHead(ulong ClusterId, long BegunAtMs, int Shards)
 {
     /// <summary>The format of the file.</summary>
-    public ushort Format { get; init; } = BackupFormat.Version;
+    public ushort Format { get; init; } = BackupFormat.Compressed;
 
     /// <summary>Encodes the content, little-endian: format, cluster, time, shards.</summary>
     public byte[] Encode()
@@ -73,9 +79,9 @@ public readonly record struct BackupHead(ulong ClusterId, long BegunAtMs, int Sh
         return [.. BackupFormat.Magic, .. frame.WrittenSpan];
     }
 
-    /// <summary>The checksum that the next frame continues. Formats 2 and 3 have the same, so the writer can choose at the end.</summary>
+    /// <summary>The checksum that the next frame continues. It is the same in all formats from 2 on.</summary>
     public uint ChecksumBehind() =>
-        Crc32C.Compute(0, (this with { Format = Math.Min(Format, BackupFormat.Version) }).EncodeStart().AsSpan(..^sizeof(uint)));
+        Crc32C.Compute(0, (this with { Format = Math.Min(Format, BackupFormat.AllSlots) }).EncodeStart().AsSpan(..^sizeof(uint)));
 
     /// <summary>Reads what <see cref="Encode"/> wrote.</summary>
     /// <exception cref="BackupDamagedException">The frame has no valid head, or the format is unknown.</exception>
@@ -85,8 +91,8 @@ public readonly record struct BackupHead(ulong ClusterId, long BegunAtMs, int Sh
         frame.Require(content.Length >= 2, "the head has no format");
         var format = BinaryPrimitives.ReadUInt16LittleEndian(content);
         frame.Require(
-            format is > 0 and <= BackupFormat.WithCollections,
-            $"the format is {format}, and this program knows 1 to {BackupFormat.WithCollections}: use a newer one");
+            format is > 0 and <= BackupFormat.Compressed,
+            $"the format is {format}, and this program knows 1 to {BackupFormat.Compressed}: use a newer one");
         frame.Require(content.Length == 22, "the head has not its length");
         var head = new BackupHead(
             BinaryPrimitives.ReadUInt64LittleEndian(content[2..]),
@@ -147,6 +153,33 @@ public readonly record struct BackupShardEnd(long Blocks, long Records)
 }
 
 /// <summary>Ends a backup.</summary>
+/// <param name="Id">A random number that tells it from all other backups.</param>
+/// <param name="Contents">Where its table of contents begins.</param>
+public readonly record struct BackupEnd(ulong Id, long Contents)
+{
+    /// <summary>The length of its frame.</summary>
+    public const int FrameBytes = 16 + BackupFormat.FrameOverheadBytes;
+
+    /// <summary>Encodes the content, little-endian: id, contents.</summary>
+    public byte[] Encode()
+    {
+        var to = new byte[16];
+        BinaryPrimitives.WriteUInt64LittleEndian(to, Id);
+        BinaryPrimitives.WriteInt64LittleEndian(to.AsSpan(8), Contents);
+        return to;
+    }
+
+    /// <summary>Reads what <see cref="Encode"/> wrote.</summary>
+    /// <exception cref="BackupDamagedException">The frame is malformed.</exception>
+    public static BackupEnd Decode(in BackupFrame frame)
+    {
+        var content = frame.Content.Span;
+        frame.Require(frame.Kind == BackupFrameKind.End && content.Length == 16, "its end is missing");
+        return new BackupEnd(BinaryPrimitives.ReadUInt64LittleEndian(content), BinaryPrimitives.ReadInt64LittleEndian(content[8..]));
+    }
+}
+
+/// <summary>Ends a backup of the formats 1 to 3.</summary>
 /// <param name="Shards">How many images of shards there are.</param>
 /// <param name="Blocks">How many blocks all images have together.</param>
 /// <param name="Records">How many records there are, including those of slots for which another image counts.</param>

@@ -13,6 +13,9 @@ public sealed class BackupDamagedException(string what, long offset) : Exception
 
     /// <summary>Where the wrong frame begins in the file or stream.</summary>
     public long Offset { get; } = offset;
+
+    /// <summary>The damaged file and its length, if known. An incremental backup has several.</summary>
+    public (string Path, long Bytes)? File { get; init; }
 }
 
 /// <summary>A frame with a correct checksum.</summary>
@@ -39,7 +42,7 @@ public readonly record struct BackupFrame(BackupFrameKind Kind, long Offset, Rea
 /// <param name="checksum">The checksum of the bytes before the first frame: 0, or that of the magic.</param>
 public sealed class BackupFrameWriter(uint checksum = 0)
 {
-    /// <summary>The checksum so far. To write again from an earlier frame on, reset it together with the position in the file.</summary>
+    /// <summary>The checksum so far.</summary>
     public uint Checksum { get; set; } = checksum;
 
     /// <summary>Writes a frame.</summary>

@@ -1,5 +1,5 @@
 using System.Diagnostics;
-using Flotilla.Cli.Backup;
+using Flotilla.Cli.Backup.Stores;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Wire.Backups;
 
@@ -27,7 +27,7 @@ public sealed class Destinations
     }
 
     [Fact]
-    public void A_missing_folder_and_a_name_that_is_taken_are_told_in_words()
+    public async Task A_missing_folder_and_a_name_that_is_taken_are_told_in_words()
     {
         var folder = Terminal.TempDir();
         Refuses(Path.Combine(folder, "none", "b"), $"there is no folder {folder}/none: make it first");
@@ -35,7 +35,7 @@ public sealed class Destinations
         File.CreateSymbolicLink(circle, circle);
         Refuses(circle, "does not exist");
         var file = Path.Combine(folder, "b");
-        using (BackupFile.Create(file, Head()))
+        await using (new FileUpload(file))
         {
             Refuses(file, "is being written by another backup");
         }
@@ -45,7 +45,7 @@ public sealed class Destinations
     }
 
     [Fact]
-    public void The_file_that_a_symbolic_link_leads_to_is_written_and_the_link_stays()
+    public async Task The_file_that_a_symbolic_link_leads_to_is_written_and_the_link_stays()
     {
         var folder = Terminal.TempDir();
         var elsewhere = Terminal.TempDir();
@@ -59,9 +59,10 @@ public sealed class Destinations
             }
 
             File.CreateSymbolicLink(link, target);
-            using (var backup = BackupFile.Create(link, Head()))
+            await using (var backup = new FileUpload(link))
             {
-                backup.Complete();
+                await backup.WriteAsync(BackupFormat.Magic.ToArray(), TestContext.Current.CancellationToken);
+                await backup.CompleteAsync(TestContext.Current.CancellationToken);
             }
 
             Assert.Equal(target, new FileInfo(link).LinkTarget);
@@ -69,11 +70,49 @@ public sealed class Destinations
         }
     }
 
-    private static BackupHead Head() => new(1, 1_700_000_000_000, 0);
+    [Fact]
+    public async Task A_backup_that_is_not_completed_leaves_nothing_and_keeps_the_older_one()
+    {
+        var path = Samples.Write(1000, [Samples.Put("a", "1")]);
+        await using (var file = new FileUpload(path))
+        {
+            await file.WriteAsync(new byte[100], TestContext.Current.CancellationToken);
+        }
+
+        Assert.Equal([path], Directory.GetFiles(Path.GetDirectoryName(path)!));
+        Assert.Equal("1", (await Samples.ReadAsync(path)).Records["a"].Value);
+    }
+
+    [Theory]
+    [InlineData("backup b --incremental", "--incremental needs a folder")]
+    [InlineData("backup - --keep 2", "--keep needs a folder")]
+    [InlineData("backup b --list", "--list needs a folder")]
+    [InlineData("backup b/ --keep 0", "--keep")]
+    [InlineData("backup b/ --full-every 2", "needs --incremental")]
+    [InlineData("backup b/ --verify --keep 1", "leave out --keep")]
+    [InlineData("backup - --output json", "leave out --output json")]
+    [InlineData("backup gs://bucket/b", "expected a file")]
+    [InlineData("backup s3://bucket", "expected s3://BUCKET/FILE")]
+    [InlineData("backup s3://bucket/../b", "expected s3://BUCKET/FILE")]
+    [InlineData("backup s3://bucket/b", "--s3-endpoint is needed")]
+    [InlineData("backup s3://bucket/b --s3-endpoint 127.0.0.1:1", "expected https://HOST")]
+    [InlineData("backup s3://bucket/b --s3-endpoint http://127.0.0.1:1", "--s3-access-key is needed")]
+    [InlineData("backup s3://bucket/b --s3-endpoint http://127.0.0.1:1 --s3-access-key a --s3-secret-key-file /dev/zero", "only line")]
+    [InlineData("backup bucket/b --s3-region north", "needs a place like s3://")]
+    [InlineData("restore - --users", "add --yes")]
+    [InlineData("restore b --only-users --prefix a", "restores no records")]
+    public async Task A_place_and_flags_that_do_not_fit_are_refused_before_any_request(string line, string why)
+    {
+        await using var server = await FakeServer.StartAsync();
+        var refused = await Terminal.RunAsync(line.Split(' '), new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
+        Assert.Contains(why, refused.Err, StringComparison.Ordinal);
+        Assert.Equal(2, refused.Exit);
+        Assert.Empty(server.Requests);
+    }
 
     private static void Refuses(string path, string why)
     {
-        var refused = Assert.Throws<IOException>(() => BackupFile.Create(path, Head()));
+        var refused = Assert.Throws<IOException>(() => new FileUpload(path));
         Assert.Contains(why, refused.Message, StringComparison.Ordinal);
     }
 

@@ -76,17 +76,7 @@ public sealed class Moving_slots
     {
         foreach (var format in (ushort[])[1, 2])
         {
-            var path = Path.Combine(Terminal.TempDir(), "b");
-            using (var file = BackupFile.Create(path, new BackupHead(Samples.ClusterId, 1, 1) { Format = format }))
-            {
-                var image = Samples.ImageOf(1000, Low, Samples.Put("b", "1"));
-                var blocks = Samples.Blocks(image);
-                file.Begin(new BackupShard(Samples.ClusterId, 1));
-                blocks.ForEach(block => file.Add(block));
-                file.End(new BackupShardEnd(blocks.Count, image.Records.Count));
-                file.Complete();
-            }
-
+            var path = Samples.Write(format, Samples.ImageOf(1000, Low, Samples.Put("b", "1")));
             if (format == 1)
             {
                 Assert.Equal(1, (await Samples.ReadAsync(path)).Summary.Records);

@@ -1,6 +1,8 @@
 using System.Buffers;
 using System.Text;
 using Flotilla.Cli.Backup;
+using Flotilla.Cli.Backup.Format;
+using Flotilla.Cli.Backup.Stores;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Data;
 using Flotilla.Raft;
@@ -21,35 +23,32 @@ internal static class Samples
     public static Command Put(string key, string value, long ttlMs = 0) => Command.Put(Bytes(key), Bytes(value)) with { TtlMs = ttlMs };
 
     /// <summary>
-    /// Writes a backup of shards that have executed these commands at this log time. Each shard owns the slots of its keys, and the
+    /// Writes format 2 for shards that have executed these commands at this log time. Each shard owns the slots of its keys, and the
     /// first one also all others. Returns the file's path.
     /// </summary>
     public static string Write(long logTimeMs, params Command[][] shards)
     {
         var later = SlotSet.Of(shards.Skip(1).SelectMany(static commands => commands).Select(static command => Slot.Of(command.Key.Span)));
+        return Write(BackupFormat.AllSlots, [.. shards.Select((commands, i) => ImageOf(
+            logTimeMs, i == 0 ? SlotSet.All.Except(later) : SlotSet.Of(commands.Select(static c => Slot.Of(c.Key.Span))), commands))]);
+    }
+
+    /// <summary>Writes a file as releases up to 1.7.0 did.</summary>
+    public static string Write(ushort format, params StateImage[] images)
+    {
+        var head = new BackupHead(ClusterId, 1_700_000_000_000, images.Length) { Format = format };
+        var (frames, to) = (new BackupFrameWriter(head.ChecksumBehind()), new ArrayBufferWriter<byte>());
+        to.Write(head.EncodeStart());
+        var blocks = images.Select((image, i) => Send(frames, to, i + 1, image)).Sum();
+        var foot = new BackupFoot(images.Length, blocks, images.Sum(static image => image.Records.Count), to.WrittenCount);
+        frames.Write(to, BackupFrameKind.Foot, foot.Encode());
         var path = Path.Combine(Terminal.TempDir(), "b");
-        using var file = BackupFile.Create(path, new BackupHead(ClusterId, 1_700_000_000_000, shards.Length));
-        for (var i = 0; i < shards.Length; i++)
-        {
-            file.Begin(new BackupShard(ClusterId, i + 1));
-            var image = ImageOf(
-                logTimeMs,
-                i == 0
-                    ? SlotSet.All.Except(later)
-                    : SlotSet.Of(shards[i].Select(static command => Slot.Of(command.Key.Span))),
-                shards[i]);
-            var blocks = Blocks(image);
-            foreach (var block in blocks)
-            {
-                file.Add(block);
-            }
-
-            file.End(new BackupShardEnd(blocks.Count, image.Records.Count));
-        }
-
-        file.Complete();
+        File.WriteAllBytes(path, to.WrittenSpan);
         return path;
     }
+
+    public static Task<BackupWriter> BeginAsync(IUpload upload) =>
+        BackupWriter.BeginAsync(upload, new BackupHead(ClusterId, 1, 1), hasIndex: false, null, TestContext.Current.CancellationToken);
 
     public static StateImage ImageOf(long logTimeMs, params Command[] commands) => ImageOf(logTimeMs, SlotSet.All, commands);
 
@@ -77,8 +76,13 @@ internal static class Samples
     /// <summary>A shard's state in the form in which a node sends it.</summary>
     public static byte[] Sent(int shard, StateImage image)
     {
-        var frames = new BackupFrameWriter();
         var to = new ArrayBufferWriter<byte>();
+        Send(new BackupFrameWriter(), to, shard, image);
+        return to.WrittenSpan.ToArray();
+    }
+
+    private static int Send(BackupFrameWriter frames, ArrayBufferWriter<byte> to, int shard, StateImage image)
+    {
         frames.Write(to, BackupFrameKind.Shard, new BackupShard(ClusterId, shard).Encode());
         var blocks = Blocks(image);
         foreach (var block in blocks)
@@ -87,23 +91,24 @@ internal static class Samples
         }
 
         frames.Write(to, BackupFrameKind.ShardEnd, new BackupShardEnd(blocks.Count, image.Records.Count).Encode());
-        return to.WrittenSpan.ToArray();
+        return blocks.Count;
     }
 
     /// <summary>Reads a whole backup.</summary>
     public static async Task<(BackupSummary Summary, SortedDictionary<string, (string Value, long ExpiresAtMs)> Records)> ReadAsync(
-        Stream stream)
+        Stream stream, IStore? folder = null)
     {
         var records = new SortedDictionary<string, (string, long)>(StringComparer.Ordinal);
-        using var copy = new MemoryStream();
-        await stream.CopyToAsync(copy, TestContext.Current.CancellationToken);
-        using var check = new BackupReader("b", new MemoryStream(copy.ToArray()), TimeProvider.System);
-        var summary = await check.ReadAsync(null, null, null, null, TestContext.Current.CancellationToken);
-        using var reader = new BackupReader("b", new MemoryStream(copy.ToArray()), TimeProvider.System);
-        await reader.ReadAsync(
-            check.Cover,
-            (key, value, _, expiresAtMs) => records.Add(Encoding.UTF8.GetString(key), (Encoding.UTF8.GetString(value), expiresAtMs)),
-            null, null, TestContext.Current.CancellationToken);
+        var stop = TestContext.Current.CancellationToken;
+        using var backup = await StoredBackup.OpenAsync("b", new LocalFile(stream), folder, stop);
+        using var check = new BackupReader(backup, default, TimeProvider.System);
+        var summary = await check.ReadAsync(stop);
+        using var reader = new BackupReader(backup, default, TimeProvider.System)
+        {
+            Counting = check.Cover,
+            OnRecord = (key, value, _, expiry) => records.Add(Encoding.UTF8.GetString(key), (Encoding.UTF8.GetString(value), expiry)),
+        };
+        await reader.ReadAsync(stop);
         return (summary, records);
     }
 
@@ -111,6 +116,6 @@ internal static class Samples
         string path)
     {
         await using var file = File.OpenRead(path);
-        return await ReadAsync(file);
+        return await ReadAsync(file, new FolderStore(Path.GetDirectoryName(path) + "/"));
     }
 }

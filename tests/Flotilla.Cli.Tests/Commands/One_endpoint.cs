@@ -1,5 +1,6 @@
 using System.Net;
 using Flotilla.Cli.Backup;
+using Flotilla.Cli.Backup.Stores;
 using Flotilla.Cli.Tests.Backups;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
@@ -41,7 +42,7 @@ public sealed class One_endpoint
         server.Backup = static shard => Samples.Sent(shard, Samples.ImageOf(1000, Samples.Put("a", "1")));
         var clock = new ManualClock();
         using var source = new ShardSource(new FlotillaClientOptions { Endpoints = [server.Address], TimeProvider = clock });
-        using var file = BackupFile.Create(Path.Combine(Terminal.TempDir(), "b"), new BackupHead(Samples.ClusterId, 1, 1));
+        using var file = await Samples.BeginAsync(new PipeUpload(Stream.Null));
         var fetching = source.TryFetchAsync(
             "n2", new HostPort("127.0.0.1", nowhere.Port), new(Samples.ClusterId, 1), null, file, TestContext.Current.CancellationToken);
         await clock.PassAsync(TimeSpan.FromSeconds(1));

@@ -54,13 +54,28 @@ public sealed class Copying_collections : CopyTest
         static string WithoutTree(string? reply) => Regex.Replace(reply!, @"radix-tree-\w+ :\d+", "", default, Regex.InfiniteMatchTimeout);
     }
 
-    [Theory, InlineData("HSET a b c", 2), InlineData("RPUSH a b", 3)]
-    public async Task Only_a_backup_with_collections_has_a_format_that_earlier_releases_refuse(string command, byte format)
+    [Fact]
+    public async Task One_database_of_an_incremental_backup_is_restored_with_its_collections()
     {
-        await Redis.DoAsync(command);
+        var elements = string.Join(' ', Enumerable.Range(0, 3000));
+        await Redis.DoAsync($"RPUSH other {elements}", "SELECT 1", $"RPUSH list {elements}", "SET a 1");
         await CopyAsync(0, Redis.Url);
-        await SucceedAsync($"backup {PathOf("file")}");
-        Assert.Equal(format, (await File.ReadAllBytesAsync(PathOf("file"), Token))[13]);
+        var folder = Terminal.TempDir() + "/";
+        await SucceedAsync($"backup {folder} --incremental");
+        await SucceedAsync("put {redis:1}a 2");
+        Says("bytes of changes", await SucceedAsync($"backup {folder} --incremental"));
+        await SucceedAsync("del --prefix {redis:1}");
+        await SucceedAsync("del other");
+        await SucceedAsync("put newer stays");
+
+        Says("restored 2 of 2 records", await SucceedAsync($"restore {folder} --database 1"));
+        Assert.Equal("newer\n{redis:1}a\n{redis:1}list\n", (await SucceedAsync("scan --keys")).Out);
+        Assert.Equal("2", (await SucceedAsync("get {redis:1}a")).Out.Trim());
+        Assert.Equal(3000, (await SucceedAsync("elements {redis:1}list")).Out.Count(static c => c == '\n'));
+
+        Says("holds records, newer for one", await Terminal.RunAsync(["restore", folder, "--database", "0"], Env));
+        await SucceedAsync("del newer");
+        Says("restored 1 of 1 records", await SucceedAsync($"restore {folder} --database 0"));
     }
 
     [Fact]

@@ -1,13 +1,11 @@
-using Flotilla.Cli.Backup;
-using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Topology;
 using Flotilla.Wire.Backups;
 using Flotilla.Wire.Log;
 
 namespace Flotilla.Cli.Tests.Backups;
 
-/// <summary>A backup file gives back its records. A damaged one is refused with the position of the damage.</summary>
-public sealed class Format
+/// <summary>A file of format 2 gives back its records. A damaged one is refused with the position of the damage.</summary>
+public sealed class Released_format
 {
     private static readonly string Large = new('x', 700_000);
 
@@ -93,43 +91,6 @@ public sealed class Format
                     () => Samples.ReadAsync(new MemoryStream([.. before, .. next, .. frame, .. rest])));
             }
         }
-    }
-
-    [Fact]
-    public async Task A_shard_that_was_dropped_leaves_no_trace()
-    {
-        var path = Path.Combine(Terminal.TempDir(), "b");
-        using (var file = BackupFile.Create(path, new BackupHead(Samples.ClusterId, 0, 1)))
-        {
-            var image = Samples.ImageOf(1000, Samples.Put("a", Large));
-            var blocks = Samples.Blocks(image);
-            file.Begin(new BackupShard(Samples.ClusterId, 1));
-            file.Add(blocks[0]);
-            file.Add(blocks[1]);
-            file.Add(blocks[2]);
-            file.Drop();
-            file.Begin(new BackupShard(Samples.ClusterId, 1));
-            blocks.ForEach(block => file.Add(block));
-            file.End(new BackupShardEnd(blocks.Count, 1));
-            file.Complete();
-        }
-
-        Assert.Equal(Large, (await Samples.ReadAsync(path)).Records["a"].Value);
-    }
-
-    [Fact]
-    public void A_backup_that_is_not_completed_leaves_nothing_and_keeps_the_older_one()
-    {
-        var path = Samples.Write(1000, [Samples.Put("a", "1")]);
-        var before = File.ReadAllBytes(path);
-        using (var file = BackupFile.Create(path, new BackupHead(Samples.ClusterId, 0, 1)))
-        {
-            file.Begin(new BackupShard(Samples.ClusterId, 1));
-            Assert.Throws<IOException>(() => BackupFile.Create(path, new BackupHead(Samples.ClusterId, 0, 1)));
-        }
-
-        Assert.Equal([path], Directory.GetFiles(Path.GetDirectoryName(path)!));
-        Assert.Equal(before, File.ReadAllBytes(path));
     }
 
     private static async Task<List<int>> FramesOfAsync(byte[] bytes)

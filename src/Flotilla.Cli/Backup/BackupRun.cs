@@ -1,0 +1,64 @@
+using System.Globalization;
+using Flotilla.Cli.Backup.Format;
+using Flotilla.Cli.Backup.Stores;
+using Flotilla.Cli.Load;
+using Flotilla.Cli.Status;
+using Flotilla.Client;
+using Flotilla.Contracts;
+using Flotilla.Raft.Membership;
+using Flotilla.Wire.Backups;
+
+namespace Flotilla.Cli.Backup;
+
+/// <summary>Fetches all shards of a cluster into one file, and shows the progress.</summary>
+/// <param name="shell">The command's surroundings.</param>
+/// <param name="client">Reaches the cluster.</param>
+/// <param name="cluster">What it was like a moment ago.</param>
+/// <param name="only">The node whose shards are read only from it; null for none.</param>
+/// <param name="ignoresTransactions">Reads each shard as it is, without a view.</param>
+internal sealed class BackupRun(Shell shell, FlotillaClient client, ClusterOverview cluster, string? only, bool ignoresTransactions)
+{
+    private readonly ulong _clusterId = ulong.Parse(cluster.ClusterId, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture);
+
+    /// <summary>Why the cluster has not given all shards.</summary>
+    public string? Failure { get; private set; }
+
+    /// <summary>Writes a file of a store, or without one to standard output. Returns null after a <see cref="Failure"/>.</summary>
+    public async Task<BackupSummary?> WriteAsync(IStore? store, string name, bool hasIndex, StoredBackup? earlier)
+    {
+        var head = new BackupHead(_clusterId, shell.Time.UtcMs(), cluster.Shards.Count);
+        await using var upload =
+            store is null ? new PipeUpload(shell.StrictOut?.Invoke() ?? shell.StdOut) : await store.CreateAsync(name, shell.Stop);
+        using var backup = await BackupWriter.BeginAsync(upload, head, hasIndex, earlier, shell.Stop);
+        using var source = new ShardSource(client.Options);
+        var fetching = FetchAsync(source, backup);
+        var progress = new ProgressLine(shell, Math.Max(1, cluster.Shards.Sum(static shard => shard.Keys)), 0);
+        await progress.FollowAsync(fetching, () => (source.Records, source.Records));
+        if ((Failure = await fetching) is not null)
+        {
+            return null;
+        }
+
+        await backup.CompleteAsync(shell.Stop);
+        return BackupSummary.Of(store?.PathOf(name) ?? name, head, backup.Shards, source.Cover, backup.Bytes, earlier?.Path);
+    }
+
+    private async Task<string?> FetchAsync(ShardSource source, BackupWriter backup)
+    {
+        var hasTransactions = cluster.FormatLevel >= FormatLevel.Transactions;
+        if (!hasTransactions || ignoresTransactions)
+        {
+            var separate = new SeparateFetcher(client, source, backup, only, hasTransactions ? "none" : null);
+            var failure = await separate.FetchAsync(_clusterId, [.. cluster.Shards.Select(static shard => shard.Id).Order()], shell.Stop);
+
+            // If the upgrade was finished meanwhile, transactions may have begun.
+            if (failure is not null || ignoresTransactions || source.Level < FormatLevel.Transactions)
+            {
+                return failure;
+            }
+        }
+
+        using var fetcher = new ViewFetcher(client, source, backup, only);
+        return await fetcher.FetchAsync(_clusterId, shell.Stop);
+    }
+}

@@ -1,0 +1,230 @@
+using System.Diagnostics.CodeAnalysis;
+using System.Runtime.CompilerServices;
+using System.Text.Json;
+using Flotilla.Cli.Backup.Stores;
+using Flotilla.Topology;
+using Flotilla.Wire.Backups;
+
+namespace Flotilla.Cli.Backup.Format;
+
+/// <summary>An open backup of any format, with the backups that it builds on. Owns their files.</summary>
+internal sealed class StoredBackup : IDisposable
+{
+    private readonly IStoredFile _file;
+
+    private StoredBackup(string path, IStoredFile file) => (Path, _file) = (path, file);
+
+    /// <summary>How the user names it.</summary>
+    public string Path { get; }
+
+    /// <summary>Its name in its folder.</summary>
+    public string Name => System.IO.Path.GetFileName(Path);
+
+    /// <summary>The length of its own file.</summary>
+    public long Bytes => _file.Bytes;
+
+    /// <summary>Where it came from.</summary>
+    public BackupHead Head { get; private set; }
+
+    /// <summary>A random number that tells it from all other backups.</summary>
+    public ulong Id { get; private set; }
+
+    /// <summary>Null before format 4.</summary>
+    public Contents? Contents { get; private set; }
+
+    /// <summary>The backup whose records it changes; null for a full backup.</summary>
+    public StoredBackup? Base { get; private set; }
+
+    /// <summary>Opens a file of a folder.</summary>
+    public static async Task<StoredBackup> OpenAsync(IStore folder, string name, CancellationToken stop) =>
+        await OpenAsync(folder.PathOf(name), await folder.OpenAsync(name, stop), folder, stop);
+
+    /// <summary>Reads the beginning and the end of a file, and of each that it builds on. A pipe has no folder.</summary>
+    /// <exception cref="BackupDamagedException">One of them is damaged there.</exception>
+    /// <exception cref="FileNotFoundException">One of them is missing.</exception>
+    public static async Task<StoredBackup> OpenAsync(string path, IStoredFile file, IStore? folder, CancellationToken stop)
+    {
+        var newest = new StoredBackup(path, file);
+        try
+        {
+            await newest.ReadEndsAsync(stop);
+            for (var (later, depth) = (newest, 1); later.Contents?.Base is var (name, id); (later, depth) = (later.Base, depth + 1))
+            {
+                later.Require(BackupName.Parse(name) is not null && depth < BackupName.LongestChain, "its base makes no sense", 0);
+                var earlier = await OpenBaseAsync(name);
+                later.Base = new StoredBackup(folder!.PathOf(name), earlier);
+                await later.Base.ReadEndsAsync(stop);
+                later.Base.Require(later.Base.Id == id, $"it is not the backup that {later.Name} builds on", 0);
+            }
+
+            return newest;
+        }
+        catch
+        {
+            newest.Dispose();
+            throw;
+        }
+
+        async Task<IStoredFile> OpenBaseAsync(string name)
+        {
+            try
+            {
+                return await (folder ?? throw new FileNotFoundException()).OpenAsync(name, stop);
+            }
+            catch (FileNotFoundException missing)
+            {
+                throw new FileNotFoundException($"{path} is an incremental backup, and needs {name} beside it in a folder", missing);
+            }
+        }
+    }
+
+    /// <summary>All frames behind the head, for the formats without <see cref="Contents"/>.</summary>
+    public BackupFrameReader Frames() => FramesOf(Head.EncodeStart().Length, Bytes, Head.ChecksumBehind());
+
+    /// <summary>The items of a section.</summary>
+    public async IAsyncEnumerable<byte[]> ItemsOf(Section section, [EnumeratorCancellation] CancellationToken stop)
+    {
+        Require(section is { Offset: >= 0, Bytes: >= 0 } && section.Bytes <= Bytes - section.Offset, "bytes are missing", Bytes);
+        var reader = new SectionReader(FramesOf(section.Offset, section.Offset + section.Bytes, (uint)Id));
+        while (await NextAsync() is { } item)
+        {
+            yield return item;
+        }
+
+        async ValueTask<byte[]?> NextAsync()
+        {
+            try
+            {
+                return await reader.ReadAsync(stop);
+            }
+            catch (BackupDamagedException damage)
+            {
+                throw Named(damage);
+            }
+        }
+    }
+
+    /// <summary>All records of an image, also those that lie in earlier files. At the end it checks that they are the right ones.</summary>
+    public async IAsyncEnumerable<Change> RecordsOf(StoredImage image, [EnumeratorCancellation] CancellationToken stop)
+    {
+        using var fingerprints = new Fingerprints(Contents!.Salt);
+        var sum = 0UL;
+        await foreach (var record in Merged(image, static image => image.Records, stop))
+        {
+            sum += fingerprints.Of(record);
+            yield return record;
+        }
+
+        Require(sum == image.Sum, $"the records of shard {image.Shard} are not those that were backed up", image.Records.Offset);
+    }
+
+    /// <summary>The keys of a shard with their fingerprints.</summary>
+    public IAsyncEnumerable<Change> IndexOf(int shard, CancellationToken stop) => Merged(LastOf(shard), static image => image.Index, stop);
+
+    /// <summary>Checks that an incremental backup can build on this one.</summary>
+    public async Task CheckIndexAsync(CancellationToken stop)
+    {
+        Require(Contents is not null, "it has no index", 0);
+        foreach (var image in Contents.Images)
+        {
+            var index = Merged(image, static image => image.Index, stop);
+            var sum = await index.AggregateAsync(0UL, static (sum, key) => sum + key.Fingerprint, stop);
+            Require(sum == image.Sum, $"the index of shard {image.Shard} does not match its records", image.Records.Offset);
+        }
+    }
+
+    /// <summary>Names this file as the damaged one, unless another one is named.</summary>
+    public BackupDamagedException Named(BackupDamagedException damage) =>
+        damage.File is null ? new(damage.What, damage.Offset) { File = (Path, Bytes) } : damage;
+
+    /// <summary>Throws <see cref="BackupDamagedException"/> for this file unless the condition holds.</summary>
+    public void Require([DoesNotReturnIf(false)] bool condition, string what, long offset)
+    {
+        if (!condition)
+        {
+            throw Named(new(what, offset));
+        }
+    }
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        _file.Dispose();
+        Base?.Dispose();
+    }
+
+    private StoredImage? LastOf(int shard) => Contents?.Images.LastOrDefault(image => image.Shard == shard);
+
+    private IAsyncEnumerable<Change> Merged(StoredImage? image, Func<StoredImage, Section?> part, CancellationToken stop)
+    {
+        if (image is null)
+        {
+            return AsyncEnumerable.Empty<Change>();
+        }
+
+        var section = part(image);
+        Require(section is not null, "it has no index", 0);
+        var changes = ItemsOf(section, stop).Select(item =>
+        {
+            Require(new Change(item).IsWellFormed, "a record is malformed", section.Offset);
+            return new Change(item);
+        });
+        return Change.ApplyAsync(Base?.Merged(Base.LastOf(image.Shard), part, stop) ?? AsyncEnumerable.Empty<Change>(), changes, stop);
+    }
+
+    private BackupFrameReader FramesOf(long offset, long end, uint checksum) => new(new RangeStream(_file, offset, end), checksum, offset);
+
+    private async Task ReadEndsAsync(CancellationToken stop)
+    {
+        try
+        {
+            Head = await ReadHeadAsync(stop);
+            if (Head.Format >= BackupFormat.Compressed)
+            {
+                await ReadContentsAsync(stop);
+            }
+        }
+        catch (BackupDamagedException damage)
+        {
+            throw Named(damage);
+        }
+    }
+
+    private async Task<BackupHead> ReadHeadAsync(CancellationToken stop)
+    {
+        await using var start = new RangeStream(_file, 0, Math.Min(Bytes, 1024));
+        var magic = new byte[BackupFormat.Magic.Length];
+        var got = await start.ReadAtLeastAsync(magic, magic.Length, throwOnEndOfStream: false, stop);
+        Require(BackupFormat.Magic.StartsWith(magic.AsSpan(0, got)), "it is not a Flotilla backup, or its beginning is damaged", 0);
+        var frame = await new BackupFrameReader(start, Crc32C.Compute(0, magic), got).ReadAsync(stop);
+        Require(frame is not null, "it is cut here", got);
+        Require(frame.Value.Kind == BackupFrameKind.Head, "its header is missing", got);
+        return BackupHead.Decode(frame.Value);
+    }
+
+    private async Task ReadContentsAsync(CancellationToken stop)
+    {
+        var offset = Bytes - BackupEnd.FrameBytes;
+        long contents;
+        try
+        {
+            (Id, contents) = BackupEnd.Decode(await FramesOf(offset, Bytes, Head.ChecksumBehind()).ReadAsync(stop) ?? default);
+        }
+        catch (BackupDamagedException)
+        {
+            throw new BackupDamagedException("it is cut here, or its end is damaged", offset);
+        }
+
+        var items = await ItemsOf(new Section(contents, offset - contents), stop).Take(2).ToListAsync(stop);
+        try
+        {
+            Contents = items is [var json] ? JsonSerializer.Deserialize(json, ContentsJson.Default.Contents) : null;
+        }
+        catch (JsonException)
+        {
+            Contents = null;
+        }
+
+        Require(Contents?.Images.All(static image => image is not null) == true, "its table of contents is malformed", contents);
+    }
+}

@@ -1,0 +1,107 @@
+using Flotilla.Machines.Disk;
+
+namespace Flotilla.Cli.Backup.Stores;
+
+/// <summary>Writes a file under a temporary name, and renames it when it is complete and durable.</summary>
+internal sealed class FileUpload : IUpload
+{
+    /// <summary>The end of the temporary name.</summary>
+    public const string Partial = ".partial";
+
+    private readonly string _path;
+    private readonly FileStream _file;
+    private bool _isComplete;
+
+    /// <summary>Begins a file. If the name is a symbolic link, it replaces the file behind the link.</summary>
+    /// <exception cref="IOException">
+    /// The file can't be written, the name belongs to something other than a file, or another backup to this name is running.
+    /// </exception>
+    public FileUpload(string path)
+    {
+        _path = Destination(path);
+        _file = OpenPartial(_path + Partial);
+        _file.SetLength(0);
+    }
+
+    /// <inheritdoc/>
+    public ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, CancellationToken stop) => _file.WriteAsync(bytes, stop);
+
+    /// <inheritdoc/>
+    public Task CompleteAsync(CancellationToken stop)
+    {
+        RandomAccess.FlushToDisk(_file.SafeFileHandle);
+        File.Move(_file.Name, _path, overwrite: true);
+        _isComplete = true;
+        new FileDisk(Path.GetDirectoryName(_path)!).SyncDirectory();
+        return Task.CompletedTask;
+    }
+
+    /// <inheritdoc/>
+    public ValueTask DisposeAsync()
+    {
+        if (!_isComplete)
+        {
+            // Delete the file while it is still locked: afterwards it could belong to another backup.
+            File.Delete(_file.Name);
+        }
+
+        return _file.DisposeAsync();
+    }
+
+    /// <summary>The name to replace at the end. A device or a pipe is refused, because the rename would delete it.</summary>
+    private static string Destination(string path)
+    {
+        path = Path.GetFullPath(path);
+        if (Directory.Exists(path))
+        {
+            throw new IOException($"{path} is a directory: name a file in it, or end it with / to keep many backups there");
+        }
+
+        if (SpecialFile.IsAt(path, followLinks: true))
+        {
+            throw new IOException($"{path} is not a regular file, and a backup would replace it: give the name of a file");
+        }
+
+        if (new FileInfo(path).LinkTarget is not null)
+        {
+            try
+            {
+                path = File.ResolveLinkTarget(path, returnFinalTarget: true)!.FullName;
+            }
+            catch (IOException problem)
+            {
+                throw new IOException($"the target of the symbolic link {path} does not exist: give the name of the file itself", problem);
+            }
+        }
+
+        var folder = Path.GetDirectoryName(path);
+        return Directory.Exists(folder)
+            ? path
+            : throw new IOException($"there is no folder {folder}: make it first, or name a file elsewhere");
+    }
+
+    private static FileStream OpenPartial(string partial)
+    {
+        const int wouldBlock = 11;
+        if (SpecialFile.IsAt(partial, followLinks: false))
+        {
+            throw new IOException($"{partial} is needed as the name of the temporary file: remove what is there");
+        }
+
+        try
+        {
+            // An exclusive lock, where the file system has locks: two backups under one name would mix.
+            return new FileStream(partial, FileMode.OpenOrCreate, FileAccess.ReadWrite, FileShare.None, bufferSize: 0);
+        }
+        catch (IOException problem) when (problem.HResult == wouldBlock)
+        {
+            throw new IOException($"{partial} is being written by another backup: wait until that ends, or name another file", problem);
+        }
+        catch (UnauthorizedAccessException problem)
+        {
+            throw new IOException(
+                $"the temporary file {partial} can't be written: no permission for the folder or the file",
+                problem);
+        }
+    }
+}

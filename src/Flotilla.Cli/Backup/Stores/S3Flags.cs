@@ -1,0 +1,96 @@
+using Amazon.Runtime;
+using Amazon.S3;
+using Flotilla.Cli.Certificates;
+using Flotilla.Cli.Commands;
+using Flotilla.Cli.Flags;
+
+namespace Flotilla.Cli.Backup.Stores;
+
+/// <summary>Flags for an object store. Nothing is guessed from the machine, unless <c>--s3-cloud-credentials</c> asks for it.</summary>
+internal static class S3Flags
+{
+    private static readonly Flag<string> Endpoint = new(
+        "--s3-endpoint", "URL", "The object store, such as https://s3.eu-west-1.amazonaws.com", Url);
+    private static readonly Flag<string> Region = new("--s3-region", "NAME", "The region of the bucket", Word, "us-east-1");
+    private static readonly Flag<string> AccessKey = new("--s3-access-key", "ID", "The id of the access key", Word);
+    private static readonly Flag<string> SecretKey = new("--s3-secret-key-file", "FILE", "File with its secret", Readers.SomeText);
+    private static readonly Toggle CloudCredentials = new(
+        "--s3-cloud-credentials", "Instead of a key: ask AWS's variables and profiles, then the metadata address of the machine");
+    private static readonly Flag<TimeSpan> GiveUpAfter = new(
+        "--s3-give-up-after", "TIME", "Stop if the object store fails for this long",
+        Readers.Time(TimeSpan.FromSeconds(1), TimeSpan.FromDays(1)), "5m");
+
+    /// <summary>All of them.</summary>
+    public static IReadOnlyList<Flag> All { get; } = [Endpoint, Region, AccessKey, SecretKey, CloudCredentials, GiveUpAfter];
+
+    /// <summary>The store that the flags describe. Sends no request.</summary>
+    public static S3Store Open(Invocation invocation, string bucket, string folder)
+    {
+        var endpoint = invocation.Get(Endpoint);
+        var key = KeyOf(invocation);
+        if (key is not null)
+        {
+            // The SDK would also ask the metadata address for other settings that it lacks.
+            Environment.SetEnvironmentVariable("AWS_EC2_METADATA_DISABLED", "true");
+        }
+
+        try
+        {
+            var config = new AmazonS3Config
+            {
+                ServiceURL = endpoint,
+                AuthenticationRegion = invocation.Get(Region),
+                ForcePathStyle = true,
+                MaxErrorRetry = 0,
+
+                // Few stores know AWS's newer checksums. Parts have an MD5, and the backup has checksums of its own.
+                RequestChecksumCalculation = RequestChecksumCalculation.WHEN_REQUIRED,
+                ResponseChecksumValidation = ResponseChecksumValidation.WHEN_REQUIRED,
+            };
+            var retries = new S3Retries(endpoint, invocation.Get(GiveUpAfter), invocation.Shell.Time, invocation.Warn);
+            return new S3Store(key is null ? new AmazonS3Client(config) : new AmazonS3Client(key, config), retries, bucket, folder);
+        }
+        catch (AmazonClientException problem)
+        {
+            throw new UsageException($"{endpoint} can't be used: {problem.Message}");
+        }
+    }
+
+    private static BasicAWSCredentials? KeyOf(Invocation invocation)
+    {
+        if (invocation.Get(CloudCredentials))
+        {
+            return invocation.Has(AccessKey) || invocation.Has(SecretKey)
+                ? throw new UsageException($"give {CloudCredentials.Name} or an access key, not both")
+                : null;
+        }
+
+        var (id, file) = (invocation.Get(AccessKey), invocation.Get(SecretKey));
+        try
+        {
+            using var reader = File.OpenText(file);
+            var text = new char[1024];
+            var length = reader.ReadBlock(text);
+            Secrets.Check(invocation.Shell, file, "secret key");
+            return length < text.Length && text.AsSpan(0, length).Trim() is { IsEmpty: false } secret && !secret.Contains('\n')
+                ? new BasicAWSCredentials(id, secret.ToString())
+                : throw new UsageException($"{SecretKey.Name}: {file} must have the secret key as its only line");
+        }
+        catch (Exception problem) when (problem is IOException or UnauthorizedAccessException)
+        {
+            throw new UsageException($"{SecretKey.Name}: {problem.Message}");
+        }
+    }
+
+    private static bool Url(string text, out string value, out string expected)
+    {
+        (value, expected) = (text, "expected https://HOST or http://HOST:PORT");
+        return Uri.TryCreate(text, UriKind.Absolute, out var url) && url is { Scheme: "http" or "https", UserInfo: "", Query: "" };
+    }
+
+    private static bool Word(string text, out string value, out string expected)
+    {
+        (value, expected) = (text, "expected ASCII without spaces");
+        return text.Length > 0 && !text.AsSpan().ContainsAnyExceptInRange('!', '~');
+    }
+}

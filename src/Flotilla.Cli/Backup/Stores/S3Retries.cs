@@ -1,0 +1,83 @@
+using System.Net;
+using System.Net.Sockets;
+using System.Security.Authentication;
+using Amazon.Runtime;
+using Flotilla.Cli.Flags;
+using Flotilla.Contracts;
+using Flotilla.Server;
+
+namespace Flotilla.Cli.Backup.Stores;
+
+/// <summary>
+/// Repeats requests to an object store. The SDK's own retries are off: they end within seconds, and wait for ever for a silent server.
+/// </summary>
+/// <param name="server">Its address, for messages.</param>
+/// <param name="patience">How long one request may keep failing.</param>
+/// <param name="time">The clock.</param>
+/// <param name="warn">Hears of one failure a minute.</param>
+internal sealed class S3Retries(string server, TimeSpan patience, TimeProvider time, Action<string> warn)
+{
+    private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(2);
+
+    private long _quietUntilMs = long.MinValue;
+
+    /// <summary>The clock.</summary>
+    public TimeProvider Time => time;
+
+    /// <summary>Sends a request until it succeeds. A long one calls the action whenever it makes progress.</summary>
+    /// <exception cref="FileNotFoundException">The object or the upload is missing.</exception>
+    /// <exception cref="StoreException">It is refused, or has failed for too long.</exception>
+    public async Task<T> SendAsync<T>(string what, Func<Action, CancellationToken, Task<T>> request, CancellationToken stop)
+    {
+        var (begun, silence, pause) = (time.GetTimestamp(), patience / 4, TimeSpan.FromMilliseconds(100));
+        for (var isFirst = true; ; isFirst = false)
+        {
+            using var limit = new TimeLimit(silence, time, stop);
+            try
+            {
+                return await request(() => limit.Restart(silence), limit.Token);
+            }
+            catch (Exception problem) when (problem is AmazonServiceException or AmazonClientException or HttpRequestException
+                or IOException or SocketException or OperationCanceledException or TimeoutException)
+            {
+                stop.ThrowIfCancellationRequested();
+                var why = limit.IsCancellationRequested ? $"it was silent for {Readers.Show(silence)}" : ReasonOf(problem);
+                var message = Printable.Field($"{server} could not {what}: {why}");
+                if (!limit.IsCancellationRequested && !MayPass(problem))
+                {
+                    throw problem is AmazonServiceException { StatusCode: HttpStatusCode.NotFound }
+                        ? new FileNotFoundException(message)
+                        : new StoreException(message);
+                }
+
+                if (!isFirst && time.GetElapsedTime(begun) >= patience)
+                {
+                    throw new StoreException(message, ExitCode.Unavailable);
+                }
+
+                if (time.MonotonicMs() >= _quietUntilMs)
+                {
+                    _quietUntilMs = time.MonotonicMs() + 60_000;
+                    warn($"{message}. Trying again for {Readers.Show(patience)}");
+                }
+            }
+
+            await Task.Delay(pause, time, stop);
+            pause = pause * 2 < LongestPause ? pause * 2 : LongestPause;
+        }
+    }
+
+    private static bool MayPass(Exception problem) => problem switch
+    {
+        AmazonServiceException { ErrorCode: "RequestTimeout" or "BadDigest" or "IncompleteBody" or "OperationAborted" } => true,
+        AmazonServiceException { StatusCode: var status } => (int)status is < 300 or 408 or 429 or (>= 500 and not 501),
+        _ => problem is not (AmazonClientException or { InnerException: AuthenticationException }),
+    };
+
+    private static string ReasonOf(Exception problem) => problem switch
+    {
+        AmazonServiceException { StatusCode: >= HttpStatusCode.Ambiguous } error => $"it answered {(int)error.StatusCode} {error.ErrorCode}"
+            + (error.Message.StartsWith("Error making request", StringComparison.Ordinal) ? "" : $" ({error.Message})"),
+        _ => problem.GetBaseException().Message.TrimEnd('.'),
+    };
+}

@@ -1,0 +1,125 @@
+using Amazon.S3;
+using Amazon.S3.Model;
+using Amazon.Util;
+using Flotilla.Contracts;
+
+namespace Flotilla.Cli.Backup.Stores;
+
+/// <summary>A multipart upload. One part is on its way while the next one fills. The object appears only at the end.</summary>
+internal sealed class S3Upload(
+    AmazonS3Client client, S3Retries retries, string bucket, string key, string id, Func<CancellationToken, Task<IStoredFile>> open)
+    : IUpload
+{
+    private static readonly TimeSpan AbortPatience = TimeSpan.FromSeconds(3);
+
+    private readonly CancellationTokenSource _abandoned = new();
+    private readonly List<PartETag> _parts = [];
+    private MemoryStream _filling = new();
+    private MemoryStream _sent = new();
+    private Task _sending = Task.CompletedTask;
+    private int _number = 1;
+    private long _bytes;
+    private bool _isComplete;
+
+    /// <summary>An upload has 10,000 parts at most. So each 900 have twice the length, which makes 5 TiB in all.</summary>
+    private int PartBytes => (16 << 20) << Math.Min(_number / 900, 6);
+
+    /// <inheritdoc/>
+    public async ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, CancellationToken stop)
+    {
+        // Some stores want parts of exactly the same length.
+        while (PartBytes - (int)_filling.Length is var room && bytes.Length > room)
+        {
+            await _filling.WriteAsync(bytes[..room], stop);
+            bytes = bytes[room..];
+            await BeginPartAsync(stop);
+        }
+
+        await _filling.WriteAsync(bytes, stop);
+    }
+
+    /// <inheritdoc/>
+    public async Task CompleteAsync(CancellationToken stop)
+    {
+        await BeginPartAsync(stop);
+        await _sending.WaitAsync(stop);
+        var request = new CompleteMultipartUploadRequest { BucketName = bucket, Key = key, UploadId = id, PartETags = _parts };
+        try
+        {
+            await retries.SendAsync($"complete {key}", (_, cancel) => client.CompleteMultipartUploadAsync(request, cancel), stop);
+        }
+        catch (FileNotFoundException)
+        {
+            // An attempt whose answer was lost may have ended the upload.
+            if (!await IsStoredAsync(stop))
+            {
+                throw;
+            }
+        }
+
+        _isComplete = true;
+    }
+
+    /// <inheritdoc/>
+    public async ValueTask DisposeAsync()
+    {
+        await _abandoned.CancelAsync();
+        await _sending.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        _abandoned.Dispose();
+        if (!_isComplete)
+        {
+            // If this fails, the parts stay out of sight until a later backup with --keep deletes them.
+            using var limit = new TimeLimit(AbortPatience, retries.Time, default);
+            Task aborting = client.AbortMultipartUploadAsync(bucket, key, id, limit.Token);
+            await aborting.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    private async Task BeginPartAsync(CancellationToken stop)
+    {
+        await _sending.WaitAsync(stop);
+        (_filling, _sent) = (_sent, _filling);
+        _filling.SetLength(0);
+        _bytes += _sent.Length;
+        var number = _number++;
+        _sending = Task.Run(() => SendPartAsync(number), _abandoned.Token);
+    }
+
+    private async Task SendPartAsync(int number)
+    {
+        var stored = await retries.SendAsync(
+            $"store part {number} of {key}",
+            async (progress, cancel) =>
+            {
+                using var body = new MemoryStream(_sent.GetBuffer(), 0, (int)_sent.Length);
+                var part = new UploadPartRequest
+                {
+                    BucketName = bucket,
+                    Key = key,
+                    UploadId = id,
+                    PartNumber = number,
+                    InputStream = body,
+                    MD5Digest = AWSSDKUtils.GenerateMD5ChecksumForStream(body),
+                    UseChunkEncoding = false,
+                    StreamTransferProgress = (_, _) => progress(),
+                };
+                return await client.UploadPartAsync(part, cancel);
+            },
+            _abandoned.Token);
+        _parts.Add(new PartETag(number, stored.ETag));
+    }
+
+    // The end of a backup has its random id.
+    private async Task<bool> IsStoredAsync(CancellationToken stop)
+    {
+        using var stored = await open(stop);
+        if (stored.Bytes != _bytes)
+        {
+            return false;
+        }
+
+        var end = new byte[Math.Min(_sent.Length, 1024)];
+        await stored.ReadAsync(_bytes - end.Length, end, stop);
+        return _sent.GetBuffer().AsSpan(0, (int)_sent.Length).EndsWith(end);
+    }
+}

@@ -1,0 +1,189 @@
+using System.Text.Json;
+using Flotilla.Cli.Backup;
+using Flotilla.Cli.Tests.Fakes;
+using Flotilla.Contracts.Http;
+using Flotilla.Topology;
+using Flotilla.Wire.Backups;
+
+namespace Flotilla.Cli.Tests.Backups;
+
+/// <summary>Full and incremental backups in a folder, of a cluster whose records the test sets.</summary>
+public sealed class Chains : IAsyncLifetime
+{
+    private readonly SortedDictionary<string, (string Value, long ExpiresAtMs)> _records = new(StringComparer.Ordinal) { ["a"] = ("1", 0) };
+    private readonly string _folder = Terminal.TempDir() + "/";
+    private readonly Random _random = new(44);
+    private FakeServer _server = null!;
+    private int _border = 8192; // The first slot of shard 2.
+
+    private static CancellationToken Token => TestContext.Current.CancellationToken;
+
+    private string[] Files => [.. Directory.GetFiles(_folder).Order(StringComparer.Ordinal)];
+
+    private string Steps => string.Join(' ', Files.Select(static file => Path.GetFileName(file)[5..9]));
+
+    public async ValueTask InitializeAsync()
+    {
+        _server = await FakeServer.StartAsync();
+        var shard = new ShardDocument(1, "active", "raft", "n1", 1, ["n1"], [], [], 8192, [], "1");
+        NodeDocument[] nodes = [new("n1", _server.Address.ToString(), null, null, true)];
+        _server.Status = new("n1", false, $"{Samples.ClusterId:x16}", nodes, [shard, shard with { Id = 2 }], 0);
+        _server.Backup = Send;
+    }
+
+    public ValueTask DisposeAsync() => _server.DisposeAsync();
+
+    [Fact, Trait("Hazard", "85")]
+    public async Task Each_backup_that_is_kept_has_the_records_of_its_time_whatever_changed_or_moved()
+    {
+        var states = new Dictionary<string, KeyValuePair<string, (string, long)>[]>(StringComparer.Ordinal);
+        for (var round = 1; round <= 13; round++)
+        {
+            for (var changes = round == 7 ? 0 : 40; changes > 0; changes--)
+            {
+                var value = _random.Next(80) == 0 ? Noise(300_000) : new('v', _random.Next(2));
+                _records[$"k{_random.Next(60)}"] = (value, _random.Next(2) * 9000);
+                _records.Remove($"k{_random.Next(100)}");
+            }
+
+            _border = round % 2 == 0 ? _random.Next(1, Slot.Count) : _border;
+            states[await BackUpAsync("--full-every", "4", "--keep", "3")] = [.. _records];
+            Assert.InRange(Files.Length, Math.Min(round, 3), 6);
+            foreach (var file in Files)
+            {
+                Assert.Equal(states[file], (await Samples.ReadAsync(file)).Records.ToArray());
+            }
+        }
+
+        Assert.Equal("3.00 3.01 3.02 3.03 4.00", Steps);
+    }
+
+    [Fact]
+    public async Task A_backup_is_compressed_and_an_incremental_one_has_little_more_than_the_changes()
+    {
+        Fill(1000);
+        var full = new FileInfo(await BackUpAsync()).Length;
+        Fill(10);
+        Assert.InRange(full, 500_000, 600_000);
+        Assert.InRange(new FileInfo(await BackUpAsync()).Length, full / 100, full / 50);
+    }
+
+    [Fact]
+    public async Task Every_changed_byte_and_every_cut_is_noticed()
+    {
+        await RunAsync(0, "backup", _folder + "b");
+        var bytes = await File.ReadAllBytesAsync(_folder + "b", Token);
+        for (var at = 0; at < bytes.Length; at++)
+        {
+            await RefusesAsync([.. bytes[..at], (byte)(bytes[at] ^ (1 << (at % 8))), .. bytes[(at + 1)..]]);
+            await RefusesAsync(bytes[..at]);
+        }
+
+        await RefusesAsync([.. bytes, 0]);
+        await RefusesAsync([.. bytes, .. bytes]);
+
+        static Task RefusesAsync(byte[] file) =>
+            Assert.ThrowsAsync<BackupDamagedException>(() => Samples.ReadAsync(new MemoryStream(file)));
+    }
+
+    [Fact]
+    public async Task A_shard_that_a_node_broke_off_counts_for_nothing_and_cannot_fill_the_disk()
+    {
+        await BackUpAsync();
+        Fill(2000);
+        var breaks = 2;
+        _server.Backup = shard => breaks-- > 0 ? Send(shard)[..700_000] : Send(shard);
+        Assert.Equal(_records, (await Samples.ReadAsync(await BackUpAsync())).Records);
+        Assert.InRange(new FileInfo(await BackUpAsync()).Length, 0, 2000);
+
+        breaks = int.MaxValue;
+        Assert.Contains("broke off 17 times", (await RunAsync(5, "backup", _folder, "--keep", "1")).Err, StringComparison.Ordinal);
+        Assert.Equal("1.00 1.01 1.02", Steps);
+    }
+
+    [Theory, InlineData("missing", "needs 000001.00"), InlineData("cut", "it is cut here"), InlineData("replaced", "is not the backup")]
+    public async Task A_base_that_is_not_sound_is_named_and_the_next_backup_is_full(string fault, string why)
+    {
+        var full = await BackUpAsync();
+        await BackUpAsync();
+        await (fault switch
+        {
+            "missing" => Task.Run(() => File.Delete(full), Token),
+            "cut" => File.WriteAllBytesAsync(full, (await File.ReadAllBytesAsync(full, Token))[..^1], Token),
+            _ => RunAsync(0, "backup", full),
+        });
+
+        var refused = await RunAsync(1, "restore", _folder);
+        Assert.Contains(why, refused.Err, StringComparison.Ordinal);
+        Assert.Contains(Path.GetFileName(full), refused.Err, StringComparison.Ordinal);
+        Assert.Empty(_server.Applied);
+        Assert.Contains("this is a full backup", (await RunAsync(0, "backup", _folder, "--incremental")).Err, StringComparison.Ordinal);
+        await RunAsync(0, "restore", _folder);
+        Assert.Equal("1", _server.Get("a"));
+    }
+
+    [Fact, Trait("Hazard", "85")]
+    public async Task A_backup_whose_base_is_deleted_meanwhile_fails()
+    {
+        var full = await BackUpAsync();
+        _server.Backup = shard =>
+        {
+            File.Delete(full);
+            return Send(shard);
+        };
+        Assert.Contains("needs 000001.00", (await RunAsync(1, "backup", _folder, "--incremental")).Err, StringComparison.Ordinal);
+        Assert.Contains("can't be restored", (await RunAsync(0, "backup", _folder, "--list")).Err, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Retention_goes_by_numbers_and_spares_other_files_and_clusters()
+    {
+        var (future, own) = (DateTimeOffset.UnixEpoch.AddYears(200), $"{Samples.ClusterId:x16}");
+        string[] staying = [BackupName.New(1, 0, future, "00000000000000aa").Text, "monday.flotilla", "monday.flotilla.partial"];
+        string[] going = [BackupName.New(2, 0, future, own).Text, BackupName.New(3, 0, future, own).Text + ".partial"];
+        foreach (var name in staying.Concat(going))
+        {
+            await File.WriteAllTextAsync(_folder + name, "", Token);
+        }
+
+        var made = await BackUpAsync("--keep", "1");
+        Assert.Equal(staying.Select(name => _folder + name).Append(made).Order(StringComparer.Ordinal), Files);
+        Assert.Contains("backups of 2 clusters", (await RunAsync(2, "restore", _folder)).Err, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("--prefix a", "a ab")]
+    [InlineData("--database 1", "{redis:1}a {redis:1}b")]
+    [InlineData("--database 1 --prefix b", "{redis:1}b")]
+    [InlineData("--database 0", "a ab b {redis:0}a")]
+    [InlineData("--prefix c", "")]
+    public async Task A_part_of_a_backup_is_restored(string flags, string keys)
+    {
+        Array.ForEach(["ab", "b", "{redis:0}a", "{redis:1}a", "{redis:1}b", "{redis:10}a"], key => _records[key] = ("v", 0));
+        await RunAsync(keys.Length > 0 ? 0 : 3, ["restore", await BackUpAsync(), .. flags.Split(' ')]);
+        Assert.Equal(keys, string.Join(' ', _server.Applied.Select(static put => put.Key).Order(StringComparer.Ordinal)));
+    }
+
+    private string Noise(int length) => _random.GetHexString(length);
+
+    private void Fill(int count) => Enumerable.Range(0, count).ToList().ForEach(i => _records[$"k{i}"] = (Noise(1024), 0));
+
+    private byte[] Send(int shard)
+    {
+        var slots = SlotSet.Where(slot => slot.Value < _border == (shard == 1));
+        var puts = _records.Where(record => slots.Contains(Slot.Of(Samples.Bytes(record.Key))))
+            .Select(static record => Samples.Put(record.Key, record.Value.Value, Math.Max(0, record.Value.ExpiresAtMs - 1000)));
+        return Samples.Sent(shard, Samples.ImageOf(1000, slots, [.. puts]));
+    }
+
+    private async Task<string> BackUpAsync(params string[] flags) => JsonElement
+        .Parse((await RunAsync(0, ["backup", _folder, "--incremental", "--output", "json", .. flags])).Out)
+            .GetProperty("file").GetString()!;
+
+    private async Task<CliResult> RunAsync(int exit, params string[] line)
+    {
+        var result = await Terminal.RunAsync(line, new Env { ["FLOTILLA_ENDPOINT"] = _server.Url });
+        Assert.True(result.Exit == exit, $"{result.Exit}: {result.Err}");
+        return result;
+    }
+}

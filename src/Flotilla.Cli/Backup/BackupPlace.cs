@@ -32,7 +32,7 @@ internal sealed record BackupPlace(IStore? Store, string Name) : IDisposable
 
         if (text.Length == 0 || text.Contains("://", StringComparison.Ordinal))
         {
-            throw new UsageException($"expected a file, a folder with / at its end, s3://BUCKET/… or -, not '{Refusal.WithoutLogin(text)}'");
+            throw new UsageException($"expected a file, a FOLDER/, s3://BUCKET/… or -, not '{Refusal.WithoutLogin(text)}'");
         }
 
         if (S3Flags.All.FirstOrDefault(invocation.IsTyped) is { } flag)

@@ -57,7 +57,7 @@ internal sealed class S3Store(AmazonS3Client client, S3Retries retries, string b
         foreach (var upload in (page.MultipartUploads ?? []).Where(upload => which(NameOf(upload.Key))))
         {
             await DeleteAsync(
-                $"the upload of {upload.Key}", cancel => client.AbortMultipartUploadAsync(bucket, upload.Key, upload.UploadId, cancel), stop);
+                $"parts of {upload.Key}", cancel => client.AbortMultipartUploadAsync(bucket, upload.Key, upload.UploadId, cancel), stop);
         }
     }
 

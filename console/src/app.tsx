@@ -14,6 +14,7 @@ import { OverviewView } from "./views/overview";
 import { RingView } from "./views/ring";
 import { ShardsView } from "./views/shards";
 import { TimelineView } from "./views/timeline";
+import { TrafficView } from "./views/traffic";
 
 /** `rest` is what follows the view's name in the address: #/shards/3 shows shard 3. */
 type View = FunctionComponent<{ rest: string }>;
@@ -23,6 +24,7 @@ const views: Record<string, [string, View]> = {
     ring: ["Ring", RingView],
     shards: ["Shards", ShardsView],
     metrics: ["Live metrics", MetricsView],
+    traffic: ["Traffic", TrafficView],
     cap: ["CAP tuning", CapView],
     timeline: ["Failover timeline", TimelineView],
     data: ["Data browser", DataView],

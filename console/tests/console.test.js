@@ -5,7 +5,7 @@ import { after, before, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { address, call, newPage, show as showOn, startBrowser, startCluster, violations } from "./cluster.js";
 
-const views = ["overview", "ring", "shards", "metrics", "cap", "timeline", "data", "chaos"];
+const views = ["overview", "ring", "shards", "metrics", "traffic", "cap", "timeline", "data", "chaos"];
 const hostile = "<img src=x onerror=document.title='broken'>";
 let cluster, browser, page;
 const elsewhere = createServer((_, answer) => answer.setHeader("Content-Type", "text/html").end("<title>Else</title>"));
@@ -13,7 +13,7 @@ const errors = [];
 const foreign = [];
 
 before(async () => {
-    cluster = await startCluster();
+    cluster = await startCluster("--slow-request", "1ms");
     browser = await startBrowser();
     page = await open("n1");
     await new Promise(resolve => elsewhere.listen(0, "127.0.0.1", resolve));
@@ -54,6 +54,24 @@ test("The view of the shards counts transactions", async () => {
     await show("shards");
     const table = page.getByRole("region", { name: "Table of transactions" });
     await table.locator("td:first-of-type", { hasText: /^1$/ }).waitFor(); // Another shard may still show one open part.
+});
+
+test("Traffic leads from a hot key to its client and its size, and shows their text as text", async () => {
+    const key = `hot/${hostile}`;
+    const body = JSON.stringify({ commands: Array(2000).fill({ op: "put", key, value: "v" }) });
+    await (await fetch(`${address("n2")}/batch`, { method: "POST", body, headers: { "User-Agent": hostile } })).text();
+    const table = name => page.getByRole("region", { name, exact: true });
+    await show("traffic");
+    await table("Hot keys").locator("tbody tr").first().getByRole("button", { name: key }).click();
+    await table("Clients").locator("tbody tr:only-child", { hasText: hostile }).waitFor();
+    await table("Slow requests").getByText("batch of 2000").waitFor();
+    await page.getByLabel("Keys that begin with").fill("");
+    await page.getByRole("button", { name: "Measure sizes" }).click();
+    await table("Largest prefixes").getByRole("button", { name: "hot/" }).click();
+    await page.getByText("These keys have no further parts.").waitFor();
+    await table("Largest records").getByText(key).waitFor();
+    assert.equal(await page.locator("main img").count(), 0);
+    await call("DELETE", `/kv/${encodeURIComponent(key)}`);
 });
 
 test("Each view shows what the cluster does now", async () => {

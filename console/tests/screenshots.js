@@ -37,6 +37,9 @@ try {
     await show("metrics");
     await sleep(2);
     await take("metrics");
+    await show("traffic");
+    await sleep(2);
+    await take("traffic");
 
     await show("data");
     await everywhere(page => page.getByRole("button", { name: order(3) }).click());

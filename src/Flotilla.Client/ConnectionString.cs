@@ -8,7 +8,7 @@ namespace Flotilla.Client;
 /// <summary>Reads a connection string: addresses and <c>name=value</c> options, separated by commas (docs/dotnet/client.md).</summary>
 internal static partial class ConnectionString
 {
-    private const string Names = "timeout, connectTimeout, ca, certificate, token, tokenFile, directRouting, autoBatch, exactlyOnce";
+    private const string Names = "timeout, connectTimeout, ca, certificate, token, tokenFile, directRouting, autoBatch, exactlyOnce, name";
     private const string Commas = "separate addresses and options by commas, as in kv1:8001,kv2:8001,timeout=5s";
     private const string SignIn = "use token, tokenFile or certificate, which also name the user";
     private const string HttpPort = "name the HTTP port of a node, as in 127.0.0.1:8001";
@@ -47,6 +47,8 @@ internal static partial class ConnectionString
                 case "directrouting": options = options with { DirectRouting = Switch(name, value) }; break;
                 case "autobatch": options = options with { AutoBatch = Switch(name, value) }; break;
                 case "exactlyonce": options = options with { ExactlyOnce = Switch(name, value) }; break;
+                case "name" when !FlotillaClientOptions.IsName(value): throw Wrong($"name has {FlotillaClientOptions.NameRule}");
+                case "name": options = options with { Name = value }; break;
                 case "ca": ca = value; break;
                 case "certificate": certificate = value; break;
                 case "tokenfile" when Secret.IsMatch(value) && !File.Exists(value): throw Wrong("a token itself goes into token=");

@@ -6,6 +6,8 @@ namespace Flotilla.Client;
 /// <summary>Addresses, timeouts and behaviour of a <see cref="FlotillaClient"/>.</summary>
 public sealed record FlotillaClientOptions
 {
+    internal const string NameRule = "up to 64 printable ASCII characters";
+
     private readonly TimeSpan? _writeAttemptTimeout;
     private readonly TimeSpan? _readAttemptTimeout;
 
@@ -17,6 +19,13 @@ public sealed record FlotillaClientOptions
     /// Default null: HTTP without TLS.
     /// </summary>
     public Credentials? Credentials { get; init; }
+
+    /// <summary>What <c>flotilla clients</c> and the slow log call this client, in printable ASCII. Default null: no name.</summary>
+    public string? Name
+    {
+        get;
+        init => field = IsName(value) ? value : throw new ArgumentException($"A client's name has {NameRule}.", nameof(value));
+    }
 
     /// <summary>The time limit for a call, including all retries. Default 10 s.</summary>
     public TimeSpan Timeout { get; init; } = TimeSpan.FromSeconds(10);
@@ -92,6 +101,8 @@ public sealed record FlotillaClientOptions
     /// <see cref="TimeProvider.System"/>. Another one is meant for tests.
     /// </summary>
     public TimeProvider TimeProvider { get; init; } = TimeProvider.System;
+
+    internal static bool IsName(ReadOnlySpan<char> name) => name.Length <= 64 && !name.ContainsAnyExceptInRange(' ', '~');
 
     private TimeSpan Attempt(int seconds) => TimeSpan.FromSeconds(Math.Min(seconds, 0.6 * Timeout.TotalSeconds));
 }

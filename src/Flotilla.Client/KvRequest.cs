@@ -82,7 +82,7 @@ internal sealed record KvRequest
     /// forwards the request or refuses it; null leaves this to the node. A retry is always forwarded, because its answer must be
     /// the result. The node answers within <paramref name="patience"/>. The <paramref name="token"/> names the client; null for none.
     /// </summary>
-    public void Encode(ArrayBufferWriter<byte> to, string host, bool? forward, TimeSpan patience, string? token)
+    public void Encode(ArrayBufferWriter<byte> to, string host, bool? forward, TimeSpan patience, string? token, string? name = null)
     {
         Ascii(to, Method);
         Ascii(to, " ");
@@ -134,6 +134,12 @@ internal sealed record KvRequest
         Ascii(to, "\r\nGrpc-Timeout: ");
         Number(to, Math.Clamp((int)patience.TotalMilliseconds, 1, LongestTimeoutMs));
         Ascii(to, "m");
+        if (name is not null)
+        {
+            Ascii(to, "\r\nUser-Agent: ");
+            Ascii(to, name);
+        }
+
         if (token is not null)
         {
             Ascii(to, "\r\nAuthorization: Bearer ");

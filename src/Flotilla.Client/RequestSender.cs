@@ -191,7 +191,8 @@ internal sealed partial class RequestSender : IDisposable
             }
 
             request.Encode(
-                connection.Request, pool.Name, forward, patience - Min(AnswerGrace, patience / 4), _options.Credentials?.Token);
+                connection.Request, pool.Name, forward, patience - Min(AnswerGrace, patience / 4), _options.Credentials?.Token,
+                _options.Name);
             var response = await connection.ExchangeAsync(patience, cancel);
             if (connection.IsReusable)
             {

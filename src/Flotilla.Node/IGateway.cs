@@ -74,6 +74,9 @@ public readonly record struct CallOptions(bool Forward, bool Stale, int TimeoutM
     /// <summary>Who sends the request. If rights are checked (<see cref="Access.Gate"/>), a request of nobody is refused.</summary>
     public Access.Caller? Caller { get; init; }
 
+    /// <summary>Is told the request's keys, for the slow log and the hot keys; null for none.</summary>
+    public IRequestTrace? Trace { get; init; }
+
     /// <summary>Scans only: the slots whose records are listed; null for all.</summary>
     public SlotSet? Slots { get; init; }
 

@@ -176,6 +176,12 @@ public sealed record NodeOptions
     /// </summary>
     public TimeSpan RequestTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
+    /// <summary>The default of <see cref="SlowRequest"/>. It is above that of Redis, since the time includes disks and network.</summary>
+    public static TimeSpan UsualSlowRequest { get; } = TimeSpan.FromMilliseconds(50);
+
+    /// <summary>A request that takes this long goes into the slow log.</summary>
+    public TimeSpan SlowRequest { get; init; } = UsualSlowRequest;
+
     /// <summary>
     /// How long this node keeps its replica of a shard after it has learned that the shard is retired. Requests under way and
     /// watches still need the replica, so this must be longer than a request. Default 15 s.
@@ -215,6 +221,9 @@ public sealed record RouterOptions
 
     /// <summary>As <see cref="NodeOptions.MaxWatches"/>.</summary>
     public int MaxWatches { get; init; } = 256;
+
+    /// <summary>As <see cref="NodeOptions.SlowRequest"/>.</summary>
+    public TimeSpan SlowRequest { get; init; } = NodeOptions.UsualSlowRequest;
 
     /// <summary>As <see cref="NodeOptions.RequestTimeout"/>.</summary>
     public TimeSpan RequestTimeout { get; init; } = TimeSpan.FromSeconds(5);

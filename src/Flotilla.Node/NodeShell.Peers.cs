@@ -39,6 +39,10 @@ public sealed partial class NodeShell : IPeerEvents
             var asked = request;
             _ = Machine.Current.Pool.Run(() => _operations.Changes.ServeAsync(session, asked, change)); // It may wait for a lock or a file.
         }
+        else if (request.Kind == CallKind.Inquiry)
+        {
+            _ = _inquiries.AnswerAsync(session, request);
+        }
         else
         {
             _requests.Serve(session, request);

@@ -56,6 +56,8 @@ public sealed partial class NodeShell : IAsyncDisposable
     private readonly Gateway _gateway;
     private readonly RequestServer _requests;
     private readonly KeptViews _keptViews;
+    private readonly Inquiries _inquiries;
+    private readonly BulkReads _bulkReads;
     private readonly NodeOperations _operations;
     private readonly TaskCompletionSource<Exception> _failed = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private int _ended;
@@ -108,6 +110,8 @@ public sealed partial class NodeShell : IAsyncDisposable
         var watches = new WatchServer();
         _gateway = new Gateway(_cluster, _transport, views, options.RequestTimeout, _log);
         _requests = new RequestServer(_cluster, _transport, watches);
+        _inquiries = new Inquiries(_cluster, _transport, _log);
+        _bulkReads = new BulkReads(_cluster, _replicas.Records.Writer, Fail);
         var viewPeers = new ViewPeers(_cluster, _transport);
         _keptViews = new KeptViews(_cluster, _replicas.Records.Writer, viewPeers);
         BackupViews = new ViewCoordinator(_cluster, viewPeers, _keptViews, options.RequestTimeout);
@@ -144,6 +148,12 @@ public sealed partial class NodeShell : IAsyncDisposable
 
     /// <summary>Makes views for backups.</summary>
     public IBackupViews BackupViews { get; }
+
+    /// <summary>Asks the other processes.</summary>
+    public IInquiries Inquiries => _inquiries;
+
+    /// <summary>Reads many records of the replicas here.</summary>
+    public IBulkReads BulkReads => _bulkReads;
 
     /// <summary>Watches records.</summary>
     public IWatches Watches { get; }
@@ -282,6 +292,7 @@ public sealed partial class NodeShell : IAsyncDisposable
     private async Task EndStreamsAsync()
     {
         _keptViews.DropAll();
+        await _bulkReads.DisposeAsync();
         await _replicas.DisposeAsync();
         await _gossip.DisposeAsync();
         await _saver.DisposeAsync();

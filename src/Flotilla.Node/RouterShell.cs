@@ -39,6 +39,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
     private readonly Gossip _gossip;
     private readonly ClusterViews _views;
     private readonly Gateway _gateway;
+    private readonly Inquiries _inquiries;
     private readonly ClusterAccess _access;
     private readonly NodeMeters _meters;
     private readonly Reports _reports;
@@ -75,6 +76,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
             Problems = () => Obstacles.ProblemsOf($"router {_self}"),
         };
         _gateway = new Gateway(_cluster, _transport, _views, options.RequestTimeout, _log);
+        _inquiries = new Inquiries(_cluster, _transport, _log);
         Watches = new Watches(
             _cluster, new WatchSources(_cluster, _transport, here: null), options.MaxWatches, options.RequestTimeout, _log);
         var changes = new ClusterChanges(_cluster, _transport, _views, here: null);
@@ -100,6 +102,9 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
 
     /// <summary>Carries out the requests of clients. It answers <c>no_quorum</c> until the cluster is known.</summary>
     public IGateway Gateway => _gateway;
+
+    /// <summary>Asks the other processes.</summary>
+    public IInquiries Inquiries => _inquiries;
 
     /// <summary>Watches records.</summary>
     public IWatches Watches { get; }
@@ -158,6 +163,12 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
 
     void IPeerEvents.OnRequest(PeerSession session, in CallRequest request)
     {
+        if (request.Kind == CallKind.Inquiry)
+        {
+            _ = _inquiries.AnswerAsync(session, request);
+            return;
+        }
+
         var page = request.Kind == CallKind.Scan ? new ScanPage(ResultCode.NotLeader, [], More: false) : null;
         var refusal = CommandResult.Of(ResultCode.NotLeader);
         session.Reply(new CallReply(request.Id, refusal, page, default, null, "a router has no replicas"));

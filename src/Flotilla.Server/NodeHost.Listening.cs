@@ -206,6 +206,9 @@ public sealed partial class NodeHost
             Backups = shell.Backups,
             Users = new UserChanges(shell.Access),
             Reports = shell.Reports,
+            Inquiries = shell.Inquiries,
+            BulkReads = shell.BulkReads,
+            Traffic = { Slow = { ThresholdMicros = (long)_options.SlowRequest.TotalMicroseconds } },
         };
     }
 

@@ -77,6 +77,8 @@ public sealed class RouterHost : IAsyncDisposable
             BackupViews = shell.BackupViews,
             Users = new UserChanges(shell.Access),
             Reports = shell.Reports,
+            Inquiries = shell.Inquiries,
+            Traffic = { Slow = { ThresholdMicros = (long)options.SlowRequest.TotalMicroseconds } },
         };
         var http = HttpServer.Build(httpOptions, served, loggers);
         shell.Obstacles.Ask("taking new connections", () => http.Connections.Problem);

@@ -29,6 +29,8 @@ internal static class CommandList
         [
             new StatusCommand(),
             new MonitorCommand(),
+            .. TrafficCommand.Make(),
+            new SizesCommand(),
             new BenchCommand(),
         ]),
         ("Change the cluster",

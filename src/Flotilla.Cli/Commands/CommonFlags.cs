@@ -40,6 +40,7 @@ internal static class CommonFlags
             Endpoints = endpoints,
             Credentials = SignIn.Read(invocation, endpoints, Readers.IsHttps(invocation.WrittenAnywhere(Endpoint))),
             Timeout = timeout,
+            Name = $"flotilla {invocation.CommandName}",
             TimeProvider = invocation.Shell.Time,
         };
     }

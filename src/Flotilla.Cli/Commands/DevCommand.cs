@@ -85,7 +85,10 @@ internal sealed class DevCommand : CliCommand
         var first = DevPlan.Make(
             firstNodes, began.Shards, began.Replicas, httpBase, rpcBase, invocation.Get(RouterPort), dataDir,
             ["--mode", ShardModes.NameOf(began.Mode), .. token is not null ? [DevToken.Flag, token] : Array.Empty<string>(), .. tuning],
-            invocation.WrittenAnywhere(NodeFlags.AllowedHosts) is { } hosts ? [NodeFlags.AllowedHosts.Name, hosts] : []);
+            [
+                .. new Flag[] { NodeFlags.AllowedHosts, NodeFlags.SlowRequest }
+                    .SelectMany(flag => invocation.WrittenAnywhere(flag) is { } text ? new[] { flag.Name, text } : []),
+            ]);
         var security = DevSecurity.Make(invocation.Get(Secure), dataDir);
         var later = Enumerable.Range(firstNodes + 1, MaxNodes - firstNodes);
         IReadOnlyList<DevProcess> plan =

@@ -29,6 +29,9 @@ internal sealed class Invocation
     /// <summary>The command's surroundings.</summary>
     public Shell Shell { get; }
 
+    /// <summary>The name of the command.</summary>
+    public string CommandName => _parse.CommandResult.Command.Name;
+
     /// <summary>True if the command line has <c>--</c>: the text after it is taken literally.</summary>
     public bool EndsFlags { get; }
 

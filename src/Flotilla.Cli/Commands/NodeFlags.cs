@@ -76,6 +76,10 @@ internal static class NodeFlags
     private static Flag<TimeSpan> RequestTimeout { get; } = new(
         "--request-timeout", "TIME", "How long a node tries to carry out a request", Readers.Time(OneMillisecond, OneHour), "5s");
 
+    /// <summary>The threshold of the slow log.</summary>
+    public static Flag<TimeSpan> SlowRequest { get; } = new(
+        "--slow-request", "TIME", "A request that takes this long goes into the slow log", Readers.Time(OneMillisecond, OneHour), "50ms");
+
     private static Flag<TimeSpan> ScriptTimeout { get; } = new(
         "--script-timeout", "TIME", "How long a Lua script may run, without waits for the disk; at most half of --request-timeout",
         Readers.Time(OneMillisecond, TimeSpan.FromSeconds(30)), "1s");
@@ -115,7 +119,7 @@ internal static class NodeFlags
     public static IReadOnlyList<Flag> Tuning { get; } =
     [
         ElectionTimeout, Heartbeat, DiskStall, RequestTimeout, Memory, SegmentSize, MaxKey, MaxValue, MaxEntry, MaxWaiting, MaxUncommitted,
-        LogCache, Leaders, Reads, ScriptTimeout,
+        LogCache, Leaders, Reads, ScriptTimeout, SlowRequest,
         AllowedHosts,
     ];
 
@@ -169,6 +173,7 @@ internal static class NodeFlags
             AllowedHosts = AllowedHostsOf(invocation),
             SpreadsLeaders = invocation.Get(Leaders) == "spread",
             RequestTimeout = invocation.Get(RequestTimeout),
+            SlowRequest = invocation.Get(SlowRequest),
             ScriptTimeout = script < longestScript ? script : longestScript,
             Memory = invocation.TryGet(Memory, out var memory) ? memory : null,
             Wal = new WalOptions { SegmentBytes = invocation.Get(SegmentSize) },

@@ -30,7 +30,7 @@ internal sealed class RouterCommand : CliCommand
     {
         Use(Listen, Nodes);
         UseUnderscored(ShardPorts);
-        Use(RequestTimeout, NodeFlags.AllowedHosts, NodeFlags.Insecure, NodeCommand.ExitWithInput);
+        Use(RequestTimeout, NodeFlags.SlowRequest, NodeFlags.AllowedHosts, NodeFlags.Insecure, NodeCommand.ExitWithInput);
         Use(SecurityFlags.All);
     }
 
@@ -83,6 +83,7 @@ internal sealed class RouterCommand : CliCommand
             Gate = security.Gate,
             AuditLog = security.AuditLog,
             RequestTimeout = invocation.Get(RequestTimeout),
+            SlowRequest = invocation.Get(NodeFlags.SlowRequest),
         };
     }
 }

@@ -36,6 +36,8 @@ internal sealed record DeletedPrefixDocument(string Prefix, long Deleted);
 [JsonSerializable(typeof(PutResponse))]
 [JsonSerializable(typeof(RecordDocument))]
 [JsonSerializable(typeof(ElementDocument))]
+[JsonSerializable(typeof(TrafficDocument))]
+[JsonSerializable(typeof(SizesDocument))]
 [JsonSerializable(typeof(DeleteResponse))]
 [JsonSerializable(typeof(IncrementDocument))]
 [JsonSerializable(typeof(DeletedPrefixDocument))]

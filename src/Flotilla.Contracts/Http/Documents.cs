@@ -319,6 +319,8 @@ public sealed record ShardLifeDocument(int Shard, string State, string? Node, st
 [JsonSerializable(typeof(ListResponse))]
 [JsonSerializable(typeof(TogetherResponse))]
 [JsonSerializable(typeof(ElementsResponse))]
+[JsonSerializable(typeof(TrafficDocument))]
+[JsonSerializable(typeof(SizesDocument))]
 [JsonSerializable(typeof(Problem))]
 [JsonSerializable(typeof(ConfigDocument))]
 [JsonSerializable(typeof(RaftStatusDocument))]

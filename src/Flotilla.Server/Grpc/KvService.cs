@@ -398,6 +398,9 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         var timeoutMs = call.Remaining is { TotalMilliseconds: var left }
             ? (int)Math.Clamp(left - Math.Min(left / 4, AnswerGraceMs), 1, int.MaxValue)
             : 0;
-        return new CallOptions(hasForward ? forward : limits.ForwardDefault, stale, timeoutMs, isRetry) { Caller = CallerOf(call) };
+        var caller = CallerOf(call);
+        var trace = new GrpcTrace(served.Traffic, call, caller);
+        call.AtEnd += trace.End;
+        return new CallOptions(hasForward ? forward : limits.ForwardDefault, stale, timeoutMs, isRetry) { Caller = caller, Trace = trace };
     }
 }

@@ -44,7 +44,12 @@ internal static class CallParameters
             timeoutMs = (int)Math.Clamp(timeout.TotalMilliseconds, 1, int.MaxValue);
         }
 
-        call = new CallOptions(forward, stale, timeoutMs) { MustBeLinearizable = linearizable, Caller = exchange.Caller };
+        call = new CallOptions(forward, stale, timeoutMs)
+        {
+            MustBeLinearizable = linearizable,
+            Caller = exchange.Caller,
+            Trace = exchange.Trace,
+        };
         return null;
     }
 }

@@ -40,6 +40,9 @@ internal sealed class HttpExchange
     /// <summary>Decides about <see cref="Caller"/>; null if rights are not checked.</summary>
     public Gate? Gate { get; set; }
 
+    /// <summary>Follows the connection's requests, once the process serves.</summary>
+    public HttpTrace? Trace { get; set; }
+
     /// <summary>The route, once known.</summary>
     public Route Route { get; set; }
 
@@ -81,6 +84,9 @@ internal sealed class HttpExchange
 
     /// <summary>The client's address; null if unknown.</summary>
     public IPAddress? ClientAddress => _features.Get<IHttpConnectionFeature>()?.RemoteIpAddress;
+
+    /// <summary>The client's port; 0 if unknown.</summary>
+    public int ClientPort => _features.Get<IHttpConnectionFeature>()?.RemotePort ?? 0;
 
     /// <summary>Cancelled when the client disconnects.</summary>
     public CancellationToken Gone => _features.Get<IHttpRequestLifetimeFeature>()?.RequestAborted ?? CancellationToken.None;

@@ -140,6 +140,12 @@ internal enum Route
     /// <summary>Begin new versions of records, before a restore.</summary>
     RenewVersions,
 
+    /// <summary>Slow requests, hot keys and busy clients.</summary>
+    Traffic,
+
+    /// <summary>The largest prefixes and records.</summary>
+    Sizes,
+
     /// <summary>A page of a collection.</summary>
     Elements,
 
@@ -230,6 +236,8 @@ internal static class Routes
         new(Route.User, "/users/{name}", Verbs.Put | Verbs.Delete, RouteAccess.Admin),
         new(Route.UserToken, "/users/{name}/token", Verbs.Post | Verbs.Delete, RouteAccess.Admin),
         new(Route.RenewVersions, "/raft/renew-versions", Verbs.Post, RouteAccess.AllRecords),
+        new(Route.Traffic, "/traffic", Verbs.Get, RouteAccess.Records),
+        new(Route.Sizes, "/sizes", Verbs.Get, RouteAccess.Records),
         new(Route.Elements, "/elements", Verbs.Get, RouteAccess.Records),
         new(Route.Redis, "/redis", Verbs.Post, RouteAccess.Records),
     ];
@@ -246,6 +254,8 @@ internal static class Routes
         {
             "/kv" => Route.Records,
             "/batch" => Route.Batch,
+            "/traffic" => Route.Traffic,
+            "/sizes" => Route.Sizes,
             "/elements" => Route.Elements,
             "/redis" => Route.Redis,
             "/" => Route.Page,

@@ -18,6 +18,7 @@ internal sealed class ServedRoutes(
     private readonly TogetherRoute _together = new(served.Gateway, options);
     private readonly BatchRoute _batch = new(served.Gateway, options);
     private readonly ElementsRoute _elements = new(served.Gateway, options);
+    private readonly InsightRoutes _insight = new(served, options);
     private readonly RedisRoute _redis = new(served.Gateway, options);
     private readonly BackupRoute _backup = new(served.Gateway, served.Backups, options.Credentials, logger);
 
@@ -67,6 +68,7 @@ internal sealed class ServedRoutes(
                 Problems.Overloaded, $"{options.MaxInFlight} requests are under way here. Nothing was written; try again later.");
         }
 
+        exchange.Trace ??= new HttpTrace(served.Traffic, exchange);
         switch (route)
         {
             case Route.Record:
@@ -83,6 +85,8 @@ internal sealed class ServedRoutes(
                 return _batch.Answer(exchange, target);
             case Route.Elements:
                 return _elements.Answer(exchange, target);
+            case Route.Traffic or Route.Sizes:
+                return _insight.Answer(exchange, target);
             case Route.Redis:
                 return _redis.Answer(exchange, target);
             case Route.Backup when exchange.Verb == Verbs.Get:
@@ -134,6 +138,7 @@ internal sealed class ServedRoutes(
     /// <summary>Writes down changes of the cluster and its users. The gate writes down what it refuses.</summary>
     public void End(HttpExchange exchange)
     {
+        exchange.Trace?.End();
         if (served.Gate is { } gate && exchange.Act is { } act)
         {
             var info = Routes.All[(int)exchange.Route];

@@ -16,11 +16,13 @@ internal sealed partial class Pipeline
 
     private async ValueTask ReplyAsync()
     {
+        var first = _answered;
         while (_answered < _commands.Count && Commands[_answered].IsAnswered)
         {
             _answered++;
         }
 
+        _client.Trace.End(Commands[first.._answered]);
         while (_written < _answered && _written + PartsOf(in Commands[_written]) is var end && end <= _answered)
         {
             _client.BeginReply(Commands[_written].Entry);

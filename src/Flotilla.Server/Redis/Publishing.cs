@@ -60,6 +60,7 @@ internal sealed class Publishing(RedisClient client)
         client.BeginReply(_entry);
         await PublishAsync();
         client.Meter.End();
+        client.Trace.End(_entry!, default, Math.Max(1, _messages.Count));
         _messages.Clear();
         _messages.Capacity = Math.Min(_messages.Capacity, 16);
         (_bytes, _work) = (0, 0);

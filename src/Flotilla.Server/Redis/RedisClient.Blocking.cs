@@ -74,6 +74,7 @@ internal sealed partial class RedisClient
         }
 
         Meter.Begin(); // As in Redis, waiting is no latency.
+        Trace.Begin(Meter.Arrived);
         EndReply();
         Meter.End();
         await FlushAsync(Subscriptions.Count > 0 ? 1 : FlushBytes);

@@ -79,6 +79,7 @@ internal sealed partial class RedisClient
     private void BeginArrival()
     {
         Meter.Begin();
+        Trace.Begin(Meter.Arrived);
         _arrival = (0, 0, _stream.Commands.Waiting > PacketBytes);
         IsLoading = _server.IsLoading || (IsLoading && _hasPart);
         if (LacksTls)

@@ -31,6 +31,7 @@ internal sealed partial class RedisClient : IDisposable
         (_server, Ends, _stream, _security) = (server, ends, stream, security);
         (_replies, _nowhere) = (new RespWriter { OnError = OnError }, new RespWriter { OnError = OnError });
         Meter = new CommandMeter(server.Metrics, ends);
+        Trace = new CommandTrace(this);
         _stream.ReservedBytes = () => _permit.Bytes;
         _pipeline = new Pipeline(this);
         Subscriptions = new Subscriptions(this);
@@ -68,6 +69,9 @@ internal sealed partial class RedisClient : IDisposable
 
     /// <summary>Counts its commands.</summary>
     public CommandMeter Meter { get; }
+
+    /// <summary>Samples its commands, and finds the slow ones.</summary>
+    public CommandTrace Trace { get; }
 
     /// <summary>What <c>CLIENT NO-EVICT</c> and <c>NO-TOUCH</c> have set. The second always holds, because no key is evicted.</summary>
     public (bool NoEvict, bool NoTouch) Switches
@@ -207,7 +211,14 @@ internal sealed partial class RedisClient : IDisposable
 
         async ValueTask SendAsync(ReadOnlyMemory<byte> unsent)
         {
-            await _stream.SendAsync(unsent);
+            var sending = _stream.SendAsync(unsent);
+            var waits = !sending.IsCompleted;
+            await sending;
+            if (waits)
+            {
+                Trace.Begin(Machine.Current.GetTimestamp());
+            }
+
             _replies.Sent(unsent.Length);
         }
     }
@@ -224,6 +235,7 @@ internal sealed partial class RedisClient : IDisposable
         {
             await FlushAsync();
             await _stream.SendValueAsync(value);
+            Trace.Begin(Machine.Current.GetTimestamp());
         }
     }
 
@@ -315,6 +327,11 @@ internal sealed partial class RedisClient : IDisposable
         (var script, refusal) = refusal is null && !Transaction.IsOpen && entry!.Data is { IsScript: true } form
             ? await ScriptRequests.AdmitAsync(this, form, command)
             : (null, refusal);
+        if (refusal is null)
+        {
+            Trace.Count(entry!, command);
+        }
+
         var isAlone = Transaction.IsOpen || refusal is not null;
         if (!isAlone && _pipeline.WouldBeHeldUpBy(entry!, command))
         {
@@ -360,6 +377,7 @@ internal sealed partial class RedisClient : IDisposable
             }
 
             await LongReplies.RunAsync(this, entry, command);
+            Trace.End(entry, command);
         }
         else if (Transaction.Add(this, entry!, command) is { } error)
         {

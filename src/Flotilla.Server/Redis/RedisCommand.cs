@@ -32,7 +32,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
         [
             .. ConnectionCommands.All, ClientCommands.Client, .. ServerCommands.All, Introspection.Command, InfoCommand.Info,
             .. ClusterCommands.All, .. ListingCommands.All, .. Transaction.All, .. Subscriptions.All, ScriptRequests.Command,
-            .. InspectionCommands.All, .. named.Select(Of),
+            SlowLogCommands.Command, .. InspectionCommands.All, .. named.Select(Of),
         ];
         All = [.. all.OrderBy(static command => command.Name, StringComparer.Ordinal)];
         Table = new(all);

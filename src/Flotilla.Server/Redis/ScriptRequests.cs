@@ -19,6 +19,7 @@ internal static class ScriptRequests
         "script", [],
         new("script|load", 3, Usual, LoadAsync),
         new("script|exists", -3, Usual, ExistsAsync),
+        new("script|show", 3, Usual, ShowAsync) { IsListing = true }, // Nothing would bound its replies in a transaction.
         new("script|flush", -2, Usual, FlushAsync),
         new("script|kill", 2, Usual, static (client, _) => client.Fail("NOTBUSY No scripts in execution right now.")),
         new("script|debug", 3, Usual, static (client, command) =>
@@ -82,6 +83,16 @@ internal static class ScriptRequests
         {
             var (script, error) = await client.Server.Scripts.AddAsync(client, command[2], isLoaded: true);
             await (script is null ? client.Fail(error!) : client.ReplyWith(script.Sha));
+        }
+    }
+
+    // As in Valkey. The slow log has only the SHA-1.
+    private static async ValueTask ShowAsync(RedisClient client, RespCommand command)
+    {
+        if (!ConnectionCommands.Refuses(client, "script show"))
+        {
+            var (script, error) = await client.Server.Scripts.FindAsync(client, command[2]);
+            await (script is null ? client.Fail(error!) : client.SendValueAsync(script.Text));
         }
     }
 

@@ -29,7 +29,7 @@ internal static class ServerCommands
         RedisCommand.Of(
             "config", [],
             new("config|get", -3, Admin, GetSettings),
-            new("config|set", -4, Admin, static (client, _) => client.Fail("ERR Settings are flags of flotilla node"))),
+            new("config|set", -4, Admin, SlowLogCommands.Configure)),
         new("time", 1, ["loading", "stale", "fast"], Time),
         new("role", 1, ["noscript", "loading", "stale", "fast"], Role),
         RedisCommand.Of(
@@ -113,8 +113,7 @@ internal static class ServerCommands
             return client.Fail(LongPattern);
         }
 
-        // None of it can be changed here.
-        var server = client.Server;
+        var (server, slow) = (client.Server, client.Served.Traffic.Slow);
         (string Name, object? Value)[] settings =
         [
             ("appendonly", "yes"), ("appendfsync", "always"), ("cluster-enabled", client.Ends.IsCluster ? "yes" : "no"),
@@ -122,6 +121,7 @@ internal static class ServerCommands
             ("maxmemory-policy", "noeviction"), ("notify-keyspace-events", ""), ("port", client.Ends.To.Port),
             ("proto-max-bulk-len", server.Options.MaxValueBytes), ("replica-read-only", "yes"), ("save", ""), ("slave-read-only", "yes"),
             ("timeout", 0), ("databases", client.DatabaseCount),
+            (SlowLogCommands.Threshold, slow.ThresholdMicros), (SlowLogCommands.MaxLength, slow.MaxLength),
         ];
         var patterns = DataRequests.ArgumentsOf(command)[2..];
         var found = Array.FindAll(settings, one => one.Value is not null && Array.Exists(patterns, pattern => Matches(pattern, one.Name)));

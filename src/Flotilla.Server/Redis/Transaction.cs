@@ -243,6 +243,12 @@ internal sealed class Transaction
         await AdmitScriptsAsync(client, commands);
         var data = Array.FindAll(commands, static one => one.Data is not null);
         var keyed = Array.FindAll(data, static one => one.Data!.KeysIn(one.Command).Count > 0);
+        if (data.Length > 0)
+        {
+            var main = data[Math.Max(0, Array.FindIndex(data, static one => one.Script is not null))];
+            client.Trace.Transaction = (new QueuedCommand(main.Entry, main.Command) { Script = main.Script }, commands.Length);
+        }
+
         var slots = (keyed.Length > 0 ? keyed : data).Select(one => client.SlotOf(one.Data!, one.Command))
             .Union(watched.Select(static one => (Slot?)Slot.Of(one.Key.Span))).ToArray();
         if (isUnguarded || (moved is not null && Array.Exists(slots, slot => slot is { } one && moved[one.Value])))

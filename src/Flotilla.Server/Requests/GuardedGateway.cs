@@ -32,6 +32,7 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
     {
         try
         {
+            Note(in command, options.Trace);
             return Check(in command, options.Caller) is { } refusal ? new(refusal) : gateway.ExecuteAsync(command, options);
         }
         catch (Exception e)
@@ -45,6 +46,7 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
     {
         try
         {
+            options.Trace?.Note(key, isWrite: false);
             return Check(Command.Get(key), options.Caller) is { } refusal ? new(refusal) : gateway.GetAsync(key, options);
         }
         catch (Exception e)
@@ -58,6 +60,11 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
     {
         try
         {
+            for (var i = 0; options.Trace is not null && i < commands.Count; i++)
+            {
+                Note(commands[i], options.Trace);
+            }
+
             return await (gate is null ? gateway.ExecuteManyAsync(commands, options) : ExecuteAllowedAsync(commands, options));
         }
         catch (Exception e)
@@ -69,12 +76,43 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
     }
 
     /// <inheritdoc/>
-    public ValueTask<ScanAnswer> ScanAsync(ScanRequest request, CallOptions options) =>
-        ReadAsync([request.Prefix], "list", options, () => gateway.ScanAsync(request, options));
+    public ValueTask<ScanAnswer> ScanAsync(ScanRequest request, CallOptions options)
+    {
+        options.Trace?.NoteListing(request.Prefix);
+        return ReadAsync([request.Prefix], "list", options, () => gateway.ScanAsync(request, options));
+    }
 
     /// <inheritdoc/>
-    public ValueTask<ScanAnswer> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CallOptions options) =>
-        ReadAsync(keys, "get together", options, () => gateway.GetManyAsync(keys, options));
+    public ValueTask<ScanAnswer> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CallOptions options)
+    {
+        for (var i = 0; i < keys.Count; i++)
+        {
+            options.Trace?.Note(keys[i], isWrite: false);
+        }
+
+        return ReadAsync(keys, "get together", options, () => gateway.GetManyAsync(keys, options));
+    }
+
+    private static void Note(in Command command, IRequestTrace? trace)
+    {
+        if (trace is null || command.Kind != CommandKind.Atomic)
+        {
+            trace?.Note(command.Key, isWrite: !command.IsRead && command.Kind != CommandKind.Check);
+            return;
+        }
+
+        try
+        {
+            foreach (var part in AtomicBatch.CommandsOf(in command))
+            {
+                Note(in part, trace);
+            }
+        }
+        catch (MalformedPayloadException)
+        {
+            // The gateway refuses it.
+        }
+    }
 
     private async ValueTask<ScanAnswer> ReadAsync(
         IReadOnlyList<ReadOnlyMemory<byte>> prefixes, string what, CallOptions options, Func<ValueTask<ScanAnswer>> read)

@@ -3,6 +3,7 @@ using Flotilla.Node.Access;
 using Flotilla.Node.Gateways;
 using Flotilla.Node.Gateways.Watching;
 using Flotilla.Node.Operations.Meters;
+using Flotilla.Server.Insight;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 
@@ -45,4 +46,13 @@ public sealed class Served(IGateway gateway, Gate? gate = null, IWatches? watche
 
     /// <summary>The reports of all processes, for the console; null for none.</summary>
     public IReports? Reports { get; init; }
+
+    /// <summary>Asks the other processes; null if this one can't.</summary>
+    public IInquiries? Inquiries { get; init; }
+
+    /// <summary>Reads many records of the replicas here; null for a router.</summary>
+    public IBulkReads? BulkReads { get; init; }
+
+    /// <summary>The slow log, and the sample of requests.</summary>
+    internal Traffic Traffic { get; } = new();
 }

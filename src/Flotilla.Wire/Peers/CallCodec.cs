@@ -37,6 +37,7 @@ internal static class CallCodec
                     request.Watch is not { MaxBytes: >= 1 and <= WatchCodec.MaxBytes } ? "asks for no events, or too many" : null,
                 CallKind.Change =>
                     request.Change is not { Access.Length: <= AccessPages.MaxChangeBytes } ? "wishes nothing, or too much" : null,
+                CallKind.Inquiry => null,
                 CallKind.Get => request.Key.IsEmpty ? "has an empty key" : null,
                 _ when request.Scan.Keys is { } keys && (keys.Count is < 1 or > ScanRequest.MaxKeys
                     || keys[0].IsEmpty
@@ -78,6 +79,9 @@ internal static class CallCodec
                     CountsNoDatabases = request.Scan.CountsNoDatabases,
                 };
                 proto.Scan.Keys.AddRange((request.Scan.Keys ?? []).Select(static key => Check.Wrap(key)));
+                break;
+            case CallKind.Inquiry:
+                proto.Inquiry = Check.Wrap(request.Key);
                 break;
             case CallKind.Watch:
                 proto.Watch = WatchCodec.ToProto(request.Watch!);
@@ -136,6 +140,8 @@ internal static class CallCodec
                         CountsNoDatabases = proto.Scan.CountsNoDatabases,
                     },
                     proto.Stale);
+            case Proto.CallRequest.CallOneofCase.Inquiry:
+                return CallRequest.Inquiry(proto.Id, shard, timeoutMs, proto.Inquiry.Memory);
             case Proto.CallRequest.CallOneofCase.Watch:
                 return new(proto.Id, shard, hops, timeoutMs, false, CallKind.Watch, default, default, default)
                 {

@@ -278,6 +278,9 @@ public enum CallKind : byte
 
     /// <summary>A request for events: <see cref="CallRequest.Watch"/>. Any replica answers; it is never forwarded.</summary>
     Watch = 5,
+
+    /// <summary>A question to the process itself, in <see cref="CallRequest.Key"/>. Only for processes that read level 8.</summary>
+    Inquiry = 6,
 }
 
 /// <summary>
@@ -324,6 +327,10 @@ public readonly record struct CallRequest(
     public static CallRequest ChangeOf(ulong id, ShardId shard, int timeoutMs, ShardChange change) =>
         CallCodec.Asserted(
             new(id, shard, 0, CallCodec.TimeInRange(timeoutMs), false, CallKind.Change, default, default, default) { Change = change });
+
+    /// <summary>Asks the process a question. The answer is the value of the result. The time is brought into range.</summary>
+    public static CallRequest Inquiry(ulong id, ShardId shard, int timeoutMs, ReadOnlyMemory<byte> question) =>
+        CallCodec.Asserted(new(id, shard, 0, CallCodec.TimeInRange(timeoutMs), false, CallKind.Inquiry, default, question, default));
 
     /// <summary>Forwards a write. The time is brought into range.</summary>
     /// <exception cref="ArgumentException">The receiver would refuse the request and close the stream, which all other requests

@@ -51,6 +51,9 @@ public sealed class RpcCall : IDisposable
     /// <summary>The caller's IP address; null if unknown.</summary>
     public System.Net.IPAddress? PeerAddress => _context.Connection.RemoteIpAddress;
 
+    /// <summary>The caller's port.</summary>
+    public int PeerPort => _context.Connection.RemotePort;
+
     /// <summary>How the connection is secured, and whom the caller's certificate names.</summary>
     public ConnectionSecurity Security => _context.Features.Get<ConnectionSecurity>() ?? new ConnectionSecurity();
 

@@ -191,9 +191,9 @@ public sealed class KvServiceTests
     {
         await using var kv = await StartAsync();
         await kv.PutAsync(new PutRequest { Key = Bytes("k") });
-        Assert.Equal(CallOptions.Default, kv.Gateway.LastOptions);
+        Assert.Equal(CallOptions.Default, kv.Gateway.LastOptions with { Trace = null });
         await kv.GetAsync(new GetRequest { Key = Bytes("k"), Stale = true, Forward = false });
-        Assert.Equal(new CallOptions(false, true, 0), kv.Gateway.LastOptions);
+        Assert.Equal(new CallOptions(false, true, 0), kv.Gateway.LastOptions with { Trace = null });
         await kv.GetAsync(new GetRequest { Key = Bytes("k") }, TimeSpan.FromSeconds(20));
         Assert.InRange(kv.Gateway.LastOptions.TimeoutMs, 1, 20_000);
 

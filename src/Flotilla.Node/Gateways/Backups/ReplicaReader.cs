@@ -1,10 +1,12 @@
 using Flotilla.Calls;
+using Flotilla.Data;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.Image;
+using Flotilla.Topology;
 
 namespace Flotilla.Node.Gateways.Backups;
 
@@ -15,7 +17,14 @@ internal sealed record OpenImage(StateImage Image, IDisposable Disk) : IDisposab
     public void Dispose() => Disk.Dispose();
 }
 
-/// <summary>Reaches a local replica from outside its loop, for a backup, until a deadline.</summary>
+/// <summary>The same for its records and slots alone.</summary>
+internal sealed record OpenRecords(IRecordView Records, SlotSet Slots, IDisposable Disk) : IDisposable
+{
+    /// <inheritdoc/>
+    public void Dispose() => Disk.Dispose();
+}
+
+/// <summary>Reaches a local replica from outside its loop, until a deadline.</summary>
 internal sealed class ReplicaReader(ShardRoute route, HostedReplica local, Instant deadline)
 {
     /// <summary>Why a replica gave no answer.</summary>
@@ -63,14 +72,22 @@ internal sealed class ReplicaReader(ShardRoute route, HostedReplica local, Insta
             condition(replica) && replica.TakeBackup() is { } image ? new OpenImage(image, await records.OpenAsync(image)) : null,
         otherwise: null);
 
+    /// <summary>Takes the applied records, which lack the writes of a running register epoch. Null if time runs out.</summary>
+    public Task<OpenRecords?> OpenRecordsAsync(RecordWriter records, CancellationToken cancellation) => RunAsync(
+        async replica => replica.Cache?.TakeCheckpoint() is { } changes
+            ? new OpenRecords(changes.Records, replica.Ownership.Slots.Slots, await records.OpenAsync(changes))
+            : null,
+        otherwise: null,
+        cancellation);
+
     // The work begins on the loop, between two entries.
-    private async Task<T> RunAsync<T>(Func<Replica, Task<T>> work, T otherwise)
+    private async Task<T> RunAsync<T>(Func<Replica, Task<T>> work, T otherwise, CancellationToken cancellation = default)
     {
         var done = new TaskCompletionSource<T>(TaskCreationOptions.RunContinuationsAsynchronously);
         if (local.PostBetweenEntries(replica => _ = CompleteAsync(work(replica))))
         {
             // If the loop ends meanwhile, the task never completes, so the wait has a limit.
-            await ((Task)done.Task).Within(TimeSpan.FromMilliseconds(Math.Max(1, deadline.MsSince(NodeClock.Now)))).Quietly();
+            await ((Task)done.Task).Within(TimeSpan.FromMilliseconds(Math.Max(1, deadline.MsSince(NodeClock.Now))), cancellation).Quietly();
         }
 
         done.TrySetResult(otherwise);

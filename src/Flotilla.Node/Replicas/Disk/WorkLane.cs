@@ -16,6 +16,9 @@ internal sealed class WorkLane(string name, Action<Exception> failed) : IAsyncDi
     /// <summary>Cancelled when the lane should end. Long work items check it.</summary>
     public CancellationToken Stopping => _stop.Token;
 
+    /// <summary>A work item that awaits it continues on the lane's thread.</summary>
+    public Executor Thread => _thread;
+
     /// <summary>A work item runs or waits.</summary>
     public bool IsBusy => !Volatile.Read(ref _last).IsCompleted;
 

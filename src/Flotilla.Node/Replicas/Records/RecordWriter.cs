@@ -70,13 +70,16 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     }
 
     /// <summary>Makes the records of an image readable until the result is disposed. Call it on the loop that has just taken it.</summary>
-    public Task<IDisposable> OpenAsync(StateImage image)
+    public Task<IDisposable> OpenAsync(StateImage image) => OpenAsync(image.Changes!);
+
+    /// <summary>The same for the records alone.</summary>
+    public Task<IDisposable> OpenAsync(StoreCheckpoint changes)
     {
         var opened = new TaskCompletionSource<IDisposable>(TaskCreationOptions.RunContinuationsAsynchronously);
         _lane.Add(() =>
         {
             var view = stores.Disk.TakeView();
-            _ = image.Changes!.Records.Over(stores.RecordsOf(image.Changes.Store.Records, view));
+            _ = changes.Records.Over(stores.RecordsOf(changes.Store.Records, view));
             Interlocked.Increment(ref _views);
             opened.SetResult(new OpenView(view, this));
         });

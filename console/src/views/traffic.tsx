@@ -1,0 +1,282 @@
+// What keeps the cluster busy and what fills it: hot keys, clients, slow requests and sizes, all under one prefix.
+import type { ComponentChildren } from "preact";
+import { useEffect, useRef, useState } from "preact/hooks";
+import { type Answer, send } from "../calls";
+import { bytes, clock, compact, count, latency, plural, share } from "../format";
+import { Choice, Explain } from "../parts";
+import { nameOf } from "../values";
+
+type Key = { key?: string; keyBase64?: string };
+type Counts = { requests: number; writes: number };
+type Client = { protocol: string; address: string; user?: string; name?: string; forwardedFor?: string };
+
+interface Slow extends Key {
+    timeMs: number;
+    micros: number;
+    node: string;
+    command: string;
+    batch: number;
+    client: Client;
+    script?: string;
+    scriptTitle?: string;
+}
+
+interface Traffic {
+    requests: number;
+    isEstimate: boolean;
+    keys: (Key & Counts)[];
+    clients: ({ client: Client } & Counts)[];
+    slow: Slow[];
+    missing: string[];
+}
+
+interface Sizes {
+    keys: number;
+    bytes: number;
+    prefixes: { prefix?: string; prefixBase64?: string; keys: number; bytes: number }[];
+    largest: (Key & { type: string; bytes: number })[];
+    warnings: string[];
+}
+
+/** A title, what a row shows there, and the class of its cells. */
+type Column<T> = [string, (row: T) => ComponentChildren, string?];
+type Choose = (prefix: string) => void;
+
+const refreshMs = 2000;
+const get = <T,>(route: string, prefix: string) =>
+    send<T>({ method: "GET", path: `${route}?prefix=${encodeURIComponent(prefix)}&limit=100` });
+
+export function TrafficView() {
+    const [prefix, setPrefix] = useState("");
+    const [isLive, setLive] = useState(true);
+    const [answer, setAnswer] = useState<Answer<Traffic> | null>(null);
+    useEffect(() => {
+        let isOver = false;
+        const read = async () => {
+            const got = await get<Traffic>("/traffic", prefix);
+            if (!isOver) {
+                setAnswer(got);
+                timer = isLive ? setTimeout(read, refreshMs) : timer;
+            }
+        };
+        let timer = setTimeout(read, 150);
+        return () => {
+            isOver = true;
+            clearTimeout(timer);
+        };
+    }, [prefix, isLive]);
+
+    return (
+        <>
+            <Explain>
+                Every node and router keeps a sample of the last minute's requests, and a log of slow ones. Choose a key
+                to see who uses it. You see only what your rights allow, and never a value.
+            </Explain>
+            <div class="tools">
+                <input
+                    type="search"
+                    aria-label="Keys that begin with"
+                    placeholder="Keys that begin with…"
+                    value={prefix}
+                    onInput={event => setPrefix(event.currentTarget.value)}
+                />
+                <label class="check">
+                    <input type="checkbox" checked={isLive} onChange={() => setLive(!isLive)} /> Refresh
+                </label>
+                {answer?.ok && (
+                    <span class="quiet">
+                        {plural(answer.body.requests, "request")} in the last minute
+                        {answer.body.isEstimate && ", estimated from a sample"}
+                    </span>
+                )}
+            </div>
+            {answer?.problem && <p class="notice bad">{answer.problem}</p>}
+            {answer?.ok && <Requests traffic={answer.body} choose={setPrefix} />}
+            <SizeTables prefix={prefix} choose={setPrefix} />
+        </>
+    );
+}
+
+function Requests({ traffic, choose }: { traffic: Traffic; choose: Choose }) {
+    const [order, setOrder] = useState<"timeMs" | "micros">("timeMs");
+    const counts: Column<Counts>[] = [
+        ["Requests", row => (traffic.isEstimate ? "~" : "") + compact(row.requests), "number"],
+        ["Writes", row => `${Math.round((100 * row.writes) / row.requests)} %`, "number"],
+        ["Share", row => bar(row.requests, traffic.requests), "number bar"],
+    ];
+    const key: Column<Key> = ["Key", row => keyCell(row, choose), "text"];
+    const client: Column<{ client: Client }> = ["Client", row => clientCell(row.client), "text"];
+    const slow: Column<Slow>[] = [
+        ["Ended", row => <span title={new Date(row.timeMs).toString()}>{clock(row.timeMs)}</span>],
+        ["Took", row => latency(row.micros), "number"],
+        ["Command", commandCell, "text"],
+        key,
+        client,
+        ["At", row => row.node],
+    ];
+    const orders = [
+        ["timeMs", "Newest"],
+        ["micros", "Slowest"],
+    ] as const;
+    return (
+        <>
+            {traffic.missing.length > 0 && (
+                <p class="notice warning">
+                    No answer from {traffic.missing.join(", ")}: requests sent there are missing.
+                </p>
+            )}
+            <div class="rankings">
+                <Ranking title="Hot keys" none="No key stands out." rows={traffic.keys} columns={[key, ...counts]} />
+                <Ranking title="Clients" none="No requests." rows={traffic.clients} columns={[client, ...counts]} />
+            </div>
+            <Ranking
+                title="Slow requests"
+                none="No request was slow."
+                rows={[...traffic.slow].sort((a, b) => b[order] - a[order])}
+                columns={slow}>
+                <Choice label="Order" value={order} options={orders} onChange={setOrder} />
+            </Ranking>
+        </>
+    );
+}
+
+/** The nodes read all records for this, so it happens only on request. */
+function SizeTables({ prefix, choose }: { prefix: string; choose: Choose }) {
+    const [shown, setShown] = useState<{ prefix: string; answer?: Answer<Sizes> } | null>(null);
+    const asked = useRef(0);
+    const measure = async (under: string) => {
+        const turn = ++asked.current;
+        choose(under);
+        setShown({ prefix: under });
+        const answer = await get<Sizes>("/sizes", under);
+        setShown(old => (turn === asked.current ? { prefix: under, answer } : old));
+    };
+    const isReading = shown?.prefix === prefix && !shown.answer;
+    const answer = shown?.prefix === prefix ? shown.answer : undefined;
+    const sizes = answer?.ok ? answer.body : null;
+    const amounts: Column<{ bytes: number }>[] = [
+        ["Size", row => bytes(row.bytes), "number"],
+        ["Share", row => bar(row.bytes, sizes!.bytes), "number bar"],
+    ];
+    return (
+        <>
+            <div class="tools">
+                <button type="button" disabled={isReading} onClick={() => measure(prefix)}>
+                    {isReading ? "Reading the records…" : "Measure sizes"}
+                </button>
+                <span class={answer?.problem ? "bad" : "quiet"} role="status">
+                    {sizes
+                        ? `${bytes(sizes.bytes)} in ${plural(sizes.keys, "record")}`
+                        : (answer?.problem ?? "Reads all records under the prefix once.")}
+                </span>
+            </div>
+            {sizes && sizes.warnings.length > 0 && <p class="notice warning">{sizes.warnings.join(" ")}</p>}
+            {sizes && (
+                <div class="rankings">
+                    <Ranking
+                        title="Largest prefixes"
+                        none="These keys have no further parts."
+                        rows={sizes.prefixes}
+                        columns={[
+                            [
+                                "Prefix",
+                                row => keyCell({ key: row.prefix, keyBase64: row.prefixBase64 }, measure),
+                                "text",
+                            ],
+                            ["Keys", row => count(row.keys), "number"],
+                            ...amounts,
+                        ]}
+                    />
+                    <Ranking
+                        title="Largest records"
+                        none="No records."
+                        rows={sizes.largest}
+                        columns={[["Key", row => keyCell(row, measure), "text"], ["Type", row => row.type], ...amounts]}
+                    />
+                </div>
+            )}
+        </>
+    );
+}
+
+function Ranking<T>(props: {
+    title: string;
+    none: string;
+    rows: T[];
+    columns: Column<NoInfer<T>>[];
+    children?: ComponentChildren;
+}) {
+    return (
+        <section class="ranking">
+            <div class="tools">
+                <h2>{props.title}</h2>
+                {props.children}
+            </div>
+            {props.rows.length === 0 ? (
+                <p class="empty">{props.none}</p>
+            ) : (
+                <div class="scroll" tabIndex={0} role="region" aria-label={props.title}>
+                    <table>
+                        <thead>
+                            <tr>
+                                {props.columns.map(([title, , style]) => (
+                                    <th key={title} class={style?.startsWith("number") ? "number" : undefined}>
+                                        {title}
+                                    </th>
+                                ))}
+                            </tr>
+                        </thead>
+                        <tbody>
+                            {props.rows.map((row, index) => (
+                                <tr key={index}>
+                                    {props.columns.map(([title, cell, style]) => (
+                                        <td key={title} class={style}>
+                                            {cell(row)}
+                                        </td>
+                                    ))}
+                                </tr>
+                            ))}
+                        </tbody>
+                    </table>
+                </div>
+            )}
+        </section>
+    );
+}
+
+const bar = (part: number, all: number) => (
+    <>
+        {share(part, all)}
+        <span style={{ width: `${(100 * part) / all}%` }} />
+    </>
+);
+
+/** Nodes end a long key with a hash, which is no part of its prefix. */
+const keyCell = (row: Key, choose: Choose) =>
+    row.key ? (
+        <button type="button" onClick={() => choose(row.key!.replace(/…[0-9a-f]{8}$/, ""))}>
+            <code>{row.key}</code>
+        </button>
+    ) : (
+        <code>{row.keyBase64 ? nameOf(row) : "–"}</code>
+    );
+
+const clientCell = (client: Client) => (
+    <>
+        <bdi>{client.name}</bdi>{" "}
+        <small>
+            {client.user && `${client.user} · `}
+            {client.protocol} · {client.address}
+            {client.forwardedFor && ` for ${client.forwardedFor}`}
+        </small>
+    </>
+);
+
+const commandCell = (slow: Slow) => (
+    <>
+        <code>{slow.command}</code> <bdi>{slow.scriptTitle}</bdi>{" "}
+        <small>
+            {slow.script} {slow.batch > 1 && `(batch of ${slow.batch})`}
+        </small>
+    </>
+);

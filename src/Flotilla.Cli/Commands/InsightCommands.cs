@@ -1,0 +1,201 @@
+using System.Text;
+using Flotilla.Cli.Flags;
+using Flotilla.Cli.Output;
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
+using Flotilla.Server;
+using Flotilla.Server.Insight;
+
+namespace Flotilla.Cli.Commands;
+
+/// <summary>A command that prints the first rows of a list about the keys under a prefix.</summary>
+internal abstract class InsightCommand : CliCommand
+{
+    protected InsightCommand(string name, string description, params string[] examples)
+        : base(name, description, examples) => Use([Prefix, Limit, .. CommonFlags.Client]);
+
+    protected static Flag<int> Limit { get; } =
+        new("--limit", "N", "Print at most this many rows", Readers.Number(1, Traffic.MaxRows), "20");
+
+    private static Flag<string> Prefix { get; } = new("--prefix", "TEXT", "Only keys with this prefix", Readers.Text, "");
+
+    protected static byte[] PrefixOf(Invocation invocation) => Encoding.UTF8.GetBytes(invocation.Get(Prefix));
+
+    protected static string Show(string? text, string? base64) => text ?? (base64 is null ? "-" : $"base64:{base64}");
+
+    protected static string Share(long part, long all) => $"{100.0 * part / Math.Max(1, all):0.0} %";
+}
+
+/// <summary><c>flotilla slowlog</c>, <c>hot-keys</c> and <c>clients</c>: each prints one list of <c>/traffic</c>.</summary>
+internal sealed class TrafficCommand(string name, Func<TrafficDocument, Grid[]> tables, string description, params string[] examples)
+    : InsightCommand(name, description, examples)
+{
+    public static TrafficCommand[] Make() =>
+    [
+        new("slowlog", SlowTables, "Prints the last slow requests of all nodes and routers, the newest first.",
+            "flotilla slowlog --limit 100 --prefix jobs:", "more of them, for some keys"),
+        new("hot-keys", KeyTable, "Prints the keys with most requests in the last minute.",
+            "flotilla hot-keys --prefix '{redis:1}'", "those of Redis database 1"),
+        new("clients", ClientTable, "Prints the clients with most requests in the last minute.",
+            "flotilla clients --prefix stock:42", "who uses this key"),
+    ];
+
+    /// <inheritdoc/>
+    public override async Task<int> RunAsync(Invocation invocation)
+    {
+        // The node waits for those that do not answer.
+        var (shell, options) = (invocation.Shell, CommonFlags.ClientOptions(invocation));
+        using var client = new FlotillaClient(options with { ReadAttemptTimeout = options.Timeout * 0.7 });
+        var (outcome, traffic, error) = await client.TrafficAsync(PrefixOf(invocation), invocation.Get(Limit), shell.Stop);
+        if (traffic is null)
+        {
+            return CommonFlags.Explain(invocation, outcome, error);
+        }
+
+        if (CommonFlags.Json(invocation))
+        {
+            Json.WriteLine(shell.Out, traffic);
+        }
+        else
+        {
+            Array.ForEach(tables(traffic), table => table.Write(shell));
+        }
+
+        if (traffic.Missing.Count > 0)
+        {
+            invocation.Warn($"no answer from {Printable.Field(string.Join(", ", traffic.Missing))}: requests sent there are missing");
+        }
+
+        return ExitCode.Done;
+    }
+
+    private static Grid[] SlowTables(TrafficDocument traffic)
+    {
+        var grid = new Grid("Slow requests", "time (UTC)", "ms", "node", "command", "key", "batch", "address", "user", "name")
+        {
+            Spare = ["batch", "node", "user"],
+        };
+        foreach (var slow in traffic.Slow)
+        {
+            grid.Add(
+            [
+                $"{DateTimeOffset.FromUnixTimeMilliseconds(slow.TimeMs):MM-dd HH:mm:ss}", $"{slow.Micros / 1000}", slow.Node ?? "-",
+                $"{slow.Command} {slow.Script?[..8]} {slow.ScriptTitle}".TrimEnd(), Show(slow.Key, slow.KeyBase64), $"{slow.Batch}",
+                .. CellsOf(slow.Client),
+            ]);
+        }
+
+        // A terminal would break a whole SHA-1 in the first table.
+        var scripts = new Grid("Their scripts", "SHA-1", "title");
+        var named = traffic.Slow.Where(static slow => slow.Script is not null).Select(static slow => (slow.Script!, slow.ScriptTitle));
+        foreach (var (sha, title) in named.Distinct())
+        {
+            scripts.Add(sha, title ?? "-");
+        }
+
+        return traffic.Slow.Any(static slow => slow.Script is not null) ? [grid, scripts] : [grid];
+    }
+
+    private static Grid[] KeyTable(TrafficDocument traffic)
+    {
+        var grid = new Grid("Hot keys", "requests", "writes", "share", "key") { Caption = CaptionOf(traffic) };
+        foreach (var key in traffic.Keys)
+        {
+            grid.Add([.. CellsOf(traffic, key.Requests, key.Writes), Show(key.Key, key.KeyBase64)]);
+        }
+
+        return [grid];
+    }
+
+    private static Grid[] ClientTable(TrafficDocument traffic)
+    {
+        var grid = new Grid("Clients", "requests", "writes", "share", "protocol", "address", "user", "name")
+        {
+            Caption = CaptionOf(traffic),
+        };
+        foreach (var (client, requests, writes) in traffic.Clients)
+        {
+            grid.Add([.. CellsOf(traffic, requests, writes), client.Protocol, .. CellsOf(client)]);
+        }
+
+        return [grid];
+    }
+
+    private static string CaptionOf(TrafficDocument traffic) =>
+        $"{traffic.Requests} requests in the last minute{(traffic.IsEstimate ? ", estimated from a sample" : "")}";
+
+    private static string[] CellsOf(TrafficDocument traffic, long requests, long writes) =>
+        [.. new[] { requests, writes }.Select(count => traffic.IsEstimate ? $"~{count}" : $"{count}"), Share(requests, traffic.Requests)];
+
+    private static string[] CellsOf(ClientDocument client) =>
+        [client.ForwardedFor is { } origin ? $"{client.Address} for {origin}" : client.Address, client.User ?? "-", client.Name ?? "-"];
+}
+
+/// <summary><c>flotilla sizes</c>.</summary>
+internal sealed class SizesCommand() : InsightCommand(
+    "sizes",
+    "Prints the largest prefixes and records. The nodes read all records under the prefix; without --timeout for up to an hour.",
+    "flotilla sizes", "by the first part of the keys, and by Redis database",
+    "flotilla sizes --prefix user/", "by the next part")
+{
+    /// <inheritdoc/>
+    public override async Task<int> RunAsync(Invocation invocation)
+    {
+        var (shell, options) = (invocation.Shell, CommonFlags.ClientOptions(invocation));
+        using var probe = new FlotillaClient(options);
+        if (await probe.ConfigAsync(shell.Stop) is { Document: null } failed)
+        {
+            return CommonFlags.Explain(invocation, failed.Outcome, failed.Error); // Nobody wants to wait an hour for this.
+        }
+
+        var patience = invocation.Has(CommonFlags.Timeout) ? options.Timeout : TimeSpan.FromHours(1);
+        using var client = new FlotillaClient(options with { Timeout = patience, ReadAttemptTimeout = patience });
+        var (outcome, sizes, error) = await client.SizesAsync(PrefixOf(invocation), invocation.Get(Limit), shell.Stop);
+        if (sizes is null)
+        {
+            return CommonFlags.Explain(invocation, outcome, error);
+        }
+
+        if (CommonFlags.Json(invocation))
+        {
+            Json.WriteLine(shell.Out, sizes);
+        }
+        else
+        {
+            WriteTables(shell, sizes);
+        }
+
+        foreach (var warning in sizes.Warnings)
+        {
+            invocation.Warn(Printable.Field(warning));
+        }
+
+        return ExitCode.Done;
+    }
+
+    private static void WriteTables(Shell shell, SizesDocument sizes)
+    {
+        var prefixes = new Grid("Largest prefixes", "size", "share", "keys", "prefix");
+        foreach (var row in sizes.Prefixes.Append(new PrefixSize("(all)", null, sizes.Keys, sizes.Bytes)))
+        {
+            prefixes.Add(SizeOf(row.Bytes), Share(row.Bytes, sizes.Bytes), $"{row.Keys}", Show(row.Prefix, row.PrefixBase64));
+        }
+
+        var records = new Grid("Largest records", "size", "share", "type", "key");
+        foreach (var row in sizes.Largest)
+        {
+            records.Add(SizeOf(row.Bytes), Share(row.Bytes, sizes.Bytes), row.Type, Show(row.Key, row.KeyBase64));
+        }
+
+        prefixes.Write(shell);
+        records.Write(shell);
+    }
+
+    private static string SizeOf(long bytes) => bytes switch
+    {
+        < 1 << 10 => $"{bytes} B",
+        < 1 << 20 => $"{bytes / 1024.0:0.0} KiB",
+        < 1 << 30 => $"{bytes / (double)(1 << 20):0.0} MiB",
+        _ => $"{bytes / (double)(1 << 30):0.0} GiB",
+    };
+}

@@ -1,0 +1,59 @@
+using Flotilla.Data;
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Gateways.Backups;
+using Flotilla.Node.Replicas.Disk;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Records;
+using Flotilla.Topology;
+
+namespace Flotilla.Node.Gateways;
+
+/// <summary>Reads as a backup does, from a view of the disk and the changes that it lacks. Its thread starts with the first read.</summary>
+internal sealed class BulkReads(ClusterState cluster, RecordWriter writer, Action<Exception> fatal) : IBulkReads, IAsyncDisposable
+{
+    // A read stays in line after its client has left.
+    private const int MaxWaiting = 16;
+
+    private readonly Lazy<WorkLane> _lane = new(() => new WorkLane("bulk-reader", fatal));
+    private int _waiting;
+
+    /// <inheritdoc/>
+    public async Task<T?> ReadAsync<T>(ShardId shard, Func<IRecordView, SlotSet, T> read, int timeoutMs)
+        where T : class
+    {
+        if (cluster.Table.Shards.FirstOrDefault(route => route.Shard == shard) is not { Serving: { } local } found)
+        {
+            return null;
+        }
+
+        if (Interlocked.Increment(ref _waiting) > MaxWaiting)
+        {
+            Interlocked.Decrement(ref _waiting);
+            return null;
+        }
+
+        var reader = new ReplicaReader(found, local, NodeClock.Now.PlusMs(timeoutMs));
+        var done = new TaskCompletionSource<T?>(TaskCreationOptions.RunContinuationsAsynchronously);
+        _lane.Value.Add(async () =>
+        {
+            Interlocked.Decrement(ref _waiting);
+            try
+            {
+                using var open = await reader.OpenRecordsAsync(writer, _lane.Value.Stopping);
+                await _lane.Value.Thread;
+                done.TrySetResult(open is null || done.Task.IsCompleted ? null : read(open.Records, open.Slots));
+            }
+            catch (Exception e)
+            {
+                // A look at the records must not end the node.
+                _ = e is IOException or OperationCanceledException ? done.TrySetResult(null) : done.TrySetException(e);
+            }
+        });
+        await ((Task)done.Task).Within(TimeSpan.FromMilliseconds(timeoutMs)).Quietly();
+        done.TrySetResult(null);
+        return await done.Task;
+    }
+
+    /// <summary>Waits for the present read, and drops the others.</summary>
+    public ValueTask DisposeAsync() => _lane.IsValueCreated ? _lane.Value.DisposeAsync() : default;
+}

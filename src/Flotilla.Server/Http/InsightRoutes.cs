@@ -1,0 +1,89 @@
+using System.Globalization;
+using System.Text.Json;
+using System.Text.Json.Serialization.Metadata;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Server.Insight;
+
+namespace Flotilla.Server.Http;
+
+/// <summary><c>GET /traffic</c> and <c>GET /sizes</c>, both with <c>prefix</c> and <c>limit</c>.</summary>
+internal sealed class InsightRoutes(Served served, RequestLimits limits)
+{
+    private const int UsualRows = 20;
+    private const int UsualTimeoutMs = 600_000;
+
+    /// <summary>Of each route, since each request takes some megabytes.</summary>
+    private const int MaxAtOnce = 4;
+
+    private readonly ClusterInsight _cluster = new(served);
+    private readonly Intake _traffic = new(limits with { MaxInFlight = MaxAtOnce });
+    private readonly Intake _sizes = new(limits with { MaxInFlight = MaxAtOnce });
+
+    /// <summary>Answers either route.</summary>
+    public Task Answer(HttpExchange exchange, RequestTarget target)
+    {
+        if (!QueryParameters.TryParse(target.Query, Parameters.Prefix | Parameters.Limit, strict: true, out var query, out var problem)
+            || (problem = CallParameters.TryParse(exchange, query, limits, out var call)) is not null)
+        {
+            return exchange.Fail(Problems.BadRequest, problem);
+        }
+
+        var limit = UsualRows;
+        if (query.Has(Parameters.Limit)
+            && !(int.TryParse(query.Limit, CultureInfo.InvariantCulture, out limit) && limit is > 0 and <= Traffic.MaxRows))
+        {
+            return exchange.Fail(Problems.BadRequest, $"\"limit\" must be a number from 1 to {Traffic.MaxRows}.");
+        }
+
+        if (!PercentEncoding.TryDecode(query.Prefix, plusIsSpace: true, out var prefix))
+        {
+            return exchange.Fail(Problems.BadRequest, RecordRoutes.BadEncoding);
+        }
+
+        if (prefix.Length > Shown.KeyBytes)
+        {
+            return exchange.Fail(Problems.BadRequest, $"\"prefix\" may have {Shown.KeyBytes} bytes here.");
+        }
+
+        var sight = Sight.Of(served.Gate, exchange.Caller, prefix);
+        if (sight.Readable is [] && served.Gate!.Check(exchange.Caller, isWrite: false, prefix, $"GET {target.Path}") is { } refusal)
+        {
+            return exchange.Fail(Problems.Of(refusal.Code), refusal.Detail);
+        }
+
+        return exchange.Route == Route.Traffic
+            ? SendAsync(exchange, sight, _traffic, () => _cluster.TrafficAsync(sight, limit), DocumentsJson.Default.TrafficDocument)
+            : SendAsync(exchange, sight, _sizes, SizesAsync, DocumentsJson.Default.SizesDocument);
+
+        async Task<SizesDocument> SizesAsync()
+        {
+            var patience = TimeSpan.FromMilliseconds(call.TimeoutMs > 0 ? call.TimeoutMs : UsualTimeoutMs);
+            using var time = new TimeLimit(patience, Machine.Current, exchange.Gone);
+            return await _cluster.SizesAsync(sight, limit, time.Token);
+        }
+    }
+
+    private static Task Reply<T>(HttpExchange exchange, T document, JsonTypeInfo<T> type)
+    {
+        var json = JsonScratch.Begin(out var writer);
+        JsonSerializer.Serialize(writer, document, type);
+        exchange.ResponseHeaders.CacheControl = "no-store";
+        return RecordAnswers.SendItems(exchange, json);
+    }
+
+    private async Task SendAsync<T>(HttpExchange exchange, Sight sight, Intake intake, Func<Task<T>> gather, JsonTypeInfo<T> type)
+        where T : class
+    {
+        T? document;
+        using (var permit = intake.Enter())
+        {
+            document = permit.IsFree ? await Machine.Current.Pool.Run(gather) : null;
+        }
+
+        await (document is null ? exchange.Fail(Problems.Overloaded, $"{MaxAtOnce} such requests are under way here. Try again later.")
+            : exchange.HasLostRights() || !Sight.Of(served.Gate, exchange.Caller, sight.Prefix).Includes(sight)
+                ? exchange.Fail(Problems.Forbidden, "Your rights have changed during this request. Send it again.")
+            : Reply(exchange, document, type));
+    }
+}

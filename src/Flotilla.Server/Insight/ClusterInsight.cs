@@ -1,0 +1,162 @@
+using System.Text.Json;
+using System.Text.Json.Serialization;
+using Flotilla.Contracts.Http;
+using Flotilla.Node;
+using Flotilla.Raft;
+using Flotilla.Topology;
+
+namespace Flotilla.Server.Insight;
+
+/// <summary>Gathers the traffic of all processes and the sizes of all shards, and answers others who do so. Thread-safe.</summary>
+internal sealed class ClusterInsight
+{
+    private const int TrafficMs = 1500;
+    private const int PageMs = 15_000;
+
+    private readonly Served _served;
+
+    public ClusterInsight(Served served)
+    {
+        _served = served;
+        served.Inquiries?.Serve(async bytes => JsonSerializer.SerializeToUtf8Bytes(
+            await AnswerAsync(JsonSerializer.Deserialize(bytes.Span, InsightJson.Default.Inquiry)!), InsightJson.Default.Finding));
+    }
+
+    private ClusterView View => _served.Gateway.View;
+
+    /// <summary>The traffic of all nodes and routers.</summary>
+    public async Task<TrafficDocument> TrafficAsync(Sight sight, int limit)
+    {
+        // Only nodes reach all routers.
+        var (view, question) = (View, new TrafficQuestion(sight, limit, IsOfAll: false));
+        foreach (var helper in view.Nodes.Where(node => view.IsRouter && node.Alive))
+        {
+            if (await AskAsync(helper.Node, new(question with { IsOfAll = true }), 2 * TrafficMs) is { Traffic: { } all })
+            {
+                return all;
+            }
+        }
+
+        var processes = view.Nodes.Select(static node => node.Node).Union([view.Node, .. _served.Inquiries?.Connected ?? []]).Order();
+        var parts = new List<TrafficDocument>();
+        foreach (var (process, asked) in processes.Select(process => (process, AskAsync(process, new(question), TrafficMs))).ToList())
+        {
+            parts.Add((await asked).Traffic ?? new(0, false, [], [], [], [process.Value]));
+        }
+
+        return Traffic.Merge(parts, limit);
+    }
+
+    /// <summary>Reads the shards one after the other, page by page. When it is cancelled, it returns what it has counted.</summary>
+    public async Task<SizesDocument> SizesAsync(Sight sight, int limit, CancellationToken cancellation)
+    {
+        var (sum, shards) = (new SizesDocument(0, 0, [], [], []), View.Shards.Where(static shard => shard.Ranges.Count > 0).ToList());
+        var warnings = new List<string>();
+        foreach (var (done, shard) in shards.Index())
+        {
+            try
+            {
+                if (!await AddAsync(shard))
+                {
+                    warnings.Add($"Records of shard {shard.Shard} are missing: no answer from {string.Join(", ", shard.Voters)}.");
+                }
+            }
+            catch (OperationCanceledException) when (cancellation.IsCancellationRequested)
+            {
+                warnings.Add($"Time ran out after {done} of {shards.Count} shards, so the numbers are too low. Allow more time.");
+                break;
+            }
+        }
+
+        return sum with { Prefixes = [.. sum.Prefixes.Take(limit)], Warnings = [.. warnings, .. DoubtsAbout(shards), .. sum.Warnings] };
+
+        async Task<bool> AddAsync(ShardView shard)
+        {
+            var voters = new Queue<NodeId>(shard.Voters.OrderByDescending(voter => voter == shard.Leader));
+            foreach (var prefix in sight.Readable)
+            {
+                for (var from = prefix; from is not null;)
+                {
+                    var began = Machine.Current.GetTimestamp();
+                    var question = new SizeQuestion(shard.Shard.Value, prefix, from, sight.Prefix.Length, limit);
+                    if (await ReadPageAsync(voters, question).Until(cancellation) is not { } page)
+                    {
+                        return false;
+                    }
+
+                    // Clients keep the disk and the processor for at least half of the time.
+                    (sum, from) = (SizePage.Sum(sum, page.Sizes, limit), page.Next);
+                    await Machine.Current.Delay(from is null ? TimeSpan.Zero : Machine.Current.GetElapsedTime(began), cancellation);
+                }
+            }
+
+            return true;
+        }
+    }
+
+    private IEnumerable<string> DoubtsAbout(List<ShardView> before)
+    {
+        if (before.Exists(static shard => shard.IsOpen))
+        {
+            yield return "Shards in the modes quorum and async are counted without the writes that are not in their log yet.";
+        }
+
+        var ranges = before.SelectMany(static shard => shard.Ranges).ToList();
+        if (ranges.Sum(static range => range.Last - range.First + 1) != Slot.Count
+            || !ranges.SequenceEqual(View.Shards.SelectMany(static shard => shard.Ranges)))
+        {
+            yield return "Slots have moved, or their shard is not known here. Their records may be missing, or count twice.";
+        }
+    }
+
+    // A voter that does not answer is not asked again.
+    private async Task<SizePage?> ReadPageAsync(Queue<NodeId> voters, SizeQuestion question)
+    {
+        for (; voters.TryPeek(out var voter); voters.Dequeue())
+        {
+            if (await AskAsync(voter, new(Sizes: question), PageMs) is { Sizes: { } page })
+            {
+                return page;
+            }
+        }
+
+        return null;
+    }
+
+    private async Task<Finding> AskAsync(NodeId process, Inquiry inquiry, int timeoutMs)
+    {
+        if (process == View.Node)
+        {
+            return await AnswerAsync(inquiry);
+        }
+
+        var question = JsonSerializer.SerializeToUtf8Bytes(inquiry, InsightJson.Default.Inquiry);
+        return _served.Inquiries is { } others && await others.AskAsync(process, question, timeoutMs) is { IsEmpty: false } answer
+            ? JsonSerializer.Deserialize(answer.Span, InsightJson.Default.Finding)!
+            : new();
+    }
+
+    private async Task<Finding> AnswerAsync(Inquiry inquiry) => inquiry switch
+    {
+        { Traffic: { IsOfAll: true } all } => new(await TrafficAsync(all.Sight, all.Limit)),
+        { Traffic: { } own } => new(_served.Traffic.Report(View.Node.Value, own.Sight, own.Limit)),
+        { Sizes: { } page } when _served.BulkReads is { } reads =>
+            new(Sizes: await reads.ReadAsync(new ShardId(page.Shard), (records, slots) => SizePage.Read(records, slots, page), PageMs)),
+        _ => new(),
+    };
+}
+
+/// <summary>Asks for the traffic of one process, or of all that it reaches.</summary>
+internal sealed record TrafficQuestion(Sight Sight, int Limit, bool IsOfAll);
+
+/// <summary>A question to another process. Later releases may add members.</summary>
+internal sealed record Inquiry(TrafficQuestion? Traffic = null, SizeQuestion? Sizes = null);
+
+/// <summary>The answer, which is empty if the process can't tell.</summary>
+internal sealed record Finding(TrafficDocument? Traffic = null, SizePage? Sizes = null);
+
+/// <summary>Their form between processes.</summary>
+[JsonSourceGenerationOptions(DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull)]
+[JsonSerializable(typeof(Inquiry))]
+[JsonSerializable(typeof(Finding))]
+internal sealed partial class InsightJson : JsonSerializerContext;

@@ -1,0 +1,101 @@
+using Flotilla.Contracts.Http;
+using Flotilla.Topology;
+
+namespace Flotilla.Server.Insight;
+
+/// <summary>One key of a request, or a request without keys. <paramref name="Lot"/> decides how long it stays in the sample.</summary>
+internal readonly record struct Sample(byte[] Key, bool IsWrite, ClientDocument Client, ulong Lot);
+
+/// <summary>A uniform sample of the requests of the last minute (Wegman's adaptive sampling). Thread-safe.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A second keeps the requests whose lot is a multiple of its stride. So each stands for that many.</item>
+/// <item>The stride begins at 1, and doubles whenever the second is full. So light traffic is counted exactly.</item>
+/// <item>A lot is a hash of the time. So a request that is not sampled takes no lock, and writes no shared memory.</item>
+/// </list>
+/// </remarks>
+internal sealed class RequestSamples
+{
+    /// <summary>The most samples of one second.</summary>
+    public const int PerSecond = 128;
+
+    private const int Seconds = 60;
+    private const long SecondNs = 1_000_000_000;
+
+    private readonly Lock _gate = new();
+    private readonly Queue<Second> _seconds = [];
+    private volatile Second _present = new(long.MinValue);
+
+    /// <summary>Whether a request should be added.</summary>
+    /// <param name="now">The timestamp of its arrival.</param>
+    /// <param name="number">Tells it from others of the same arrival.</param>
+    /// <param name="lot">For its <see cref="Sample"/>.</param>
+    public bool Wants(long now, uint number, out ulong lot)
+    {
+        var present = _present;
+        lot = StableHash.Mix((ulong)now + (number * 0x9E3779B97F4A7C15));
+        return present.Keeps(lot) || now >= present.Ends;
+    }
+
+    /// <summary>Adds a request that was wanted.</summary>
+    public void Add(long now, Sample sample)
+    {
+        lock (_gate)
+        {
+            if (now >= _present.Ends)
+            {
+                Forget(now);
+                _seconds.Enqueue(_present = new Second(now + SecondNs));
+            }
+
+            _present.Add(sample);
+        }
+    }
+
+    /// <summary>All samples, each with the number of requests that it stands for.</summary>
+    public List<(Sample Sample, long Weight)> Read(long now)
+    {
+        lock (_gate)
+        {
+            Forget(now);
+            return [.. _seconds.SelectMany(static second => second.Weighted)];
+        }
+    }
+
+    private void Forget(long now)
+    {
+        while (_seconds.TryPeek(out var oldest) && oldest.Ends <= now - (Seconds * SecondNs))
+        {
+            _seconds.Dequeue();
+        }
+    }
+
+    private sealed class Second(long ends)
+    {
+        // Requests with equal lots can't be thinned out, so the stride needs an end.
+        private const uint MaxStride = 1 << 24;
+
+        private readonly List<Sample> _samples = [];
+        private volatile uint _stride = 1;
+
+        public long Ends => ends;
+
+        public IEnumerable<(Sample, long)> Weighted => _samples.Select(sample => (sample, (long)_stride));
+
+        public bool Keeps(ulong lot) => (lot & (_stride - 1)) == 0;
+
+        public void Add(Sample sample)
+        {
+            while (_samples.Count == PerSecond && _stride < MaxStride)
+            {
+                _stride *= 2;
+                _samples.RemoveAll(kept => !Keeps(kept.Lot));
+            }
+
+            if (Keeps(sample.Lot) && _samples.Count < PerSecond)
+            {
+                _samples.Add(sample);
+            }
+        }
+    }
+}

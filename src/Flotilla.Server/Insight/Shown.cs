@@ -1,0 +1,50 @@
+using System.Net;
+using System.Text;
+using System.Text.Unicode;
+using Flotilla.Contracts.Http;
+using Flotilla.Node.Access;
+using Flotilla.Topology;
+
+namespace Flotilla.Server.Insight;
+
+/// <summary>Bounds what is kept of the keys and names that clients choose.</summary>
+internal static class Shown
+{
+    /// <summary>The bytes of a key that are kept.</summary>
+    public const int KeyBytes = 200;
+
+    private const int NameChars = 64;
+
+    /// <summary>A copy of a key. A long one ends with a hash instead, so that it still differs from others.</summary>
+    public static byte[] Cut(ReadOnlySpan<byte> key)
+    {
+        if (key.Length <= KeyBytes)
+        {
+            return key.ToArray();
+        }
+
+        var hash = new StableHash(0);
+        hash.Add(key);
+        _ = Rune.DecodeLastFromUtf8(key[..(KeyBytes + 1)], out _, out var lastBytes);
+        return [.. key[..(KeyBytes + 1 - lastBytes)], .. Encoding.UTF8.GetBytes($"…{(uint)hash.Value:x8}")];
+    }
+
+    /// <summary>The beginning of a name; null for none.</summary>
+    public static string? Name(string? name) => string.IsNullOrEmpty(name) ? null
+        : name.Length <= NameChars ? name
+        : $"{name.AsSpan(0, char.IsLowSurrogate(name[NameChars]) ? NameChars - 1 : NameChars)}…";
+
+    /// <summary>A key as text; null if it is empty or not UTF-8.</summary>
+    public static string? Text(ReadOnlySpan<byte> key) => !key.IsEmpty && Utf8.IsValid(key) ? Encoding.UTF8.GetString(key) : null;
+
+    /// <summary>A key as base64; null if it is UTF-8.</summary>
+    public static string? Base64(ReadOnlySpan<byte> key) => Utf8.IsValid(key) ? null : Convert.ToBase64String(key);
+
+    /// <summary>The sender of a request.</summary>
+    public static ClientDocument Client(string protocol, IPAddress? address, Caller? caller, string? name, string? forwardedFor) => new(
+        protocol,
+        (address is { IsIPv4MappedToIPv6: true } ? address.MapToIPv4() : address ?? IPAddress.Any).ToString(),
+        caller?.User?.Name ?? caller?.Identity?.ToString(),
+        Name(name),
+        Name(forwardedFor));
+}

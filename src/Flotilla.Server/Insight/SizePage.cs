@@ -1,0 +1,120 @@
+using Flotilla.Contracts.Http;
+using Flotilla.Data;
+using Flotilla.Shards.Collections;
+using Flotilla.Shards.Redis;
+using Flotilla.Topology;
+
+namespace Flotilla.Server.Insight;
+
+/// <summary>Asks for the sizes under a prefix, from a key on. Keys are grouped by their part behind so many bytes.</summary>
+internal sealed record SizeQuestion(int Shard, byte[] Prefix, byte[] From, int Depth, int Limit);
+
+/// <summary>The sizes of a stretch of a shard's records, and the key at which the next one begins; null at the end.</summary>
+internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
+{
+    /// <summary>The most prefixes that a page, or a sum of pages, keeps.</summary>
+    public const int MaxPrefixes = 2000;
+
+    private const string TooMany = "There are too many prefixes to count all. The total is right, but a row may be too low or missing.";
+
+    // A page holds a view of the disk, and changes in memory, so it must end soon.
+    private const int PageBytes = 64 << 20;
+    private const int RecordCost = 128;
+
+    /// <summary>Reads a page. It may block.</summary>
+    public static SizePage Read(IRecordView records, SlotSet slots, SizeQuestion question, int pageBytes = PageBytes)
+    {
+        var counter = new Counter(slots, question, pageBytes);
+        _ = records.VisitVisible(question.Prefix, question.From, ref counter);
+        return counter.Finish();
+    }
+
+    /// <summary>The sum of two stretches, with so many of the largest records.</summary>
+    public static SizesDocument Sum(SizesDocument a, SizesDocument b, int limit)
+    {
+        var prefixes = a.Prefixes.Concat(b.Prefixes).GroupBy(static one => (one.Prefix, one.PrefixBase64))
+            .Select(static same => same.Aggregate(static (x, y) => x with { Keys = x.Keys + y.Keys, Bytes = x.Bytes + y.Bytes }))
+            .OrderByDescending(static one => one.Bytes).ToList();
+        return new(
+            a.Keys + b.Keys,
+            a.Bytes + b.Bytes,
+            [.. prefixes.Take(MaxPrefixes)],
+            [.. a.Largest.Concat(b.Largest).OrderByDescending(static one => one.Bytes).Take(limit)],
+            [.. a.Warnings.Concat(b.Warnings).Union(prefixes.Count > MaxPrefixes ? [TooMany] : [], StringComparer.Ordinal)]);
+    }
+
+    /// <summary>Keys come in order, so it counts one prefix at a time.</summary>
+    private struct Counter(SlotSet slots, SizeQuestion question, int pageBytes) : IRecordVisitor
+    {
+        private readonly PriorityQueue<PrefixSize, long> _prefixes = new();
+        private readonly PriorityQueue<KeySize, long> _largest = new();
+        private (byte[] Prefix, long Keys, long Bytes) _group = ([], 0, 0);
+        private (long Keys, long Bytes, long Prefixes) _total;
+        private long _readBytes;
+        private byte[]? _next;
+
+        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Data.Version version, long expiresAtMs)
+        {
+            if (_readBytes >= pageBytes)
+            {
+                _next = key.ToArray();
+                return false;
+            }
+
+            _readBytes += RecordCost + key.Length + value.Length;
+            if (slots.Contains(Slot.Of(key)))
+            {
+                // The top page of a collection knows the size of all, so the others are not read.
+                var type = RecordTypes.Of(value);
+                Count(key, type, key.Length + ((type == RecordType.String ? null : Root.Read(value.ToArray())?.Bytes) ?? value.Length));
+            }
+
+            return true;
+        }
+
+        public SizePage Finish()
+        {
+            BeginGroup([]);
+            string[] warnings = _total.Prefixes > MaxPrefixes ? [TooMany] : [];
+            return new(new(_total.Keys, _total.Bytes, RowsOf(_prefixes), RowsOf(_largest), warnings), _next);
+        }
+
+        private static T[] RowsOf<T>(PriorityQueue<T, long> largest) => [.. largest.UnorderedItems.Select(static row => row.Element)];
+
+        private static bool MakeRoom<T>(PriorityQueue<T, long> largest, int most, long bytes) =>
+            largest.Count < most || (largest.TryPeek(out _, out var least) && least < bytes && largest.TryDequeue(out _, out _));
+
+        private void Count(ReadOnlySpan<byte> key, RecordType type, long bytes)
+        {
+            if (PrefixOf(key) is var prefix && !prefix.SequenceEqual(_group.Prefix))
+            {
+                BeginGroup(prefix);
+            }
+
+            (_group.Keys, _group.Bytes) = (_group.Keys + 1, _group.Bytes + bytes);
+            if (MakeRoom(_largest, question.Limit, bytes))
+            {
+                var cut = Shown.Cut(key);
+                _largest.Enqueue(new KeySize(Shown.Text(cut), Shown.Base64(cut), RecordTypes.NameOf(type), bytes), bytes);
+            }
+        }
+
+        // Empty if the key has no further part.
+        private readonly ReadOnlySpan<byte> PrefixOf(ReadOnlySpan<byte> key) =>
+            RedisDatabase.PrefixLength(key) is var database && database > question.Depth ? key[..database]
+            : key[question.Depth..].IndexOfAny(":/"u8) is >= 0 and var at ? key[..(question.Depth + at + 1)]
+            : [];
+
+        private void BeginGroup(ReadOnlySpan<byte> next)
+        {
+            var (prefix, keys, bytes) = _group;
+            _total = (_total.Keys + keys, _total.Bytes + bytes, _total.Prefixes + Math.Sign(prefix.Length));
+            _group = (next.ToArray(), 0, 0);
+            if (prefix.Length > 0 && MakeRoom(_prefixes, MaxPrefixes, bytes))
+            {
+                var cut = Shown.Cut(prefix);
+                _prefixes.Enqueue(new PrefixSize(Shown.Text(cut), Shown.Base64(cut), keys, bytes), bytes);
+            }
+        }
+    }
+}

@@ -1,0 +1,54 @@
+using Flotilla.Contracts.Http;
+
+namespace Flotilla.Server.Insight;
+
+/// <summary>What a process knows of the requests of its own clients. Forwarded ones count where they came in. Thread-safe.</summary>
+internal sealed class Traffic
+{
+    /// <summary>The most rows of a list.</summary>
+    public const int MaxRows = 500;
+
+    /// <summary>Among many cold keys, some are sampled a few times by chance.</summary>
+    private const int LeastSamples = 8;
+
+    public RequestSamples Samples { get; } = new();
+
+    public SlowLog Slow { get; } = new();
+
+    /// <summary>Adds up the reports of several processes.</summary>
+    public static TrafficDocument Merge(IReadOnlyList<TrafficDocument> parts, int limit) => new(
+        parts.Sum(static part => part.Requests),
+        parts.Any(static part => part.IsEstimate),
+        [.. Rank(parts.SelectMany(static part => part.Keys)).Where(IsSignificant).Take(limit)],
+        [.. Rank(parts.SelectMany(static part => part.Clients)).Take(limit)],
+        [.. parts.SelectMany(static part => part.Slow).OrderByDescending(static slow => slow.TimeMs).Take(limit)],
+        [.. parts.SelectMany(static part => part.Missing)]);
+
+    /// <summary>The report of this process. It has more keys and clients than the limit, since the sums decide which are first.</summary>
+    public TrafficDocument Report(string node, Sight sight, int limit)
+    {
+        var seen = Samples.Read(Machine.Current.GetTimestamp()).FindAll(one => sight.Counts(one.Sample.Key, one.Sample.Client));
+        var keys = seen.Where(static one => one.Sample.Key.Length > 0).Select(static one =>
+            new HotKey(Shown.Text(one.Sample.Key), Shown.Base64(one.Sample.Key), one.Weight, one.Sample.IsWrite ? one.Weight : 0, 1));
+        var clients = seen.Where(one => sight.Shows(one.Sample.Client))
+            .Select(static one => new BusyClient(one.Sample.Client, one.Weight, one.Sample.IsWrite ? one.Weight : 0));
+        var slow = Slow.Read(sight).Take(limit)
+            .Select(entry => entry.Request with { Node = node, Key = Shown.Text(entry.Key), KeyBase64 = Shown.Base64(entry.Key) });
+        var (hottest, busiest) = (Rank(keys).Take(MaxRows).ToList(), Rank(clients).Take(MaxRows).ToList());
+        var isEstimate = seen.Exists(static one => one.Weight > 1) || Math.Max(hottest.Count, busiest.Count) == MaxRows;
+        return new(seen.Sum(static one => one.Weight), isEstimate, hottest, busiest, [.. slow], []);
+    }
+
+    private static bool IsSignificant(HotKey key) => key.Samples >= LeastSamples || key.Samples == key.Requests;
+
+    private static IEnumerable<HotKey> Rank(IEnumerable<HotKey> keys) => keys
+        .GroupBy(static key => (key.Key, key.KeyBase64))
+        .Select(static same => same.Aggregate(
+            static (a, b) => a with { Requests = a.Requests + b.Requests, Writes = a.Writes + b.Writes, Samples = a.Samples + b.Samples }))
+        .OrderByDescending(static key => key.Requests);
+
+    private static IEnumerable<BusyClient> Rank(IEnumerable<BusyClient> clients) => clients
+        .GroupBy(static busy => busy.Client)
+        .Select(static same => new BusyClient(same.Key, same.Sum(static one => one.Requests), same.Sum(static one => one.Writes)))
+        .OrderByDescending(static busy => busy.Requests);
+}

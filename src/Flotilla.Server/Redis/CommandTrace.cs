@@ -1,0 +1,107 @@
+using System.Text;
+using Flotilla.Contracts.Http;
+using Flotilla.Scripts;
+using Flotilla.Server.Insight;
+using Flotilla.Shards.Redis;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis;
+
+/// <summary>
+/// Tells the process's <see cref="Traffic"/> of one client's commands. Their time begins when the commands before them are answered, so
+/// only those that run together share it. One task uses it.
+/// </summary>
+internal sealed class CommandTrace(RedisClient client)
+{
+    private const int TitleBytes = 256;
+
+    private long _began;
+    private uint _keys;
+
+    /// <summary>The command that stands for the running transaction in the slow log, and the number of all its commands.</summary>
+    public (QueuedCommand Main, int Count) Transaction { get; set; }
+
+    private Traffic Traffic => client.Served.Traffic;
+
+    private ClientDocument Client => Shown.Client("redis", client.Ends.From.Address, client.Caller, client.Name, forwardedFor: null);
+
+    /// <summary>Commands have arrived, or the client has ended a wait of its own choice.</summary>
+    public void Begin(long now) => _began = now;
+
+    /// <summary>A command is accepted.</summary>
+    public void Count(RedisCommand entry, RespCommand command)
+    {
+        var (samples, keys) = (Traffic.Samples, entry.KeysIn(command));
+        for (var (i, count) = (0, keys.Count); i == 0 || i < count; i++)
+        {
+            if (samples.Wants(_began, ++_keys, out var lot))
+            {
+                samples.Add(_began, new Sample(Shown.Cut(KeyOf(command, keys, i)), entry.Class == CommandClass.Write, Client, lot));
+            }
+        }
+    }
+
+    /// <summary>These commands about records have got their answers together.</summary>
+    public void End(ReadOnlySpan<QueuedCommand> commands)
+    {
+        if (commands.IsEmpty || !EndsSlowly(out var micros))
+        {
+            return;
+        }
+
+        for (var i = 0; i < commands.Length; i++)
+        {
+            if (i == 0 || !ReferenceEquals(commands[i].Entry, commands[i - 1].Entry) || commands[i].Script != commands[i - 1].Script)
+            {
+                Log(commands[i].Entry.Name, in commands[i], commands.Length, micros);
+            }
+        }
+    }
+
+    /// <summary>Any other command has ended, or several equal ones.</summary>
+    public void End(RedisCommand entry, RespCommand command, int count = 1)
+    {
+        if (EndsSlowly(out var micros) && entry.Name != "wait")
+        {
+            var (main, batch) = Transaction.Count > 0 ? Transaction : (new QueuedCommand(entry, command), count);
+            Log(entry.Name, in main, batch, micros);
+        }
+
+        Transaction = default;
+    }
+
+    // Only a comment, because programs may write values into the code.
+    private static string? TitleOf(Script script)
+    {
+        var text = Encoding.UTF8.GetString(script.Text.Span[..Math.Min(script.Text.Length, TitleBytes)]);
+        text = text[(text.StartsWith('#') ? text.IndexOf('\n', StringComparison.Ordinal) + 1 : 0)..].TrimStart();
+        var comment = text.StartsWith("--[[", StringComparison.Ordinal) ? text[4..].TrimStart()
+            : text.StartsWith("--", StringComparison.Ordinal) ? text[2..]
+            : "";
+        return Shown.Name(comment.Split('\n', '\r', ']')[0].Trim());
+    }
+
+    private bool EndsSlowly(out long micros)
+    {
+        var now = Machine.Current.GetTimestamp();
+        (micros, _began) = ((now - _began) / 1000, now);
+        return Traffic.Slow.IsSlow(micros);
+    }
+
+    private void Log(string name, in QueuedCommand command, int batch, long micros)
+    {
+        if (Traffic.Slow.Wants(name, command.Script?.Sha, micros))
+        {
+            var request = new SlowRequest(name, micros, Client, client.Ends.From.Port)
+            {
+                Batch = batch,
+                Script = command.Script?.Sha,
+                ScriptTitle = command.Script is { } script ? TitleOf(script) : null,
+            };
+            Traffic.Slow.Add(request, KeyOf(command.Command, command.Entry.KeysIn(command.Command), 0));
+        }
+    }
+
+    private ReadOnlySpan<byte> KeyOf(RespCommand command, KeyPositions keys, int number) =>
+        number < keys.Count ? RedisDatabase.KeyOf(client.Prefix, command[keys[number]]).Span : [];
+}

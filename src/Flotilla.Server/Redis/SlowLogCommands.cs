@@ -1,0 +1,110 @@
+using System.Net;
+using System.Text;
+using Flotilla.Server.Insight;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis;
+
+/// <summary><c>SLOWLOG</c> and its settings. They are about this node, and all its protocols.</summary>
+internal static class SlowLogCommands
+{
+    public const string Threshold = "slowlog-log-slower-than";
+    public const string MaxLength = "slowlog-max-len";
+
+    private const int UsualCount = 10;
+
+    private static readonly string[] Admin = ["admin", "loading", "stale"];
+
+    public static RedisCommand Command { get; } = RedisCommand.Of(
+        "slowlog", [], new("slowlog|get", -2, Admin, Get), new("slowlog|len", 2, Admin, Count), new("slowlog|reset", 2, Admin, Reset));
+
+    /// <summary><c>CONFIG SET</c>, which changes all that it names or nothing.</summary>
+    public static ValueTask Configure(RedisClient client, RespCommand command)
+    {
+        var given = new Dictionary<string, long>(StringComparer.Ordinal);
+        var error = command.Count % 2 != 0 ? "ERR syntax error" : client.IsLoading ? RedisErrors.Loading : null;
+        for (var i = 2; error is null && i < command.Count; i += 2)
+        {
+            error = ConnectionCommands.Is(command[i], Threshold) ? Read(Threshold, command[i + 1].Span, -1, long.MaxValue)
+                : ConnectionCommands.Is(command[i], MaxLength) ? Read(MaxLength, command[i + 1].Span, 0, SlowLog.Longest)
+                : "ERR Settings are flags of flotilla node";
+        }
+
+        if (error is not null || ConnectionCommands.Refuses(client, "config set"))
+        {
+            return error is null ? default : client.Fail(error);
+        }
+
+        var log = client.Served.Traffic.Slow;
+        log.ThresholdMicros = given.GetValueOrDefault(Threshold, log.ThresholdMicros);
+        log.MaxLength = (int)given.GetValueOrDefault(MaxLength, log.MaxLength);
+        return client.ReplyOk();
+
+        string? Read(string name, ReadOnlySpan<byte> text, long least, long most)
+        {
+            var why = !RespInteger.TryParse(text, out var value) ? "argument couldn't be parsed into an integer"
+                : value < least || value > most ? $"argument must be between {least} and {most} inclusive"
+                : given.TryAdd(name, value) ? null : "duplicate parameter";
+            return why is null ? null : $"ERR CONFIG SET failed (possibly related to argument '{name}') - {why}";
+        }
+    }
+
+    private static IEnumerable<SlowLog.Entry> EntriesFor(RedisClient client) =>
+        client.Served.Traffic.Slow.Read(Sight.Of(client.Served.Gate, client.Caller, []));
+
+    private static ValueTask Get(RedisClient client, RespCommand command)
+    {
+        long count = UsualCount;
+        var error = command.Count > 3 ? "ERR unknown subcommand or wrong number of arguments for 'get'. Try SLOWLOG HELP."
+            : command.Count == 3 && !(RespInteger.TryParse(command[2].Span, out count) && count >= -1)
+                ? "ERR count should be greater than or equal to -1"
+            : client.Transaction.IsRunning && count is < 0 or > UsualCount // Nothing else bounds the reply to EXEC.
+                ? $"ERR in a transaction the count is at most {UsualCount}"
+            : null;
+        if (error is not null || ConnectionCommands.Refuses(client, "slowlog get", right: null))
+        {
+            return error is null ? default : client.Fail(error);
+        }
+
+        var entries = EntriesFor(client).Take(count < 0 ? int.MaxValue : int.CreateSaturating(count)).ToList();
+        client.Reply.WriteArrayHeader(entries.Count);
+        entries.ForEach(entry => Write(client.Reply, entry));
+        return default;
+    }
+
+    private static void Write(RespWriter reply, SlowLog.Entry entry)
+    {
+        var request = entry.Request;
+        string[] words = [.. request.Command.Split('|'), request.Script ?? ""];
+        var arguments = words.Select(Encoding.UTF8.GetBytes).Append(entry.Key).Where(static word => word.Length > 0).ToList();
+        reply.WriteArrayHeader(6);
+        reply.WriteInteger(request.Id);
+        reply.WriteInteger(request.TimeMs / 1000);
+        reply.WriteInteger(request.Micros);
+        reply.WriteArrayHeader(arguments.Count);
+        arguments.ForEach(argument => reply.WriteBulkString(argument));
+        reply.WriteBulkString(new IPEndPoint(IPAddress.Parse(request.Client.Address), request.Port).ToString());
+        reply.WriteBulkString(request.Client.Name ?? "");
+    }
+
+    private static ValueTask Count(RedisClient client, RespCommand command)
+    {
+        if (!ConnectionCommands.Refuses(client, "slowlog len", right: null))
+        {
+            client.Reply.WriteInteger(EntriesFor(client).Count());
+        }
+
+        return default;
+    }
+
+    private static ValueTask Reset(RedisClient client, RespCommand command)
+    {
+        if (ConnectionCommands.Refuses(client, "slowlog reset"))
+        {
+            return default;
+        }
+
+        client.Served.Traffic.Slow.Clear();
+        return client.ReplyOk();
+    }
+}

@@ -131,6 +131,23 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of the Redis clients that it can take"
           description: "CLIENT LIST shows who they are. Close idle ones, raise ulimit -n, or spread them over more nodes."
 
+      # For a backup every night, with two hours to spare.
+      - alert: FlotillaBackupMissing
+        expr: time() - (max by (job) (flotilla_last_backup_timestamp_seconds) > 0) > 26 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
+          description: "Read the log of the job that runs flotilla backup, and run it again (docs/operate/backup.md)."
+
+      - alert: FlotillaNeverBackedUp
+        expr: max by (job) (flotilla_last_backup_timestamp_seconds) == 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has no record of any backup"
+          description: "Run flotilla backup now, and then every night (docs/operate/backup.md)."
+
       - alert: FlotillaUpgradeUnfinished
         expr: max by (job) (flotilla_upgrade_unfinished) == 1
         for: 7d

@@ -8,6 +8,10 @@ namespace Flotilla.Client;
 /// <content>The state of the cluster, and its changes.</content>
 public sealed partial class FlotillaClient
 {
+    /// <summary>Tells the cluster that a backup of this size is complete and safely stored: <c>PUT /backup</c>.</summary>
+    public ValueTask<WriteResult> RecordBackupAsync(long bytes, CancellationToken cancel = default) =>
+        DoneAsync(new KvRequest { Method = "PUT", Path = $"/backup?bytes={bytes}", IsRepeatable = true }, cancel);
+
     /// <summary>The state of the node that is asked: <c>GET /status</c>.</summary>
     public ValueTask<DocumentResult<StatusDocument>> StatusAsync(CancellationToken cancel = default) =>
         DocumentAsync("/status", DocumentsJson.Default.StatusDocument, cancel);

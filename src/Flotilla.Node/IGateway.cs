@@ -165,6 +165,9 @@ public sealed record ClusterView(
     /// <summary>How far an upgrade of the cluster is; null while no shard is known.</summary>
     public UpgradeView? Upgrade { get; init; }
 
+    /// <summary>The last backup; null while this process does not know.</summary>
+    public LastBackupDocument? LastBackup { get; init; }
+
     /// <summary>The upgrade to Redis databases is finished. One shard shows that, since new shards begin at the first level.</summary>
     public bool HasRedisDatabases => Shards.Any(static shard => shard.Level >= FormatLevel.RedisDatabases);
 }

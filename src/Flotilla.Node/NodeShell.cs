@@ -102,6 +102,7 @@ public sealed partial class NodeShell : IAsyncDisposable
         var views = new ClusterViews(_cluster, _transport)
         {
             AgeMs = () => _cluster.Table.Shards.All(static route => route.Local is not null) ? 0 : _gossip.AgeMs,
+            LastBackup = () => AccessRules.Of(_cluster.Access.State).LastBackup,
             Problems = () => state.Obstacles.ProblemsOf($"node {options.NodeId}"),
             Memory = () => _replicas.Memory.View,
             Replicas = options.Single is null ? state.Flags.Replicas : null,

@@ -73,6 +73,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         {
             IsRouter = true,
             AgeMs = () => _gossip.AgeMs,
+            LastBackup = () => AccessRules.Of(_cluster.Access.State).LastBackup,
             Problems = () => Obstacles.ProblemsOf($"router {_self}"),
         };
         _gateway = new Gateway(_cluster, _transport, _views, options.RequestTimeout, _log);

@@ -57,6 +57,24 @@ public sealed class AccessTests
         await Claim.WithinAsync(News, () => cluster.Running.All(i => cluster[i].Access.State.Version == 7), "all know it");
     }
 
+    [SimulatedFact]
+    public async Task The_last_backup_outlasts_changes_of_users_and_a_restart_of_all()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 2);
+        await Claim.WithinAsync(1, () => cluster[1].Gateway.View.LastBackup is { AtMs: null }, "no backup is recorded");
+        var users = new UserChanges(cluster[1].Access);
+        var answers = await Task.WhenAll(users.RecordBackupAsync(7, Patience), users.RecordBackupAsync(8, Patience));
+        Assert.Equal([ChangeCode.Done, ChangeCode.NotReady], answers.Select(static answer => answer.Code));
+        Assert.NotNull((await users.AddTokenAsync("admin", life: null, Patience)).Token);
+
+        await Task.WhenAll(Enumerable.Range(0, 3).Select(i => cluster[i].KillAsync()));
+        await Claim.PassAsync(60);
+        await Task.WhenAll(Enumerable.Range(0, 3).Select(i => cluster[i].StartAsync()));
+        await Claim.WithinAsync(
+            2, () => cluster.Running.All(i => cluster[i].Gateway.View.LastBackup is { Bytes: 7, AgeMs: > 59_000 and < 70_000 }),
+            "all know the backup");
+    }
+
     /// <summary>A node that the leader does not reach gives their stream up after 2.5 s, and asks another node within a second.</summary>
     [SimulatedTheory, InlineData(-1, News), InlineData(1, 4.0), InlineData(3, 4.0)]
     public async Task A_revoked_token_ends_at_once_where_it_is_revoked_and_soon_everywhere(int cutFromLeader, double seconds)

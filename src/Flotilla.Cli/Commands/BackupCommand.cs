@@ -176,6 +176,7 @@ internal sealed class BackupCommand : CliCommand
 
         var seconds = shell.Time.GetElapsedTime(started).TotalSeconds;
         await ReportAsync(invocation, summary, string.Create(CultureInfo.InvariantCulture, $"backed up in {seconds:0.0} s:"));
+        await LastBackup.ReportAsync(shell, client, summary.Bytes);
         if (place.Folder is not null && invocation.TryGet(Keep, out var keep))
         {
             var listed = await BackupFolder.ListAsync(place.Folder, shell.Stop);

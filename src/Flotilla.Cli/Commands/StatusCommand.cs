@@ -67,6 +67,18 @@ internal sealed class StatusCommand : CliCommand
             Moves(overview, shell.Time.GetUtcNow()).Write(shell);
         }
 
+        if (overview.LastBackup is ({ } atMs, { } ageMs, { } bytes))
+        {
+            var backup = new Grid("backups", "last backup", "hours ago", "bytes");
+            backup.Add($"{DateTimeOffset.FromUnixTimeMilliseconds(atMs):u}", Text(ageMs / TimeSpan.MillisecondsPerHour), Text(bytes));
+            shell.Out.WriteLine();
+            backup.Write(shell);
+        }
+        else if (overview.LastBackup is not null && shell.OutIsTerminal)
+        {
+            shell.Out.WriteLine("No backup is recorded.");
+        }
+
         foreach (var problem in overview.Problems)
         {
             // On a terminal the command has a line of its own, to be copied.

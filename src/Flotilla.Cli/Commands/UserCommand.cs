@@ -33,8 +33,9 @@ internal sealed class UserCommand : CliCommand
     private readonly Argument<string?> _name = new("NAME") { Description = "The user", Arity = ArgumentArity.ZeroOrOne };
     private readonly Argument<string[]> _rights = new("RIGHT")
     {
-        Description = "set: all rights that the user has from now on. read=PREFIX, write=PREFIX (also reads), operate or admin; "
-            + "without a prefix, read= and write= are for all keys. none: only the state of the cluster, which every user sees",
+        Description = "set: all rights that the user has from now on. read=PREFIX, write=PREFIX (also reads), backup, operate or admin; "
+            + "without a prefix, read= and write= are for all keys. channels=PREFIX or no-channels limits the Redis channels. "
+            + "none: only the state of the cluster, which every user sees",
         Arity = ArgumentArity.ZeroOrMore,
     };
 
@@ -45,6 +46,8 @@ internal sealed class UserCommand : CliCommand
             "flotilla user list", "users, rights, and how many tokens each has",
             "flotilla user set ann read= write=orders/", "may read everything, and write below orders/",
             "flotilla user set prometheus none", "sees only the state of the cluster and its metrics",
+            "flotilla user set nightly backup", "may only take backups",
+            "flotilla user set chat write=chat: channels=chat:", "has only the keys and Redis channels that begin with chat:",
             "flotilla user set shop 'write={redis:shop}' --redis-database shop", "has a Redis database of its own",
             "flotilla user token ann > ann.token", "a new token; earlier ones stay valid",
             "flotilla user token ann --ttl 90d", "ends by itself after 90 days",
@@ -114,10 +117,12 @@ internal sealed class UserCommand : CliCommand
     /// <summary>A right as the server reads it: <c>read a/</c> for <c>read=a/</c>.</summary>
     private static string RightOf(string text) => text.Split('=', 2) switch
     {
-        [("read" or "write") and var what, var prefix] => prefix.Length > 0 ? $"{what} {prefix}" : what,
-        ["operate" or "admin"] => text,
+        [("read" or "write" or "channels") and var what, var prefix] => prefix.Length > 0 ? $"{what} {prefix}" : what,
+        ["no-channels" or "backup" or "operate" or "admin"] => text,
+        ["channels"] => throw new UsageException("'channels' needs a prefix: channels=chat:, or channels= for all channels"),
         ["read" or "write"] => throw new UsageException($"'{text}' needs a prefix: {text}=orders/, or {text}= for all keys"),
-        _ => throw new UsageException($"'{text}' is no right: read=PREFIX, write=PREFIX, operate, admin, or none alone is needed"),
+        _ => throw new UsageException(
+            $"'{text}' is no right: read=PREFIX, write=PREFIX, channels=PREFIX, no-channels, backup, operate, admin, or none alone is needed"),
     };
 
     private static string RightsOf(IReadOnlyCollection<string> rights) => rights.Count == 0 ? None : string.Join(", ", rights);

@@ -16,6 +16,9 @@ internal sealed record ClusterOverview(
     /// <summary>What is wrong with the cluster and its processes, by what all of them say.</summary>
     public IReadOnlyList<StatusProblem> Problems { get; init; } = [];
 
+    /// <summary>The last backup; null if the asked process can't tell.</summary>
+    public LastBackupDocument? LastBackup { get; init; }
+
     private static readonly TimeSpan NodePatience = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan EndpointFirst = TimeSpan.FromMilliseconds(300);
 
@@ -54,6 +57,7 @@ internal sealed record ClusterOverview(
             new ClusterOverview(cluster.Node, cluster.Router, cluster.ClusterId, cluster.TopologyAgeMs, nodes, shards, warnings)
             {
                 FormatLevel = cluster.Shards.Select(static shard => shard.FormatLevel ?? 1).DefaultIfEmpty(1).Min(),
+                LastBackup = cluster.LastBackup,
                 Problems = ClusterProblems.Of(
                     cluster with
                     {

@@ -265,6 +265,9 @@ public sealed record StatusDocument(
 
     /// <summary>The upgrade that can still be finished; absent if there is none.</summary>
     public UpgradeDocument? Upgrade { get; init; }
+
+    /// <summary>The last backup; absent if the answering process can't tell.</summary>
+    public LastBackupDocument? LastBackup { get; init; }
 }
 
 /// <summary>

@@ -23,7 +23,8 @@ public sealed record UserDocument(string Name, IReadOnlyList<string> Rights, int
 
 /// <summary>
 /// Body of <c>PUT /users/{name}</c>: all rights that the user has from now on. A right is <c>read PREFIX</c>, <c>write PREFIX</c>
-/// (which includes reading), <c>operate</c> or <c>admin</c>. Without a prefix it is for all keys.
+/// (which includes reading), <c>channels PREFIX</c>, <c>no-channels</c>, <c>backup</c>, <c>operate</c> or <c>admin</c>. Without a prefix
+/// it is for all keys or channels.
 /// </summary>
 public sealed record RightsDocument(IReadOnlyList<string> Rights)
 {

@@ -21,6 +21,9 @@ internal sealed record AccessDocument
     /// </summary>
     public IReadOnlyDictionary<string, long>? Revoked { get; init; }
 
+    /// <summary>Only in page 0. It is kept here because every process knows this document, and no key or digest includes it.</summary>
+    public StoredBackup? LastBackup { get; init; }
+
     /// <summary>Members of later releases.</summary>
     [JsonExtensionData]
     public IDictionary<string, JsonElement>? More { get; set; }
@@ -31,6 +34,9 @@ internal sealed record AccessDocument
         Users = [new StoredUser { Name = "admin", Rights = ["admin", "operate", "write"] }],
     };
 }
+
+/// <summary>A complete backup: when a node was told of it, in milliseconds since the Unix epoch, and its size.</summary>
+internal sealed record StoredBackup(long AtMs, long Bytes);
 
 /// <summary>A user in the document.</summary>
 internal sealed record StoredUser

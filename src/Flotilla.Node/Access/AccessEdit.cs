@@ -68,6 +68,13 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         _needsRoom = false; // A stolen key must not stay valid for lack of room.
     }
 
+    /// <summary>Replaces the record of the last backup.</summary>
+    public void Record(StoredBackup backup)
+    {
+        this[0] = this[0] with { LastBackup = backup };
+        _needsRoom = false;
+    }
+
     /// <summary>Makes the change for the log. Null without any.</summary>
     /// <param name="refusal">Why it must not be made; null if it may.</param>
     public byte[]? Write(out ChangeAnswer? refusal)

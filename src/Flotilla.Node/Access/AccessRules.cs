@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
 using Flotilla.Topology.Access;
 
@@ -38,6 +39,11 @@ internal sealed class AccessRules
     /// <summary>All users, by name.</summary>
     public IEnumerable<AccessUser> Users =>
         _pages.SelectMany(static page => page.Users.Values).OrderBy(static user => user.Name, StringComparer.Ordinal);
+
+    /// <summary>The last backup, with its present age; null while this process does not know the document.</summary>
+    public LastBackupDocument? LastBackup => !State.IsKnown ? null
+        : _pages[0].Document.LastBackup is var (atMs, bytes) ? new(atMs, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds() - atMs, bytes)
+        : LastBackupDocument.None;
 
     /// <summary>Reads a version. A page that can't be read allows nothing.</summary>
     public static AccessRules Of(AccessState state) => Made.GetValue(state, static state => new AccessRules(state));

@@ -15,6 +15,10 @@ public sealed class AccessUser
         Rights = [.. user.Rights.Select(static text => Right.Parse(text, out _)).OfType<Right>()];
         Tokens = [.. user.Tokens.Select(StoredToken.Parse).OfType<StoredToken>()];
         RedisDatabase = user.RedisDatabase is { } name ? RedisDatabase.Named(name) : null;
+        OnlyBacksUp = Has(RightKind.Backup) && Rights.All(static right => right.Kind is RightKind.Backup or RightKind.NoChannels);
+        Channels = OnlyBacksUp || Has(RightKind.Channels) || Has(RightKind.NoChannels)
+            ? [.. Rights.Where(static right => right.Kind == RightKind.Channels).Select(static right => right.PrefixBytes)]
+            : null;
     }
 
     /// <summary>The name.</summary>
@@ -29,8 +33,18 @@ public sealed class AccessUser
     /// <summary>Database 0 of the user's Redis connections; null for that of the port.</summary>
     public RedisDatabase? RedisDatabase { get; }
 
+    /// <summary>The user lacks even what needs no right on the Redis ports, such as channels and stored scripts.</summary>
+    public bool OnlyBacksUp { get; }
+
+    /// <summary>The prefixes of the user's Redis channels; null if there is no limit.</summary>
+    public ImmutableArray<ReadOnlyMemory<byte>>? Channels { get; }
+
     /// <summary>Whether the user has a right for the whole cluster.</summary>
-    public bool Has(RightKind kind) => Rights.Any(right => right.Kind == kind);
+    public bool Has(RightKind kind) =>
+        Rights.Any(right => right.Kind == kind || (right.Kind, kind) is (RightKind.Operate, RightKind.Backup));
+
+    /// <summary>Whether the user may use all channels that begin with a prefix.</summary>
+    public bool MayUseChannels(ReadOnlyMemory<byte> prefix) => Channels?.Any(own => prefix.Span.StartsWith(own.Span)) ?? true;
 
     /// <summary>Whether the user may read or write all keys that begin with a prefix.</summary>
     public bool May(bool isWrite, ReadOnlySpan<byte> prefix)

@@ -40,7 +40,7 @@ public sealed class Caller
     internal string? Token { get; }
 
     /// <summary>A node or a router. They carry out requests of others, which they have checked.</summary>
-    internal bool IsProcess => Identity is { Kind: not IdentityKind.User };
+    public bool IsProcess => Identity is { Kind: not IdentityKind.User };
 
     /// <summary>Whether the caller has a right for the whole cluster.</summary>
     public bool Has(RightKind kind) => IsProcess || User?.Has(kind) == true;

@@ -172,6 +172,10 @@ public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, Ti
         return narrow.Count > 0 ? narrow : [prefix];
     }
 
+    /// <summary>Writes down a request beyond a limit of its user. Returns whether it is refused: in mode log it is not.</summary>
+    public bool RefusesBeyondLimit(Caller caller, string what, byte[]? channel) =>
+        Refuse(caller, what, channel, $"has only the rights {string.Join(", ", caller?.User?.Rights ?? [])}") is not null;
+
     /// <summary>Writes down a change of the cluster or its users.</summary>
     /// <param name="caller">Who made it.</param>
     /// <param name="what">What was asked for.</param>

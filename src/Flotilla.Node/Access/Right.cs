@@ -16,11 +16,18 @@ public enum RightKind
 
     /// <summary>To change users and their rights.</summary>
     Admin,
+
+    /// <summary>To take backups.</summary>
+    Backup,
+
+    /// <summary>To use the Redis channels with a prefix. A user with such rights has no other channels.</summary>
+    Channels,
+
+    /// <summary>Takes away the Redis channels that every user has by default.</summary>
+    NoChannels,
 }
 
-/// <summary>
-/// A right of a user, as text: <c>read PREFIX</c>, <c>write PREFIX</c>, <c>operate</c> or <c>admin</c>. Immutable.
-/// </summary>
+/// <summary>A right of a user, with a text such as <c>read PREFIX</c> or <c>operate</c>. Immutable.</summary>
 public sealed class Right
 {
     /// <summary>The longest prefix, in characters.</summary>
@@ -37,8 +44,11 @@ public sealed class Right
     /// <summary>What it is for.</summary>
     public RightKind Kind { get; }
 
-    /// <summary>Keys that begin with it; empty for all keys, and for rights about the whole cluster.</summary>
+    /// <summary>Keys or channels that begin with it; empty for all, and for rights about the whole cluster.</summary>
     public string Prefix { get; }
+
+    /// <summary>Releases before format level 8 would skip this right, and so give its user all channels.</summary>
+    public bool NeedsUpgrade => Kind is RightKind.Backup or RightKind.Channels or RightKind.NoChannels;
 
     /// <summary>The prefix as the bytes of keys.</summary>
     internal ReadOnlyMemory<byte> PrefixBytes => _prefix;
@@ -55,10 +65,14 @@ public sealed class Right
             "write" => RightKind.Write,
             "operate" => RightKind.Operate,
             "admin" => RightKind.Admin,
+            "backup" => RightKind.Backup,
+            "channels" => RightKind.Channels,
+            "no-channels" => RightKind.NoChannels,
             _ => null,
         };
-        problem = kind is null ? $"'{name}' is no right: read PREFIX, write PREFIX, operate or admin"
-            : kind > RightKind.Write && prefix.Length > 0 ? $"{name} is for the whole cluster and takes no prefix"
+        problem = kind is null ? $"'{name}' is no right: read PREFIX, write PREFIX, channels PREFIX, no-channels, backup, operate or admin"
+            : kind is not (RightKind.Read or RightKind.Write or RightKind.Channels) && prefix.Length > 0
+                ? $"{name} is for the whole cluster and takes no prefix"
             : prefix.Length > MaxPrefix ? $"a prefix has at most {MaxPrefix} characters"
             : "";
         return problem.Length == 0 ? new Right(kind!.Value, prefix) : null;
@@ -71,7 +85,7 @@ public sealed class Right
     /// <summary>The text.</summary>
     public override string ToString()
     {
-        var name = Kind.ToString().ToLowerInvariant();
+        var name = Kind == RightKind.NoChannels ? "no-channels" : Kind.ToString().ToLowerInvariant();
         return Prefix.Length == 0 ? name : $"{name} {Prefix}";
     }
 }

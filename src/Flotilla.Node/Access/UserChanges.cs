@@ -26,6 +26,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
 {
     private const int MostTokens = 10;
     private const int SecretBytes = 32;
+    private const int RecordPauseMs = 100;
 
     private static readonly ChangeAnswer Done = new(ChangeCode.Done, [], null);
     private static readonly ChangeAnswer Unknown = new(
@@ -34,6 +35,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     // Of two changes that are made from one version, one has to be made again. So this process makes one after the other.
     private readonly Lock _gate = new();
     private Task _last = Task.CompletedTask;
+    private bool _isRecording;
 
     /// <summary>The version, and all users by name.</summary>
     public (ulong Version, IReadOnlyList<AccessUser> Users) All
@@ -172,6 +174,30 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
 
         return null;
     });
+
+    /// <summary>Records that a backup of this size is complete now.</summary>
+    /// <remarks>One at a time, and after a pause. Otherwise a flood of them could keep an administrator from revoking its sender.</remarks>
+    public async Task<ChangeAnswer> RecordBackupAsync(long bytes, TimeSpan patience)
+    {
+        if (Interlocked.Exchange(ref _isRecording, true))
+        {
+            return new ChangeAnswer(ChangeCode.NotReady, [], "Another backup is being recorded: try again.");
+        }
+
+        try
+        {
+            await Machine.Current.Delay(RecordPauseMs);
+            return await ReplaceAsync(patience, edit =>
+            {
+                edit.Record(new StoredBackup(Now.ToUnixTimeMilliseconds(), bytes));
+                return null;
+            });
+        }
+        finally
+        {
+            Volatile.Write(ref _isRecording, false);
+        }
+    }
 
     /// <summary>Why no certificate can be revoked yet; null if it can.</summary>
     public ChangeAnswer? RefusalToRevoke => !access.State.IsKnown ? Unknown : access.HasPages ? null : NeedsUpgrade("revoked certificates");

@@ -20,6 +20,9 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network)
     /// <summary>The problems of this process.</summary>
     public required Func<IEnumerable<StatusProblem>> Problems { get; init; }
 
+    /// <summary>See <see cref="ClusterView.LastBackup"/>.</summary>
+    public Func<LastBackupDocument?>? LastBackup { get; init; }
+
     /// <summary>How full the memory is; null for a router.</summary>
     public Func<MemoryView>? Memory { get; init; }
 
@@ -45,6 +48,7 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network)
             {
                 Routers = cluster.Routers,
                 Memory = Memory?.Invoke(),
+                LastBackup = LastBackup?.Invoke(),
                 HighestShard = cluster.HighestShard,
                 Replicas = BeganAlone && nodes.Count == 1 ? null : Replicas,
                 Upgrade = shards.Length == 0

@@ -77,6 +77,9 @@ public static class FormatLevel
     /// <summary>From this level on, logs and images may contain transactions over several slots.</summary>
     public const int Transactions = 8;
 
+    /// <summary>From this level on, users may be limited to backups, or to some Redis channels.</summary>
+    public const int LimitedUsers = 8;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = Checksums;
 

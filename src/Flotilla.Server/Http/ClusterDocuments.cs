@@ -20,6 +20,7 @@ internal static class ClusterDocuments
             view.Node.ToString(), view.IsRouter, view.ClusterId.ToString("x16"), Nodes(view), Shards(view), view.AgeMs, Warnings(view))
         {
             Replicas = view.Replicas,
+            LastBackup = view.LastBackup,
             Memory = Memory(view),
             Upgrade = view.Upgrade is { IsFinished: false } upgrade
                 ? new UpgradeDocument(upgrade.Level, upgrade.Newest, upgrade.InTheWay)

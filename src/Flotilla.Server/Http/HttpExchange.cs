@@ -117,6 +117,7 @@ internal sealed class HttpExchange
         {
             RouteAccess.Open => null,
             RouteAccess.AllRecords => gate.Check(Caller, isWrite: true, [], what),
+            RouteAccess.Backup => gate.Check(Caller!, RightKind.Backup, what),
             RouteAccess.Operate => gate.Check(Caller!, RightKind.Operate, what),
             RouteAccess.Admin => gate.Check(Caller!, RightKind.Admin, what),
             _ => gate.Check(Caller!, right: null, what),

@@ -168,6 +168,9 @@ internal enum RouteAccess
     /// <summary>Users that may write all keys.</summary>
     AllRecords,
 
+    /// <summary>Users with the right <c>backup</c> or <c>operate</c>.</summary>
+    Backup,
+
     /// <summary>Users with the right <c>operate</c>.</summary>
     Operate,
 
@@ -215,7 +218,7 @@ internal static class Routes
         new(Route.Readyz, "/readyz", Read, RouteAccess.Open),
         new(Route.Metrics, "/metrics", Read, RouteAccess.User),
         new(Route.OpenApi, "/openapi/v1.json", Read, RouteAccess.Open),
-        new(Route.Backup, "/backup", Verbs.Get | Verbs.Post | Verbs.Delete, RouteAccess.Operate),
+        new(Route.Backup, "/backup", Verbs.Get | Verbs.Put | Verbs.Post | Verbs.Delete, RouteAccess.Backup),
         new(Route.Watch, "/watch", Verbs.Get, RouteAccess.Records),
         new(Route.AddShard, "/addshard", Verbs.Get | Verbs.Post, RouteAccess.Operate),
         new(Route.RemoveShard, "/removeshard", Verbs.Get | Verbs.Post, RouteAccess.Operate),

@@ -91,7 +91,9 @@ internal sealed class ServedRoutes(
                 return _redis.Answer(exchange, target);
             case Route.Backup when exchange.Verb == Verbs.Get:
                 return _backup.Stream(exchange, target);
-            case Route.Backup when served.BackupViews is { } views:
+            case Route.Backup when exchange.Verb == Verbs.Put && served.Users is { } keeper:
+                return LastBackupRoute.AnswerAsync(exchange, target.Query.ToString(), keeper);
+            case Route.Backup when exchange.Verb != Verbs.Put && served.BackupViews is { } views:
                 return BackupViewRoute.Answer(exchange, target, views);
             case Route.Watch when served.Watches is not null:
                 return _watch.Stream(exchange, target);

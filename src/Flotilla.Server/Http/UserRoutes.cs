@@ -5,6 +5,7 @@ using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
 using Flotilla.Node;
 using Flotilla.Node.Access;
+using Flotilla.Raft.Membership;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
 using Flotilla.Wire.Peers;
@@ -94,7 +95,7 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
         }
 
         var database = document.RedisDatabase;
-        if (DatabaseRefusal(database) is { } refusal)
+        if ((LevelRefusal(rights) ?? DatabaseRefusal(database)) is { } refusal)
         {
             return refusal;
         }
@@ -102,6 +103,13 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
         exchange.Act = $"{name}: {string.Join(", ", rights)}" + (database is null ? "" : $"; Redis database {database}");
         return (await users!.SetAsync(name, rights, Patience, database), null);
     }
+
+    // Once one shard has the level, no process of an earlier release can connect.
+    private (UserChange? Change, string? Problem)? LevelRefusal(List<Right> rights) =>
+        rights.Find(static right => right.NeedsUpgrade) is { } unknown
+            && gateway.View.Shards.All(static shard => shard.Level < FormatLevel.LimitedUsers)
+            ? (new UserChange(UserChanges.NeedsUpgrade($"the right {unknown}"), null), null)
+            : null;
 
     private (UserChange? Change, string? Problem)? DatabaseRefusal(string? name) => name is null or "0" ? null
         : RedisDatabase.Named(name) is null ? (null, $"\"redisDatabase\" must be a name of {RedisDatabase.NameRule}. \"0\" removes it.")
@@ -155,12 +163,12 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
 
         foreach (var user in backup.Users ?? [])
         {
-            if (user is not { Name: { } name } || !Genesis.IsNodeId(name) || RightsOf(user.Rights, out problem) is null)
+            if (user is not { Name: { } name } || !Genesis.IsNodeId(name) || RightsOf(user.Rights, out problem) is not { } rights)
             {
                 return (null, problem ?? Needed);
             }
 
-            if (DatabaseRefusal(user.RedisDatabase) is { } refusal)
+            if ((LevelRefusal(rights) ?? DatabaseRefusal(user.RedisDatabase)) is { } refusal)
             {
                 return refusal;
             }

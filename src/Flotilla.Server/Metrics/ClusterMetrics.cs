@@ -44,6 +44,11 @@ internal sealed class ClusterMetrics : IDisposable
             Upgrade,
             null,
             "1 while some shard has an earlier format level than the newest release in the cluster reads.");
+        _meter.CreateObservableGauge(
+            "flotilla_last_backup_timestamp_seconds", () => LastBackup(static backup => backup.AtMs / 1000), "s",
+            "When the last backup of the cluster was complete, since 1970; 0 if none is recorded.");
+        _meter.CreateObservableGauge(
+            "flotilla_last_backup_bytes", () => LastBackup(static backup => backup.Bytes), "By", "Size of the last backup of the cluster.");
     }
 
     /// <inheritdoc/>
@@ -147,6 +152,9 @@ internal sealed class ClusterMetrics : IDisposable
 
     private IEnumerable<Measurement<long>> Memory(Func<MemoryView, long> value) =>
         _gateway.View.Memory is { } memory ? [new(value(memory))] : [];
+
+    private IEnumerable<Measurement<long>> LastBackup(Func<LastBackupDocument, long?> value) =>
+        _gateway.View.LastBackup is { } backup ? [new(value(backup) ?? 0)] : [];
 
     private IEnumerable<Measurement<int>> Upgrade() => _gateway.View.Upgrade is { } upgrade ? [new(upgrade.IsFinished ? 0 : 1)] : [];
 

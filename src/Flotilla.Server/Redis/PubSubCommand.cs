@@ -69,7 +69,8 @@ internal static class PubSubCommand
         {
             var at = i * sizeof(int);
             client.Reply.WriteBulkString(channels[i].Span);
-            client.Reply.WriteInteger(answers.Sum(answer => (long)BinaryPrimitives.ReadInt32LittleEndian(answer.Span[at..])));
+            var count = answers.Sum(answer => (long)BinaryPrimitives.ReadInt32LittleEndian(answer.Span[at..]));
+            client.Reply.WriteInteger(UserLimits.Allow(client, channels[i]) ? count : 0);
         }
     }
 
@@ -84,6 +85,7 @@ internal static class PubSubCommand
         }
 
         var names = (await AskAsync(client, topic, [Glob.PrefixOf(pattern)])).SelectMany(NamesIn)
+            .Where(name => UserLimits.Allow(client, name, isPattern: topic == Topic.Patterns))
             .Where(name => Glob.Matches(pattern.Span, name.Span)).DistinctBy(Subscribers.NameOf, StringComparer.Ordinal).ToList();
         if (topic == Topic.Patterns)
         {

@@ -35,6 +35,12 @@ internal sealed class Publishing(RedisClient client)
             return client.Fail(problem);
         }
 
+        if (client.Transaction.IsRunning && !UserLimits.Allow(client, command[1]))
+        {
+            client.NoteRefusal("publish", "The user has no right for the channel at EXEC.");
+            return client.Fail(UserLimits.ChangedSinceMulti);
+        }
+
         var alone = new Publishing(client);
         alone.Add(command[1], command[2]);
         return alone.PublishAsync();

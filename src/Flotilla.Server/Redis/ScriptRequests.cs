@@ -49,14 +49,16 @@ internal static class ScriptRequests
     public static ReadOnlyMemory<byte> RightsOf(RedisClient client)
     {
         var caller = client.Caller;
-        if (client.Served.Gate is not { Mode: AuthMode.On } gate || gate.HasRight(caller, isWrite: true, client.Prefix.Span))
+        if (client.Served.Gate is not { Mode: AuthMode.On } gate
+            || (caller?.User?.Channels is null && gate.HasRight(caller, isWrite: true, client.Prefix.Span)))
         {
             return default;
         }
 
         var rights = (caller?.User?.Rights ?? []).Where(static right => right.Kind is RightKind.Read or RightKind.Write)
             .Select(static right => (MayWrite: right.Kind == RightKind.Write, Prefix: Encoding.UTF8.GetBytes(right.Prefix)));
-        return ScriptRights.Of([.. rights.Where(right => gate.HasRight(caller, right.MayWrite, right.Prefix))]);
+        var channels = caller?.User is { } user ? user.Channels : [];
+        return ScriptRights.Of([.. rights.Where(right => gate.HasRight(caller, right.MayWrite, right.Prefix))], channels);
     }
 
     /// <summary>Publishes the messages of a <see cref="ScriptReply"/>, and writes the rest.</summary>

@@ -237,12 +237,25 @@ internal sealed class Subscriptions(RedisClient client)
 
     private void CheckRights()
     {
-        if (client.Served.Gate is { Mode: AuthMode.On } gate
-            && gate.Check(_checked = client.Caller!, right: null, "receive messages") is not null)
+        const string What = "receive messages";
+        if (client.Served.Gate is not { Mode: AuthMode.On } gate)
+        {
+            return;
+        }
+
+        var caller = client.Caller!;
+        var hasLostChannel = caller != _checked && caller.User?.Channels is not null
+            && !(AreAllowed(isPattern: false) && AreAllowed(isPattern: true));
+        if (hasLostChannel ? gate.RefusesBeyondLimit(caller, What, channel: null) : gate.Check(caller, right: null, What) is not null)
         {
             throw new IOException("The rights of this subscriber have ended.");
         }
+
+        _checked = caller;
     }
+
+    private bool AreAllowed(bool isPattern) =>
+        Names(isPattern).All(name => UserLimits.Allow(client, System.Text.Encoding.Latin1.GetBytes(name), isPattern));
 
     private ValueTask WriteAsync(in Delivery delivery)
     {

@@ -10,7 +10,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 {
     private const int MaxMessages = 10_000;
     private const long MicrosecondsPerSecond = 1_000_000;
-    private const string NoRight = "ERR ACL failure in script: No permissions to access a key";
+    private const string NoRight = "ERR ACL failure in script: No permissions to access a ";
     private const string OtherSlot = "ERR Script attempted to access keys that do not hash to the same slot. Declare a key and give all "
         + "one hash tag, or use a database, where any keys go together: SELECT 1, or --resp-database";
 
@@ -97,7 +97,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         !command.Accepts(arguments.Length) ? "ERR Wrong number of args calling Redis command from script"
         : command.IsWrite && !MayWrite ? "ERR Write commands are not allowed from read-only scripts."
         : command.IsOfDatabase && !records.IsDatabase ? "ERR in a script this command needs a database: SELECT 1, or --resp-database"
-        : !HasRights(command, arguments) ? NoRight
+        : !HasRights(command, arguments) ? NoRight + (command.Name == "publish" ? "channel" : "key")
         : ArgumentRefusal(command, arguments);
 
     private string? ArgumentRefusal(DataCommand command, ReadOnlyMemory<byte>[] arguments)
@@ -124,6 +124,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
     private bool HasRights(DataCommand command, ReadOnlyMemory<byte>[] arguments) => Rights.IsEmpty
         || (Allows(command.IsWrite, command.IsOfDatabase ? [default] : command.KeysOf(arguments))
+            && (command.Name != "publish" || ScriptRights.AllowChannel(Rights, arguments[1].Span))
             && Allows(isWrite: false, command.FindPrefixes?.Invoke(arguments) ?? []));
 
     private bool Allows(bool isWrite, IEnumerable<ReadOnlyMemory<byte>> prefixes) =>

@@ -44,6 +44,39 @@ public sealed class AccessTests : IDisposable
         Assert.Empty(door.Changes.Asked);
     }
 
+    [Fact]
+    public async Task The_right_backup_opens_one_route_and_the_hashes_in_a_backup_open_none()
+    {
+        var (nightly, none) = (Bearer(await _access.AddAsync("nightly", "backup")), Bearer(await _access.AddAsync("none")));
+        await using var door = await StartAsync();
+        foreach (var (path, method, _) in OpenApi.Operations)
+        {
+            var (with, without) = (await door.SendAsync(method, path, headers: nightly), await door.SendAsync(method, path, headers: none));
+            Assert.True(path is "/backup" ? (with.Status, without.Status) is (not 403, 403) : with.Status == without.Status, path);
+        }
+
+        Assert.Empty(door.Gateway.Writes);
+        Assert.Empty(door.Changes.Asked);
+        Assert.Equal(204, (await door.SendAsync("PUT", "/backup?bytes=7", headers: nightly)).Status);
+        (await door.SendAsync("PUT", "/backup?bytes=-7", headers: nightly)).IsProblem(400, "bad_request");
+        var hash = Convert.ToBase64String(_access.Users.All.Users[^1].Tokens[0].Hash.Span);
+        Assert.Equal(401, (await door.GetAsync("/status", Bearer($"none.{hash}"))).Status);
+    }
+
+    [Theory, InlineData("backup"), InlineData("channels a/"), InlineData("no-channels")]
+    public async Task A_limit_is_neither_set_nor_restored_while_an_earlier_release_could_ignore_it(string right)
+    {
+        var root = Bearer(await _access.AddAsync("root", "admin"));
+        await using var door = await StartAsync();
+        foreach (var (level, count) in new[] { (FormatLevel.LimitedUsers - 1, 0), (FormatLevel.LimitedUsers, 2) })
+        {
+            door.Gateway.View = door.Gateway.View with { Shards = [door.Gateway.View.Shards[0] with { Level = level }] };
+            await door.SendAsync("PUT", "/users/ann", $$"""{"rights":["{{right}}"]}""", headers: root);
+            await door.SendAsync("PUT", "/users", $$"""{"users":[{"name":"bob","rights":["{{right}}"]}]}""", headers: root);
+            Assert.Equal(count, _access.Users.All.Users.Count(user => user.Rights is [var only] && $"{only}" == right));
+        }
+    }
+
     /// <summary>RFC 6750, section 3.</summary>
     [Fact]
     public async Task A_refusal_tells_programs_what_is_wrong_with_the_token()

@@ -86,6 +86,15 @@ public sealed class TraceTests
     }
 
     [Fact]
+    public void Rights_for_keys_and_for_channels_do_not_stand_in_for_each_other()
+    {
+        _shard.Replicas.Head = _shard.Replicas.Head with { Rights = ScriptRights.Of([(true, B("w"))], [B("{redis:1}")]) };
+        Assert.Equal(":1|", _shard.Run("return redis.acl_check_cmd('publish', '{redis:1}a', 'x')"));
+        Assert.Contains("No permissions to access a channel", _shard.Run("redis.call('publish', 'w', 'x')"), StringComparison.Ordinal);
+        Assert.Contains("No permissions to access a key", _shard.Run("redis.call('get', 'a')"), StringComparison.Ordinal);
+    }
+
+    [Fact]
     public void Outside_of_a_database_a_script_stays_in_its_slot()
     {
         _shard.Replicas.Head = Sharded;

@@ -1,0 +1,18 @@
+using Flotilla.Client;
+
+namespace Flotilla.Cli.Status;
+
+/// <summary>The cluster's record of its last backup.</summary>
+internal static class LastBackup
+{
+    /// <summary>Reports a backup that is safely stored. A failure is only a warning, since the backup is good all the same.</summary>
+    public static async Task ReportAsync(Shell shell, FlotillaClient client, long bytes)
+    {
+        var result = await client.RecordBackupAsync(bytes, shell.Stop);
+        if (result.Outcome != CallOutcome.Ok)
+        {
+            var reason = result.Error is { Status: 405 } ? "the node that was asked runs an earlier release" : result.Error?.Message;
+            shell.Tell($"flotilla: warning: the backup is complete, but status and alerts may not show it: {reason}");
+        }
+    }
+}

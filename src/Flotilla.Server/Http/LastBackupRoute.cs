@@ -1,0 +1,27 @@
+using System.Globalization;
+using Flotilla.Node.Access;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Server.Http;
+
+/// <summary><c>PUT /backup?bytes=N</c> records a complete backup. Only the client knows that it is safely stored.</summary>
+internal static class LastBackupRoute
+{
+    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(3);
+
+    /// <summary>Answers a request.</summary>
+    public static async Task AnswerAsync(HttpExchange exchange, string query, UserChanges keeper)
+    {
+        var (fields, problem) = await FormFields.ReadAsync(exchange, query);
+        if (problem is not null || !long.TryParse(fields["bytes"], NumberStyles.None, CultureInfo.InvariantCulture, out var bytes))
+        {
+            await exchange.Fail(Problems.BadRequest, problem ?? "\"bytes\" must be the size of the backup, 0 or more.");
+            return;
+        }
+
+        exchange.Act = $"complete with {bytes} bytes";
+        var answer = await keeper.RecordBackupAsync(bytes, Patience);
+        await (answer.Code == ChangeCode.Done ? exchange.SendNothing(204)
+            : exchange.Fail(answer.Code == ChangeCode.UnderWay ? Problems.Indeterminate : Problems.Of(answer.Code), answer.Detail));
+    }
+}

@@ -1,0 +1,52 @@
+using Flotilla.Node;
+using Flotilla.Node.Access;
+using Flotilla.Shards.Redis;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis;
+
+/// <summary>Refuses what needs no right, but is beyond a limit of the user: other channels, or anything but backups.</summary>
+/// <remarks>A pattern is within the limit if its text before the first wildcard is, because it then matches no other channel.</remarks>
+internal static class UserLimits
+{
+    /// <summary>What Redis answers within <c>EXEC</c>.</summary>
+    public const string ChangedSinceMulti =
+        "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is no longer "
+        + "allowed for the following reason: no permission to access one of the channels used as arguments";
+
+    /// <summary>Why a command is refused as a whole; null if it is not.</summary>
+    public static string? Refusal(Gate? gate, Caller? caller, RedisCommand entry, RespCommand command)
+    {
+        if (gate is null || caller?.User is not { Channels: not null } user || entry.IsNoAuth)
+        {
+            return null;
+        }
+
+        if (user.OnlyBacksUp)
+        {
+            return gate.RefusesBeyondLimit(caller, entry.Name, channel: null)
+                ? $"NOPERM User {user.Name} has no permissions to run the '{entry.Name}' command"
+                : null;
+        }
+
+        var channels = entry.Name switch { "publish" => 1, "subscribe" or "psubscribe" => command.Count - 1, _ => 0 };
+        for (var i = 1; i <= channels; i++)
+        {
+            if (!Covers(user, command[i], isPattern: entry.Name == "psubscribe"))
+            {
+                var isRefused = gate.RefusesBeyondLimit(caller, entry.Name, command[i].ToArray());
+                return isRefused ? "NOPERM No permissions to access a channel" : null;
+            }
+        }
+
+        return null;
+    }
+
+    /// <summary>Whether a channel or pattern is open to a client now. Writes nothing into the audit log.</summary>
+    public static bool Allow(RedisClient client, ReadOnlyMemory<byte> name, bool isPattern = false) =>
+        client.Served.Gate is not { Mode: AuthMode.On }
+        || (client.Caller is { } caller && (caller.User is { } user ? Covers(user, name, isPattern) : caller.IsProcess));
+
+    private static bool Covers(AccessUser user, ReadOnlyMemory<byte> name, bool isPattern) =>
+        user.MayUseChannels(isPattern ? Glob.PrefixOf(name) : name);
+}

@@ -32,6 +32,9 @@ internal static class ExitCode
     /// <summary>The copy is equal to its source, except for keys that can't be copied.</summary>
     public const int NotAllCopied = 8;
 
+    /// <summary>A check has warnings, but has found nothing bad.</summary>
+    public const int Warnings = 9;
+
     /// <summary>Interrupted by Ctrl-C, with the number that shells use.</summary>
     public const int Interrupted = 130;
 

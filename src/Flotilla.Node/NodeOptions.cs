@@ -46,6 +46,14 @@ public sealed record NodeOptions
     /// <summary>The same for <see cref="Rpc"/>. Default <c>--rpc HOST:PORT</c>.</summary>
     public string RpcFlag { get; init; } = "--rpc HOST:PORT";
 
+    /// <summary>
+    /// With less free space than this, even an empty node takes no writes.
+    /// The reserve is four segments of the log, because the log takes space by segments. Two are for entries that arrive until
+    /// other nodes lead, one is begun or prepared as the disk becomes full, and one is for what must be written after that. At the
+    /// default size, 128 MiB would have to arrive between two checks to get from above the reserve to below half of it.
+    /// </summary>
+    public long DiskReserveBytes => 4 * Wal.SegmentBytes;
+
     /// <summary>The directory of its log and identity; created if missing. Only one process at a time may use it.</summary>
     public required string DataDir { get; init; }
 

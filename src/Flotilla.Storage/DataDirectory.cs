@@ -40,11 +40,15 @@ public sealed record DataDirectoryOptions
 /// <c>records/</c>, <c>snapshots/</c>.</remarks>
 public sealed class DataDirectory : IDisposable
 {
+    /// <summary>The file that a running node keeps open and locked.</summary>
+    public const string LockName = "lock";
+
+    /// <summary>The file with the process id of the last start.</summary>
+    public const string PidName = "pid";
+
     private const string WalFolder = "wal";
     private const string SnapshotFolder = "snapshots";
     private const string RecordFolder = "records";
-    private const string LockName = "lock";
-    private const string PidName = "pid";
 
     private readonly IDisposable _lock;
     private readonly IDirectory _disk;

@@ -31,6 +31,7 @@ internal static class CommandList
             new MonitorCommand(),
             .. TrafficCommand.Make(),
             new SizesCommand(),
+            new DoctorCommand(),
             new BenchCommand(),
         ]),
         ("Change the cluster",

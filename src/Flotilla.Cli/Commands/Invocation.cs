@@ -9,7 +9,7 @@ internal sealed class Invocation
 {
     private readonly ParseResult _parse;
     private readonly ConfigFile? _file;
-    private readonly IReadOnlyCollection<string> _knownVariables;
+    private readonly IReadOnlyCollection<Flag> _known;
 
     /// <summary>Reads the configuration file, if there is one.</summary>
     public Invocation(ParseResult parse, Shell shell, IReadOnlyList<string> arguments, IReadOnlyCollection<Flag> known)
@@ -23,7 +23,7 @@ internal sealed class Invocation
             _file = ConfigFile.Read(path, known.Select(static flag => flag.FileName).Distinct(StringComparer.Ordinal));
         }
 
-        _knownVariables = [.. known.Select(static flag => flag.EnvironmentName)];
+        _known = known;
     }
 
     /// <summary>The command's surroundings.</summary>
@@ -34,6 +34,9 @@ internal sealed class Invocation
 
     /// <summary>True if the command line has <c>--</c>: the text after it is taken literally.</summary>
     public bool EndsFlags { get; }
+
+    /// <summary>The same flags in other surroundings.</summary>
+    public Invocation In(Shell shell) => new(_parse, shell, [], _known);
 
     /// <summary>The value of an argument.</summary>
     public T? Argument<T>(Argument<T> argument) => _parse.GetValue(argument);
@@ -93,7 +96,7 @@ internal sealed class Invocation
     /// </summary>
     public void CheckVariables(bool hasData)
     {
-        foreach (var (name, meant) in Shell.Env.Unknown(_knownVariables))
+        foreach (var (name, meant) in Shell.Env.Unknown([.. _known.Select(static flag => flag.EnvironmentName)]))
         {
             var clause = meant is null ? "" : Suggestions.Clause(meant);
             if (meant is not null && !hasData && Shell.Env.Find(meant) is null)

@@ -16,7 +16,7 @@ internal sealed class NodeCommand : CliCommand
     internal static readonly Toggle ExitWithInput = new(
         "--exit-with-input", "End when standard input ends, as it does when the parent process is gone", hidden: true);
 
-    private static readonly Flag<string> NodeName = new("--node-id", "NAME", "The node's name, unique in the cluster", Readers.NodeName);
+    internal static readonly Flag<string> NodeName = new("--node-id", "NAME", "The node's name, unique in the cluster", Readers.NodeName);
     private static readonly Flag<HostPort> Http = new("--http", "HOST:PORT", "HTTP address for clients", Readers.Address);
     private static readonly Flag<HostPort> Rpc = new("--rpc", "HOST:PORT", "RPC address for other nodes and gRPC clients", Readers.Address);
     private static readonly Flag<HostPort?> Resp = new(
@@ -29,7 +29,7 @@ internal sealed class NodeCommand : CliCommand
         Readers.Database, "0");
     internal static readonly Toggle RespIfFree = new(
         "--resp-if-free", "Runs without a port for Redis clients that is in use", hidden: true);
-    private static readonly Flag<string> DataDir = new("--data-dir", "DIR", "Data directory; created if missing", Readers.SomeText);
+    internal static readonly Flag<string> DataDir = new("--data-dir", "DIR", "Data directory; created if missing", Readers.SomeText);
     private static readonly Flag<IReadOnlyList<(string Node, HostPort Address)>> InitialCluster = new(
         "--initial-cluster", "A=HOST:RPC,…",
         "All first nodes with their RPC addresses, the same on each node [default: only this node]. Later starts: their present addresses",
@@ -205,7 +205,7 @@ internal sealed class NodeCommand : CliCommand
     }
 
     // Other entries say nothing: a new volume has lost+found, and a start that failed leaves its lock.
-    private static bool HasData(NodeOptions options) => File.Exists(Path.Combine(options.DataDir, IdentityFile.Name));
+    internal static bool HasData(NodeOptions options) => File.Exists(Path.Combine(options.DataDir, IdentityFile.Name));
 
     private static NodeOptions ReadPlain(Invocation invocation, string name)
     {

@@ -122,7 +122,8 @@ internal sealed class UserCommand : CliCommand
         ["channels"] => throw new UsageException("'channels' needs a prefix: channels=chat:, or channels= for all channels"),
         ["read" or "write"] => throw new UsageException($"'{text}' needs a prefix: {text}=orders/, or {text}= for all keys"),
         _ => throw new UsageException(
-            $"'{text}' is no right: read=PREFIX, write=PREFIX, channels=PREFIX, no-channels, backup, operate, admin, or none alone is needed"),
+            $"'{text}' is no right: read=PREFIX, write=PREFIX, channels=PREFIX, no-channels, backup, operate, admin, "
+                + "or none alone is needed"),
     };
 
     private static string RightsOf(IReadOnlyCollection<string> rights) => rights.Count == 0 ? None : string.Join(", ", rights);

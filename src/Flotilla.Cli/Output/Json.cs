@@ -5,6 +5,7 @@ using System.Text.Json.Serialization.Metadata;
 using Flotilla.Cli.Backup;
 using Flotilla.Cli.Bench;
 using Flotilla.Cli.Commands;
+using Flotilla.Cli.Doctor;
 using Flotilla.Cli.Load;
 using Flotilla.Cli.Status;
 using Flotilla.Contracts.Http;
@@ -45,6 +46,7 @@ internal sealed record DeletedPrefixDocument(string Prefix, long Deleted);
 [JsonSerializable(typeof(ShardLifeDocument))]
 [JsonSerializable(typeof(ClusterOverview))]
 [JsonSerializable(typeof(MonitorSample))]
+[JsonSerializable(typeof(DoctorReport))]
 [JsonSerializable(typeof(LoadReport))]
 [JsonSerializable(typeof(CopyReport))]
 [JsonSerializable(typeof(BatchOutput))]

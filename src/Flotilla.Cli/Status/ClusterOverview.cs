@@ -19,6 +19,9 @@ internal sealed record ClusterOverview(
     /// <summary>The last backup; null if the asked process can't tell.</summary>
     public LastBackupDocument? LastBackup { get; init; }
 
+    /// <summary>What the asked process has answered. Not a part of the JSON.</summary>
+    internal StatusDocument? Status { get; init; }
+
     private static readonly TimeSpan NodePatience = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan EndpointFirst = TimeSpan.FromMilliseconds(300);
 
@@ -57,6 +60,7 @@ internal sealed record ClusterOverview(
             new ClusterOverview(cluster.Node, cluster.Router, cluster.ClusterId, cluster.TopologyAgeMs, nodes, shards, warnings)
             {
                 FormatLevel = cluster.Shards.Select(static shard => shard.FormatLevel ?? 1).DefaultIfEmpty(1).Min(),
+                Status = cluster,
                 LastBackup = cluster.LastBackup,
                 Problems = ClusterProblems.Of(
                     cluster with

@@ -23,7 +23,7 @@ internal static class ProcessorQuota
         .Min(Processors);
 
     /// <summary>The folders of a group and of all above it. A container may see only the top one, which is then its own group.</summary>
-    private static IEnumerable<string> Upwards(string root, string mount, string group)
+    internal static IEnumerable<string> Upwards(string root, string mount, string group)
     {
         var names = group.Split('/', StringSplitOptions.RemoveEmptyEntries);
         return Enumerable.Range(0, names.Length + 1).Select(depth => Path.Join([root, mount, .. names[..depth]]));
@@ -33,10 +33,10 @@ internal static class ProcessorQuota
     private static double? Processors(string text) =>
         text.Split(' ') is [var quota, var period] && Positive(quota) is { } allowed ? allowed / Positive(period) : null;
 
-    private static double? Positive(string text) =>
+    internal static double? Positive(string text) =>
         long.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out var number) && number > 0 ? number : null;
 
-    private static string Text(string folder, string file)
+    internal static string Text(string folder, string file)
     {
         try
         {

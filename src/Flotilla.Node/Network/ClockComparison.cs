@@ -9,7 +9,8 @@ public static class ClockComparison
     /// <summary>Clocks may differ by this much. NTP keeps them within some milliseconds.</summary>
     public const long LimitMs = 1000;
 
-    private const string Command = "timedatectl set-ntp true";
+    /// <summary>Starts the service that sets a clock.</summary>
+    public const string Command = "timedatectl set-ntp true";
 
     /// <summary>
     /// A problem for each wrong clock. If most clocks agree, the others are wrong. If not, it can't tell which one is, and the first one

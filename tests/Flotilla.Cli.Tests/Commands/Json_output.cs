@@ -26,6 +26,7 @@ public sealed class Json_output
         ["hot-keys"] = "hot-keys",
         ["clients"] = "clients",
         ["sizes"] = "sizes",
+        ["doctor"] = "", // It has an exit code of its own: see Probing.
         ["bench"] = "bench --duration 100ms --clients 1 --keys 1",
         ["add-node"] = $"add-node n1 {Loopback.Closed}",
         ["remove-node"] = "remove-node n9",

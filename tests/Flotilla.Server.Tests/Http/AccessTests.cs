@@ -51,7 +51,9 @@ public sealed class AccessTests : IDisposable
         await using var door = await StartAsync();
         foreach (var (path, method, _) in OpenApi.Operations)
         {
-            var (with, without) = (await door.SendAsync(method, path, headers: nightly), await door.SendAsync(method, path, headers: none));
+            var target = path.Replace("{part}", "modes", StringComparison.Ordinal);
+            var with = await door.SendAsync(method, target, headers: nightly);
+            var without = await door.SendAsync(method, target, headers: none);
             Assert.True(path is "/backup" ? (with.Status, without.Status) is (not 403, 403) : with.Status == without.Status, path);
         }
 

@@ -1,4 +1,4 @@
-using Flotilla.Node.Access;
+using Flotilla.Node;
 using Flotilla.Raft.Membership;
 using Flotilla.Server.Redis;
 using Flotilla.Server.Requests;

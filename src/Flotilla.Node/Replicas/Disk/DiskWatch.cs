@@ -1,6 +1,5 @@
 using Flotilla.Machines.Disk;
 using Flotilla.Raft;
-using Flotilla.Storage;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Replicas.Disk;
@@ -71,13 +70,6 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
 
     /// <summary>Why the node accepts no new writes, for clients and operators; null while there is room.</summary>
     public string? Refusal => _refusal;
-
-    /// <summary>
-    /// The reserve is four segments of the log, because the log takes space by segments. Two are for entries that arrive until
-    /// other nodes lead, one is begun or prepared as the disk becomes full, and one is for what must be written after that. At the
-    /// default size, 128 MiB would have to arrive between two checks to get from above the reserve to below half of it.
-    /// </summary>
-    public static long ReserveFor(WalOptions options) => 4 * options.SegmentBytes;
 
     private long Floor => reserve / 2;
 

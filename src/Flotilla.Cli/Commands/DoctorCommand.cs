@@ -1,0 +1,136 @@
+using System.CommandLine;
+using Flotilla.Cli.Doctor;
+using Flotilla.Cli.Flags;
+using Flotilla.Cli.Output;
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
+using Flotilla.Node;
+using Flotilla.Server;
+
+namespace Flotilla.Cli.Commands;
+
+/// <summary><c>flotilla doctor</c>.</summary>
+internal sealed class DoctorCommand : CliCommand
+{
+    private static readonly Flag<string> EnvFile = new(
+        "--env-file", "FILE", "Read the node's variables from this file, instead of the environment", Readers.SomeText);
+
+    private static readonly Flag<TimeSpan> MaxBackupAge = new(
+        "--max-backup-age", "TIME", "Warn if the last backup is older", Readers.Time(TimeSpan.FromSeconds(1), TimeSpan.FromDays(3650)),
+        "26h");
+
+    private static readonly Flag<TimeSpan> Patience = new(
+        "--timeout", "TIME", "How long it tries to reach the cluster", Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromHours(1)),
+        "4s");
+
+    private static readonly Toggle AsJson = new("--json", "Short for --output json") { IsOnlyTyped = true };
+
+    private readonly IReadOnlyList<Flag> _ofNode = new NodeCommand().Flags;
+
+    private readonly Argument<string?> _part = new("PART")
+    {
+        Description = "machine or cluster [default: both]",
+        Arity = ArgumentArity.ZeroOrOne,
+    };
+
+    public DoctorCommand()
+        : base(
+            "doctor",
+            "Checks this machine and a cluster, and says what to do about each finding. It takes all flags of flotilla node, and changes "
+                + "nothing. The exit code is 1 if something is bad, and 9 if there are only warnings.",
+            "flotilla doctor --env-file /etc/flotilla.env", "this machine's node, and its cluster if the node runs",
+            "flotilla doctor machine --data-dir /var/lib/flotilla", "a machine that has no settings yet",
+            "flotilla doctor cluster --json", "for scripts")
+    {
+        Add(_part);
+        Use(_ofNode);
+        foreach (var option in Options)
+        {
+            option.Hidden = true; // The help of flotilla node lists them.
+        }
+
+        Use(EnvFile, MaxBackupAge, Patience, AsJson);
+        Use(CommonFlags.Client.Except([CommonFlags.Timeout]));
+    }
+
+    /// <inheritdoc/>
+    public override async Task<int> RunAsync(Invocation invocation)
+    {
+        var (shell, part) = (invocation.Shell, invocation.Argument(_part));
+        if (part is not (null or "machine" or "cluster"))
+        {
+            throw new UsageException($"doctor can't check '{part}': machine, cluster, or nothing for both");
+        }
+
+        var settings = NodeSettings.Read(invocation, _ofNode, invocation.TryGet(EnvFile, out var path) ? EnvironmentFile.Read(path) : null);
+        if (part is "cluster" && settings.Refusal is { } refusal)
+        {
+            throw new UsageException(refusal);
+        }
+
+        var machine = part is "cluster" ? null : await new MachineProbe(shell.Time, shell.Stop).MeasureAsync(settings);
+        var report = new DoctorReport(
+            machine is null ? null : MachineChecks.Of(machine),
+            part is "machine" ? null : await CheckClusterAsync(invocation, settings, machine));
+        if (invocation.Get(AsJson) || CommonFlags.Json(invocation))
+        {
+            Json.WriteLine(shell.Out, report);
+        }
+        else
+        {
+            Write(shell, "machine", report.Machine);
+            Write(shell, "cluster", report.Cluster);
+        }
+
+        Diagnosis[] all = [.. report.Machine ?? [], .. report.Cluster ?? []];
+        return Array.Exists(all, static finding => finding.Level == StatusProblem.Bad) ? ExitCode.Failed
+            : Array.Exists(all, static finding => finding.Level == StatusProblem.Warning) ? ExitCode.Warnings
+            : ExitCode.Done;
+    }
+
+    private static async Task<IReadOnlyList<Diagnosis>> CheckClusterAsync(
+        Invocation invocation, NodeSettings settings, MachineFacts? machine)
+    {
+        var isOwnNodeMissing = settings.Options is null ? settings.Refusal is not null : machine?.Disk is { Process: null, Failure: null };
+        if (isOwnNodeMissing && !invocation.Has(CommonFlags.Endpoint))
+        {
+            return [Diagnosis.Unchecked("status", "This needs a running node with these settings, or another one as --endpoint.")];
+        }
+
+        var result = await ClusterProbe.MeasureAsync(ClientOptions(invocation, settings.Options), invocation.Shell.Stop);
+        return result.Document is not { } facts ? [ClusterChecks.Unreachable(result.Error)]
+            : [.. ClusterChecks.Of(facts, invocation.Get(MaxBackupAge)).Select(finding =>
+                finding.Command is { } line ? finding with { Command = CommonFlags.Reaching(invocation, line) } : finding)];
+    }
+
+    /// <summary>The node's own address and certificate stand in for those that are not given.</summary>
+    private static FlotillaClientOptions ClientOptions(Invocation invocation, NodeOptions? node)
+    {
+        var given = CommonFlags.ClientOptions(invocation);
+        var signsIn = SignIn.Flags.Any(flag => invocation.WrittenAnywhere(flag) is not null);
+        return given with
+        {
+            Endpoints = node is null || invocation.Has(CommonFlags.Endpoint) ? given.Endpoints
+                : [AddressCheck.IsAny(node.Http.Host) ? node.Http with { Host = "localhost" } : node.Http],
+            Credentials = signsIn ? given.Credentials : node?.Credentials ?? given.Credentials,
+            Timeout = invocation.Get(Patience),
+        };
+    }
+
+    private static void Write(Shell shell, string title, IReadOnlyList<Diagnosis>? findings)
+    {
+        const int Indent = 27;
+        if (findings is null)
+        {
+            return;
+        }
+
+        shell.Out.WriteLine(title);
+        foreach (var (check, level, text, command) in findings)
+        {
+            var lines = shell.OutIsTerminal ? Prose.Wrap(Printable.Field(text), Math.Max(30, shell.Width - Indent)) : Printable.Field(text);
+            lines += command is null ? "" : $"\n  {Printable.Lines(command)}";
+            shell.Out.WriteLine($"  {level,-10} {check}".PadRight(Indent) + lines.ReplaceLineEndings("\n" + new string(' ', Indent)));
+        }
+    }
+}

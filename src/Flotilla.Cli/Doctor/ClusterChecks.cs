@@ -1,0 +1,128 @@
+using Flotilla.Client;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Node.Network;
+using Flotilla.Server;
+using static Flotilla.Cli.Doctor.CommonChecks;
+using static Flotilla.Cli.Doctor.Diagnosis;
+
+namespace Flotilla.Cli.Doctor;
+
+/// <summary>Judges what a cluster tells. Pure functions.</summary>
+internal static class ClusterChecks
+{
+    private const double HighMemory = 0.85;
+
+    /// <summary>The first syncs of a node are slow on any disk, because they create its log.</summary>
+    private const int EnoughSyncs = 200;
+
+    /// <summary>The finding about a cluster that has told nothing.</summary>
+    public static Diagnosis Unreachable(CallError? error) => Bad(
+        "status",
+        $"Nothing of the cluster was checked: {error?.Message.TrimEnd('.')}. " + (error is { Status: 401 or 403 }
+            ? "Sign in with --cert or --token-file."
+            : "Start its nodes, or name one with --endpoint. flotilla doctor machine needs no cluster."));
+
+    public static IReadOnlyList<Diagnosis> Of(ClusterFacts facts, TimeSpan maxBackupAge)
+    {
+        var status = facts.Status;
+        if (status.Shards.Count == 0)
+        {
+            return [Bad("status", $"{status.Node} has not learned yet which shards there are. Ask another node with --endpoint.")];
+        }
+
+        var problems = (status.Problems ?? [])
+            .Select(static problem => new Diagnosis(CheckOf(problem), problem.Level, problem.Text, problem.Command))
+            .ToLookup(static finding => finding.Check, StringComparer.Ordinal);
+        return
+        [
+            .. problems["status"].DefaultIfEmpty(Ok("status", "All shards have a leader and their copies.")),
+            .. problems["clocks"].DefaultIfEmpty(Clocks(status)),
+            .. problems["releases"].DefaultIfEmpty(Releases(status)),
+            Backup(status.LastBackup, maxBackupAge),
+            .. facts.Nodes.SelectMany(OfNode).Concat(problems["certificates"]).OrderBy(static one => one.Check, StringComparer.Ordinal),
+            Unchecked("machines", "Run flotilla doctor on each machine for its settings, ports, open files and memory limit."),
+        ];
+    }
+
+    private static string CheckOf(StatusProblem problem) => problem.Command == ClockComparison.Command ? "clocks"
+        : problem.Command == ShellLine.Flotilla("upgrade") ? "releases"
+        : problem.Text.Contains("its certificate", StringComparison.Ordinal) ? "certificates"
+        : "status";
+
+    private static Diagnosis Clocks(StatusDocument status)
+    {
+        var known = status.Nodes.Where(static node => node is { Alive: true, ClockAheadMs: not null }).ToArray();
+        var spreadMs = known.Max(static node => node.ClockAheadMs) - known.Min(static node => node.ClockAheadMs);
+        return known.Length < 2 ? Unchecked("clocks", "A comparison needs two nodes that have been connected for some seconds.")
+            : Ok("clocks", $"The clocks of {Names(known)} differ by {spreadMs} ms.");
+    }
+
+    private static Diagnosis Releases(StatusDocument status)
+    {
+        var known = status.Nodes.Where(static node => node.Release is not null).ToArray();
+        return status.Upgrade is not null
+                ? Warning("releases", "Finish the upgrade once you need not go back.", ShellLine.Flotilla("upgrade finish"))
+            : known.Length == 0 ? Unchecked("releases", "No node names its release.")
+            : Ok("releases", $"Release {known[0].Release} runs on {Names(known)}.");
+    }
+
+    private static Diagnosis Backup(LastBackupDocument? backup, TimeSpan maxAge)
+    {
+        if (backup is not { AgeMs: { } ageMs })
+        {
+            return backup is null
+                ? Unchecked("backup", "The node that was asked can't tell: it has just started, or is of an earlier release.")
+                : Warning("backup", "No backup is recorded. Run flotilla backup now, and then every night (docs/operate/backup.md).");
+        }
+
+        var age = TimeSpan.FromMilliseconds(ageMs);
+        var found = $"The last backup is {Span(age.Duration())} old, and has {backup.Bytes:N0} bytes.";
+        return ageMs < -ClockComparison.LimitMs ? Warning("backup", "The last backup is dated in the future. Set the clocks, and back up.")
+            : age > maxAge ? Warning("backup", $"{found} Read the log of the job that runs flotilla backup, and run it again.")
+            : Ok("backup", found);
+    }
+
+    private static IEnumerable<Diagnosis> OfNode(NodeFacts facts)
+    {
+        var (node, id) = (facts.Node, facts.Node.Id);
+        if (facts.Failure is { } failure)
+        {
+            if (node.Alive)
+            {
+                yield return Warning(
+                    "addresses", $"{id} can't be asked at {node.Http} from here: {failure}. Check its process, its --http, and firewalls.");
+            }
+
+            yield return Unchecked("machines", $"Without an answer from {id}, its disk, sync time, memory and certificate are unknown.");
+            yield break;
+        }
+
+        yield return Ok("addresses", $"{id} answers at {node.Http}.");
+        yield return (facts["wal_sync_seconds_sum"], facts["wal_sync_seconds_count"]) is ({ } seconds, { } count and >= EnoughSyncs)
+            ? Sync($"of {id} since its start", TimeSpan.FromSeconds(seconds / count))
+            : Unchecked("sync", $"{id} has written too little since its start.");
+        yield return (facts["disk_free_bytes"], facts["disk_reserve_bytes"]) is ({ } free, { } reserve)
+            ? Room($"on {id}", (long)free, (long)reserve)
+            : Unchecked("disk", $"{id} does not tell its free space.");
+        yield return (facts["memory_used_bytes"] / facts["memory_budget_bytes"]) switch
+        {
+            null => Unchecked("memory", $"{id} does not tell its memory."),
+            > HighMemory and var share => Warning("memory", $"{id} uses {share:P0} of its memory for data. Give it more with --memory."),
+            var share => Ok("memory", $"{id} uses {share:P0} of its memory for data."),
+        };
+
+        // A certificate that expires soon is among the problems of the status.
+        var left = facts["certificate_expires_seconds"];
+        if (left >= RenewAhead.TotalSeconds)
+        {
+            yield return Ok("certificates", $"The certificate of {id} is valid for {Span(TimeSpan.FromSeconds(left.Value))}.");
+        }
+        else if (left is null && HostPort.TryParse(node.Http, out var address, out _) && !address.IsLoopback)
+        {
+            yield return Warning("certificates", $"Whoever reaches {id} can change everything. Use --certs (docs/operate/security.md).");
+        }
+    }
+
+    private static string Names(IEnumerable<NodeDocument> nodes) => ClusterProblems.Names(nodes.Select(static node => node.Id));
+}

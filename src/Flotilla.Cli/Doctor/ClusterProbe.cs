@@ -1,0 +1,68 @@
+using System.Globalization;
+using Flotilla.Cli.Status;
+using Flotilla.Client;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+
+namespace Flotilla.Cli.Doctor;
+
+/// <summary>What a cluster tells about itself.</summary>
+/// <param name="Status">The answer of one process, with the problems of all.</param>
+/// <param name="Nodes">What each node tells at its own address.</param>
+internal sealed record ClusterFacts(StatusDocument Status, IReadOnlyList<NodeFacts> Nodes);
+
+/// <summary>The metrics of a node, or the reason why there are none.</summary>
+internal sealed record NodeFacts(NodeDocument Node, IReadOnlyDictionary<string, double> Metrics, string? Failure = null)
+{
+    public double? this[string metric] => Metrics.TryGetValue($"flotilla_{metric}", out var value) ? value : null;
+}
+
+/// <summary>Asks a cluster, and only reads. <see cref="ClusterChecks"/> judges the result.</summary>
+internal static class ClusterProbe
+{
+    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(2);
+
+    public static async Task<DocumentResult<ClusterFacts>> MeasureAsync(FlotillaClientOptions options, CancellationToken stop)
+    {
+        using var client = new FlotillaClient(options);
+        var result = await ClusterOverview.CollectAsync(client, stop);
+        if (result.Document is not { Status: { } status } overview)
+        {
+            return new(result.Outcome, null, result.Error);
+        }
+
+        using var http = DirectHttp.Client(Patience, Timeout.InfiniteTimeSpan, options.Credentials, options.TimeProvider);
+        var nodes = await Task.WhenAll(status.Nodes.Zip(overview.Nodes, AskAsync));
+        return new(CallOutcome.Ok, new ClusterFacts(status with { Problems = overview.Problems }, nodes), null);
+
+        async Task<NodeFacts> AskAsync(NodeDocument node, NodeOverview seen)
+        {
+            using var limit = new TimeLimit(Patience, options.TimeProvider, stop);
+            try
+            {
+                return (seen.Alive || seen.Answers) && HostPort.TryParse(node.Http, out var address, out _)
+                    ? new(node, MetricsIn(await http.GetStringAsync(new Uri($"http://{address}/metrics"), limit.Token)))
+                    : new(node, MetricsIn(""), "no answer");
+            }
+            catch (Exception e) when (e is HttpRequestException or OperationCanceledException && !stop.IsCancellationRequested)
+            {
+                return new(node, MetricsIn(""), e is HttpRequestException ? e.Message.TrimEnd('.') : "no answer");
+            }
+        }
+    }
+
+    /// <summary>Reads the text format of Prometheus.</summary>
+    internal static Dictionary<string, double> MetricsIn(string text)
+    {
+        var metrics = new Dictionary<string, double>(StringComparer.Ordinal);
+        foreach (var line in text.Split('\n'))
+        {
+            if (line.Split(' ') is [var name, var number] && double.TryParse(number, CultureInfo.InvariantCulture, out var value))
+            {
+                metrics[name] = value;
+            }
+        }
+
+        return metrics;
+    }
+}

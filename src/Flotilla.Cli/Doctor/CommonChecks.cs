@@ -1,0 +1,37 @@
+using static Flotilla.Cli.Doctor.Diagnosis;
+
+namespace Flotilla.Cli.Doctor;
+
+/// <summary>Judges what is measured both on this machine and by the nodes of a cluster.</summary>
+internal static class CommonChecks
+{
+    /// <summary>From here on <c>status</c> and the alerts warn, too.</summary>
+    public static readonly TimeSpan RenewAhead = TimeSpan.FromDays(14);
+
+    private const int SlowSyncMs = 10;
+    private const int BadSyncMs = 100;
+
+    public static Diagnosis Sync(string where, TimeSpan mean)
+    {
+        const string Remedy = " Each write waits for that: stop other load on the disk, or move the data directory to an SSD.";
+        var found = $"A sync {where} takes {mean.TotalMilliseconds:0.0#} ms on average.";
+        return mean.TotalMilliseconds switch
+        {
+            > BadSyncMs => Bad("sync", found + Remedy),
+            > SlowSyncMs => Warning("sync", found + Remedy),
+            _ => Ok("sync", found),
+        };
+    }
+
+    public static Diagnosis Room(string where, long free, long reserve)
+    {
+        var found = $"{Size(free)} are free {where}.";
+        var remedy = $" Below {Size(reserve)} the node takes no writes: free space, or give it a larger disk.";
+        return free < reserve ? Bad("disk", found + remedy) : free < 4 * reserve ? Warning("disk", found + remedy) : Ok("disk", found);
+    }
+
+    public static string Size(long bytes) => bytes < 1 << 30 ? $"{bytes >> 20} MiB" : $"{bytes / (double)(1 << 30):0.0} GiB";
+
+    public static string Span(TimeSpan time) => time.TotalDays >= 2 ? $"{time.TotalDays:0} days"
+        : time.TotalHours >= 2 ? $"{time.TotalHours:0} hours" : $"{time.TotalMinutes:0} min";
+}

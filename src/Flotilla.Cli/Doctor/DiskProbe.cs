@@ -1,0 +1,89 @@
+using System.Globalization;
+using System.Security.Cryptography;
+using Flotilla.Machines.Disk;
+using Flotilla.Machines.Linux;
+using Flotilla.Storage;
+using Flotilla.Storage.Identity;
+
+namespace Flotilla.Cli.Doctor;
+
+/// <summary>Measures a data directory. It never takes the lock, which would stop a node that starts, and leaves no file behind.</summary>
+internal static class DiskProbe
+{
+    private const int MaxSyncs = 50;
+    private const int PageBytes = 4096;
+
+    private static readonly TimeSpan Enough = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+
+    public static async Task<DiskFacts> MeasureAsync(string dataDir, TimeProvider time, CancellationToken stop)
+    {
+        var wanted = Path.GetFullPath(dataDir);
+        var facts = new DiskFacts(wanted);
+        try
+        {
+            await Task.Run(Measure, stop).WaitAsync(Patience, time, stop);
+            return facts;
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException or TimeoutException)
+        {
+            return facts with { Failure = e };
+        }
+
+        // Step by step, so that a failure keeps what is known until then.
+        void Measure()
+        {
+            var path = Existing(wanted);
+            var (disk, drive) = (new FileDisk(path), new DriveInfo(path));
+            facts = new DiskFacts(path) { FileSystem = drive.DriveFormat, FreeBytes = drive.AvailableFreeSpace };
+            if (path == wanted && IdentityFile.Exists(disk))
+            {
+                facts = facts with { Process = ProcessIn(disk) };
+                facts = facts with { Owner = IdentityFile.Read(disk).Node.Value };
+            }
+
+            facts = facts with { Sync = MeanSync(disk, time) };
+        }
+    }
+
+    private static string Existing(string path) => Directory.Exists(path) ? path
+        : File.Exists(path) ? throw new IOException($"{path} is not a directory")
+        : Existing(Path.GetDirectoryName(path)!);
+
+    // The id may be another process's by now. Only the end of the path is compared, because of links and mounts.
+    private static RunningNode? ProcessIn(FileDisk disk)
+    {
+        var hint = disk.PathOf(DataDirectory.PidName);
+        if (!File.Exists(hint) || !int.TryParse(File.ReadAllText(hint), CultureInfo.InvariantCulture, out var id))
+        {
+            return null;
+        }
+
+        var process = new ProcessView(id);
+        var files = process.OpenFiles();
+        return files.Any(static file => Path.GetFileName(file) == DataDirectory.LockName)
+            ? new RunningNode(id, files.Count, process.PortsOf(files))
+            : null;
+    }
+
+    private static TimeSpan MeanSync(FileDisk disk, TimeProvider time)
+    {
+        var name = $"doctor-{Guid.NewGuid():n}";
+        using var file = disk.Open(name);
+        disk.Delete(name);
+        Sync(); // The first one allocates the page.
+        var (began, count) = (time.GetTimestamp(), 0);
+        do
+        {
+            Sync();
+        }
+        while (++count < MaxSyncs && time.GetElapsedTime(began) < Enough);
+        return time.GetElapsedTime(began) / count;
+
+        void Sync()
+        {
+            file.Write(0, RandomNumberGenerator.GetBytes(PageBytes));
+            file.Sync();
+        }
+    }
+}

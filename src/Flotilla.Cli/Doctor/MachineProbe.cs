@@ -1,0 +1,124 @@
+using System.Net;
+using System.Net.Sockets;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Security;
+using Flotilla.Machines.Linux;
+using Flotilla.Node;
+using Flotilla.Server;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Cli.Doctor;
+
+/// <summary>Measures this machine. <see cref="MachineChecks"/> judges the result.</summary>
+internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
+{
+    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
+
+    public async Task<MachineFacts> MeasureAsync(NodeSettings settings)
+    {
+        var disk = settings.DataDir is { } path ? await DiskProbe.MeasureAsync(path, time, stop) : null;
+        var process = new ProcessView(disk?.Process?.Id ?? Environment.ProcessId);
+        var facts = new MachineFacts(settings)
+        {
+            Disk = disk,
+            IsClockSynchronized = ClockState.IsSynchronized(),
+            MaxOpenFiles = process.MaxOpenFiles,
+            MemoryBytes = process.MemoryBytes,
+        };
+        if (settings.Options is not { } node)
+        {
+            return facts;
+        }
+
+        (string Flag, HostPort? Address)[] listeners =
+            [(node.HttpFlag, node.Http), (node.RpcFlag, node.Rpc), ("--resp", node.Resp), ("--resp-cluster", node.RespCluster)];
+        var ports = Task.WhenAll(
+            listeners.Where(static one => one.Address is not null).Select(one => BindAsync(one.Flag, one.Address!.Value)));
+
+        // The settings of a node with data may name nodes that have left long ago.
+        var peers = Task.WhenAll((disk?.Owner is null ? PeersOf(node) : []).Select(DialAsync));
+        return facts with
+        {
+            AddressWarnings = await AddressWarningsAsync(node),
+            Ports = await ports,
+            Peers = await peers,
+            Certificates = CertificatesOf(node.Credentials?.Set),
+        };
+    }
+
+    private static IEnumerable<HostPort> PeersOf(NodeOptions node) => node.Join is { } contact ? [contact]
+        : node.InitialCluster.Where(member => member.Node != node.NodeId).Select(static member => HostPort.Parse(member.Rpc));
+
+    private CertificateFacts? CertificatesOf(CertificateSet? set) => set is { Expires: { } end, Authorities: { } authorities }
+        ? new(end - time.GetUtcNow(), new DateTimeOffset(authorities.Max(static ca => ca.NotAfter)) - time.GetUtcNow(), set.OwnRefusal())
+        : null;
+
+    // It does not listen. So a node that starts at this moment still gets its port: .NET sets SO_REUSEADDR for both.
+    private async Task<PortFacts> BindAsync(string flag, HostPort address)
+    {
+        try
+        {
+            var host = IPAddress.TryParse(address.Host, out var literal) ? literal
+                : (await ResolveAsync(address.Host, stop)).MinBy(static one => one.AddressFamily)
+                    ?? throw new SocketException((int)SocketError.NoData);
+            using var socket = new Socket(host.AddressFamily, SocketType.Stream, ProtocolType.Tcp);
+            socket.Bind(new IPEndPoint(host, address.Port));
+            return new PortFacts(flag, address, null);
+        }
+        catch (SocketException failure)
+        {
+            return new PortFacts(flag, address, failure);
+        }
+    }
+
+    private async Task<(HostPort, SocketException?)> DialAsync(HostPort address)
+    {
+        try
+        {
+            _ = IPAddress.TryParse(address.Host, out _) ? [] : await ResolveAsync(address.Host, stop);
+            using var socket = await Dial.ConnectAsync(address, Patience, stop, time);
+            return (address, null);
+        }
+        catch (SocketException failure)
+        {
+            return (address, failure);
+        }
+    }
+
+    // Linux can't cancel the question to a silent name server.
+    private async Task<IPAddress[]> ResolveAsync(string host, CancellationToken cancel)
+    {
+        try
+        {
+            return await Dns.GetHostAddressesAsync(host, cancel).WaitAsync(Patience, time, cancel);
+        }
+        catch (TimeoutException)
+        {
+            throw new SocketException((int)SocketError.TryAgain, "the name server does not answer");
+        }
+    }
+
+    private async Task<List<string>> AddressWarningsAsync(NodeOptions node)
+    {
+        var log = new KeptLog();
+        var own = node.Enters ? node.Rpc : HostPort.Parse(node.InitialCluster.First(member => member.Node == node.NodeId).Rpc);
+        await new AddressCheck(log, ResolveAsync).CheckAsync(node, Told(node.Http), Told(node.Rpc), stop);
+        return log.Lines;
+
+        HostPort Told(HostPort listen) => AddressCheck.IsAny(listen.Host) ? listen with { Host = own.Host } : listen;
+    }
+
+    private sealed class KeptLog : ILogger
+    {
+        public List<string> Lines { get; } = [];
+
+        public IDisposable? BeginScope<TState>(TState state)
+            where TState : notnull => null;
+
+        public bool IsEnabled(LogLevel logLevel) => true;
+
+        public void Log<TState>(
+            LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter) =>
+            Lines.Add(formatter(state, exception));
+    }
+}

@@ -1,0 +1,55 @@
+using Flotilla.Cli.Commands;
+using Flotilla.Cli.Flags;
+using Flotilla.Node;
+
+namespace Flotilla.Cli.Doctor;
+
+/// <summary>The settings of a node, read by the code of <c>flotilla node</c>.</summary>
+internal sealed record NodeSettings
+{
+    /// <summary>Null if no node is named, or if its settings can't be read.</summary>
+    public NodeOptions? Options { get; init; }
+
+    /// <summary>Why the node would not start.</summary>
+    public string? Refusal { get; init; }
+
+    /// <summary>The warnings with which it would start.</summary>
+    public IReadOnlyList<string> Warnings { get; init; } = [];
+
+    /// <summary>The data directory, which may be known without <see cref="Options"/>.</summary>
+    public string? DataDir { get; init; }
+
+    /// <summary><c>--memory</c>, likewise.</summary>
+    public long? Memory { get; init; }
+
+    /// <summary>Reads them.</summary>
+    /// <param name="invocation">The command line.</param>
+    /// <param name="flags">The flags of a node.</param>
+    /// <param name="file">Stands in for the environment, since a service does not see that of the operator; null for none.</param>
+    public static NodeSettings Read(Invocation invocation, IReadOnlyList<Flag> flags, Variables? file)
+    {
+        using var warnings = new StringWriter();
+        var (shell, settings) = (invocation.Shell, new NodeSettings());
+        try
+        {
+            var node = invocation.In(
+                new Shell { Runner = shell.Runner, StdIn = shell.StdIn, StdOut = Stream.Null, Err = warnings, Env = file ?? shell.Env });
+            settings = settings with { DataDir = node.WrittenAnywhere(NodeCommand.DataDir) };
+            node.Check(flags);
+            settings = settings with { Memory = node.TryGet(NodeFlags.Memory, out var memory) ? memory : null };
+            var hasOtherFlags = node.Typed(flags.Except([NodeCommand.DataDir, NodeFlags.Memory])).Length > 0;
+            if (file is not null || hasOtherFlags || node.Has(NodeCommand.NodeName))
+            {
+                settings = settings with { Options = NodeCommand.Read(node) };
+                node.CheckVariables(NodeCommand.HasData(settings.Options));
+            }
+        }
+        catch (UsageException problem)
+        {
+            settings = settings with { Refusal = problem.Message };
+        }
+
+        var lines = warnings.GetStringBuilder().Replace("flotilla: warning: ", "").Replace("flotilla: ", "").ToString();
+        return settings with { Warnings = lines.Split('\n', StringSplitOptions.RemoveEmptyEntries) };
+    }
+}

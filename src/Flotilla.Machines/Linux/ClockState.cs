@@ -1,0 +1,21 @@
+using System.Runtime.InteropServices;
+
+namespace Flotilla.Machines.Linux;
+
+/// <summary>What the kernel knows about the quality of its clock.</summary>
+public static partial class ClockState
+{
+    private const int TimeError = 5;
+
+    /// <summary>Whether a service such as NTP keeps the clock right; null if the kernel does not tell.</summary>
+    public static bool? IsSynchronized()
+    {
+        // Larger than any struct timex. With zeros in it, the call changes nothing.
+        var request = new long[64];
+        return OperatingSystem.IsLinux() && AdjustTime(ref request[0]) is >= 0 and var state ? state != TimeError : null;
+    }
+
+    [LibraryImport("libc", EntryPoint = "adjtimex")]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static partial int AdjustTime(ref long request);
+}

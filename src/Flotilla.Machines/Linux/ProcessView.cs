@@ -1,0 +1,56 @@
+using System.Globalization;
+using static Flotilla.Machines.Linux.ProcessorQuota;
+
+namespace Flotilla.Machines.Linux;
+
+/// <summary>What Linux tells about a process. Reading it does not disturb the process.</summary>
+/// <param name="id">The process id.</param>
+/// <param name="root">The directory that contains <c>proc</c> and <c>sys</c>.</param>
+public sealed class ProcessView(int id, string root = "/")
+{
+    /// <summary>The process id.</summary>
+    public int Id => id;
+
+    /// <summary>Its limit on open files; null if unknown.</summary>
+    public long? MaxOpenFiles =>
+        (long?)Rows($"proc/{id}/limits").Min(static row => row is ["Max", "open", "files", var soft, ..] ? Positive(soft) : null);
+
+    /// <summary>The memory of the machine, or the lowest limit of the process's control groups if that is less; null if unknown.</summary>
+    public long? MemoryBytes => (long?)Text(root, $"proc/{id}/cgroup").Split('\n')
+        .SelectMany(line => line.Split(':', 3) switch
+        {
+            [_, "", var group] => Upwards(root, "sys/fs/cgroup", group).Select(static folder => Text(folder, "memory.max")),
+            [_, "memory", var group] =>
+                Upwards(root, "sys/fs/cgroup/memory", group).Select(static folder => Text(folder, "memory.limit_in_bytes")),
+            _ => [],
+        })
+        .Select(Positive)
+        .Concat(Rows("proc/meminfo").Select(static row => row is ["MemTotal:", var size, "kB"] ? Positive(size) * 1024 : null))
+        .Min();
+
+    /// <summary>Its open files, with <c>socket:[INODE]</c> for each socket. None if it has ended, or is another user's.</summary>
+    public IReadOnlyList<string> OpenFiles()
+    {
+        try
+        {
+            var folder = new DirectoryInfo(Path.Join(root, $"proc/{id}/fd"));
+            return [.. folder.EnumerateFileSystemInfos().Select(static file => file.LinkTarget).OfType<string>()];
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            return [];
+        }
+    }
+
+    /// <summary>The TCP ports on which some of its <see cref="OpenFiles"/> listen.</summary>
+    public IReadOnlyList<int> PortsOf(IReadOnlyList<string> files) =>
+    [
+        .. Rows($"proc/{id}/net/tcp").Concat(Rows($"proc/{id}/net/tcp6"))
+            .Where(row => row is [_, _, _, "0A", _, _, _, _, _, var inode, ..]
+                && files.Contains($"socket:[{inode}]", StringComparer.Ordinal))
+            .Select(static row => int.Parse(row[1].AsSpan()[^4..], NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture)),
+    ];
+
+    private IEnumerable<string[]> Rows(string file) =>
+        Text(root, file).Split('\n').Select(static line => line.Split(' ', StringSplitOptions.RemoveEmptyEntries));
+}

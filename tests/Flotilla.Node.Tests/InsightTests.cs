@@ -107,6 +107,7 @@ public sealed class InsightTests
         try
         {
             await using var node = await RealNode.StartAsync(folder, static o => o with { Gate = new(AuthMode.On), SlowRequest = default });
+            await Eventually.IsTrueAsync(() => node.Access.State.IsKnown, "the node knows its users");
             await CheckRightsAsync(node);
         }
         finally

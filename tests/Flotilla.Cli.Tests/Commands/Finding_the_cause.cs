@@ -38,6 +38,14 @@ public sealed class Finding_the_cause
         Assert.Contains("\"keys\":[{\"key\":\"stock:42\"", json.Out, StringComparison.Ordinal);
     }
 
+    [Fact]
+    public void A_connection_string_names_its_client()
+    {
+        using var database = Client.FlotillaDatabase.Connect($"{Loopback.Closed},name=checkout");
+        Assert.Equal("checkout", database.Client.Options.Name);
+        Assert.Throws<FormatException>(static () => Client.FlotillaDatabase.Connect($"{Loopback.Closed},name=a\r\nb"));
+    }
+
     // What each command prints, by its arguments.
     private static async Task<Dictionary<string, string>> FollowAsync(RealCluster cluster, RedisConnection redis)
     {

@@ -212,6 +212,7 @@ public sealed class BlockingTests
         try
         {
             await using var node = await RealNode.StartAsync(folder, static o => o with { Gate = new GateOptions(AuthMode.On) });
+            await Eventually.IsTrueAsync(() => node.Access.State.IsKnown, "the node knows its users");
             var (users, patience) = (new UserChanges(node.Access), TimeSpan.FromMinutes(1));
             using var waiter = await RedisConnection.OpenAsync(node.Resp!.Value);
             using var other = await RedisConnection.OpenAsync(node.Resp!.Value);

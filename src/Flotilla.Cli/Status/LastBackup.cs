@@ -11,7 +11,8 @@ internal static class LastBackup
         var result = await client.RecordBackupAsync(bytes, shell.Stop);
         if (result.Outcome != CallOutcome.Ok)
         {
-            var reason = result.Error is { Status: 405 } ? "the node that was asked runs an earlier release" : result.Error?.Message;
+            var reason = result.Error is { Status: 405 } ? "the node that was asked runs an earlier release"
+                : $"{result.Error?.Message.TrimEnd('.')}. flotilla status lists the cluster's problems";
             shell.Tell($"flotilla: warning: the backup is complete, but status and alerts may not show it: {reason}");
         }
     }

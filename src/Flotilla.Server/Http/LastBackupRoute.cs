@@ -7,7 +7,8 @@ namespace Flotilla.Server.Http;
 /// <summary><c>PUT /backup?bytes=N</c> records a complete backup. Only the client knows that it is safely stored.</summary>
 internal static class LastBackupRoute
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(3);
+    /// <summary>Shorter than an attempt of the client, which would otherwise give up before it learns the reason.</summary>
+    private static readonly TimeSpan Patience = TimeSpan.FromMilliseconds(700);
 
     /// <summary>Answers a request.</summary>
     public static async Task AnswerAsync(HttpExchange exchange, string query, UserChanges keeper)
@@ -22,6 +23,7 @@ internal static class LastBackupRoute
         exchange.Act = $"complete with {bytes} bytes";
         var answer = await keeper.RecordBackupAsync(bytes, Patience);
         await (answer.Code == ChangeCode.Done ? exchange.SendNothing(204)
-            : exchange.Fail(answer.Code == ChangeCode.UnderWay ? Problems.Indeterminate : Problems.Of(answer.Code), answer.Detail));
+            : answer.Code == ChangeCode.UnderWay ? exchange.Fail(Problems.Indeterminate, "Its record was not confirmed in time.")
+            : exchange.Fail(Problems.Of(answer.Code), answer.Detail));
     }
 }

@@ -26,7 +26,8 @@ internal sealed class BackedUpUsers
             var documents = pages.Present
                 .Select(static page => JsonSerializer.Deserialize(page.Content.Span, UserDocumentsJson.Default.StoredUsersDocument))
                 .OfType<StoredUsersDocument>().ToArray();
-            _users = [.. documents.SelectMany(static page => page.Users ?? []).OrderBy(static user => user.Name, StringComparer.Ordinal)];
+            var users = documents.SelectMany(static page => page.Users ?? []).OrderBy(static user => user.Name, StringComparer.Ordinal);
+            _users = UserChanges.HasOnlyLastBackup(pages) ? [] : [.. users];
             foreach (var (identity, until) in documents.SelectMany(static page => page.Revoked ?? FrozenDictionary<string, long>.Empty))
             {
                 _revoked[identity] = until;

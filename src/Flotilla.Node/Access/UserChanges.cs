@@ -3,6 +3,7 @@ using System.Collections.Frozen;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
 using Flotilla.Raft;
+using Flotilla.Topology.Access;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Access;
@@ -198,6 +199,14 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
             Volatile.Write(ref _isRecording, false);
         }
     }
+
+    /// <summary>
+    /// Whether a document exists only for the record of the last backup. Nobody has made its user <c>admin</c>, so a restore must not
+    /// replace a real one with it.
+    /// </summary>
+    public static bool HasOnlyLastBackup(AccessPages pages) =>
+        pages?.Present.ToArray() is [var only] && UserPage.Of(only.Content).Document is { LastBackup: { } backup } document
+        && UserPage.Write(document).AsSpan().SequenceEqual(UserPage.Write(AccessDocument.First with { LastBackup = backup }));
 
     /// <summary>Why no certificate can be revoked yet; null if it can.</summary>
     public ChangeAnswer? RefusalToRevoke => !access.State.IsKnown ? Unknown : access.HasPages ? null : NeedsUpgrade("revoked certificates");

@@ -57,6 +57,25 @@ public sealed class Probing
         Assert.Matches($"#last backup.*\n.*\t0\t{new FileInfo(file).Length}\n", (await Terminal.RunAsync(["status"], cluster.Env)).Out);
     }
 
+    [Fact]
+    public async Task The_record_of_a_backup_puts_no_user_into_the_next_one()
+    {
+        await using var cluster = await RealCluster.StartAsync(nodes: 1, shards: 1);
+        await Eventually.IsTrueAsync(() => cluster.Nodes[0].Access.State.IsKnown, "the node knows its users");
+        var (users, file) = (new Node.Access.UserChanges(cluster.Nodes[0].Access), Path.Combine(_folder, "backup"));
+        Assert.Equal(Wire.Peers.ChangeCode.Done, (await users.RecordBackupAsync(7, TimeSpan.FromMinutes(1))).Code);
+        Assert.DoesNotContain("admin:", await UsersInBackupAsync(), StringComparison.Ordinal);
+
+        _ = await users.AddTokenAsync("admin", life: null, TimeSpan.FromMinutes(1));
+        Assert.Contains("admin:", await UsersInBackupAsync(), StringComparison.Ordinal);
+
+        async Task<string> UsersInBackupAsync()
+        {
+            Assert.Equal(0, (await Terminal.RunAsync(["backup", file], cluster.Env)).Exit);
+            return (await Terminal.RunAsync(["backup", "--verify", file], cluster.Env)).Err;
+        }
+    }
+
     [Theory]
     [InlineData("0::/a/b", "a/memory.max", "1000", 1000)]
     [InlineData("0::/a/b", "a/b/memory.max", "max", 2048)]

@@ -21,8 +21,8 @@ public interface IInquiries
 public interface IBulkReads
 {
     /// <summary>
-    /// Gives the applied records and the slots of a shard to a function that may block. One runs at a time. Null if no replica here
-    /// serves the shard, if too many wait, if the disk fails, or if time runs out.
+    /// Gives the applied records and the slots of a shard to a function that may block. One runs at a time, and a pause as long follows.
+    /// Null if no replica here serves the shard, if too many wait, if the disk fails, or if time runs out.
     /// </summary>
     Task<T?> ReadAsync<T>(ShardId shard, Func<IRecordView, SlotSet, T> read, int timeoutMs)
         where T : class;

@@ -80,6 +80,9 @@ public sealed partial class NodeHost : IAsyncDisposable
     /// <summary>The reports of all nodes.</summary>
     public IReports Reports => Shell.Reports;
 
+    /// <inheritdoc cref="NodeShell.BulkReads"/>
+    public IBulkReads BulkReads => Shell.BulkReads;
+
     /// <inheritdoc cref="NodeShell.Replicas"/>
     public IEnumerable<Shards.Replica> Replicas => Shell.Replicas;
 

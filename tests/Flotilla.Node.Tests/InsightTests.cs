@@ -4,6 +4,7 @@ using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Protos;
 using Flotilla.Node.Access;
 using Flotilla.Node.Tests.Clusters;
+using Flotilla.Server.Insight;
 using Flotilla.Testing;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -98,6 +99,35 @@ public sealed class InsightTests
         }
 
         Assert.StartsWith("Records of shard 1 are missing", (await SizesAsync(http)).Warnings[0], StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task A_node_pauses_between_the_pages_of_different_requests()
+    {
+        var folder = Directory.CreateTempSubdirectory("flotilla-insight-");
+        try
+        {
+            await using var node = await RealNode.StartAsync(folder, static options => options);
+            await Eventually.IsTrueAsync(() => node.Access.State.IsKnown, "the shard serves");
+            var times = await Task.WhenAll(Enumerable.Range(0, 2).Select(_ => node.BulkReads.ReadAsync(new ShardId(1), Read, 60_000)));
+            var (workMs, pauseMs) = (times[0]![1] - times[0]![0], times[1]![0] - times[0]![1]);
+            Assert.InRange(pauseMs, workMs - 15, long.MaxValue); // Timers are coarser than the clock.
+        }
+        finally
+        {
+            folder.Delete(recursive: true);
+        }
+
+        static long[] Read(Data.IRecordView records, SlotSet slots)
+        {
+            var began = Machine.Current.NowMs;
+            for (var i = 0; i < 50_000; i++)
+            {
+                _ = SizePage.Read(records, slots, new SizeQuestion(1, [], [], 0, 1));
+            }
+
+            return [began, Machine.Current.NowMs];
+        }
     }
 
     [Fact]

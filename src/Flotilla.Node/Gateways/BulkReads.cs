@@ -37,10 +37,12 @@ internal sealed class BulkReads(ClusterState cluster, RecordWriter writer, Actio
         _lane.Value.Add(async () =>
         {
             Interlocked.Decrement(ref _waiting);
+            var began = Machine.Current.GetTimestamp();
             try
             {
                 using var open = await reader.OpenRecordsAsync(writer, _lane.Value.Stopping);
                 await _lane.Value.Thread;
+                began = Machine.Current.GetTimestamp(); // The wait for the view was no work.
                 done.TrySetResult(open is null || done.Task.IsCompleted ? null : read(open.Records, open.Slots));
             }
             catch (Exception e)
@@ -48,6 +50,9 @@ internal sealed class BulkReads(ClusterState cluster, RecordWriter writer, Actio
                 // A look at the records must not end the node.
                 _ = e is IOException or OperationCanceledException ? done.TrySetResult(null) : done.TrySetException(e);
             }
+
+            // Clients keep the disk and the processor for at least half of the time, however many ask.
+            await _lane.Value.PauseAsync(Machine.Current.GetElapsedTime(began));
         });
         await ((Task)done.Task).Within(TimeSpan.FromMilliseconds(timeoutMs)).Quietly();
         done.TrySetResult(null);

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Globalization;
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
@@ -17,8 +18,9 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
     private const int MaxAtOnce = 4;
 
     private readonly ClusterInsight _cluster = new(served);
-    private readonly Intake _traffic = new(limits with { MaxInFlight = MaxAtOnce });
-    private readonly Intake _sizes = new(limits with { MaxInFlight = MaxAtOnce });
+
+    // Operators have places of their own, so that the user whom they look for can't keep them out.
+    private readonly ConcurrentDictionary<(Route Route, bool IsOperator), Intake> _intakes = [];
 
     /// <summary>Answers either route.</summary>
     public Task Answer(HttpExchange exchange, RequestTarget target)
@@ -53,8 +55,8 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
         }
 
         return exchange.Route == Route.Traffic
-            ? SendAsync(exchange, sight, _traffic, () => _cluster.TrafficAsync(sight, limit), DocumentsJson.Default.TrafficDocument)
-            : SendAsync(exchange, sight, _sizes, SizesAsync, DocumentsJson.Default.SizesDocument);
+            ? SendAsync(exchange, sight, () => _cluster.TrafficAsync(sight, limit), DocumentsJson.Default.TrafficDocument)
+            : SendAsync(exchange, sight, SizesAsync, DocumentsJson.Default.SizesDocument);
 
         async Task<SizesDocument> SizesAsync()
         {
@@ -72,10 +74,11 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
         return RecordAnswers.SendItems(exchange, json);
     }
 
-    private async Task SendAsync<T>(HttpExchange exchange, Sight sight, Intake intake, Func<Task<T>> gather, JsonTypeInfo<T> type)
+    private async Task SendAsync<T>(HttpExchange exchange, Sight sight, Func<Task<T>> gather, JsonTypeInfo<T> type)
         where T : class
     {
         T? document;
+        var intake = _intakes.GetOrAdd((exchange.Route, sight.User is null), new Intake(limits with { MaxInFlight = MaxAtOnce }));
         using (var permit = intake.Enter())
         {
             document = permit.IsFree ? await Machine.Current.Pool.Run(gather) : null;

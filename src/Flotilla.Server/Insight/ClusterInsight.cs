@@ -77,16 +77,14 @@ internal sealed class ClusterInsight
             {
                 for (var from = prefix; from is not null;)
                 {
-                    var began = Machine.Current.GetTimestamp();
+                    cancellation.ThrowIfCancellationRequested();
                     var question = new SizeQuestion(shard.Shard.Value, prefix, from, sight.Prefix.Length, limit);
                     if (await ReadPageAsync(voters, question).Until(cancellation) is not { } page)
                     {
                         return false;
                     }
 
-                    // Clients keep the disk and the processor for at least half of the time.
                     (sum, from) = (SizePage.Sum(sum, page.Sizes, limit), page.Next);
-                    await Machine.Current.Delay(from is null ? TimeSpan.Zero : Machine.Current.GetElapsedTime(began), cancellation);
                 }
             }
 

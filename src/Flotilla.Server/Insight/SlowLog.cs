@@ -13,6 +13,9 @@ internal sealed class SlowLog
 
     private const int OfKindPerSecond = 3;
 
+    // A program that writes values into its scripts sends another one each time.
+    private const int OfCommandPerSecond = 16;
+
     private readonly Lock _gate = new();
     private readonly LinkedList<Entry> _entries = []; // The newest is the first.
     private long _nextId;
@@ -83,19 +86,23 @@ internal sealed class SlowLog
     }
 
     // The entry that a new one of this kind would replace; null if there is room.
-    private LinkedListNode<Entry>? RivalOf(string command, string? script)
+    private LinkedListNode<Entry>? RivalOf(string command, string? script) =>
+        FastestOf(OfKindPerSecond, command, script, anyScript: false) ?? FastestOf(OfCommandPerSecond, command, script, anyScript: true);
+
+    // Null while this second has fewer such entries.
+    private LinkedListNode<Entry>? FastestOf(int most, string command, string? script, bool anyScript)
     {
         var (fastest, count, second) = ((LinkedListNode<Entry>?)null, 0, Second);
         for (var at = _entries.First; ThresholdMicros != 0 && at?.Value.Second == second; at = at.Next)
         {
-            if (at.Value.Request is var request && request.Command == command && request.Script == script)
+            if (at.Value.Request is var request && request.Command == command && (anyScript || request.Script == script))
             {
                 fastest = fastest?.Value.Request.Micros < request.Micros ? fastest : at;
                 count++;
             }
         }
 
-        return count < OfKindPerSecond ? null : fastest;
+        return count < most ? null : fastest;
     }
 
     private void Trim()

@@ -45,6 +45,20 @@ public sealed class InsightBoundsTests
         return Task.CompletedTask;
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public Task Scripts_that_all_differ_do_not_push_out_a_slower_one()
+    {
+        var log = new SlowLog();
+        foreach (var micros in Enumerable.Range(0, 1000).Prepend(5000).Where(micros => log.Wants("eval", $"{micros}", micros)))
+        {
+            log.Add(new SlowRequest("eval", micros, Client, 1) { Script = $"{micros}" }, []);
+        }
+
+        var kept = log.Read(Sight.Of(null, null, [])).ToList();
+        Assert.Equal((16, "5000"), (kept.Count, kept[^1].Request.Script));
+        return Task.CompletedTask;
+    }
+
     [Fact]
     public void Long_keys_are_cut_between_characters_and_still_differ()
     {

@@ -40,7 +40,7 @@ internal sealed class HttpFixture : IAsyncDisposable
     public static async Task<HttpFixture> StartAsync(
         Func<HttpServerOptions, HttpServerOptions>? change = null, FakeGateway? gateway = null,
         Gate? gate = null, UserChanges? users = null,
-        IReports? reports = null, ILoggerFactory? loggers = null, IWatches? watches = null)
+        IReports? reports = null, ILoggerFactory? loggers = null, IWatches? watches = null, IBulkReads? bulkReads = null)
     {
         gateway ??= new FakeGateway();
         var changes = new FakeChanges();
@@ -49,6 +49,7 @@ internal sealed class HttpFixture : IAsyncDisposable
             Changes = changes,
             Users = users ?? new UserChanges(new FakeAccess()),
             Reports = reports,
+            BulkReads = bulkReads,
         };
         var door = HttpServer.Build(change?.Invoke(Options) ?? Options, served, loggers);
         await door.StartAsync(TestContext.Current.CancellationToken);

@@ -1,10 +1,13 @@
-# docker build -f deploy/Dockerfile -t flotilla . (after `dotnet publish`, see docs/operate/deploy.md)
-FROM mcr.microsoft.com/dotnet/aspnet:10.0
-COPY flotilla-bin /opt/flotilla
-RUN install -d -o $APP_UID -g $APP_UID -m 0700 /var/lib/flotilla
-USER $APP_UID
-ENV FLOTILLA_DATA_DIR=/var/lib/flotilla
+# After scripts/release.sh: docker build -f deploy/Dockerfile -t flotilla artifacts/release
+FROM debian:12-slim
+RUN apt-get update && apt-get install -y --no-install-recommends libssl3 ca-certificates && rm -rf /var/lib/apt/lists/*
+RUN useradd --uid 1654 --user-group --home-dir /var/lib/flotilla flotilla && install -d -o 1654 -g 1654 -m 0700 /var/lib/flotilla
+ARG TARGETARCH
+ADD flotilla-*-linux-${TARGETARCH:-amd64}.tar.gz /opt/
+USER 1654
+ENV PATH=/opt/flotilla/bin:$PATH FLOTILLA_DATA_DIR=/var/lib/flotilla
 VOLUME /var/lib/flotilla
-EXPOSE 8001 50051
-ENTRYPOINT ["dotnet", "/opt/flotilla/flotilla.dll"]
+# For FLOTILLA_HTTP, FLOTILLA_RPC and FLOTILLA_RESP.
+EXPOSE 8001 50051 6379
+ENTRYPOINT ["flotilla"]
 CMD ["node"]

@@ -4,7 +4,7 @@ kind: Service
 metadata: {name: flotilla}
 spec: # for clients: only nodes that are ready
   selector: {app: flotilla}
-  ports: [{name: http, port: 8001}, {name: rpc, port: 50051}]
+  ports: [{name: http, port: 8001}, {name: rpc, port: 50051}, {name: redis, port: 6379}]
 ---
 apiVersion: v1
 kind: Service
@@ -13,7 +13,7 @@ spec: # by which the nodes find each other before they are ready
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {app: flotilla}
-  ports: [{name: http, port: 8001}, {name: rpc, port: 50051}]
+  ports: [{name: http, port: 8001}, {name: rpc, port: 50051}, {name: redis, port: 6379}]
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -38,7 +38,7 @@ spec:
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
-        runAsUser: 1654 # the user "app" of Microsoft's images
+        runAsUser: 1654 # the user of deploy/Dockerfile
         runAsGroup: 1654
         fsGroup: 1654 # may read the certificates and write the data
         fsGroupChangePolicy: OnRootMismatch
@@ -56,6 +56,7 @@ spec:
             - {name: DOMAIN, value: flotilla-nodes.default.svc.cluster.local}
             - {name: FLOTILLA_HTTP, value: "0.0.0.0:8001"}
             - {name: FLOTILLA_RPC, value: "$(FLOTILLA_NODE_ID).$(DOMAIN):50051"}
+            - {name: FLOTILLA_RESP, value: "0.0.0.0:6379"}
             - {name: FLOTILLA_DATA_DIR, value: /var/lib/flotilla/data}
             - {name: FLOTILLA_CERTS, value: /etc/flotilla/$(FLOTILLA_NODE_ID)}
             - name: FLOTILLA_INITIAL_CLUSTER
@@ -69,8 +70,8 @@ spec:
                   unset FLOTILLA_INITIAL_CLUSTER FLOTILLA_INITIAL_CLUSTER_TOKEN
                   export FLOTILLA_JOIN=flotilla-0.$DOMAIN:50051
               esac
-              exec dotnet /opt/flotilla/flotilla.dll node
-          ports: [{name: http, containerPort: 8001}, {name: rpc, containerPort: 50051}]
+              exec flotilla node
+          ports: [{name: http, containerPort: 8001}, {name: rpc, containerPort: 50051}, {name: redis, containerPort: 6379}]
           livenessProbe: {httpGet: {path: /livez, port: http, scheme: HTTPS}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /readyz, port: http, scheme: HTTPS}, timeoutSeconds: 5, periodSeconds: 5}
           lifecycle:

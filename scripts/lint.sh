@@ -16,5 +16,7 @@ done | xargs -0 shellcheck
 sourced() { git grep -zLE '^#!.*sh$' -- "$@"; }
 sourced '*.sh' ':!tests/acceptance' | xargs -0 shellcheck --shell=bash
 sourced 'tests/acceptance/*.sh' | xargs -0 shellcheck --shell=bash --exclude=SC2034,SC2145,SC2164,SC2199
+python=/usr/bin/python3 # The one that has Debian's packages.
+$python -c 'import sys, yaml; [list(yaml.safe_load_all(open(file))) for file in sys.argv[1:]]' deploy/*.yaml
 scripts/console.sh --check < /dev/null
 echo "lint.sh: all is fine"

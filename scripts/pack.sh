@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# Makes the packages in artifacts/packages: the flotilla command as a .NET tool, and the libraries with their symbols. Each run makes a
-# higher version, since NuGet never looks again at a version that it has in its cache. The client and the contracts are compared with
-# the last release: a change that breaks a program is an error.
+# Makes the packages in artifacts/packages: the flotilla command as a .NET tool, and the libraries with their symbols. The client and
+# the contracts are compared with the last release: a change that breaks a program is an error.
 #
 #   scripts/pack.sh [--no-build]
 set -euo pipefail
@@ -11,8 +10,7 @@ export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1
 released=5dd1c70c
 baseline=$PWD/artifacts/released/$released
 
-# The fourth number counts the seconds since 2026.
-version=$(sed -nE 's|.*<Version>(.*)</Version>.*|\1|p' Directory.Build.props).$(($(date +%s) - 1767225600))
+version=${PACKAGE_VERSION:-$(scripts/release/version.sh)}
 
 if [ ! -e "$baseline/done" ] && git cat-file -e "$released" 2> /dev/null; then
     echo "packing the release $released, to compare with"
@@ -35,7 +33,10 @@ mkdir -p artifacts
 projects=$(for name in Cli Contracts Client Extensions Orleans Local Aspire; do echo "\"src/Flotilla.$name/Flotilla.$name.csproj\""; done)
 echo "{\"solution\":{\"path\":\"../Flotilla.slnx\",\"projects\":[${projects//$'\n'/,}]}}" > artifacts/packages.slnf
 echo "packing"
-dotnet pack artifacts/packages.slnf -c Release -v quiet \
+[ "${1:-}" = --no-build ] || dotnet build artifacts/packages.slnf -c Release -v quiet -nodeReuse:false -p:RunAnalyzers=false
+notices=$PWD/artifacts/THIRD-PARTY-NOTICES.txt
+python3 scripts/release/notices.py src/Flotilla.Cli/bin/Release/net10.0 > "$notices"
+dotnet pack artifacts/packages.slnf -c Release -v quiet --no-build -p:Notices="$notices" \
     -p:PackageOutputPath="$PWD/artifacts/packages" -p:PackageVersion="$version" -p:ReleasedPackages="$baseline" -nodeReuse:false "$@"
 echo "version $version in artifacts/packages:"
 ls artifacts/packages

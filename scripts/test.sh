@@ -7,6 +7,7 @@
 #   scripts/test.sh Console             only the console's page, in a browser
 #   scripts/test.sh Acceptance          only the scripts in tests/acceptance, or one of them by its name, such as manual
 #   scripts/test.sh --analyzers …       the build also runs the analyzers, as in .ci/run and scripts/check.sh
+#   scripts/test.sh --packaged …        the tests start the program of artifacts/release, as in tests/release/suites.sh
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_SKIP_FIRST_TIME_EXPERIENCE=1 MSBUILDDISABLENODEREUSE=1 NO_COLOR=1
@@ -16,6 +17,8 @@ export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_SKIP_FIRST_TIME_EXPE
 export suite_limit_s=900 logs=artifacts/tests
 analyzers=false
 [ "${1:-}" != --analyzers ] || { analyzers=true; shift; }
+under=()
+[ "${1:-}" != --packaged ] || { under=(tests/release/with-package.sh); shift; }
 passed=0 failed=0
 
 # Suites also wait, so one more runs than there are cores. In the long run (scripts/soak.sh) each test takes the whole machine.
@@ -176,7 +179,7 @@ row build "$SECONDS - $began" "$(busy_s) - $busy"
 : > "$logs/results"
 export -f run_suite start_suite row
 printf '%s\n' "${longest[@]}" "${all[@]}" | grep -xFf <(printf '%s\n' "${picks[@]}") | awk '!seen[$0]++' |
-    xargs -P "$at_once" -n 1 bash -c 'run_suite "$0"' || give_up "not all suites have run"
+    "${under[@]}" xargs -P "$at_once" -n 1 bash -c 'run_suite "$0"' || give_up "not all suites have run"
 row "all, with the build" "$SECONDS - $began" "$(busy_s) - $busy"
 
 broken=()

@@ -6,6 +6,9 @@ public static class WorkTree
     /// <summary>The root folder.</summary>
     public static string Root { get; } = Find();
 
+    /// <summary>The assembly of the program that tests start, built in the same configuration as they are.</summary>
+    public static string Program => Path.GetFullPath((string)AppContext.GetData("Flotilla.Program")!);
+
     private static string Find()
     {
         var folder = AppContext.BaseDirectory;

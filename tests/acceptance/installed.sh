@@ -12,7 +12,7 @@ logs="data/dev/logs/*.log dev.log samples/*/log"
 install() {
     local packages version known
     "$root/flotilla" --version > /dev/null
-    in_turn "$root/scripts/pack.sh" --no-build
+    "$root/scripts/pack.sh" --no-build
     packages=$root/artifacts/packages
     python3 "$root/tests/acceptance/shared/portable.py" "$packages"/*.nupkg
 
@@ -20,7 +20,7 @@ install() {
     trap 'rm -rf -- "$folder"' EXIT
     cd "$folder"
     echo '<configuration><packageSources><clear /></packageSources></configuration>' > nuget.config
-    dotnet tool install --tool-path tools flotilla --add-source "$packages"
+    dotnet tool install --tool-path tools flotilla --prerelease --add-source "$packages"
 
     version=$(basename "$packages"/Flotilla.Client.*.nupkg .nupkg)
     python3 "$root/tests/acceptance/shared/samples.py" "$root" samples "${version#Flotilla.Client.}"

@@ -20,19 +20,15 @@ PATH=$(dirname "$machines_functions"):$PATH
 . "$machines_functions"
 mkdir machines
 cp -r "$root/deploy" deploy
-ln -s "$root/src" src
 if [ "$(awk '{ print $3 }' /proc/self/uid_map)" = 1 ]; then
     mkdir one-user
     for command in useradd chown chgrp; do ln -s /bin/true "one-user/$command"; done
     PATH=$PWD/one-user:$PATH
 fi
 
-# The program is built already. The nodes get its machine code, without which each start takes several times as long. installed.sh runs
-# the program without it.
-dotnet() {
-    (cd "$root" && in_turn dotnet "${@/flotilla-bin/$OLDPWD/flotilla-bin}" --no-build -v quiet -nodeReuse:false) &&
-        find flotilla-bin -maxdepth 1 -name '*.dll' -exec sh -c 'cp "$0/${1##*/}" "$1"' "$root/src/Flotilla.Cli/bin/Release/net10.0" {} \;
-}
+# A release of the program that is built already, and so without the runtime. tests/release/debian.sh takes a real one.
+PACKAGE_VERSION=0 scripts/release/package.sh "$root/src/Flotilla.Cli/bin/Release/net10.0" "$(dpkg --print-architecture)" \
+    artifacts/release --quick
 
 # What must happen before the commands under a heading, so that they make sense. Each of these headings must be there.
 declare -A before=(
@@ -118,6 +114,8 @@ runs_in_pods() {
             until_true "the probe $probe of flotilla-$i" curl -skf "$(printf "$probe" "10.0.0.5$i")"
         done
     done
+    [ "$(redis-cli -h 10.0.0.50 --tls --cacert certs/ca.crt --cert certs/admin.crt --key certs/admin.key echo hello)" = hello ] ||
+        fail "the Redis port of flotilla-0"
     on 10.0.0.52 "${pre_stop[*]}" & # flotilla-2, whose process is $pid
     # shellcheck disable=SC2059 # Likewise.
     curl -skf "$(printf "${probes[1]}" 10.0.0.52)" > /dev/null || fail "flotilla-2 does not serve during its preStop"

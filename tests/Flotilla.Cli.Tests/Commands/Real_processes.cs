@@ -84,7 +84,7 @@ public sealed class Real_processes
     public async Task Arguments_that_are_no_UTF8_are_refused_instead_of_becoming_one_another()
     {
         await using var server = await FakeServer.StartAsync();
-        var program = Path.Combine(AppContext.BaseDirectory, "flotilla.dll");
+        var program = WorkTree.Program;
         foreach (var command in new[] { "put \"$k\" one", "put k \"$k\"", "get \"$k\"", "scan --prefix \"$k\"" })
         {
             var said = await ShellAsync(server, $"k=$(printf 'caf\\351'); exec dotnet '{program}' {command}");
@@ -101,7 +101,7 @@ public sealed class Real_processes
     public async Task A_named_pipe_is_read_as_standard_input_is()
     {
         await using var server = await FakeServer.StartAsync();
-        var program = Path.Combine(AppContext.BaseDirectory, "flotilla.dll");
+        var program = WorkTree.Program;
         var said = await ShellAsync(server, $"exec dotnet '{program}' load <(printf 'a\\t1\\nb\\t2\\n')");
         Assert.Equal((0, "2"), (said.Exit, server.Get("b")));
     }
@@ -124,7 +124,7 @@ public sealed class Real_processes
     public async Task A_data_directory_that_can_not_be_locked_is_refused(string under, string said)
     {
         await using var server = await FakeServer.StartAsync();
-        var (program, data) = (Path.Combine(AppContext.BaseDirectory, "flotilla.dll"), Terminal.TempDir());
+        var (program, data) = (WorkTree.Program, Terminal.TempDir());
         var (http, rpc) = (Loopback.ReservePort(), Loopback.ReservePort());
         var node = $"node --node-id a --http 127.0.0.1:{http} --rpc 127.0.0.1:{rpc} --data-dir '{data}'";
         var refused = await ShellAsync(server, $"{string.Format(CultureInfo.InvariantCulture, under, data)} dotnet '{program}' {node}");
@@ -134,7 +134,7 @@ public sealed class Real_processes
     }
 
     private static Process Start(FakeServer server, params string[] arguments) =>
-        Start("dotnet", [Path.Combine(AppContext.BaseDirectory, "flotilla.dll"), .. arguments], server);
+        Start("dotnet", [WorkTree.Program, .. arguments], server);
 
     private static Process Start(string program, string[] arguments, FakeServer server)
     {

@@ -187,7 +187,7 @@ public sealed class Running : IDisposable
         public DevProcess(string[] arguments)
         {
             _process = Process.Start(
-                new ProcessStartInfo("dotnet", [Path.Combine(AppContext.BaseDirectory, "flotilla.dll"), .. arguments])
+                new ProcessStartInfo("dotnet", [WorkTree.Program, .. arguments])
                 {
                     RedirectStandardOutput = true,
                     RedirectStandardError = true,

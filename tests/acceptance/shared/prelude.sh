@@ -91,9 +91,6 @@ end_load() {
     wait "$load" && ! grep -qE 'errors ([1-9]|\()' bench.log || fail "clients met errors: $(grep -v 'errors 0' bench.log)"
 }
 
-# in_turn COMMAND…: packing and publishing write into the same folders of the checkout, so scripts take turns.
-in_turn() { flock -o "$root/artifacts/launcher/publish.lock" "$@"; }
-
 # answers URL [STATUS]: what it says is in the file "answer".
 answers() {
     [ "$(curl -s -o answer -w '%{http_code}' "$1")" = "${2:-200}" ]

@@ -1,5 +1,6 @@
 # Machines for the commands of the manual: each is a network and a mount namespace with an address, and has an /etc, /opt and /var/lib of
-# its own. The commands beside this file stand in for ssh, scp, systemctl, docker and kubectl. $machines is the folder of their files.
+# its own. The commands beside this file stand in for ssh, scp, apt-get, systemctl, docker and kubectl. $machines is the folder of their
+# files.
 
 # begin_network: the network of all machines. This process has the address 10.0.0.254 there.
 begin_network() {
@@ -14,6 +15,8 @@ begin_machine() {
     local at=$1 own=$machines/$1 folder holder
     mkdir -p "$own"/{etc,opt,var/lib}
     cp -a /etc/. "$own/etc" 2> /dev/null || true
+    mkdir -p "$own/etc/dotnet"
+    dirname "$(readlink -f "$(command -v dotnet)")" > "$own/etc/dotnet/install_location"
     [ $# -eq 1 ] || echo "$at ${*:2}" >> "$own/etc/hosts"
     unshare -nm sleep infinity > /dev/null 2>&1 &
     holder=$!
@@ -28,10 +31,25 @@ begin_machine() {
     done
 }
 
-# on ADDRESS COMMAND: runs a command of the shell on a machine, in the present folder.
+# change_root ADDRESS SYSTEM: from now on the machine has only the files of a copy of this folder, and the stand-in for systemd.
+change_root() {
+    local copy=$machines/$1/copy
+    cp -a "$2" "$copy"
+    cp "$machines_functions" "${machines_functions%/*}/systemctl" "$copy/usr/bin"
+    mkdir -p "$copy/run/systemd/system"
+    on "$1" "mount --bind '$copy' '$copy' && mount -t proc proc '$copy/proc'"
+    ln -s copy "$machines/$1/root"
+}
+
+# on ADDRESS COMMAND: runs a command of the shell on a machine, in the present folder if it has that.
 on() {
     [ -e "$machines/$1/pid" ] || { echo "there is no machine $1" >&2; return 255; }
-    nsenter -t "$(cat "$machines/$1/pid")" -n -m bash -c "cd $(printf %q "$PWD") && $2"
+    local enter=(nsenter -t "$(cat "$machines/$1/pid")" -n -m)
+    if [ -e "$machines/$1/root" ]; then
+        "${enter[@]}" env -i PATH=/usr/sbin:/usr/bin HOME=/ DEBIAN_FRONTEND=noninteractive chroot "$machines/$1/root" bash -c "$2"
+    else
+        "${enter[@]}" bash -c "cd $(printf %q "$PWD") && $2"
+    fi
 }
 
 # end_machine ADDRESS: ends all of its processes, as if its power failed.
@@ -73,7 +91,7 @@ begin_pod() {
     chmod 2775 "$own${data[0]}"
     chmod 700 "$own${data[0]}/lost+found"
     # shellcheck disable=SC2046 # No value has spaces.
-    nsenter -t "$(cat "$own/pid")" -n -m env -i "PATH=$PATH" HOME=/ $(tiering) "${env[@]}" bash -c \
+    nsenter -t "$(cat "$own/pid")" -n -m env -i "PATH=/opt/flotilla/bin:$PATH" HOME=/ $(tiering) "${env[@]}" bash -c \
         '. "$0"; as_user "$@"' "$machines_functions" "${user[0]}" "${command[@]}" > "$1.log" 2>&1 < /dev/null &
     pid=$!
 }

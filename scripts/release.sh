@@ -1,0 +1,44 @@
+#!/usr/bin/env bash
+# Makes a release in artifacts/release: an archive and a Debian package that need no .NET, the NuGet packages, and their checksums.
+#
+#   scripts/release.sh [--no-nuget] [amd64] [arm64]        without a processor: for this machine's
+#
+# The program includes the runtime, because a warm server is slower with NativeAOT (bench/builds.sh).
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_TieredPGO=0
+
+nuget=true processors=()
+for argument; do
+    case $argument in
+        --no-nuget) nuget=false ;;
+        amd64 | arm64) processors+=("$argument") ;;
+        *) echo "usage: scripts/release.sh [--no-nuget] [amd64] [arm64]" >&2; exit 2 ;;
+    esac
+done
+for command in dotnet git python3 dpkg-deb; do
+    command -v "$command" > /dev/null || { echo "release.sh: the command $command is missing" >&2; exit 1; }
+done
+
+PACKAGE_VERSION=$(scripts/release/version.sh)
+export PACKAGE_VERSION
+mkdir -p artifacts
+work=$(mktemp -d "$PWD/artifacts/release-XXXXXX")
+trap 'rm -rf "$work"' EXIT
+
+for processor in "${processors[@]:-$(dpkg --print-architecture)}"; do
+    echo "building $PACKAGE_VERSION for $processor"
+    dotnet publish src/Flotilla.Cli -c Release -r "linux-${processor/amd/x}" --self-contained -v quiet -nodeReuse:false \
+        -p:PackAsTool=false -p:RunAnalyzers=false -o "$work/$processor"
+    scripts/release/package.sh "$work/$processor" "$processor" "$work/release"
+done
+if $nuget; then
+    scripts/pack.sh
+    cp artifacts/packages/* "$work/release"
+fi
+
+(cd "$work/release" && sha256sum -- * > ../SHA256SUMS && mv ../SHA256SUMS .)
+rm -rf artifacts/release
+mv "$work/release" artifacts/release
+echo "version $PACKAGE_VERSION in artifacts/release:"
+ls -1sh artifacts/release

@@ -112,7 +112,7 @@ upgrade() {
     local commit
     commit=$(on 10.0.0.1 'zcat /usr/share/doc/flotilla/changelog.gz' | sed -nE 's/.*commit (.{7}).*/\1/p')
     step "./flotilla upgrade"
-    [ "$(grep -cE "n[123] .*\+$commit" <<< "$said")" -eq 3 ] || fail "not all nodes run the commit $commit"
+    [ "$(grep -cE "^n[123].*\+$commit" <<< "$said")" -eq 3 ] || fail "not all nodes run the commit $commit"
 }
 
 check_accessories() {

@@ -37,6 +37,7 @@ change_root() {
     cp -a "$2" "$copy"
     cp "$machines_functions" "${machines_functions%/*}/systemctl" "$copy/usr/bin"
     mkdir -p "$copy/run/systemd/system"
+    echo 'Dpkg::Use-Pty "false";' > "$copy/etc/apt/apt.conf.d/no-terminal"
     on "$1" "mount --bind '$copy' '$copy' && mount -t proc proc '$copy/proc'"
     ln -s copy "$machines/$1/root"
 }

@@ -109,6 +109,7 @@ echo errors > fault
 ends 0 'bytes of changes.*(content [0-9a-f]+)' "./flotilla backup '$nightly' --incremental --keep 1"
 content=${BASH_REMATCH[1]}
 end_load
+awk '$1 == "all" { print "the longest time without a write: " $2 " ms" }' bench.log
 ends 0 'full.([0-9]+).*incremental.([0-9]+)' "./flotilla backup --list '$nightly'"
 [ $((BASH_REMATCH[2] * 20)) -le "${BASH_REMATCH[1]}" ] || fail "the incremental backup has over 5 % of the bytes"
 awk '{ up += $2; down += $3 } END { print "with all repeats: " up " bytes sent, " down " received" }' proxy.log

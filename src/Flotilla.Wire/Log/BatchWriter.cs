@@ -16,8 +16,11 @@ public sealed class BatchWriter
     private const int EntryHeadBytes = 5;
     private const int EntriesHeadBytes = 40;
     private const int RegistersHeadBytes = 32;
-    private const int RetainedBytes = 8 << 20;
+    private const int RetainedBytes = 512 << 10;
 
+    // Large batches share a buffer until the next full collection. Kept for good, it could take a fifth of a small node's memory for data.
+    private readonly WeakReference<byte[]> _large = new([]);
+    private byte[]? _retained;
     private byte[] _buffer = new byte[64 << 10];
     private uint _records;
 
@@ -41,7 +44,8 @@ public sealed class BatchWriter
         _records = 0;
         if (_buffer.Length > RetainedBytes)
         {
-            _buffer = new byte[RetainedBytes];
+            _large.SetTarget(_buffer);
+            _buffer = _retained ??= new byte[RetainedBytes];
         }
     }
 
@@ -224,7 +228,11 @@ public sealed class BatchWriter
     {
         if (bytes > _buffer.Length)
         {
-            Array.Resize(ref _buffer, (int)Math.Min(Array.MaxLength, Math.Max(bytes, _buffer.Length * 2L)));
+            var larger = _large.TryGetTarget(out var large) && large.Length >= bytes
+                ? large
+                : new byte[Math.Min(Array.MaxLength, Math.Max(bytes, _buffer.Length * 2L))];
+            _buffer.CopyTo(larger, 0);
+            _buffer = larger;
         }
     }
 }

@@ -51,7 +51,7 @@ for system in ${systems//,/ }; do
 done
 
 dotnet build -c Release -v q -nologo bench/Flotilla.Compare >&2
-dotnet build -c Release -v q -nologo src/Flotilla.Cli >&2
+./flotilla --version >&2
 load=(dotnet bench/Flotilla.Compare/bin/Release/net10.0/Flotilla.Compare.dll)
 flotilla=(dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll)
 work=$(mktemp -d)

@@ -31,8 +31,8 @@ spec:
                 - {name: FLOTILLA_S3_ACCESS_KEY, value: flotilla}
                 - {name: FLOTILLA_S3_SECRET_KEY_FILE, value: /etc/flotilla-backup/s3.secret}
                 - {name: TMPDIR, value: /var/tmp}
-              resources: # the compressed backup waits on disk for its upload
-                requests: {cpu: 500m, memory: 512Mi, ephemeral-storage: 10Gi}
+              resources: # the keys of a shard wait on disk for their upload
+                requests: {cpu: 500m, memory: 512Mi, ephemeral-storage: 2Gi}
               securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
               volumeMounts:
                 - {name: secrets, mountPath: /etc/flotilla-backup}

@@ -120,6 +120,28 @@ public sealed class RecordCodecTests
     }
 
     [Fact]
+    public void A_batch_has_the_same_bytes_whatever_buffer_earlier_ones_have_left()
+    {
+        var used = new BatchWriter();
+        foreach (var count in (int[])[12, 1, 9, 30, 2, 12])
+        {
+            used.Clear();
+            Assert.Equal(BytesOf(new BatchWriter(), count), BytesOf(used, count));
+        }
+
+        static byte[] BytesOf(BatchWriter batch, int count)
+        {
+            var entries = Workload.Entries(1, 1, count, 100_000 + count);
+            for (var done = 0; done < count;)
+            {
+                done += batch.AddEntries(new GroupId(1), entries, done, out _);
+            }
+
+            return batch.Complete(BatchKind.Data, 1, 0, 0, out _).ToArray();
+        }
+    }
+
+    [Fact]
     public void The_bytes_of_the_format_are_these()
     {
         // If this fails, you have changed the format. If you meant to, raise SegmentHeader.FormatVersion, and

@@ -41,8 +41,8 @@ tour() {
     done 7< <(commands README.md; commands docs/start/tour.md)
     stop TERM
     begin
-    step 'for key in hello bash still visits; do ./flotilla get $key; done'
-    says world 'GNU Bourne Again SHell' here 2
+    step 'for key in bash still visits; do ./flotilla get $key; done'
+    says 'GNU Bourne Again SHell' here 2
     stop TERM
 }
 

@@ -8,7 +8,7 @@
 set -euo pipefail
 
 patience_s=60
-logs="bench.log machines/*/root/var/lib/flotilla.log"
+logs="bench.log machines/*/copy/var/lib/flotilla.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/../acceptance/shared/prelude.sh"
 processor=$(dpkg --print-architecture)
 package=$(compgen -G "$root/artifacts/release/flotilla_*_$processor.deb") || fail "there is no release. Make it: scripts/release.sh"

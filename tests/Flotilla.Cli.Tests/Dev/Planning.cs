@@ -34,7 +34,7 @@ public sealed class Planning
         var dir = Path.Combine(Terminal.TempDir(), "dev");
         var result = await Terminal.RunAsync(
             "dev", "--router-port", $"{port}",
-            "--http-base", "61000", "--rpc-base", "62000", "--data-dir", dir);
+            "--http-base", $"{TestPorts.Next(4)}", "--rpc-base", $"{TestPorts.Next(4)}", "--data-dir", dir);
         Assert.Equal(1, result.Exit);
         Assert.Contains($"port {port}, meant for router's HTTP, is in use", result.Err, StringComparison.Ordinal);
         Assert.Contains("--router-port", result.Err, StringComparison.Ordinal);

@@ -150,6 +150,11 @@ internal sealed class BackupCommand : CliCommand
     private static async Task<int> BackUpAsync(Invocation invocation, BackupPlace place)
     {
         var shell = invocation.Shell;
+        if (place.Folder is null)
+        {
+            invocation.WarnOfUnused([Incremental, FullEvery, Keep], "a folder of backups, whose name ends with /");
+        }
+
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
         var overview = await ClusterOverview.CollectAsync(client, shell.Stop);
         if (overview.Document is not { } cluster)

@@ -19,16 +19,19 @@ if [ "${1:-}" != --inside ]; then
     exit
 fi
 
-trap 'stop KILL' EXIT
+# The parts of the store find each other by sockets in /tmp that are named after their ports. Two runs must not share them.
+ports=$((1000 + RANDOM % 1000))
+trap 'stop KILL; rm -f /tmp/seaweedfs-*-grpc-$((ports + 1000))[1-4].sock' EXIT
 umask 077
 export FLOTILLA_S3_ENDPOINT=http://127.0.0.1:8300 FLOTILLA_S3_ACCESS_KEY=ann FLOTILLA_S3_SECRET_KEY_FILE=secret
 export FLOTILLA_TIMEOUT=${patience_s}s no_proxy=127.0.0.1
 nightly='s3://shop/every night+ü/'
 
-s3() { curl -fsS --aws-sigv4 aws:amz:us-east-1:s3 --user ann:sesame -X "$1" "http://127.0.0.1:8333/$2" "${@:3}"; }
+s3() { curl -fsS --aws-sigv4 aws:amz:us-east-1:s3 --user ann:sesame -X "$1" "http://127.0.0.1:${ports}4/$2" "${@:3}"; }
 
 start_store() {
     start store.log "weed server -dir=store -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -master.peers=none -volume.max=100 \
+        -master.port=${ports}1 -volume.port=${ports}2 -filer.port=${ports}3 -s3.port=${ports}4 \
         -s3 -s3.config=users.json -s3.port.iceberg=0 -s3.localSocket=s3.sock -filer.localSocket=filer.sock"
     store=${pids[-1]}
 }
@@ -73,7 +76,7 @@ echo sesame > secret
 echo none > fault
 echo '{"identities":[{"name":"ann","credentials":[{"accessKey":"ann","secretKey":"sesame"}],"actions":["Admin"]}]}' > users.json
 start_store
-start proxy.log "python3 '$root/tests/acceptance/shared/bad_proxy.py' 8300 8333"
+start proxy.log "python3 '$root/tests/acceptance/shared/bad_proxy.py' 8300 ${ports}4"
 start_cluster
 write_each 1
 until_true "the store has a bucket" s3 PUT shop

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The figures of the README in one run, with the program of scripts/release.sh and default settings. It takes a quarter of an hour.
+# The figures of the README in one run, with the program of scripts/release.sh and default settings. It takes 20 minutes.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 tests/release/with-package.sh bash -ec '

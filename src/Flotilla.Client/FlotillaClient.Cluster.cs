@@ -9,8 +9,12 @@ namespace Flotilla.Client;
 public sealed partial class FlotillaClient
 {
     /// <summary>Tells the cluster that a backup of this size is complete and safely stored: <c>PUT /backup</c>.</summary>
-    public ValueTask<WriteResult> RecordBackupAsync(long bytes, CancellationToken cancel = default) =>
-        DoneAsync(new KvRequest { Method = "PUT", Path = $"/backup?bytes={bytes}", IsRepeatable = true }, cancel);
+    /// <remarks>The first <paramref name="series"/> becomes <see cref="LastBackupDocument.Series"/>.</remarks>
+    public ValueTask<WriteResult> RecordBackupAsync(long bytes, string? series = null, CancellationToken cancel = default)
+    {
+        var path = $"/backup?bytes={bytes}{(series is null ? "" : $"&series={Uri.EscapeDataString(series)}")}";
+        return DoneAsync(new KvRequest { Method = "PUT", Path = path, IsRepeatable = true }, cancel);
+    }
 
     /// <summary>The state of the node that is asked: <c>GET /status</c>.</summary>
     public ValueTask<DocumentResult<StatusDocument>> StatusAsync(CancellationToken cancel = default) =>

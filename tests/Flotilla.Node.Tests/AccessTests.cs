@@ -63,7 +63,8 @@ public sealed class AccessTests
         var cluster = await SimulatedCluster.StartAsync(3, shards: 2);
         await Claim.WithinAsync(1, () => cluster[1].Gateway.View.LastBackup is { AtMs: null }, "no backup is recorded");
         var users = new UserChanges(cluster[1].Access);
-        var answers = await Task.WhenAll(users.RecordBackupAsync(7, Patience), users.RecordBackupAsync(8, Patience));
+        await users.RecordBackupAsync(6, Patience, "first");
+        var answers = await Task.WhenAll(users.RecordBackupAsync(7, Patience, "second"), users.RecordBackupAsync(8, Patience));
         Assert.Equal([ChangeCode.Done, ChangeCode.NotReady], answers.Select(static answer => answer.Code));
         Assert.NotNull((await users.AddTokenAsync("admin", life: null, Patience)).Token);
 
@@ -73,6 +74,7 @@ public sealed class AccessTests
         await Claim.WithinAsync(
             2, () => cluster.Running.All(i => cluster[i].Gateway.View.LastBackup is { Bytes: 7, AgeMs: > 59_000 and < 70_000 }),
             "all know the backup");
+        Assert.Equal("first", cluster[0].Gateway.View.LastBackup!.Series);
     }
 
     /// <summary>A node that the leader does not reach gives their stream up after 2.5 s, and asks another node within a second.</summary>

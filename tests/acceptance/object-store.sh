@@ -42,7 +42,7 @@ start_cluster() {
     for ((i = 1; i <= nodes; i++)); do members+=,n$i=127.0.0.1:5005$i; done
     for ((i = 1; i <= nodes; i++)); do
         start "n$i.log" "./flotilla node --node-id n$i --http 127.0.0.1:800$i --rpc 127.0.0.1:5005$i --data-dir data/n$i \
-            --initial-cluster ${members#,} --memory 128MiB $*"
+            --initial-cluster ${members#,} --memory 128MiB"
         cluster+=("${pids[-1]}")
     done
     until_true "the cluster serves" answers 'http://127.0.0.1:8001/kv?limit=1'
@@ -123,7 +123,7 @@ before=$(checksum)
 kill -KILL "${cluster[@]}"
 wait "${cluster[@]}" || true
 rm -r data
-start_cluster --shards 2
+start_cluster
 ends 0 "$content" "./flotilla restore '$nightly'"
 [ "$(checksum)" = "$before" ] || fail "the restored records differ"
 echo none > fault

@@ -30,7 +30,7 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
     ]);
 
     /// <summary>The newest backup. It never chooses between clusters: the newer one may be the empty successor of a lost one.</summary>
-    public BackupName Newest() => Names.Reverse().DistinctBy(static name => name.Cluster, StringComparer.Ordinal).ToList() switch
+    public BackupName Newest() => Names.Reverse().DistinctBy(static name => name.Series, StringComparer.Ordinal).ToList() switch
     {
         [] => throw new FileNotFoundException($"there is no backup in {store.PathOf("")}"),
         [var only] => only,
@@ -39,18 +39,18 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
                 + string.Concat(several.Select(name => $"\n  {store.PathOf(name.Text)}"))),
     };
 
-    /// <summary>Names the next backup of a cluster, and opens its base. It has none if the chain is long enough, or not sound.</summary>
+    /// <summary>Names the next backup of a series, and opens its base. It has none if the chain is long enough, or not sound.</summary>
     public async Task<(BackupName Name, StoredBackup? Base)> NextAsync(
-        string cluster, DateTimeOffset now, int longestChain, Action<string> warn, CancellationToken stop)
+        string series, DateTimeOffset now, int longestChain, Action<string> warn, CancellationToken stop)
     {
-        if (Names.LastOrDefault(name => name.Cluster == cluster) is { } last && last.Step + 1 < longestChain)
+        if (Names.LastOrDefault(name => name.Series == series) is { } last && last.Step + 1 < longestChain)
         {
             StoredBackup? earlier = null;
             try
             {
                 earlier = await StoredBackup.OpenAsync(store, last.Text, stop);
                 await earlier.CheckIndexAsync(stop);
-                return (BackupName.New(last.Chain, last.Step + 1, now, cluster), earlier);
+                return (BackupName.New(last.Chain, last.Step + 1, now, series), earlier);
             }
             catch (Exception problem) when (problem is BackupDamagedException or IOException or StoreException { Exit: ExitCode.Failed })
             {
@@ -60,20 +60,25 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
             }
         }
 
-        return (BackupName.New((Names.LastOrDefault()?.Chain ?? 0) + 1, 0, now, cluster), null);
+        return (BackupName.New((Names.LastOrDefault()?.Chain ?? 0) + 1, 0, now, series), null);
     }
 
     /// <summary>Whether a backup and each step before it are listed.</summary>
     public bool IsWhole(BackupName backup) => Names.Contains(backup)
-        && Names.Where(name => (name.Cluster, name.Chain) == (backup.Cluster, backup.Chain) && name.Step < backup.Step)
+        && Names.Where(name => (name.Series, name.Chain) == (backup.Series, backup.Chain) && name.Step < backup.Step)
             .DistinctBy(static name => name.Step).Count() == backup.Step;
 
-    /// <summary>Deletes the backups of a cluster that neither a new one nor the newest ones need. Returns their number.</summary>
-    public async Task<int> PruneAsync(BackupName made, int keep, CancellationToken stop)
+    /// <summary>Deletes the backups of a series that neither a new one nor the newest ones need. Returns their number.</summary>
+    public async Task<int> PruneAsync(BackupName made, int keep, Func<Task> verify, CancellationToken stop)
     {
-        var newestFirst = Names.Where(name => name.Cluster == made.Cluster).Reverse().ToList();
+        var newestFirst = Names.Where(name => name.Series == made.Series).Reverse().ToList();
         var kept = newestFirst.Where(IsWhole).Take(keep).ToList();
         var old = kept.Count < keep ? [] : newestFirst.FindAll(name => name.Chain < Math.Min(kept[^1].Chain, made.Chain));
+        if (old.Count > 0)
+        {
+            await verify(); // A store may accept a file and lose it.
+        }
+
         foreach (var name in old)
         {
             await store.DeleteAsync(name.Text, stop);
@@ -81,7 +86,7 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
 
         // If such a backup still runs, it fails. This one has taken its place.
         await store.DeleteUnfinishedAsync(
-            text => BackupName.Parse(text) is { } name && name.Cluster == made.Cluster
+            text => BackupName.Parse(text) is { } name && name.Series == made.Series
                 && (name.Chain, name.Step).CompareTo((made.Chain, made.Step)) <= 0,
             stop);
         return old.Count;

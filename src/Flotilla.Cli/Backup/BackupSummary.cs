@@ -26,4 +26,4 @@ internal sealed record BackupSummary(
 }
 
 /// <summary>A line of <c>backup --list</c>.</summary>
-internal sealed record ListedBackup(string File, string ClusterId, string BegunAt, bool Incremental, long Bytes);
+internal sealed record ListedBackup(string File, string Series, string BegunAt, bool Incremental, long Bytes);

@@ -1,5 +1,6 @@
 using System.CommandLine;
 using System.Globalization;
+using System.Security.Cryptography;
 using Flotilla.Cli.Backup;
 using Flotilla.Cli.Backup.Format;
 using Flotilla.Cli.Backup.Stores;
@@ -110,7 +111,7 @@ internal sealed class BackupCommand : CliCommand
 
         foreach (var (name, bytes) in folder.Backups)
         {
-            var listed = new ListedBackup(store.PathOf(name.Text), name.Cluster, $"{name.Begun.UtcDateTime:s}Z", name.Step > 0, bytes);
+            var listed = new ListedBackup(store.PathOf(name.Text), name.Series, $"{name.Begun.UtcDateTime:s}Z", name.Step > 0, bytes);
             if (CommonFlags.Json(invocation))
             {
                 Json.WriteLine(invocation.Shell.Out, listed);
@@ -171,8 +172,10 @@ internal sealed class BackupCommand : CliCommand
 
         var started = shell.Time.GetTimestamp();
         var run = new BackupRun(shell, client, cluster, NodeOf(invocation, cluster), invocation.Get(IgnoreTransactions));
+        var known = cluster.LastBackup?.Series;
+        var series = known ?? RandomNumberGenerator.GetHexString(16, lowercase: true);
         var summary = place.Folder is { } folder
-            ? await AddAsync(invocation, run, cluster.ClusterId, folder)
+            ? await AddAsync(invocation, run, series, folder)
             : await run.WriteAsync(place.Store, place.Name, hasIndex: false, earlier: null);
         if (summary is null)
         {
@@ -181,17 +184,29 @@ internal sealed class BackupCommand : CliCommand
 
         var seconds = shell.Time.GetElapsedTime(started).TotalSeconds;
         await ReportAsync(invocation, summary, string.Create(CultureInfo.InvariantCulture, $"backed up in {seconds:0.0} s:"));
-        await LastBackup.ReportAsync(shell, client, summary.Bytes);
+        await LastBackup.ReportAsync(shell, client, summary.Bytes, place.Folder is not null && known is null ? series : null);
         if (place.Folder is not null && invocation.TryGet(Keep, out var keep))
         {
-            var listed = await BackupFolder.ListAsync(place.Folder, shell.Stop);
-            if (await listed.PruneAsync(BackupName.Parse(Path.GetFileName(summary.File))!, keep, shell.Stop) is > 0 and var count)
-            {
-                await shell.Err.WriteLineAsync($"older backups deleted: {count}");
-            }
+            await PruneAsync(shell, place.Folder, BackupName.Parse(Path.GetFileName(summary.File))!, keep);
         }
 
         return ExitCode.Done;
+    }
+
+    private static async Task PruneAsync(Shell shell, IStore store, BackupName made, int keep)
+    {
+        var folder = await BackupFolder.ListAsync(store, shell.Stop);
+        if (await folder.PruneAsync(made, keep, ReadBackAsync, shell.Stop) is > 0 and var count)
+        {
+            await shell.Err.WriteLineAsync($"older backups deleted: {count}");
+        }
+
+        async Task ReadBackAsync()
+        {
+            using var backup = await StoredBackup.OpenAsync(store, made.Text, shell.Stop);
+            using var reader = new BackupReader(backup, default, shell.Time);
+            await CheckAsync(shell, reader);
+        }
     }
 
     private static string? NodeOf(Invocation invocation, ClusterOverview cluster)
@@ -211,12 +226,12 @@ internal sealed class BackupCommand : CliCommand
         return null;
     }
 
-    private static async Task<BackupSummary?> AddAsync(Invocation invocation, BackupRun run, string cluster, IStore store)
+    private static async Task<BackupSummary?> AddAsync(Invocation invocation, BackupRun run, string series, IStore store)
     {
         var shell = invocation.Shell;
         var longestChain = invocation.Get(Incremental) ? invocation.Get(FullEvery) : 1;
         var folder = await BackupFolder.ListAsync(store, shell.Stop);
-        var (name, earlier) = await folder.NextAsync(cluster, shell.Time.GetUtcNow(), longestChain, invocation.Warn, shell.Stop);
+        var (name, earlier) = await folder.NextAsync(series, shell.Time.GetUtcNow(), longestChain, invocation.Warn, shell.Stop);
         using (earlier)
         {
             if (await run.WriteAsync(store, name.Text, hasIndex: true, earlier) is not { } summary)

@@ -6,14 +6,18 @@ namespace Flotilla.Cli.Status;
 internal static class LastBackup
 {
     /// <summary>Reports a backup that is safely stored. A failure is only a warning, since the backup is good all the same.</summary>
-    public static async Task ReportAsync(Shell shell, FlotillaClient client, long bytes)
+    public static async Task ReportAsync(Shell shell, FlotillaClient client, long bytes, string? series)
     {
-        var result = await client.RecordBackupAsync(bytes, shell.Stop);
+        var result = await client.RecordBackupAsync(bytes, series, shell.Stop);
         if (result.Outcome != CallOutcome.Ok)
         {
             var reason = result.Error is { Status: 405 } ? "the node that was asked runs an earlier release"
                 : $"{result.Error?.Message.TrimEnd('.')}. flotilla status lists the cluster's problems";
             shell.Tell($"flotilla: warning: the backup is complete, but status and alerts may not show it: {reason}");
+            if (series is not null)
+            {
+                shell.Tell("flotilla: warning: until a backup is recorded, each one is full, and --keep deletes none");
+            }
         }
     }
 }

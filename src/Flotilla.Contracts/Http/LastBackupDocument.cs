@@ -8,4 +8,7 @@ public sealed record LastBackupDocument(long? AtMs, long? AgeMs, long? Bytes)
 {
     /// <summary>No backup is recorded.</summary>
     public static LastBackupDocument None { get; } = new(null, null, null);
+
+    /// <summary>A random name of this cluster's backups in folders. Unlike its id, a successor does not inherit it.</summary>
+    public string? Series { get; init; }
 }

@@ -36,7 +36,8 @@ internal sealed record AccessDocument
 }
 
 /// <summary>A complete backup: when a node was told of it, in milliseconds since the Unix epoch, and its size.</summary>
-internal sealed record StoredBackup(long AtMs, long Bytes);
+/// <remarks>The first series that the cluster is told stays for good.</remarks>
+internal sealed record StoredBackup(long AtMs, long Bytes, string? Series = null);
 
 /// <summary>A user in the document.</summary>
 internal sealed record StoredUser

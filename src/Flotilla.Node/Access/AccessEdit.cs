@@ -71,7 +71,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
     /// <summary>Replaces the record of the last backup.</summary>
     public void Record(StoredBackup backup)
     {
-        this[0] = this[0] with { LastBackup = backup };
+        this[0] = this[0] with { LastBackup = backup with { Series = this[0].LastBackup?.Series ?? backup.Series } };
         _needsRoom = false;
     }
 

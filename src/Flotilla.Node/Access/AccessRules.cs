@@ -42,7 +42,8 @@ internal sealed class AccessRules
 
     /// <summary>The last backup, with its present age; null while this process does not know the document.</summary>
     public LastBackupDocument? LastBackup => !State.IsKnown ? null
-        : _pages[0].Document.LastBackup is var (atMs, bytes) ? new(atMs, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds() - atMs, bytes)
+        : _pages[0].Document.LastBackup is var (atMs, bytes, series)
+            ? new(atMs, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds() - atMs, bytes) { Series = series }
         : LastBackupDocument.None;
 
     /// <summary>Reads a version. A page that can't be read allows nothing.</summary>

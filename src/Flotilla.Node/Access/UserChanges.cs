@@ -178,7 +178,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
 
     /// <summary>Records that a backup of this size is complete now.</summary>
     /// <remarks>One at a time, and after a pause. Otherwise a flood of them could keep an administrator from revoking its sender.</remarks>
-    public async Task<ChangeAnswer> RecordBackupAsync(long bytes, TimeSpan patience)
+    public async Task<ChangeAnswer> RecordBackupAsync(long bytes, TimeSpan patience, string? series = null)
     {
         if (Interlocked.Exchange(ref _isRecording, true))
         {
@@ -190,7 +190,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
             await Machine.Current.Delay(RecordPauseMs);
             return await ReplaceAsync(patience, edit =>
             {
-                edit.Record(new StoredBackup(Now.ToUnixTimeMilliseconds(), bytes));
+                edit.Record(new StoredBackup(Now.ToUnixTimeMilliseconds(), bytes, series));
                 return null;
             });
         }

@@ -20,8 +20,15 @@ internal static class LastBackupRoute
             return;
         }
 
+        var series = fields["series"];
+        if (series is not null && BackupViewRoute.Parse(series) is null)
+        {
+            await exchange.Fail(Problems.BadRequest, "\"series\" must be 16 hexadecimal digits.");
+            return;
+        }
+
         exchange.Act = $"complete with {bytes} bytes";
-        var answer = await keeper.RecordBackupAsync(bytes, Patience);
+        var answer = await keeper.RecordBackupAsync(bytes, Patience, series?.ToLowerInvariant());
         await (answer.Code == ChangeCode.Done ? exchange.SendNothing(204)
             : answer.Code == ChangeCode.UnderWay ? exchange.Fail(Problems.Indeterminate, "Its record was not confirmed in time.")
             : exchange.Fail(Problems.Of(answer.Code), answer.Detail));

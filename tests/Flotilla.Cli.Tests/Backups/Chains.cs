@@ -10,6 +10,8 @@ namespace Flotilla.Cli.Tests.Backups;
 /// <summary>Full and incremental backups in a folder, of a cluster whose records the test sets.</summary>
 public sealed class Chains : IAsyncLifetime
 {
+    private const string Series = "00000000000000bb";
+
     private readonly SortedDictionary<string, (string Value, long ExpiresAtMs)> _records = new(StringComparer.Ordinal) { ["a"] = ("1", 0) };
     private readonly string _folder = Terminal.TempDir() + "/";
     private readonly Random _random = new(44);
@@ -28,6 +30,7 @@ public sealed class Chains : IAsyncLifetime
         var shard = new ShardDocument(1, "active", "raft", "n1", 1, ["n1"], [], [], 8192, [], "1");
         NodeDocument[] nodes = [new("n1", _server.Address.ToString(), null, null, true)];
         _server.Status = new("n1", false, $"{Samples.ClusterId:x16}", nodes, [shard, shard with { Id = 2 }], 0);
+        _server.Status = _server.Status with { LastBackup = new(1, 1, 1) { Series = Series } };
         _server.Backup = Send;
     }
 
@@ -136,11 +139,36 @@ public sealed class Chains : IAsyncLifetime
     }
 
     [Fact]
+    public async Task An_empty_successor_with_the_same_id_neither_hides_nor_deletes_the_backups_of_a_lost_cluster()
+    {
+        await BackUpAsync();
+        _records.Clear();
+        _server.Status = _server.Status! with { LastBackup = LastBackupDocument.None };
+        await BackUpAsync("--keep", "1");
+        Assert.Equal("1.00 2.00", Steps);
+        await RunAsync(2, "restore", _folder);
+    }
+
+    [Fact]
+    public async Task Nothing_is_deleted_unless_the_new_backup_can_be_restored()
+    {
+        Fill(100);
+        await BackUpAsync();
+        using (var full = File.OpenHandle(await BackUpAsync("--full-every", "1"), access: FileAccess.Write))
+        {
+            await RandomAccess.WriteAsync(full, new byte[100], 5000, Token);
+        }
+
+        await RunAsync(1, "backup", _folder, "--incremental", "--keep", "1");
+        Assert.Equal("1.00 2.00 2.01", Steps);
+    }
+
+    [Fact]
     public async Task Retention_goes_by_numbers_and_spares_other_files_and_clusters()
     {
-        var (future, own) = (DateTimeOffset.UnixEpoch.AddYears(200), $"{Samples.ClusterId:x16}");
+        var future = DateTimeOffset.UnixEpoch.AddYears(200);
         string[] staying = [BackupName.New(1, 0, future, "00000000000000aa").Text, "monday.flotilla", "monday.flotilla.partial"];
-        string[] going = [BackupName.New(2, 0, future, own).Text, BackupName.New(3, 0, future, own).Text + ".partial"];
+        string[] going = [BackupName.New(2, 0, future, Series).Text, BackupName.New(3, 0, future, Series).Text + ".partial"];
         foreach (var name in staying.Concat(going))
         {
             await File.WriteAllTextAsync(_folder + name, "", Token);

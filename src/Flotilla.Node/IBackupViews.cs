@@ -10,6 +10,9 @@ public interface IBackupViews
     /// <summary>Makes a view with every write that was acknowledged before the call. It ends when nobody has read it for 30 s.</summary>
     Task<BackupView> CreateAsync();
 
+    /// <summary>Keeps a view as if it were read now, if it exists.</summary>
+    void Renew(ulong view);
+
     /// <summary>Ends a view, if it exists.</summary>
     void Drop(ulong view);
 }

@@ -77,14 +77,16 @@ public sealed class BackupViewTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task Views_are_few_and_live_while_they_are_read_at_any_node()
+    public async Task Views_are_few_and_live_while_they_are_read_or_renewed_at_any_node()
     {
         var cluster = await StartAsync();
         using var http = cluster.HttpTo(0);
         var views = await Task.WhenAll(Enumerable.Range(0, 4).Select(_ => http.CreateViewAsync()));
         Assert.Equal(HttpStatusCode.TooManyRequests, (await http.PostAsync("/backup", null)).StatusCode);
         await AfterAsync(20, () => cluster.BalancesAsync(0, $"/backup?shard=1&view={views[0].View}"));
+        await http.PostAsync($"/backup?view={views[1].View}", null);
         await AfterAsync(20, () => cluster.RestoreAsync(views[0]));
+        await cluster.RestoreAsync(views[1]);
         await Claim.PassAsync(0.01);
         foreach (var view in views)
         {

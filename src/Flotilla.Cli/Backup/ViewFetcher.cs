@@ -19,7 +19,8 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
     private const int MaxViews = 8;
 
     private static readonly TimeSpan RetryPause = TimeSpan.FromMilliseconds(200);
-    private static readonly TimeSpan DropPatience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan RenewEvery = TimeSpan.FromSeconds(8);
+    private static readonly TimeSpan TellPatience = TimeSpan.FromSeconds(1);
 
     private readonly FlotillaClientOptions _options = client.Options;
 
@@ -39,6 +40,8 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
     {
         for (var views = 0; views < MaxViews && await CreateAsync(stop) is var (view, way); views++)
         {
+            using var timer = new PeriodicTimer(RenewEvery, _options.TimeProvider);
+            var renewing = RenewAsync(view, way, timer);
             try
             {
                 source.Clear();
@@ -50,7 +53,9 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
             }
             finally
             {
-                await DropAsync(view, way);
+                timer.Dispose();
+                await renewing;
+                await TellAsync(HttpMethod.Delete, view, way);
             }
         }
 
@@ -113,12 +118,21 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
         return false;
     }
 
+    // Nodes renew a view only while they send. The store may keep us waiting between two shards too.
+    private async Task RenewAsync(BackupViewDocument view, HostPort first, PeriodicTimer timer)
+    {
+        while (await timer.WaitForNextTickAsync())
+        {
+            await TellAsync(HttpMethod.Post, view, first);
+        }
+    }
+
     // Also after Ctrl+C. If it fails, the view ends by itself.
-    private async Task DropAsync(BackupViewDocument view, HostPort first)
+    private async Task TellAsync(HttpMethod method, BackupViewDocument view, HostPort first)
     {
         foreach (var way in Ways.Prepend(first).Distinct().Take(2))
         {
-            using var answer = await SendAsync(HttpMethod.Delete, $"http://{way}/backup?view={view.View}", DropPatience, default);
+            using var answer = await SendAsync(method, $"http://{way}/backup?view={view.View}", TellPatience, default);
             if (answer is { IsSuccessStatusCode: true })
             {
                 return;

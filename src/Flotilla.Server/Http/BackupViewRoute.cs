@@ -5,7 +5,7 @@ using Flotilla.Shards;
 
 namespace Flotilla.Server.Http;
 
-/// <summary><c>POST /backup</c> makes a view, and <c>DELETE /backup?view=…</c> ends it (docs/internals/backups.md).</summary>
+/// <summary><c>POST /backup</c> makes a view. With <c>?view=…</c> it renews one, and DELETE ends it (docs/internals/backups.md).</summary>
 internal static class BackupViewRoute
 {
     /// <summary>The error for a malformed name.</summary>
@@ -18,9 +18,9 @@ internal static class BackupViewRoute
     /// <summary>Answers a request.</summary>
     public static Task Answer(HttpExchange exchange, RequestTarget target, IBackupViews views)
     {
-        if (exchange.Verb == Verbs.Post)
+        if (exchange.Verb == Verbs.Post && target.Query.IsEmpty)
         {
-            return target.Query.IsEmpty ? CreateAsync(exchange, views) : exchange.Fail(Problems.BadRequest, "POST /backup takes no query.");
+            return CreateAsync(exchange, views);
         }
 
         if (!QueryParameters.TryParse(target.Query, Parameters.View, strict: true, out var query, out var problem)
@@ -29,7 +29,8 @@ internal static class BackupViewRoute
             return exchange.Fail(Problems.BadRequest, problem ?? BadName);
         }
 
-        views.Drop(id);
+        Action<ulong> tell = exchange.Verb == Verbs.Post ? views.Renew : views.Drop;
+        tell(id);
         return exchange.SendNothing(204);
     }
 

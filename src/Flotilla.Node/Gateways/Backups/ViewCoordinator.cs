@@ -54,6 +54,9 @@ internal sealed class ViewCoordinator(ClusterState cluster, ViewPeers peers, Kep
     }
 
     /// <inheritdoc/>
+    public void Renew(ulong view) => TellAll(ChangeKind.ViewRenew, view);
+
+    /// <inheritdoc/>
     public void Drop(ulong view) => TellAll(ChangeKind.ViewDrop, view);
 
     private async Task<BackupView> TryCreateAsync(ulong id)

@@ -140,4 +140,8 @@ ends 0 000002.00 "./flotilla backup '$nightly' --incremental --keep 1"
 ends 0 'deleted: 1' "./flotilla backup '$nightly' --keep 1"
 step "./flotilla backup --list '$nightly'"
 says '.*/000001.00-.*' '.*/000001.01-.*' '.*/000003.00-.*'
+
+echo "== the store says yes, and keeps nothing"
+echo forget > fault
+ends 1 'could not find' "./flotilla backup s3://shop/monday"
 echo accepted

@@ -1,6 +1,7 @@
 """Stands before an object store on loopback, and fails as the file `fault` says: bad_proxy.py PORT STORE_PORT
 
 hold    the second part of an upload waits, and the file `held` appears
+forget  the end of an upload is answered with 200, but not passed on
 errors  each request fails once, in one of four ways, and is then answered slowly
 """
 
@@ -27,6 +28,11 @@ class Proxy(BaseHTTPRequestHandler):
         while fault() == "hold" and "partNumber=2&" in self.path + "&":
             Path("held").touch()
             time.sleep(0.05)
+        if fault() == "forget" and self.command == "POST" and "uploadId" in self.path:
+            self.send_response_only(200)
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+            return
         way = self.choose_way()
         if way in ("500", "503"):
             self.send_error(int(way))

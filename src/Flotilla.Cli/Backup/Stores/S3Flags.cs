@@ -6,7 +6,7 @@ using Flotilla.Cli.Flags;
 
 namespace Flotilla.Cli.Backup.Stores;
 
-/// <summary>Flags for an object store. Nothing is guessed from the machine, unless <c>--s3-cloud-credentials</c> asks for it.</summary>
+/// <summary>Flags for an object store. Endpoint and key are given, unless <c>--s3-cloud-credentials</c> looks for a key.</summary>
 internal static class S3Flags
 {
     private static readonly Flag<string> Endpoint = new(
@@ -50,9 +50,9 @@ internal static class S3Flags
             var retries = new S3Retries(endpoint, invocation.Get(GiveUpAfter), invocation.Shell.Time, invocation.Warn);
             return new S3Store(key is null ? new AmazonS3Client(config) : new AmazonS3Client(key, config), retries, bucket, folder);
         }
-        catch (AmazonClientException problem)
+        catch (Exception problem) when (problem is AmazonClientException or TypeInitializationException or InvalidOperationException)
         {
-            throw new UsageException($"{endpoint} can't be used: {problem.Message}");
+            throw new UsageException($"AWS's SDK can't use its variables or its files in ~/.aws: {problem.GetBaseException().Message}");
         }
     }
 

@@ -1,6 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Security.Authentication;
+using System.Xml;
 using Amazon.Runtime;
 using Flotilla.Cli.Flags;
 using Flotilla.Contracts;
@@ -37,8 +38,7 @@ internal sealed class S3Retries(string server, TimeSpan patience, TimeProvider t
             {
                 return await request(() => limit.Restart(silence), limit.Token);
             }
-            catch (Exception problem) when (problem is AmazonServiceException or AmazonClientException or HttpRequestException
-                or IOException or SocketException or OperationCanceledException or TimeoutException)
+            catch (Exception problem) // The SDK passes on whatever its parsers and its sources of credentials throw.
             {
                 stop.ThrowIfCancellationRequested();
                 var why = limit.IsCancellationRequested ? $"it was silent for {Readers.Show(silence)}" : ReasonOf(problem);
@@ -71,13 +71,16 @@ internal sealed class S3Retries(string server, TimeSpan patience, TimeProvider t
     {
         AmazonServiceException { ErrorCode: "RequestTimeout" or "BadDigest" or "IncompleteBody" or "OperationAborted" } => true,
         AmazonServiceException { StatusCode: var status } => (int)status is < 300 or 408 or 429 or (>= 500 and not 501),
-        _ => problem is not (AmazonClientException or { InnerException: AuthenticationException }),
+        { InnerException: AuthenticationException } => false,
+        _ => problem is HttpRequestException or IOException or SocketException or OperationCanceledException or TimeoutException
+            or XmlException,
     };
 
     private static string ReasonOf(Exception problem) => problem switch
     {
         AmazonServiceException { StatusCode: >= HttpStatusCode.Ambiguous } error => $"it answered {(int)error.StatusCode} {error.ErrorCode}"
             + (error.Message.StartsWith("Error making request", StringComparison.Ordinal) ? "" : $" ({error.Message})"),
+        XmlException => "its answer is cut, or is not that of an object store",
         _ => problem.GetBaseException().Message.TrimEnd('.'),
     };
 }

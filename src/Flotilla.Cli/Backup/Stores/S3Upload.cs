@@ -51,10 +51,12 @@ internal sealed class S3Upload(
         catch (FileNotFoundException)
         {
             // An attempt whose answer was lost may have ended the upload.
-            if (!await IsStoredAsync(stop))
-            {
-                throw;
-            }
+        }
+
+        // S3 answers 200 before it knows the outcome, so an answer that was cut looks like success.
+        if (!await IsStoredAsync(stop))
+        {
+            throw new StoreException($"the object store has not completed {key}");
         }
 
         _isComplete = true;

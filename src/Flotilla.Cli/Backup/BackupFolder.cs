@@ -84,9 +84,9 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
             await store.DeleteAsync(name.Text, stop);
         }
 
-        // If such a backup still runs, it fails. This one has taken its place.
+        // If such a backup still runs, it fails. This one has taken its place. A first backup that was killed has a series of its own.
         await store.DeleteUnfinishedAsync(
-            text => BackupName.Parse(text) is { } name && name.Series == made.Series
+            text => BackupName.Parse(text) is { } name && (name.Series == made.Series || Names.All(other => other.Series != name.Series))
                 && (name.Chain, name.Step).CompareTo((made.Chain, made.Step)) <= 0,
             stop);
         return old.Count;

@@ -116,7 +116,8 @@ upgrade() {
 }
 
 check_accessories() {
-    step "systemd-analyze verify --man=no --recursive-errors=no --root=machines/10.0.0.1/root flotilla{,-backup}.service flotilla-backup.timer"
+    step "systemd-analyze verify --man=no --recursive-errors=no --root=machines/10.0.0.1/root \
+        flotilla{,-backup}.service flotilla-backup.timer"
     says ''
     at 10.0.0.1 '. /usr/share/bash-completion/completions/flotilla
         try() { COMP_WORDS=("$@") COMP_CWORD=$(($# - 1)); _flotilla "$1" "${@: -1}" "${@: -2:1}"; echo "${COMPREPLY[*]}"; }
@@ -128,7 +129,8 @@ back_up() {
     ./flotilla user set backup backup
     ./flotilla user token backup --out backup.token
     scp certs/ca.crt backup.token root@10.0.0.2:/etc/flotilla-backup/
-    at 10.0.0.2 'chown -R flotilla-backup: /etc/flotilla-backup && sed -i "s/^#FLOTILLA_ENDPOINT/FLOTILLA_ENDPOINT/" /etc/flotilla-backup.env'
+    at 10.0.0.2 'chown -R flotilla-backup: /etc/flotilla-backup &&
+        sed -i "s/^#FLOTILLA_ENDPOINT/FLOTILLA_ENDPOINT/" /etc/flotilla-backup.env'
     at 10.0.0.2 'systemctl start flotilla-backup && systemctl start flotilla-backup'
 }
 

@@ -5,7 +5,7 @@ using Flotilla.Shards;
 
 namespace Flotilla.Server.Http;
 
-/// <summary><c>POST /backup</c> makes a view. With <c>?view=…</c> it renews one, and DELETE ends it (docs/internals/backups.md).</summary>
+/// <summary><c>POST /backup</c> makes a view. With <c>?view=…</c> it renews one, and DELETE ends it.</summary>
 internal static class BackupViewRoute
 {
     /// <summary>The error for a malformed name.</summary>

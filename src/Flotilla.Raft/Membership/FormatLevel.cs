@@ -80,8 +80,14 @@ public static class FormatLevel
     /// <summary>From this level on, users may be limited to backups, or to some Redis channels.</summary>
     public const int LimitedUsers = 8;
 
+    /// <summary>
+    /// From this level on, an entry carries its limits and a budget, a limit refuses the whole transaction or script, and the result of
+    /// commands that were not run has a cause.
+    /// </summary>
+    public const int EntryLimits = 9;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
-    public const int Newest = Checksums;
+    public const int Newest = EntryLimits;
 
     /// <summary>The limit of the encoding.</summary>
     public const int Max = byte.MaxValue;

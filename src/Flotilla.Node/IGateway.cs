@@ -147,6 +147,9 @@ public sealed record ClusterView(
     long AgeMs,
     IReadOnlyList<StatusProblem>? Problems = null)
 {
+    /// <summary>Why this node makes no progress; null while it does.</summary>
+    public string? StalledBecause { get; init; }
+
     /// <summary>The nodes that do not answer this process.</summary>
     public IEnumerable<NodeId> Silent => Nodes.Where(static node => !node.Alive).Select(static node => node.Node);
 

@@ -99,6 +99,14 @@ internal static partial class NodeLog
     [LoggerMessage(EventId = 2021, Level = LogLevel.Information, Message = "The next segment of the log was created.")]
     public static partial void LogGrowsAgain(this ILogger log);
 
+    [LoggerMessage(
+        EventId = 2028, Level = LogLevel.Warning,
+        Message = "This node makes no progress, so it is not ready, and others lead if they can: {Cause}.")]
+    public static partial void MakesNoProgress(this ILogger log, string cause);
+
+    [LoggerMessage(EventId = 2029, Level = LogLevel.Information, Message = "This node makes progress again.")]
+    public static partial void MakesProgressAgain(this ILogger log);
+
     [LoggerMessage(EventId = 2025, Level = LogLevel.Warning, Message = "{Obstacle}.")]
     public static partial void Fails(this ILogger log, string obstacle);
 

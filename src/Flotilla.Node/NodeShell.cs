@@ -104,6 +104,7 @@ public sealed partial class NodeShell : IAsyncDisposable
             AgeMs = () => _cluster.Table.Shards.All(static route => route.Local is not null) ? 0 : _gossip.AgeMs,
             LastBackup = () => AccessRules.Of(_cluster.Access.State).LastBackup,
             Problems = () => state.Obstacles.ProblemsOf($"node {options.NodeId}"),
+            StalledBecause = () => _replicas.StalledBecause,
             Memory = () => _replicas.Memory.View,
             Replicas = options.Single is null ? state.Flags.Replicas : null,
             BeganAlone = state.Genesis.Members.Count == 1,

@@ -38,6 +38,9 @@ public sealed record NodeState(
     /// <summary>Files that reveal a rollback of this data directory or of another node's.</summary>
     public required RollbackFiles Rollback { get; init; }
 
+    /// <summary>The memory that other nodes last reported.</summary>
+    public required HintFile MemberBudgets { get; init; }
+
     /// <summary>The records of its replicas.</summary>
     public required RecordStores Records { get; init; }
 

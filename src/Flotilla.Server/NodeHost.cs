@@ -272,6 +272,7 @@ public sealed partial class NodeHost : IAsyncDisposable
             {
                 Rollback = rollback,
                 Records = records,
+                MemberBudgets = _directory.MemberBudgets,
                 Level = _directory.Identity.Level,
                 KeepLevel = _directory.ReachLevel,
                 IsInPlace = () => _directory.IsInPlace,

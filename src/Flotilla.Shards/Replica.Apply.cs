@@ -1,4 +1,5 @@
 using Flotilla.Raft;
+using Flotilla.Shards.Memory;
 using Flotilla.Shards.Modes;
 
 namespace Flotilla.Shards;
@@ -14,8 +15,12 @@ public sealed partial class Replica
     /// </summary>
     private const int WorkPerSnapshotByte = 8;
 
+    /// <summary>The smallest possible node may be unable to apply an entry that adds or removes more bytes of records.</summary>
+    private const long LargeEntryBytes = 64 << 20;
+
     private readonly List<CommandResult> _results = [];
     private bool _wantsResults;
+    private long _bytesBeforeEntry;
     private Instant _behindSince = Instant.Never;
 
     /// <summary>The work that the replicas of one loop share; null if this replica shares none.</summary>
@@ -32,7 +37,8 @@ public sealed partial class Replica
     public bool IsPaused => _machine.IsPaused;
 
     /// <summary>The last flush has left committed entries that it could have applied.</summary>
-    public bool IsBehind => _behindSince != Instant.Never && _machine.Pause != Pause.ForRecords && !AwaitsCheckpoint && !_claim.Waits;
+    public bool IsBehind =>
+        _behindSince != Instant.Never && _machine.Pause != Pause.ForRecords && !AwaitsCheckpoint && !_claim.Waits && !IsHalted;
 
     /// <summary>Its place among the replicas that are behind, lowest first; 0 for none. Only for <see cref="ApplyTurns"/>.</summary>
     internal long Turn { get; set; }
@@ -51,7 +57,7 @@ public sealed partial class Replica
         {
             // Records that have arrived are used at once, before they can be evicted.
             var mayResume = _machine.Pause == Pause.ForRecords ? _hasFetched && !_claim.Waits : budget > 0;
-            work = mayResume ? Apply(_machine.Entry, clock) : 0;
+            work = mayResume && !IsHalted ? Apply(_machine.Entry, clock) : 0;
         }
         else
         {
@@ -62,7 +68,7 @@ public sealed partial class Replica
             }
         }
 
-        if (_machine.IsFetchingForCommand && !_claim.Waits)
+        if (_machine.IsFetchingForCommand && !_claim.Waits && !IsHalted)
         {
             _committed.Ahead(Raft, LastApplied.Next).ForEach(_machine.Prefetch);
         }
@@ -88,12 +94,19 @@ public sealed partial class Replica
         }
         else
         {
+            _bytesBeforeEntry = Records.Bytes;
             _wantsResults = _writes.Applying(entry.Index, entry.Term, _output);
             _machine.Apply(in entry, _wantsResults ? _results : null, _options.ApplyBytesPerFlush);
         }
 
+        if (IsPaused && Cache is not null)
+        {
+            _guard ??= new EntryGuard(_machine, _options.MaxEntryMemoryBytes);
+        }
+
         if (!IsPaused)
         {
+            _guard = null;
             Raft.NoteChecksum(_machine.Checksum);
             var cost = Math.Max(entry.Cost, _machine.EntryWork / WorkPerSnapshotByte);
             _snapshots.Applied(cost);
@@ -108,6 +121,11 @@ public sealed partial class Replica
                 && Raft.ConfigurationAt(entry.Index.Previous).HasMarks && !Raft.ConfigurationAt(entry.Index).HasMarks)
             {
                 // One side was kept. Applying the log again may give the other side's data, so new members must get a snapshot.
+                _ = LetGo(entry.Index, entry.Index, clock);
+            }
+            else if (HasCheckpoints && Math.Abs(Records.Bytes - _bytesBeforeEntry) > LargeEntryBytes)
+            {
+                // A node that is added later, or returns with less memory, gets a snapshot instead of this entry.
                 _ = LetGo(entry.Index, entry.Index, clock);
             }
         }

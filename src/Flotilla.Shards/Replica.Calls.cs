@@ -74,7 +74,7 @@ public sealed partial class Replica
     /// <param name="clock">The time.</param>
     public void Execute(RequestId id, in Command command, Instant deadline, ClockReading clock)
     {
-        var proposed = CommandRules.UnderTerms(in command, _options);
+        var proposed = CommandRules.UnderTerms(in command, _forSmallestMember ?? _options);
         deadline = Cap(deadline, clock.Now);
         if (command is { Kind: CommandKind.RedisBatch, Delta: not 0 })
         {

@@ -20,6 +20,8 @@ public sealed partial class Replica
     private readonly HeldCalls _fetching = new(); // requests for the registers
     private readonly CheckpointSchedule _checkpoints;
     private readonly MemoryClaim _claim;
+    private ReplicaOptions? _forSmallestMember;
+    private EntryGuard? _guard; // of the paused entry
     private bool _hasFetched;
     private bool _evictsMore;
 
@@ -38,6 +40,20 @@ public sealed partial class Replica
     /// </summary>
     public long MaxBatchBytes { get => _heavy.MaxBatchBytes; set => _heavy.MaxBatchBytes = value; }
 
+    /// <summary>What a smaller member can spare for idempotency keys, in bytes; null if none is smaller. The node sets this.</summary>
+    public long? MaxIdempotencyBytes
+    {
+        get;
+        set
+        {
+            if (value != field)
+            {
+                field = value;
+                _forSmallestMember = value is { } bytes ? _options.WithIdempotencyBytes(bytes) : null;
+            }
+        }
+    }
+
     /// <summary>The reads so far that found all in memory, and those that waited for the disk.</summary>
     public (long Hits, long Misses) Lookups => _reads.Lookups;
 
@@ -46,6 +62,14 @@ public sealed partial class Replica
 
     /// <summary>About how many bytes a checkpoint writes beside the changes.</summary>
     public long HeadBytes => (_machine.IdempotencyKeyCount + _machine.RecordedResultCount) * HeadBytesPerResult;
+
+    /// <summary>The memory that the next entry needs, if the replica has stopped in it for lack of memory; otherwise null.</summary>
+    public long? OversizedEntryBytes => _guard?.NeededBytes;
+
+    /// <summary>A new write would have to wait for the disk, or for memory.</summary>
+    public bool IsHeldUp => Lag >= CheckpointLag.HoldsWrites || _machine.Pause == Pause.ForRecords || IsHalted;
+
+    private bool IsHalted => _guard is { Halts: true };
 
     // Only where a checkpoint can begin, or it would wait for ever.
     private bool AwaitsCheckpoint => Lag == CheckpointLag.HoldsEntries && _machine.MayTakeImage;
@@ -81,7 +105,13 @@ public sealed partial class Replica
 
     private void RetryAfterFetch(ClockReading clock)
     {
-        _hasFetched |= _claim.BeginFlush(Cache, HasUnapplied || _scripts.Count > 0, AwaitsCheckpoint, _now);
+        if (_guard?.Machine != _machine)
+        {
+            _guard = null;
+        }
+
+        _guard?.Measure(Cache!);
+        _hasFetched |= _claim.BeginFlush(Cache, (HasUnapplied && !IsHalted) || _scripts.Count > 0, AwaitsCheckpoint, _now);
         if (!_hasFetched)
         {
             return;
@@ -126,13 +156,17 @@ public sealed partial class Replica
     private void TendCache()
     {
         Cache?.MaxBytes = Math.Min(Cache.MaxBytes, _options.MaxCacheBytes);
+        _guard?.Limit(Cache!);
         (_hasFetched, _evictsMore) = (false, Cache?.Evict() == false);
         if (Cache is not { } cache)
         {
             return;
         }
 
-        _claim.EndFlush(cache, _machine.RunningBytes + _scripts.RunningBytes, IsPaused || _scripts.IsRunning);
+        // A halted entry gives up its turn, or the other replicas would wait for ever.
+        _guard?.Check(cache);
+        var runs = IsPaused && OversizedEntryBytes is null;
+        _claim.EndFlush(cache, (runs ? _machine.RunningBytes : 0) + _scripts.RunningBytes, runs || _scripts.IsRunning);
         if (!_claim.Waits)
         {
             cache.TakeReads(_output.Reads, warmsUp: !HasUnapplied); // After a start, the log needs the disk first.

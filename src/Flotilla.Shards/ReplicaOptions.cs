@@ -26,6 +26,21 @@ public sealed record ReplicaOptions
     /// <summary>Bounds what long commands hold. The replicas of a node share it; null for no bound.</summary>
     public Memory.IWorkingMemory? WorkingMemory { get; init; }
 
+    /// <summary>The replica stops within an entry whose changes and records take more memory than this. By default it never does.</summary>
+    public long MaxEntryMemoryBytes { get; init; } = long.MaxValue;
+
+    /// <summary>These options with at most so many bytes of idempotency keys, and half as many of results in sessions.</summary>
+    public ReplicaOptions WithIdempotencyBytes(long bytes)
+    {
+        const int BytesPerResult = 64;
+        var results = Math.Max(Sessions.Window, bytes / 2 / BytesPerResult);
+        return this with
+        {
+            IdempotencyKeys = IdempotencyKeys with { MaxBytes = Math.Min(IdempotencyKeys.MaxBytes, bytes) },
+            Sessions = Sessions with { MaxResults = (int)Math.Min(Sessions.MaxResults, results) },
+        };
+    }
+
     /// <summary>Times and limits of registers, in the modes quorum and async.</summary>
     public RegisterOptions Registers { get; init; } = new();
 

@@ -37,7 +37,7 @@ public sealed record DataDirectoryOptions
 /// increments the boot number.
 /// </summary>
 /// <remarks>Contents: <c>identity.json</c>, <c>topology</c>, <c>promises</c>, <c>lock</c>, <c>pid</c>, <c>wal/</c>,
-/// <c>records/</c>, <c>snapshots/</c>.</remarks>
+/// <c>records/</c>, <c>snapshots/</c>, <c>budgets</c>.</remarks>
 public sealed class DataDirectory : IDisposable
 {
     /// <summary>The file that a running node keeps open and locked.</summary>
@@ -98,6 +98,9 @@ public sealed class DataDirectory : IDisposable
 
     /// <summary>The cluster's topology, as gossip last reported it.</summary>
     public HintFile Topology => new(_disk, "topology");
+
+    /// <summary>The memory that other nodes last reported.</summary>
+    public HintFile MemberBudgets => new(_disk, "budgets");
 
     /// <summary>The promises that reveal an older state of this node or of others.</summary>
     public RollbackFiles Rollback => new(_disk, Incarnation);

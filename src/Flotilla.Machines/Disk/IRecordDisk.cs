@@ -15,6 +15,12 @@ public interface IRecordDisk : IDiskView
     /// <summary>Too many files wait to be merged. Commits should wait, since each one makes reads slower.</summary>
     bool IsBehind { get; }
 
+    /// <summary>Why merges of files fail at present, or null. They are repeated. It does not block.</summary>
+    IOException? MergeFailure { get; }
+
+    /// <summary>The size of its files, including those that a merge is writing. So it changes while merges advance.</summary>
+    long MeasureFiles();
+
     /// <summary>
     /// Makes some writes durable, all or none. After <see cref="NoRoom"/> it may be repeated. After any other failure of the disk, later
     /// commits fail too, since a repeated sync may report success although data is lost.

@@ -27,6 +27,9 @@ public static class NoRoom
         return KnownReasonOf(failure) is not null;
     }
 
+    /// <summary>True only for a full disk and a quota that is used up: deleting data helps.</summary>
+    public static bool IsLackOfSpace(Exception? failure) => failure?.HResult is DiskFull or QuotaExceeded;
+
     /// <summary>A description of the cause, and how to check or change it.</summary>
     public static string ReasonOf(Exception failure)
     {

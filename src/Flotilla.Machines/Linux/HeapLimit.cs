@@ -57,7 +57,7 @@ public static partial class HeapLimit
     /// The heap's part of a process's memory: three quarters, or less for small nodes, because they need as much outside the heap
     /// as large ones.
     /// </summary>
-    internal static long HeapOf(long memory) => memory - Math.Max(memory / 4, Math.Min(Outside + BlockCacheOf(memory), memory / 8 * 3));
+    public static long HeapOf(long memory) => memory - Math.Max(memory / 4, Math.Min(Outside + BlockCacheOf(memory), memory / 8 * 3));
 
     /// <summary>
     /// The memory of the container or machine, computed from the runtime's limits at its start. Null if somebody has set a limit

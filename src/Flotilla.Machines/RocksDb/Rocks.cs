@@ -21,6 +21,24 @@ internal static unsafe partial class Rocks
     [LibraryImport(Library, EntryPoint = "rocksdb_get_options_from_string", StringMarshalling = StringMarshalling.Utf8)]
     public static partial void ParseOptions(RocksHandle from, string text, RocksHandle into, ref nint error);
 
+    [LibraryImport(Library, EntryPoint = "rocksdb_eventlistener_create")]
+    public static partial nint CreateListener(
+        nint state, delegate* unmanaged<nint, void> destroy, void* flushBegins, void* flushEnded, void* compactionBegins,
+        delegate* unmanaged<nint, nint, nint, void> compactionEnded, void* subcompactionBegins, void* subcompactionEnded,
+        void* fileIngested, delegate* unmanaged<nint, uint, nint, void> backgroundError, void* stallChanged, void* memtableSealed);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_options_add_eventlistener")]
+    public static partial void AddListener(RocksHandle options, nint listener);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_compactionjobinfo_status")]
+    public static partial void GetCompactionError(nint compaction, ref nint error);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_status_ptr_get_error")]
+    public static partial void GetStatusError(nint status, ref nint error);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_reset_status")]
+    public static partial void ResetStatus(nint status);
+
     [LibraryImport(Library, EntryPoint = "rocksdb_open", StringMarshalling = StringMarshalling.Utf8)]
     public static partial nint Open(RocksHandle options, string folder, ref nint error);
 

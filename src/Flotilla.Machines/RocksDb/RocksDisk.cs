@@ -38,6 +38,7 @@ public sealed partial class RocksDisk : IRecordDisk
     private readonly RocksHandle _options = new(Rocks.CreateOptions, Rocks.FreeOptions);
     private readonly RocksHandle _db;
     private readonly RocksView _present;
+    private readonly BackgroundErrors _background;
     private IOException? _failure; // after which no commit may follow
 
     /// <summary>Opens the database in a folder, or creates it.</summary>
@@ -54,6 +55,8 @@ public sealed partial class RocksDisk : IRecordDisk
             + $"block_based_table_factory={{{Tables};block_cache={cacheBytes}}}";
         Rocks.ParseOptions(_options, settings, _options, ref error);
         RocksErrors.Check(error, folder);
+        _background = new BackgroundErrors(folder);
+        _background.Listen(_options);
         var leftovers = _files.List().Where(static name => name.EndsWith(Unfinished, StringComparison.Ordinal)).ToList();
         _db = Open(leftovers);
         _present = new RocksView(folder, _db, snapshot: null);
@@ -73,7 +76,14 @@ public sealed partial class RocksDisk : IRecordDisk
     public long Bytes => Property("rocksdb.total-sst-files-size");
 
     /// <inheritdoc/>
-    public bool IsBehind => Property("rocksdb.is-write-stopped") != 0;
+    public bool IsBehind => !_background.IsStopped && Property("rocksdb.is-write-stopped") != 0; // If stopped, a commit says why.
+
+    /// <inheritdoc/>
+    public IOException? MergeFailure => _background.OfCompaction;
+
+    /// <inheritdoc/>
+    public long MeasureFiles() =>
+        new DirectoryInfo(_folder).EnumerateFiles("*.sst").Where(static file => file.Exists).Sum(static file => file.Length);
 
     /// <inheritdoc/>
     public byte[]? Find(ReadOnlySpan<byte> key) => _present.Find(key);
@@ -106,7 +116,7 @@ public sealed partial class RocksDisk : IRecordDisk
                 Ingest(file.Path);
             }
         }
-        catch (IOException e) when (!NoRoom.IsCauseOf(e) || e.Message.Contains("/MANIFEST-", StringComparison.Ordinal))
+        catch (IOException e) when (!NoRoom.IsCauseOf(e) || RocksErrors.IsOfManifest(e) || _background.IsStopped)
         {
             throw _failure = NoRoom.IsCauseOf(e) ? new IOException(e.Message) : e;
         }
@@ -124,6 +134,7 @@ public sealed partial class RocksDisk : IRecordDisk
     {
         using var registration = cancellation.Register(() => Rocks.EndCompactions(_db));
         Rocks.Compact(_db, default, 0, default, 0);
+        _background.OfCompaction = null; // RocksDB does not repeat a compaction that was requested.
     }
 
     /// <summary>Closes the database, once no read and no view uses it.</summary>
@@ -179,6 +190,7 @@ public sealed partial class RocksDisk : IRecordDisk
         Rocks.SetMovesFiles(options, 1);
         Rocks.Ingest(_db, [path], 1, options, ref error);
         RocksErrors.Check(error, _folder);
+        _background.IsStopped = false; // It has recovered from a full disk.
     }
 
     private long Property(string name) =>

@@ -28,8 +28,8 @@ internal enum Reluctance
     /// <summary>Its data directory will be replaced.</summary>
     IsUnfit = 4,
 
-    /// <summary>Its disk does not answer reads of records.</summary>
-    CannotRead = 8,
+    /// <summary>It makes no progress.</summary>
+    IsStalled = 8,
 }
 
 /// <summary>

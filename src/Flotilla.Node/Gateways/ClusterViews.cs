@@ -23,6 +23,9 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network)
     /// <summary>See <see cref="ClusterView.LastBackup"/>.</summary>
     public Func<LastBackupDocument?>? LastBackup { get; init; }
 
+    /// <summary>See <see cref="ClusterView.StalledBecause"/>.</summary>
+    public Func<string?>? StalledBecause { get; init; }
+
     /// <summary>How full the memory is; null for a router.</summary>
     public Func<MemoryView>? Memory { get; init; }
 
@@ -47,6 +50,7 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network)
                 [.. table.Shards.Select(static route => route.Local?.View).OfType<ReplicaView>()], AgeMs(), [.. Problems()])
             {
                 Routers = cluster.Routers,
+                StalledBecause = StalledBecause?.Invoke(),
                 Memory = Memory?.Invoke(),
                 LastBackup = LastBackup?.Invoke(),
                 HighestShard = cluster.HighestShard,

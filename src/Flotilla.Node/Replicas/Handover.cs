@@ -26,6 +26,19 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
         }
     }
 
+    /// <summary>Like <see cref="Begin"/>, but not where all others would decline, since a transfer holds up writes.</summary>
+    public void BeginWhereOthersAreWilling()
+    {
+        foreach (var route in cluster.Table.Shards.Where(route => CanHandOver(route) && HasWillingVoter(route)))
+        {
+            Ask(route);
+        }
+    }
+
+    /// <summary>Whether another voter of a shard is alive, and not reluctant to lead.</summary>
+    public bool HasWillingVoter(ShardRoute route) =>
+        route.Voters.Any(voter => voter != cluster.Self && transport.IsAlive(voter) && !cluster.IsReluctant(voter));
+
     /// <summary>
     /// Hands over every shard that another living voter can lead. Returns when the new leaders are known, or after
     /// <paramref name="patience"/>. The caller must have made this node's replicas reluctant, or they might be elected again.

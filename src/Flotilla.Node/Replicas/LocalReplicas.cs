@@ -6,6 +6,7 @@ using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
+using Flotilla.Node.Replicas.Progress;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
 using Flotilla.Raft.Identity;
@@ -40,7 +41,8 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     private readonly HeardPulses _heard = new();
     private readonly LatenessWatch _lateness;
     private readonly MoveCourier _courier;
-    private readonly StallWatch _stalls;
+    private readonly ProgressWatch _progress;
+    private readonly MemberBudgets _budgets;
     private volatile string? _noRegisterWritesBecause;
 
     /// <summary>Creates the replicas that this node had or begins with. Nothing runs before <see cref="Start"/>.</summary>
@@ -79,15 +81,16 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         var services = new LoopServices(_wal, _snapshots, Records, _heard, _lateness, this);
         Host = new ReplicaHost(options, budget, state, cluster, loops, services, log);
         Records.Writer.KeepLevel = () => Host.TryKeepLevel(FormatLevel.RecordsOnDisk);
+        _budgets = new MemberBudgets(state.MemberBudgets);
         Memory = new MemoryWatch(options.NodeId, budget, () => Host.Replicas, network, log)
         {
             Disk = () => (_disk.RecordBytes, _disk.Room),
+            Members = _budgets,
         };
         _courier = new MoveCourier(cluster, network, Host.Of);
         Handover = new Handover(cluster, network, Host.Loops);
-        _stalls = new StallWatch(cluster, Records.Readers, Host, Handover);
-        state.Obstacles.Add(() => new[] { _disk.Refusal, Memory.Warning, _stalls.Warning, _snapshots.Warning }.OfType<string>()
-            .Select(static text => new StatusProblem(StatusProblem.Warning, text)));
+        _progress = new ProgressWatch(cluster, _disk, Handover, Stalls, log);
+        state.Obstacles.Add(Problems);
         gossip.Begin(Host.Recover());
         foreach (var member in Host.KnownMembers())
         {
@@ -130,7 +133,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     public bool IsFull => _disk.IsFull;
 
     /// <inheritdoc/>
-    public bool CannotRead => _stalls.ReadsHang;
+    public string? StalledBecause => _progress.Problem ?? _disk.Stall?.Cause;
 
     /// <summary>How late this process reacts, in milliseconds.</summary>
     public int LatenessMs => _lateness.OwnMs;
@@ -138,6 +141,8 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     MemoryLevels ILoopHost.Memory => Memory.Levels;
 
     long ILoopHost.MaxBatchBytes => Memory.SmallestBudget / 4;
+
+    long? ILoopHost.MaxIdempotencyBytes => Memory.SmallerMember?.IdempotencyBytes(Math.Max(1, Host.Count));
 
     /// <summary>
     /// Starts the loops and the log's writer. The disk is checked first, because a node with a full disk should not lead.
@@ -158,7 +163,8 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
 
         Memory.Start(_state.Obstacles, _fail);
         Records.Start();
-        _stalls.Start(_state.Obstacles, _fail);
+        _budgets.Start(_state.Obstacles, _fail);
+        _progress.Start(_state.Obstacles, _fail);
     }
 
     /// <summary>Ends the loops. Requests without an answer get indeterminate or not_leader.</summary>
@@ -191,7 +197,8 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     {
         await _disk.DisposeAsync();
         await Memory.DisposeAsync();
-        await _stalls.DisposeAsync();
+        await _budgets.DisposeAsync();
+        await _progress.DisposeAsync();
     }
 
     /// <summary>A heartbeat of another node's loop has arrived.</summary>
@@ -235,6 +242,8 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             Host.Receive(from, envelope);
         }
     }
+
+    bool ILoopHost.HasWillingVoter(ShardId shard) => _cluster.Table.Of(shard) is { } route && Handover.HasWillingVoter(route);
 
     void ILoopHost.Send(List<OutboundMessage> messages) => _network.Send(messages);
 
@@ -301,6 +310,31 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         {
             _log.MembersChanged(hosted.Genesis.Shard, configuration);
             _network.LevelIsRaised();
+        }
+    }
+
+    private IEnumerable<Stall?> Stalls() =>
+    [
+        _disk.Stall, _wal.Stall, .. Host.Replicas.SelectMany(static hosted => hosted.Progress.Stalls),
+        Records.Readers.Stall, Records.Writer.Stall, _snapshots.Stall,
+    ];
+
+    private IEnumerable<StatusProblem> Problems()
+    {
+        if (_progress.Problem is { } stall)
+        {
+            yield return new(StatusProblem.Bad, stall);
+        }
+        else if (Host.Replicas.Any(static hosted => hosted.Cache.LagsLong))
+        {
+            yield return new(
+                StatusProblem.Warning,
+                $"the checkpoints of node {_options.NodeId} lag, so writes wait for them. Write less, or get a faster disk");
+        }
+
+        foreach (var text in new[] { _disk.Refusal, Memory.Warning, _snapshots.Warning }.OfType<string>())
+        {
+            yield return new(StatusProblem.Warning, text);
         }
     }
 

@@ -15,7 +15,7 @@ namespace Flotilla.Server.Http;
 /// <remarks>
 /// All checks must pass once. Afterwards a shard without a leader is only a warning. Otherwise every node would fail the probe,
 /// and none would be left to serve the other shards. Then only a cause in this process makes it unready: it stops, was removed,
-/// has unusable data, or is cut off from the majority.
+/// has unusable data, makes no progress, or is cut off from the majority.
 /// </remarks>
 internal static class Readiness
 {
@@ -64,6 +64,11 @@ internal static class Readiness
         var text = new StringBuilder("[+]ping ok\n");
         var ready = true;
         Say(!stopping, "shutdown", "the process is stopping");
+        if (view.StalledBecause is { } stall)
+        {
+            Say(false, "progress", stall);
+        }
+
         var members = view.Local.Where(static replica => replica.Standing != Standing.Removed).ToArray();
         if (view.Local.Count > 0 && members.Length == 0)
         {

@@ -100,7 +100,7 @@ internal static class RedisBatchCost
         !records.Knows(key.Span) ? null : records.TryGet(key.Span, out var record) ? record.Value.Length : 0;
 
     // These make a long value out of nothing. In a BITFIELD an offset follows each type.
-    private static long OffsetOf(DataCommand command, ReadOnlyMemory<byte>[] arguments) => command.Name switch
+    internal static long OffsetOf(DataCommand command, ReadOnlyMemory<byte>[] arguments) => command.Name switch
     {
         "setrange" => OffsetOf(arguments[2].Span, unitBits: 8),
         "setbit" => OffsetOf(arguments[2].Span, unitBits: 1),

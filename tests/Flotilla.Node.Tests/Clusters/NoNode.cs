@@ -16,9 +16,11 @@ internal sealed class NoNode : ILoopHost
 
     public bool IsDiskLow { get; set; }
 
-    public bool CannotRead => false;
+    public string? StalledBecause => null;
 
     public long MaxBatchBytes => long.MaxValue;
+
+    public long? MaxIdempotencyBytes => null;
 
     public string? NoWritesBecause => IsDiskLow ? "the disk is low" : null;
 
@@ -29,6 +31,8 @@ internal sealed class NoNode : ILoopHost
     public bool IsFull => false;
 
     public MemoryLevels Memory => MemoryLevels.None;
+
+    public bool HasWillingVoter(ShardId shard) => false;
 
     public void Send(List<OutboundMessage> messages)
     {

@@ -138,6 +138,28 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
     }
 
     [Fact]
+    [Trait("Hazard", "5")]
+    public void A_failed_merge_prevents_neither_later_commits_nor_later_merges()
+    {
+        var last = Prepare(Folder);
+        using var disk = Open();
+        var bytes = disk.MeasureFiles();
+
+        // Folders take the names that the merge's file may get.
+        var names = Enumerable.Range(1, 200).Select(number => Path.Combine(Folder, $"{number:D6}.sst"));
+        var folders = names.Where(static name => !File.Exists(name)).Select(Directory.CreateDirectory).ToList();
+        disk.Compact(CancellationToken.None);
+        Assert.Equal(bytes, disk.MeasureFiles());
+        folders.ForEach(static folder => folder.Delete());
+
+        var checkpoints = new NumberedCheckpoints(disk, Keys);
+        checkpoints.WriteNext();
+        disk.Compact(CancellationToken.None);
+        Assert.InRange(disk.Bytes, 1, bytes - 1);
+        Assert.True(checkpoints.IsWhole(last + 1));
+    }
+
+    [Fact]
     public void A_leftover_does_not_replace_another_missing_file()
     {
         Prepare(Folder);

@@ -17,6 +17,7 @@ public sealed class SimulatedRecordDisk : IRecordDisk
     private readonly BTree _values = new();
     private readonly IDisk _disk;
     private readonly List<string> _files;
+    private long _mergedBytes;
 
     /// <summary>Opens the values in a folder.</summary>
     public SimulatedRecordDisk(IDisk disk)
@@ -42,6 +43,15 @@ public sealed class SimulatedRecordDisk : IRecordDisk
 
     /// <inheritdoc/>
     public bool IsBehind { get; set; }
+
+    /// <inheritdoc/>
+    public IOException? MergeFailure { get; set; }
+
+    /// <summary>Merges write nothing.</summary>
+    public bool MergesHang { get; set; }
+
+    /// <inheritdoc/>
+    public long MeasureFiles() => MergesHang ? Bytes : Bytes + ++_mergedBytes;
 
     /// <inheritdoc/>
     public byte[]? Find(ReadOnlySpan<byte> key)

@@ -1,4 +1,5 @@
 using Flotilla.Machines.Disk;
+using Flotilla.Node.Replicas.Progress;
 using Flotilla.Raft;
 using Microsoft.Extensions.Logging;
 
@@ -33,12 +34,12 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     private Action? _handOver;
     private Action? _prepareSpare;
     private Func<bool>? _logIsHalfWritten;
-    private volatile string? _noRoom;
+    private volatile IOException? _noRoom;
     private Instant _triedAt;
     private volatile string? _refusal;
     private volatile bool _isFull;
     private volatile bool _refused;
-    private bool _isGone;
+    private volatile bool _isGone;
 
     /// <summary>Whether the data directory is still where the node opened it.</summary>
     public Func<bool> IsInPlace { get; init; } = static () => true;
@@ -71,6 +72,20 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     /// <summary>Why the node accepts no new writes, for clients and operators; null while there is room.</summary>
     public string? Refusal => _refusal;
 
+    /// <summary>Why the node accepts no writes, if the cause is not a lack of space; otherwise null.</summary>
+    public Stall? Stall
+    {
+        get
+        {
+            if (_isGone)
+            {
+                return new Stall("its data directory was deleted or replaced");
+            }
+
+            return _noRoom is { } failure && !NoRoom.IsLackOfSpace(failure) ? Stall.Fails("extending the log", failure) : null;
+        }
+    }
+
     private long Floor => reserve / 2;
 
     private long LowBytes => reserve + Math.Min(RecordBytes, IRecordDisk.MergeBytes);
@@ -96,7 +111,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     /// <summary>Reports that the log's next segment is ready (null), or that there was no room for it. Any thread.</summary>
     public void SpareTried(IOException? refusal)
     {
-        _noRoom = refusal is null ? null : NoRoom.ReasonOf(refusal);
+        _noRoom = refusal;
         if (IsNews)
         {
             Wake();
@@ -128,7 +143,9 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
         var free = FreeBytes;
 
         // The limits for leaving a state are higher, so that the state does not flap.
-        var (wasLow, wasFull, refusal) = (IsLow, _isFull, _noRoom);
+        var wasLow = IsLow;
+        var wasFull = _isFull;
+        var refusal = _noRoom is { } failure ? NoRoom.ReasonOf(failure) : null;
         var isLow = refusal is not null || free < (wasLow ? LowBytes + (reserve / 4) : LowBytes);
         var isFull = (refusal is not null && _logIsHalfWritten?.Invoke() == true) || free < (wasFull ? Floor + (Floor / 4) : Floor);
         if (refusal is not null && !_refused)

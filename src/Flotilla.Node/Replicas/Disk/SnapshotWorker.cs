@@ -2,6 +2,7 @@ using System.Buffers;
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
+using Flotilla.Node.Replicas.Progress;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
 using Flotilla.Registers;
@@ -44,6 +45,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     private readonly WorkLane _imports;
     private readonly SnapshotTransfers _underWay; // Only for the thread of transfers.
     private readonly HashSet<ulong> _installed = []; // The ids of snapshots; only for the thread of imports.
+    private readonly MergeWait _merges = new();
     private volatile Tuple<string, Instant>? _failure;
 
     /// <param name="store">The snapshots' files.</param>
@@ -83,6 +85,9 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     /// <summary>For operators: why a snapshot has failed lately, or null. Any thread.</summary>
     public string? Warning => _failure is (var text, var at) && NodeClock.Now.MsSince(at) < WarningMs ? text : null;
 
+    /// <summary>Why the work on a snapshot does not end, or null. Work that fails is noted at its replica. Any thread.</summary>
+    public Stall? Stall => _images.Hangs || _transfers.Hangs || _imports.Hangs ? Stall.Hangs("the work on a snapshot") : _merges.Stall;
+
     /// <summary>An image or a checkpoint is being written, or waits to be. Any thread.</summary>
     public bool IsWriting => _images.IsBusy;
 
@@ -97,7 +102,8 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         SnapshotMeta? taken = null;
         try
         {
-            var info = await WriteImageAsync(hosted.Genesis.Group, image, start);
+            var info = await WriteImageAsync(hosted, image, start);
+            hosted.Progress.SnapshotWrite.End();
             (taken, _failure) = (info.Meta, null);
             var took = Machine.Current.GetElapsedTime(start);
             NodeMetrics.SnapshotSeconds.Record(took.TotalSeconds);
@@ -109,6 +115,12 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         }
         catch (IOException e)
         {
+            // A disk may be too small for a second copy of a shard, and still serve it.
+            if (!NoRoom.IsLackOfSpace(e))
+            {
+                hosted.Progress.SnapshotWrite.Fail(e);
+            }
+
             _log.SnapshotFailed(hosted.Genesis.Shard, e.Message);
             _failure = new(
                 $"shard {hosted.Genesis.Shard} can't write a snapshot, so a replica may lag: {e.Message} "
@@ -159,10 +171,13 @@ internal sealed class SnapshotWorker : IAsyncDisposable
             {
                 throw new IOException($"{source.Info.FileName} is shorter than it was.");
             }
+
+            hosted.Progress.SnapshotRead.End();
         }
         catch (IOException e)
         {
             _log.SnapshotUnreadable(hosted.Genesis.Shard, read.To, e.Message);
+            hosted.Progress.SnapshotRead.Fail(e);
             data = [];
         }
 
@@ -174,6 +189,8 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     public void Store(HostedReplica hosted, Effect.StoreSnapshot store) => _transfers.Add(async () =>
     {
         var id = store.Snapshot.Id;
+        hosted.Progress.SnapshotImport.Continue();
+        _transfers.BeginStep(store.Snapshot.Bytes); // The first piece reserves the whole file, and the last one verifies it.
         try
         {
             var receiver = _underWay.ReceiverOf(hosted.Genesis.Group, store.Snapshot, bytes => RequireRoom(2 * bytes)); // With its import.
@@ -214,11 +231,11 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         _underWay.GiveUp();
     }
 
-    private async Task<SnapshotInfo> WriteImageAsync(GroupId group, StateImage image, long start)
+    private async Task<SnapshotInfo> WriteImageAsync(HostedReplica hosted, StateImage image, long start)
     {
         // The file's approximate size. A snapshot should free space for the log, so it must not fill the disk.
         RequireRoom(image.Records.Bytes + (image.Records.Count * ImageWriter.BytesBesideRecord));
-        using var writer = _store.Create(group, image.LastApplied, image.LastTerm);
+        using var writer = _store.Create(hosted.Genesis.Group, image.LastApplied, image.LastTerm);
         var blocks = new ImageWriter(image);
         var buffer = new ArrayBufferWriter<byte>(ImageWriter.MaxBlockBytes);
         while (blocks.TryWrite(buffer))
@@ -227,9 +244,11 @@ internal sealed class SnapshotWorker : IAsyncDisposable
             RequireRoom(buffer.WrittenCount);
             writer.Append(buffer.WrittenSpan);
             buffer.ResetWrittenCount();
+            hosted.Progress.SnapshotWrite.Continue();
             await PaceAsync(writer.Bytes, start);
         }
 
+        _images.BeginStep(writer.Bytes);
         return writer.Complete();
     }
 
@@ -237,11 +256,12 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     {
         var start = Machine.Current.GetTimestamp();
         RequireRoom(checkpoint.Items.Bytes + (checkpoint.Items.Count * ImageWriter.BytesBesideRecord));
-        var info = await RegisterDisk.WriteAsync(_checkpoints, hosted.Genesis.Group, through, checkpoint, (written, block) =>
+        var info = await RegisterDisk.WriteAsync(_checkpoints, hosted.Genesis.Group, through, checkpoint, async (written, block) =>
         {
             _images.Stopping.ThrowIfCancellationRequested();
             RequireRoom(block);
-            return PaceAsync(written, start);
+            await PaceAsync(written, start);
+            _images.BeginStep(written); // The sync of the whole file may follow.
         });
         var took = Machine.Current.GetElapsedTime(start);
         _log.CheckpointWritten(hosted.Genesis.Shard, checkpoint.Items.Count, info.Bytes, took);
@@ -269,7 +289,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         {
             try
             {
-                Install(hosted, await ImportAsync(info));
+                Install(hosted, await ImportAsync(hosted, info));
                 _installed.Add(info.Id);
             }
             catch (IOException e) when (NoRoom.IsCauseOf(e) || _store.Find(info.Group, info.Id) is null)
@@ -287,17 +307,15 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         });
     }
 
-    private async Task<LoadedState> ImportAsync(SnapshotInfo info)
+    private async Task<LoadedState> ImportAsync(HostedReplica hosted, SnapshotInfo info)
     {
         using var import = new SnapshotImport(Records.Stores, _store, info, MemoryBudget.OfProcess.CheckpointBytes);
         for (var start = Machine.Current.GetTimestamp(); !import.IsDone; import.Continue())
         {
             await _imports.PauseAsync(TimeSpan.FromMilliseconds(import.Bytes / WriteBytesPerMs) - Machine.Current.GetElapsedTime(start));
-            while (Records.Stores.Disk.IsBehind)
-            {
-                await _imports.PauseAsync(PauseAfterFailure);
-            }
-
+            await _merges.WaitAsync(Records.Stores.Disk, _imports);
+            hosted.Progress.SnapshotImport.Continue();
+            _imports.BeginStep(Math.Min(info.Bytes, MemoryBudget.OfProcess.CheckpointBytes));
             _imports.Stopping.ThrowIfCancellationRequested();
             RequireRoom(info.Bytes - import.Bytes);
         }
@@ -307,6 +325,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
 
     private void NotStored(HostedReplica hosted, IOException cause)
     {
+        hosted.Progress.SnapshotImport.Fail(cause);
         _log.SnapshotNotStored(hosted.Genesis.Shard, cause.Message);
         _failure = new($"a replica of shard {hosted.Genesis.Shard} lags, since it can't store a snapshot: {cause.Message}", NodeClock.Now);
     }
@@ -315,6 +334,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     {
         _log.SnapshotReceived(hosted.Genesis.Shard, loaded.Meta.Index.Value, loaded.Meta.Bytes);
         _failure = null;
+        hosted.Progress.SnapshotImport.End();
         var unused = loaded.Store;
         Tell(hosted, (replica, clock) =>
         {

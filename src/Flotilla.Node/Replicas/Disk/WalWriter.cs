@@ -1,6 +1,7 @@
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Progress;
 using Flotilla.Raft;
 using Flotilla.Registers;
 using Flotilla.Shards.Epochs;
@@ -19,6 +20,7 @@ internal sealed partial class WalWriter
 {
     private const int PauseWithoutRoomMs = 100;
     private const int HangsAfterMs = 250;
+    private const int StallsAfterMs = 5000;
 
     private readonly Lock _gate = new();
     private readonly Wal _wal;
@@ -33,6 +35,7 @@ internal sealed partial class WalWriter
     private readonly List<LoopInput> _reports = [];
     private readonly RegisterRecordWriter _records = new();
     private readonly List<(HostedReplica Hosted, RegisterCheckpoint Checkpoint, ulong Through)> _checkpoints = [];
+    private readonly LinkedList<Instant> _reads = new(); // when each read of old entries began, oldest first
     private WalRelief _relief = WalRelief.None;
     private Action<List<OutboundMessage>>? _send;
     private List<WalJob> _waiting = [];
@@ -40,6 +43,7 @@ internal sealed partial class WalWriter
     private Writer _writer;
     private bool _mustSync;
     private bool _awaitsRoom;
+    private volatile IOException? _noRoom; // why the present batch waits
     private volatile bool _stopping;
     private volatile bool _failed;
     private int _preparing;
@@ -73,6 +77,25 @@ internal sealed partial class WalWriter
 
     /// <summary>Called after each attempt to prepare the next segment, with null or the reason why there was no room. Any thread.</summary>
     public Action<IOException?> SpareTried { get; set; } = static _ => { };
+
+    /// <summary>Why the log can't be written or read, or null. Any thread.</summary>
+    public Stall? Stall
+    {
+        get
+        {
+            lock (_gate)
+            {
+                var now = NodeClock.Now;
+                if (_writesSinceUs > 0 && now.MsSince(new(_writesSinceUs)) > StallsAfterMs)
+                {
+                    return _noRoom is { } failure ? Stall.Fails("writing the log", failure) : Stall.Hangs("writing the log");
+                }
+
+                var readHangs = _reads.First is { } oldest && now.MsSince(oldest.Value) > ProgressWatch.HangsAfterMs;
+                return readHangs ? Stall.Hangs("reading the log") : null;
+            }
+        }
+    }
 
     /// <summary>Prepares for the first batch.</summary>
     /// <param name="send">Sends the messages that waited for the disk.</param>
@@ -177,6 +200,7 @@ internal sealed partial class WalWriter
             return;
         }
 
+        _noRoom = null;
         _taken.Clear();
         lock (_gate)
         {
@@ -253,6 +277,7 @@ internal sealed partial class WalWriter
                     throw noRoom;
                 }
 
+                _noRoom = noRoom;
                 _awaitsRoom = true;
                 return;
             }
@@ -365,6 +390,12 @@ internal sealed partial class WalWriter
 
     private void ReadBack(HostedReplica hosted, Effect.Fetch fetch)
     {
+        LinkedListNode<Instant> read;
+        lock (_gate)
+        {
+            read = _reads.AddLast(NodeClock.Now);
+        }
+
         try
         {
             var entries = new List<Entry>();
@@ -386,6 +417,13 @@ internal sealed partial class WalWriter
             _failed = true;
             _fatal(new NodeFailedException(
                 $"Old entries of shard {hosted.Genesis.Shard} could not be read back from the write-ahead log: {e.Message}", e));
+        }
+        finally
+        {
+            lock (_gate)
+            {
+                _reads.Remove(read);
+            }
         }
     }
 }

@@ -1,3 +1,6 @@
+using Flotilla.Node.Replicas.Progress;
+using Flotilla.Raft;
+
 namespace Flotilla.Node.Replicas.Disk;
 
 /// <summary>
@@ -8,10 +11,14 @@ namespace Flotilla.Node.Replicas.Disk;
 /// <param name="failed">Called with an exception that a work item did not catch. The lane continues.</param>
 internal sealed class WorkLane(string name, Action<Exception> failed) : IAsyncDisposable
 {
+    /// <summary>The speed of a very slow disk: 4 MiB a second.</summary>
+    private const double LeastBytesPerMs = 4 << 10;
+
     private readonly Lock _gate = new();
     private readonly CancellationTokenSource _stop = new();
     private readonly Executor _thread = Machine.Current.StartThread(name);
     private Task _last = Task.CompletedTask;
+    private long _overdueAtUs = Instant.Never.Microseconds;
 
     /// <summary>Cancelled when the lane should end. Long work items check it.</summary>
     public CancellationToken Stopping => _stop.Token;
@@ -21,6 +28,13 @@ internal sealed class WorkLane(string name, Action<Exception> failed) : IAsyncDi
 
     /// <summary>A work item runs or waits.</summary>
     public bool IsBusy => !Volatile.Read(ref _last).IsCompleted;
+
+    /// <summary>The present step of a work item takes much longer than any working disk needs. A wait or a pause ends a step.</summary>
+    public bool Hangs => NodeClock.Now.Microseconds > Volatile.Read(ref _overdueAtUs);
+
+    /// <summary>A work item begins a step that reads or writes about so many bytes.</summary>
+    public void BeginStep(long bytes = 0) =>
+        Volatile.Write(ref _overdueAtUs, NodeClock.Now.PlusMs(ProgressWatch.HangsAfterMs + (bytes / LeastBytesPerMs)).Microseconds);
 
     /// <summary>Adds a work item, or drops it if the lane has ended.</summary>
     public void Add(Action work) => Add(() =>
@@ -42,13 +56,19 @@ internal sealed class WorkLane(string name, Action<Exception> failed) : IAsyncDi
     /// <exception cref="OperationCanceledException">The lane should end.</exception>
     public async Task WaitAsync(Task task)
     {
+        EndStep();
         await task.Until(Stopping);
+        BeginStep();
         await _thread;
         Stopping.ThrowIfCancellationRequested();
     }
 
     /// <summary>The same for a time, if it is above zero.</summary>
-    public Task PauseAsync(TimeSpan time) => time > TimeSpan.Zero ? WaitAsync(Machine.Current.Delay(time)) : Task.CompletedTask;
+    public Task PauseAsync(TimeSpan time)
+    {
+        BeginStep();
+        return time > TimeSpan.Zero ? WaitAsync(Machine.Current.Delay(time)) : Task.CompletedTask;
+    }
 
     /// <summary>Ends the lane after the present work item.</summary>
     public async ValueTask DisposeAsync()
@@ -58,11 +78,14 @@ internal sealed class WorkLane(string name, Action<Exception> failed) : IAsyncDi
         _thread.Dispose();
     }
 
+    private void EndStep() => Volatile.Write(ref _overdueAtUs, Instant.Never.Microseconds);
+
     private async Task RunAsync(Task before, Func<Task> work)
     {
         try
         {
             await before;
+            BeginStep();
             await _thread; // Not WaitAsync: it could end before this method awaits it, and the work would run on the caller's thread.
             Stopping.ThrowIfCancellationRequested();
             await work();
@@ -74,6 +97,10 @@ internal sealed class WorkLane(string name, Action<Exception> failed) : IAsyncDi
         catch (Exception e)
         {
             failed(e);
+        }
+        finally
+        {
+            EndStep();
         }
     }
 }

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Disk;
+using Flotilla.Node.Replicas.Progress;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
@@ -42,10 +43,11 @@ internal sealed partial class HostedReplica : ILocalReplica
         Loop = loop;
         Genesis = genesis;
         Replica = replica;
-        Cache.Note(replica);
+        Cache.Note(replica, NodeClock.Now);
         News = new ShardNews(genesis, replica);
         Feed = new WatchFeed(replica.Events, replica.LastApplied);
         ShowEvents();
+        Progress = new ReplicaProgress(Genesis.Shard);
         _view = MakeView();
         _configuration = MakeConfiguration();
         _members = MakeMembers();
@@ -97,7 +99,8 @@ internal sealed partial class HostedReplica : ILocalReplica
         ShowEvents();
         var mode = Replica.Ownership.Mode;
         (AnswersIn, _mode) = (_mode == ShardMode.Async ? ShardMode.Async : mode, mode);
-        Cache.Note(Replica);
+        Cache.Note(Replica, clock.Now);
+        Progress.Note(Replica);
         _hasTransactions = !Replica.Transactions.IsEmpty;
         return Output;
     }
@@ -123,6 +126,9 @@ internal sealed partial class HostedReplica : ILocalReplica
 
     /// <summary>The size and the limit of its cache. Any thread.</summary>
     public CacheGauge Cache { get; } = new();
+
+    /// <summary>What stalls it. Any thread.</summary>
+    public ReplicaProgress Progress { get; }
 
     /// <summary>What of it is on the disk. Only for the log's writer.</summary>
     public ReplicaOnDisk OnDisk { get; } = new();

@@ -22,14 +22,20 @@ internal interface ILoopHost
     /// <summary>The replicas of this node can't store new entries.</summary>
     bool IsFull { get; }
 
-    /// <summary>The disk does not answer reads of records.</summary>
-    bool CannotRead { get; }
+    /// <summary>Why the node makes no progress, for clients; null while it does.</summary>
+    string? StalledBecause { get; }
 
     /// <summary>The living nodes without memory for more records.</summary>
     MemoryLevels Memory { get; }
 
     /// <summary>See <see cref="Shards.Replica.MaxBatchBytes"/>.</summary>
     long MaxBatchBytes { get; }
+
+    /// <summary>See <see cref="Shards.Replica.MaxIdempotencyBytes"/>.</summary>
+    long? MaxIdempotencyBytes { get; }
+
+    /// <summary>Whether another voter of a shard is alive, and reports no trouble.</summary>
+    bool HasWillingVoter(ShardId shard);
 
     /// <summary>
     /// Sends messages to peers in order, and the answers that wait for them; may drop them. It must not keep the list.

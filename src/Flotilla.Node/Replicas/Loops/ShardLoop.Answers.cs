@@ -10,13 +10,15 @@ namespace Flotilla.Node.Replicas.Loops;
 /// <content>Answers requests, and explains refusals.</content>
 internal sealed partial class ShardLoop
 {
-    private static void Answer(HostedReplica hosted)
+    private void Answer(HostedReplica hosted)
     {
         var output = hosted.Output;
         var outcome = default(Outcome) with { Mode = hosted.AnswersIn, IsEvictable = hosted.Cache.WholeBytes > hosted.Cache.MaxBytes };
+        var stall = _services.Host.StalledBecause;
         foreach (var (id, result) in output.Replies)
         {
-            hosted.Calls.Remove(id)?.Complete(outcome with { Result = result, Detail = Words(hosted, in result) });
+            var answer = outcome with { Result = result, Detail = Words(hosted, in result) };
+            hosted.Calls.Remove(id)?.Complete(stall is null ? answer : DuringStall(in answer, stall));
         }
 
         foreach (var (id, page) in output.Pages)
@@ -24,6 +26,16 @@ internal sealed partial class ShardLoop
             hosted.Calls.Remove(id)?.Complete(outcome with { Page = page });
         }
     }
+
+    /// <summary>Names the stall as the cause if a request has waited in vain, or has found too many others waiting.</summary>
+    private static Outcome DuringStall(in Outcome answer, string stall) => answer.Result.Code switch
+    {
+        ResultCode.Indeterminate => answer with { Detail = $"the write may still take effect, but {stall}" },
+        ResultCode.NoQuorum => answer with { Detail = stall },
+        ResultCode.Overloaded when answer.Result is { Value.IsEmpty: true, Version.Counter: 0 } =>
+            answer with { Result = CommandResult.Of(ResultCode.NoQuorum), Detail = stall },
+        _ => answer,
+    };
 
     /// <summary>Fails requests that never reached a replica. Nothing was written.</summary>
     private static void NeverStarted(ReadOnlySpan<LoopInput> inputs)

@@ -147,6 +147,7 @@ internal sealed partial class ShardLoop
         {
             case CallKind.Command:
                 target.Replica.MaxBatchBytes = _services.Host.MaxBatchBytes;
+                target.Replica.MaxIdempotencyBytes = _services.Host.MaxIdempotencyBytes;
                 target.Replica.Execute(id, ask.Command, call.Deadline, clock);
                 break;
             case CallKind.Get when call.Commands is { } commands:
@@ -170,11 +171,20 @@ internal sealed partial class ShardLoop
     /// <summary>Refuses requests that the shard's log can't accept, or that this replica can't serve with new data.</summary>
     private bool FailsInLog(HostedReplica target, Attempt call, ClockReading clock)
     {
+        var stall = _services.Host.StalledBecause;
+        if (stall is not null && call.Kind == CallKind.Command && (target.Replica.IsHeldUp || _services.Wal.Hangs(clock.Now)))
+        {
+            // In the log the write would end in doubt. The gateway repeats it until its deadline, and so finds the next leader.
+            call.Fail(target.Replica.Raft.Role == Role.Leader ? ResultCode.NoQuorum : ResultCode.NotLeader, stall);
+            return true;
+        }
+
         if (call.Kind == CallKind.Command && _services.Host.NoWritesBecause is { } refusal
             && (_services.Host.IsFull || target.Replica.MayGrow(call.Ask.Command)))
         {
             // Nothing was written. If other nodes have room, this node no longer leads, and the gateway finds the new leader.
-            call.Fail(target.Replica.Raft.Role == Role.Leader ? ResultCode.Overloaded : ResultCode.NotLeader, refusal);
+            var atLeader = stall is null ? ResultCode.Overloaded : ResultCode.NoQuorum;
+            call.Fail(target.Replica.Raft.Role == Role.Leader ? atLeader : ResultCode.NotLeader, refusal);
             return true;
         }
 
@@ -190,7 +200,7 @@ internal sealed partial class ShardLoop
 
         if (call is { Kind: not CallKind.Command, Ask.Stale: false }
             && target.Replica.Raft.Role != Role.Leader
-            && (target.Replica.HasNoRoom || _services.Wal.Hangs(clock.Now) || _services.Host.CannotRead))
+            && (target.Replica.HasNoRoom || _services.Wal.Hangs(clock.Now) || stall is not null))
         {
             // This replica may have to store new entries or a new term first, and would wait for its disk. The leader need not wait.
             call.Fail(ResultCode.NotLeader);

@@ -50,14 +50,21 @@ internal sealed partial class ShardLoop
 
     /// <summary>
     /// Refuses requests that another voter can serve better. These are writes for which this node has no memory, and in mode async
-    /// reads while the disk is full, because new writes are missing here. Stale reads are served. A low disk takes no puts, so
-    /// that deletes find room. Registers check for a full one themselves.
+    /// reads while the disk is full, because new writes are missing here. During a stall they are all requests. Stale reads are served.
+    /// A low disk takes no puts, so that deletes find room. Registers check for a full one themselves.
     /// </summary>
     private bool FailsInRegisters(HostedReplica target, Attempt call)
     {
         // Other kinds of writes do not go to registers, or were begun earlier, perhaps here.
         var isNewWrite =
             call is { Kind: CallKind.Command, Ask.Command.WriteIdentity: null or WriteIdentity.ByRegister or WriteIdentity.NameWanted };
+        var mayGoElsewhere = isNewWrite || call is { Kind: not CallKind.Command, Ask.Stale: false };
+        if (mayGoElsewhere && _services.Host.StalledBecause is { } stall && _services.Host.HasWillingVoter(target.Genesis.Shard))
+        {
+            call.Fail(ResultCode.NoQuorum, stall);
+            return true;
+        }
+
         var refusal = isNewWrite
             ? _services.Host.NoRegisterWritesBecause
                 ?? (call.Ask.Command.Kind == CommandKind.Put && !_services.Host.IsFull ? _services.Host.NoWritesBecause : null)

@@ -1,6 +1,7 @@
 using Flotilla.Machines.Sockets;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Disk;
+using Flotilla.Node.Replicas.Memory;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
 using Flotilla.Shards;
@@ -153,6 +154,11 @@ internal sealed partial class ShardLoop : ILoopWork
             // Leases need this order: the clock is read after the inputs have arrived.
             Step(_inbox.Take(), NodeClock.Read());
             _inbox.Release();
+        }
+        catch (OutOfMemoryException e)
+        {
+            _services.Host.Fail(new NodeFailedException(MemoryBudget.OfProcess.Exhausted, e));
+            AbandonAll();
         }
         catch (Exception e)
         {

@@ -1,3 +1,4 @@
+using Flotilla.Machines.Linux;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Shards;
 
@@ -13,11 +14,11 @@ public sealed record MemoryBudget(long HeapBytes)
     /// <summary>The uncommitted bytes that every shard may have, whatever the number of shards: a few of the largest values.</summary>
     private const int LeastUncommitted = 4 << 20;
 
-    /// <summary>The approximate size of a result in a session.</summary>
-    private const int BytesPerResult = 64;
-
     /// <summary>The budget for the process's present limit.</summary>
     public static MemoryBudget OfProcess => new(Machine.Current.HeapBytes);
+
+    /// <summary>The budget of the smallest node that can run.</summary>
+    internal static MemoryBudget Least { get; } = new(HeapLimit.HeapOf(HeapLimit.LeastMemory));
 
     /// <summary>The limit for live data. The rest is for garbage, requests under way, snapshots and the next start.</summary>
     public long DataBytes => HeapBytes - Math.Max(HeapBytes / 4, Math.Min(LeastReserve, HeapBytes / 2));
@@ -43,6 +44,15 @@ public sealed record MemoryBudget(long HeapBytes)
     /// <summary>See <see cref="WorkingMemory"/>.</summary>
     internal long WorkingBytes => HeapBytes / 32;
 
+    /// <summary>What one entry may hold: all memory for data, and a part of the reserve. The node must still be able to answer.</summary>
+    internal long EntryBytes => DataBytes + Math.Min(LeastReserve, HeapBytes / 4 * 3);
+
+    /// <summary>What to do if the heap is exhausted, and nobody knows how much is lacking.</summary>
+    internal string AdviceToGrow => $"Restart the node with --memory {MemoryForEntry(2 * DataBytes) >> 20}MiB or more.";
+
+    /// <summary>Why a node with an exhausted heap stops, and what to do.</summary>
+    internal string Exhausted => $"The node has run out of memory, and stops. Its data on the disk is safe. {AdviceToGrow}";
+
     /// <summary>The limits of one loop's inbox.</summary>
     internal LoopLimits Loop
     {
@@ -56,6 +66,27 @@ public sealed record MemoryBudget(long HeapBytes)
         }
     }
 
+    /// <summary>A round value of <c>--memory</c> for an entry of so many bytes, with a quarter more for all other data.</summary>
+    internal static long MemoryForEntry(long bytes)
+    {
+        var memory = HeapLimit.LeastMemory;
+        while (new MemoryBudget(HeapLimit.HeapOf(memory)).DataBytes < bytes + (bytes / 4))
+        {
+            memory += HeapLimit.LeastMemory;
+        }
+
+        return memory;
+    }
+
+    /// <summary>The budget of a node that has reported its <see cref="DataBytes"/>.</summary>
+    internal static MemoryBudget OfData(long bytes) => new(bytes + Math.Max(bytes / 3, Math.Min(LeastReserve, bytes)));
+
+    /// <summary>
+    /// The limit for the idempotency keys of one of so many replicas. Deletes and increments continue when the memory is full, and store
+    /// keys and results. So all of those must fit besides full data. The limits travel with each write, so replicas agree.
+    /// </summary>
+    internal long IdempotencyBytes(int shards) => HeapBytes / (8 * shards);
+
     /// <summary>The limit for overlays in the modes quorum and async: the wanted one, or less on a small heap.</summary>
     internal long OverlayBytes(long wanted) => AtMost(wanted, 4);
 
@@ -63,17 +94,9 @@ public sealed record MemoryBudget(long HeapBytes)
     /// <param name="replica">The given options.</param>
     /// <param name="shards">How many replicas share the heap.</param>
     internal ReplicaOptions Fit(ReplicaOptions replica, int shards) =>
-        replica with
+        replica.WithIdempotencyBytes(IdempotencyBytes(shards)) with
         {
-            // Deletes and increments continue when the memory is full, and store keys and results. So all of those must fit besides
-            // full data. The limits travel with each write, so replicas agree.
-            IdempotencyKeys = replica.IdempotencyKeys with { MaxBytes = AtMost(replica.IdempotencyKeys.MaxBytes, 8 * shards) },
-            Sessions = replica.Sessions with
-            {
-                MaxResults = (int)Math.Min(
-                    replica.Sessions.MaxResults,
-                    Math.Max(replica.Sessions.Window, HeapBytes / (16 * shards) / BytesPerResult)),
-            },
+            MaxEntryMemoryBytes = Math.Min(replica.MaxEntryMemoryBytes, EntryBytes),
             EventBytes = AtMost(replica.EventBytes, 32 * shards),
             Raft = replica.Raft with
             {

@@ -43,7 +43,7 @@ internal sealed class MemoryWatch : PeriodicTask
         _node = node;
         (_budget, _cachingBytes, _view) = (budget.DataBytes, budget.CachingBytes, new MemoryView(0, budget.DataBytes));
         _replicas = replicas;
-        SmallestBudget = _budget;
+        SmallestBudget = Math.Min(_budget, MemoryBudget.Least.DataBytes);
         _live = Machine.Current.MeasureMemory(() => replicas().Sum(HeldBy));
         _transport = transport;
         _log = log;
@@ -55,8 +55,14 @@ internal sealed class MemoryWatch : PeriodicTask
     /// <summary>The bytes in use, and their limit. Any thread.</summary>
     public MemoryView View => _view;
 
-    /// <summary>The least memory for data of this node and those that are connected. Any thread.</summary>
+    /// <summary>The least memory for data among this node, the connected ones, and the absent members of its shards. Any thread.</summary>
     public long SmallestBudget { get => Volatile.Read(ref field); private set; }
+
+    /// <summary>The budget of the smallest member of this node's shards; null if none is smaller than this node. Any thread.</summary>
+    public MemoryBudget? SmallerMember { get => Volatile.Read(ref field); private set; }
+
+    /// <summary>Remembers the budgets of other nodes.</summary>
+    public required MemberBudgets Members { get; init; }
 
     /// <summary>Returns the size of the records on disk, and by how much it may grow.</summary>
     public required Func<(long Bytes, long Room)> Disk { get; init; }
@@ -91,13 +97,29 @@ internal sealed class MemoryWatch : PeriodicTask
             if (link is { IsRouter: false, Session: { } session })
             {
                 session.TellRoom(percent, _budget, Disk().Room);
-                smallest = session.MemoryBudget > 0 ? Math.Min(smallest, session.MemoryBudget) : smallest;
+                if (session.MemoryBudget > 0)
+                {
+                    Members.Learn(link.Peer, session.MemoryBudget);
+                    smallest = Math.Min(smallest, session.MemoryBudget);
+                }
+
                 if (_transport.IsAlive(link.Peer))
                 {
                     reports.Add((link.Peer, session.MemoryPercent));
                     low.AddRange(session.DiskRoom == 1 ? [link.Peer] : []); // A frame says 1 for none.
                 }
             }
+        }
+
+        // A member that was never heard may be the smallest possible node. That guess bounds only large commands: a lower limit of
+        // idempotency keys would stop ordinary writes.
+        var members = OtherMembers().Select(Members.Of).ToList();
+        var smallestMember = members.Min() ?? _budget;
+        SmallerMember = smallestMember < _budget ? MemoryBudget.OfData(smallestMember) : null;
+        smallest = Math.Min(smallest, smallestMember);
+        if (members.Contains(null))
+        {
+            smallest = Math.Min(smallest, MemoryBudget.Least.DataBytes);
         }
 
         var (before, wasFull) = (_percent, _levels.Full.Contains(_node));
@@ -130,6 +152,13 @@ internal sealed class MemoryWatch : PeriodicTask
             }
         }
     }
+
+    // A replica that was removed hears of no later changes, so its members don't count.
+    private IEnumerable<NodeId> OtherMembers() => _replicas()
+        .Where(static hosted => hosted.View.Standing != Standing.Removed)
+        .SelectMany(static hosted => hosted.Members.Members)
+        .Select(static member => member.Id)
+        .Where(member => member != _node);
 
     private int Measure()
     {

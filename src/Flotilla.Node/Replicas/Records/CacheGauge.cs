@@ -1,3 +1,4 @@
+using Flotilla.Raft;
 using Flotilla.Shards;
 
 namespace Flotilla.Node.Replicas.Records;
@@ -7,6 +8,10 @@ internal sealed class CacheGauge
 {
     /// <summary>The limit until the memory is shared out again.</summary>
     private const long FirstMaxBytes = 1 << 20;
+
+    private const double LongLagMs = 4500;
+
+    private long _lagsLongAtUs = Instant.Never.Microseconds;
 
     public long MaxBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = FirstMaxBytes;
 
@@ -22,17 +27,24 @@ internal sealed class CacheGauge
     /// <inheritdoc cref="Replica.HasCheckpoints"/>
     public bool HasCheckpoints { get => Volatile.Read(ref field); private set; }
 
-    /// <summary>Writes wait for a checkpoint.</summary>
-    public bool Lags { get => Volatile.Read(ref field); private set; }
+    /// <summary>About how many bytes a checkpoint would write.</summary>
+    public long CheckpointBytes { get => Volatile.Read(ref field); private set; }
+
+    /// <summary>Writes have been waiting for checkpoints for several seconds.</summary>
+    public bool LagsLong => NodeClock.Now.Microseconds > Volatile.Read(ref _lagsLongAtUs);
 
     /// <inheritdoc cref="Replica.Lookups"/>
     public (long Hits, long Misses) Lookups { get; private set; }
 
     /// <summary>On the loop, after a flush.</summary>
-    public void Note(Replica replica)
+    public void Note(Replica replica, Instant now)
     {
         var cache = replica.Cache!;
         (CachedBytes, WholeBytes, UnwrittenBytes) = (cache.CachedBytes, cache.WholeBytes, cache.UnwrittenBytes);
-        (HasCheckpoints, Lags, Lookups) = (replica.HasCheckpoints, replica.Lag >= CheckpointLag.HoldsWrites, replica.Lookups);
+        HasCheckpoints = replica.HasCheckpoints;
+        Lookups = replica.Lookups;
+        CheckpointBytes = UnwrittenBytes + replica.HeadBytes;
+        var lagsLongAt = replica.Lag >= CheckpointLag.HoldsWrites ? Instant.Min(new(_lagsLongAtUs), now.PlusMs(LongLagMs)) : Instant.Never;
+        Volatile.Write(ref _lagsLongAtUs, lagsLongAt.Microseconds);
     }
 }

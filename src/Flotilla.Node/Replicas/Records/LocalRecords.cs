@@ -1,5 +1,6 @@
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Replicas.Disk;
+using Flotilla.Node.Replicas.Memory;
 using Flotilla.Storage;
 using Flotilla.Storage.Records;
 
@@ -39,6 +40,7 @@ internal sealed class LocalRecords : IAsyncDisposable
         {
             DamagedRecordsException => $"{cause.Message} {Rebuilding.Advice}",
             IOException => $"{cause.Message} The node stops. Its log has every write. Check the disk, and start it again.",
+            OutOfMemoryException => MemoryBudget.OfProcess.Exhausted,
             _ => $"Internal error with the records on disk ({cause.GetType().Name}: {cause.Message}). "
                 + "The node stops. Start it again, and report this with the log.",
         },

@@ -2,6 +2,8 @@ using Flotilla.Data.Cache;
 using Flotilla.Machines;
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Node.Replicas.Progress;
 using Flotilla.Raft;
 using Flotilla.Storage.Records;
 
@@ -35,15 +37,23 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
     private readonly Stack<Executor> _idle = new();
     private volatile bool _hasEnded;
     private long _unusedBytes;
+    private Instant _advancedAt; // when a thread last took a job
 
-    /// <summary>How long the oldest read has no answer, in milliseconds.</summary>
-    public double LongestWaitMs
+    /// <summary>Why a read gets no answer, or null. To wait behind other reads that advance is no stall.</summary>
+    public Stall? Stall
     {
         get
         {
             lock (_gate)
             {
-                return _unanswered.First is { } oldest ? NodeClock.Now.MsSince(oldest.Value.Since) : 0;
+                var overdue = NodeClock.Now.PlusMs(-ProgressWatch.FailsForMs);
+                var old = _unanswered.TakeWhile(job => job.Since < overdue).ToList();
+                if (old.Find(static job => job.Failure is not null) is { Failure: { } failure })
+                {
+                    return Stall.Fails(Reading, failure);
+                }
+
+                return old.Exists(job => (job.TakenAt ?? _advancedAt) < overdue) ? Stall.Hangs(Reading) : null;
             }
         }
     }
@@ -75,6 +85,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
     {
         lock (_gate)
         {
+            job.Value.TakenAt = null;
             _waiting.Enqueue(job);
             Wake(usedBytes: 0);
         }
@@ -117,7 +128,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
             catch (IOException e) when (e is not DamagedRecordsException)
             {
                 obstacles.Note(Reading, e);
-                _ = RepeatAsync(job);
+                _ = RepeatAsync(job, e);
             }
             catch (Exception e)
             {
@@ -135,6 +146,8 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         {
             if (!_hasEnded && _unusedBytes < MaxUnusedBytes && _waiting.TryDequeue(out var job))
             {
+                _advancedAt = NodeClock.Now;
+                job.Value.TakenAt = _advancedAt;
                 return job;
             }
 
@@ -155,7 +168,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
             catch (OutOfMemoryException e)
             {
                 // Of threads that allocate long values at the heap's limit, one may fail although a collection makes room.
-                throw new IOException("There was no memory for a record.", e);
+                throw new IOException($"There was no memory for a record. If that lasts: {MemoryBudget.OfProcess.AdviceToGrow}", e);
             }
         }
 
@@ -180,14 +193,15 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
     }
 
     // One by one, so that a bad block holds up only those who need it.
-    private async Task RepeatAsync(LinkedListNode<Job> job)
+    private async Task RepeatAsync(LinkedListNode<Job> job, IOException failure)
     {
+        job.Value.Failure = failure;
         await Machine.Current.Delay(PauseAfterFailureMs);
         lock (_gate)
         {
             foreach (var read in job.Value.Reads)
             {
-                Begin(_unanswered.AddBefore(job, job.Value with { Reads = new[] { read }, HasFailed = true }));
+                Begin(_unanswered.AddBefore(job, job.Value with { Reads = new[] { read } }));
             }
 
             End(job);
@@ -206,8 +220,16 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         }
     }
 
-    private sealed record Job(HostedReplica Hosted, Instant Since, bool HasFailed = false)
+    private sealed record Job(HostedReplica Hosted, Instant Since)
     {
         public required ArraySegment<RecordRead> Reads { get; set; }
+
+        /// <summary>When a thread began to read; null while it waits for one.</summary>
+        public Instant? TakenAt { get; set; }
+
+        /// <summary>Why its last attempt has failed, or null.</summary>
+        public IOException? Failure { get; set; }
+
+        public bool HasFailed => Failure is not null;
     }
 }

@@ -39,6 +39,15 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
     {
+        if (stores.Disk.MergeFailure is { } failure)
+        {
+            Obstacles.Note(MergeWait.What, failure);
+        }
+        else
+        {
+            Obstacles.End(MergeWait.What);
+        }
+
         var (compacts, checks) = (IsCompactionDue() && !writer.HasViews && disk.IsInPlace(), NodeClock.Now >= _checkAt);
         if (compacts || checks)
         {

@@ -4,6 +4,7 @@ using Flotilla.Machines;
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Progress;
 using Flotilla.Shards.Image;
 using Flotilla.Storage.Records;
 
@@ -22,10 +23,9 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
 {
     private const string Writing = "writing records to the disk";
 
-    private static readonly TimeSpan PauseForMerges = TimeSpan.FromMilliseconds(20);
-
     private readonly WorkLane _lane = new("record-writer", failed);
     private readonly ArrayBufferWriter<byte> _buffer = new();
+    private readonly MergeWait _merges = new();
     private long _changes;
     private int _views;
 
@@ -38,15 +38,15 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     /// <summary>A view keeps old records on the disk.</summary>
     public bool HasViews => Volatile.Read(ref _views) > 0;
 
+    /// <summary>Why no checkpoint ends, or null. Those that fail are noted at their replicas.</summary>
+    public Stall? Stall => _lane.Hangs ? Stall.Hangs("writing a checkpoint") : _merges.Stall;
+
     /// <summary>Writes checkpoints as one commit, and tells their replicas.</summary>
     public void Write(IReadOnlyList<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch) => _lane.Add(async () =>
     {
         var start = Machine.Current.GetTimestamp();
-        while (stores.Disk.IsBehind)
-        {
-            await _lane.PauseAsync(PauseForMerges);
-        }
-
+        await _merges.WaitAsync(stores.Disk, _lane);
+        _lane.BeginStep(batch.Sum(static one => one.Hosted.Cache.CheckpointBytes));
         var isWritten = TryCommit(batch);
         NodeMetrics.CheckpointSeconds.Record(Machine.Current.GetElapsedTime(start).TotalSeconds);
         foreach (var (hosted, taken) in batch)
@@ -117,22 +117,33 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
 
             if (batch.Any(static one => one.Checkpoint.Head is not null) && !KeepLevel())
             {
+                NoteFailure(batch, new IOException("The new format level can't be stored in identity.json."));
                 return false;
             }
 
             stores.Commit([.. batch.Select(one => ReplicaCheckpoint.Of(one.Hosted.Genesis.Group, one.Checkpoint, _buffer))]);
             Interlocked.Increment(ref _changes);
             obstacles.End(Writing);
+            foreach (var (hosted, _) in batch)
+            {
+                hosted.Progress.Checkpoint.End();
+            }
+
             return true;
         }
         catch (IOException e) when (NoRoom.IsCauseOf(e) || !isInPlace())
         {
-            if (batch.Count > 0)
-            {
-                obstacles.Note(Writing, e);
-            }
-
+            NoteFailure(batch, e);
             return false;
+        }
+    }
+
+    private void NoteFailure(IReadOnlyList<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch, IOException failure)
+    {
+        foreach (var (hosted, _) in batch)
+        {
+            obstacles.Note(Writing, failure);
+            hosted.Progress.Checkpoint.Fail(failure);
         }
     }
 

@@ -1,0 +1,67 @@
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Replicas.Disk;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Node.Replicas.Progress;
+
+/// <summary>
+/// The one rule for a node that makes no progress, whatever the cause (docs/internals/storage.md). Such a node still sends heartbeats,
+/// so no other node would replace it.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>Each part repeats its own work, and reports a <see cref="Stall"/> while that keeps failing or hangs. Slow work is none.</item>
+/// <item>During a stall the node hands over its leaderships, accepts none, is not ready, and names the cause.</item>
+/// <item>All that ends when the work succeeds.</item>
+/// <item>A lack of space on a low disk is left to <see cref="DiskWatch"/>. That node stays ready, because deletes must reach it.</item>
+/// </list>
+/// </remarks>
+/// <param name="cluster">Gets this node's reluctance to lead.</param>
+/// <param name="disk">Says whether the disk is low.</param>
+/// <param name="handover">Hands over leaderships.</param>
+/// <param name="stalls">Returns the stall of each part, or null for it, causes before their consequences. It must not block.</param>
+/// <param name="log">Gets the beginning and the end of a stall.</param>
+internal sealed class ProgressWatch(ClusterState cluster, DiskWatch disk, Handover handover, Func<IEnumerable<Stall?>> stalls, ILogger log)
+    : PeriodicTask("the check of the node's progress")
+{
+    /// <summary>Work stalls if its attempts fail for so long.</summary>
+    public const double FailsForMs = 2000;
+
+    /// <summary>Work in the background stalls if it does not advance for so long.</summary>
+    public const double HangsAfterMs = 10_000;
+
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(250);
+
+    private volatile string? _problem;
+    private bool _isSuspected;
+
+    /// <summary>Why the node makes no progress; null while it does. Any thread.</summary>
+    public string? Problem => _problem;
+
+    /// <inheritdoc/>
+    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    {
+        var stall = stalls().OfType<Stall>().FirstOrDefault(one => !(one.LacksSpace && disk.IsLow));
+
+        // Two checks in a row must find one, since all work looks overdue right after a pause of the whole process.
+        var problem = stall is not null && _isSuspected ? $"node {cluster.Self} makes no progress: {stall.Cause}" : null;
+        _isSuspected = stall is not null;
+        if (problem is not null && _problem is null)
+        {
+            log.MakesNoProgress(stall!.Cause);
+        }
+        else if (problem is null && _problem is not null)
+        {
+            log.MakesProgressAgain();
+        }
+
+        _problem = problem;
+        cluster.SetReluctance(Reluctance.IsStalled, problem is not null);
+        if (problem is not null)
+        {
+            handover.BeginWhereOthersAreWilling();
+        }
+
+        return new(Pause);
+    }
+}

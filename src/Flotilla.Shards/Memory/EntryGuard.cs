@@ -1,0 +1,54 @@
+using Flotilla.Data.Cache;
+
+namespace Flotilla.Shards.Memory;
+
+/// <summary>
+/// Stops a replica within an entry before that exhausts the heap, and finds out how much the entry needs. No checkpoint begins within an
+/// entry, so all its changes must fit. Leaders bound their entries, but not those of earlier releases, and a node's memory may have shrunk.
+/// To the state machine this is a pause, so no result changes.
+/// </summary>
+/// <param name="machine">The machine that has paused in the entry.</param>
+/// <param name="maxBytes">See <see cref="ReplicaOptions.MaxEntryMemoryBytes"/>.</param>
+internal sealed class EntryGuard(StateMachine machine, long maxBytes)
+{
+    private EntryEstimate? _estimate;
+
+    /// <summary>The machine that it guards. A snapshot replaces the machine of a replica.</summary>
+    public StateMachine Machine => machine;
+
+    /// <summary>The entry must not continue: it is being measured, or does not fit.</summary>
+    public bool Halts { get; private set; }
+
+    /// <summary>The bytes that an entry needs which does not fit; otherwise null.</summary>
+    public long? NeededBytes { get; private set; }
+
+    /// <summary>Makes the cache give way to the entry's changes. Call it before the cache evicts.</summary>
+    public void Limit(CachedStore cache) => cache.MaxBytes = Math.Clamp((maxBytes / 4 * 3) - cache.UnwrittenBytes, 0, cache.MaxBytes);
+
+    /// <summary>Checks what the entry holds. Call it after the cache has evicted what it can.</summary>
+    public void Check(CachedStore cache)
+    {
+        var keptBytes = cache.Records.KeepsAny ? cache.CachedBytes : 0;
+        Halts |= cache.UnwrittenBytes + machine.RunningBytes + keptBytes > maxBytes;
+        Measure(cache);
+    }
+
+    /// <summary>Continues to measure a halted entry. If it fits after all, reads have held the memory, and the halt ends.</summary>
+    public void Measure(CachedStore cache)
+    {
+        if (!Halts || NeededBytes is not null)
+        {
+            return;
+        }
+
+        _estimate ??= new EntryEstimate(machine.Entry);
+        if (!_estimate.TryMeasure(machine.Store))
+        {
+            return;
+        }
+
+        var bytes = cache.UnwrittenBytes + machine.RunningBytes + _estimate.Bytes;
+        Halts = bytes > maxBytes;
+        NeededBytes = Halts ? bytes : null;
+    }
+}

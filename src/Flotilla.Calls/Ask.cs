@@ -53,4 +53,7 @@ public readonly record struct Outcome(CommandResult Result, ScanPage? Page, Node
 
     /// <summary>Only a code, with words.</summary>
     public static Outcome Of(ResultCode code, string? detail, NodeId leader = default) => new(CommandResult.Of(code), null, leader, detail);
+
+    /// <summary>The refusal of a request because too many wait already.</summary>
+    public static Outcome OfFullQueue(string detail, NodeId leader = default) => new(Busy.Of(BusyCause.Queue), null, leader, detail);
 }

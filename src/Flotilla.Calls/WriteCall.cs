@@ -232,7 +232,7 @@ public sealed class WriteCall : ClientCall
         switch (sessions.Take(now, out _ticket))
         {
             case TicketAnswer.Full:
-                return End(Calls.Outcome.Of(ResultCode.Overloaded, TooMany, Target.Leader), now);
+                return End(Calls.Outcome.OfFullQueue(TooMany, Target.Leader), now);
             case TicketAnswer.Opening when now >= Deadline:
                 return End(Course.OutOfTime(Target.Route, sessions.LastRefusal), now);
             case TicketAnswer.Opening:

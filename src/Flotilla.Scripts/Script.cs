@@ -15,6 +15,7 @@ public sealed class Script
     /// <summary>The characters of a <see cref="Sha"/>.</summary>
     public const int ShaLength = 40;
 
+    private static readonly string TooLong = $"ERR a script may have {MaxBytes} bytes";
     private static readonly string[] Flags = ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
 
     private readonly string[]? _flags;
@@ -34,6 +35,9 @@ public sealed class Script
     /// <summary>Its first line forbids clients of a Redis Cluster to run it.</summary>
     public bool RefusesCluster => _flags?.Contains("no-cluster") == true;
 
+    /// <summary>The script's first line lets it write although the store is low on room.</summary>
+    public bool AllowsOom => _flags?.Contains("allow-oom") == true;
+
     internal Prototype Code { get; }
 
     internal int LongestConstant { get; }
@@ -42,12 +46,19 @@ public sealed class Script
     [SuppressMessage("Security", "CA5350", Justification = "Redis's protocol names scripts by it.")]
     public static string ShaOf(ReadOnlySpan<byte> text) => Convert.ToHexStringLower(SHA1.HashData(text));
 
+    /// <summary>Whether an error of the compiler names a limit that Redis does not have.</summary>
+    public static bool NamesLimit(string error)
+    {
+        ArgumentNullException.ThrowIfNull(error);
+        return error.StartsWith(TooLong, StringComparison.Ordinal) || error.EndsWith(Compiler.TooManyJumps, StringComparison.Ordinal);
+    }
+
     /// <summary>Compiles a text, or returns null and the error for the client.</summary>
     internal static Script? Compile(ReadOnlySpan<byte> text, out string error)
     {
         if (text.Length > MaxBytes)
         {
-            error = $"ERR a script may have {MaxBytes} bytes, and this one has {text.Length}: pass its data as arguments";
+            error = $"{TooLong}, and this one has {text.Length}: pass its data as arguments";
             return null;
         }
 

@@ -10,12 +10,6 @@ namespace Flotilla.Shards;
 /// </summary>
 internal sealed class ChangeSet(ChecksummedStore store)
 {
-    /// <summary>The most stored records of a range. Every replica needs them in memory at once. Part of the format.</summary>
-    public const int MaxRangeRecords = 10_000;
-
-    /// <summary>Their most bytes, likewise.</summary>
-    public const int MaxRangeBytes = 8 << 20;
-
     private const int RetainedChanges = 64;
 
     private readonly Dictionary<ReadOnlyMemory<byte>, int> _indexes = new(SameBytes.Instance);
@@ -88,17 +82,17 @@ internal sealed class ChangeSet(ChecksummedStore store)
     public void ForgetUndo() => _undo.Clear();
 
     /// <summary>Whether the stored records with a prefix are within the limits. Null if it has requested some from the disk.</summary>
-    public bool? FetchRange(ReadOnlySpan<byte> prefix)
+    public bool? FetchRange(ReadOnlySpan<byte> prefix, EntryLimits limits)
     {
-        var range = new Range(null);
+        var range = new Range(null, limits);
         return store.VisitKnown(prefix, [], ref range) is null ? range.Fits : null;
     }
 
     /// <summary>The keys of the stored records with a prefix. <see cref="FetchRange"/> must have allowed it.</summary>
-    public List<ReadOnlyMemory<byte>> StoredKeysOf(ReadOnlySpan<byte> prefix)
+    public List<ReadOnlyMemory<byte>> StoredKeysOf(ReadOnlySpan<byte> prefix, EntryLimits limits)
     {
         var keys = new List<ReadOnlyMemory<byte>>();
-        var range = new Range(keys);
+        var range = new Range(keys, limits);
         store.VisitPrefix(prefix, [], ref range);
         return keys;
     }
@@ -148,12 +142,12 @@ internal sealed class ChangeSet(ChecksummedStore store)
         public int Bytes => Math.Max(PageBytes, Record?.Value.Length ?? 0);
     }
 
-    private struct Range(List<ReadOnlyMemory<byte>>? keys) : IRecordVisitor
+    private struct Range(List<ReadOnlyMemory<byte>>? keys, EntryLimits limits) : IRecordVisitor
     {
         private int _records;
         private long _bytes;
 
-        public readonly bool Fits => _records <= MaxRangeRecords && _bytes <= MaxRangeBytes;
+        public readonly bool Fits => _records <= limits.RangeRecords && _bytes <= limits.RangeBytes;
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {

@@ -12,7 +12,7 @@ namespace Flotilla.Shards;
 /// </summary>
 /// <remarks>
 /// <code>
-/// payload  = format:u8 (1 to 5)  stamp:i64 little-endian, milliseconds since the Unix epoch, not negative
+/// payload  = format:u8 (1 to 6)  stamp:i64 little-endian, milliseconds since the Unix epoch, not negative
 ///            count:varint   count × command
 /// command  = kind:u8 (CommandKind)   [once]   [key:bytes (not empty)]   then by kind
 ///   Put, PutIfAbsent     ttl:varint (ms, below 2^63; 0 = never)   value:bytes
@@ -51,6 +51,9 @@ namespace Flotilla.Shards;
 ///   Transact             longestValue:varint   step:bytes (Transactions.TransactionStep)
 ///   Settle               no key   settlement:bytes (Transactions.Settlement)
 ///   kinds 17, 19 to 21   the kinds 1 and 3 to 5 with KeepsExpiry, also in an Atomic; such an Increment ends with ttl:varint
+///
+/// Format 6, since format level 9, adds between stamp and count:
+///   limits               9 × varint (EntryLimits)
 /// </code>
 /// Nothing follows the last command. A count of 0 is a time entry, which only advances the log time. Plain commands
 /// look the same in all formats. Each batch has exactly one encoding per format, and the decoder accepts nothing else.
@@ -58,12 +61,13 @@ namespace Flotilla.Shards;
 /// </remarks>
 public static class CommandCodec
 {
-    /// <summary>
-    /// The format that <see cref="Encode"/> writes. <see cref="Decode"/> reads all formats from 1 on, since logs on disk contain them.
-    /// </summary>
+    /// <summary>The format of an entry without limits. All formats from 1 on are read, since logs on disk contain them.</summary>
     public const byte Format = 5;
 
-    /// <summary>The longest header in bytes: format, stamp and the largest count.</summary>
+    /// <summary>The format of an entry with <see cref="EntryLimits"/>.</summary>
+    public const byte FormatWithLimits = 6;
+
+    /// <summary>The longest header without limits in bytes: format, stamp and the largest count.</summary>
     public const int MaxHeaderBytes = 1 + sizeof(long) + 5;
 
     private const int MinCommandBytes = 3; // a delete with a key of one byte, or the closing of session 1.0
@@ -78,10 +82,12 @@ public static class CommandCodec
     /// <summary>Encodes a batch into a new buffer. The buffer becomes an entry's payload, so it must never change.</summary>
     /// <param name="stampMs">The entry's stamp, not negative.</param>
     /// <param name="commands">The batch; empty for a time entry. Keys must not be empty, and times to live not negative.</param>
-    public static byte[] Encode(long stampMs, ReadOnlySpan<Command> commands)
+    /// <param name="limits">The limits for applying it; null for <see cref="EntryLimits.Unnamed"/>.</param>
+    public static byte[] Encode(long stampMs, ReadOnlySpan<Command> commands, EntryLimits? limits = null)
     {
         ArgumentOutOfRangeException.ThrowIfNegative(stampMs);
-        var size = 1 + sizeof(long) + Encoded.VarintSize((uint)commands.Length);
+        var encodedLimits = limits is null ? [] : limits.Encode().Span;
+        var size = 1 + sizeof(long) + encodedLimits.Length + Encoded.VarintSize((uint)commands.Length);
         foreach (ref readonly var command in commands)
         {
             size = checked(size + SizeOf(in command));
@@ -89,9 +95,10 @@ public static class CommandCodec
 
         // Every byte is written below, so the buffer need not be cleared.
         var payload = GC.AllocateUninitializedArray<byte>(size);
-        payload[0] = Format;
+        payload[0] = limits is null ? Format : FormatWithLimits;
         BinaryPrimitives.WriteInt64LittleEndian(payload.AsSpan(1), stampMs);
-        var at = Encoded.WriteVarint(payload, 1 + sizeof(long), (uint)commands.Length);
+        encodedLimits.CopyTo(payload.AsSpan(1 + sizeof(long)));
+        var at = Encoded.WriteVarint(payload, 1 + sizeof(long) + encodedLimits.Length, (uint)commands.Length);
         foreach (ref readonly var command in commands)
         {
             at = Write(payload, at, in command);
@@ -175,18 +182,22 @@ public static class CommandCodec
     /// <param name="into">Cleared, then filled.</param>
     /// <returns>The stamp, in milliseconds since the Unix epoch.</returns>
     /// <exception cref="MalformedPayloadException">The payload is not exactly one batch.</exception>
-    public static long Decode(ReadOnlyMemory<byte> payload, List<Command> into)
+    public static long Decode(ReadOnlyMemory<byte> payload, List<Command> into) => Decode(payload, into, out _);
+
+    /// <summary>Decodes a whole batch with the limits for applying it, and returns its stamp.</summary>
+    internal static long Decode(ReadOnlyMemory<byte> payload, List<Command> into, out EntryLimits limits)
     {
         ArgumentNullException.ThrowIfNull(into);
         into.Clear();
         var reader = new EncodedReader<MalformedPayloadException>(payload);
         var format = reader.Byte();
-        if (format is 0 or > Format)
+        if (format is 0 or > FormatWithLimits)
         {
-            throw new MalformedPayloadException($"the format is {format}, and this program knows 1 to {Format}", 0);
+            throw new MalformedPayloadException($"the format is {format}, and this program knows 1 to {FormatWithLimits}", 0);
         }
 
         var stampMs = reader.Int64();
+        limits = format >= FormatWithLimits ? EntryLimits.Read(ref reader) : EntryLimits.Unnamed;
         var count = reader.Varint(int.MaxValue);
         if (stampMs < 0 || count > (ulong)(reader.Remaining / MinCommandBytes))
         {

@@ -20,6 +20,8 @@ namespace Flotilla.Shards;
 /// <item>So does a transaction that watches a missing key (<see cref="MissingKeys"/>).</item>
 /// <item>A batch whose records are on disk waits until their sizes are known. Every replica needs them all in memory at once, so it is
 /// refused if they are too large. In the log it would end the nodes again at each start.</item>
+/// <item>Below <see cref="FormatLevel.EntryLimits"/> an entry has no budget. So it ends after a batch that may copy a collection, however
+/// small that is now.</item>
 /// </list>
 /// </remarks>
 internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
@@ -41,7 +43,18 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
     public Instant EarliestDeadline { get; private set; } = Instant.Never;
 
     /// <summary>The most bytes of the records that one batch names.</summary>
-    public long MaxBatchBytes { get; set; } = long.MaxValue;
+    public long MaxBatchBytes
+    {
+        get;
+        set
+        {
+            Limits = value == field ? Limits : options.Limits.For(value);
+            field = value;
+        }
+    } = long.MaxValue;
+
+    /// <summary>The limits for entries that follow from <see cref="MaxBatchBytes"/>.</summary>
+    public EntryLimits Limits { get; private set; } = options.Limits.For(long.MaxValue);
 
     private long MaxRoundWork => (long)FlushesPerRound * options.ApplyBytesPerFlush;
 
@@ -65,6 +78,7 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
                 && RedisBatchCost.MayBeCut(in batch, machine.Records, options.MaxValueBytes);
             work = RedisBatchCost.WorkOf(in batch, machine.Records);
             watchesMissing = batch.Watched.Count > 0 && MissingOf(batch).Any();
+            mustWait |= EndsEntry(batch, raft);
         }
         else if (command.Kind == CommandKind.Expire && raft.Role == Role.Leader)
         {
@@ -77,13 +91,17 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
         _lightWork += mustWait ? 0 : work;
         if (mustWait && _queue.Count > options.MaxWaiting / 2)
         {
-            output.Replies.Add((id, CommandResult.Of(ResultCode.Overloaded))); // The other half stays free for other requests.
+            output.Replies.Add((id, Busy.Of(BusyCause.Queue))); // The other half stays free for other requests.
         }
         else if (mustWait)
         {
-            var slot = Slot.Of(command.Key.Span);
-            _queue.Enqueue(new Waiter(id, command, slot, deadline, mayBeCut, watchesMissing));
-            _slots[slot] = _slots.GetValueOrDefault(slot) + 1;
+            var slots = StateMachine.SlotsOf(in command);
+            _queue.Enqueue(new Waiter(id, command, slots, deadline, mayBeCut, watchesMissing));
+            foreach (var slot in slots)
+            {
+                _slots[slot] = _slots.GetValueOrDefault(slot) + 1;
+            }
+
             EarliestDeadline = Instant.Min(EarliestDeadline, deadline);
         }
 
@@ -95,7 +113,7 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
     {
         if (now >= EarliestDeadline)
         {
-            Refuse(now, ResultCode.Overloaded, output);
+            Refuse(now, Busy.Of(BusyCause.LargeWrites), output);
         }
 
         (_roundWork, _awaitsRecords) = (_roundEnd <= machine.LastApplied ? 0 : _roundWork, false);
@@ -139,6 +157,10 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
             else
             {
                 writes.Gather(next.Id, in command, next.Deadline);
+                if (batch is not null && EndsEntry(batch.Value, raft))
+                {
+                    writes.EndEntry();
+                }
             }
         }
     }
@@ -147,9 +169,9 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
     public void Proposed(Raft.Raft raft, ReplicaOutput output)
     {
         _lightWork = writes.HasGathered ? _lightWork : 0;
-        if ((raft.Role == Role.Leader ? writes.Refusal : ResultCode.NotLeader) is { } code)
+        if ((raft.Role == Role.Leader ? writes.Refusal : CommandResult.Of(ResultCode.NotLeader)) is { } refusal)
         {
-            Refuse(Instant.Never, code, output);
+            Refuse(Instant.Never, refusal, output);
         }
 
         if (raft.Role != Role.Leader)
@@ -162,6 +184,9 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
         }
     }
 
+    private static bool EndsEntry(in DecodedBatch batch, Raft.Raft raft) =>
+        raft.Level < FormatLevel.EntryLimits && RedisBatchCost.Copies(in batch);
+
     private static DecodedBatch? BatchOf(in Command command) =>
         command.Kind is CommandKind.RedisBatch or CommandKind.Transact
         && TransactionStep.ShareOf(in command) is { Kind: CommandKind.RedisBatch } batch
@@ -170,7 +195,7 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
 
     // A Redis batch that has run only gets its stored result. The records of a slot that is still arriving may be incomplete.
     private static CommandResult? RefusalOf(Waiter waiter, in DecodedBatch batch, StateMachine machine) =>
-        machine.SlotRefusal(waiter.Slot, stale: false)
+        machine.SlotRefusal(waiter.Slots[0], stale: false)
         ?? (!machine.TryRecall(waiter.Command, outlived: false, out _) && RedisBatchCost.MayBeCut(in batch, machine.Records, 0)
             ? CommandResult.Of(ResultCode.NeedsUpgrade) : null);
 
@@ -199,9 +224,9 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
     private NamedRecords? ToMeasure(in Command command, Raft.Raft raft, StateMachine machine) =>
         command.Kind is CommandKind.RedisBatch or CommandKind.Atomic or CommandKind.Expire or CommandKind.Transact
         && raft.Role == Role.Leader
-        && (machine.Store.Cache is { IsWhole: false } || machine.Records.Bytes / 2 > MaxBatchBytes) ? new NamedRecords(in command) : null;
+        && (machine.Store.Cache is { IsWhole: false } || machine.Records.Bytes > Limits.NamedBytes) ? new NamedRecords(in command) : null;
 
-    private void Refuse(Instant until, ResultCode code, ReplicaOutput output)
+    private void Refuse(Instant until, CommandResult refusal, ReplicaOutput output)
     {
         EarliestDeadline = Instant.Never;
         for (var n = _queue.Count; n > 0; n--)
@@ -210,7 +235,7 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
             if (waiter.Deadline <= until)
             {
                 Forget(waiter);
-                output.Replies.Add((waiter.Id, CommandResult.Of(code)));
+                output.Replies.Add((waiter.Id, refusal));
             }
             else
             {
@@ -222,13 +247,16 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
 
     private void Forget(Waiter waiter)
     {
-        if (--_slots[waiter.Slot] == 0)
+        foreach (var slot in waiter.Slots)
         {
-            _slots.Remove(waiter.Slot);
+            if (--_slots[slot] == 0)
+            {
+                _slots.Remove(slot);
+            }
         }
     }
 
-    private sealed record Waiter(RequestId Id, Command Command, Slot Slot, Instant Deadline, bool MayBeCut, bool WatchesMissing)
+    private sealed record Waiter(RequestId Id, Command Command, Slot[] Slots, Instant Deadline, bool MayBeCut, bool WatchesMissing)
     {
         public bool BeginsRound { get; set; }
 

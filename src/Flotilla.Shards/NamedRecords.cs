@@ -18,6 +18,9 @@ internal sealed class NamedRecords
         _keys.Sort(StateMachine.ByKey);
     }
 
+    /// <summary>The keys in order. Some may come twice.</summary>
+    public IReadOnlyList<ReadOnlyMemory<byte>> Keys => _keys;
+
     /// <summary>The bytes of their values so far.</summary>
     public long Bytes { get; private set; }
 

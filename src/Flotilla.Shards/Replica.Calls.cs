@@ -439,7 +439,7 @@ public sealed partial class Replica
     private CommandResult? SizeRefusal(CommandKind kind, int keyBytes, int valueBytes) =>
         keyBytes > ReplicaOptions.LongestKeyFor(kind, _options.MaxKeyBytes) || valueBytes > _options.MaxValueBytes
             ? CommandResult.Of(ResultCode.TooLarge)
-        : Waiting >= _options.MaxWaiting ? CommandResult.Of(ResultCode.Overloaded)
+        : Waiting >= _options.MaxWaiting ? Busy.Of(BusyCause.Queue)
         : null;
 
     private CommandResult? SizeRefusalOf(ref Command command)
@@ -452,7 +452,8 @@ public sealed partial class Replica
             _ => RecordTypes.RefusalOf(command.Value) is null ? null : ResultCode.BadRequest,
         };
         return refusal is { } code ? CommandResult.Of(code)
-            : command.Kind is CommandKind.Atomic or CommandKind.RedisBatch or CommandKind.Transact ? SizeRefusal(command.Kind, 0, 0)
+            : command.Kind is CommandKind.Atomic or CommandKind.RedisBatch or CommandKind.Transact or CommandKind.LearnKeys
+                ? SizeRefusal(command.Kind, 0, 0)
             : SizeRefusal(command.Kind, command.Key.Length, command.Value.Length);
     }
 

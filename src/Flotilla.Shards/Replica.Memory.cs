@@ -38,6 +38,9 @@ public sealed partial class Replica
         }
     } = MemoryLevels.None;
 
+    /// <summary>Why this node's disk takes no more records, for clients; null while it does. The node sets this.</summary>
+    public string? DiskRefusal { get; set; }
+
     /// <summary>The number of the <see cref="Records"/> without the hidden ones.</summary>
     public long Keys => Records.Count - _machine.Store.Counts.Hidden.Keys;
 
@@ -51,6 +54,9 @@ public sealed partial class Replica
     public IReadOnlyList<DatabaseSize> Databases() =>
         _machine.Level < FormatLevel.RedisDatabases ? [] : _machine.Store.Counts.Databases.Shown(Ownership.Slots.Slots);
 
+    // What a script gets whose first write needs more room; null if there is room.
+    private CommandResult? GrowthRefusal => DiskRefusal is null ? RefusalBy(Memory.Full) : CommandResult.Of(ResultCode.Overloaded);
+
     // Overloaded, with the names of the full voters; null if the command may be executed.
     private CommandResult? RefusalForMemory(in Command command)
     {
@@ -62,7 +68,12 @@ public sealed partial class Replica
         var isInDoubt = command.WriteIdentity is WriteIdentity.InSession { IsRetry: true }
             or WriteIdentity.ByKey { IsRetry: true }
             or WriteIdentity.SameWrite;
-        var full = string.Join(" and ", VotersAmong(isInDoubt ? Memory.Overfull : Memory.Full));
+        return RefusalBy(isInDoubt ? Memory.Overfull : Memory.Full);
+    }
+
+    private CommandResult? RefusalBy(IReadOnlyList<NodeId> fullNodes)
+    {
+        var full = string.Join(" and ", VotersAmong(fullNodes));
         return full.Length == 0 ? null : new CommandResult(ResultCode.Overloaded, default, Encoding.ASCII.GetBytes(full));
     }
 
@@ -74,11 +85,16 @@ public sealed partial class Replica
         command.Kind switch
         {
             CommandKind.Put or CommandKind.PutIfAbsent or CommandKind.CompareAndSwap or CommandKind.LearnKeys => true,
-            CommandKind.Increment => !_machine.Store.Fetch(command.Key.Span) || !_machine.Store.TryGet(command.Key.Span, out _),
+            CommandKind.Increment => !Has(command.Key),
             CommandKind.Transact => MayGrow(TransactionStep.ShareOf(in command) with { WriteIdentity = null }),
             CommandKind.Atomic => AtomicBatch.CommandsOf(in command).Exists(inner => MayGrow(in inner)),
-            CommandKind.RedisBatch => RedisBatch.Decode(in command).Commands.Any(static one => one.Command.Flags.HasFlag(DataFlags.Grows)),
+            CommandKind.RedisBatch => MayGrow(RedisBatch.Decode(in command)),
             _ => false,
         }
         && !_machine.TryRecall(in command, outlived: false, out _);
+
+    private bool MayGrow(DecodedBatch batch) =>
+        batch.Commands.Any(one => Growth.IsPossible(one.Command, one.Arguments, key => Has(RedisDatabase.KeyOf(batch.Head.Prefix, key))));
+
+    private bool Has(ReadOnlyMemory<byte> key) => _machine.Store.Fetch(key.Span) && _machine.Store.TryGet(key.Span, out _);
 }

@@ -13,7 +13,8 @@ public sealed partial class Replica
     private Instant _nextTimeEntry;
 
     // Writes have waited for entries that the last flush has applied.
-    private bool MayProposeMore => (_writes.IsBehind && _writes.HasGathered) || _heavy.IsDue(LastApplied) || _scripts.IsDue(LastApplied);
+    private bool MayProposeMore => (_writes.IsBehind && _writes.HasGathered) || _writes.Postponed.Count > 0
+        || _heavy.IsDue(LastApplied) || _scripts.IsDue(LastApplied);
 
     /// <summary>Proposes an entry with nothing but a stamp, if this replica leads. It advances the applied index.</summary>
     public void ProposeTime(ClockReading clock)
@@ -30,6 +31,9 @@ public sealed partial class Replica
     {
         _writes.IsBehind = IsBehind;
         _writes.AwaitsDisk = Lag >= CheckpointLag.HoldsWrites;
+        _writes.Limits = Raft.Level >= FormatLevel.EntryLimits ? _heavy.Limits : null;
+        AdmitPostponed();
+        _scripts.GrowthRefusal = _scripts.Count > 0 ? GrowthRefusal : null;
         _scripts.Release(Raft, _machine, _logClock.Stamp(clock), clock.Now, _output);
         ReleaseLocked(clock);
         _heavy.Release(Raft, _machine, clock.Now, _output);
@@ -56,6 +60,24 @@ public sealed partial class Replica
         {
             _lastProposed = (last, Raft.Term, stampMs);
             _logClock.Saw(stampMs, clock.Now);
+        }
+    }
+
+    // Postponed writes begin an entry, so that newer ones can't spend its budget again.
+    private void AdmitPostponed()
+    {
+        if (_writes.Postponed.Count > 0)
+        {
+            _writes.EndEntry();
+        }
+
+        while (_writes.Postponed.TryDequeue(out var next))
+        {
+            _scripts.AwaitAgain(next.Command);
+            if (!_heavy.TryHold(next.Id, next.Command, next.Deadline, Raft, _machine, _output))
+            {
+                _writes.Gather(next.Id, next.Command, next.Deadline);
+            }
         }
     }
 

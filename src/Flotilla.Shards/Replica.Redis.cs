@@ -24,9 +24,14 @@ public sealed partial class Replica
     /// <summary>The same for commands of this process. They belong to the replica until the answer, whose value is their memory.</summary>
     public void Read(RequestId id, RedisRead commands, Instant deadline, ClockReading clock)
     {
+        if (Waiting >= _options.MaxWaiting)
+        {
+            _output.Replies.Add((id, Busy.Of(BusyCause.Queue)));
+            return;
+        }
+
         var (way, isOld) = (Way, Raft.Level < FormatLevel.RedisDatabases);
-        ResultCode? refusal = Waiting >= _options.MaxWaiting ? ResultCode.Overloaded
-            : way == CallWay.Registers ? ResultCode.UnsupportedInMode
+        ResultCode? refusal = way == CallWay.Registers ? ResultCode.UnsupportedInMode
             : isOld && Raft.Role == Role.Leader ? ResultCode.NeedsUpgrade
             : isOld || way != CallWay.Log || LeavesToOthers(stale: false, clock.Now) ? ResultCode.NotLeader
             : null;

@@ -66,7 +66,7 @@ public sealed partial class Replica
 
         if (settlement.Group != _group || Waiting >= 2L * _options.MaxWaiting)
         {
-            _output.Replies.Add((id, CommandResult.Of(settlement.Group != _group ? ResultCode.NotLeader : ResultCode.Overloaded)));
+            _output.Replies.Add((id, settlement.Group != _group ? CommandResult.Of(ResultCode.NotLeader) : Busy.Of(BusyCause.Queue)));
             return;
         }
 

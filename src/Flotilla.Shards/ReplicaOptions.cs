@@ -17,6 +17,9 @@ public sealed record ReplicaOptions
     /// <summary>The terms of idempotency keys that this replica accepts when it leads.</summary>
     public KeyTerms IdempotencyKeys { get; init; } = KeyTerms.Default;
 
+    /// <summary>The limits of the entries that this replica proposes when it leads.</summary>
+    public EntryLimits Limits { get; init; } = EntryLimits.Default;
+
     /// <summary>Times and sizes of the moves that this replica drives when it leads.</summary>
     public MoveOptions Moves { get; init; } = new();
 

@@ -6,6 +6,7 @@ using Flotilla.Shards.Moves;
 using Flotilla.Shards.Redis;
 using Flotilla.Shards.Transactions;
 using Flotilla.Shards.Watching;
+using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Shards;
@@ -25,6 +26,7 @@ namespace Flotilla.Shards;
 public sealed partial class StateMachine
 {
     private readonly List<Command> _batch = [];
+    private readonly EntryBudget _budget;
     private List<CommandResult>? _results;
     private IEnumerator<Pause>? _beginning; // all that the entry does before its commands
     private int _next; // in _batch
@@ -105,6 +107,11 @@ public sealed partial class StateMachine
         _ => [command.Key],
     };
 
+    /// <summary>The slots of a command's keys. Only the step of a transaction has several.</summary>
+    internal static Slot[] SlotsOf(in Command command) => command.Kind == CommandKind.Transact
+        ? [.. KeysOf(command).Select(static key => Slot.Of(key.Span)).Distinct()]
+        : [Slot.Of(command.Key.Span)];
+
     private IEnumerable<Pause> Begin(in Entry entry)
     {
         switch (entry.Kind)
@@ -118,7 +125,8 @@ public sealed partial class StateMachine
             case EntryKind.Command:
                 // A leader stamps entries with max(last stamp, its clock). The maximum here also covers a new leader that did
                 // not know the last stamp.
-                var stampMs = CommandCodec.Decode(entry.Payload, _batch);
+                var stampMs = CommandCodec.Decode(entry.Payload, _batch, out var limits);
+                _budget.BeginEntry(limits);
                 return Epochs.State.IsRunning ? [] : Advance(stampMs, _batch.Count);
             default:
                 return [];
@@ -144,15 +152,20 @@ public sealed partial class StateMachine
         if (_store.Cache is not { IsWhole: false }
             || (_batch[_next] is { Kind: not (CommandKind.Atomic or CommandKind.RedisBatch or CommandKind.Transact) } one
             ? one.Key.IsEmpty || _store.Fetch(one.Key.Span)
-            : _store.Fetch(_redisBatch?.Resume() ?? KeysOf(_batch[_next]))))
+            : _store.Fetch(_redisBatch?.Resume() ?? _budget.Keys ?? KeysOf(_batch[_next]))))
         {
             return true;
         }
 
+        PrefetchLater();
+        return false;
+    }
+
+    private void PrefetchLater()
+    {
         var (from, end) = (Math.Max(_prefetched, _next + 1), _next + ChecksummedStore.FetchedTogether);
         _store.Prefetch(_batch.Take(from..end).SelectMany(KeysOf));
         _prefetched = end;
-        return false;
     }
 
     private Pause RunCommands(int? work)
@@ -161,6 +174,17 @@ public sealed partial class StateMachine
         var (index, isFrozen) = (Entry.Index, Epochs.State.IsRunning);
         while (_next < _batch.Count)
         {
+            switch (isFrozen ? BudgetVerdict.Runs : _budget.Admit(_batch[_next]))
+            {
+                case BudgetVerdict.WaitsForDisk:
+                    PrefetchLater();
+                    return Pause.ForRecords;
+                case BudgetVerdict.Postponed:
+                    _results?.Add(Busy.Of(BusyCause.Postponed));
+                    EndCommand();
+                    continue;
+            }
+
             if (!isFrozen && !(FetchRange(_batch[_next]) && FetchNext()))
             {
                 return Pause.ForRecords;
@@ -179,7 +203,7 @@ public sealed partial class StateMachine
             {
                 _results?.Add(isFrozen || result.Version.Counter == index.Value ? result : Renamed(in result, in command));
                 EntryWork += Work.OfCommand + Work.OfRecords(_store.DigestedBytes - digested, arguments: 1);
-                (_next, _rangeFits) = (_next + 1, null);
+                EndCommand();
             }
 
             if (_redisBatch is { IsFetching: true })
@@ -195,6 +219,13 @@ public sealed partial class StateMachine
         }
 
         return Pause.None;
+    }
+
+    private void EndCommand()
+    {
+        _next++;
+        _rangeFits = null;
+        _budget.EndCommand();
     }
 
     private void EndEntry()

@@ -70,6 +70,7 @@ public sealed partial class StateMachine
     private void Write(in ChangeSet.Change change, Version version)
     {
         var (key, record, wasWritten, isNew) = change;
+        _budget.SpendOnChange(change);
         version = VersionFor(key, version);
         if (HiddenRange.Contains(key.Span))
         {

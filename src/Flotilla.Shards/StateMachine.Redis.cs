@@ -39,7 +39,7 @@ public sealed partial class StateMachine
     private bool FetchRange(in Command command) =>
         _rangeFits == false || _redisBatch is not null || RedisBatch.FormOf(in command) != BatchForm.Transaction
         || RedisBatch.Decode(in command) is not { HasRange: true } batch
-        || (_rangeFits = _changes.FetchRange(batch.Head.Prefix.Span)) is not null;
+        || (_rangeFits = _changes.FetchRange(batch.Head.Prefix.Span, _budget.Limits)) is not null;
 
     // Begins or continues a batch whose session has room for so many bytes of replies. The result means nothing if the batch pauses.
     // Only the replies up to the last change must be stored. A retry takes the other commands as not run, which is as good.
@@ -62,8 +62,9 @@ public sealed partial class StateMachine
                 LogTimeMs = LogTimeMs,
                 MaxValueBytes = command.MaxValueBytes,
                 Version = version,
-                HasCollections = Level >= FormatLevel.Collections,
-                StoredKeys = _rangeFits == true ? _changes.StoredKeysOf(batch.Head.Prefix.Span) : null,
+                Level = Level,
+                Limits = _budget.Limits,
+                StoredKeys = _rangeFits == true ? _changes.StoredKeysOf(batch.Head.Prefix.Span, _budget.Limits) : null,
                 Reply = { IsResp2 = batch.Head.IsResp2 },
             };
             _redisBatch = new RunningBatch(this, batch, records, room);
@@ -102,6 +103,7 @@ public sealed partial class StateMachine
     {
         private int _next;
         private ScriptReplay? _replay; // of the next command
+        private string? _exceeded; // The limit that the last command has met.
         private bool _hasPaused; // So the records that it has changed may be evicted.
 
         /// <summary>The next command lacks records.</summary>
@@ -114,6 +116,8 @@ public sealed partial class StateMachine
 
         /// <summary>The bytes of the result up to the reply of the last change.</summary>
         public int StoredBytes { get; private set; }
+
+        private int ReplyRoom => Math.Min(batch.Head.ReplyBytes, records.Limits.ReplyBytes) - records.Reply.KeptBytes;
 
         // The next command may list the database, or its changes are decided after it.
         private bool NeedsAll => _replay is not { HasEnded: false }
@@ -130,8 +134,8 @@ public sealed partial class StateMachine
         public CommandResult? RunNext()
         {
             var (isPiece, isWhole) = (batch.Head.Form == BatchForm.Piece, machine.Level >= FormatLevel.WholeTransactions);
-            var limit = machine._changes.Bytes > RedisBatch.MaxWrittenBytes ? WritesTooMuch
-                : _replay is null && records.Steps > (isPiece ? DataRun.MaxSteps : RedisBatch.MaxSteps) ? WorksTooMuch
+            var limit = machine._changes.Bytes > records.Limits.BatchBytes ? WritesTooMuch
+                : _replay is null && records.Steps > (isPiece ? records.Limits.CommandSteps : records.Limits.BatchSteps) ? WorksTooMuch
                 : _next >= RedisBatch.MaxCommands && records.WrittenBytes > RedisBatch.MaxCopiedBytes ? CopiesTooMuch
                 : null;
             if (isWhole && limit is not null)
@@ -150,7 +154,7 @@ public sealed partial class StateMachine
 
             if (_replay is { IsConfirmed: false } || batch.Commands[_next].Command.IsScript)
             {
-                return new CommandResult(ResultCode.Ok, records.Version, isPiece ? records.Reply.Kept : default);
+                return EndBefore(NotRunCause.Script);
             }
 
             if (_replay is { Trace.IsStopped: true } && !isPiece)
@@ -163,23 +167,30 @@ public sealed partial class StateMachine
                 return null;
             }
 
-            var reply = Execute(isCut: !isWhole && records.WrittenBytes > RedisBatch.MaxWrittenBytes);
+            var reply = Execute(isCut: !isWhole && records.WrittenBytes > records.Limits.BatchBytes);
             if (IsFetching)
             {
                 return null;
             }
 
+            // The other commands may rely on this one, which Redis would have run.
+            if (!isPiece && machine.Level >= FormatLevel.EntryLimits && _exceeded is not null)
+            {
+                return Exceeded(_exceeded);
+            }
+
             var hasChanged = machine._changes.Count > 0 || machine._step is not null;
             if (isWhole && (reply.IsTooLong || (hasChanged && reply.KeptBytes + reply.Length > room)))
             {
-                return reply.IsTooLong && batch.Head.ReplyBytes == RedisBatch.MaxReplyBytes && (!isPiece || _next == 0)
+                return reply.IsTooLong && batch.Head.ReplyBytes >= records.Limits.ReplyBytes && (!isPiece || _next == 0)
                     ? Exceeded(RepliesTooMuch)
-                    : new CommandResult(ResultCode.Ok, records.Version, isPiece ? reply.Kept : default);
+                    : EndBefore(NotRunCause.NoRoomForReply);
             }
 
+            machine._budget.SpendOnReply(reply.Length);
             reply.Keep(isPiece ? records.Found : null);
             StoredBytes = hasChanged ? reply.Kept.Length : StoredBytes;
-            if (++_next == batch.Commands.Count || (isPiece && records.WrittenBytes > RedisBatch.MaxBytes))
+            if (++_next == batch.Commands.Count || (isPiece && (records.WrittenBytes > RedisBatch.MaxBytes || machine._budget.IsSpent)))
             {
                 machine.Decide(records.Version);
                 return new CommandResult(ResultCode.Ok, records.Version, reply.Kept);
@@ -195,26 +206,36 @@ public sealed partial class StateMachine
             return null;
         }
 
+        // A piece keeps the commands that have run. A transaction has not run at all.
+        private CommandResult EndBefore(NotRunCause cause)
+        {
+            var replies = batch.Head.Form == BatchForm.Piece ? records.Reply.Kept : default;
+            return replies.IsEmpty && machine.Level >= FormatLevel.EntryLimits
+                ? NotRun.Of(cause)
+                : new CommandResult(ResultCode.Ok, records.Version, replies);
+        }
+
         private ReplyWriter Execute(bool isCut)
         {
             var (command, arguments) = batch.Commands[_next];
             if (isCut)
             {
                 // As earlier releases do. Leaders of this one propose no such batch (RedisBatchCost.MayBeCut).
-                records.Reply.Begin(batch.Head.ReplyBytes - records.Reply.KeptBytes);
+                records.Reply.Begin(ReplyRoom);
                 records.Reply.Error("ERR the transaction has written too much, so this command was not executed");
             }
             else if (_replay is not null)
             {
-                records.Reply.Begin(batch.Head.ReplyBytes - records.Reply.KeptBytes);
+                records.Reply.Begin(ReplyRoom);
                 records.Reply.Whole(_replay.Trace.Reply.Span);
                 _replay = null;
             }
             else
             {
-                IsFetching = records.Run(command, arguments, batch.Head.ReplyBytes - records.Reply.KeptBytes) == RunOutcome.NotFetched;
+                IsFetching = records.Run(command, arguments, ReplyRoom) == RunOutcome.NotFetched;
                 machine.EntryWork += records.LastWork;
                 machine._changes.ForgetUndo();
+                _exceeded = records.Exceeded;
             }
 
             return records.Reply;

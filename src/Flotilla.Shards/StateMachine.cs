@@ -64,6 +64,7 @@ public sealed partial class StateMachine
     {
         _store = new ChecksummedStore(store, checksum);
         _changes = new ChangeSet(_store);
+        _budget = new EntryBudget(_store);
         (MissingKeys, _removalMarks) = (new(lastApplied), new(lastApplied));
         _expiry = expiry;
         Ownership = ownership;

@@ -20,6 +20,7 @@ namespace Flotilla.Shards;
 /// <item>Every wait ends. A gathered write is proposed or refused in the next flush at which the leader waits for no
 /// disk write and is not behind, or refused at its deadline. A proposed write ends when its index is applied, or at its
 /// deadline. The replica limits deadlines, and its own next deadline is never after the earliest of them.</item>
+/// <item>A write that its entry has postponed (<see cref="EntryBudget"/>) has had no effect, so it counts as not proposed again.</item>
 /// <item>The number of writes is bounded. The replica admits no more than its limit, and forgets entries that nobody waits for.</item>
 /// </list>
 /// </remarks>
@@ -33,11 +34,18 @@ internal sealed class WaitingWrites(ReplicaOptions options)
     private readonly Queue<ProposedEntry> _proposed = new(); // by term, then index, as proposed
     private readonly Stack<ProposedEntry> _pool = new();
     private readonly Queue<ProposedEntry> _held = new(); // applied, with results; by index
+    private bool _endsEntry;
     private long _gatheredBytes;
     private int _open; // waiters in _proposed and _held without an answer
 
     /// <summary>Writes without an answer.</summary>
-    public int Count => _gathered.Count + _open;
+    public int Count => _gathered.Count + _open + Postponed.Count;
+
+    /// <summary>The writes that their entries have postponed, in their order. The next flush must admit them again.</summary>
+    public Queue<PendingWrite> Postponed { get; } = new();
+
+    /// <summary>The limits for the next entries; null while the format level allows none.</summary>
+    public EntryLimits? Limits { get; set; }
 
     /// <summary>A time not after the earliest deadline of the waiting writes.</summary>
     public Instant EarliestDeadline { get; private set; } = Instant.Never;
@@ -55,16 +63,20 @@ internal sealed class WaitingWrites(ReplicaOptions options)
     public bool AwaitsDisk { get; set; }
 
     /// <summary>Why the log did not take all writes of the last <see cref="Propose"/>; null if it refused none.</summary>
-    public ResultCode? Refusal { get; private set; }
+    public CommandResult? Refusal { get; private set; }
 
     /// <summary>Adds a write. Its key and value are read at the next <see cref="Propose"/>.</summary>
     public void Gather(RequestId id, in Command command, Instant deadline)
     {
         _commands.Add(command);
-        _gathered.Add(new Waiter(id, deadline, false));
+        _gathered.Add(new Waiter(id, deadline, Answered: false, BeginsEntry: _endsEntry));
+        _endsEntry = false;
         _gatheredBytes += CommandCodec.SizeOf(in command);
         EarliestDeadline = Instant.Min(EarliestDeadline, deadline);
     }
+
+    /// <summary>The next write that is gathered begins another entry.</summary>
+    public void EndEntry() => _endsEntry = true;
 
     /// <summary>Answers the gathered writes for which <paramref name="refusal"/> returns a result.</summary>
     public void Refuse(Func<Command, Instant, CommandResult?> refusal, ReplicaOutput output)
@@ -121,11 +133,12 @@ internal sealed class WaitingWrites(ReplicaOptions options)
         var waiters = CollectionsMarshal.AsSpan(_gathered);
         while (!commands.IsEmpty && outcome == ProposeOutcome.Accepted)
         {
-            var count = Fitting(commands);
-            outcome = raft.Propose(EntryKind.Command, CommandCodec.Encode(stampMs, commands[..count]), now, out var index);
+            var count = Fitting(commands, waiters);
+            var payload = CommandCodec.Encode(stampMs, commands[..count], LimitsFor(commands[..count]));
+            outcome = raft.Propose(EntryKind.Command, payload, now, out var index);
             if (outcome == ProposeOutcome.Accepted)
             {
-                Await(index, raft.Term, waiters[..count], commands[..count]);
+                Await(index, raft.Term, waiters[..count], commands[..count], payload);
                 last = index;
                 commands = commands[count..];
                 waiters = waiters[count..];
@@ -134,12 +147,16 @@ internal sealed class WaitingWrites(ReplicaOptions options)
 
         // These writes are certainly not in the log. All writes after a refused entry are refused too, so that a
         // refusal of the first of two writes can't swap them.
-        var refusal = CommandResult.Of(
-            outcome is ProposeOutcome.Overloaded or ProposeOutcome.NoRoom ? ResultCode.Overloaded : ResultCode.NotLeader);
+        var refusal = outcome switch
+        {
+            ProposeOutcome.Overloaded => Busy.Of(BusyCause.Queue),
+            ProposeOutcome.NoRoom => CommandResult.Of(ResultCode.Overloaded),
+            _ => CommandResult.Of(ResultCode.NotLeader),
+        };
         foreach (ref readonly var waiter in waiters)
         {
             output.Replies.Add((waiter.Id, refusal));
-            Refusal = refusal.Code;
+            Refusal = refusal;
         }
 
         _commands.Clear();
@@ -255,8 +272,13 @@ internal sealed class WaitingWrites(ReplicaOptions options)
         Expire(_held, now, output);
     }
 
-    private void RefuseLate(Instant now, ReplicaOutput output) =>
-        Refuse((_, end) => end <= now ? CommandResult.Of(AwaitsDisk ? ResultCode.Overloaded : ResultCode.NoQuorum) : null, output);
+    private void RefuseLate(Instant now, ReplicaOutput output)
+    {
+        var refusal = AwaitsDisk ? Busy.Of(BusyCause.Checkpoint)
+            : IsBehind ? Busy.Of(BusyCause.LargeWrites)
+            : CommandResult.Of(ResultCode.NoQuorum);
+        Refuse((_, end) => end <= now ? refusal : null, output);
+    }
 
     private void Expire(Queue<ProposedEntry> entries, Instant now, ReplicaOutput output)
     {
@@ -299,26 +321,50 @@ internal sealed class WaitingWrites(ReplicaOptions options)
                 $"Entry {entry.Index} was proposed with {waiters.Length} commands and applied with {entry.Results.Count}.");
         }
 
+        List<Command>? commands = null;
         for (var i = 0; i < waiters.Length; i++)
         {
-            if (!waiters[i].Answered)
+            if (waiters[i].Answered)
+            {
+                continue;
+            }
+
+            _open--;
+            if (Busy.CauseOf(entry.Results[i]) == BusyCause.Postponed)
+            {
+                commands ??= entry.ReadCommands();
+                Postponed.Enqueue(new PendingWrite(waiters[i].Id, commands[i], waiters[i].Deadline));
+            }
+            else
             {
                 output.Replies.Add((waiters[i].Id, entry.Results[i]));
-                _open--;
             }
         }
 
         Recycle(entry);
     }
 
-    private int Fitting(ReadOnlySpan<Command> commands)
+    private EntryLimits? LimitsFor(ReadOnlySpan<Command> commands)
+    {
+        foreach (ref readonly var command in commands)
+        {
+            if (EntryLimits.ApplyTo(in command))
+            {
+                return Limits;
+            }
+        }
+
+        return null;
+    }
+
+    private int Fitting(ReadOnlySpan<Command> commands, ReadOnlySpan<Waiter> waiters)
     {
         var bytes = (long)CommandCodec.MaxHeaderBytes + CommandCodec.SizeOf(in commands[0]);
         var count = 1;
         while (count < commands.Length && count < MaxCommandsPerEntry && !IsLong(in commands[count - 1]) && !IsLong(in commands[count]))
         {
             bytes += CommandCodec.SizeOf(in commands[count]);
-            if (bytes > options.MaxEntryBytes)
+            if (bytes > options.MaxEntryBytes || waiters[count].BeginsEntry)
             {
                 break;
             }
@@ -332,11 +378,12 @@ internal sealed class WaitingWrites(ReplicaOptions options)
     // Long values have their own entry, so replicas need not copy them out of it (StateMachine.Lasting).
     private static bool IsLong(in Command command) => command.Value.Length >= Data.Record.LongBytes;
 
-    private void Await(LogIndex index, Term term, ReadOnlySpan<Waiter> waiters, ReadOnlySpan<Command> commands)
+    private void Await(LogIndex index, Term term, ReadOnlySpan<Waiter> waiters, ReadOnlySpan<Command> commands, byte[] payload)
     {
         var entry = _pool.TryPop(out var pooled) ? pooled : new ProposedEntry();
         entry.Index = index;
         entry.Term = term;
+        entry.Payload = payload;
         entry.Waiters.AddRange(waiters);
         entry.HasWrites = false;
         foreach (ref readonly var command in commands)
@@ -366,13 +413,14 @@ internal sealed class WaitingWrites(ReplicaOptions options)
     {
         entry.Waiters.Clear();
         entry.Results.Clear();
+        entry.Payload = [];
         if (_pool.Count < 64)
         {
             _pool.Push(entry);
         }
     }
 
-    private readonly record struct Waiter(RequestId Id, Instant Deadline, bool Answered);
+    private readonly record struct Waiter(RequestId Id, Instant Deadline, bool Answered, bool BeginsEntry);
 
     private sealed class ProposedEntry
     {
@@ -380,11 +428,20 @@ internal sealed class WaitingWrites(ReplicaOptions options)
 
         public Term Term { get; set; }
 
+        public byte[] Payload { get; set; } = [];
+
         public bool HasWrites { get; set; }
 
         public List<Waiter> Waiters { get; } = [];
 
         /// <summary>The results of the commands, once the entry is applied.</summary>
         public List<CommandResult> Results { get; } = [];
+
+        public List<Command> ReadCommands()
+        {
+            var commands = new List<Command>();
+            _ = CommandCodec.Decode(Payload, commands);
+            return commands;
+        }
     }
 }

@@ -291,9 +291,10 @@ public sealed class CommandCodecTests
     {
         var decoded = new List<Command>();
         long stampMs;
+        EntryLimits limits;
         try
         {
-            stampMs = CommandCodec.Decode(payload, decoded);
+            stampMs = CommandCodec.Decode(payload, decoded, out limits);
         }
         catch (MalformedPayloadException)
         {
@@ -301,7 +302,8 @@ public sealed class CommandCodecTests
         }
 
         // Each accepted payload has exactly one encoding, so the decoder ignored nothing.
-        Assert.Equal([CommandCodec.Format, .. payload[1..]], CommandCodec.Encode(stampMs, [.. decoded]));
+        var encoded = CommandCodec.Encode(stampMs, [.. decoded], payload[0] == CommandCodec.FormatWithLimits ? limits : null);
+        Assert.Equal([Math.Max(payload[0], CommandCodec.Format), .. payload[1..]], encoded);
     }
 
     private static string Printed(Command c) =>

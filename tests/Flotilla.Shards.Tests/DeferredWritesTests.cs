@@ -60,7 +60,7 @@ public sealed class DeferredWritesTests
 
     private static object EndEntry(ChecksummedStore store)
     {
-        var visited = new ChangeSet(store).StoredKeysOf([]).Count;
+        var visited = new ChangeSet(store).StoredKeysOf([], EntryLimits.Default).Count;
         store.WriteDeferred();
         store.EndEntry(default, 0, counts: true);
         return (visited, store.Checksum, store.Counts.Hidden, store.Counts.Databases.Total, store.Counts.BytesOf(Slot.Of("{redis:1}"u8)));

@@ -64,6 +64,6 @@ internal static class Attempts
         Outcome.Of(ResultCode.NotLeader, $"the connection to node {node} was not there to send the call on", leader);
 
     private static Outcome NotTaken(Posted posted, NodeId leader) => posted == Posted.Full
-        ? Outcome.Of(ResultCode.Overloaded, "too many calls wait at this node; nothing was written, try again a little later", leader)
+        ? Outcome.OfFullQueue("too many calls wait at this node; nothing was written, try again a little later", leader)
         : Outcome.Of(ResultCode.NotLeader, "this node is stopping", leader);
 }

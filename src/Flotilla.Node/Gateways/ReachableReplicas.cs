@@ -45,7 +45,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
         if (!await turns.TakeAsync(bytes, ask.Deadline))
         {
             const string tooMany = "too many long values wait for this shard; nothing was written, try again a little later";
-            return Outcome.Of(ResultCode.Overloaded, tooMany, target.Leader);
+            return Outcome.OfFullQueue(tooMany, target.Leader);
         }
 
         try

@@ -37,10 +37,14 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
         {
             var call = new ForwardedAttempt(AskOf(in request), request.Id, session, route, cluster);
             var posted = local.Loop.TrySubmit(local, call, more: true);
-            if (posted != Posted.Taken)
+            if (posted == Posted.Full)
+            {
+                call.Fail(Outcome.OfFullQueue(Busy.TextOf(BusyCause.Queue)));
+            }
+            else if (posted != Posted.Taken)
             {
                 // If the loop has ended, another node leads or will lead. The sender finds it.
-                call.Fail(posted == Posted.Full ? ResultCode.Overloaded : ResultCode.NotLeader);
+                call.Fail(ResultCode.NotLeader);
             }
         }
         else if (request.Hops + 1 < Attempts.HopLimit

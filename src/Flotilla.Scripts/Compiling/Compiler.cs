@@ -15,10 +15,13 @@ internal static class Compiler
     private static readonly string[] Tokens = ("and break do else elseif end false for function goto if in local nil not or repeat return "
         + "then true until while .. ... == >= <= ~= :: <eof> <number> <name> <string>").Split(' ');
 
+    /// <summary>The end of the error for a text that would take too long to compile.</summary>
+    public static string TooManyJumps { get; } = $"more than {MaxJumps} of the words 'and', 'or', 'elseif' and 'break'";
+
     /// <summary>Returns the code, or null and an error with its position.</summary>
     public static Prototype? Compile(string source, string name, out string error)
     {
-        error = $"{name}:1: more than {MaxJumps} of the words 'and', 'or', 'elseif' and 'break'";
+        error = $"{name}:1: {TooManyJumps}";
         try
         {
             var translated = Translate(source, out var jumps);

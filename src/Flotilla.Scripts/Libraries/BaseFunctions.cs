@@ -189,13 +189,18 @@ internal static class BaseFunctions
         const int LongestName = 43;
         if (source.Length > Script.MaxBytes)
         {
-            return call.Return(LuaValue.Nil, $"a chunk may have {Script.MaxBytes} bytes");
+            throw Budget.Current.Exceed($"a chunk may have {Script.MaxBytes} bytes");
         }
 
         var name = call.HasArgument(1) ? call.Text(1) : source;
         name = name[..Math.Min(name.Length, LongestName)];
         var code = Compiler.Compile(source, name is ['=' or '@', .. var plain] ? plain : $"[string \"{name}\"]", out var error);
         Budget.Current.Spend(ScriptError.Steps + (source.Length * Budget.ValueSteps));
+        if (code is null && Script.NamesLimit(error))
+        {
+            throw Budget.Current.Exceed($"a chunk has {Compiler.TooManyJumps}");
+        }
+
         return code is null ? call.Return(LuaValue.Nil, error) : call.Return(new LuaClosure(call.State, code, Sandbox.Current.Globals));
     }
 }

@@ -172,15 +172,14 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         var (options, valueBytes) = (client.Options with { TimeoutMs = RequestMs }, client.Server.Options.MaxValueBytes);
         var room = RequestMemory.Small + (LongReplies.TryReserve(client, valueBytes) ? valueBytes : 0);
         var answer = await client.Served.Gateway.ExecuteAsync(PopWith(room), options);
-        if (answer.Result is not { Code: ResultCode.Ok, Value.IsEmpty: true })
+        if (!NotRun.Is(answer.Result))
         {
             return answer;
         }
 
-        using var page = await client.Server.Options.Memory.BeginPageAsync();
-        return page is null || client.HasEnded
-            ? new Answer(CommandResult.Of(ResultCode.Overloaded), default, default, null, RedisErrors.NoMemory)
-            : await DataRequests.ExecuteAsync(client, PopWith(RedisBatch.MaxReplyBytes));
+        return await LongReplies.TryReserveForWriteAsync(client, RedisBatch.MaxReplyBytes) && !client.HasEnded
+            ? await DataRequests.ExecuteAsync(client, PopWith(RedisBatch.MaxReplyBytes))
+            : DataRequests.NoMemory;
     }
 
     private Command PopWith(int room) =>

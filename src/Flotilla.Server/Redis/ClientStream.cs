@@ -101,8 +101,8 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
 
     /// <summary>Sends replies from a pooled buffer. If many must wait for the client and there is no memory, cuts the connection.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
-    public ValueTask SendAsync(ReadOnlyMemory<byte> replies) =>
-        WriteAsync(replies, replies.Length > FreeBytes ? BitOperations.RoundUpToPowerOf2((uint)replies.Length) : 0);
+    public ValueTask SendAsync(ReadOnlyMemory<byte> replies, bool isPromised = false) =>
+        WriteAsync(replies, replies.Length > FreeBytes ? BitOperations.RoundUpToPowerOf2((uint)replies.Length) : 0, isPromised);
 
     /// <summary>Sends a bulk string without a copy. The value is in a record, or its memory is reserved already.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
@@ -152,20 +152,24 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         Commands.Dispose();
     }
 
-    private ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, long cost)
+    private ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, long cost, bool isPromised = false)
     {
         metrics.CountSent(bytes.Length);
         var sent = stream.WriteAsync(bytes);
-        return sent.IsCompleted ? sent : WaitForClientAsync(sent.AsTask(), cost);
+        return sent.IsCompleted ? sent : WaitForClientAsync(sent.AsTask(), cost, isPromised);
     }
 
     /// <summary>
     /// Many libraries read no reply until they have sent all commands of a pipeline. So this goes on receiving, or both sides would wait
     /// for each other.
     /// </summary>
-    private async ValueTask WaitForClientAsync(Task sending, long cost)
+    private async ValueTask WaitForClientAsync(Task sending, long cost, bool isPromised)
     {
-        if (cost > 0 && !memory.TryTakeForAnswer(cost))
+        if (isPromised)
+        {
+            memory.Take(cost);
+        }
+        else if (cost > 0 && !memory.TryTakeForAnswer(cost))
         {
             // It does not wait for the send to fail: meanwhile other clients would need further buffers.
             Abort();

@@ -8,10 +8,13 @@ namespace Flotilla.Server.Redis;
 /// <summary>What pipelines, transactions and listings have in common.</summary>
 internal static class DataRequests
 {
-    private static readonly TimeSpan RoomPatience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan RetryTime = TimeSpan.FromSeconds(5);
 
     /// <summary>The answer when a page of records has waited too long for its turn.</summary>
     public static ScanAnswer TooManyPages { get; } = new(ResultCode.Overloaded, [], null, default, default, null, RedisErrors.NoMemory);
+
+    /// <summary>The answer when this node has no memory for a reply.</summary>
+    public static Answer NoMemory { get; } = new(CommandResult.Of(ResultCode.Overloaded), default, default, null, RedisErrors.NoMemory);
 
     /// <summary>Where the keys of a command are.</summary>
     public static KeyPositions KeysIn(this CommandSpec entry, RespCommand command) =>
@@ -31,19 +34,34 @@ internal static class DataRequests
 
     /// <summary>
     /// Carries out a batch that has room for the longest replies. It does not run while this node's session stores too many long ones. Each
-    /// new request frees those that were answered.
+    /// new request frees those that were answered. A script also runs again if what it has read has changed before its commit.
     /// </summary>
     public static async ValueTask<Answer> ExecuteAsync(RedisClient client, Command batch)
     {
-        for (var began = Machine.Current.GetTimestamp(); Machine.Current.GetElapsedTime(began) < RoomPatience;)
+        var began = Machine.Current.GetTimestamp();
+        while (true)
         {
             var answer = await client.Served.Gateway.ExecuteAsync(batch, client.Options);
-            if (batch.Kind != CommandKind.RedisBatch || answer.Result is not { Code: ResultCode.Ok, Value.IsEmpty: true })
+            if (batch.Kind != CommandKind.RedisBatch || !NotRun.Is(answer.Result))
             {
                 return answer;
             }
+
+            if (Machine.Current.GetElapsedTime(began) >= RetryTime)
+            {
+                return RefusalAfter(in answer, in batch);
+            }
+        }
+    }
+
+    private static Answer RefusalAfter(in Answer notRun, in Command batch)
+    {
+        var cause = NotRun.CauseOf(notRun.Result);
+        if (cause == NotRunCause.Script || (cause == NotRunCause.Unknown && RedisBatch.Decode(in batch).Head.HasScripts))
+        {
+            return notRun with { Result = Busy.Of(BusyCause.OutdatedScript), Detail = Busy.TextOf(BusyCause.OutdatedScript) };
         }
 
-        return new Answer(CommandResult.Of(ResultCode.Overloaded), default, default, null, RedisErrors.NoMemory);
+        return NoMemory;
     }
 }

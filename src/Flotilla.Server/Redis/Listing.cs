@@ -113,7 +113,7 @@ internal sealed class Listing
             var page = await ReadAsync(from, PageRecords);
             if (page.Code != ResultCode.Ok)
             {
-                return RedisErrors.Of(page.Code, page.Detail);
+                return RedisErrors.Of(page);
             }
 
             if (page.Records.Count > 0 && await take(page.Records) is { } problem)

@@ -80,7 +80,7 @@ internal static class ListingCommands
         var page = await listing.ReadAsync(from, (int)Math.Min(count, Listing.PageRecords));
         if (page.Code != ResultCode.Ok)
         {
-            reply.WriteError(RedisErrors.Of(page.Code, page.Detail));
+            reply.WriteError(RedisErrors.Of(page));
             return;
         }
 
@@ -133,7 +133,7 @@ internal static class ListingCommands
     {
         if (await listing.CountAsync() is { } counted and ({ Count: not null } or { Code: not ResultCode.Ok }))
         {
-            await (counted.Count is { } all ? client.ReplyWith(all) : client.Fail(RedisErrors.Of(counted.Code, counted.Detail)));
+            await (counted.Count is { } all ? client.ReplyWith(all) : client.Fail(RedisErrors.Of(counted)));
             return;
         }
 

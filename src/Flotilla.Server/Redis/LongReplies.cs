@@ -9,13 +9,18 @@ namespace Flotilla.Server.Redis;
 /// <list type="number">
 /// <item>GET and MGET send such a value from its record, without a copy.</item>
 /// <item>A piece ends before a reply for which no memory is reserved (<see cref="PipelineMemory"/>).</item>
-/// <item>A transaction copies the values that it returns. It can't be refused afterwards, because it has written. So it gets the memory
-/// for the longest values before it runs, or waits for one of the turns of pages.</item>
+/// <item>A read for which no memory is free waits for one of the turns of pages.</item>
+/// <item>The reply to a write can't be refused afterwards, and may have the only copy of what was removed. So a write waits for that
+/// memory before it runs, and its client is not disconnected for lack of it.</item>
 /// <item>All other replies count while they wait for their client (<see cref="ClientStream.SendAsync"/>).</item>
 /// </list>
 /// </summary>
 internal static class LongReplies
 {
+    private const int LookMs = 1;
+
+    private static readonly TimeSpan LongestWait = TimeSpan.FromSeconds(5);
+
     /// <summary>Whether the reply to this command can be as long as a value.</summary>
     public static bool ReturnsValue(DataCommand data, RespCommand command)
     {
@@ -28,16 +33,57 @@ internal static class LongReplies
         return returns;
     }
 
+    /// <summary>Whether the reply can have several values. That of a fast command without optional arguments has one at most.</summary>
+    public static bool ReturnsManyValues(DataCommand data, RespCommand command) =>
+        data.Flags.HasFlag(DataFlags.Returns) && (!data.Flags.HasFlag(DataFlags.Fast) || command.Count > Math.Abs(data.Arity));
+
     /// <summary>Reserves memory that a client may need, until its replies are sent. Leaves half of it to what can't wait.</summary>
     public static bool TryReserve(RedisClient client, long bytes) =>
         client.Server.Options.Memory is var memory && memory.Held + bytes <= memory.MaxBytes / 2 && client.TryHold(bytes);
 
-    /// <summary>Carries out one command, once there is memory for its reply.</summary>
+    /// <summary>Waits until the client has so much memory for the reply to a write. False if that takes too long.</summary>
+    public static async ValueTask<bool> TryReserveForWriteAsync(RedisClient client, long bytes)
+    {
+        var memory = client.Server.Options.Memory;
+        bytes = Math.Min(bytes, MostForWrite(client));
+        if (client.TryHoldWithin(bytes, memory.MaxBytes / 2))
+        {
+            return true;
+        }
+
+        // The third quarter of the memory is for writes that wait, in the order of their turns.
+        var began = Machine.Current.GetTimestamp();
+        using var turn = await memory.BeginPageAsync();
+        while (turn is not null && Machine.Current.GetElapsedTime(began) < LongestWait)
+        {
+            if (client.TryHoldWithin(bytes, memory.MaxBytes / 4 * 3))
+            {
+                return true;
+            }
+
+            await Machine.Current.Delay(LookMs);
+        }
+
+        return false;
+    }
+
+    /// <summary>Whether a client's reserved memory stands for replies of a length. Short replies before them need none.</summary>
+    public static bool Covers(RedisClient client, long reservedBytes, int replyBytes) =>
+        2 * reservedBytes >= Math.Min(replyBytes, MostForWrite(client));
+
+    /// <summary>Carries out one command, once there is memory for its reply. A transaction that writes reserves that by itself.</summary>
     public static ValueTask RunAsync(RedisClient client, RedisCommand entry, RespCommand command) =>
-        entry.Name != "exec" || client.Transaction.Values is not (> 0 and var values)
-        || TryReserve(client, Math.Min((long)values * client.Server.Options.MaxValueBytes, RedisBatch.MaxReplyBytes))
+        entry.Name != "exec" || client.Transaction.Writes || client.Transaction.Values is not (> 0 and var values)
+        || TryReserve(client, BytesOf(client, values))
             ? entry.Run(client, command)
             : RunInTurnAsync(client, entry, command);
+
+    /// <summary>The bytes of a reply with so many values of the longest size.</summary>
+    public static int BytesOf(RedisClient client, int values) =>
+        (int)Math.Min((long)values * client.Server.Options.MaxValueBytes, RedisBatch.MaxReplyBytes);
+
+    // On the smallest nodes the longest reply would never find room.
+    private static long MostForWrite(RedisClient client) => client.Server.Options.Memory.MaxBytes / 4;
 
     private static async ValueTask RunInTurnAsync(RedisClient client, RedisCommand entry, RespCommand command)
     {

@@ -125,11 +125,14 @@ internal sealed partial class Pipeline
         }
     }
 
-    // The turn ends before the reply is sent, because a client may read slowly. From then on it counts as the client's memory.
+    // A read's turn ends before the reply is sent, because a client may read slowly. From then on it counts as the client's memory.
     private async ValueTask RunByItselfAsync()
     {
-        var fits = _commands[_answered] is { Way: Way.Plain, Data.IsWrite: true } || _memory.TryFit(RedisBatch.MaxReplyBytes);
-        using var turn = fits ? null : await _client.Server.Options.Memory.BeginPageAsync();
+        var isWrite = _commands[_answered].Data.IsWrite;
+        var fits = isWrite
+            ? _commands[_answered].Way == Way.Plain || await _memory.TryFitLongestAsync()
+            : _memory.TryFit(RedisBatch.MaxReplyBytes);
+        using var turn = fits || isWrite ? null : await _client.Server.Options.Memory.BeginPageAsync();
         if (!fits && turn is null)
         {
             Commands[_answered].Fail(ResultCode.Overloaded, $"OOM {RedisErrors.NoMemory}");
@@ -140,10 +143,18 @@ internal sealed partial class Pipeline
             var answer = await DataRequests.ExecuteAsync(_client, _round.Requests[0]);
             _round.End(Commands.Slice(_answered, 1), [answer]);
         }
-        else if (_commands[_answered] is { Spans: true, Data.IsWrite: true }
-            || SpanningCommands.IsUnfit((_commands[_answered] = await PlainRequests.RunAsync(_client, _commands[_answered])).Code))
+        else if (_commands[_answered] is { Spans: true, Data.IsWrite: true })
         {
             Split(_answered);
+        }
+        else
+        {
+            var ran = await PlainRequests.RunAsync(_client, _commands[_answered]);
+            _commands[_answered] = ran;
+            if (SpanningCommands.AllowsSplit(ran.Code, ran.Data.IsWrite))
+            {
+                Split(_answered);
+            }
         }
     }
 }

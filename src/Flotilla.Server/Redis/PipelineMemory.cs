@@ -32,6 +32,19 @@ internal sealed class PipelineMemory(RedisClient client)
         return _held + bytes <= _reserved;
     }
 
+    /// <summary>Waits for the memory for the longest reply to a write. False if that takes too long.</summary>
+    public async ValueTask<bool> TryFitLongestAsync()
+    {
+        const int longest = Shards.Redis.RedisBatch.MaxReplyBytes;
+        if (!await LongReplies.TryReserveForWriteAsync(client, longest))
+        {
+            return false;
+        }
+
+        _reserved = Math.Max(_reserved, longest);
+        return true;
+    }
+
     /// <summary>Counts a reply until it is written. False if there is no memory for it.</summary>
     public bool TryHold(ref QueuedCommand command)
     {

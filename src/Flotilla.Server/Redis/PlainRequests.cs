@@ -105,7 +105,7 @@ internal static class PlainRequests
         }
         else
         {
-            command.Fail(page.Code, RedisErrors.Of(page.Code, page.Detail));
+            command.Fail(page.Code, RedisErrors.Of(page));
         }
 
         return command;

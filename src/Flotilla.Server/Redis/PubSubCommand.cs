@@ -80,7 +80,7 @@ internal static class PubSubCommand
         using var turn = await client.Server.Options.Memory.BeginPageAsync();
         if (turn is null)
         {
-            client.Reply.WriteError(RedisErrors.Of(ResultCode.Overloaded, detail: null));
+            client.Reply.WriteError(RedisErrors.Of(ResultCode.Overloaded, RedisErrors.NoMemory));
             return;
         }
 

@@ -93,7 +93,8 @@ internal sealed class Publishing(RedisClient client)
             : await all.PublishInOrderAsync(_messages);
     }
 
-    private static string? SizeRefusal(RedisClient client, RespCommand command) =>
+    /// <summary>The error for a channel or message that is too long; null if neither is.</summary>
+    public static string? SizeRefusal(RedisClient client, RespCommand command) =>
         client.Server.Options is var options && (command[1].Length > options.MaxKeyBytes || command[2].Length > options.MaxValueBytes)
             ? $"ERR a channel may have {options.MaxKeyBytes} bytes and a message {options.MaxValueBytes}; nothing was published"
             : null;

@@ -27,6 +27,7 @@ internal sealed partial class RedisClient
 
     private (int Commands, int Replies, bool MayHaveWrite) _arrival; // A write behind its first command.
     private (RedisCommand? Entry, bool Runs) _replying;
+    private bool _answersWrite; // An unsent reply may have the only copy of what its command has removed.
     private bool _hasPart; // The last arrival ended within a command.
 
     /// <summary>The node had not loaded its data when the present commands arrived.</summary>
@@ -64,7 +65,11 @@ internal sealed partial class RedisClient
     /// <summary>What is written from now on is the reply to this command.</summary>
     /// <param name="entry">The command; null if it is unknown.</param>
     /// <param name="runs">It is neither refused nor queued.</param>
-    public void BeginReply(RedisCommand? entry, bool runs = true) => _replying = (entry, runs);
+    public void BeginReply(RedisCommand? entry, bool runs = true)
+    {
+        _replying = (entry, runs);
+        _answersWrite |= runs && entry?.Data is { IsWrite: true };
+    }
 
     /// <summary>The reply is complete.</summary>
     public void EndReply()

@@ -211,7 +211,9 @@ internal sealed partial class RedisClient : IDisposable
 
         async ValueTask SendAsync(ReadOnlyMemory<byte> unsent)
         {
-            var sending = _stream.SendAsync(unsent);
+            var isPromised = _answersWrite && LongReplies.Covers(this, _permit.Bytes, unsent.Length);
+            _answersWrite = false;
+            var sending = _stream.SendAsync(unsent, isPromised);
             var waits = !sending.IsCompleted;
             await sending;
             if (waits)
@@ -313,6 +315,9 @@ internal sealed partial class RedisClient : IDisposable
     /// <summary>Reserves more memory for replies, until they are sent. False if there is none.</summary>
     public bool TryHold(long bytes) => _permit.TryHold(_permit.Bytes + bytes);
 
+    /// <inheritdoc cref="Intake.Permit.TryHoldWithin"/>
+    public bool TryHoldWithin(long bytes, long limit) => _permit.TryHoldWithin(bytes, limit);
+
     private async ValueTask RunAsync(RespCommand command)
     {
         var isSkipped = Silence == ReplySilence.Next;
@@ -376,6 +381,7 @@ internal sealed partial class RedisClient : IDisposable
                 await FlushAsync(); // Finished replies must not wait for a shard or another node.
             }
 
+            _answersWrite |= entry.Name == "exec" && Transaction.Writes;
             await LongReplies.RunAsync(this, entry, command);
             Trace.End(entry, command);
         }

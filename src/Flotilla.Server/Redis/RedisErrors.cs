@@ -25,6 +25,7 @@ internal static class RedisErrors
     public const string NoMemory = "this node has no memory for so many or so long requests now; nothing was written";
 
     private const int LongestName = 128;
+    private const int LongestLimit = 512;
 
     /// <summary>For a command that is not in the table.</summary>
     public static string Unknown(RespCommand command)
@@ -48,8 +49,10 @@ internal static class RedisErrors
     {
         ResultCode.BadRequest when answer.Result.Value.IsEmpty => "ERR a key must not be empty, and a command or transaction has at most "
             + $"{RedisBatch.MaxArguments} arguments, and {RedisBatch.MaxOfDatabase} of KEYS, DBSIZE and FLUSHDB; nothing was written",
-        ResultCode.BadRequest when isTransaction => $"EXECABORT Transaction discarded because of: {Shown(answer.Result.Value)}",
-        ResultCode.BadRequest => $"ERR {Shown(answer.Result.Value)}; nothing was written",
+        ResultCode.BadRequest when isTransaction =>
+            $"EXECABORT Transaction discarded because of: {Shown(answer.Result.Value, LongestLimit)}",
+        ResultCode.BadRequest => $"ERR {Shown(answer.Result.Value, LongestLimit)}; nothing was written",
+        ResultCode.TooLarge => client.SizeRefusal,
         ResultCode.CrossShard => client.CrossSlot,
         ResultCode.UnsupportedInMode =>
             $"ERR {NotInMode(client.Database is { } database ? $"database {database.Name}" : "this command", in answer)}",
@@ -63,7 +66,14 @@ internal static class RedisErrors
         + "nothing was written";
 
     /// <summary>For the answer to a request.</summary>
-    public static string Of(in Answer answer) => Of(answer.Result.Code, answer.Detail);
+    public static string Of(in Answer answer) => Busy.CauseOf(answer.Result) is not BusyCause.None and var cause
+        ? $"TRYAGAIN {answer.Detail ?? Busy.TextOf(cause)}"
+        : Of(answer.Result.Code, answer.Detail);
+
+    /// <summary>For the answer to a scan. Only this node refuses one for lack of memory.</summary>
+    public static string Of(ScanAnswer page) => page is { Code: ResultCode.Overloaded, Detail: not NoMemory }
+        ? $"TRYAGAIN {page.Detail ?? Busy.TextOf(BusyCause.Queue)}"
+        : Of(page.Code, page.Detail);
 
     /// <summary>For a result.</summary>
     public static string Of(ResultCode code, string? detail)

@@ -197,12 +197,12 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         var (code, mayBePlain) = (answer.Result.Code, client.Database is null && PlainRequests.Knows(command.Data));
         var isUnfit = code is ResultCode.TooLarge or ResultCode.BadRequest or ResultCode.Forbidden
             || answer.Result is { Code: ResultCode.Overloaded, Version.Counter: > 0 };
-        if (isUnfit && piece.Several is not null)
+        if (piece.Several is not null && (isUnfit || MayPassAlone(in command, answer.Result)))
         {
             command.Way = Way.Alone;
         }
         else if (mayBePlain && (code is ResultCode.NeedsUpgrade or ResultCode.UnsupportedInMode
-            || (isUnfit && code != ResultCode.Forbidden && (command.Data.Joining != Joining.None || !command.Data.IsWrite))))
+            || (isUnfit && code != ResultCode.Forbidden && !command.Data.IsWrite)))
         {
             command.Way = Way.Plain;
         }
@@ -213,6 +213,11 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
                 : RedisErrors.OfRedisBatch(client, in answer));
         }
     }
+
+    // Only the leader can tell whether a script or an increment needs more room.
+    private static bool MayPassAlone(in QueuedCommand command, in CommandResult refusal) =>
+        refusal.Code == ResultCode.Overloaded && Busy.CauseOf(in refusal) == BusyCause.None
+        && command.Data.Flags.HasFlag(DataFlags.Grows) && !Growth.IsPossible(command.Data, command.Arguments(), exists: static _ => true);
 
     // A shard that refuses to grow may still delete, and one that refuses all writes may still read.
     private static DataFlags NeedOf(DataFlags flags) => flags & (DataFlags.Write | DataFlags.Grows);

@@ -6,8 +6,8 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// The commands of a <see cref="Round"/> whose keys have several slots. Each write is a transaction. All reads share one moment. Those
-/// that meet a limit or a register mode are left for <see cref="Way.Plain"/>.
+/// The commands of a <see cref="Round"/> whose keys have several slots. Each write is a transaction. All reads share one moment. Reads
+/// that meet a limit, and commands for shards without transactions, are left for <see cref="Way.Plain"/>.
 /// </summary>
 internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory)
 {
@@ -75,7 +75,7 @@ internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory
         }
 
         var records = new FetchedRecords(_page.Records, nowMs: 0);
-        var (isRefused, bytes) = (IsUnfit(_page.Code) || (_page.Code != ResultCode.Ok && _reads.Count > 1), 0);
+        var (isRefused, bytes) = (AllowsSplit(_page.Code, isWrite: false) || (_page.Code != ResultCode.Ok && _reads.Count > 1), 0);
         foreach (var index in _reads)
         {
             ref var command = ref commands[index];
@@ -89,7 +89,7 @@ internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory
             }
             else if (_page.Code != ResultCode.Ok)
             {
-                command.Fail(_page.Code, RedisErrors.Of(_page.Code, _page.Detail));
+                command.Fail(_page.Code, RedisErrors.Of(_page));
             }
             else
             {
@@ -100,9 +100,13 @@ internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory
         }
     }
 
-    /// <summary>Whether a command that is refused so may still work key by key.</summary>
-    public static bool IsUnfit(ResultCode code) =>
-        code is ResultCode.NeedsUpgrade or ResultCode.UnsupportedInMode or ResultCode.TooLarge or ResultCode.BadRequest;
+    /// <summary>
+    /// Whether a refused command may go key by key. A write within the manual's sizes is atomic or refused, wherever shards have
+    /// transactions.
+    /// </summary>
+    public static bool AllowsSplit(ResultCode refusal, bool isWrite) =>
+        refusal is ResultCode.NeedsUpgrade or ResultCode.UnsupportedInMode
+        || (!isWrite && refusal is ResultCode.TooLarge or ResultCode.BadRequest);
 
     private void TakeWrite(ref QueuedCommand command, in Answer answer)
     {
@@ -111,8 +115,7 @@ internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory
         {
             command.Answer(code != ResultCode.Ok ? Zero : command.Data.Name == "msetnx" ? One : RedisBatch.RepliesOf(answer.Result)[0]);
         }
-        else if (command.Data.Joining != Joining.None
-            && (IsUnfit(code) || answer.Result is { Code: ResultCode.Overloaded, Version.Counter: > 0 }))
+        else if (command.Data.Joining != Joining.None && AllowsSplit(code, isWrite: true))
         {
             command.Way = Way.Plain;
         }

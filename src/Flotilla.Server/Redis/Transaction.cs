@@ -1,6 +1,7 @@
 using System.Collections;
 using System.Globalization;
 using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft.Membership;
 using Flotilla.Scripts;
 using Flotilla.Shards;
@@ -66,6 +67,9 @@ internal sealed class Transaction
     /// <summary>How many of them can return a record's value.</summary>
     public int Values => _commands.Count(static one => one.Data is { } data && LongReplies.ReturnsValue(data, one.Command));
 
+    /// <summary>A kept command may write.</summary>
+    public bool Writes => _commands.Exists(static one => one.Data is { IsWrite: true });
+
     /// <summary>Keeps a command. Returns the error if it can't.</summary>
     public string? Add(RedisClient client, RedisCommand entry, RespCommand command)
     {
@@ -80,6 +84,11 @@ internal sealed class Transaction
             return Refuse(command, isRefused ? "ERR Command not allowed inside a transaction"
                 : $"ERR a transaction has at most {RedisBatch.MaxTransactionCommands} commands, {MaxOthers} of them without keys, "
                     + $"and {RedisBatch.MaxBytes} bytes");
+        }
+
+        if (entry.Name == "publish" && Publishing.SizeRefusal(client, command) is { } tooLong)
+        {
+            return Refuse(command, tooLong);
         }
 
         if (!_isAborted)
@@ -240,7 +249,12 @@ internal sealed class Transaction
             return;
         }
 
-        await AdmitScriptsAsync(client, commands);
+        if (await AdmitScriptsAsync(client, commands) is { } refusal)
+        {
+            client.Reply.WriteError(Aborted(refusal));
+            return;
+        }
+
         var data = Array.FindAll(commands, static one => one.Data is not null);
         var keyed = Array.FindAll(data, static one => one.Data!.KeysIn(one.Command).Count > 0);
         if (data.Length > 0)
@@ -293,25 +307,42 @@ internal sealed class Transaction
         transaction.IsRunning = false;
     }
 
-    // A script that is unknown or wrong gets its error, and the other commands run without it.
-    private static async ValueTask AdmitScriptsAsync(RedisClient client, Kept[] commands)
+    // As in Redis, a script that is unknown or wrong gets its error, and the other commands run without it. Returns the error of a
+    // script that Redis would have run, which refuses the transaction.
+    private static async ValueTask<string?> AdmitScriptsAsync(RedisClient client, Kept[] commands)
     {
         for (var i = 0; i < commands.Length; i++)
         {
+            (Script? Script, string? Error) admitted = default;
             if (commands[i].Data is { IsScript: true } form)
             {
-                var (script, error) = await ScriptRequests.AdmitAsync(client, form, commands[i].Command);
+                admitted = await ScriptRequests.AdmitAsync(client, form, commands[i].Command);
+                var (script, error) = admitted;
                 commands[i] = commands[i] with { Data = script is null ? null : form, Script = script, Error = error };
             }
             else if (commands[i].Entry.Name == "script|load")
             {
-                _ = await client.Server.Scripts.AddAsync(client, commands[i].Command[2], isLoaded: false); // A later command may use it.
+                // A later command may use it.
+                admitted = await client.Server.Scripts.AddAsync(client, commands[i].Command[2], isLoaded: false);
+            }
+
+            if (admitted.Error is { } refusal && (Script.NamesLimit(refusal) || RedisErrors.IsTransient(RedisErrors.WordOf(refusal))))
+            {
+                return refusal;
             }
         }
+
+        return null;
     }
 
     private static string Aborted(string error) =>
         "EXECABORT Transaction discarded because of: " + error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..];
+
+    // A transaction of one slot is sent again if its replies are longer. One of several slots is not, so it must expect the worst.
+    private static int ExpectedValueBytes(RedisClient client, Kept[] data, bool spans) =>
+        spans && Array.Exists(data, static one => LongReplies.ReturnsManyValues(one.Data!, one.Command))
+            ? RedisBatch.MaxReplyBytes
+            : LongReplies.BytesOf(client, data.Count(static one => LongReplies.ReturnsValue(one.Data!, one.Command)));
 
     // Null if it has written the reply to EXEC, because the commands have not run.
     private static async ValueTask<IReadOnlyList<ReadOnlyMemory<byte>>?> TryRunAsync(
@@ -326,16 +357,24 @@ internal sealed class Transaction
         // Something must run to find out whether the records have changed.
         var commands = data.Length > 0 ? Array.ConvertAll(data, static one => DataRequests.ArgumentsOf(one.Command))
             : [[Exists, watched[0].Key[head.Prefix.Length..]]];
-        var answer = await client.Served.Gateway.ExecuteAsync(RedisBatch.Of(commands, watched, head), client.Options);
-        if (answer.Result is { Code: ResultCode.Ok, Value.IsEmpty: true })
+        var writes = Array.Exists(data, static one => one.Data!.IsWrite);
+        var valueBytes = ExpectedValueBytes(client, data, spans: slot is null);
+        var room = Math.Min(valueBytes + RequestMemory.Small + (data.Length * KeptBytes), RedisBatch.MaxReplyBytes);
+        var firstHead = writes && slot is not null ? head with { ReplyBytes = room } : head;
+        var answer = !writes || await LongReplies.TryReserveForWriteAsync(client, valueBytes)
+            ? await client.Served.Gateway.ExecuteAsync(RedisBatch.Of(commands, watched, firstHead), client.Options)
+            : DataRequests.NoMemory;
+        if (NotRun.Is(answer.Result))
         {
-            // It has not run, perhaps because the leader does not know a script.
+            // Its replies are longer than expected, or the leader does not know a script.
             foreach (var (i, first) in data.Index().DistinctBy(static one => one.Item.Script))
             {
                 commands[i] = ScriptRequests.WithText(commands[i], first.Data!, first.Script);
             }
 
-            answer = await DataRequests.ExecuteAsync(client, RedisBatch.Of(commands, watched, head));
+            answer = !writes || await LongReplies.TryReserveForWriteAsync(client, RedisBatch.MaxReplyBytes)
+                ? await DataRequests.ExecuteAsync(client, RedisBatch.Of(commands, watched, head))
+                : DataRequests.NoMemory;
         }
 
         if (answer.Result.Code == ResultCode.VersionMismatch)

@@ -50,6 +50,18 @@ internal sealed class Intake(RequestLimits limits)
             return true;
         }
 
+        /// <summary>Raises the reserved bytes to a number, unless all clients together would then hold more than a limit.</summary>
+        public bool TryHoldWithin(long bytes, long limit)
+        {
+            if (bytes > Bytes && !intake.Limits.Memory.TryTake(bytes - Bytes, limit))
+            {
+                return false;
+            }
+
+            Bytes = Math.Max(bytes, Bytes);
+            return true;
+        }
+
         /// <summary>The reserved bytes wait for the client, until the result is disposed. Null if there are none.</summary>
         public readonly IDisposable? AwaitClient(Action disconnect) =>
             Bytes is > 0 and var bytes ? intake.Limits.Memory.AwaitClient(() => bytes, disconnect) : null;

@@ -4,7 +4,6 @@ using Flotilla.Shards.Collections;
 using Flotilla.Shards.Epochs;
 using Flotilla.Shards.Moves;
 using Flotilla.Shards.Redis;
-using Flotilla.Shards.Scripting;
 using Flotilla.Shards.Transactions;
 
 namespace Flotilla.Shards.Memory;
@@ -37,7 +36,7 @@ internal sealed class EntryEstimate
     }
 
     /// <summary>The estimate, once <see cref="TryMeasure"/> has returned true.</summary>
-    public long Bytes => _bytes + _copies.Sum(sources => Math.Min(sources * _largestBytes, 2 * RedisBatch.MaxWrittenBytes));
+    public long Bytes => _bytes + _copies.Sum(sources => Math.Min(sources * _largestBytes, 2L * EntryLimits.Unnamed.BatchBytes));
 
     /// <summary>Continues to measure. False if it has requested a record from the disk.</summary>
     public bool TryMeasure(ChecksummedStore store)
@@ -56,7 +55,7 @@ internal sealed class EntryEstimate
             }
 
             var size = key.Length + (store.TryGet(key.Span, out var record) ? SizeOf(record.Value) : 0);
-            _bytes += RecordMemory.Of(Math.Min(size, mentions * RedisBatch.MaxWrittenBytes), 1);
+            _bytes += RecordMemory.Of(Math.Min(size, mentions * (long)EntryLimits.Unnamed.BatchBytes), 1);
             _largestBytes = Math.Max(_largestBytes, size);
             _mentions.Remove(key);
         }
@@ -80,9 +79,9 @@ internal sealed class EntryEstimate
             return;
         }
 
-        foreach (var (redis, arguments) in RedisBatch.Decode(in share).Commands.SelectMany(ScriptTrace.Expand))
+        foreach (var (redis, arguments) in RedisBatch.Decode(in share).Expanded)
         {
-            if (redis.Name is "copy" or "sort" or "bitop" or "pfmerge" || redis.Name.EndsWith("store", StringComparison.Ordinal))
+            if (redis.Name is "copy" or "sort" or "bitop" || redis.Name.EndsWith("store", StringComparison.Ordinal))
             {
                 _copies.Add(Math.Max(1, redis.KeysOf(arguments).Count() - 1));
             }

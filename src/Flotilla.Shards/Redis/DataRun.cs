@@ -8,10 +8,10 @@ namespace Flotilla.Shards.Redis;
 /// <remarks>Every other method that begins with <c>Try</c> has written the error as the reply if it returns false.</remarks>
 internal sealed class DataRun(IDataRecords records)
 {
-    /// <summary>The most steps of a command, since the loop waits for it. An element is one, a search eight. Part of the format.</summary>
+    /// <summary>The usual <see cref="EntryLimits.CommandSteps"/>. Part of the format.</summary>
     public const int MaxSteps = 1 << 20;
 
-    /// <summary>The most bytes of pages that a command reads, and of elements that it writes. Part of the format too.</summary>
+    /// <summary>The usual <see cref="EntryLimits.CommandBytes"/>. Part of the format.</summary>
     public const int MaxBytes = 16 << 20;
 
     /// <summary>See <see cref="NeedsMuch"/>.</summary>
@@ -22,6 +22,7 @@ internal sealed class DataRun(IDataRecords records)
 
     private const string TooLong = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
     private const int LongestWord = 16;
+    private const int LongestStringOfRedis = 512 << 20;
 
     private readonly Dictionary<ReadOnlyMemory<byte>, Collection> _opened = new(SameBytes.Instance);
     private long _writtenBytes;
@@ -37,6 +38,12 @@ internal sealed class DataRun(IDataRecords records)
 
     /// <summary>An argument. The name is argument 0.</summary>
     public ReadOnlyMemory<byte> this[int at] => _arguments[at];
+
+    /// <summary>The limits of the present command.</summary>
+    public EntryLimits Limits { get; private set; } = EntryLimits.Default;
+
+    /// <summary>Why the last command has failed where Redis would have run it; null if it has not. Its reply says the same.</summary>
+    public string? Exceeded { get; private set; }
 
     /// <summary>The steps of the last command.</summary>
     public long Steps { get; private set; }
@@ -54,6 +61,8 @@ internal sealed class DataRun(IDataRecords records)
     public RunOutcome Run(DataCommand command, ArraySegment<ReadOnlyMemory<byte>> arguments, int maxReplyBytes)
     {
         (_command, _arguments, Steps, ReadBytes, WantedBytes, _writtenBytes) = (command, arguments, 0, 0, 0, 0);
+        Limits = records.Limits;
+        Exceeded = null;
         Reply.Begin(maxReplyBytes);
         try
         {
@@ -72,7 +81,7 @@ internal sealed class DataRun(IDataRecords records)
                 return RunOutcome.NotFetched;
             }
 
-            Reply.Error(interrupted.Error);
+            _ = FailAtLimit(interrupted.Error);
         }
         finally
         {
@@ -82,12 +91,12 @@ internal sealed class DataRun(IDataRecords records)
         return Reply.IsTooLong ? RunOutcome.TooLong : RunOutcome.Done;
     }
 
-    /// <summary>Counts work, at about 100 ns a step. Beyond <see cref="MaxSteps"/> the command ends with an error and no effect.</summary>
-    public void Spend(long steps) => Require((Steps += Math.Min(steps, MaxSteps + 1)) <= MaxSteps);
+    /// <summary>Counts work, at about 100 ns a step. Beyond its limit the command ends with an error and no effect.</summary>
+    public void Spend(long steps) => Require((Steps += Math.Min(steps, Limits.CommandSteps + 1L)) <= Limits.CommandSteps);
 
-    public void SpendRead(int bytes) => Require((ReadBytes += bytes) <= MaxBytes);
+    public void SpendRead(int bytes) => Require((ReadBytes += bytes) <= Limits.CommandBytes);
 
-    public void SpendWritten(int bytes) => Require((_writtenBytes += bytes) <= MaxBytes);
+    public void SpendWritten(int bytes) => Require((_writtenBytes += bytes) <= Limits.CommandBytes);
 
     /// <summary>Opens the collection under an argument; an empty one if there is none. Its changes are saved after the command.</summary>
     public bool TryOpen(int at, RecordType type, out Collection collection) =>
@@ -118,10 +127,18 @@ internal sealed class DataRun(IDataRecords records)
     public string Option(int at) =>
         Encoding.Latin1.GetString(_arguments[at].Span[..Math.Min(_arguments[at].Length, LongestWord)]).ToUpperInvariant();
 
+    /// <summary>Fails with an error that Redis has too. A transaction or script goes on.</summary>
     public bool Fail(string error)
     {
         Reply.Error(error);
         return false;
+    }
+
+    /// <summary>Fails with an <c>ERR</c> that Redis does not have. That refuses the whole transaction or script.</summary>
+    public bool FailAtLimit(string error)
+    {
+        Exceeded = error["ERR ".Length..].Replace("; nothing was written", "", StringComparison.Ordinal);
+        return Fail(error);
     }
 
     /// <summary>The error of a command without enough arguments, or with some left over.</summary>
@@ -144,13 +161,21 @@ internal sealed class DataRun(IDataRecords records)
     public bool TryFindText(int at, out Record? text) => TryFind(at, RecordType.String, out text);
 
     /// <summary>Whether a value of this length may replace one of another length.</summary>
-    public bool TryFit(long bytes, long replaced = 0) => bytes <= records.MaxValueBytes || bytes <= replaced || Fail(TooLong);
+    public bool TryFit(long bytes, long replaced = 0)
+    {
+        if (bytes <= records.MaxValueBytes || bytes <= replaced)
+        {
+            return true;
+        }
+
+        return bytes > LongestStringOfRedis ? Fail(TooLong) : FailAtLimit(TooLong);
+    }
 
     /// <summary>Whether a string may be written. It must not look like a value of another type.</summary>
     public bool TryAccept(ReadOnlyMemory<byte> text, int replaced = 0) =>
         RecordTypes.Of(text.Span) == RecordType.String
             ? TryFit(text.Length, replaced)
-            : Fail("ERR a string must not begin with the bytes that mark a hash");
+            : FailAtLimit("ERR a string must not begin with the bytes that mark a hash");
 
     /// <summary>Writes a record. One whose time is over is removed instead.</summary>
     public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs)

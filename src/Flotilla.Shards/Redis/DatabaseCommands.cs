@@ -22,7 +22,7 @@ internal static class DatabaseCommands
         keys = call.Records.AllKeys();
         if (keys.Sum(static key => key.Length + 1L) * (pattern.Length - Glob.PrefixOf(pattern).Length) > MaxMatchSteps)
         {
-            return call.Fail("ERR this pattern would take too long inside a transaction");
+            return call.FailAtLimit("ERR this pattern would take too long inside a transaction");
         }
 
         keys.RemoveAll(key => !Glob.Matches(pattern.Span, key.Span));

@@ -1,4 +1,5 @@
 using Flotilla.Data;
+using Flotilla.Raft.Membership;
 
 namespace Flotilla.Shards.Redis;
 
@@ -16,8 +17,14 @@ internal interface IDataRecords
     /// <summary>They are those of a <see cref="RedisDatabase"/>.</summary>
     bool IsDatabase => false;
 
+    /// <summary>The format level of the log. A corrected reply or effect must depend on it.</summary>
+    int Level => FormatLevel.Newest;
+
+    /// <summary>The limits of a command. In a log they are those of its entry.</summary>
+    EntryLimits Limits => EntryLimits.Default;
+
     /// <summary>The format level allows collections.</summary>
-    bool HasCollections => true;
+    bool HasCollections => Level >= FormatLevel.Collections;
 
     /// <summary>No record must come from the disk. Replicas differ in this, so no result may depend on it.</summary>
     bool IsInMemory => true;

@@ -65,9 +65,7 @@ internal static class KeyCommands
                     replaces = true;
                     break;
                 case "DB" when at < call.Count - 1:
-                    // Only the node of a client knows by which number it names its database.
-                    if (!call.TryInteger(call[++at], out var database)
-                        || !(database == 0 || call.Records.IsDatabase || call.Fail("ERR DB index is out of range")))
+                    if (!call.TryInteger(call[++at], out var database) || !TryStayIn(call, database))
                     {
                         return;
                     }
@@ -103,6 +101,18 @@ internal static class KeyCommands
             call.Records.Put(call[2], record.KeepValue(), record.ExpiresAtMs);
             call.Reply.Number(1);
         }
+    }
+
+    // In a database the number was checked before the log, by the client's node or the script's leader.
+    private static bool TryStayIn(DataRun call, long database)
+    {
+        const string outOfRange = "ERR DB index is out of range";
+        if (database == 0 || call.Records.IsDatabase)
+        {
+            return true;
+        }
+
+        return database is > 0 and < RedisDatabase.Numbers ? call.FailAtLimit(outOfRange) : call.Fail(outOfRange);
     }
 
     private static bool LeavesSlot(DataRun call) =>

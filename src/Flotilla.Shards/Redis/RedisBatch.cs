@@ -11,9 +11,10 @@ namespace Flotilla.Shards.Redis;
 /// <remarks>
 /// <para>Each command sees the effects of those before it, and has its own reply. An error in one undoes nothing. A result may have fewer
 /// replies than there are commands, or none: the others have not run, and may be sent again.</para>
-/// <para>A transaction that exceeds the limit for its writes or its replies fails as a whole. The result is then
-/// <see cref="ResultCode.BadRequest"/>, and its value names the limit in ASCII. Below
-/// <see cref="FormatLevel.WholeTransactions"/> it loses its later commands or its long replies instead.</para>
+/// <para>A transaction that exceeds a limit which Redis does not have fails as a whole. The result is then
+/// <see cref="ResultCode.BadRequest"/>, and its value names the limit in ASCII. Below <see cref="FormatLevel.EntryLimits"/> the limit of
+/// one command fails only that command. Below <see cref="FormatLevel.WholeTransactions"/> a transaction that writes or returns too much
+/// loses its later commands or its long replies.</para>
 /// <code>
 /// batch    = [head]   watched:varint   watched × (key:bytes  version)   command …  (1 or more, to the end)
 /// head     = 0:u8  0:u8   form:u8 (BatchForm, not 0)   prefix:bytes   replyBytes:varint   flags:u8   [rights:bytes]
@@ -42,16 +43,7 @@ public static class RedisBatch
     /// <summary>The most bytes of all replies together. Part of the format: replicas must not differ.</summary>
     public const int MaxReplyBytes = 2 * ReplicaOptions.LongestValueBytes;
 
-    /// <summary>
-    /// The most bytes of values that a batch may have written before its last command. Small commands can write much, and all replicas
-    /// need the memory at once. Part of the format too.
-    /// </summary>
-    internal const long MaxWrittenBytes = 16 << 20;
-
-    /// <summary>The most <see cref="Workspace.Steps"/> before its last command, since the shard waits. Part of the format too.</summary>
-    internal const long MaxSteps = 4 * DataRun.MaxSteps;
-
-    /// <summary>Likewise, the most bytes of all writes, even to one key, if it goes on beyond <see cref="MaxCommands"/>.</summary>
+    /// <summary>The most bytes of all writes, even to one key, of a batch beyond <see cref="MaxCommands"/>. Part of the format.</summary>
     internal const long MaxCopiedBytes = 1 << 30;
 
     /// <summary>The longest value of a result.</summary>
@@ -62,9 +54,6 @@ public static class RedisBatch
 
     /// <summary>Commands without a key, such as those with a wrong count of keys, go to the slot of this one.</summary>
     public static ReadOnlyMemory<byte> NoKey { get; } = "-"u8.ToArray();
-
-    /// <summary>The refusal of a write whose deadline has passed while scripts of its slot ran or waited.</summary>
-    public static CommandResult OutOfTime { get; } = new(ResultCode.Overloaded, new(0, 0, 0, 1), default);
 
     /// <summary>A request that runs Redis commands. A piece that only reads stays out of the log.</summary>
     /// <param name="commands">

@@ -12,17 +12,20 @@ public readonly record struct DecodedBatch(
     IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> Watched,
     IReadOnlyList<(DataCommand Command, ReadOnlyMemory<byte>[] Arguments)> Commands)
 {
+    /// <summary>The commands, with the calls of each script's trace in its place.</summary>
+    public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte>[] Arguments)> Expanded =>
+        Head.HasScripts ? Commands.SelectMany(ScriptTrace.Expand) : Commands;
+
     /// <summary>A command works on the whole database.</summary>
     public bool HasRange => !Head.Prefix.IsEmpty && Commands.Any(static one => one.Command.IsOfDatabase);
 
     /// <summary>A command also reads keys of its slot that it does not name.</summary>
-    public bool ReadsByPattern => (Head.HasScripts ? Commands.SelectMany(ScriptTrace.Expand) : Commands)
-        .Any(static one => one.Command.FindPrefixes?.Invoke(one.Arguments).Any() == true);
+    public bool ReadsByPattern => Expanded.Any(static one => one.Command.FindPrefixes?.Invoke(one.Arguments).Any() == true);
 
     /// <summary>The keys of the records that the commands name. One that works on the whole database names its prefix.</summary>
     public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> Keys()
     {
-        foreach (var (command, arguments) in Head.HasScripts ? Commands.SelectMany(ScriptTrace.Expand) : Commands)
+        foreach (var (command, arguments) in Expanded)
         {
             foreach (var key in command.IsOfDatabase ? [default] : command.KeysOf(arguments))
             {

@@ -11,6 +11,7 @@ internal static class RedisBatchCost
     private const int HashHeadBytes = 24;
     private const int IntegerBytes = 20;
     private const int FractionBytes = 400;
+    private const int BytesPerWork = 2; // of a collection that is read and written again
 
     // Of the commands below FormatLevel.WholeTransactions, those that write nothing of what a record had before.
     private static readonly FrozenSet<string> Overwriting = FrozenSet.Create(
@@ -18,19 +19,21 @@ internal static class RedisBatchCost
         "set", "setex", "psetex", "setnx", "getset", "getdel", "mset", "msetnx", "del", "unlink",
         "incr", "decr", "incrby", "decrby", "incrbyfloat");
 
-    // These may pass all elements of their collections.
-    private static readonly FrozenSet<string> Linear = FrozenSet.Create(
+    // These may write all elements of their collections again.
+    private static readonly FrozenSet<string> Copying = FrozenSet.Create(
         StringComparer.Ordinal,
-        "copy", "sort", "linsert", "sunionstore", "sinterstore", "sdiffstore", "zunionstore", "zinterstore", "zdiffstore");
+        "copy", "sort", "zrangestore", "sunionstore", "sinterstore", "sdiffstore", "zunionstore", "zinterstore", "zdiffstore");
+
+    /// <summary>Whether a command of a batch may copy a whole collection.</summary>
+    public static bool Copies(in DecodedBatch batch) => batch.Expanded.Any(static one => Copying.Contains(one.Command.Name));
 
     /// <summary>An estimate of its <see cref="Work"/>, beside its bytes in the log.</summary>
     public static long WorkOf(in DecodedBatch batch, IRecordView records)
     {
         // A command may work on a value that an earlier one has made.
         var (work, longest) = (0L, 0L);
-        for (var i = 0; i < batch.Commands.Count; i++)
+        foreach (var (command, arguments) in batch.Expanded)
         {
-            var (command, arguments) = batch.Commands[i];
             longest = Math.Max(longest, OffsetOf(command, arguments));
             for (var (keys, at) = (command.KeysAmong(arguments), 1); at < arguments.Length; at++)
             {
@@ -38,19 +41,21 @@ internal static class RedisBatchCost
                     ? BytesOf(RedisDatabase.KeyOf(batch.Head.Prefix, arguments[at]), records)
                     : arguments[at].Length;
                 longest = Math.Max(longest, bytes ?? 0);
-                work += keys.Contains(at) && Linear.Contains(command.Name)
-                    ? Math.Min(DataRun.MaxSteps, ElementsOf(RedisDatabase.KeyOf(batch.Head.Prefix, arguments[at]), records)) * Work.OfStep
-                    : 0;
+                if (keys.Contains(at) && (Copying.Contains(command.Name) || command.Name == "linsert"))
+                {
+                    work += WorkOfPassing(RedisDatabase.KeyOf(batch.Head.Prefix, arguments[at]), records);
+                }
             }
 
-            work += command.IsOfDatabase ? ChangeSet.MaxRangeRecords * Work.OfCommand : Work.OfRecords(2 * longest, arguments.Length);
+            work += command.IsOfDatabase ? EntryLimits.Default.RangeRecords * Work.OfCommand
+                : Work.OfRecords(2 * longest, arguments.Length);
         }
 
         return work;
     }
 
     /// <summary>
-    /// Whether a batch may lose commands to <see cref="RedisBatch.MaxWrittenBytes"/>, if its log is below
+    /// Whether a batch may lose commands to <see cref="EntryLimits.BatchBytes"/>, if its log is below
     /// <see cref="Raft.Membership.FormatLevel.WholeTransactions"/>. There every write counts with its whole value. False is certain.
     /// </summary>
     /// <param name="batch">The batch.</param>
@@ -86,14 +91,21 @@ internal static class RedisBatchCost
             }
         }
 
-        return written > RedisBatch.MaxWrittenBytes;
+        return written > EntryLimits.Unnamed.BatchBytes;
 
         long SizeOf(ReadOnlyMemory<byte> key) =>
             sizes.TryGetValue(key, out var size) ? size : Math.Max(unknownBytes, BytesOf(key, records) ?? ReplicaOptions.LongestValueBytes);
     }
 
-    private static long ElementsOf(ReadOnlyMemory<byte> key, IRecordView records) =>
-        records.Knows(key.Span) && records.TryGet(key.Span, out var record) ? Root.Read(record.Value)?.Count ?? 0 : 0;
+    private static long WorkOfPassing(ReadOnlyMemory<byte> key, IRecordView records)
+    {
+        if (!records.Knows(key.Span) || !records.TryGet(key.Span, out var record) || Root.Read(record.Value) is not { } root)
+        {
+            return 0;
+        }
+
+        return (Math.Min(DataRun.MaxSteps, root.Count) * Work.OfStep) + (Math.Min(DataRun.MaxBytes, root.Bytes) / BytesPerWork);
+    }
 
     // Null if the record must come from the disk.
     private static int? BytesOf(ReadOnlyMemory<byte> key, IRecordView records) =>

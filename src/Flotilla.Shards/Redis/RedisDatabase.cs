@@ -46,6 +46,12 @@ public sealed class RedisDatabase
             ? Mark.Length + end + 1
             : 0;
 
+    /// <summary>The number under which clients select the database with a prefix. A named one takes the place of database 0.</summary>
+    internal static long NumberOf(ReadOnlySpan<byte> prefix) =>
+        !prefix.IsEmpty && StateMachine.TryParseInteger(prefix[Mark.Length..^1], out var number) && number is > 0 and < Numbers
+            ? number
+            : 0;
+
     /// <summary>The first key behind all that have a database's prefix: '~' follows '}'.</summary>
     public static byte[] Behind(ReadOnlySpan<byte> prefix) => [.. prefix[..^1], (byte)'~'];
 

@@ -17,7 +17,7 @@ internal enum RunOutcome
 /// Ends a command without an effect. It is an exception, so that commands read as if all were in memory. That costs about as much as the
 /// read from the disk.
 /// </summary>
-/// <param name="error">The reply; null for <see cref="RunOutcome.NotFetched"/>.</param>
+/// <param name="error">The reply, for <see cref="DataRun.FailAtLimit"/>; null for <see cref="RunOutcome.NotFetched"/>.</param>
 internal sealed class CommandInterruptedException(string? error) : Exception(error)
 {
     public string? Error { get; } = error;

@@ -32,7 +32,9 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
     /// <summary>What the records get. No other workspace whose changes are decided has the same.</summary>
     public required Version Version { get; set; }
 
-    public bool HasCollections { get; init; } = true;
+    public int Level { get; init; } = Raft.Membership.FormatLevel.Newest;
+
+    public EntryLimits Limits { get; init; } = EntryLimits.Default;
 
     /// <summary>The keys of all stored records of the database, if a command needs them.</summary>
     public List<ReadOnlyMemory<byte>>? StoredKeys { get; set; }
@@ -67,6 +69,9 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
     /// <inheritdoc cref="DataRun.NeedsMuch"/>
     public bool NeedsMuch => Call.NeedsMuch;
 
+    /// <inheritdoc cref="DataRun.Exceeded"/>
+    public string? Exceeded => Call.Exceeded;
+
     private DataRun Call => field ??= new DataRun(this);
 
     /// <summary>The next command of the batch begins. Its picks must not depend on earlier reads, which a leader does not run.</summary>
@@ -89,6 +94,17 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
         changes.Undo(_before.Changes);
         (_, WrittenBytes, _ids, _picks) = _before;
     }
+
+    /// <summary>Takes back the last command, and replaces its reply by the error of a limit.</summary>
+    public void UndoAtLimit(string error)
+    {
+        Undo();
+        Reply.Begin(RedisBatch.MaxReplyBytes);
+        _ = Call.FailAtLimit(error);
+    }
+
+    /// <summary>Whether a key certainly has a record. It does not wait for the disk.</summary>
+    public bool Has(ReadOnlyMemory<byte> key) => Fetch(KeyOf(key)) && changes.TryFind(KeyOf(key), LogTimeMs, out _);
 
     public bool MayUse(ReadOnlyMemory<byte> key) => RedisBatch.MayUse(KeyOf(key).Span, Slot);
 

@@ -11,18 +11,26 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     private const int MaxMessages = 10_000;
     private const long MicrosecondsPerSecond = 1_000_000;
     private const string NoRight = "ERR ACL failure in script: No permissions to access a ";
-    private const string OtherSlot = "ERR Script attempted to access keys that do not hash to the same slot. Declare a key and give all "
+    private const string OtherSlot = "Script attempted to access keys that do not hash to the same slot. Declare a key and give all "
         + "one hash tag, or use a database, where any keys go together: SELECT 1, or --resp-database";
 
     private readonly EncodedWriter _calls = new(256);
     private readonly EncodedWriter _reply = new(32);
     private StableHash _digest = new(0);
     private int _messages;
+    private bool _hasWritten;
+    private string? _limit; // The one that a command has met.
 
     /// <summary>See <see cref="ScriptRights"/>.</summary>
     public required ReadOnlyMemory<byte> Rights { get; init; }
 
     public required bool MayWrite { get; init; }
+
+    /// <summary>Whether the script's first write may need more room. As in Redis, later writes always may.</summary>
+    public required bool MayGrow { get; init; }
+
+    /// <summary>The script must be stopped, because its first write needs more room.</summary>
+    public bool LacksRoom { get; private set; }
 
     /// <summary>What <c>TIME</c> answers.</summary>
     public required long NowMicroseconds { get; init; }
@@ -37,9 +45,10 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     /// <summary>Why the script must be stopped; null if it need not.</summary>
     public string? Exceeded =>
         TraceBytes > MaxTraceBytes ? "its commands, messages and reply exceed the limit of 4 MiB"
-        : changes.Bytes > RedisBatch.MaxWrittenBytes ? "its writes exceed the limit of 16 MiB"
+        : changes.Bytes > records.Limits.BatchBytes ? "its writes exceed the limit of 16 MiB"
         : _messages > MaxMessages ? $"its messages exceed the limit of {MaxMessages}"
-        : null;
+        : LacksRoom ? "there is no room for its writes"
+        : _limit;
 
     private int TraceBytes => ScriptTrace.FrameBytes + _calls.Length + _reply.Length;
 
@@ -54,11 +63,15 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         }
 
         var call = new ScriptCall(known!, command, isResp2);
-        if (!call.TryRun(records, changes))
+        _limit = LimitOf(call.Command, command);
+        LacksRoom = _limit is null && !MayGrow && !_hasWritten && Growth.IsPossible(call.Command, command, records.Has);
+        if (Exceeded is not null || !call.TryRun(records, changes))
         {
             return false;
         }
 
+        _limit = records.Exceeded;
+        _hasWritten |= call.Command.IsWrite;
         Note(in call);
         reply = records.Reply.Last;
         return Exceeded is null;
@@ -93,15 +106,26 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         }
     }
 
+    // An error that Redis has too. The script may catch it.
     private string? RefusalOf(DataCommand command, ReadOnlyMemory<byte>[] arguments) =>
         !command.Accepts(arguments.Length) ? "ERR Wrong number of args calling Redis command from script"
         : command.IsWrite && !MayWrite ? "ERR Write commands are not allowed from read-only scripts."
-        : command.IsOfDatabase && !records.IsDatabase ? "ERR in a script this command needs a database: SELECT 1, or --resp-database"
         : !HasRights(command, arguments) ? NoRight + (command.Name == "publish" ? "channel" : "key")
-        : ArgumentRefusal(command, arguments);
+        : null;
 
-    private string? ArgumentRefusal(DataCommand command, ReadOnlyMemory<byte>[] arguments)
+    // Why a command can't run, although a single Redis would run it. That stops the script.
+    private string? LimitOf(DataCommand command, ReadOnlyMemory<byte>[] arguments)
     {
+        if (command.IsOfDatabase && !records.IsDatabase)
+        {
+            return "in a script this command needs a database: SELECT 1, or --resp-database";
+        }
+
+        if (command.Name == "copy" && NamesOtherDatabase(arguments))
+        {
+            return "COPY stays within its database";
+        }
+
         var longestKey = (command.MayAdd ? options.MaxKeyBytes : ReplicaOptions.LongestKeyBytes) - records.Prefix.Length;
         for (var (keys, at) = (command.KeysAmong(arguments), 1); at < arguments.Length; at++)
         {
@@ -109,7 +133,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
                 : at == 1 && command.Name == "publish" ? options.MaxKeyBytes : records.MaxValueBytes;
             if (arguments[at].Length > longest || at >= RedisBatch.MaxArguments)
             {
-                return $"ERR a key has up to {options.MaxKeyBytes} bytes, a value up to {records.MaxValueBytes}, "
+                return $"a key has up to {options.MaxKeyBytes} bytes, a value up to {records.MaxValueBytes}, "
                     + $"and a command up to {RedisBatch.MaxArguments} arguments";
             }
 
@@ -120,6 +144,20 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         }
 
         return null;
+    }
+
+    private bool NamesOtherDatabase(ReadOnlyMemory<byte>[] copy)
+    {
+        for (var at = 4; at < copy.Length; at++)
+        {
+            if (Ascii.EqualsIgnoreCase(copy[at - 1].Span, "db"u8) && StateMachine.TryParseInteger(copy[at].Span, out var number)
+                && number != RedisDatabase.NumberOf(records.Prefix.Span))
+            {
+                return true;
+            }
+        }
+
+        return false;
     }
 
     private bool HasRights(DataCommand command, ReadOnlyMemory<byte>[] arguments) => Rights.IsEmpty

@@ -14,7 +14,8 @@ namespace Flotilla.Shards.Scripting;
 /// <remarks>
 /// <list type="number">
 /// <item>No write here is in a log, so every refusal is definite.</item>
-/// <item>While a slot has a line, all its writes join it. Those without scripts keep their order.</item>
+/// <item>While a slot has a line, all its writes join it. Those without scripts keep their order. The step of a transaction waits for
+/// the lines of all its slots (<see cref="SpanningWrites"/>).</item>
 /// <item>A <see cref="ScriptRound"/> begins when all earlier writes to the slot are applied. At its end its batches go into the log
 /// together, and behind them all writes without scripts. So these wait for one round at most.</item>
 /// <item>A flush gives the lines a few milliseconds, in turns. So no script holds up the loop, or another slot.</item>
@@ -37,7 +38,9 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
 
     private readonly Dictionary<Slot, Line> _lines = [];
     private readonly Queue<Line> _turns = new();
+    private readonly SpanningWrites _spanning = new();
     private readonly List<Line> _running = []; // Those with a round, oldest first.
+    private readonly List<(RequestId Id, CommandResult Result)> _refused = []; // by the rounds, in this flush
     private Line? _needsMuch; // Only its round may keep many pages in memory.
     private Instant _restEnd = Instant.Never;
     private Instant _earliestDeadline = Instant.Never;
@@ -47,6 +50,9 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
 
     /// <summary>Writes without an answer.</summary>
     public int Count { get; private set; }
+
+    /// <inheritdoc cref="ScriptRound.GrowthRefusal"/>
+    public CommandResult? GrowthRefusal { get; set; }
 
     /// <summary>A round has begun, and not ended.</summary>
     public bool IsRunning => _running.Count > 0;
@@ -76,26 +82,46 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
     {
         var hasScripts = command.Kind == CommandKind.RedisBatch && RedisBatchCodec.HeadOf(command.Value).HasScripts
             && raft.Level >= FormatLevel.Collections;
-        if (!hasScripts && (Count == 0 || !command.NamesKey || !_lines.ContainsKey(SlotOf(in command))))
+        if (!hasScripts && (Count == 0 || !command.NamesKey))
+        {
+            return false;
+        }
+
+        var slots = StateMachine.SlotsOf(in command);
+        if (!hasScripts && !Array.Exists(slots, _lines.ContainsKey))
         {
             return false;
         }
 
         if (Count > options.MaxWaiting / 2)
         {
-            output.Replies.Add((id, CommandResult.Of(ResultCode.Overloaded)));
+            output.Replies.Add((id, Busy.Of(BusyCause.Queue)));
             return true;
         }
 
-        var slot = SlotOf(in command);
-        if (!_lines.TryGetValue(slot, out var line))
+        var write = new PendingWrite(id, command, deadline);
+        if (command.Kind == CommandKind.Transact)
         {
-            _turns.Enqueue(_lines[slot] = line = new Line(slot));
+            _spanning.Add(write, slots, slots.Where(_lines.ContainsKey));
+        }
+        else
+        {
+            var line = LineOf(slots[0]);
+            (hasScripts ? line.Scripts : line.Others).Enqueue(write);
         }
 
-        (hasScripts ? line.Scripts : line.Others).Enqueue(new Waiter(id, command, deadline));
-        (Count, _earliestDeadline) = (Count + 1, Instant.Min(_earliestDeadline, deadline));
+        Count++;
+        _earliestDeadline = Instant.Min(_earliestDeadline, deadline);
         return true;
+    }
+
+    /// <summary>A write that has passed goes into a later entry, so the next rounds of its slots must wait for that.</summary>
+    public void AwaitAgain(in Command postponed)
+    {
+        foreach (var slot in StateMachine.SlotsOf(in postponed))
+        {
+            _lines.GetValueOrDefault(slot)?.Awaited = null;
+        }
     }
 
     /// <summary>Records have come from the disk.</summary>
@@ -110,7 +136,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
     /// <summary>Refuses writes at their deadline, runs scripts, and passes on the rounds that end. Call it before proposing.</summary>
     public void Release(Raft.Raft raft, StateMachine machine, long stampMs, Instant now, ReplicaOutput output)
     {
-        if (raft.Role != Role.Leader || now >= _earliestDeadline)
+        if ((raft.Role != Role.Leader && Count > 0) || now >= _earliestDeadline)
         {
             Refuse(raft, machine, now, output);
         }
@@ -131,6 +157,9 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
             Requeue(line);
         }
 
+        output.Replies.AddRange(_refused);
+        Count -= _refused.Count;
+        _refused.Clear();
         if (usedMs > LongTurnMs && engine.ClockMs() is var endedMs)
         {
             engine.RestsUntilMs = endedMs + Math.Min(usedMs, endedMs - beganMs);
@@ -143,20 +172,31 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
         _lockWaitEnd = Instant.Never;
         foreach (var line in _turns)
         {
-            if (line.Awaited is null && locks.Holds(line.Slot, machine.Transactions) && now < (line.LockWaitEnd ??= now.PlusMs(LockWaitMs)))
+            if (line.Awaited is not null || _spanning.HoldsUp(line.Slot))
+            {
+                continue;
+            }
+
+            if (locks.Holds(line.Slot, machine.Transactions) && now < (line.LockWaitEnd ??= now.PlusMs(LockWaitMs)))
             {
                 _lockWaitEnd = Instant.Min(_lockWaitEnd, line.LockWaitEnd.Value);
                 continue;
             }
 
-            line.Awaited ??= writes.HasGathered || heavy.Holds(line.Slot) ? null : raft.Log.LastIndex;
+            line.Awaited = writes.HasGathered || heavy.Holds(line.Slot) ? null : raft.Log.LastIndex;
         }
     }
 
-    // A transaction joins the first line that one of its keys has.
-    private Slot SlotOf(in Command command) => command.Kind == CommandKind.Transact
-        ? StateMachine.KeysOf(command).Select(static key => Slot.Of(key.Span)).FirstOrDefault(_lines.ContainsKey, Slot.Of(command.Key.Span))
-        : Slot.Of(command.Key.Span);
+    private Line LineOf(Slot slot)
+    {
+        if (!_lines.TryGetValue(slot, out var line))
+        {
+            line = _lines[slot] = new Line(slot);
+            _turns.Enqueue(line);
+        }
+
+        return line;
+    }
 
     private bool MayRun(Line line, LogIndex applied) => !claim.Waits
         && (line.Round is null ? line.Awaited <= applied && _running.Count < MaxRounds && !claim.IsOverdue : !line.AwaitsRecords)
@@ -167,7 +207,12 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
     {
         if (line.Round is null)
         {
-            line.Round = new ScriptRound(machine, options, MicrosecondsAt) { MayNeedMuch = () => (_needsMuch ??= line) == line };
+            line.Round = new ScriptRound(machine, options, MicrosecondsAt)
+            {
+                MayNeedMuch = () => (_needsMuch ??= line) == line,
+                Limits = writes.Limits ?? EntryLimits.Unnamed,
+                GrowthRefusal = GrowthRefusal,
+            };
             line.Steps = StepsOf(line, line.Round);
             _running.Add(line);
         }
@@ -191,7 +236,15 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
                 yield return pause;
             }
 
-            line.Traced.Enqueue(line.Scripts.Dequeue() with { Command = round.Result });
+            line.Scripts.Dequeue();
+            if (round.Refusal is { } refusal)
+            {
+                _refused.Add((next.Id, refusal));
+            }
+            else
+            {
+                line.Traced.Enqueue(next with { Command = round.Result });
+            }
         }
     }
 
@@ -209,6 +262,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
         line.Round?.Abandon();
         _running.Remove(line);
         (line.Round, line.Steps, line.Awaited, line.LockWaitEnd, line.AwaitsRecords) = (null, null, null, null, false);
+        _spanning.TakeAfterRound(line.Slot).ForEach(line.Others.Enqueue);
         for (; line.Traced.TryDequeue(out var next) || line.Others.TryDequeue(out next); Count--)
         {
             if (!locks.TryHold(next.Id, next.Command, next.Deadline, machine.Transactions, output)
@@ -233,8 +287,16 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
 
     private void Refuse(Raft.Raft raft, StateMachine machine, Instant now, ReplicaOutput output)
     {
-        var (until, why) = raft.Role == Role.Leader ? (now, RedisBatch.OutOfTime) : (Instant.Never, CommandResult.Of(ResultCode.NotLeader));
-        _earliestDeadline = Instant.Never;
+        var leads = raft.Role == Role.Leader;
+        var until = leads ? now : Instant.Never;
+        var why = leads ? Busy.Of(BusyCause.Scripts) : CommandResult.Of(ResultCode.NotLeader);
+        foreach (var late in _spanning.TakeLate(until))
+        {
+            output.Replies.Add((late.Id, why));
+            Count--;
+        }
+
+        _earliestDeadline = _spanning.EarliestDeadline;
         for (var left = _turns.Count; left > 0; left--)
         {
             var line = _turns.Dequeue();
@@ -251,7 +313,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
         }
     }
 
-    private void Refuse(Queue<Waiter> waiters, Instant until, CommandResult why, ReplicaOutput output)
+    private void Refuse(Queue<PendingWrite> waiters, Instant until, CommandResult why, ReplicaOutput output)
     {
         for (var left = waiters.Count; left > 0; left--)
         {
@@ -269,18 +331,16 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
         }
     }
 
-    private sealed record Waiter(RequestId Id, Command Command, Instant Deadline);
-
     private sealed class Line(Slot slot)
     {
         public Slot Slot => slot;
 
         /// <summary>Never empty between two flushes. During a round the first one is running.</summary>
-        public Queue<Waiter> Scripts { get; } = new();
+        public Queue<PendingWrite> Scripts { get; } = new();
 
-        public Queue<Waiter> Traced { get; } = new();
+        public Queue<PendingWrite> Traced { get; } = new();
 
-        public Queue<Waiter> Others { get; } = new();
+        public Queue<PendingWrite> Others { get; } = new();
 
         /// <summary>The last entry that may write to the slot; null while earlier writes are not proposed yet.</summary>
         public LogIndex? Awaited { get; set; }

@@ -18,6 +18,9 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     /// <summary>Room for the error of a script, should it be stopped.</summary>
     private const int ErrorBytes = 1024;
 
+    /// <summary>The changes of earlier scripts count towards a script's limit, so they may take only this part of it.</summary>
+    private const int SharedPart = 64;
+
     private readonly ChangeSet _changes = new(machine.Store);
     private ScriptRun? _run;
     private ScriptTrace? _trace; // of the last script; null if it has not run
@@ -29,6 +32,12 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     /// <summary>Asks whether it may keep many pages in memory while it waits for the disk.</summary>
     public Func<bool> MayNeedMuch { get; init; } = static () => true;
 
+    /// <summary>The limits of the entries that its batches will be in.</summary>
+    public EntryLimits Limits { get; init; } = EntryLimits.Default;
+
+    /// <summary>The answer for a batch with a script whose first write needs more room; null while the shard has room.</summary>
+    public CommandResult? GrowthRefusal { get; init; }
+
     /// <summary>The time that it has taken, without its pauses.</summary>
     public double UsedMs { get; private set; }
 
@@ -37,16 +46,21 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
     /// <summary>Later scripts wait for the next round.</summary>
     public bool IsOver =>
-        _isSpoilt || _namesTooMuch || UsedMs > LongestMs || Math.Max(_loggedBytes, _changes.Bytes) > options.MaxEntryBytes;
+        _isSpoilt || _namesTooMuch || UsedMs > LongestMs || Math.Max(_loggedBytes, _changes.Bytes) > options.MaxEntryBytes
+        || _changes.Bytes > Limits.BatchBytes / SharedPart;
 
     /// <summary>What goes into the log for the last batch.</summary>
     public Command Result { get; private set; }
+
+    /// <summary>The answer for the last batch if it stays out of the log; otherwise null.</summary>
+    public CommandResult? Refusal { get; private set; }
 
     /// <summary>Runs a batch. It offers a pause after each turn of a script and each other command.</summary>
     public IEnumerable<Pause> Run(Command command, long nowMs)
     {
         var (batch, slot) = (RedisBatch.Decode(in command), Slot.Of(command.Key.Span));
         Result = command;
+        Refusal = null;
         if (machine.SlotRefusal(slot, stale: false) is not null || machine.TryRecall(in command, outlived: false, out _))
         {
             yield break; // The log has the answer.
@@ -58,9 +72,12 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             Slot = slot,
             NowMs = nowMs,
             MaxValueBytes = command.MaxValueBytes,
+            Level = machine.Level,
+            Limits = Limits,
             Version = new Version(0, 0, ulong.MaxValue, ++_batches),
         };
         var (logged, bytes) = (batch.Commands.Select(static one => one.Arguments).ToArray(), command.Value.Length);
+        var meetsLimit = false;
         for (var i = 0; i < logged.Length && !_isSpoilt; i++)
         {
             var call = new ScriptCall(batch.Commands[i].Command, logged[i], batch.Head.IsResp2);
@@ -76,6 +93,13 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
                 yield return pause;
             }
 
+            if (Refusal is not null)
+            {
+                _isSpoilt = i > 0; // The script itself has written nothing.
+                yield break;
+            }
+
+            meetsLimit |= records.Exceeded is not null;
             if (call.Command.IsScript && _trace is not null)
             {
                 logged[i] = _trace.ToCommand();
@@ -83,11 +107,15 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             }
         }
 
-        _isSpoilt |= batch.Watched.Count > 0;
+        _isSpoilt |= batch.Watched.Count > 0 || meetsLimit || bytes > RedisBatch.MaxBytes;
         _loggedBytes += bytes;
         if (bytes <= RedisBatch.MaxBytes)
         {
             Result = command with { Value = RedisBatchCodec.Encode(batch.Head with { Rights = default }, logged, batch.Watched) };
+        }
+        else
+        {
+            Refusal = CommandResult.Of(ResultCode.TooLarge);
         }
     }
 
@@ -96,7 +124,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
     private IEnumerable<Pause> RunCommand(ScriptCall call, Workspace records)
     {
-        while (call.Command.IsWrite && _changes.Bytes <= RedisBatch.MaxWrittenBytes && records.Steps <= RedisBatch.MaxSteps
+        while (call.Command.IsWrite && _changes.Bytes <= Limits.BatchBytes && records.Steps <= Limits.BatchSteps
             && !_namesTooMuch && !call.TryRun(records, _changes))
         {
             foreach (var pause in Fetch(records))
@@ -127,6 +155,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         {
             Rights = head.Rights,
             MayWrite = call.Command.IsWrite && script.Writes != false,
+            MayGrow = GrowthRefusal is null || script.AllowsOom,
             NowMicroseconds = microsecondsAt(records.NowMs),
             MaxTraceBytes = RedisBatch.MaxBytes - ErrorBytes - otherBytes,
         };
@@ -145,6 +174,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             }
         }
 
+        Refusal = host.LacksRoom ? GrowthRefusal : null;
         _isSpoilt = _trace!.IsStopped || _trace.Reply.Length > head.ReplyBytes;
     }
 

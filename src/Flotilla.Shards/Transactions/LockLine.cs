@@ -86,7 +86,7 @@ internal sealed class LockLine(ReplicaOptions options)
 
         if (Count > options.MaxWaiting / 4)
         {
-            output.Replies.Add((id, CommandResult.Of(ResultCode.Overloaded)));
+            output.Replies.Add((id, Busy.Of(BusyCause.Queue)));
             return true;
         }
 

@@ -93,6 +93,38 @@ public sealed class ScriptTests
         Assert.Equal("+OK *[$jobs $sent]", await popped);
     }
 
+    [SimulatedTheory(Seeds = "1"), InlineData("a", "b"), InlineData("b", "a")]
+    public async Task Scripts_and_transactions_over_two_of_their_slots_take_turns(string first, string second)
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
+        var isOver = false;
+        string[] transaction = ["MULTI", $"INCR {first}", $"INCR {second}", "EXEC"];
+        string[] script = ["EVAL return(1) 1 a"];
+        var others = Task.WhenAll(new[] { transaction, transaction, script, script, script }.Select(RepeatAsync));
+        using var client = await cluster.RedisToAsync(0);
+        for (var i = 0; i < 10; i++)
+        {
+            const string slow = "redis.log(redis.LOG_WARNING, 'slow run') redis.call('get', KEYS[1]) for i = 1, 2000000 do end return 1";
+            Assert.Equal(":1", await client.AskAsync("EVAL", slow, "1", "b"));
+        }
+
+        isOver = true;
+        Assert.All(await others, static answered => Assert.InRange(answered, 5, int.MaxValue));
+        Assert.Equal(10, cluster.Log.Lines.Count(static line => line.Text.Contains("slow run", StringComparison.Ordinal)));
+
+        async Task<int> RepeatAsync(string[] commands)
+        {
+            using var other = await cluster.RedisToAsync(0);
+            var answered = 0;
+            for (; !isOver; answered++)
+            {
+                Assert.DoesNotContain("-", await AskAsync(other, commands), StringComparison.Ordinal);
+            }
+
+            return answered;
+        }
+    }
+
     // The client is at a follower, so the leader does not know its scripts.
     private static async Task<(SimulatedCluster, RedisConnection)> StartAsync()
     {

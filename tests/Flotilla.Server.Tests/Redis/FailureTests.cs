@@ -91,6 +91,18 @@ public sealed class FailureTests : RedisTest
         Assert.StartsWith(first, await client.ReadAsync(), StringComparison.Ordinal);
     }
 
+    [Theory]
+    [InlineData(BusyCause.Queue, "too many calls wait")]
+    [InlineData(BusyCause.Scripts, "while scripts")]
+    [InlineData(BusyCause.LargeWrites, "while large writes")]
+    [InlineData(BusyCause.Checkpoint, "disk was behind")]
+    public async Task A_request_that_got_no_turn_is_told_why_and_not_that_room_is_lacking(BusyCause cause, string words)
+    {
+        var client = await StartAsync();
+        Store.OnExecute = (_, _) => new(FakeGateway.Answered(ResultCode.Overloaded, null) with { Result = Busy.Of(cause) });
+        Assert.Matches($"^-TRYAGAIN .*{words}", await client.AskAsync("SET", "a", "1"));
+    }
+
     [Fact]
     public async Task A_command_or_transaction_without_memory_is_refused_and_the_connection_stays()
     {

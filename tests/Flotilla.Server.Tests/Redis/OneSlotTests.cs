@@ -58,13 +58,22 @@ public sealed class OneSlotTests : IAsyncLifetime
     [Theory]
     [InlineData(ResultCode.NeedsUpgrade)]
     [InlineData(ResultCode.UnsupportedInMode)]
-    [InlineData(ResultCode.TooLarge)]
-    public async Task A_shard_that_refuses_the_whole_gets_the_keys_one_by_one(ResultCode code)
+    public async Task A_shard_without_transactions_gets_the_keys_one_by_one(ResultCode code)
     {
         _store.OnExecute = (command, _) =>
             command.Kind == CommandKind.RedisBatch ? new ValueTask<Answer>(FakeGateway.Answered(code)) : null;
         _store.OnScan = _ => new ScanAnswer(code, [], null, default, default, null, null);
         Assert.Equal("+OK", await _client.AskAsync("MSET", "{t}a", "1", "{t}b", "2"));
         Assert.Equal("*[$1 $2]", await _client.AskAsync("MGET", "{t}a", "{t}b"));
+    }
+
+    [Fact]
+    public async Task A_write_that_is_too_large_for_its_shard_is_refused_whole_and_such_a_read_goes_key_by_key()
+    {
+        _store.OnExecute = static (command, _) =>
+            command.Kind == CommandKind.RedisBatch ? new ValueTask<Answer>(FakeGateway.Answered(ResultCode.TooLarge)) : null;
+        _store.OnScan = static _ => new ScanAnswer(ResultCode.TooLarge, [], null, default, default, null, null);
+        Assert.StartsWith("-ERR ", await _client.AskAsync("MSET", "{t}a", "1", "{t}b", "2"), StringComparison.Ordinal);
+        Assert.Equal("*[_ _]", await _client.AskAsync("MGET", "{t}a", "{t}b"));
     }
 }

@@ -22,9 +22,9 @@ public sealed class PieceTests : RedisTest
     [Fact]
     public async Task A_full_shard_still_deletes_and_reads()
     {
-        Answer(static piece => piece.Contains("incr", StringComparison.Ordinal) ? ResultCode.Overloaded : null);
-        Assert.Equal(":1 -OOM :1", await AskAsync(await StartAsync(), "HLEN a", "INCR a", "HDEL a f"));
-        Assert.Equal(["hlen incr hdel", "hlen hdel"], _pieces);
+        Answer(static piece => piece.Contains("append", StringComparison.Ordinal) ? ResultCode.Overloaded : null);
+        Assert.Equal(":1 -OOM :1", await AskAsync(await StartAsync(), "HLEN a", "APPEND a x", "HDEL a f"));
+        Assert.Equal(["hlen append hdel", "hlen hdel"], _pieces);
     }
 
     [Theory]

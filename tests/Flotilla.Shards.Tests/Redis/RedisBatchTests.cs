@@ -59,7 +59,7 @@ public sealed class RedisBatchTests
         var replies = Replies(in answer);
         Assert.StartsWith(":1048576 :1048576 ", replies, StringComparison.Ordinal);
         Assert.EndsWith("this command was not executed\"", replies, StringComparison.Ordinal);
-        Assert.Equal((RedisBatch.MaxWrittenBytes >> 20) + 1, _log.Machine.Records.Count);
+        Assert.Equal((EntryLimits.Unnamed.BatchBytes >> 20) + 1, _log.Machine.Records.Count);
     }
 
     [Fact]

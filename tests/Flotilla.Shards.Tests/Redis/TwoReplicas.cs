@@ -28,6 +28,8 @@ internal sealed class TwoReplicas
 
     public int MaxValueBytes { get; set; } = 1 << 20;
 
+    public EntryLimits Limits { get; set; } = EntryLimits.Unnamed;
+
     public BatchHead Head { get; set; } = new(BatchForm.Piece, "{redis:1}"u8.ToArray());
 
     /// <summary>How many reads the disk has answered.</summary>
@@ -59,7 +61,7 @@ internal sealed class TwoReplicas
     public List<CommandResult> Apply(params Command[] commands)
     {
         var limited = Array.ConvertAll(commands, one => one with { MaxValueBytes = MaxValueBytes });
-        var entry = new Entry(Warm.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(NowMs, limited));
+        var entry = new Entry(Warm.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(NowMs, limited, Limits));
         var (warm, cold) = (new List<CommandResult>(), new List<CommandResult>());
         Warm.Apply(in entry, warm);
         Cold.Apply(in entry, cold, work: 1);

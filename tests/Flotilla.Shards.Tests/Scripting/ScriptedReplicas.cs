@@ -39,7 +39,7 @@ internal sealed class ScriptedReplicas(ScriptEngine? engine = null)
     /// <summary>What one round puts into the log.</summary>
     public Command[] Trace(params string[] scripts)
     {
-        var round = new ScriptRound(Replicas.Cold, _options, static nowMs => nowMs * 1000);
+        var round = new ScriptRound(Replicas.Cold, _options, static nowMs => nowMs * 1000) { Limits = Replicas.Limits };
         return Array.ConvertAll(scripts, script =>
         {
             using var steps = round.Run(Eval(script, Replicas.Head) with { MaxValueBytes = 1 << 20 }, Replicas.NowMs).GetEnumerator();

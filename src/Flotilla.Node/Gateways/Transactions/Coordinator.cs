@@ -256,7 +256,10 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
                 ResultCode.NotOwner or ResultCode.SlotMoving => Outcome.Of(ResultCode.SlotMoving, null),
                 _ => answer,
             };
-            return IsInDoubt || Obstacle.Code is ResultCode.NoQuorum or ResultCode.SlotMoving ? null : Obstacle;
+
+            // A Prepare waits only for the patience of its attempt, and the request may have more time.
+            var hasWaited = Busy.CauseOf(Obstacle.Result) is BusyCause.Scripts or BusyCause.LargeWrites or BusyCause.Checkpoint;
+            return IsInDoubt || hasWaited || Obstacle.Code is ResultCode.NoQuorum or ResultCode.SlotMoving ? null : Obstacle;
         }
     }
 }

@@ -32,8 +32,11 @@ internal abstract class Attempt(in Ask ask)
     public abstract void Complete(in Outcome outcome);
 
     /// <summary>Answers it with an error code. Only writes and gets also get the text.</summary>
-    public void Fail(ResultCode code, string? detail = null) => Complete(
-        Kind == CallKind.Scan ? new Outcome(default, new ScanPage(code, [], More: false), default, null) : Outcome.Of(code, detail));
+    public void Fail(ResultCode code, string? detail = null) => Fail(Outcome.Of(code, detail));
+
+    /// <summary>Answers the attempt with a refusal. A scan gets only its code.</summary>
+    public void Fail(in Outcome refusal) =>
+        Complete(Kind == CallKind.Scan ? new Outcome(default, new ScanPage(refusal.Code, [], More: false), default, null) : refusal);
 
     /// <summary>Answers a request whose loop has ended. Only a write may have taken effect.</summary>
     public void Abandon() => Fail(Kind == CallKind.Command ? ResultCode.Indeterminate : ResultCode.NoQuorum);
@@ -60,7 +63,7 @@ internal sealed class LocalAttempt(in Ask ask, NodeId leader = default) : Attemp
 
     private string? Refusal(ResultCode code) => code switch
     {
-        ResultCode.Overloaded => "too many calls wait for this shard; nothing was written, try again a little later",
+        ResultCode.Overloaded => "the shard has no room for more requests, or for their stored results; nothing was written",
         ResultCode.Indeterminate when Ask.Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.SameWrite =>
             "the write may be on some replicas, but time ran out, or its epoch ended, before it was known to be on a majority; "
             + "it may still take effect",

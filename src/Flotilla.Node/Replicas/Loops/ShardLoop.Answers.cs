@@ -3,7 +3,6 @@ using Flotilla.Calls;
 using Flotilla.Node.Cluster;
 using Flotilla.Raft;
 using Flotilla.Shards;
-using Flotilla.Shards.Redis;
 
 namespace Flotilla.Node.Replicas.Loops;
 
@@ -64,10 +63,14 @@ internal sealed partial class ShardLoop
                 + "Nothing was written. Name fewer, or start the nodes with more memory (--memory)";
         }
 
-        if (result.Code == ResultCode.Overloaded && result.Version == RedisBatch.OutOfTime.Version)
+        if (Busy.CauseOf(in result) is not BusyCause.None and var cause)
         {
-            return "the request timed out (--request-timeout) while scripts of its slot or database ran, or waited for the disk. "
-                + "Nothing was written. Send fewer or shorter scripts";
+            return Busy.TextOf(cause);
+        }
+
+        if (result is { Code: ResultCode.Overloaded, Value.IsEmpty: true })
+        {
+            return hosted.Replica.DiskRefusal;
         }
 
         if (result.Code is not (ResultCode.NoRoom or ResultCode.ReplicaUnavailable or ResultCode.Overloaded) || result.Value.IsEmpty)

@@ -148,6 +148,7 @@ internal sealed partial class ShardLoop
             case CallKind.Command:
                 target.Replica.MaxBatchBytes = _services.Host.MaxBatchBytes;
                 target.Replica.MaxIdempotencyBytes = _services.Host.MaxIdempotencyBytes;
+                target.Replica.DiskRefusal = _services.Host.NoWritesBecause;
                 target.Replica.Execute(id, ask.Command, call.Deadline, clock);
                 break;
             case CallKind.Get when call.Commands is { } commands:

@@ -72,6 +72,9 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
     /// <summary>Likewise, for an answer that can't be refused any more: without memory its client is disconnected.</summary>
     public bool TryTakeForAnswer(long bytes) => TryTake(bytes, maxBytes, StalledForDisconnect);
 
+    /// <summary>Reserves bytes even beyond the limit, for an answer whose memory was promised before its request ran.</summary>
+    public void Take(long bytes) => Interlocked.Add(ref _held, bytes);
+
     /// <summary>An answer waits for its client, until the result is disposed.</summary>
     /// <param name="bytes">Says how much the client has reserved. Any thread calls it.</param>
     /// <param name="disconnect">Makes the client return that soon. Any thread calls it, but not after the result is disposed.</param>

@@ -62,7 +62,7 @@ internal sealed class MemberScan(DataRun call)
         foreach (var element in collection.Read(from, Members.CountOf(collection)))
         {
             var (position, size) = (Members.PositionOf(element.Key), element.Key.Length + element.Value.Length);
-            if (count > 0 && position != last && (count >= _count || bytes + size > PageBytes || call.Steps > DataRun.MaxSteps / 4))
+            if (count > 0 && position != last && (count >= _count || bytes + size > PageBytes || call.Steps > call.Limits.CommandSteps / 4))
             {
                 _next = position;
                 yield break;
@@ -96,7 +96,7 @@ internal sealed class MemberScan(DataRun call)
 
     private bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> member)
     {
-        var matches = Glob.Matches(pattern, member, (DataRun.MaxSteps + 1 - call.Steps) * ComparisonsOfStep, out var comparisons);
+        var matches = Glob.Matches(pattern, member, (call.Limits.CommandSteps + 1 - call.Steps) * ComparisonsOfStep, out var comparisons);
         call.Spend(comparisons / ComparisonsOfStep);
         return matches;
     }

@@ -57,7 +57,7 @@ internal static class Members
 
     /// <summary>Ends a command that cannot afford so many searches, before it takes memory and reads pages for them.</summary>
     public static void RequireSearches(DataRun call, long count) =>
-        call.Spend(count > (DataRun.MaxSteps - call.Steps) / Collection.StepsOfSearch ? long.MaxValue : 0);
+        call.Spend(count > (call.Limits.CommandSteps - call.Steps) / Collection.StepsOfSearch ? long.MaxValue : 0);
 
     /// <summary>Adds elements whose keys are distinct and above all others, in any order.</summary>
     public static void Append(DataRun call, Collection collection, List<Element> elements)

@@ -30,7 +30,7 @@ internal readonly struct Hash(DataRun call, HashValue? small, Collection? large,
 
         var found = record is { } there ? Of(call, call[1], in there) : new Hash(call, HashValue.Empty(), null, 0);
         hash = found.GetValueOrDefault();
-        return found is not null || call.Fail("ERR the record begins like a hash, but is none");
+        return found is not null || call.FailAtLimit("ERR the record begins like a hash, but is none");
     }
 
     /// <summary>The hash in a record; null if it has none.</summary>

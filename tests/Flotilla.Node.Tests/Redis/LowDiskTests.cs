@@ -1,0 +1,52 @@
+using Flotilla.Node.Tests.Clusters;
+using Flotilla.Testing;
+using static Flotilla.Node.Tests.Redis.OneRedisTests;
+
+namespace Flotilla.Node.Tests.Redis;
+
+/// <summary>A low disk refuses Redis commands by their effect.</summary>
+public sealed class LowDiskTests
+{
+    private const string Release = "return(redis.call('get',KEYS[1])==ARGV[1])and(redis.call('del',KEYS[1]))";
+    private const string Grow = "redis.pcall('set','new','v')redis.call('del','jobs')";
+
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
+    public async Task Commands_that_add_nothing_work_also_between_refused_ones()
+    {
+        using var client = await OnLowDiskAsync();
+        Assert.Equal(
+            "-OOM $1 $4 -OOM *[$2 $3] -OOM :1 -OOM :2 -OOM *[:50] $3 :0",
+            await AskAsync(
+                client, "RPUSH jobs 5", "LPOP jobs", "RPOPLPUSH jobs active", "SORT jobs STORE sorted", "SORT jobs",
+                "XGROUP CREATE stream other 0", "XGROUP DESTROY stream group", "INCR new", "INCR n", "BITFIELD n SET u8 80 1",
+                "BITFIELD n GET u8 0", "BRPOPLPUSH jobs active 0", "EXISTS new sorted"));
+    }
+
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
+    public async Task A_script_finishes_unless_its_first_write_needs_room()
+    {
+        using var client = await OnLowDiskAsync();
+        Assert.Matches("^-OOM the disk of node n1 is nearly full", await client.AskAsync("EVAL", Grow, "0"));
+        Assert.Equal("+OK +QUEUED +QUEUED -OOM :4", await AskAsync(client, "MULTI", "LPOP jobs", $"EVAL {Grow} 0", "EXEC", "LLEN jobs"));
+
+        var sha = (await client.AskAsync("SCRIPT", "LOAD", Release))![1..];
+        Assert.Equal(
+            "_ -OOM :1 -OOM :1 :0",
+            await AskAsync(
+                client, $"EVALSHA {sha} 1 lock other", $"EVAL {Grow} 0", $"EVALSHA {sha} 1 lock me", "SET new v",
+                "EVAL redis.call('del','jobs')return(redis.call('rpush','events','drained')) 0", "EXISTS lock new jobs"));
+        Assert.Equal("+OK", await client.AskAsync("EVAL", "#!lua flags=allow-oom\nreturn redis.call('set', 'new', 'v')", "0"));
+    }
+
+    private static async Task<RedisConnection> OnLowDiskAsync()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
+        var client = await cluster.RedisToAsync(0);
+        Assert.Equal(
+            "+OK :4 +OK +OK",
+            await AskAsync(client, "SELECT 1", "RPUSH jobs 1 2 3 4", "MSET lock me n 1", "XGROUP CREATE stream group 0 MKSTREAM"));
+        cluster[0].Host.Disk.FreeBytes = cluster[0].Options.DiskReserveBytes / 4 * 3;
+        await Claim.WithinAsync(1.1, () => cluster[0].Warns(), "the disk is low");
+        return client;
+    }
+}

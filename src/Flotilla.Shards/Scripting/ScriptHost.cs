@@ -18,7 +18,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     private readonly EncodedWriter _reply = new(32);
     private StableHash _digest = new(0);
     private int _messages;
-    private bool _hasWritten;
+    private bool _mayFinish;
     private string? _limit; // The one that a command has met.
 
     /// <summary>See <see cref="ScriptRights"/>.</summary>
@@ -26,10 +26,10 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
     public required bool MayWrite { get; init; }
 
-    /// <summary>Whether the script's first write may need more room. As in Redis, later writes always may.</summary>
+    /// <summary>Whether the script may add records before it has removed any. As in Redis, it always may afterwards.</summary>
     public required bool MayGrow { get; init; }
 
-    /// <summary>The script must be stopped, because its first write needs more room.</summary>
+    /// <summary>The script must be stopped, because a write needs more room.</summary>
     public bool LacksRoom { get; private set; }
 
     /// <summary>What <c>TIME</c> answers.</summary>
@@ -64,14 +64,14 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
         var call = new ScriptCall(known!, command, isResp2);
         _limit = LimitOf(call.Command, command);
-        LacksRoom = _limit is null && !MayGrow && !_hasWritten && Growth.IsPossible(call.Command, command, records.Has);
+        LacksRoom = _limit is null && !MayGrow && !_mayFinish && Growth.IsPossible(call.Command, command, records.Has);
         if (Exceeded is not null || !call.TryRun(records, changes))
         {
             return false;
         }
 
         _limit = records.Exceeded;
-        _hasWritten |= call.Command.IsWrite;
+        _mayFinish |= Growth.LetsScriptFinish(call.Command);
         Note(in call);
         reply = records.Reply.Last;
         return Exceeded is null;

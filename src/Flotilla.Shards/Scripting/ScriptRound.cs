@@ -95,7 +95,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
             if (Refusal is not null)
             {
-                _isSpoilt = i > 0; // The script itself has written nothing.
+                _isSpoilt = i > 0 || records.WrittenBytes > 0;
                 yield break;
             }
 

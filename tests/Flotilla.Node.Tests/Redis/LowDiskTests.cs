@@ -28,6 +28,8 @@ public sealed class LowDiskTests
         using var client = await OnLowDiskAsync();
         Assert.Matches("^-OOM the disk of node n1 is nearly full", await client.AskAsync("EVAL", Grow, "0"));
         Assert.Equal("+OK +QUEUED +QUEUED -OOM :4", await AskAsync(client, "MULTI", "LPOP jobs", $"EVAL {Grow} 0", "EXEC", "LLEN jobs"));
+        Assert.Equal("-OOM $1", await AskAsync(client, "EVAL redis.call('rpush','jobs',redis.call('incr','n')) 0", "GET n"));
+        Assert.Equal(":1", await AskAsync(client, "EVAL redis.call('lset','jobs',1,'gone')return(redis.call('lrem','jobs',0,'gone')) 0"));
 
         var sha = (await client.AskAsync("SCRIPT", "LOAD", Release))![1..];
         Assert.Equal(

@@ -74,7 +74,7 @@ public abstract record AtomicStep
         public bool KeepExpiry { get; init; }
 
         internal override BatchCommand Command =>
-            BatchCommand.Put(Key.Memory, Value.Memory, new PutOptions { TimeToLive = TimeToLive, KeepExpiry = KeepExpiry });
+            BatchCommand.Put(Key.Memory, Value.ToStore(), new PutOptions { TimeToLive = TimeToLive, KeepExpiry = KeepExpiry });
     }
 
     /// <summary>See <see cref="AtomicBatch.Delete"/>.</summary>

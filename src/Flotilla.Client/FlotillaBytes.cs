@@ -17,6 +17,9 @@ public readonly struct FlotillaBytes(ReadOnlyMemory<byte> memory) : IEquatable<F
     /// <summary>The bytes.</summary>
     public ReadOnlyMemory<byte> Memory => memory;
 
+    /// <summary>The Redis type of the record that these bytes show as JSON; null for all other bytes.</summary>
+    internal string? ShownType { get; init; }
+
     /// <summary>The text as UTF-8.</summary>
     /// <exception cref="ArgumentException">The text is null, or contains half a surrogate pair.</exception>
     public static implicit operator FlotillaBytes(string text) => new(Strict.GetBytes(text));
@@ -39,7 +42,19 @@ public readonly struct FlotillaBytes(ReadOnlyMemory<byte> memory) : IEquatable<F
 
     /// <summary>Reads the bytes as JSON.</summary>
     /// <exception cref="JsonException">They are not JSON of this type.</exception>
-    public T? As<T>(JsonTypeInfo<T> type) => JsonSerializer.Deserialize(memory.Span, type);
+    /// <exception cref="FlotillaException"><c>wrong_type</c>: they are the summary of a collection, or a hash in base64, and the type has
+    /// members that would stay empty.</exception>
+    public T? As<T>(JsonTypeInfo<T> type)
+    {
+        ArgumentNullException.ThrowIfNull(type);
+        var hasContent = ShownType is null or WrongType.ReadableHash;
+        if (!hasContent && !type.Properties.All(IsInSummary))
+        {
+            throw WrongType.NotReadable(ShownType!);
+        }
+
+        return JsonSerializer.Deserialize(memory.Span, type);
+    }
 
     /// <summary>A copy of the bytes.</summary>
     public byte[] ToArray() => memory.ToArray();
@@ -60,4 +75,9 @@ public readonly struct FlotillaBytes(ReadOnlyMemory<byte> memory) : IEquatable<F
         hash.AddBytes(memory.Span);
         return hash.ToHashCode();
     }
+
+    /// <summary>The bytes for a put. Throws <c>wrong_type</c> if they only show a record of a Redis type.</summary>
+    internal ReadOnlyMemory<byte> ToStore() => ShownType is null ? memory : throw WrongType.NotWritable(ShownType);
+
+    private static bool IsInSummary(JsonPropertyInfo member) => member.Name.ToUpperInvariant() is "REDISTYPE" or "LENGTH" or "BYTES";
 }

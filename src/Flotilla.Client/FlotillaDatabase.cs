@@ -51,7 +51,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         using var call = Begin("GET");
         var got = await Client.GetAsync(key.Memory, stale: false, cancel);
         return IsOk(call, got.Outcome, got.Error, cancel)
-            ? new FlotillaRecord(key, got.Value, VersionOf(got.Version)) { Type = got.Type, ExpiresAt = got.ExpiresAt }
+            ? RecordOf(key, got.Value, got.Type, got.Version, got.ExpiresAt)
             : null;
     }
 
@@ -68,7 +68,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
             var worst = results.MaxBy(static result => result.Outcome);
             IsOk(call, worst.Outcome, worst.Error, cancel);
             records.AddRange(batch.Zip(results, static (key, got) => got.Outcome == CallOutcome.Ok
-                ? new FlotillaRecord(key, got.Value, VersionOf(got.Version)) { Type = got.Type, ExpiresAt = got.ExpiresAt }
+                ? RecordOf(key, got.Value, got.Type, got.Version, got.ExpiresAt)
                 : null));
         }
 
@@ -82,7 +82,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         await LeaveContext();
         using var call = Begin("PUT");
         var life = timeToLive is null ? null : new PutOptions { TimeToLive = timeToLive };
-        var put = await Client.PutAsync(key.Memory, value.Memory, life, cancel);
+        var put = await Client.PutAsync(key.Memory, value.ToStore(), life, cancel);
         return IsOk(call, put.Outcome, put.Error, cancel) ? VersionOf(put.Version) : throw Unexpected(put.Error);
     }
 
@@ -101,7 +101,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         using var call = Begin("PUT");
         var isNew = ifVersion == RecordVersion.None;
         var condition = new PutOptions { IfAbsent = isNew, IfVersion = isNew ? null : ifVersion.ToString(), TimeToLive = timeToLive };
-        var put = await Client.PutAsync(key.Memory, value.Memory, condition with { KeepExpiry = keepExpiry }, cancel);
+        var put = await Client.PutAsync(key.Memory, value.ToStore(), condition with { KeepExpiry = keepExpiry }, cancel);
         return IsOk(call, put.Outcome, put.Error, cancel) ? VersionOf(put.Version) : null;
     }
 
@@ -276,16 +276,16 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         : throw new FlotillaException(CallOutcome.Unknown, "bad_answer", "bad_answer: the answer has no version. Is this a Flotilla node?");
 
     private static FlotillaRecord RecordOf(RecordDocument item) =>
-        new(RecordBytes.KeyOf(item), RecordBytes.ValueOf(item), VersionOf(item.Version))
-        {
-            Type = item.Type,
-            ExpiresAt = FlotillaRecord.ExpiryOf(item.ExpiresAtMs),
-        };
+        RecordOf(RecordBytes.KeyOf(item), RecordBytes.ValueOf(item), item.Type, item.Version, FlotillaRecord.ExpiryOf(item.ExpiresAtMs));
+
+    private static FlotillaRecord RecordOf(
+        FlotillaBytes key, ReadOnlyMemory<byte> value, string? type, string? version, DateTimeOffset? expiresAt) =>
+        new(key, new FlotillaBytes(value) { ShownType = type }, VersionOf(version)) { Type = type, ExpiresAt = expiresAt };
 
     private static FlotillaChange ChangeOf(WatchedChange change) => new(
         change.Kind switch { "put" => FlotillaChangeKind.Put, "delete" => FlotillaChangeKind.Delete, _ => FlotillaChangeKind.Expire },
         RecordBytes.KeyOf(change.Record),
-        RecordBytes.ValueOf(change.Record),
+        new FlotillaBytes(RecordBytes.ValueOf(change.Record)) { ShownType = change.Record.Type },
         VersionOf(change.Record.Version),
         change.Cursor)
     {

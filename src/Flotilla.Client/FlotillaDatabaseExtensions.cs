@@ -8,14 +8,16 @@ namespace Flotilla.Client;
 public static class FlotillaDatabaseExtensions
 {
     /// <summary>Reads a value as UTF-8; null if there is no record.</summary>
+    /// <exception cref="FlotillaException"><c>wrong_type</c>: the record is neither a string nor a small hash of text.</exception>
     public static async ValueTask<string?> GetStringAsync(
         this IFlotillaDatabase database, FlotillaBytes key, CancellationToken cancel = default) =>
-        (await database.GetAsync(key, cancel).ConfigureAwait(false))?.Value.ToString();
+        (await database.GetAsync(key, cancel).ConfigureAwait(false))?.Content().ToString();
 
     /// <summary>Reads a value as JSON; the type's default if there is no record.</summary>
+    /// <exception cref="FlotillaException"><c>wrong_type</c>: the record is neither a string nor a small hash of text.</exception>
     public static async ValueTask<T?> GetAsync<T>(
         this IFlotillaDatabase database, FlotillaBytes key, JsonTypeInfo<T> type, CancellationToken cancel = default) =>
-        await database.GetAsync(key, cancel).ConfigureAwait(false) is { } record ? record.Value.As(type) : default;
+        await database.GetAsync(key, cancel).ConfigureAwait(false) is { } record ? record.Content().As(type) : default;
 
     /// <inheritdoc cref="IFlotillaDatabase.GetManyAsync"/>
     public static ValueTask<IReadOnlyList<FlotillaRecord?>> GetManyAsync(
@@ -41,6 +43,7 @@ public static class FlotillaDatabaseExtensions
     /// again if another writer was faster.</param>
     /// <param name="timeToLive">The record's life from now on; null removes its expiry.</param>
     /// <param name="cancel">Cancels the call.</param>
+    /// <exception cref="FlotillaException"><c>wrong_type</c>: the record is a hash or a collection. It stays as it is.</exception>
     public static ValueTask<T> UpdateAsync<T>(
         this IFlotillaDatabase database, FlotillaBytes key, JsonTypeInfo<T> type, Func<T?, T> change, TimeSpan? timeToLive = null,
         CancellationToken cancel = default) => database.UpdateAsync(key, type, change, keepExpiry: false, timeToLive, cancel);
@@ -57,7 +60,7 @@ public static class FlotillaDatabaseExtensions
         for (var conflicts = 0; ; conflicts++)
         {
             var record = await database.GetAsync(key, cancel).ConfigureAwait(false);
-            var changed = change(record is null ? default : record.Value.As(type));
+            var changed = change(record is null ? default : record.PlainValue().As(type));
             var (value, version) = (FlotillaBytes.Json(changed, type), record?.Version ?? default);
 
             // A fake may have only the overload without keepExpiry.

@@ -45,11 +45,13 @@ public sealed class FlotillaTransaction
         Note(key, IsKnown(key) ? null : await _database.GetAsync(key, _cancel).ConfigureAwait(false));
 
     /// <summary>Reads a value as JSON; the type's default if there is no record.</summary>
+    /// <exception cref="FlotillaException"><c>wrong_type</c>: the record is neither a string nor a small hash of text.</exception>
     public async Task<T?> GetAsync<T>(FlotillaBytes key, JsonTypeInfo<T> type) =>
-        await GetAsync(key).ConfigureAwait(false) is { } record ? record.Value.As(type) : default;
+        await GetAsync(key).ConfigureAwait(false) is { } record ? record.Content().As(type) : default;
 
     /// <summary>Reads a value as UTF-8; null if there is no record.</summary>
-    public async Task<string?> GetStringAsync(FlotillaBytes key) => (await GetAsync(key).ConfigureAwait(false))?.Value.ToString();
+    /// <exception cref="FlotillaException"><c>wrong_type</c>: the record is neither a string nor a small hash of text.</exception>
+    public async Task<string?> GetStringAsync(FlotillaBytes key) => (await GetAsync(key).ConfigureAwait(false))?.Content().ToString();
 
     /// <summary>Reads the record of each key, or null, in the order of the keys. This is faster than one read after the other.</summary>
     public async Task<IReadOnlyList<FlotillaRecord?>> GetManyAsync(IEnumerable<FlotillaBytes> keys)
@@ -67,7 +69,7 @@ public sealed class FlotillaTransaction
     /// <summary>Writes a value at the commit. Without a time to live it stays; but see <see cref="PutOptions.KeepExpiry"/>.</summary>
     public void Put(FlotillaBytes key, FlotillaBytes value, TimeSpan? timeToLive = null, bool keepExpiry = false)
     {
-        var record = new FlotillaRecord(key.ToArray(), value.ToArray(), RecordVersion.None);
+        var record = new FlotillaRecord(key.ToArray(), value.ToStore().ToArray(), RecordVersion.None);
         Write(record.Key, record, new AtomicStep.Put(record.Key, record.Value, timeToLive) { KeepExpiry = keepExpiry });
     }
 
@@ -88,6 +90,28 @@ public sealed class FlotillaTransaction
         lock (_gate)
         {
             _hasEnded = true;
+        }
+    }
+
+    /// <summary>
+    /// Throws <c>wrong_type</c> if the writes would turn a hash or collection that this run has read into a string: by a put over it, or by
+    /// a move of its JSON to any key.
+    /// </summary>
+    internal void ThrowIfTypeIsLost()
+    {
+        foreach (var record in _read.Values)
+        {
+            if (record?.Type is null || !_written.ContainsKey(record.Key))
+            {
+                continue;
+            }
+
+            var isDeleted = _writes.Contains(new AtomicStep.Delete(record.Key));
+            var isMoved = _written.Values.Any(written => written is not null && written.Value == record.Value);
+            if (!isDeleted || isMoved)
+            {
+                throw WrongType.Of(record);
+            }
         }
     }
 

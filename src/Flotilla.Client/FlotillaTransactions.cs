@@ -21,7 +21,8 @@ public static class FlotillaTransactions
     /// caller unless the reads were out of date. Each run begins in the caller's context.</param>
     /// <param name="cancel">Cancels the reads and the commit. A commit that is under way may still happen.</param>
     /// <exception cref="FlotillaException">A read or the commit failed. The code is <c>conflict</c> if other writers were faster for as
-    /// long as <see cref="FlotillaClientOptions.Timeout"/>.</exception>
+    /// long as <see cref="FlotillaClientOptions.Timeout"/>, and <c>wrong_type</c> if the function would turn a hash or collection that it
+    /// has read into a string.</exception>
     public static Task TransactAsync(
         this IFlotillaDatabase database, Func<FlotillaTransaction, Task> function, CancellationToken cancel = default)
     {
@@ -80,14 +81,18 @@ public static class FlotillaTransactions
 
     private static async Task<T> RunAsync<T>(Func<FlotillaTransaction, Task<T>> function, FlotillaTransaction transaction)
     {
+        T result;
         try
         {
-            return await function(transaction).ConfigureAwait(false);
+            result = await function(transaction).ConfigureAwait(false);
         }
         finally
         {
             transaction.End();
         }
+
+        transaction.ThrowIfTypeIsLost();
+        return result;
     }
 
     /// <summary>False if the function throws. An outage or a write in doubt is thrown at once, since it allows no other run.</summary>

@@ -8,8 +8,8 @@ namespace Flotilla.Extensions;
 internal sealed class FlotillaKeyRepository(IFlotillaDatabase database, string prefix) : IXmlRepository
 {
     /// <inheritdoc/>
-    public IReadOnlyCollection<XElement> GetAllElements() =>
-        Detached.Wait(() => database.ScanAsync(prefix).Select(static key => XElement.Parse(key.Value.ToString())).ToListAsync().AsTask());
+    public IReadOnlyCollection<XElement> GetAllElements() => Detached.Wait(
+        () => database.ScanAsync(prefix).Select(static key => XElement.Parse(key.PlainValue().ToString())).ToListAsync().AsTask());
 
     /// <inheritdoc/>
     public void StoreElement(XElement element, string friendlyName)

@@ -16,7 +16,7 @@ internal sealed class GrainStorage(
     {
         if (await database.GetAsync(KeyOf(stateName, grainId)) is { } record)
         {
-            grainState.State = serializer.Deserialize<T>(record.Value.Memory)!;
+            grainState.State = serializer.Deserialize<T>(record.PlainValue().Memory)!;
             (grainState.ETag, grainState.RecordExists) = (record.Version.ToString(), true);
         }
         else

@@ -73,7 +73,7 @@ internal sealed class MembershipTable(IFlotillaDatabase database, string prefix,
     private string Stamp(string address) => $"{Folder(ownCluster)}alive/{address}";
 
     private async Task<(TableDocument Table, RecordVersion Version)> ReadTableAsync() => await database.GetAsync(Table) is { } record
-        ? (record.Value.As(Documents.Default.TableDocument)!, record.Version)
+        ? (record.PlainValue().As(Documents.Default.TableDocument)!, record.Version)
         : (new TableDocument(0, []), RecordVersion.None);
 
     private async Task<MembershipTableData> ReadAsync(Func<SiloDocument, bool> isWanted)

@@ -56,7 +56,7 @@ internal sealed class ReminderTable(IFlotillaDatabase database, string prefix) :
 
     private static ReminderEntry EntryOf(FlotillaRecord record)
     {
-        var stored = record.Value.As(Documents.Default.ReminderDocument)!;
+        var stored = record.PlainValue().As(Documents.Default.ReminderDocument)!;
         return new ReminderEntry
         {
             GrainId = GrainId.Create(new GrainType(stored.GrainType), new IdSpan(stored.GrainKey)),

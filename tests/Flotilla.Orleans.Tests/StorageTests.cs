@@ -1,6 +1,8 @@
 using Flotilla.Client;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Options;
+using Orleans.Configuration;
 using Orleans.Serialization;
 using Orleans.Storage;
 
@@ -26,6 +28,19 @@ public sealed class StorageTests(SharedSilo shared) : IDisposable
         Exception sent = new OrleansException("not written", new FlotillaException(CallOutcome.Unknown, "timeout", "no answer"));
         var cause = Assert.IsType<FlotillaException>(serializer.Deserialize<Exception>(serializer.SerializeToArray(sent))!.InnerException);
         Assert.Equal((CallOutcome.Unknown, "timeout", "no answer"), (cause.Outcome, cause.Code, cause.Message));
+    }
+
+    [Fact]
+    public async Task A_list_is_not_taken_for_an_empty_state()
+    {
+        var database = _silo.Services.GetRequiredService<FlotillaDatabase>();
+        var service = _silo.Services.GetRequiredService<IOptions<ClusterOptions>>().Value.ServiceId;
+        await Storage.WriteStateAsync("count", Grain, await ReadAsync());
+        var key = (await database.ScanAsync("").SingleAsync(one => one.Key.ToString().Contains(service, StringComparison.Ordinal))).Key;
+        await database.DeleteAsync(key);
+        FlotillaBytes push = $"*3\r\n$5\r\nRPUSH\r\n${key.Memory.Length}\r\n{key}\r\n$1\r\na\r\n";
+        await database.Client.SendRedisAsync(key.Memory, push.Memory);
+        Assert.Equal("wrong_type", (await Assert.ThrowsAsync<FlotillaException>(() => ReadAsync())).Code);
     }
 
     [Fact]

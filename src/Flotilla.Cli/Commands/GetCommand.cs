@@ -69,6 +69,7 @@ internal sealed class GetCommand : CliCommand
             return ExitCode.Done;
         }
 
+        new TypeNotice(invocation.Shell).Printed(Encoding.UTF8.GetBytes(key), result.Type);
         if (invocation.Shell.OutIsTerminal && !raw)
         {
             // Escape control characters, so that a value can't control the terminal.
@@ -98,6 +99,7 @@ internal sealed class GetCommand : CliCommand
             return CommonFlags.Explain(invocation, result.Outcome, result.Error);
         }
 
+        var types = new TypeNotice(shell);
         foreach (var record in found.Items)
         {
             if (json)
@@ -106,6 +108,7 @@ internal sealed class GetCommand : CliCommand
             }
             else
             {
+                types.Printed(RecordBytes.KeyOf(record), record.Type);
                 shell.Out.WriteLine($"{Printable.Field(RecordBytes.KeyOf(record))}\t{Printable.Field(RecordBytes.ValueOf(record))}");
             }
         }

@@ -3,8 +3,9 @@ using System.Text;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Output;
 using Flotilla.Client;
-using Flotilla.Contracts.Http;
 using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Server.Requests;
 
 namespace Flotilla.Cli.Commands;
 
@@ -78,6 +79,12 @@ internal sealed class PutCommand : CliCommand
         }
 
         var value = fromFile ? await ReadAsync(file, invocation.Shell) : Encoding.UTF8.GetBytes(text!);
+        if (ShownValue.IsSummary(value))
+        {
+            invocation.Shell.Tell($"failed: the value {TypeNotice.OnlySummary} (wrong_type)");
+            return ExitCode.Failed;
+        }
+
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
         var result = await client.PutAsync(Encoding.UTF8.GetBytes(key), value, options, invocation.Shell.Stop);
         return Report(invocation, key, result);

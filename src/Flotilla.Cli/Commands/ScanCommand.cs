@@ -33,6 +33,7 @@ internal sealed class ScanCommand : CliCommand
         var json = CommonFlags.Json(invocation);
         var keysOnly = invocation.Get(KeysOnly);
         var left = invocation.TryGet(Limit, out var limit) ? limit : int.MaxValue;
+        var types = new TypeNotice(shell);
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
         await foreach (var page in client.ScanAsync(Encoding.UTF8.GetBytes(invocation.Get(Prefix)), Math.Min(left, PageSize), shell.Stop))
         {
@@ -51,6 +52,7 @@ internal sealed class ScanCommand : CliCommand
                 }
                 else
                 {
+                    types.Printed(RecordBytes.KeyOf(record), keysOnly ? null : record.Type);
                     var key = Printable.Field(RecordBytes.KeyOf(record));
                     shell.Out.WriteLine(keysOnly ? key : $"{key}\t{Printable.Field(RecordBytes.ValueOf(record))}");
                 }

@@ -79,6 +79,7 @@ internal sealed class SendBatchCommand : CliCommand
         }
 
         var json = CommonFlags.Json(invocation);
+        var types = new TypeNotice(shell);
         foreach (var (op, result) in ops.Zip(results))
         {
             if (json)
@@ -87,6 +88,7 @@ internal sealed class SendBatchCommand : CliCommand
             }
             else
             {
+                types.Printed("a result"u8, result.Type);
                 var value = Printable.Field(result.Value.Span);
                 shell.Out.WriteLine($"{result.Error?.Code ?? "ok"}\t{result.Version}\t{value}".TrimEnd('\t'));
             }

@@ -36,12 +36,13 @@ internal sealed class WatchCommand : CliCommand
         var shell = invocation.Shell;
         var json = CommonFlags.Json(invocation);
         var left = invocation.TryGet(Count, out var count) ? count : int.MaxValue;
+        var types = new TypeNotice(shell);
         using var watch = Begin(invocation);
         try
         {
             await foreach (var change in watch.ReadAsync(shell.Stop))
             {
-                Write(shell, change, json);
+                Write(shell, change, json, types);
                 await shell.Out.FlushAsync(CancellationToken.None);
                 if (--left == 0)
                 {
@@ -85,7 +86,7 @@ internal sealed class WatchCommand : CliCommand
             : FlotillaWatch.Key(options, Encoding.UTF8.GetBytes(KeyArgument.Read(invocation, _key!)), from);
     }
 
-    private static void Write(Shell shell, WatchedChange change, bool json)
+    private static void Write(Shell shell, WatchedChange change, bool json, TypeNotice types)
     {
         var record = change.Record;
         if (json)
@@ -98,6 +99,7 @@ internal sealed class WatchCommand : CliCommand
             return;
         }
 
+        types.Printed(RecordBytes.KeyOf(record), record.Type);
         var key = Printable.Field(RecordBytes.KeyOf(record));
         var value = Printable.Field(RecordBytes.ValueOf(record));
         shell.Out.WriteLine(

@@ -3,6 +3,7 @@ using System.Text;
 using System.Text.Unicode;
 using Flotilla.Cli.Commands;
 using Flotilla.Cli.Flags;
+using Flotilla.Cli.Output;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Protos;
 using Flotilla.Server;
@@ -127,6 +128,7 @@ internal sealed class KvClientCommand : CliCommand
         invocation.Shell.Out.WriteLine($"Retrieving data from DB via rpc key:{Quoted(key)} ");
         var answer = await channel.UnaryAsync(
             Service + "Get", new GetRequest { Key = ByteString.CopyFromUtf8(key) }, GetResponse.Parser, CallTime, invocation.Shell.Stop);
+        new TypeNotice(invocation.Shell).Printed(Encoding.UTF8.GetBytes(key), answer.Type is "" ? null : answer.Type);
         var value = answer.Value.Span;
         var text = Utf8.IsValid(value) ? Printable.Lines(Encoding.UTF8.GetString(value)) : Printable.Field(value);
         invocation.Shell.Out.WriteLine($"Retrieved from DB via rpc {Printable.Lines(key)} {text}");

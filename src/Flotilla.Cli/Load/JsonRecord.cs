@@ -1,6 +1,7 @@
 using System.Text;
 using System.Text.Json;
 using Flotilla.Server.Requests;
+using Flotilla.Shards.Redis;
 
 namespace Flotilla.Cli.Load;
 
@@ -19,6 +20,8 @@ internal static class JsonRecord
 
     private const string OfLease =
         "they had a lease in etcd, and never expire now, since the export does not say when the lease ends";
+
+    private const string NoHash = "their type says hash, but they are stored as strings: a hash needs a JSON object whose values are text";
 
     private const string OfDatabase =
         "they were not in database 0 of Redis; here all keys are in one, and of two equal keys the later record counts";
@@ -70,6 +73,11 @@ internal static class JsonRecord
     private static InputRecord PlainRecord(JsonElement root, long line)
     {
         var (key, value, (expiry, remark)) = (BytesOf(root, "key"), ValueOf(root), ExpiryOf(root));
+        if (TypeOf(root) is ShownValue.Hash or ShownValue.HashBase64 && RecordTypes.Of(value) == RecordType.String)
+        {
+            remark = NoHash;
+        }
+
         return new InputRecord(line, key, value, Expiry: expiry, Remark: IsOfOtherDatabase(root) ? OfDatabase : remark);
     }
 
@@ -113,10 +121,11 @@ internal static class JsonRecord
     private static byte[] ValueOf(JsonElement root)
     {
         var value = BytesOf(root, "value");
-        return root.TryGetProperty("type", out var type) && type.ValueKind == JsonValueKind.String
-            ? new ShownValue(value, type.GetString()).ToStored().ToArray()
-            : value;
+        return TypeOf(root) is { } type ? new ShownValue(value, type).ToStored().ToArray() : value;
     }
+
+    private static string? TypeOf(JsonElement root) =>
+        root.TryGetProperty("type", out var type) && type.ValueKind == JsonValueKind.String ? type.GetString() : null;
 
     private static byte[] BytesOf(JsonElement root, string name)
     {

@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.Globalization;
 using System.Text;
+using Flotilla.Cli.Output;
 using Flotilla.Server;
 using Flotilla.Server.Requests;
 using Flotilla.Shards;
@@ -35,9 +36,7 @@ internal readonly record struct InputRecord(
     long Line, byte[] Key, byte[] Value, string? Problem = null, Expiry Expiry = default, string? Remark = null)
 {
     /// <summary>In every format, what a scan shows of a collection must not become a string.</summary>
-    public string? Problem { get; init; } = Problem ?? (ShownValue.IsSummary(Value)
-        ? "it has only the type and size of a Redis collection, not its elements; `flotilla backup` and `restore` copy those"
-        : null);
+    public string? Problem { get; init; } = Problem ?? (ShownValue.IsSummary(Value) ? $"it {TypeNotice.OnlySummary}" : null);
 }
 
 /// <summary>Reads the records of a text one by one. Memory is bounded by the longest record allowed.</summary>

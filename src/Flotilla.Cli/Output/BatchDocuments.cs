@@ -101,6 +101,8 @@ internal sealed record BatchInput
                 return BatchCommand.Expire(KeyBytes(), life);
             case "check" when IfVersion is null == IfAbsent is true && this == others with { IfVersion = IfVersion, IfAbsent = IfAbsent }:
                 return BatchCommand.Check(KeyBytes(), IfVersion);
+            case "put" when ShownValue.IsSummary(BytesOf(Value, ValueBase64)):
+                throw new FormatException($"the value {TypeNotice.OnlySummary}");
             case "put" when Increment is null && BytesOf(Value, ValueBase64) is { } value
                 && (IfVersion is null || IfAbsent is null):
                 var options = new PutOptions

@@ -19,6 +19,27 @@ public sealed class Hashes
 
     private static CancellationToken Token => TestContext.Current.CancellationToken;
 
+    [Fact]
+    public async Task No_command_makes_a_string_of_another_type_in_silence()
+    {
+        await using var cluster = await LoadedAsync(Lines);
+        foreach (var line in new[] { "scan", "get hash", "get hash --raw", "get hash string", "batch" })
+        {
+            var printed = await Terminal.RunAsync(line.Split(' '), cluster.Env, """{"op":"get","key":"hash"}""");
+            Assert.Contains("is a hash of a Redis client", printed.Err, StringComparison.Ordinal);
+        }
+
+        foreach (var line in new[] { "scan --keys", "scan --output json", "get string" })
+        {
+            Assert.Empty((await Terminal.RunAsync(line.Split(' '), cluster.Env)).Err);
+        }
+
+        var put = await Terminal.RunAsync(["put", "k", "--file", "-"], cluster.Env, "{\"redisType\":\"set\",\"length\":1,\"bytes\":9}\n");
+        Assert.Equal(1, put.Exit);
+        var load = await Terminal.RunAsync(["load", "-"], cluster.Env, """{"key":"k","value":"{\"age\":37}","type":"hash"}""");
+        Assert.Contains("stored as strings", load.Err, StringComparison.Ordinal);
+    }
+
     [Theory]
     [InlineData(false)]
     [InlineData(true)]

@@ -185,7 +185,7 @@ internal sealed partial class PendingWrites(
         while (true)
         {
             var record = await database.GetAsync(backplane.Entries + key, cancel);
-            var stored = record?.Value.ToArray();
+            var stored = record?.PlainValue().ToArray();
             if (backplane.IsTag(key) ? serializer.IsOlderTag(value, stored) : !serializer.IsOlder(stored, value))
             {
                 return stored.AsSpan().SequenceEqual(value);

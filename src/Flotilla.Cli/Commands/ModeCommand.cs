@@ -78,7 +78,19 @@ internal sealed class ModeCommand : CliCommand
             return isAll ? CommonFlags.Explain(invocation, result.Outcome, result.Error) : null;
         }
 
+        if (isAll && shard is not null && config.Shards.All(one => one.Id != shard))
+        {
+            await shell.Err.WriteLineAsync($"flotilla mode: there is no shard {shard}");
+            return ExitCode.NotFound;
+        }
+
         var effects = ModeOutlook.Of(config, mode, shard, invocation.Get(Force));
+        if (isAll)
+        {
+            // A dry run also names the limits of a mode that the shards have already.
+            effects = [.. effects.Union(ModeOutlook.LimitsOf(mode), StringComparer.Ordinal)];
+        }
+
         if (isAll && CommonFlags.Json(invocation))
         {
             Json.WriteLine(shell.Out, effects);

@@ -32,10 +32,10 @@ internal static class ModeGuide
                 "As sync. Each replica in the chain adds a hop to the latency.",
                 $"A write passes {Math.Max(0, voters - 1)} hops, one after the other. Large values need less of the leader's network."),
             Choice("quorum", "CP", "Each key is linearizable, and no leader is needed: when a replica dies, clients go on at once.",
-                "Compare-and-swap, increments, watches and keys of several records together are refused.",
+                "Compare-and-swap, increments, transactions, watches, and the collections, queues and scripts of Redis are refused.",
                 $"A write takes two round trips and two disk syncs. {survived}{(minority == 0 ? "" : ", without a pause.")}"),
             Choice("async", "AP", "Every replica takes reads and writes by itself, also when it is cut off from the others.",
-                "Reads may be stale. If two replicas write the same key, the later write wins. "
+                "Refuses all that quorum does. Reads may be stale. If two replicas write the same key, the later write wins. "
                 + "A lost disk loses the writes that it had not sent yet.",
                 $"A write takes one disk sync and no round trip. Writes go on while 1 of {voters} replicas lives."),
         ];

@@ -8,7 +8,8 @@ namespace Flotilla.Server.Console;
 /// </summary>
 internal static class ModeOutlook
 {
-    private const string Refused = "compare-and-swap, put-if-absent, increments, kept or changed expiries, atomic batches, watches";
+    private const string Refused = "compare-and-swap, put-if-absent, increments, kept or changed expiries, atomic batches, transactions, "
+        + "watches, self-made idempotency keys";
 
     /// <summary>One sentence for each effect; none if clients notice nothing.</summary>
     /// <param name="config">The cluster.</param>
@@ -25,24 +26,36 @@ internal static class ModeOutlook
             .GroupBy(static one => one.Effect!, static one => one.Id, StringComparer.Ordinal)
             .Select(same => string.Format(null, same.Key, ShardsOf([.. same], all.Length)))
             .ToList();
-        if (chosen.All(shard => shard.Mode == mode))
+        if (chosen.Any(shard => shard.Mode != mode))
         {
-            return sentences;
-        }
-
-        if (mode is "quorum" or "async")
-        {
-            var also = mode == "async" ? ", linearizable reads" : "";
-            sentences.Add($"Refused in mode {mode}: {Refused}{also} and reading several keys together.");
-        }
-
-        if (mode == "async")
-        {
-            sentences.Add(
-                "May be lost: writes that a node had not passed on when its disk was lost, and the older of two writes to one key.");
+            sentences.AddRange(LimitsOf(mode));
         }
 
         return sentences;
+    }
+
+    /// <summary>What a mode refuses or may lose even while all nodes answer (docs/operate/modes.md).</summary>
+    public static IEnumerable<string> LimitsOf(string mode)
+    {
+        if (mode is not ("quorum" or "async"))
+        {
+            yield break;
+        }
+
+        var also = mode == "async" ? ", linearizable reads" : "";
+        yield return $"Refused in mode {mode}: {Refused}{also} and reading several keys together. Watches of other shards end too.";
+        yield return "Refused for Redis clients: lists, sets, sorted sets, streams, large hashes, blocking commands, scripts and MULTI, "
+            + "so job queues stop. Also refused: all databases but 0, bitmaps, TTL, SORT, and writes that depend on the old value, "
+            + "such as HSET, INCR, EXPIRE, RENAME and SET NX. DEL deletes, but answers an error. MSET and MGET are not atomic. "
+            + "Collections keep their elements.";
+        yield return "Refused in .NET: UpdateAsync, TransactAsync, locks, sliding expiry, the output cache, the hybrid cache, "
+            + "reloads of the configuration, and Orleans.";
+        yield return "Refused for restore and copy-redis: collections and idempotency keys. Backups still work.";
+        if (mode == "async")
+        {
+            yield return "May be lost: writes that a node had not passed on when its disk was lost, "
+                + "and the older of two writes to one key.";
+        }
     }
 
     /// <summary>The effect of nodes that do not answer, with a place for the names of the shards; null for none.</summary>

@@ -7,6 +7,9 @@ namespace Flotilla.Server.Tests.Console;
 public sealed class ModeOutlookTests
 {
     private const string All = "n1 n2 n3";
+    private const string Redis = "Refused for Redis clients: lists";
+    private const string Packages = "Refused in .NET";
+    private const string Tools = "Refused for restore";
 
     [Theory]
     [InlineData("raft", "raft", All)]
@@ -16,9 +19,11 @@ public sealed class ModeOutlookTests
     [InlineData("raft", "chain", "n1 n2", "Writes to all shards are refused until n3 answers")]
     [InlineData("raft", "chain", "n1", "The switch of all shards waits until most of n1, n2 and n3 answer.")]
     [InlineData("raft", "raft", "n1", "Writes to all shards are refused until most of n1, n2 and n3 answer.")]
-    [InlineData("raft", "quorum", "n1 n2", "Refused in mode quorum: compare-and-swap")]
+    [InlineData("raft", "quorum", "n1 n2", "Refused in mode quorum: compare-and-swap", Redis, Packages, Tools)]
     [InlineData("quorum", "quorum", "n1 n2")]
-    [InlineData("quorum", "async", All, "Refused in mode async: compare-and-swap", "May be lost: writes that a node had not passed on")]
+    [InlineData(
+        "quorum", "async", All, "Refused in mode async: compare-and-swap", Redis, Packages, Tools,
+        "May be lost: writes that a node had not passed on")]
     [InlineData("async", "async", "n1 n2", "No way back from async for all shards until n3 answers, except with --force.")]
     [InlineData("async", "raft", All)]
     [InlineData("async", "raft", "n1", "The switch of all shards waits until n2 and n3 answer")]

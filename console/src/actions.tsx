@@ -114,7 +114,7 @@ export function ActionDialog() {
                 {obstacle && <p class="warning">{obstacle}</p>}
             </div>
             <div class="buttons">
-                {!answer?.ok && (
+                {(!answer || mayPass(answer)) && (
                     <button
                         type="button"
                         class={deed.isDangerous ? "danger" : "primary"}
@@ -124,12 +124,15 @@ export function ActionDialog() {
                     </button>
                 )}
                 <button type="button" onClick={close}>
-                    {answer?.ok || isBusy ? "Close" : "Cancel"}
+                    {answer || isBusy ? "Close" : "Cancel"}
                 </button>
             </div>
         </dialog>
     );
 }
+
+/** Whether the same call may succeed later. All other answers are final. */
+const mayPass = ({ status }: Answer<ChangeAnswer>): boolean => [0, 429, 500, 502, 503, 504].includes(status);
 
 const levelOf = (answer: Answer<ChangeAnswer>): Level =>
     !answer.ok ? "bad" : answer.body.done === false ? "warning" : "good";

@@ -50,16 +50,17 @@ export async function send<T>(call: Call, lab?: string): Promise<Answer<T>> {
 
     const type = call.body?.startsWith("{") ? "application/json" : "application/x-www-form-urlencoded";
     const headers = { ...(call.body === undefined ? {} : { "Content-Type": type }), ...call.headers };
+    const unclear = call.method === "GET" ? "" : " It may have been done all the same: look before you repeat it.";
     try {
         const init = { method: call.method, headers, body: call.body };
         const answer = await (lab ? askLab(urlInLab(call.path, lab), init) : ask(url(call.path), init));
         const text = await answer.text();
         const isJson = answer.headers.get("Content-Type")?.includes("json");
         const body = isJson && text ? JSON.parse(text) : { detail: text };
-        const problem = answer.ok ? null : explain(body, answer.status);
+        const isOfProxy = answer.status >= 500 && !body.code;
+        const problem = answer.ok ? null : explain(body, answer.status) + (isOfProxy ? unclear : "");
         return { status: answer.status, ok: answer.ok, body, problem, code: body.code ?? null };
     } catch {
-        const unclear = call.method === "GET" ? "" : " It may have been done all the same: look before you repeat it.";
         const problem = `${lab ?? address()} gave no answer.${unclear}`;
         return { status: 0, ok: false, body: {} as T, problem, code: null };
     }
@@ -68,7 +69,9 @@ export async function send<T>(call: Call, lab?: string): Promise<Answer<T>> {
 export function explain(problem: Problem, status: number): string {
     const shards = (problem.shards ?? []).filter(s => !s.done).map(s => `Shard ${s.shard}: ${s.detail}.`);
     const words = [problem.title && `${problem.title}.`, problem.detail || `The node answered ${status}.`];
-    return [...words, ...shards.slice(0, 5)].filter(Boolean).join(" ");
+    const done = (problem.shards ?? []).filter(s => s.done).map(s => s.shard);
+    const elsewhere = done.length > 0 && `It is done in these shards: ${done.join(", ")}.`;
+    return [...words, ...shards.slice(0, 5), elsewhere].filter(Boolean).join(" ");
 }
 
 /** What a terminal would carry out, even within quotes, or what would make a line look like another. */

@@ -84,6 +84,20 @@ export function RecordEditor(props: {
             return;
         }
 
+        // These modes compare no versions, so only a read can tell that the key has a hash or a collection now.
+        if (isBare) {
+            const present = await readRecord(target, isBare);
+            if (!present.ok) {
+                setProblem(`Not saved, since its type can't be read: ${present.problem}`);
+                return;
+            }
+
+            if (present.body?.type) {
+                setConflict({ theirs: present.body });
+                return;
+            }
+        }
+
         // A put replaces the expiry, so the one that is there now is read and sent again.
         const there = (base || over) && !persists && !ttl ? await readRecord(target, isBare) : null;
         const life = lifeOf(there?.body ?? base);

@@ -13,7 +13,7 @@ public sealed partial class FlotillaClient
     public ValueTask<WriteResult> RecordBackupAsync(long bytes, string? series = null, CancellationToken cancel = default)
     {
         var path = $"/backup?bytes={bytes}{(series is null ? "" : $"&series={Uri.EscapeDataString(series)}")}";
-        return DoneAsync(new KvRequest { Method = "PUT", Path = path, IsRepeatable = true }, cancel);
+        return DoneAsync(RepeatableChange("PUT", path), cancel);
     }
 
     /// <summary>The state of the node that is asked: <c>GET /status</c>.</summary>
@@ -70,11 +70,12 @@ public sealed partial class FlotillaClient
 
     /// <summary>
     /// Makes another voter the leader of a shard: <c>POST /raft/transfer</c>. If <paramref name="node"/> is null, this is the
-    /// voter with the most complete log. Otherwise like <see cref="AddNodeAsync"/>.
+    /// voter with the most complete log, and each call moves the leadership again. Otherwise like <see cref="AddNodeAsync"/>.
     /// </summary>
     public ValueTask<DocumentResult<ChangeDocument>> TransferLeadershipAsync(
-        int shard, string? node, TimeSpan wait, CancellationToken cancel = default) =>
-        ChangeAsync("transfer", node is null ? ShardOf(shard) : $"nodeid={Uri.EscapeDataString(node)}&{ShardOf(shard)}", wait, cancel);
+        int shard, string? node, TimeSpan wait, CancellationToken cancel = default) => node is null
+        ? ChangeAsync(RaftChange("transfer", ShardOf(shard), wait) with { IsRepeatable = false }, cancel)
+        : ChangeAsync("transfer", $"nodeid={Uri.EscapeDataString(node)}&{ShardOf(shard)}", wait, cancel);
 
     /// <summary>Adds a shard: <c>GET /addshard</c>. Slots then move to it.</summary>
     /// <param name="shard">The shard's number. It must never have been used before.</param>
@@ -82,16 +83,15 @@ public sealed partial class FlotillaClient
     /// replicas.</param>
     /// <param name="cancel">Cancels the call.</param>
     public ValueTask<DocumentResult<ShardLifeDocument>> AddShardAsync(
-        int shard, HostPort? address, CancellationToken cancel = default) => DocumentAsync(
-        address is null
-            ? $"/addshard?shardID={shard}"
-            : $"/addshard?shardID={shard}&shardAddress={Uri.EscapeDataString(address.Value.ToString())}",
-        DocumentsJson.Default.ShardLifeDocument,
-        cancel);
+        int shard, HostPort? address, CancellationToken cancel = default)
+    {
+        var place = address is null ? "" : $"&shardAddress={Uri.EscapeDataString(address.Value.ToString())}";
+        return DocumentAsync(RepeatableChange("GET", $"/addshard?shardID={shard}{place}"), DocumentsJson.Default.ShardLifeDocument, cancel);
+    }
 
     /// <summary>Removes a shard: <c>GET /removeshard</c>. Its slots first move to other shards.</summary>
     public ValueTask<DocumentResult<ShardLifeDocument>> RemoveShardAsync(int shard, CancellationToken cancel = default) =>
-        DocumentAsync($"/removeshard?shardID={shard}", DocumentsJson.Default.ShardLifeDocument, cancel);
+        DocumentAsync(RepeatableChange("GET", $"/removeshard?shardID={shard}"), DocumentsJson.Default.ShardLifeDocument, cancel);
 
     /// <summary>Changes the mode of shards: <c>PUT /config/mode</c>. Otherwise like <see cref="AddNodeAsync"/>.</summary>
     /// <param name="mode"><c>raft</c>, <c>sync</c>, <c>chain</c>, <c>quorum</c> or <c>async</c>.</param>
@@ -108,6 +108,7 @@ public sealed partial class FlotillaClient
             Body = JsonSerializer.SerializeToUtf8Bytes(
                 new ModeRequest(mode, shard is { } number ? [number] : null, force ? true : null), DocumentsJson.Default.ModeRequest),
             ContentType = KvRequest.Json,
+            IsAdministrative = true,
             IsRepeatable = true,
         },
         cancel);
@@ -129,6 +130,7 @@ public sealed partial class FlotillaClient
             Body = JsonSerializer.SerializeToUtf8Bytes(
                 new RingRequest(version, paused), DocumentsJson.Default.RingRequest),
             ContentType = KvRequest.Json,
+            IsAdministrative = true,
             IsRepeatable = true,
         },
         cancel);
@@ -146,8 +148,9 @@ public sealed partial class FlotillaClient
     /// <param name="wait">How long the server waits until the shard has a leader.</param>
     /// <param name="cancel">Cancels the call.</param>
     public ValueTask<DocumentResult<ChangeDocument>> RecoverAsync(
-        int shard, bool confirm, TimeSpan wait, CancellationToken cancel = default) =>
-        ChangeAsync("recover", $"{ShardOf(shard)}&confirm={(confirm ? "true" : "false")}", wait, cancel);
+        int shard, bool confirm, TimeSpan wait, CancellationToken cancel = default) => confirm
+        ? ChangeAsync("recover", $"{ShardOf(shard)}&confirm=true", wait, cancel)
+        : ChangeAsync(RaftChange("recover", $"{ShardOf(shard)}&confirm=false", wait) with { IsAdministrative = false }, cancel);
 
     /// <summary>
     /// Carries out the recovery that <see cref="RecoverAsync"/> has shown without <c>confirm</c>. It is refused if the survivors or their
@@ -170,7 +173,7 @@ public sealed partial class FlotillaClient
     /// <param name="cancel">Cancels the call.</param>
     public ValueTask<DocumentResult<ChangeDocument>> RenewVersionsAsync(
         uint above, TimeSpan wait, CancellationToken cancel = default) =>
-        ChangeAsync("renew-versions", string.Create(CultureInfo.InvariantCulture, $"above={above}"), wait, cancel);
+        ChangeAsync(RaftChange("renew-versions", $"above={above}", wait) with { IsRepeatable = false }, cancel);
 
     /// <summary>
     /// Finishes an upgrade: <c>POST /raft/finish-upgrade</c>. Nodes of earlier releases can't take part afterwards. Otherwise
@@ -182,12 +185,14 @@ public sealed partial class FlotillaClient
     private static string ShardOf(int? shard) =>
         string.Create(CultureInfo.InvariantCulture, $"shard={(shard is { } number ? number : "all")}");
 
-    private ValueTask<DocumentResult<ChangeDocument>> ChangeAsync(
-        string what, string fields, TimeSpan wait, CancellationToken cancel) => DocumentAsync(
-        string.Create(CultureInfo.InvariantCulture, $"/raft/{what}?{fields}&waitSeconds={wait.TotalSeconds:0.###}"),
-        DocumentsJson.Default.ChangeDocument,
-        cancel,
-        isChange: true);
+    private static KvRequest RepeatableChange(string method, string path) =>
+        new() { Method = method, Path = path, IsAdministrative = true, IsRepeatable = true };
+
+    private static KvRequest RaftChange(string what, string fields, TimeSpan wait) => RepeatableChange(
+        "POST", string.Create(CultureInfo.InvariantCulture, $"/raft/{what}?{fields}&waitSeconds={wait.TotalSeconds:0.###}"));
+
+    private ValueTask<DocumentResult<ChangeDocument>> ChangeAsync(string what, string fields, TimeSpan wait, CancellationToken cancel) =>
+        ChangeAsync(RaftChange(what, fields, wait), cancel);
 
     private ValueTask<DocumentResult<ChangeDocument>> ChangeAsync(KvRequest request, CancellationToken cancel) =>
         DocumentAsync(request, DocumentsJson.Default.ChangeDocument, cancel);

@@ -30,8 +30,8 @@ public sealed partial class FlotillaClient
         cancel);
 
     /// <summary>
-    /// Makes a new token for a user: <c>POST /users/{name}/token</c>. Earlier tokens stay valid. If an answer is lost, the call makes
-    /// another token, and nobody knows the first one.
+    /// Makes a new token for a user: <c>POST /users/{name}/token</c>. Earlier tokens stay valid. If an answer is lost, the outcome is
+    /// <see cref="CallOutcome.Unknown"/>: the user may have one more token, which nobody knows.
     /// </summary>
     public ValueTask<DocumentResult<TokenDocument>> AddTokenAsync(string name, CancellationToken cancel = default) =>
         DocumentAsync(OfUser("POST", name, "/token"), UserDocumentsJson.Default.TokenDocument, cancel);
@@ -78,6 +78,7 @@ public sealed partial class FlotillaClient
         {
             Method = "PUT",
             Path = "/users",
+            IsAdministrative = true,
             IsRepeatable = true,
             Body = JsonSerializer.SerializeToUtf8Bytes(users, UserDocumentsJson.Default.StoredUsersDocument),
             ContentType = KvRequest.Json,
@@ -88,8 +89,9 @@ public sealed partial class FlotillaClient
     public ValueTask<WriteResult> RemoveUserAsync(string name, CancellationToken cancel = default) =>
         DoneAsync(OfUser("DELETE", name), cancel);
 
+    // Not repeatable: a second attempt would make another token, end a newer one, or undo the change of another administrator.
     private static KvRequest OfUser(string method, string name, string what = "") =>
-        new() { Method = method, Path = $"/users/{Uri.EscapeDataString(name)}{what}", IsRepeatable = true };
+        new() { Method = method, Path = $"/users/{Uri.EscapeDataString(name)}{what}", IsAdministrative = true };
 
     private ValueTask<WriteResult> DoneAsync(KvRequest request, CancellationToken cancel) => _sender.SendAsync(
         request,

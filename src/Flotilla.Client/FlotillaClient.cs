@@ -20,6 +20,8 @@ namespace Flotilla.Client;
 /// <para>Failures are returned as outcomes, not thrown. A cancelled call throws <see cref="OperationCanceledException"/> if it
 /// was a read or nothing was sent. A cancelled write that may have been sent returns <see cref="CallOutcome.Unknown"/> with the
 /// code <c>interrupted</c>.</para>
+/// <para>A change of the cluster or its users is retried after a lost answer only if repeating it does no harm. Unless a retry succeeds,
+/// its outcome is <see cref="CallOutcome.Unknown"/>. Cancelling such a repeatable change throws, and the change may continue.</para>
 /// </remarks>
 public sealed partial class FlotillaClient : IDisposable
 {
@@ -249,9 +251,8 @@ public sealed partial class FlotillaClient : IDisposable
     }
 
     private ValueTask<DocumentResult<T>> DocumentAsync<T>(
-        string path, System.Text.Json.Serialization.Metadata.JsonTypeInfo<T> type, CancellationToken cancel, bool isChange = false)
-        where T : class =>
-            DocumentAsync(new KvRequest { Method = isChange ? "POST" : "GET", Path = path, IsRepeatable = isChange }, type, cancel);
+        string path, System.Text.Json.Serialization.Metadata.JsonTypeInfo<T> type, CancellationToken cancel)
+        where T : class => DocumentAsync(new KvRequest { Method = "GET", Path = path }, type, cancel);
 
     private ValueTask<DocumentResult<T>> DocumentAsync<T>(
         KvRequest request, System.Text.Json.Serialization.Metadata.JsonTypeInfo<T> type, CancellationToken cancel)

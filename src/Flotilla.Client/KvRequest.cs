@@ -33,6 +33,12 @@ internal sealed record KvRequest
     /// <summary>Executing the request twice has the same effect as once, whatever its method.</summary>
     public bool IsRepeatable { get; init; }
 
+    /// <summary>
+    /// The request changes the cluster or its users. Nodes keep no idempotency keys for these, so after a lost answer it is sent again only
+    /// if it <see cref="IsRepeatable"/>. From then on only a success makes its outcome known.
+    /// </summary>
+    public bool IsAdministrative { get; init; }
+
     /// <summary>Allows a stale read.</summary>
     public bool Stale { get; init; }
 

@@ -49,6 +49,7 @@ internal sealed record Reply(Said Said, CallError Error)
             new Reply(Said.KeySettled, error) { Stretch = problem.Stretch },
         409 when problem is { Code: "key_expired", LogTimeMs: { } logTimeMs } =>
             new Reply(Said.KeyExpired, error) { LogTimeMs = logTimeMs },
+        429 when problem is { Permanent: true } => new Reply(Said.Refused, error),
         429 or 503 when problem is { Code: not null } => new Reply(Said.NotNow, error),
 
         // After 504 or 500 a write may still be executed. The same holds for an answer without a code: a proxy may have sent it

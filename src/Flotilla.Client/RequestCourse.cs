@@ -32,6 +32,8 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
     private int _hints;
     private int _learned;
     private int _unusable;
+    private TimeSpan _attemptBegan;
+    private TimeSpan _attemptTook;
 
     /// <summary>The next attempt: the request itself, or a request for an idempotency key.</summary>
     public KvRequest Next => Prepares ? _request with { Prepares = true } : _request;
@@ -68,8 +70,8 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
     /// <summary>Asks whether another attempt may begin, this long after the call began. False if the time is over.</summary>
     public bool Begins(TimeSpan elapsed)
     {
-        var isCertain = Attempts > 0 && Doubt is null && _request.IsWrite;
-        return options.Timeout - elapsed > (isCertain ? LeastForAnswer(options) : TimeSpan.Zero) || GiveUp();
+        _attemptBegan = elapsed;
+        return options.Timeout - elapsed > LeastForAttempt() || GiveUp();
     }
 
     /// <summary>
@@ -95,8 +97,16 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
 
         Attempts++;
         (Hint, Pause) = (null, TimeSpan.Zero);
+        _attemptTook = elapsed - _attemptBegan;
         switch (verdict)
         {
+            case Verdict.Again when _request.IsAdministrative && reply.Said == Said.Nothing:
+                Doubt ??= reply.Error;
+                break;
+            case Verdict.Answer when _request.IsAdministrative && Doubt is not null:
+                // The lost attempt may have caused this refusal, as in "the shard exists already".
+                _last = reply.Error;
+                return GiveUp();
             case Verdict.Answer when reply.Said == Said.Nothing:
                 return Ends(CallOutcome.Unknown, reply.Error);
             case Verdict.Answer:
@@ -155,6 +165,23 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
         // Another endpoint may work, so it is tried at once. The client pauses after it has tried all of them.
         Pause = reply.RetryAfter ?? (Attempts < options.Endpoints.Count ? TimeSpan.Zero : Backoff(Attempts - 1, jitter()));
         return (Pause <= options.Timeout - elapsed && (_anybody || elapsed <= options.RefusedPatience)) || GiveUp();
+    }
+
+    /// <summary>The time that must be left for another attempt, so that a certain refusal does not become an unknown outcome.</summary>
+    private TimeSpan LeastForAttempt()
+    {
+        if (Attempts == 0 || Doubt is not null)
+        {
+            return TimeSpan.Zero;
+        }
+
+        if (_request.IsAdministrative)
+        {
+            // Nodes don't shorten these requests to the client's deadline, so the next refusal may take as long as the last.
+            return _attemptTook + LeastForAnswer(options);
+        }
+
+        return _request.IsWrite ? LeastForAnswer(options) : TimeSpan.Zero;
     }
 
     /// <summary>No more is tried.</summary>

@@ -96,7 +96,7 @@ internal sealed partial class RequestSender : IDisposable
         {
             if (cancel.IsCancellationRequested)
             {
-                return course.Doubt is { } doubt
+                return request.IsWrite && course.Doubt is { } doubt
                     ? fail(CallOutcome.Unknown, Interrupted(doubt), null)
                     : throw new OperationCanceledException(cancel);
             }
@@ -130,7 +130,7 @@ internal sealed partial class RequestSender : IDisposable
                 }
 
                 var goesOn = course.Answered(reply, pool.Endpoint, _time.GetElapsedTime(started));
-                if (goesOn && reply.Said == Said.Nothing && course.Doubt is not null && cancel.IsCancellationRequested)
+                if (goesOn && request.IsWrite && reply.Said == Said.Nothing && course.Doubt is not null && cancel.IsCancellationRequested)
                 {
                     return fail(CallOutcome.Unknown, reply.Error, null);
                 }
@@ -181,7 +181,7 @@ internal sealed partial class RequestSender : IDisposable
         try
         {
             var began = _time.GetTimestamp();
-            var patience = Min(request.IsWrite ? _options.WriteAttemptTimeout : _options.ReadAttemptTimeout, left);
+            var patience = Min(AttemptTimeoutOf(request), left);
             connection = await pool.RentAsync(Min(_options.ConnectTimeout, left), patience, cancel);
             connection.Request.ResetWrittenCount();
             patience = Min(patience, left - _time.GetElapsedTime(began));
@@ -259,6 +259,13 @@ internal sealed partial class RequestSender : IDisposable
         }
     }
 
+    private TimeSpan AttemptTimeoutOf(KvRequest request) => request switch
+    {
+        { IsWrite: false } => _options.ReadAttemptTimeout,
+        { IsAdministrative: true } => _options.Timeout, // No other attempt may follow, so a late answer is the only one.
+        _ => _options.WriteAttemptTimeout,
+    };
+
     private static (Reply? Reply, T? Value) Read<T>(KvRequest request, Http1Response response, Func<Http1Response, T> read)
     {
         try
@@ -269,7 +276,7 @@ internal sealed partial class RequestSender : IDisposable
         {
             // The request succeeded, but its result can't be read. So a write is in doubt, and a read fails.
             var error = new CallError("bad_answer", $"the answer is not what it should be: {garbled.Message}", response.Status);
-            return (new Reply(request.IsWrite ? Said.Nothing : Said.Refused, error), default);
+            return (new Reply(request.IsWrite || request.IsAdministrative ? Said.Nothing : Said.Refused, error), default);
         }
     }
 

@@ -68,8 +68,8 @@ public readonly record struct GetResult(CallOutcome Outcome, ReadOnlyMemory<byte
     public DateTimeOffset? ExpiresAt { get; init; }
 }
 
-/// <summary>The result of reading a document.</summary>
-/// <param name="Outcome">How the read ended; never <see cref="CallOutcome.Unknown"/>.</param>
+/// <summary>The result of a call that returns a document.</summary>
+/// <param name="Outcome">How the call ended; <see cref="CallOutcome.Unknown"/> only for a change of the cluster or its users.</param>
 /// <param name="Document">The document if the outcome is <see cref="CallOutcome.Ok"/>, else null.</param>
 /// <param name="Error">Null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
 public readonly record struct DocumentResult<T>(CallOutcome Outcome, T? Document, CallError? Error)

@@ -49,9 +49,13 @@ internal sealed class WriteKeys
     }
 
     /// <summary>Adds a new key to the request. Returns it unchanged if it has one, is no write, or its shard issues the keys.</summary>
-    public KvRequest WithNew(KvRequest request) =>
-        _isOn && request.IsWrite && request.IdempotencyKey is null && !(IsIssuable(request) && _stretches.Issues(request.Key.Span))
-            ? request with { IdempotencyKey = Draw(request) } : request;
+    public KvRequest WithNew(KvRequest request)
+    {
+        var needsKey = _isOn && request is { IsWrite: true, IsAdministrative: false, IdempotencyKey: null };
+        return needsKey && !(IsIssuable(request) && _stretches.Issues(request.Key.Span))
+            ? request with { IdempotencyKey = Draw(request) }
+            : request;
+    }
 
     /// <summary>Whether the record's shard issues the keys for writes, as far as known.</summary>
     public bool IsIssuedFor(ReadOnlySpan<byte> key) => _isOn && _stretches.Issues(key);

@@ -111,6 +111,9 @@ public sealed record ShardProgress(ShardId Shard, ChangeCode Code, string? Detai
 {
     /// <summary>After the dry run of a recovery: names the survivors and the ends of their logs.</summary>
     public string? Plan { get; init; }
+
+    /// <summary>The change may have begun, although the code is a refusal: the node that was asked for it has not confirmed it.</summary>
+    public bool IsInDoubt { get; init; }
 }
 
 /// <summary>How the creation or removal of a shard stands.</summary>
@@ -119,7 +122,11 @@ public sealed record ShardProgress(ShardId Shard, ChangeCode Code, string? Detai
 /// <param name="State">Its state now: joining, leaving or retired; null if nothing was changed.</param>
 /// <param name="Node">The node that creates it; none for a removal.</param>
 /// <param name="Detail">An explanation.</param>
-public sealed record ShardAnswer(ChangeCode Code, ShardId Shard, string? State, NodeId Node, string? Detail);
+public sealed record ShardAnswer(ChangeCode Code, ShardId Shard, string? State, NodeId Node, string? Detail)
+{
+    /// <summary>The change may have begun, although the code is a refusal: the node that was asked for it has not confirmed it.</summary>
+    public bool IsInDoubt { get; init; }
+}
 
 /// <summary>How a change stands.</summary>
 /// <param name="Code">Done if every shard has it; else the first refusal, or that it is under way.</param>
@@ -129,4 +136,7 @@ public sealed record ChangeAnswer(ChangeCode Code, IReadOnlyList<ShardProgress> 
 {
     /// <summary>The certificates of a removed node are refused, also if its removal is still under way.</summary>
     public bool IsRevoked { get; init; }
+
+    /// <summary>The code is that of a shard in which the change may have begun all the same.</summary>
+    public bool IsInDoubt => Shards.Any(shard => shard.IsInDoubt && shard.Code == Code);
 }

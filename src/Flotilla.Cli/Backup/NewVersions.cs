@@ -11,6 +11,7 @@ internal static class NewVersions
 {
     private static readonly TimeSpan Wait = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan AttemptTimeout = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
 
     /// <summary>
     /// Asks until all shards have begun new versions, or one says that it can't. Returns a warning if versions may repeat, and the last
@@ -36,6 +37,7 @@ internal static class NewVersions
             var isOpen = result.Document is not null || result.Outcome is CallOutcome.Unavailable or CallOutcome.Unknown;
             if (isOpen && options.TimeProvider.GetElapsedTime(started) < patience)
             {
+                await Task.Delay(Pause, options.TimeProvider, stop);
                 continue;
             }
 

@@ -57,18 +57,23 @@ internal static class ChangeRun
         // The server waits before it answers, so allow more time than for a read.
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation) with { ReadAttemptTimeout = TimeSpan.FromSeconds(5) });
         var said = new Dictionary<int, string>();
+        var isBegun = false;
         while (true)
         {
             var result = await ask(client, AtOnce, shell.Stop);
             if (result.Document is not { Shards: not null } change)
             {
+                shell.Stop.ThrowIfCancellationRequested();
+
                 // One shard refused the change; others may have made it. The reason is printed once, at the end.
                 var refusal = result.Error?.Message ?? "";
                 Tell(shell, said, result.Error?.Shards.Where(s =>
                     s.Done || s.Detail is not { Length: > 0 } detail || !refusal.Contains(detail, StringComparison.Ordinal)) ?? []);
-                return End(shell, result.Outcome, result.Error, said.Count > 0);
+                isBegun |= result.Error?.Shards.Any(static shard => shard.Done) == true;
+                return End(shell, result.Outcome, result.Error, isBegun);
             }
 
+            isBegun = true;
             Tell(shell, said, change.Shards);
 
             if (change.Done)
@@ -123,9 +128,12 @@ internal static class ChangeRun
             (CallOutcome.Unavailable, "not_joined") => $"unavailable: {why}",
             (CallOutcome.Unavailable, "replica_unavailable") =>
                 $"refused: {why} Fix the cause, and run the same command again to continue.",
-            (CallOutcome.Unavailable, _) => $"unavailable: {why} Try again: {GoesOn}.",
+            (CallOutcome.Unavailable, _) => $"unavailable: {why} Run the same command again{(isBegun ? " to continue" : "")}.",
+            (CallOutcome.Unknown, _) => $"outcome unknown: {why} The change may have begun: flotilla status shows its state.",
             _ => $"failed: {why}",
         });
-        return ExitCode.Of(outcome);
+
+        // The exit code for "unavailable" would say that nothing was changed.
+        return outcome == CallOutcome.Unavailable && isBegun ? ExitCode.Unknown : ExitCode.Of(outcome);
     }
 }

@@ -65,7 +65,9 @@ internal static class CommonFlags
     public static bool Json(Invocation invocation) => string.Equals(invocation.Get(Output), "json", StringComparison.Ordinal);
 
     /// <summary>Prints why a call failed to standard error. Returns the exit code.</summary>
-    public static int Explain(Invocation invocation, CallOutcome outcome, CallError? error)
+    /// <remarks><paramref name="ifUnknown"/> tells the user how to find out whether a write has happened.</remarks>
+    public static int Explain(
+        Invocation invocation, CallOutcome outcome, CallError? error, string ifUnknown = "read before you write again")
     {
         var said = error is null ? outcome.ToString() : $"{error.Message} ({error.Code})";
         invocation.Shell.Tell(outcome switch
@@ -78,8 +80,12 @@ internal static class CommonFlags
 
             // The server's message often says this already.
             CallOutcome.Unavailable when said.Contains("nothing was", StringComparison.OrdinalIgnoreCase) => $"unavailable: {said}",
+
+            // An operator must act first, and the server's message says how.
+            CallOutcome.Unavailable when error?.Code is "not_joined" or "replica_unavailable" =>
+                $"unavailable: {said}. Nothing was written.",
             CallOutcome.Unavailable => $"unavailable: {said}. Nothing was written; try again.",
-            CallOutcome.Unknown => $"outcome unknown: {said}. The write may or may not have happened: read before you write again.",
+            CallOutcome.Unknown => $"outcome unknown: {said}. The write may or may not have happened: {ifUnknown}.",
             _ when error is { Status: 401 } => $"failed: {said}. --token-file or --cert says who you are.",
             _ => $"failed: {said}",
         });

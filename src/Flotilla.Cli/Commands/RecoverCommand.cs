@@ -73,11 +73,14 @@ internal sealed class RecoverCommand : CliCommand
             return ExitCode.Failed;
         }
 
-        var (_, failed) = await EachAsync(invocation, client, able, confirm: true);
-        return failed != ExitCode.Done ? failed : refused;
+        var (recovered, failed) = await EachAsync(invocation, client, able, confirm: true);
+        var exit = failed != ExitCode.Done ? failed : refused;
+
+        // The exit code for "unavailable" promises that nothing was changed.
+        return exit == ExitCode.Unavailable && recovered.Count > 0 ? ExitCode.Failed : exit;
     }
 
-    /// <summary>Asks each shard. Returns the successful ones with what was shown, and the exit code of the last failure.</summary>
+    /// <summary>Asks each shard. Returns the successful ones with what was shown, and the exit code of the failures.</summary>
     private static async Task<(List<(int Shard, string? Plan)> Able, int Exit)> EachAsync(
         Invocation invocation, FlotillaClient client, IReadOnlyList<(int Shard, string? Plan)> shards, bool confirm)
     {
@@ -90,7 +93,8 @@ internal sealed class RecoverCommand : CliCommand
                 : await client.ConfirmRecoveryAsync(shard, plan, Patience, invocation.Shell.Stop);
             if (result.Document is not { } change)
             {
-                exit = CommonFlags.Explain(invocation, result.Outcome, result.Error);
+                var failure = CommonFlags.Explain(invocation, result.Outcome, result.Error, "flotilla status shows the shard's members");
+                exit = exit == ExitCode.Unknown ? exit : failure;
                 continue;
             }
 

@@ -29,7 +29,7 @@ internal static class ShardCommands
                 return ExitCode.NotFound;
             }
 
-            return CommonFlags.Explain(invocation, result.Outcome, result.Error);
+            return CommonFlags.Explain(invocation, result.Outcome, result.Error, "flotilla status shows the shards");
         }
 
         if (CommonFlags.Json(invocation))

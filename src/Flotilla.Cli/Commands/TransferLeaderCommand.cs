@@ -1,4 +1,6 @@
 using System.CommandLine;
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
 
 namespace Flotilla.Cli.Commands;
 
@@ -31,9 +33,47 @@ internal sealed class TransferLeaderCommand : CliCommand
     {
         var shard = ShardCommands.Number(invocation.Argument(_shard));
         var node = invocation.Argument(_node) is { } name ? NodeArgument.Read(name) : null;
+        if (node is null)
+        {
+            return ChangeRun.FollowAsync(invocation, new TransferToAny(shard).AskAsync, $"shard {shard} has another leader");
+        }
+
         return ChangeRun.FollowAsync(
             invocation,
             (client, wait, cancel) => client.TransferLeadershipAsync(shard, node, wait, cancel),
-            node is null ? $"shard {shard} has another leader" : $"{node} leads shard {shard}");
+            $"{node} leads shard {shard}");
+    }
+
+    /// <summary>A transfer that names no node. It is repeated only while the first leader leads: the next would hand over too.</summary>
+    private sealed class TransferToAny(int shard)
+    {
+        private string? _firstLeader;
+
+        public async ValueTask<DocumentResult<ChangeDocument>> AskAsync(FlotillaClient client, TimeSpan wait, CancellationToken cancel)
+        {
+            var config = await client.ConfigAsync(cancel);
+            if (config.Document is null)
+            {
+                return new(config.Outcome, null, config.Error);
+            }
+
+            var leader = config.Document.Shards.FirstOrDefault(one => one.Id == shard)?.Leader;
+            _firstLeader ??= leader;
+            if (leader == _firstLeader)
+            {
+                return await client.TransferLeadershipAsync(shard, node: null, wait, cancel);
+            }
+
+            if (leader is not null)
+            {
+                return Progress(isDone: true, $"{leader} leads");
+            }
+
+            await Task.Delay(wait, client.Options.TimeProvider, cancel);
+            return Progress(isDone: false, "it elects a leader");
+        }
+
+        private DocumentResult<ChangeDocument> Progress(bool isDone, string detail) =>
+            new(CallOutcome.Ok, new ChangeDocument(null, isDone, [new(shard, isDone, detail)]), null);
     }
 }

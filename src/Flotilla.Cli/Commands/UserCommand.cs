@@ -239,7 +239,7 @@ internal sealed class UserCommand : CliCommand
     {
         if (outcome != CallOutcome.NotFound)
         {
-            return CommonFlags.Explain(invocation, outcome, error);
+            return CommonFlags.Explain(invocation, outcome, error, "flotilla user list shows the rights, and counts the tokens");
         }
 
         invocation.Shell.Err.WriteLine($"not found: {error?.Message}");

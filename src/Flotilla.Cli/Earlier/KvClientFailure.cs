@@ -36,6 +36,9 @@ internal static class KvClientFailure
                     $"kvclient: outcome unknown: {words.TrimEnd('.')} ({server}). "
                     + "The value may or may not have been stored: read before you write again.");
                 return ExitCode.Unknown;
+            case var _ when e.MayBeDone && command is "addnode" && e.Status.FlotillaCode is not "under_way":
+                err.WriteLine($"kvclient: outcome unknown: {words.TrimEnd('.')} ({server}). Run the same command again to see its state.");
+                return ExitCode.Unknown;
             case RpcFailure.Protocol:
                 err.WriteLine($"kvclient: {words}");
                 return ExitCode.Failed;

@@ -67,6 +67,9 @@ public sealed record Problem(
 
     /// <summary>With <c>indeterminate</c>: true if no retry can find out the result any more; otherwise absent.</summary>
     public bool? Forgotten { get; init; }
+
+    /// <summary>With <c>overloaded</c>: true if the request needs more memory than even an idle node has; otherwise absent.</summary>
+    public bool? Permanent { get; init; }
 }
 
 /// <summary>

@@ -38,7 +38,10 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
     /// <summary>Removes a user, also if there is none.</summary>
     public void Remove(string name)
     {
-        RemoveFrom(PageFor(name), name);
+        // The page is written even if it lacks the user. Only the log can tell whether this process has missed the user's creation.
+        var page = PageFor(name);
+        _changed.TryAdd(page, this[page]);
+        RemoveFrom(page, name);
         RemoveFrom(0, name);
     }
 

@@ -95,7 +95,30 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     /// <param name="exceptNewest">The newest one that has not ended stays valid.</param>
     /// <param name="patience">How long to wait.</param>
     public Task<UserChange> RevokeAsync(string name, bool exceptNewest, TimeSpan patience) =>
-        ChangeAsync(name, patience, (_, user) => user! with { Tokens = exceptNewest ? [.. Valid(user).TakeLast(1)] : [] }, mustExist: true);
+        ChangeAsync(name, patience, (_, user) => WithoutTokens(user!, exceptNewest), mustExist: true);
+
+    /// <summary>Ends the tokens and certificates of a user in one change. Certificates are also refused if the user is gone.</summary>
+    public async Task<UserChange> RevokeWithCertificatesAsync(string name, bool exceptNewest, TimeSpan patience)
+    {
+        StoredUser? next = null;
+        var answer = await RevokeCertificatesAsync([new Identity(IdentityKind.User, name)], patience, edit =>
+        {
+            next = edit.Find(name) is { } user ? WithoutTokens(user, exceptNewest) : null;
+            if (next is not null)
+            {
+                edit.Put(next);
+            }
+        });
+        if (answer.Code == ChangeCode.Done && next is null)
+        {
+            answer = new ChangeAnswer(ChangeCode.Unknown, [], $"There is no user {name}. Certificates of that name are revoked anyway.");
+        }
+
+        return new UserChange(answer, answer.Code == ChangeCode.Done ? new AccessUser(next!) : null);
+    }
+
+    private StoredUser WithoutTokens(StoredUser user, bool exceptNewest) =>
+        user with { Tokens = exceptNewest ? [.. Valid(user).TakeLast(1)] : [] };
 
     /// <summary>Removes a user, also if there is none.</summary>
     public async Task<UserChange> RemoveAsync(string name, TimeSpan patience) => new(
@@ -117,7 +140,11 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     /// Refuses every certificate of these names that was made until now. Later ones are accepted. Returns once a new certificate is certain
     /// to count as later, up to a second from now.
     /// </summary>
-    public async Task<ChangeAnswer> RevokeCertificatesAsync(IReadOnlyList<Identity> identities, TimeSpan patience)
+    public Task<ChangeAnswer> RevokeCertificatesAsync(IReadOnlyList<Identity> identities, TimeSpan patience) =>
+        RevokeCertificatesAsync(identities, patience, alsoEdit: null);
+
+    private async Task<ChangeAnswer> RevokeCertificatesAsync(
+        IReadOnlyList<Identity> identities, TimeSpan patience, Action<AccessEdit>? alsoEdit)
     {
         var until = Revocations.Until(Now);
         var answer = await ReplaceAsync(patience, edit =>
@@ -132,6 +159,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
                 edit.Revoke(identity.ToString(), identity.Name, until.ToUnixTimeMilliseconds(), isNow: true);
             }
 
+            alsoEdit?.Invoke(edit);
             return null;
         });
         if (answer.Code == ChangeCode.Done && until - Now is { Ticks: > 0 } left)

@@ -42,7 +42,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         ArgumentNullException.ThrowIfNull(services);
         // Asked before the request is read: strangers must not use up the memory for requests.
         services.Admission = (call, bytes) => (bytes > RequestMemory.Small ? Refusal(call, right: null) : null)
-            ?? (TryHold(call, bytes) ? null : TooMuch());
+            ?? MemoryRefusal(call, bytes);
         Add(services, "Get", GetRequest.Parser, GetAsync);
         Add(services, "GetMany", GetManyRequest.Parser, GetManyAsync);
         Add(
@@ -346,6 +346,17 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             call.Security.Client as Caller, call.Security, BearerToken.Of(call.Header("authorization")), call.PeerAddress);
         call.Security.Client = caller;
         return caller;
+    }
+
+    /// <summary>Reserves the memory for a request, or says why there is none.</summary>
+    private RpcStatus? MemoryRefusal(RpcCall call, long bytes)
+    {
+        if (TryHold(call, bytes))
+        {
+            return null;
+        }
+
+        return bytes > limits.Memory.MaxBytes ? KvStatus.OverMemory : TooMuch();
     }
 
     /// <summary>Refuses a call because there are too many.</summary>

@@ -12,6 +12,9 @@ namespace Flotilla.Server.Grpc;
 /// <summary>Converts errors to gRPC: the status, the stable code of the HTTP API, and a message.</summary>
 internal static class KvStatus
 {
+    // A negative pushback ends the automatic retries of a gRPC client.
+    private static readonly KeyValuePair<string, string> NoRetry = new("grpc-retry-pushback-ms", "-1");
+
     /// <summary>The request is invalid.</summary>
     public static RpcStatus BadRequest(string message) => Of(Problems.BadRequest, message);
 
@@ -24,6 +27,10 @@ internal static class KvStatus
 
     /// <summary>Too many calls.</summary>
     public static RpcStatus Overloaded { get; } = Of(Problems.Overloaded);
+
+    /// <summary>The request is longer than all memory for requests.</summary>
+    public static RpcStatus OverMemory { get; } =
+        new(Problems.OverMemory.Rpc, Problems.OverMemory.Detail, [new(RpcStatus.CodeTrailer, Problems.OverMemory.Code), NoRetry]);
 
     /// <summary>
     /// A successful answer. Mode and consistency are in the trailers, because an error has no message and needs them there too.
@@ -56,7 +63,7 @@ internal static class KvStatus
                 $"The change has begun and continues by itself ({how}). Repeat the call to see its state.");
         }
 
-        var kind = Problems.Of(answer.Code);
+        var kind = Problems.Of(answer);
         var others = string.Join(
             "; ",
             answer.Shards.Where(static p => p.Code is ChangeCode.Done or ChangeCode.UnderWay)
@@ -71,11 +78,16 @@ internal static class KvStatus
     private static RpcStatus Of(
         ResultCode result, string? detail, Data.Version version, NodeId leader, string? leaderHttp, Guarantees guarantees)
     {
-        var kind = Problems.Of(result);
+        var kind = Problems.Of(result, version);
         List<KeyValuePair<string, string>> trailers = [new(RpcStatus.CodeTrailer, kind.Code), .. TrailersOf(guarantees)];
         if (result == ResultCode.VersionMismatch && !version.IsNone)
         {
             trailers.Add(new("flotilla-version", version.ToString()));
+        }
+
+        if (kind == Problems.OverMemory)
+        {
+            trailers.Add(NoRetry);
         }
 
         if (result == ResultCode.KeyExpired && LogKeys.NameOf(version) is { } stretch)

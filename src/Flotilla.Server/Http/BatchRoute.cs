@@ -87,7 +87,7 @@ internal sealed class BatchRoute(IGateway gateway, HttpServerOptions options)
                 if (isTooLong || !exchange.Permit.TryHold(2 * (size + arrived.Length)))
                 {
                     exchange.Body.AdvanceTo(arrived.End);
-                    await (isTooLong ? TooLong(exchange) : exchange.Fail(Problems.Overloaded));
+                    await (isTooLong ? TooLong(exchange) : exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyBodies));
                     return false;
                 }
 

@@ -64,7 +64,7 @@ internal sealed class ChangeRoutes(IClusterChanges? changes, NodeRemoval? remova
         else
         {
             // One shard refused the change, but others may have made it or begun it. The client must learn that.
-            var kind = Problems.Of(answer.Code);
+            var kind = Problems.Of(answer);
             await exchange.Fail(
                 kind,
                 Problems.Document(kind, answer.Detail) with
@@ -136,7 +136,7 @@ internal sealed class ChangeRoutes(IClusterChanges? changes, NodeRemoval? remova
         }
         else
         {
-            await exchange.Fail(Problems.Of(answer.Code), answer.Detail);
+            await exchange.Fail(answer.IsInDoubt ? Problems.Indeterminate : Problems.Of(answer.Code), answer.Detail);
         }
     }
 

@@ -20,6 +20,9 @@ internal static class RecordAnswers
     /// <summary>The message for a read whose answer finds no memory.</summary>
     public const string TooManyAnswers = "Too many long answers are under way here. Read again a little later, or at another node.";
 
+    /// <summary>The message for a write whose body finds no memory.</summary>
+    public const string TooManyBodies = "Other long requests take this node's memory for requests. Nothing was written; try again later.";
+
     /// <summary>Answers a get.</summary>
     public static Task Got(HttpExchange exchange, byte[] key, in Answer answer)
     {
@@ -237,7 +240,7 @@ internal static class RecordAnswers
     /// <summary>Answers a request that was refused or has failed.</summary>
     public static Task Failed(HttpExchange exchange, in Answer answer)
     {
-        var kind = Problems.Of(answer.Result.Code);
+        var kind = Problems.Of(answer.Result.Code, answer.Result.Version);
         var document = Problems.Document(kind, answer);
         if (kind == Problems.VersionMismatch && Condition.Refusal(exchange.Headers) is { } why)
         {

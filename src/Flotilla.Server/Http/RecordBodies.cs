@@ -63,7 +63,7 @@ internal sealed partial class RecordRoutes
 
         if (!exchange.Permit.TryHold(length ?? 0))
         {
-            return exchange.Fail(Problems.Overloaded);
+            return exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyBodies);
         }
 
         return exchange.Body.TryRead(out var read) && TryAnswer(exchange, write, read, out var answered)
@@ -88,7 +88,7 @@ internal sealed partial class RecordRoutes
         if (isTooLarge || !exchange.Permit.TryHold(read.Buffer.Length))
         {
             exchange.Body.AdvanceTo(read.Buffer.End);
-            answered = isTooLarge ? BodyTooLarge(exchange, write.Body) : exchange.Fail(Problems.Overloaded);
+            answered = isTooLarge ? BodyTooLarge(exchange, write.Body) : exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyBodies);
             return true;
         }
 

@@ -62,7 +62,7 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
         { Code: ResultCode.UnsupportedInMode } => answer with { Detail = RedisErrors.NotInMode("a collection", in answer) },
         { Code: not ResultCode.Ok } => answer,
         _ when replies.IsEmpty =>
-            answer with { Result = CommandResult.Of(ResultCode.Overloaded), Detail = "The replies are too long. Nothing was written." },
+            answer with { Result = CommandResult.Of(ResultCode.TooLarge), Detail = "The replies are too long. Nothing was written." },
         _ => answer with { Result = answer.Result with { Value = replies } },
     };
 

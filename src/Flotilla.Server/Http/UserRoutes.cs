@@ -2,7 +2,6 @@ using System.Globalization;
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
 using Flotilla.Contracts.Http;
-using Flotilla.Contracts.Security;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Raft.Membership;
@@ -138,17 +137,13 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
             return (null, problem ?? "\"keepNewest\" and \"certificates\" are true or false.");
         }
 
-        if (certificates == "true")
+        if (certificates != "true")
         {
-            exchange.Act = $"{name} and certificates";
-            var answer = await users!.RevokeCertificatesAsync([new Identity(IdentityKind.User, name)], Patience);
-            if (answer.Code != ChangeCode.Done)
-            {
-                return (new UserChange(answer, null), null);
-            }
+            return (await users!.RevokeAsync(name, newest == "true", Patience), null);
         }
 
-        return (await users!.RevokeAsync(name, newest == "true", Patience), null);
+        exchange.Act = $"{name} and certificates";
+        return (await users!.RevokeWithCertificatesAsync(name, newest == "true", Patience), null);
     }
 
     private async Task<(UserChange? Change, string? Problem)> RestoreAsync(HttpExchange exchange)

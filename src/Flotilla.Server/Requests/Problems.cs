@@ -149,6 +149,11 @@ internal static class Problems
         "This node has too many requests or too little memory for them. Nothing was written. Try again later.",
         Redis: "OOM", RetryAfter: true);
 
+    public static ProblemKind OverMemory { get; } = new(
+        429, RpcCode.ResourceExhausted, "overloaded", "The request needs too much memory",
+        "The request needs more memory than the nodes have for one. Nothing was written. Make it smaller, or raise --memory.",
+        Redis: "OOM");
+
     public static ProblemKind Internal { get; } = new(
         500, RpcCode.Internal, "internal", "Internal error", "The node failed while it handled the request; its log has the details. "
             + "A write may or may not have happened.");
@@ -214,6 +219,10 @@ internal static class Problems
         _ => Internal,
     };
 
+    /// <summary>The problem for a result with a version, in which a shard names the limit of memory that a request exceeds.</summary>
+    public static ProblemKind Of(ResultCode code, Data.Version version) =>
+        code == ResultCode.Overloaded && version.Counter > 0 ? OverMemory : Of(code);
+
     /// <summary>The problem for a refusal of the gate.</summary>
     public static ProblemKind Of(GateCode code) => code switch
     {
@@ -226,6 +235,7 @@ internal static class Problems
     public static ProblemKind Of(ChangeCode code) => code switch
     {
         ChangeCode.NotLeader or ChangeCode.NotReady => NoQuorum,
+        ChangeCode.UnderWay => Indeterminate, // For routes that can't answer that a change has begun.
         ChangeCode.Busy => ChangeUnderWay,
         ChangeCode.MembershipIsTaken => SeatTaken,
         ChangeCode.WrongNode => WrongNode,
@@ -240,6 +250,9 @@ internal static class Problems
         _ => Internal,
     };
 
+    /// <summary>The problem for a change that is not done.</summary>
+    public static ProblemKind Of(ChangeAnswer answer) => answer.IsInDoubt ? Indeterminate : Of(answer.Code);
+
     /// <summary>The status of a change.</summary>
     public static int StatusOf(ChangeCode code) => code switch
     {
@@ -250,7 +263,10 @@ internal static class Problems
 
     /// <summary>The document of a problem.</summary>
     public static Problem Document(ProblemKind kind, string? detail, LeaderHint? leader = null, string? version = null) =>
-        new(kind.Type, kind.Title, kind.Status, detail ?? kind.Detail, kind.Code, leader, version);
+        new(kind.Type, kind.Title, kind.Status, detail ?? kind.Detail, kind.Code, leader, version)
+        {
+            Permanent = kind == OverMemory ? true : null,
+        };
 
     /// <summary>The document for an error.</summary>
     public static Problem Document(ProblemKind kind, in Answer answer)

@@ -155,7 +155,7 @@ public sealed class Changes
             new(1, true, null), new(2, false, "it would stop. Start what is down"), new(3, false, "n4 is being removed"),
         ]);
         var result = await Terminal.RunAsync("remove-node", "n4", "--endpoint", server.Url);
-        Assert.Equal((5, ""), (result.Exit, result.Out));
+        Assert.Equal((6, ""), (result.Exit, result.Out));
         Assert.Equal(
             "shard 1: done\n"
                 + "shard 3: n4 is being removed\n"
@@ -175,9 +175,7 @@ public sealed class Changes
     [InlineData(
         "no_quorum",
         "It has no leader.",
-        "unavailable: It has no leader (no_quorum). "
-            + "Try again: the change continues by itself; "
-            + "run the same command again to see its state.\n")]
+        "unavailable: It has no leader (no_quorum). Run the same command again.\n")]
     [InlineData(
         "not_joined",
         "It belongs to no cluster yet. Nothing was read or written.",

@@ -19,6 +19,9 @@ internal sealed class FakeAccess : IAccess
     {
     }
 
+    /// <summary>The answer to a change that is stored.</summary>
+    public ChangeCode Outcome { get; set; } = ChangeCode.Done;
+
     public bool HasPages { get; set; } = true;
 
     /// <summary>Tells when tokens end.</summary>
@@ -52,7 +55,7 @@ internal sealed class FakeAccess : IAccess
             var next = State.Pages.With(AccessPages.Read(version + 1, change)!);
             Assert.Equal(AccessPages.VersionAfter(version, change), next.Version);
             State = new AccessState(next, IsKnown: true, CancellationToken.None);
-            return Task.FromResult(new ChangeAnswer(ChangeCode.Done, [], null));
+            return Task.FromResult(new ChangeAnswer(Outcome, [], null));
         }
     }
 }

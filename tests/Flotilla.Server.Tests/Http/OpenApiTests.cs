@@ -41,6 +41,10 @@ public sealed class OpenApiTests
                 await AskAllAsync(door);
             }
 
+            var unconfirmed = new ShardProgress(default, ChangeCode.NotLeader, null) { IsInDoubt = true };
+            door.Changes.Answer = new ChangeAnswer(unconfirmed.Code, [unconfirmed], null);
+            await AskAllAsync(door);
+
             foreach (var code in Enum.GetValues<ResultCode>().Where(static code => code != ResultCode.Ok))
             {
                 door.Gateway.AnswerAll(() => Task.FromResult(FakeGateway.Answered(code)));

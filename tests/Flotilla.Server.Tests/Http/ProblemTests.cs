@@ -52,6 +52,18 @@ public sealed class ProblemTests
     }
 
     [Fact]
+    public async Task A_batch_that_never_fits_into_memory_is_not_asked_to_retry()
+    {
+        var answer = FakeGateway.Answered(ResultCode.Overloaded);
+        answer = answer with { Result = answer.Result with { Version = new(0, 0, 1 << 20, 0) } };
+        await using var door = await HttpFixture.StartAsync(gateway: new FakeGateway { OnExecute = (_, _) => new(answer) });
+        var reply = await door.SendAsync("POST", "/batch", """{"atomic":true,"commands":[{"op":"delete","key":"a"}]}""");
+        reply.IsProblem(429, "overloaded");
+        Assert.Equal("True", reply.Of("permanent"));
+        Assert.Null(reply.Message.Headers.RetryAfter);
+    }
+
+    [Fact]
     public async Task Not_leader_names_the_leader_as_far_as_it_is_known()
     {
         var answer = FakeGateway.Answered(ResultCode.NotLeader, "ask n2");

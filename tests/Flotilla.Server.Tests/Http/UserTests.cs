@@ -18,6 +18,17 @@ public sealed class UserTests
     private UserChanges Users => _access.Users;
 
     [Fact]
+    public async Task An_unconfirmed_revocation_is_indeterminate_and_never_half_done()
+    {
+        var root = Bearer(await _access.AddAsync("root", "admin"));
+        var ann = Bearer(await _access.AddAsync("ann", "read"));
+        await using var door = await HttpFixture.StartAsync(gate: _access.Gate(), users: Users);
+        _access.Outcome = ChangeCode.UnderWay;
+        (await door.SendAsync("DELETE", "/users/ann/token?certificates=true", headers: root)).IsProblem(504, "indeterminate");
+        Assert.Equal(401, (await door.GetAsync("/kv", ann)).Status);
+    }
+
+    [Fact]
     public async Task Five_thousand_users_have_room_with_two_tokens_each_and_a_change_writes_one_page()
     {
         for (var i = 0; i < 5000; i++)

@@ -29,6 +29,9 @@ public abstract record Twist
     {
         /// <summary>Whether the answer says that the server no longer knows the outcome.</summary>
         public bool? Forgotten { get; init; }
+
+        /// <summary>Whether the answer says that a retry does not help.</summary>
+        public bool? Permanent { get; init; }
     }
 
     /// <summary>Closes the connection, with or without executing the request first.</summary>
@@ -475,7 +478,8 @@ public sealed class FakeServer : IAsyncDisposable
         var problem = new Problem(
             $"urn:flotilla:problem:{code}", code, status, detail ?? $"scripted {code}", code, hint, version, logTimeMs, shards,
             Stretch: stretch);
-        return JsonAsync(context, problem with { Forgotten = refuse.Forgotten }, DocumentsJson.Default.Problem);
+        problem = problem with { Forgotten = refuse.Forgotten, Permanent = refuse.Permanent };
+        return JsonAsync(context, problem, DocumentsJson.Default.Problem);
     }
 
     private static Task JsonAsync<T>(HttpContext context, T document, System.Text.Json.Serialization.Metadata.JsonTypeInfo<T> type)

@@ -86,7 +86,9 @@ internal sealed class ClusterAccess(ClusterState cluster, ClusterChanges changes
             mayBeWritten |= asked.Code == ChangeCode.UnderWay || asked.IsUnclear;
             if (NodeClock.Now >= deadline)
             {
-                return new ChangeAnswer(mayBeWritten ? ChangeCode.UnderWay : asked.Code, [], detail);
+                return mayBeWritten
+                    ? new ChangeAnswer(ChangeCode.UnderWay, [], "The shard that keeps the users has not confirmed the change in time.")
+                    : new ChangeAnswer(asked.Code, [], detail);
             }
 
             await Machine.Current.Delay(TimeSpan.FromMilliseconds(pollMs));

@@ -120,9 +120,10 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
     public Task<ChangeAnswer> TransferAsync(ShardId shard, NodeId node, TimeSpan patience) =>
         ForEachAsync(ShardChoice.One(shard), patience, async (route, deadline) =>
         {
-            var (reply, detail) = await FollowAsync(
-                route, new ShardChange(ChangeKind.Transfer, node), deadline, static asked => asked.Code == ChangeCode.UnderWay);
-            if (reply.Code != ChangeCode.UnderWay)
+            // If an answer is lost and no node is named, the next leader must not be asked: it would hand over again.
+            bool MayHandOver(Asked asked) => asked.Code == ChangeCode.UnderWay || (node.IsNone && asked.IsUnclear);
+            var (reply, detail) = await FollowAsync(route, new ShardChange(ChangeKind.Transfer, node), deadline, MayHandOver);
+            if (!MayHandOver(reply))
             {
                 return (reply, detail);
             }
@@ -163,7 +164,7 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
         ForEachAsync(ShardChoice.One(shard), patience, async (route, _) =>
         {
             var progress = await _recovery.RunAsync(route, confirmed, plan, patience);
-            return (new Asked(progress.Code) { Plan = progress.Plan }, progress.Detail);
+            return (new Asked(progress.Code) { Plan = progress.Plan, IsUnclear = progress.IsInDoubt }, progress.Detail);
         });
 
     /// <inheritdoc/>
@@ -237,7 +238,10 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
             static a => a.Code == ChangeCode.UnderWay);
         return asked.Code is ChangeCode.UnderWay or ChangeCode.Done
             ? new ShardAnswer(ChangeCode.Done, shard, asked.Code == ChangeCode.Done ? "retired" : "leaving", default, detail)
-            : new ShardAnswer(asked.Code, shard, null, default, $"Shard {shard}: {detail ?? asked.Code.ToString()}.");
+            : new ShardAnswer(asked.Code, shard, null, default, $"Shard {shard}: {detail ?? asked.Code.ToString()}.")
+            {
+                IsInDoubt = asked.IsInDoubt,
+            };
     }
 
     /// <summary>Asks a shard's leader, once, to end a register epoch and begin a new one.</summary>
@@ -271,7 +275,7 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
             for (int i; (i = Interlocked.Increment(ref taken)) < routes.Length;)
             {
                 var (asked, detail) = await what(routes[i], deadline);
-                progress[i] = new ShardProgress(routes[i].Shard, asked.Code, detail) { Plan = asked.Plan };
+                progress[i] = new ShardProgress(routes[i].Shard, asked.Code, detail) { Plan = asked.Plan, IsInDoubt = asked.IsInDoubt };
             }
         })));
 
@@ -299,11 +303,13 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
     {
         var pollMs = PollMs;
         Instant? refusedSince = null;
+        var mayHaveBegun = false;
         while (true)
         {
             var info = route.Leader;
             var (asked, detail) = await AskAsync(route, change);
             var now = NodeClock.Now;
+            mayHaveBegun |= MayHaveBegun(change.Kind, asked);
             switch (asked.Code)
             {
                 case ChangeCode.UnderWay or ChangeCode.NotLeader or ChangeCode.NotReady:
@@ -320,7 +326,8 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
                 || now >= deadline
                 || (refusedSince is { } since && now.MsSince(since) >= RefusalPatienceMs))
             {
-                return (asked, detail ?? (asked.Code == ChangeCode.NotLeader
+                var isOpen = asked.Code is ChangeCode.NotLeader or ChangeCode.NotReady;
+                return (asked with { IsUnclear = isOpen && mayHaveBegun }, detail ?? (asked.Code == ChangeCode.NotLeader
                     ? $"no leader of it could be asked; its voters are {string.Join(", ", route.Voters)}"
                     : null));
             }
@@ -331,6 +338,13 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
             pollMs = Math.Min(pollMs * 1.5, change.Kind == ChangeKind.SetMode ? SwitchPollMs : MaxPollMs);
         }
     }
+
+    private static bool MayHaveBegun(ChangeKind kind, Asked asked) => (kind, asked.Code) switch
+    {
+        (ChangeKind.Inspect, _) => false,
+        (ChangeKind.RetireShard, ChangeCode.NotReady) => true, // The leader also answers so while its entry is not committed.
+        _ => asked.Code == ChangeCode.UnderWay || asked.IsUnclear,
+    };
 
     /// <summary>Asks the shard's leader, once.</summary>
     internal async Task<(Asked Asked, string? Detail)> AskAsync(ShardRoute route, ShardChange change)
@@ -396,7 +410,7 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
                 },
                 answered.Detail)
             : (
-                new Asked(ChangeCode.NotLeader) { IsUnclear = true },
+                new Asked(ChangeCode.NotLeader, Leader: leader) { IsUnclear = outcome != ForwardOutcome.NotSent },
                 outcome == ForwardOutcome.Answered ? null : $"its leader {leader} did not answer");
     }
 
@@ -416,6 +430,9 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
     {
         /// <summary>The request was sent, and may have been executed, although the answer says otherwise or is missing.</summary>
         public bool IsUnclear { get; init; }
+
+        /// <inheritdoc cref="ShardProgress.IsInDoubt"/>
+        public bool IsInDoubt => IsUnclear && Code is not (ChangeCode.Done or ChangeCode.UnderWay);
 
         /// <summary>See <see cref="ShardProgress.Plan"/>.</summary>
         public string? Plan { get; init; }

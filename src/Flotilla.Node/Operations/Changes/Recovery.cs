@@ -112,7 +112,8 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
             await Machine.Current.Delay(TimeSpan.FromMilliseconds(PollMs));
         }
 
-        return reply.Code != ChangeCode.UnderWay ? new ShardProgress(route.Shard, reply.Code, detail)
+        var isUnanswered = reply.Code is ChangeCode.Unreachable or ChangeCode.NotLeader;
+        return reply.Code != ChangeCode.UnderWay ? new ShardProgress(route.Shard, reply.Code, detail) { IsInDoubt = isUnanswered }
             : route.Leader.Leader == best.Node ? new ShardProgress(route.Shard, ChangeCode.Done, $"recovered: {words}")
             : new ShardProgress(route.Shard, ChangeCode.UnderWay, $"the recovery has begun, and {best.Node} does not lead yet: {words}");
     }

@@ -30,17 +30,16 @@ internal sealed class ShardCreation(ClusterState cluster, PeerTransport transpor
             {
                 // Only this node: if the answer is lost, another node might be chosen, and the shard would exist twice.
                 var again = NodeClock.Now.PlusMs(Patience.TotalMilliseconds);
-                var (code, detail) = await AskAsync(shard, node);
-                while (code == ChangeCode.Unreachable && node != cluster.Self && NodeClock.Now < again)
+                answer = await AskAsync(shard, node);
+                while (answer.Code == ChangeCode.Unreachable && node != cluster.Self && NodeClock.Now < again)
                 {
                     // The first stream to a new node ends if both sides have dialled.
                     await Machine.Current.Delay(PollMs);
-                    (code, detail) = await AskAsync(shard, node) is { Code: ChangeCode.Done } done ? done : (code, detail);
+                    var next = await AskAsync(shard, node);
+                    answer = next.Code == ChangeCode.Done || next.IsInDoubt ? next : answer;
                 }
 
-                return code == ChangeCode.Done
-                    ? new ShardAnswer(code, shard, "joining", node, $"shard {shard} is created at {node}")
-                    : Refused(shard, code, detail);
+                return answer;
             }
 
             // A process that has just joined does not know all shards and nodes yet, and the others may not know it.
@@ -137,17 +136,17 @@ internal sealed class ShardCreation(ClusterState cluster, PeerTransport transpor
         return code == ChangeCode.Done ? (visit.Node, null) : (default, Refused(shard, code, $"Node {visit.Node}: {detail}."));
     }
 
-    private async Task<(ChangeCode Code, string? Detail)> AskAsync(ShardId shard, NodeId node)
+    private async Task<ShardAnswer> AskAsync(ShardId shard, NodeId node)
     {
         if (IsHere(node))
         {
             var (reply, words) = here!.Create(shard);
-            return (reply.Code, words);
+            return AnswerOf(reply.Code, words);
         }
 
         if (transport.LinkOf(node)?.Session is not { } session)
         {
-            return (ChangeCode.Unreachable, $"Node {node} can't be reached from here.");
+            return Refused(shard, ChangeCode.Unreachable, $"Node {node} can't be reached from here.");
         }
 
         // The shard has no leader yet, so the call ends with the answer or at its deadline.
@@ -157,10 +156,12 @@ internal sealed class ShardCreation(ClusterState cluster, PeerTransport transpor
         var request = CallRequest.ChangeOf(0, shard, (int)Patience.TotalMilliseconds, create);
         var (outcome, answered) = await session.ForwardAsync(call, request);
         return outcome == ForwardOutcome.Answered && answered.Change is { } said
-            ? (said.Code, answered.Detail)
-            : (
-                ChangeCode.Unreachable,
-                $"Node {node} did not answer. It may create the shard all the same: ask again, or look at the status.");
+            ? AnswerOf(said.Code, answered.Detail)
+            : Refused(shard, ChangeCode.Unreachable, $"Node {node} did not answer.") with { IsInDoubt = outcome != ForwardOutcome.NotSent };
+
+        ShardAnswer AnswerOf(ChangeCode code, string? detail) => code == ChangeCode.Done
+            ? new ShardAnswer(code, shard, "joining", node, $"shard {shard} is created at {node}")
+            : Refused(shard, code, detail);
     }
 
     private bool IsHere(NodeId node) => node == cluster.Self && here is not null;

@@ -46,6 +46,14 @@ groups:
           summary: "{{ $labels.job }} has a problem, such as a shard that lacks a copy"
           description: "Run flotilla status: it names each problem, and the command that mends it."
 
+      - alert: FlotillaNodeStalled
+        expr: flotilla_node_stalled == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} makes no progress, and is not ready"
+          description: "Run flotilla status: it names the cause. Remove that, and the node goes on (docs/operate/troubleshoot.md)."
+
       - alert: FlotillaClocksDiffer
         expr: abs(flotilla_clock_ahead_seconds) > 1
         for: 1m

@@ -69,6 +69,20 @@ internal sealed class CommittedEntries(NodeId self)
         return ahead.FindAll(static entry => entry.Cost <= AheadBytes);
     }
 
+    /// <summary>The entries after this one that are in memory, up to about so many bytes. Some may not be committed yet.</summary>
+    public List<Entry> After(Raft.Raft raft, LogIndex index, int maxBytes)
+    {
+        var bytes = 0L;
+        var after = _fetched.SkipWhile(entry => entry.Index <= index).TakeWhile(entry => (bytes += entry.Cost) <= maxBytes).ToList();
+        var last = after.Count > 0 ? after[^1].Index : index;
+        if (bytes < maxBytes && last < raft.Log.LastIndex)
+        {
+            _ = raft.Log.TryRead(last.Next, raft.Log.LastIndex, (int)(maxBytes - bytes), after);
+        }
+
+        return after;
+    }
+
     /// <summary>A fetch has ended. It returns no entries if the disk could not be read.</summary>
     public void Fetched(IReadOnlyList<Entry> entries, Instant now)
     {

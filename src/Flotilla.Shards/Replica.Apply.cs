@@ -101,7 +101,7 @@ public sealed partial class Replica
 
         if (IsPaused && Cache is not null)
         {
-            _guard ??= new EntryGuard(_machine, _options.MaxEntryMemoryBytes);
+            _guard ??= new EntryGuard(_machine, _options.MaxEntryMemoryBytes, bytes => _committed.After(Raft, LastApplied.Next, bytes));
         }
 
         if (!IsPaused)

@@ -25,6 +25,9 @@ internal sealed class ClusterMetrics : IDisposable
         Transactions();
         _meter.CreateObservableGauge("flotilla_node_alive", Nodes, null, "1 for a node that answers, as far as this process knows.");
         _meter.CreateObservableGauge(
+            "flotilla_node_stalled", () => gateway.View.StalledBecause is null ? 0 : 1, null,
+            "1 while this node makes no progress, and so is not ready.");
+        _meter.CreateObservableGauge(
             "flotilla_problems", Problems, null,
             "Problems that this process knows of, by level: bad for an outage, and warning for what may become one.");
         _meter.CreateObservableGauge(

@@ -26,7 +26,7 @@ internal sealed class EntryEstimate
     public EntryEstimate(Entry entry)
     {
         _bytes = entry.Payload.Length;
-        _isStep = entry.Kind != EntryKind.Command || EpochStepCodec.IsStep(entry.Payload.Span) || ShardLogCodec.IsStep(entry.Payload.Span);
+        _isStep = !HasCommands(entry);
         if (!_isStep)
         {
             var commands = new List<Command>();
@@ -37,6 +37,10 @@ internal sealed class EntryEstimate
 
     /// <summary>The estimate, once <see cref="TryMeasure"/> has returned true.</summary>
     public long Bytes => _bytes + _copies.Sum(sources => Math.Min(sources * _largestBytes, 2L * EntryLimits.Unnamed.BatchBytes));
+
+    /// <summary>Whether an entry has commands of clients, and is no step of the shard itself.</summary>
+    public static bool HasCommands(Entry entry) =>
+        entry.Kind == EntryKind.Command && !EpochStepCodec.IsStep(entry.Payload.Span) && !ShardLogCodec.IsStep(entry.Payload.Span);
 
     /// <summary>Continues to measure. False if it has requested a record from the disk.</summary>
     public bool TryMeasure(ChecksummedStore store)

@@ -1,4 +1,5 @@
 using Flotilla.Data.Cache;
+using Flotilla.Raft;
 
 namespace Flotilla.Shards.Memory;
 
@@ -9,9 +10,14 @@ namespace Flotilla.Shards.Memory;
 /// </summary>
 /// <param name="machine">The machine that has paused in the entry.</param>
 /// <param name="maxBytes">See <see cref="ReplicaOptions.MaxEntryMemoryBytes"/>.</param>
-internal sealed class EntryGuard(StateMachine machine, long maxBytes)
+/// <param name="following">Returns the next entries of the log, up to so many bytes.</param>
+internal sealed class EntryGuard(StateMachine machine, long maxBytes, Func<int, List<Entry>> following)
 {
+    /// <summary>A burst of large commands fills several entries. So much of the log is measured too, to save a second restart.</summary>
+    private const int FollowingBytes = 128 << 10;
+
     private EntryEstimate? _estimate;
+    private List<EntryEstimate>? _following;
 
     /// <summary>The machine that it guards. A snapshot replaces the machine of a replica.</summary>
     public StateMachine Machine => machine;
@@ -19,7 +25,7 @@ internal sealed class EntryGuard(StateMachine machine, long maxBytes)
     /// <summary>The entry must not continue: it is being measured, or does not fit.</summary>
     public bool Halts { get; private set; }
 
-    /// <summary>The bytes that an entry needs which does not fit; otherwise null.</summary>
+    /// <summary>If the entry does not fit: the bytes that are enough for it, and for each of the next ones. Otherwise null.</summary>
     public long? NeededBytes { get; private set; }
 
     /// <summary>Makes the cache give way to the entry's changes. Call it before the cache evicts.</summary>
@@ -47,8 +53,18 @@ internal sealed class EntryGuard(StateMachine machine, long maxBytes)
             return;
         }
 
-        var bytes = cache.UnwrittenBytes + machine.RunningBytes + _estimate.Bytes;
-        Halts = bytes > maxBytes;
-        NeededBytes = Halts ? bytes : null;
+        var writtenBytes = cache.UnwrittenBytes + machine.RunningBytes;
+        Halts = Math.Max(writtenBytes, _estimate.Bytes) > maxBytes;
+        if (!Halts)
+        {
+            return;
+        }
+
+        _following ??= following(FollowingBytes).FindAll(EntryEstimate.HasCommands).ConvertAll(static entry => new EntryEstimate(entry));
+        if (_following.TrueForAll(next => next.TryMeasure(machine.Store)))
+        {
+            // Should an estimate be too low, each restart at least doubles the memory.
+            NeededBytes = Math.Max(2 * writtenBytes, _following.Append(_estimate).Max(static one => one.Bytes));
+        }
     }
 }

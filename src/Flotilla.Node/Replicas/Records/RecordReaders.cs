@@ -48,7 +48,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
             {
                 var overdue = NodeClock.Now.PlusMs(-ProgressWatch.FailsForMs);
                 var old = _unanswered.TakeWhile(job => job.Since < overdue).ToList();
-                if (old.Find(static job => job.Failure is not null) is { Failure: { } failure })
+                if (old.Find(job => job.FailsSince < overdue) is { Failure: { } failure })
                 {
                     return Stall.Fails(Reading, failure);
                 }
@@ -195,7 +195,12 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
     // One by one, so that a bad block holds up only those who need it.
     private async Task RepeatAsync(LinkedListNode<Job> job, IOException failure)
     {
-        job.Value.Failure = failure;
+        lock (_gate)
+        {
+            job.Value.Failure = failure;
+            job.Value.FailsSince ??= NodeClock.Now;
+        }
+
         await Machine.Current.Delay(PauseAfterFailureMs);
         lock (_gate)
         {
@@ -229,6 +234,9 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
 
         /// <summary>Why its last attempt has failed, or null.</summary>
         public IOException? Failure { get; set; }
+
+        /// <summary>When its first attempt has failed, or null.</summary>
+        public Instant? FailsSince { get; set; }
 
         public bool HasFailed => Failure is not null;
     }

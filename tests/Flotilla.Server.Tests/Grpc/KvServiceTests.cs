@@ -319,6 +319,15 @@ public sealed class KvServiceTests
     }
 
     [Fact]
+    public async Task A_request_longer_than_all_memory_for_requests_is_not_asked_to_retry()
+    {
+        await using var kv = await KvFixture.StartAsync(new RequestLimits { Memory = new(100_000) });
+        var status = await FailsAsync(() => kv.PutAsync(new PutRequest { Key = Bytes("a"), Value = Bytes(new string('x', 100_000)) }));
+        Assert.Equal("overloaded", status.FlotillaCode);
+        Assert.Contains("Make it smaller", status.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task Monitor_repeats_itself_at_the_interval_asked_for()
     {
         await using var kv = await StartAsync();

@@ -16,6 +16,19 @@ public sealed partial class FlotillaClient
         return DoneAsync(RepeatableChange("PUT", path), cancel);
     }
 
+    /// <summary>Tells the cluster that a backup begins: <c>PUT /backup</c>. Its <paramref name="id"/> has 16 hexadecimal digits.</summary>
+    public ValueTask<WriteResult> BeginBackupAsync(string id, CancellationToken cancel = default) =>
+        DoneAsync(RepeatableChange("PUT", $"/backup?id={Uri.EscapeDataString(id)}"), cancel);
+
+    /// <summary>Records a complete backup with its id, which <see cref="LastBackupDocument.Begun"/> then has: <c>PUT /backup</c>.</summary>
+    /// <remarks>The cluster takes the <paramref name="series"/> if it has none, or that of <paramref name="replaces"/>.</remarks>
+    public ValueTask<WriteResult> CompleteBackupAsync(
+        string id, long bytes, string? series = null, string? replaces = null, CancellationToken cancel = default)
+    {
+        var newSeries = series is null ? "" : $"&series={Uri.EscapeDataString(series)}&replaces={Uri.EscapeDataString(replaces ?? "")}";
+        return DoneAsync(RepeatableChange("PUT", $"/backup?bytes={bytes}&id={Uri.EscapeDataString(id)}{newSeries}"), cancel);
+    }
+
     /// <summary>The state of the node that is asked: <c>GET /status</c>.</summary>
     public ValueTask<DocumentResult<StatusDocument>> StatusAsync(CancellationToken cancel = default) =>
         DocumentAsync("/status", DocumentsJson.Default.StatusDocument, cancel);

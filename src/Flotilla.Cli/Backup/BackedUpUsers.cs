@@ -3,6 +3,7 @@ using System.Text.Json;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
 using Flotilla.Node.Access;
+using Flotilla.Raft.Membership;
 using Flotilla.Server;
 using Flotilla.Topology.Access;
 
@@ -13,6 +14,10 @@ internal sealed class BackedUpUsers
 {
     /// <summary>So many come back with one request.</summary>
     private const int AtOnce = 20;
+
+    // Together they stay within the 256 KiB of a request.
+    private const int UserBytesAtOnce = 128 << 10;
+    private const int RevocationsAtOnce = 500;
 
     private readonly StoredUserDocument[] _users;
     private readonly Dictionary<string, long> _revoked = new(StringComparer.Ordinal);
@@ -42,6 +47,23 @@ internal sealed class BackedUpUsers
     /// <summary>How many there are.</summary>
     public int Count => _users.Length;
 
+    /// <summary>The lowest format level of a cluster that takes them.</summary>
+    public int Level
+    {
+        get
+        {
+            var rights = _users.SelectMany(static user => user.Rights).Select(static text => Right.Parse(text, out _));
+            if (rights.Any(static right => right?.NeedsUpgrade == true) || _users.Any(static user => user.RedisDatabase is not null))
+            {
+                return FormatLevel.LimitedUsers;
+            }
+
+            var tokens = _users.SelectMany(static user => user.Tokens ?? []);
+            var hasTimes = tokens.Any(static text => StoredToken.Parse(text)?.Made is not null);
+            return hasTimes || _revoked.Count > 0 ? FormatLevel.ManyUsers : FormatLevel.Access;
+        }
+    }
+
     /// <summary>A line for each user, with the rights and the tokens that are still valid.</summary>
     public IEnumerable<string> Lines(DateTimeOffset now) => _users.Select(user =>
     {
@@ -55,18 +77,55 @@ internal sealed class BackedUpUsers
     });
 
     /// <summary>Sends them to a cluster. Returns the first failure, or null.</summary>
-    public async Task<WriteResult?> RestoreAsync(FlotillaClient client, CancellationToken stop)
+    public async Task<(CallOutcome Outcome, CallError? Error)?> RestoreAsync(FlotillaClient client, CancellationToken stop)
     {
-        var parts = _users.Chunk(AtOnce).Select(static users => new StoredUsersDocument(users, null));
-        foreach (var part in _revoked.Count > 0 ? parts.Append(new StoredUsersDocument(null, _revoked)) : parts)
+        var present = await client.UsersAsync(stop);
+        if (present.Document is null)
+        {
+            return (present.Outcome, present.Error);
+        }
+
+        var admins = present.Document.Users.Where(static user => user.Rights.Contains("admin", StringComparer.Ordinal));
+        foreach (var part in Parts(admins.Select(static user => user.Name).ToHashSet(StringComparer.Ordinal)))
         {
             var result = await client.RestoreUsersAsync(part, stop);
             if (result.Outcome != CallOutcome.Ok)
             {
-                return result;
+                return (result.Outcome, result.Error);
             }
         }
 
         return null;
+    }
+
+    private static IEnumerable<StoredUsersDocument> PartsOf(IEnumerable<StoredUserDocument> users) => users.Chunk(AtOnce).SelectMany(Split);
+
+    private static IEnumerable<StoredUsersDocument> Split(StoredUserDocument[] users)
+    {
+        var part = new StoredUsersDocument(users, null);
+        var bytes = JsonSerializer.SerializeToUtf8Bytes(part, UserDocumentsJson.Default.StoredUsersDocument).Length;
+        return bytes <= UserBytesAtOnce || users.Length == 1 ? [part] : users.Chunk((users.Length + 1) / 2).SelectMany(Split);
+    }
+
+    // The present administrators and the revocations come last and together, since either may end the access of the user who restores.
+    private List<StoredUsersDocument> Parts(HashSet<string> admins)
+    {
+        var byRole = _users.ToLookup(user => admins.Contains(user.Name));
+        List<StoredUsersDocument> parts = [.. PartsOf(byRole[false])];
+        List<StoredUsersDocument> last = [.. PartsOf(byRole[true]).DefaultIfEmpty(new(null, null))];
+        foreach (var (index, chunk) in _revoked.Chunk(RevocationsAtOnce).Index())
+        {
+            var revoked = chunk.ToDictionary(StringComparer.Ordinal);
+            if (index == 0)
+            {
+                last[^1] = last[^1] with { Revoked = revoked };
+            }
+            else
+            {
+                parts.Add(new(null, revoked));
+            }
+        }
+
+        return [.. parts, .. last];
     }
 }

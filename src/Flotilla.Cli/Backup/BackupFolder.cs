@@ -19,7 +19,8 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
     /// <summary>The oldest first.</summary>
     public IReadOnlyList<(BackupName Name, long Bytes)> Backups => backups;
 
-    private IEnumerable<BackupName> Names => backups.Select(static backup => backup.Name);
+    /// <summary>The names of the backups, the oldest first.</summary>
+    public IEnumerable<BackupName> Names => backups.Select(static backup => backup.Name);
 
     /// <summary>Lists a folder. Files with other names are never touched.</summary>
     public static async Task<BackupFolder> ListAsync(IStore store, CancellationToken stop) => new(store,
@@ -28,6 +29,14 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
             .Where(static file => file.Name is not null)
             .OrderBy(static file => file.Name.Chain).ThenBy(static file => file.Name.Text, StringComparer.Ordinal),
     ]);
+
+    /// <summary>Whether an error says that a backup is damaged, missing or unreadable, and not that its store is away.</summary>
+    public static bool IsUnsound(Exception problem) =>
+        problem is BackupDamagedException or IOException or StoreException { Exit: ExitCode.Failed };
+
+    /// <summary>The message of an error, with the file if that is damaged.</summary>
+    public static string Describe(Exception problem) =>
+        problem is BackupDamagedException { File.Path: var path } ? $"{path}: {problem.Message}" : problem.Message;
 
     /// <summary>The newest backup. It never chooses between clusters: the newer one may be the empty successor of a lost one.</summary>
     public BackupName Newest() => Names.Reverse().DistinctBy(static name => name.Series, StringComparer.Ordinal).ToList() switch
@@ -41,7 +50,7 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
 
     /// <summary>Names the next backup of a series, and opens its base. It has none if the chain is long enough, or not sound.</summary>
     public async Task<(BackupName Name, StoredBackup? Base)> NextAsync(
-        string series, DateTimeOffset now, int longestChain, Action<string> warn, CancellationToken stop)
+        string series, string id, int longestChain, Action<string> warn, CancellationToken stop)
     {
         if (Names.LastOrDefault(name => name.Series == series) is { } last && last.Step + 1 < longestChain)
         {
@@ -50,17 +59,16 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
             {
                 earlier = await StoredBackup.OpenAsync(store, last.Text, stop);
                 await earlier.CheckIndexAsync(stop);
-                return (BackupName.New(last.Chain, last.Step + 1, now, series), earlier);
+                return (BackupName.Of(last.Chain, last.Step + 1, id, series), earlier);
             }
-            catch (Exception problem) when (problem is BackupDamagedException or IOException or StoreException { Exit: ExitCode.Failed })
+            catch (Exception problem) when (IsUnsound(problem))
             {
                 earlier?.Dispose();
-                var file = problem is BackupDamagedException { File.Path: var path } ? $"{path}: " : "";
-                warn($"this is a full backup, since the last one can't be used: {file}{problem.Message}");
+                warn($"this is a full backup, since the last one can't be used: {Describe(problem)}");
             }
         }
 
-        return (BackupName.New((Names.LastOrDefault()?.Chain ?? 0) + 1, 0, now, series), null);
+        return (BackupName.Of((Names.LastOrDefault()?.Chain ?? 0) + 1, 0, id, series), null);
     }
 
     /// <summary>Whether a backup and each step before it are listed.</summary>
@@ -68,27 +76,21 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
         && Names.Where(name => (name.Series, name.Chain) == (backup.Series, backup.Chain) && name.Step < backup.Step)
             .DistinctBy(static name => name.Step).Count() == backup.Step;
 
-    /// <summary>Deletes the backups of a series that neither a new one nor the newest ones need. Returns their number.</summary>
-    public async Task<int> PruneAsync(BackupName made, int keep, Func<Task> verify, CancellationToken stop)
+    /// <summary>The chains that neither a new backup nor the newest ones need: the oldest first, each with its last step first.</summary>
+    /// <param name="made">The new backup.</param>
+    /// <param name="keep">So many backups stay.</param>
+    /// <param name="isOwn">Whether the cluster has made a backup. A chain with any other one stays.</param>
+    /// <param name="damagedChain">A chain whose backups do not count; null for none.</param>
+    public IEnumerable<IEnumerable<BackupName>> UnneededChains(BackupName made, int keep, Func<BackupName, bool> isOwn, int? damagedChain)
     {
         var newestFirst = Names.Where(name => name.Series == made.Series).Reverse().ToList();
-        var kept = newestFirst.Where(IsWhole).Take(keep).ToList();
-        var old = kept.Count < keep ? [] : newestFirst.FindAll(name => name.Chain < Math.Min(kept[^1].Chain, made.Chain));
-        if (old.Count > 0)
+        var kept = newestFirst.Where(name => name.Chain != damagedChain && isOwn(name) && IsWhole(name)).Take(keep).ToList();
+        if (kept.Count < keep)
         {
-            await verify(); // A store may accept a file and lose it.
+            return [];
         }
 
-        foreach (var name in old)
-        {
-            await store.DeleteAsync(name.Text, stop);
-        }
-
-        // If such a backup still runs, it fails. This one has taken its place. A first backup that was killed has a series of its own.
-        await store.DeleteUnfinishedAsync(
-            text => BackupName.Parse(text) is { } name && (name.Series == made.Series || Names.All(other => other.Series != name.Series))
-                && (name.Chain, name.Step).CompareTo((made.Chain, made.Step)) <= 0,
-            stop);
-        return old.Count;
+        var firstNeeded = Math.Min(kept[^1].Chain, made.Chain);
+        return newestFirst.GroupBy(static name => name.Chain).Where(chain => chain.Key < firstNeeded && chain.All(isOwn)).Reverse();
     }
 }

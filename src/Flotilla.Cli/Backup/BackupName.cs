@@ -19,12 +19,24 @@ internal sealed partial record BackupName(string Text, int Chain, int Step, Date
     public const int LongestChain = 50;
 
     private const string TimeFormat = "yyyyMMdd'T'HHmmss'Z'";
+    private const int RandomDigits = 6;
+    private const string Extension = ".flotilla";
 
-    /// <summary>Makes a name that no other backup has.</summary>
-    public static BackupName New(int chain, int step, DateTimeOffset begun, string series)
+    /// <summary>What a cluster remembers of a backup that it has begun: the time and the random part, as 16 hexadecimal digits.</summary>
+    public string Id => $"{Begun.ToUnixTimeSeconds():x10}{Text[..^Extension.Length][^RandomDigits..]}";
+
+    /// <summary>Makes an <see cref="Id"/> that no other backup has.</summary>
+    public static string NewId(DateTimeOffset begun) =>
+        $"{begun.ToUnixTimeSeconds():x10}{RandomNumberGenerator.GetHexString(RandomDigits, lowercase: true)}";
+
+    /// <summary>When the backup with an <see cref="Id"/> began, in milliseconds since the Unix epoch.</summary>
+    public static long BegunMsOf(string id) => Convert.ToInt64(id[..^RandomDigits], 16) * 1000;
+
+    /// <summary>The name of the backup with an <see cref="Id"/>.</summary>
+    public static BackupName Of(int chain, int step, string id, string series)
     {
-        var time = begun.UtcDateTime.ToString(TimeFormat, CultureInfo.InvariantCulture);
-        return Parse($"{chain:000000}.{step:00}-{time}-{series}-{RandomNumberGenerator.GetHexString(6, lowercase: true)}.flotilla")!;
+        var time = DateTimeOffset.FromUnixTimeMilliseconds(BegunMsOf(id)).ToString(TimeFormat, CultureInfo.InvariantCulture);
+        return Parse($"{chain:000000}.{step:00}-{time}-{series}-{id[^RandomDigits..]}{Extension}")!;
     }
 
     /// <summary>Null for the name of any other file.</summary>

@@ -35,7 +35,7 @@ internal sealed record BackupPlace(IStore? Store, string Name) : IDisposable
             throw new UsageException($"expected a file, a FOLDER/, s3://BUCKET/… or -, not '{Refusal.WithoutLogin(text)}'");
         }
 
-        if (S3Flags.All.FirstOrDefault(invocation.IsTyped) is { } flag)
+        if (S3Flags.ForReading.Concat(S3Flags.ForWriting).FirstOrDefault(invocation.IsTyped) is { } flag)
         {
             throw new UsageException($"{flag.Name} needs a place like s3://BUCKET/FOLDER/, not '{text}'");
         }

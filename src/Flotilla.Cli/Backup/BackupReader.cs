@@ -1,7 +1,9 @@
 using Flotilla.Cli.Backup.Format;
+using Flotilla.Cli.Load;
 using Flotilla.Data;
 using Flotilla.Shards.ExactlyOnce;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.Redis;
 using Flotilla.Topology;
 using Flotilla.Topology.Access;
 using Flotilla.Wire.Backups;
@@ -23,6 +25,9 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
 
     /// <summary>The highest mode epoch of the versions seen so far (<see cref="Flotilla.Shards.Renewal"/>).</summary>
     public uint ModeEpoch { get; private set; } = backup.Contents?.ModeEpoch ?? 0;
+
+    /// <summary>Whether a selected record that is no string was seen so far.</summary>
+    public bool HasRedisTypes { get; private set; }
 
     /// <summary>Which image counts for each slot. Complete once the whole backup is read.</summary>
     public SlotCover Cover { get; } = new();
@@ -63,7 +68,17 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
         }
 
         backup.Require(backup.Head.Format < BackupFormat.AllSlots || Cover.Missing.IsEmpty, "not all slots are in it", backup.Bytes);
-        return BackupSummary.Of(backup.Path, backup.Head, _shards.Count, Cover, backup.Bytes, backup.Base?.Path);
+        var summary = BackupSummary.Of(backup.Path, backup.Head, _shards.Count, Cover, backup.Bytes, backup.Base?.Path);
+        return summary with { IgnoresTransactions = backup.Contents?.IgnoresTransactions == true };
+    }
+
+    /// <summary>Reads the whole backup, and shows the progress.</summary>
+    public async Task<BackupSummary> CheckAsync(Shell shell)
+    {
+        // On another thread: reading a cached file never waits, and would block the progress line.
+        var checking = Task.Run(() => ReadAsync(shell.Stop), shell.Stop);
+        await new ProgressLine(shell, 0, 0, "checking: ").FollowAsync(checking, () => (Records, 0));
+        return await checking;
     }
 
     /// <inheritdoc/>
@@ -153,6 +168,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
                 return;
             }
 
+            HasRedisTypes |= RecordTypes.Of(value) != RecordType.String;
             Cover.Add(slot, _digest.Of(key, value));
             Volatile.Write(ref _records, _records + 1);
         }

@@ -27,8 +27,10 @@ internal sealed class BackupRun(Shell shell, FlotillaClient client, ClusterOverv
     public async Task<BackupSummary?> WriteAsync(IStore? store, string name, bool hasIndex, StoredBackup? earlier)
     {
         var head = new BackupHead(_clusterId, shell.Time.UtcMs(), cluster.Shards.Count);
-        await using var upload =
-            store is null ? new PipeUpload(shell.StrictOut?.Invoke() ?? shell.StdOut) : await store.CreateAsync(name, shell.Stop);
+        var expectedBytes = Math.Max(cluster.Shards.Sum(static shard => shard.Bytes), cluster.LastBackup?.Bytes ?? 0);
+        await using var upload = store is null
+            ? new PipeUpload(shell.StrictOut?.Invoke() ?? shell.StdOut)
+            : await store.CreateAsync(name, expectedBytes, shell.Stop);
         using var backup = await BackupWriter.BeginAsync(upload, head, hasIndex, earlier, shell.Stop);
         using var source = new ShardSource(client.Options);
         var fetching = FetchAsync(source, backup);
@@ -39,9 +41,31 @@ internal sealed class BackupRun(Shell shell, FlotillaClient client, ClusterOverv
             return null;
         }
 
+        backup.IgnoresTransactions = ignoresTransactions;
         await backup.CompleteAsync(shell.Stop);
-        return BackupSummary.Of(store?.PathOf(name) ?? name, head, backup.Shards, source.Cover, backup.Bytes, earlier?.Path);
+        var summary = BackupSummary.Of(store?.PathOf(name) ?? name, head, backup.Shards, source.Cover, backup.Bytes, earlier?.Path);
+        return summary with { IgnoresTransactions = ignoresTransactions };
     }
+
+    /// <summary>Reads a new backup back, with all that it builds on. Returns why it can't be restored, or null.</summary>
+    public async Task<string?> FindDamageAsync(IStore store, string name)
+    {
+        try
+        {
+            using var backup = await StoredBackup.OpenAsync(store, name, shell.Stop);
+            using var reader = new BackupReader(backup, default, shell.Time);
+            await reader.CheckAsync(shell);
+            return null;
+        }
+        catch (Exception problem) when (BackupFolder.IsUnsound(problem))
+        {
+            return BackupFolder.Describe(problem);
+        }
+    }
+
+    /// <summary>The error for a new backup in which <see cref="FindDamageAsync"/> has found damage.</summary>
+    public static StoreException FailedCheck(string damage) =>
+        new($"the new backup has failed its check, and is not recorded. Check the disk or the object store: {damage}");
 
     private async Task<string?> FetchAsync(ShardSource source, BackupWriter backup)
     {

@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.Text.Json.Serialization;
 using Flotilla.Wire.Backups;
 
 namespace Flotilla.Cli.Backup;
@@ -17,6 +18,19 @@ namespace Flotilla.Cli.Backup;
 internal sealed record BackupSummary(
     string File, string ClusterId, string BegunAt, int Shards, long Records, long Bytes, string Content, string? Base)
 {
+    /// <summary>Whether the backup was made with <c>--ignore-transactions</c>.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
+    public bool IgnoresTransactions { get; init; }
+
+    /// <summary>Warns if the backup may hold half of a transaction.</summary>
+    public void WarnOfTransactions(Action<string> warn)
+    {
+        if (IgnoresTransactions)
+        {
+            warn($"{File} was made with --ignore-transactions, and may hold half of any transaction");
+        }
+    }
+
     /// <summary>The summary of a backup that was written or read to its end.</summary>
     public static BackupSummary Of(string file, BackupHead head, int shards, SlotCover cover, long bytes, string? earlier) => new(
         file, head.ClusterId.ToString("x16", CultureInfo.InvariantCulture),

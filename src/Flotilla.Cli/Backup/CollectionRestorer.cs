@@ -1,12 +1,10 @@
 using Flotilla.Cli.Load;
 using Flotilla.Cli.Rebuild;
-using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Data;
 using Flotilla.Server;
 using Flotilla.Shards.Collections;
 using Flotilla.Shards.Redis;
-using Flotilla.Wire.Resp;
 
 namespace Flotilla.Cli.Backup;
 
@@ -14,18 +12,18 @@ namespace Flotilla.Cli.Backup;
 /// Restores the collections of a backup. Their pages are far from their records in a shard's image, so both wait on the disk until it
 /// ends. They are never put as they are: their ids could collide, and a malformed page would stop the replicas.
 /// </summary>
-internal sealed class CollectionRestorer(FlotillaClient client, RetryBudget budget) : IDisposable
+/// <param name="cluster">Builds them.</param>
+/// <param name="time">The clock.</param>
+/// <param name="warn">Hears of each collection that the cluster refuses.</param>
+internal sealed class CollectionRestorer(ClusterCollections cluster, TimeProvider time, Action<string> warn) : IDisposable
 {
-    private readonly ClusterCollections _cluster = new(client, budget);
     private RecordSpool? _spool;
     private long _stored;
     private long _expired;
     private long _failed;
-    private string? _firstProblem;
 
     /// <summary>Says that some collections could not be built; null if all could.</summary>
-    public LoadFailure? Failure =>
-        _failed == 0 ? null : new($"collections that are not restored: {_failed:N0}. The first: {_firstProblem}", ExitCode.Failed);
+    public LoadFailure? Failure => _failed == 0 ? null : new($"collections that are not restored: {_failed:N0}", ExitCode.Failed);
 
     /// <summary>Collections stored.</summary>
     public long Stored => Interlocked.Read(ref _stored);
@@ -40,60 +38,47 @@ internal sealed class CollectionRestorer(FlotillaClient client, RetryBudget budg
     public static Root? RootOf(ReadOnlySpan<byte> value) => RecordTypes.Of(value) == RecordType.String ? null : Root.Read(value.ToArray());
 
     /// <summary>Keeps a record of the present image.</summary>
-    public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
-    {
-        try
-        {
-            (_spool ??= new RecordSpool()).Add(key, value, expiresAtMs);
-        }
-        catch (Exception problem) when (problem is IOException or UnauthorizedAccessException)
-        {
-            throw new IOException($"the collections of a shard need room in {Path.GetTempPath()} (TMPDIR): {problem.Message}", problem);
-        }
-    }
+    public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs) =>
+        (_spool ??= new RecordSpool()).Add(key, value, expiresAtMs);
 
-    /// <summary>Builds the collections of the image that has ended.</summary>
+    /// <summary>Builds the collections of the image that has ended. A single worker needs no thread of its own.</summary>
     /// <exception cref="CopyException">The cluster has not answered for too long.</exception>
     public async Task BuildAsync(int workers, CancellationToken stop)
     {
         using var spool = _spool;
         _spool = null;
-        if (spool is not null)
+        var collections = spool?.Collections() ?? [];
+        if (workers > 1)
         {
-            spool.Flush();
             var options = new ParallelOptions { MaxDegreeOfParallelism = workers, CancellationToken = stop };
-            await Parallel.ForEachAsync(spool.Visible(), options, (record, cancel) => BuildAsync(spool, record, cancel));
+            await Parallel.ForEachAsync(collections, options, BuildAsync);
+            return;
+        }
+
+        foreach (var collection in collections)
+        {
+            await BuildAsync(collection, stop);
         }
     }
 
     /// <inheritdoc/>
     public void Dispose() => _spool?.Dispose();
 
-    private async ValueTask BuildAsync(RecordSpool spool, Record record, CancellationToken stop)
+    private async ValueTask BuildAsync(BackedUpCollection collection, CancellationToken stop)
     {
-        var (key, time) = (record.Key.ToArray(), client.Options.TimeProvider);
-        if (record.ExpiresAtMs > 0 && record.ExpiresAtMs <= time.UtcMs())
+        if (collection.ExpiresAtMs > 0 && collection.ExpiresAtMs <= time.UtcMs())
         {
             Interlocked.Increment(ref _expired);
-            return;
         }
-
-        var source = new CollectionSource(RecordTypes.Of(record.Value.Span), key, command =>
-            Task.FromResult(RespReplyReader.ReadAll(new StoredCollection(record, spool.Find, time.UtcMs()).Read(command).Span)[0]));
-        try
-        {
-            if (await _cluster.BuildAsync(source, key, record.ExpiresAtMs, stop) is { } error)
-            {
-                throw new CopyException($"the cluster refused {Printable.Field(key)}: {error.Message} ({error.Code})");
-            }
-
-            Interlocked.Increment(ref _stored);
-        }
-        catch (CopyException problem) when (budget.Failure is null)
+        else if (await cluster.BuildAsync(collection, collection.Key, collection.ExpiresAtMs, stop) is { } error)
         {
             // One collection must not keep the rest of a backup from being restored.
-            Interlocked.CompareExchange(ref _firstProblem, problem.Message, null);
+            warn($"the cluster refused {Printable.Field(collection.Key)}: {error.Message} ({error.Code})");
             Interlocked.Increment(ref _failed);
+        }
+        else
+        {
+            Interlocked.Increment(ref _stored);
         }
     }
 }

@@ -1,11 +1,14 @@
 using System.Runtime.InteropServices;
 using Flotilla.Data;
+using Flotilla.Shards.Collections;
+using Flotilla.Shards.Redis;
 using Microsoft.Win32.SafeHandles;
 
 namespace Flotilla.Cli.Backup;
 
 /// <summary>
-/// Records in the order of their keys, in temporary files. It needs no memory for each. After <see cref="Flush"/> any threads may read.
+/// The collections of a shard's image with their pages, in temporary files, since both are far apart in the image. It needs no memory for
+/// each. Any threads may read the <see cref="Collections"/>.
 /// </summary>
 internal sealed class RecordSpool : IDisposable
 {
@@ -20,23 +23,30 @@ internal sealed class RecordSpool : IDisposable
     /// <summary>Adds a record, whose key is the highest so far.</summary>
     public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
     {
-        _places.Write(MemoryMarshal.AsBytes([new Place(_records.Position, key.Length, value.Length, expiresAtMs)]));
-        _records.Write(key);
-        _records.Write(value);
-        _count++;
+        try
+        {
+            _places.Write(MemoryMarshal.AsBytes([new Place(_records.Position, key.Length, value.Length, expiresAtMs)]));
+            _records.Write(key);
+            _records.Write(value);
+            _count++;
+        }
+        catch (IOException problem)
+        {
+            throw new IOException($"the collections of a shard need room in {Path.GetTempPath()} (TMPDIR): {problem.Message}", problem);
+        }
     }
 
-    /// <summary>Ends the writing. A stream flushes when it is asked for its handle.</summary>
-    public void Flush() => (_recordsHandle, _placesHandle) = (_records.SafeFileHandle, _places.SafeFileHandle);
-
-    /// <summary>The records that are not hidden.</summary>
-    public IEnumerable<Record> Visible()
+    /// <summary>Ends the writing, and returns the collections.</summary>
+    public IEnumerable<BackedUpCollection> Collections()
     {
+        // A stream flushes when it is asked for its handle.
+        _recordsHandle = _records.SafeFileHandle;
+        _placesHandle = _places.SafeFileHandle;
         for (var index = 0L; index < _count; index++)
         {
             if (At(index) is var (place, key) && !HiddenRange.Contains(key))
             {
-                yield return new Record(key, ValueAt(place), default, place.ExpiresAtMs);
+                yield return new(key, place.ExpiresAtMs, new StoredCollection(Root.Read(ValueAt(place))!.Value, Find));
             }
         }
     }

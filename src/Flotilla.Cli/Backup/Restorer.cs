@@ -1,3 +1,4 @@
+using System.Collections.Frozen;
 using Flotilla.Cli.Backup.Format;
 using Flotilla.Cli.Backup.Stores;
 using Flotilla.Cli.Load;
@@ -32,6 +33,12 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
     private long _keys;
     private long _keysLeftOut;
 
+    /// <summary>What the cluster takes.</summary>
+    public RestoreTarget Target { get; init; } = new();
+
+    /// <summary>The keys of the records to leave out, in base64.</summary>
+    public IReadOnlySet<string> Skipped { get; init; } = FrozenSet<string>.Empty;
+
     /// <summary>Records stored.</summary>
     public long Restored => (_puts?.Stored + _collections?.Stored) ?? 0;
 
@@ -58,7 +65,8 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
     {
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(stop);
         var puts = _puts = new BulkPuts(client, workers, _budget, Ended, halt);
-        using var collections = new CollectionRestorer(client, _budget);
+        var cluster = new ClusterCollections(client.SendRedisAsync, _budget) { MaxKeyBytes = Target.MaxKeyBytes };
+        using var collections = new CollectionRestorer(cluster, client.Options.TimeProvider, warn);
         _collections = collections;
         puts.Start();
         var block = new List<OutgoingRecord>();
@@ -66,9 +74,16 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
         using var reader = new BackupReader(backup, selection, client.Options.TimeProvider)
         {
             Counting = counting,
-            OnKey = keys.Add,
+
+            // An idempotency key must not vouch for a record that is left out.
+            OnKey = Skipped.Count == 0 && Target.MayWrite([]) ? keys.Add : null,
             OnRecord = (key, value, _, expiresAtMs) =>
             {
+                if (Skipped.Count > 0 && Skipped.Contains(Convert.ToBase64String(key)))
+                {
+                    return;
+                }
+
                 if (CollectionRestorer.Takes(key, value))
                 {
                     collections.Add(key, value, expiresAtMs);

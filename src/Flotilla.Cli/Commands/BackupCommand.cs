@@ -1,14 +1,14 @@
 using System.CommandLine;
 using System.Globalization;
-using System.Security.Cryptography;
 using Flotilla.Cli.Backup;
-using Flotilla.Cli.Backup.Format;
 using Flotilla.Cli.Backup.Stores;
 using Flotilla.Cli.Flags;
-using Flotilla.Cli.Load;
 using Flotilla.Cli.Output;
 using Flotilla.Cli.Status;
 using Flotilla.Client;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Server;
 
 namespace Flotilla.Cli.Commands;
 
@@ -48,7 +48,8 @@ internal sealed class BackupCommand : CliCommand
     {
         Add(_place);
         Use(Incremental, FullEvery, Keep, List, Verify, Node, IgnoreTransactions);
-        Use(S3Flags.All);
+        Use(S3Flags.ForReading);
+        Use(S3Flags.ForWriting);
         Use(CommonFlags.Client);
     }
 
@@ -66,19 +67,11 @@ internal sealed class BackupCommand : CliCommand
             : BackUpAsync(invocation, place));
     }
 
-    /// <summary>Checks the whole backup and shows progress.</summary>
-    internal static async Task<BackupSummary> CheckAsync(Shell shell, BackupReader reader)
-    {
-        // On another thread: reading a cached file never waits, and would block the progress line.
-        var checking = Task.Run(() => reader.ReadAsync(shell.Stop), shell.Stop);
-        await new ProgressLine(shell, 0, 0, "checking: ").FollowAsync(checking, () => (reader.Records, 0));
-        return await checking;
-    }
-
     private static string? RefusalOf(Invocation invocation, BackupPlace place)
     {
         var reads = invocation.Get(List) ? List : invocation.Get(Verify) ? Verify : null;
-        if (reads is not null && Typed(Verify, Incremental, FullEvery, Keep, Node, IgnoreTransactions) is { } other)
+        Flag[] forWriting = [Incremental, FullEvery, Keep, Node, IgnoreTransactions, .. S3Flags.ForWriting];
+        if (reads is not null && Typed([Verify, .. forWriting]) is { } other)
         {
             return $"{reads.Name} makes no backup: leave out {other.Name}";
         }
@@ -135,7 +128,21 @@ internal sealed class BackupCommand : CliCommand
         var shell = invocation.Shell;
         using var backup = await place.OpenAsync(shell);
         using var reader = new BackupReader(backup, default, shell.Time);
-        await ReportAsync(invocation, await CheckAsync(shell, reader), "whole:");
+        var summary = await reader.CheckAsync(shell);
+        if (reader.HasRedisTypes)
+        {
+            using var check = new RestoreCheck(
+                new RestoreTarget(), shell.Time, (key, reason) => shell.Err.WriteLine($"flotilla: {Printable.Field(key)}: {reason}"));
+            using var again = check.ReaderOf(backup, default, reader.Cover, shell.Stop);
+            await again.CheckAsync(shell);
+            if (check.Refused > 0)
+            {
+                await shell.Err.WriteLineAsync($"flotilla: {check.Refused:N0} records of {summary.File} can't be restored");
+                return ExitCode.Failed;
+            }
+        }
+
+        await ReportAsync(invocation, summary, summary.IgnoresTransactions ? "undamaged:" : "whole:");
         if (new BackedUpUsers(reader.Users) is { Count: > 0 } users)
         {
             await shell.Err.WriteLineAsync($"{users.Count} users, who come back with restore --users:");
@@ -170,44 +177,66 @@ internal sealed class BackupCommand : CliCommand
                 new CallError("no_quorum", $"{cluster.Asked} has not learned yet which shards there are", 0));
         }
 
-        var started = shell.Time.GetTimestamp();
         var run = new BackupRun(shell, client, cluster, NodeOf(invocation, cluster), invocation.Get(IgnoreTransactions));
-        var known = cluster.LastBackup?.Series;
-        var series = known ?? RandomNumberGenerator.GetHexString(16, lowercase: true);
-        var summary = place.Folder is { } folder
-            ? await AddAsync(invocation, run, series, folder)
-            : await run.WriteAsync(place.Store, place.Name, hasIndex: false, earlier: null);
-        if (summary is null)
+        return await (place.Folder is { } folder ? AddAsync(invocation, client, run, folder) : WriteAsync(invocation, client, run, place));
+    }
+
+    private static async Task<int> WriteAsync(Invocation invocation, FlotillaClient client, BackupRun run, BackupPlace place)
+    {
+        var shell = invocation.Shell;
+        var started = shell.Time.GetTimestamp();
+        if (await run.WriteAsync(place.Store, place.Name, hasIndex: false, earlier: null) is not { } summary)
         {
-            return CommonFlags.Explain(invocation, CallOutcome.Unavailable, new CallError("unavailable", run.Failure!, 0));
+            return Explain(invocation, run);
         }
 
-        var seconds = shell.Time.GetElapsedTime(started).TotalSeconds;
-        await ReportAsync(invocation, summary, string.Create(CultureInfo.InvariantCulture, $"backed up in {seconds:0.0} s:"));
-        await LastBackup.ReportAsync(shell, client, summary.Bytes, place.Folder is not null && known is null ? series : null);
-        if (place.Folder is not null && invocation.TryGet(Keep, out var keep))
+        if (place.Store is not null && await run.FindDamageAsync(place.Store, place.Name) is { } damage)
         {
-            await PruneAsync(shell, place.Folder, BackupName.Parse(Path.GetFileName(summary.File))!, keep);
+            throw BackupRun.FailedCheck(damage);
+        }
+
+        await ReportAsync(invocation, summary, BackedUp(shell, started));
+        await LastBackup.ReportAsync(shell, client, BackupName.NewId(shell.Time.GetUtcNow()), summary.Bytes, series: null, replaces: null);
+        return ExitCode.Done;
+    }
+
+    private static async Task<int> AddAsync(Invocation invocation, FlotillaClient client, BackupRun run, IStore store)
+    {
+        var shell = invocation.Shell;
+        var started = shell.Time.GetTimestamp();
+        var id = BackupName.NewId(shell.Time.GetUtcNow());
+        var folder = await BackupFolder.ListAsync(store, shell.Stop);
+
+        // A cluster that can't write is backed up too. The report at the end tells the id again, and warns if it fails.
+        _ = await client.BeginBackupAsync(id, shell.Stop);
+        var status = await client.StatusAsync(shell.Stop);
+        if (status.Document is null)
+        {
+            return CommonFlags.Explain(invocation, status.Outcome, status.Error);
+        }
+
+        var own = new OwnBackups(status.Document.LastBackup ?? LastBackupDocument.None, shell.Time.UtcMs());
+        var backup = new FolderBackup(shell, store, own, id, invocation.Warn);
+        if (await backup.AddAsync(run, folder, invocation.Get(Incremental) ? invocation.Get(FullEvery) : 1) is not { } summary)
+        {
+            return Explain(invocation, run);
+        }
+
+        await ReportAsync(invocation, summary, BackedUp(shell, started));
+        await LastBackup.ReportAsync(shell, client, id, summary.Bytes, backup.NewSeries, own.Series);
+        if (invocation.TryGet(Keep, out var keep))
+        {
+            await backup.PruneAsync(keep);
         }
 
         return ExitCode.Done;
     }
 
-    private static async Task PruneAsync(Shell shell, IStore store, BackupName made, int keep)
-    {
-        var folder = await BackupFolder.ListAsync(store, shell.Stop);
-        if (await folder.PruneAsync(made, keep, ReadBackAsync, shell.Stop) is > 0 and var count)
-        {
-            await shell.Err.WriteLineAsync($"older backups deleted: {count}");
-        }
+    private static int Explain(Invocation invocation, BackupRun run) =>
+        CommonFlags.Explain(invocation, CallOutcome.Unavailable, new CallError("unavailable", run.Failure!, 0));
 
-        async Task ReadBackAsync()
-        {
-            using var backup = await StoredBackup.OpenAsync(store, made.Text, shell.Stop);
-            using var reader = new BackupReader(backup, default, shell.Time);
-            await CheckAsync(shell, reader);
-        }
-    }
+    private static string BackedUp(Shell shell, long started) =>
+        string.Create(CultureInfo.InvariantCulture, $"backed up in {shell.Time.GetElapsedTime(started).TotalSeconds:0.0} s:");
 
     private static string? NodeOf(Invocation invocation, ClusterOverview cluster)
     {
@@ -226,33 +255,10 @@ internal sealed class BackupCommand : CliCommand
         return null;
     }
 
-    private static async Task<BackupSummary?> AddAsync(Invocation invocation, BackupRun run, string series, IStore store)
-    {
-        var shell = invocation.Shell;
-        var longestChain = invocation.Get(Incremental) ? invocation.Get(FullEvery) : 1;
-        var folder = await BackupFolder.ListAsync(store, shell.Stop);
-        var (name, earlier) = await folder.NextAsync(series, shell.Time.GetUtcNow(), longestChain, invocation.Warn, shell.Stop);
-        using (earlier)
-        {
-            if (await run.WriteAsync(store, name.Text, hasIndex: true, earlier) is not { } summary)
-            {
-                return null;
-            }
-
-            if (earlier is not null || invocation.Has(Keep))
-            {
-                // Fails if somebody has deleted a base meanwhile, or if the store has not kept the file.
-                (await StoredBackup.OpenAsync(store, name.Text, shell.Stop)).Dispose();
-            }
-
-            await shell.Err.WriteLineAsync($"stored as {summary.File}");
-            return summary;
-        }
-    }
-
     private static async Task ReportAsync(Invocation invocation, BackupSummary summary, string what)
     {
         var shell = invocation.Shell;
+        summary.WarnOfTransactions(invocation.Warn);
         if (CommonFlags.Json(invocation))
         {
             Json.WriteLine(shell.Out, summary);

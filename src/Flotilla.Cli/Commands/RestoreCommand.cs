@@ -2,11 +2,13 @@ using System.CommandLine;
 using System.Globalization;
 using System.Text;
 using Flotilla.Cli.Backup;
+using Flotilla.Cli.Backup.Format;
 using Flotilla.Cli.Backup.Stores;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Load;
 using Flotilla.Cli.Output;
 using Flotilla.Client;
+using Flotilla.Contracts.Http;
 using Flotilla.Server;
 using Flotilla.Shards.Redis;
 using Flotilla.Wire.Backups;
@@ -18,6 +20,8 @@ internal sealed class RestoreCommand : CliCommand
 {
     private static readonly Toggle Force = new(
         "--force", "Restore into a cluster with records: replaces those with the same keys and keeps all others");
+    private static readonly Toggle SkipRefused = new(
+        "--skip-refused", "If the cluster can't take some records, restore all others; the exit code is then 8");
     private static readonly Flag<string> Prefix =
         new("--prefix", "TEXT", "Only the records whose keys have this prefix", Readers.SomeText) { IsOnlyTyped = true };
     private static readonly Flag<RedisDatabase?> Database =
@@ -42,15 +46,16 @@ internal sealed class RestoreCommand : CliCommand
         : base(
             "restore",
             "Writes the records of a backup into a new cluster with any number of nodes and shards. "
-                + "Checks the whole file first. Expiry times and idempotency keys are restored; versions are new.",
+                + "First checks the whole file, and that the cluster can take it. "
+                + "Expiry times and idempotency keys are restored; versions are new.",
             "flotilla restore monday.flotilla", "into an empty cluster, with progress on a terminal",
             "flotilla restore nightly/ --prefix orders/", "a part of the newest backup",
             "flotilla restore monday.flotilla --users", "with the users of that day; shows them, and asks",
             "flotilla restore monday.flotilla --force", "into a cluster with records; also after Ctrl-C")
     {
         Add(_place);
-        Use(Force, Prefix, Database, Users, OnlyUsers, Yes, Clients, GiveUpAfter);
-        Use(S3Flags.All);
+        Use(Force, SkipRefused, Prefix, Database, Users, OnlyUsers, Yes, Clients, GiveUpAfter);
+        Use(S3Flags.ForReading);
         Use(CommonFlags.Client);
     }
 
@@ -68,7 +73,8 @@ internal sealed class RestoreCommand : CliCommand
 
         using var backup = await place.OpenAsync(shell);
         using var check = new BackupReader(backup, selection, shell.Time);
-        var found = await BackupCommand.CheckAsync(shell, check);
+        var found = await check.CheckAsync(shell);
+        found.WarnOfTransactions(invocation.Warn);
         var users = hasUsers ? new BackedUpUsers(check.Users) : null;
         if (found.Records == 0 && !selection.IsAll)
         {
@@ -85,7 +91,14 @@ internal sealed class RestoreCommand : CliCommand
             return taken;
         }
 
-        if (users is not null && await RefuseUsersAsync(invocation, client, found, users) is { } refused)
+        var config = await ConfigAsync(client, invocation.Get(GiveUpAfter), shell.Stop);
+        if (config.Document is null)
+        {
+            return CommonFlags.Explain(invocation, config.Outcome, config.Error);
+        }
+
+        var target = await RestoreTarget.AskAsync(client, config.Document, invocation.Warn, shell.Stop);
+        if (users is not null && await RefuseUsersAsync(invocation, client, target, found, users) is { } refused)
         {
             return refused;
         }
@@ -93,6 +106,11 @@ internal sealed class RestoreCommand : CliCommand
         if (users is not null && invocation.Get(OnlyUsers))
         {
             return await RestoreUsersAsync(invocation, client, users);
+        }
+
+        if (await KeysToSkipAsync(invocation, target, backup, check.Cover) is not { } skipped)
+        {
+            return ExitCode.Failed;
         }
 
         var (warning, failure) = await NewVersions.BeginAsync(client.Options, check.ModeEpoch, invocation.Get(GiveUpAfter), shell.Stop);
@@ -106,11 +124,87 @@ internal sealed class RestoreCommand : CliCommand
             await shell.Err.WriteLineAsync($"flotilla restore: {warning}");
         }
 
+        var restorer = new Restorer(client, clients, invocation.Get(GiveUpAfter), said => shell.Err.WriteLine($"flotilla restore: {said}"))
+        {
+            Target = target,
+            Skipped = skipped,
+        };
+        var exit = await WriteAsync(invocation, restorer, backup, check.Cover, found);
+        if (exit is not (ExitCode.Done or ExitCode.NotAllCopied))
+        {
+            return exit;
+        }
+
+        if (users is not null)
+        {
+            var usersExit = await RestoreUsersAsync(invocation, client, users);
+            return usersExit == ExitCode.Done ? exit : usersExit;
+        }
+
+        if (Readers.IsHttps(invocation.WrittenAnywhere(CommonFlags.Endpoint)))
+        {
+            await shell.Err.WriteLineAsync("Users, their rights and tokens are not restored: --only-users brings them back.");
+        }
+
+        return exit;
+    }
+
+    /// <summary>Waits for a cluster that is still starting.</summary>
+    private static async Task<DocumentResult<ConfigDocument>> ConfigAsync(FlotillaClient client, TimeSpan patience, CancellationToken stop)
+    {
+        var time = client.Options.TimeProvider;
+        var started = time.GetTimestamp();
+        while (true)
+        {
+            var config = await client.ConfigAsync(stop);
+            if (config.Outcome != CallOutcome.Unavailable || time.GetElapsedTime(started) >= patience)
+            {
+                return config;
+            }
+        }
+    }
+
+    /// <summary>Names all that the cluster would refuse. Returns the keys to leave out, or null if nothing may be written.</summary>
+    private static async Task<HashSet<string>?> KeysToSkipAsync(
+        Invocation invocation, RestoreTarget target, StoredBackup backup, SlotCover cover)
+    {
+        var shell = invocation.Shell;
+        var skips = invocation.Get(SkipRefused);
+        var skipped = new HashSet<string>(StringComparer.Ordinal);
+        using var check = new RestoreCheck(target, shell.Time, (key, reason) =>
+        {
+            shell.Err.WriteLine($"flotilla restore: {Printable.Field(key)}: {reason}");
+            if (skips)
+            {
+                skipped.Add(Convert.ToBase64String(key));
+            }
+        });
+        using var reader = check.ReaderOf(backup, SelectionOf(invocation), cover, shell.Stop);
+        await reader.CheckAsync(shell);
+        var refusesKeys = check.HasIdempotencyKeys && !target.MayWrite([]);
+        if (refusesKeys)
+        {
+            await shell.Err.WriteLineAsync("flotilla restore: the backup's idempotency keys need the right to write all keys");
+        }
+
+        if (skips || (check.Refused == 0 && !refusesKeys))
+        {
+            return skipped;
+        }
+
+        await shell.Err.WriteLineAsync(
+            $"flotilla restore: {(check.Refused > 0 ? $"{check.Refused:N0} of {cover.Records:N0} records" : "they")} can't be restored. "
+                + $"Nothing was written. Remove the causes above, or restore all else with {SkipRefused.Name}.");
+        return null;
+    }
+
+    private static async Task<int> WriteAsync(
+        Invocation invocation, Restorer restorer, StoredBackup backup, SlotCover cover, BackupSummary found)
+    {
+        var shell = invocation.Shell;
         var started = shell.Time.GetTimestamp();
-        var restorer = new Restorer(
-            client, clients, invocation.Get(GiveUpAfter), said => shell.Err.WriteLine($"flotilla restore: {said}"));
         var progress = new ProgressLine(shell, Math.Max(1, found.Records), 0);
-        var restoring = Task.Run(() => restorer.RunAsync(backup, selection, check.Cover, shell.Stop), CancellationToken.None);
+        var restoring = Task.Run(() => restorer.RunAsync(backup, SelectionOf(invocation), cover, shell.Stop), CancellationToken.None);
         await progress.FollowAsync(restoring, () => (restorer.Restored, restorer.Restored + restorer.Expired));
         try
         {
@@ -124,7 +218,7 @@ internal sealed class RestoreCommand : CliCommand
             return ExitCode.Failed;
         }
 
-        return await FinishAsync(invocation, client, restorer, found, users, shell.Time.GetElapsedTime(started).TotalSeconds);
+        return await ReportAsync(invocation, restorer, found, shell.Time.GetElapsedTime(started).TotalSeconds);
     }
 
     private static Selection SelectionOf(Invocation invocation)
@@ -132,9 +226,9 @@ internal sealed class RestoreCommand : CliCommand
         var hasDatabase = invocation.TryGet(Database, out var database);
         var prefix = Encoding.UTF8.GetBytes(invocation.TryGet(Prefix, out var text) ? text : "");
         var selection = new Selection(RedisDatabase.KeyOf(database?.Prefix ?? default, prefix), hasDatabase && database is null);
-        return selection.IsAll || !invocation.Get(OnlyUsers)
+        return (selection.IsAll && !invocation.IsTyped(SkipRefused)) || !invocation.Get(OnlyUsers)
             ? selection
-            : throw new UsageException("--only-users restores no records: leave out --prefix and --database");
+            : throw new UsageException("--only-users restores no records: leave out --prefix, --database and --skip-refused");
     }
 
     /// <summary>Returns an exit code if the cluster has records where the restore would write.</summary>
@@ -163,18 +257,18 @@ internal sealed class RestoreCommand : CliCommand
         return null;
     }
 
-    /// <summary>Says what was restored, and brings back the users if that was all.</summary>
-    private static async Task<int> FinishAsync(
-        Invocation invocation, FlotillaClient client, Restorer restorer, BackupSummary found, BackedUpUsers? users, double seconds)
+    /// <summary>Says what was restored, and returns the exit code.</summary>
+    private static async Task<int> ReportAsync(Invocation invocation, Restorer restorer, BackupSummary found, double seconds)
     {
         var shell = invocation.Shell;
-        var complete = restorer.Failure is null && restorer.Restored + restorer.Expired == found.Records;
+        var skipped = restorer.Skipped.Count;
+        var complete = restorer.Failure is null && restorer.Restored + restorer.Expired + skipped == found.Records;
         if (CommonFlags.Json(invocation))
         {
             Json.WriteLine(shell.Out, new RestoreReport(
                 restorer.Restored, restorer.Expired, restorer.Repeated, restorer.IdempotencyKeys, Math.Round(seconds, 3),
                 Math.Round(restorer.Restored / Math.Max(seconds, 0.001), 1),
-                complete, found.Content));
+                complete && skipped == 0, found.Content));
         }
 
         var extras = (restorer.IdempotencyKeys > 0 ? $", and {restorer.IdempotencyKeys:N0} idempotency keys" : "")
@@ -182,6 +276,7 @@ internal sealed class RestoreCommand : CliCommand
                 ? $", {restorer.IdempotencyKeysLeftOut:N0} idempotency keys left out, since the modes quorum and async keep none"
                 : "")
             + (restorer.Expired > 0 ? $", {restorer.Expired} left out that have expired" : "")
+            + (skipped > 0 ? $", {skipped:N0} left out that are refused" : "")
             + (restorer.Repeated > 0 ? $", {restorer.Repeated} puts repeated after an unknown outcome" : "");
         await shell.Err.WriteLineAsync(string.Create(
             CultureInfo.InvariantCulture,
@@ -189,17 +284,7 @@ internal sealed class RestoreCommand : CliCommand
                 + $"{seconds:0.0} s ({restorer.Restored / Math.Max(seconds, 0.001):N0}/s){extras}, content {found.Content}"));
         if (complete)
         {
-            if (users is not null)
-            {
-                return await RestoreUsersAsync(invocation, client, users);
-            }
-
-            if (Readers.IsHttps(invocation.WrittenAnywhere(CommonFlags.Endpoint)))
-            {
-                await shell.Err.WriteLineAsync("Users, their rights and tokens are not restored: --only-users brings them back.");
-            }
-
-            return ExitCode.Done;
+            return skipped == 0 ? ExitCode.Done : ExitCode.NotAllCopied;
         }
 
         if (restorer.Failure is { } refusal)
@@ -214,13 +299,19 @@ internal sealed class RestoreCommand : CliCommand
 
     /// <summary>Shows which users would come back, and asks. Returns an exit code if they must not, before anything is written.</summary>
     private static async Task<int?> RefuseUsersAsync(
-        Invocation invocation, FlotillaClient client, BackupSummary found, BackedUpUsers users)
+        Invocation invocation, FlotillaClient client, RestoreTarget target, BackupSummary found, BackedUpUsers users)
     {
         var shell = invocation.Shell;
         var present = await client.UsersAsync(shell.Stop);
         if (present.Document is null)
         {
             return CommonFlags.Explain(invocation, present.Outcome, present.Error);
+        }
+
+        if (users.Count > 0 && target.LevelRefusal("a user of the backup", users.Level) is { } refusal)
+        {
+            await shell.Err.WriteLineAsync($"flotilla restore: {refusal}. Nothing was written.");
+            return ExitCode.Failed;
         }
 
         await shell.Err.WriteLineAsync(

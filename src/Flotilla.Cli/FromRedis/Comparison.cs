@@ -164,7 +164,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         {
             var (record, name) = (paged[key], RecordKeyOf(master, key.Key));
             var (digest, longestBytes) = await there.DigestAsync();
-            var here = new ClusterCollections(client, retries.NewBudget("read")).Open(key.Type, name, stop);
+            var here = new ClusterCollections(client.SendRedisAsync, retries.NewBudget("read")).Open(key.Type, name, stop);
             if (digest == (TypeOf(record) == key.Type ? (await here.DigestAsync()).Digest : 0))
             {
                 return;

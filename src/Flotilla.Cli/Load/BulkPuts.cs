@@ -2,6 +2,7 @@ using System.Threading.Channels;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Server.Requests;
+using Flotilla.Wire.Resp;
 
 namespace Flotilla.Cli.Load;
 
@@ -50,6 +51,9 @@ internal sealed class BulkPuts(
         DirectRouting = true,
         MaxIdleConnections = workers * SinglesAtOnce, // A new connection for each put would use up this machine's ports.
     };
+
+    /// <summary>Whether an expiry is later than a put can set it. Only a Redis command can.</summary>
+    public static bool IsFar(long expiresAtMs, long nowMs) => expiresAtMs - nowMs > RecordRules.MaxTtlMs;
 
     /// <summary>Called for each record that is left out because it has expired.</summary>
     public Action<OutgoingRecord>? LeftOut { get; init; }
@@ -138,6 +142,11 @@ internal sealed class BulkPuts(
         var (stored, left) = (0, 0);
         for (var i = 0; i < batch.Count; i++)
         {
+            if (results[i].Outcome == CallOutcome.Ok && IsFar(batch[i].ExpiresAtMs, now))
+            {
+                results[i] = await ExpireAsync(batch[i]);
+            }
+
             var (outcome, _, _, error) = results[i];
             if (outcome == CallOutcome.Ok)
             {
@@ -196,6 +205,16 @@ internal sealed class BulkPuts(
     private async Task<BatchResult> PutAsync(OutgoingRecord record, long now)
     {
         var result = await client.PutAsync(record.Key, record.Value, OptionsOf(record, now), CancellationToken.None);
+        return new BatchResult(result.Outcome, default, result.Version, result.Error);
+    }
+
+    private async Task<BatchResult> ExpireAsync(OutgoingRecord record)
+    {
+        using var body = new RespWriter();
+        var command = ElementPage.Command("PEXPIREAT", record.Key, $"{record.ExpiresAtMs}");
+        body.WriteArrayHeader(command.Length);
+        Array.ForEach(command, word => body.WriteBulkString(word.Span));
+        var result = await client.SendRedisAsync(record.Key, body.Unsent, null, CancellationToken.None);
         return new BatchResult(result.Outcome, default, result.Version, result.Error);
     }
 

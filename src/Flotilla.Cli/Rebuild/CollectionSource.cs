@@ -1,37 +1,27 @@
 using System.Buffers.Binary;
 using System.Security.Cryptography;
+using System.Text;
 using Flotilla.Server;
 using Flotilla.Server.Requests;
 using Flotilla.Shards.Redis;
+using Flotilla.Shards.Redis.Streams;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Cli.Rebuild;
 
-/// <summary>A command that builds a part of a collection.</summary>
-/// <param name="Name">The words before the key.</param>
-/// <param name="Arguments">What follows the key.</param>
-/// <param name="Options">Further words. They are not compared, since they depend on the time or on the release of Redis.</param>
-internal readonly record struct BuildStep(string Name, ReadOnlyMemory<byte>[] Arguments, string Options = "");
-
-/// <summary>A collection in a Redis, a backup or a cluster. It is read page by page, so it may be larger than memory.</summary>
+/// <summary>A collection in a Redis or a cluster, which commands read.</summary>
 /// <param name="Type">Its type.</param>
 /// <param name="Key">Its key there.</param>
 /// <param name="Ask">Runs a command there.</param>
-internal sealed record CollectionSource(RecordType Type, byte[] Key, AskRedis Ask)
+internal sealed record CollectionSource(RecordType Type, byte[] Key, AskRedis Ask) : ICollectionSource
 {
     private const int FirstCount = 16;
+    private const int PendingCount = 200;
     private const int PageBytes = 256 << 10;
 
     /// <summary>Whether a reply is an error because another client has removed or replaced what was to be read.</summary>
     public static bool IsGone(RespReply reply) =>
         reply.Bytes.Span.StartsWith("WRONGTYPE"u8) || reply.Bytes.Span.StartsWith("NOGROUP"u8) || reply.Text is "ERR no such key";
-
-    /// <summary>The commands that build it from nothing. None if it is gone.</summary>
-    public IAsyncEnumerable<BuildStep> StepsAsync()
-    {
-        var name = Type switch { RecordType.List => "RPUSH", RecordType.Set => "SADD", RecordType.SortedSet => "ZADD", _ => "HSET" };
-        return Type == RecordType.Stream ? new StreamSteps(this).ReadAsync() : ElementsAsync().Select(parts => new BuildStep(name, parts));
-    }
 
     /// <summary>All elements. The size of one page decides how many the next one has.</summary>
     public async IAsyncEnumerable<ReadOnlyMemory<byte>[]> ElementsAsync()
@@ -52,12 +42,56 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, AskRedis As
         }
     }
 
-    /// <summary>The items of the reply to a command about it. None if it is gone.</summary>
-    public async Task<IReadOnlyList<RespReply>> AskAsync(string name, params ReadOnlyMemory<byte>[] arguments)
+    /// <inheritdoc/>
+    public async Task<StreamState?> StreamAsync()
     {
-        var reply = await Ask([.. ElementPage.Command(name, Key), .. arguments]);
-        ThrowIfFailed(reply);
-        return reply.Items;
+        var fields = await AskAsync("XINFO STREAM");
+        if (Field(fields, "last-generated-id") is not { } last)
+        {
+            return null;
+        }
+
+        var maxDeletedId = Field(fields, "max-deleted-entry-id")?.Text ?? "0-0";
+        return new(Field(fields, "length")!.Integer, last.Text, Field(fields, "entries-added")?.Integer, maxDeletedId);
+    }
+
+    /// <inheritdoc/>
+    public async IAsyncEnumerable<GroupState> GroupsAsync()
+    {
+        foreach (var group in ByName(await AskAsync("XINFO GROUPS")))
+        {
+            var read = Field(group.Items, "entries-read") is { Kind: RespReplyKind.Integer } count ? count.Integer : -1;
+            yield return new(NameOf(group), Field(group.Items, "last-delivered-id")!.Text, read);
+        }
+    }
+
+    /// <inheritdoc/>
+    public async IAsyncEnumerable<ReadOnlyMemory<byte>> ConsumersAsync(GroupState group)
+    {
+        foreach (var consumer in ByName(await AskAsync("XINFO CONSUMERS", group.Name)))
+        {
+            yield return NameOf(consumer);
+        }
+    }
+
+    /// <summary>The pending entries of a group, up to the one that is its last now.</summary>
+    public async IAsyncEnumerable<PendingState> PendingAsync(GroupState group)
+    {
+        if (await AskAsync("XPENDING", group.Name) is not [{ Integer: > 0 }, _, var last, _])
+        {
+            yield break;
+        }
+
+        for (var from = ElementPage.First; from is not null;)
+        {
+            var page = await AskAsync("XPENDING", [group.Name, .. ElementPage.Words($"{from} {last.Text} {PendingCount}")]);
+            foreach (var entry in page.Select(static entry => entry.Items))
+            {
+                yield return new(Id: entry[0].Text, Consumer: entry[1].Bytes, Deliveries: entry[3].Integer, $"IDLE {entry[2].Integer}");
+            }
+
+            from = page.Count < PendingCount ? null : ElementPage.IdAfter(page[^1].Items[0].Text);
+        }
     }
 
     /// <summary>A digest that is the same for equal collections, and 0 if it is gone; and the length of its longest string.</summary>
@@ -65,7 +99,7 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, AskRedis As
     {
         using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
         var (sum, longest, place) = (UInt128.Zero, 0, 0L);
-        await foreach (var step in StepsAsync())
+        await foreach (var step in BuildStep.AllOf(this))
         {
             // Each server scans sets and hashes in an order of its own.
             hash.AppendData(BitConverter.GetBytes(Type is RecordType.Set or RecordType.Hash ? 0 : place++));
@@ -80,6 +114,22 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, AskRedis As
         }
 
         return (sum, longest);
+    }
+
+    private static RespReply? Field(IReadOnlyList<RespReply> pairs, string name) =>
+        pairs.Chunk(2).FirstOrDefault(pair => pair[0].Text == name)?[^1];
+
+    private static ReadOnlyMemory<byte> NameOf(RespReply map) => Field(map.Items, "name")!.Bytes;
+
+    private static IEnumerable<RespReply> ByName(IReadOnlyList<RespReply> maps) =>
+        maps.OrderBy(static map => Encoding.Latin1.GetString(NameOf(map).Span), StringComparer.Ordinal);
+
+    /// <summary>The items of the reply to a command about it. None if it is gone.</summary>
+    private async Task<IReadOnlyList<RespReply>> AskAsync(string name, params ReadOnlyMemory<byte>[] arguments)
+    {
+        var reply = await Ask([.. ElementPage.Command(name, Key), .. arguments]);
+        ThrowIfFailed(reply);
+        return reply.Items;
     }
 
     private void ThrowIfFailed(RespReply? reply)

@@ -1,26 +1,20 @@
 using System.Text;
-using Flotilla.Wire.Resp;
+using Flotilla.Shards.Redis.Streams;
 using static Flotilla.Server.Requests.ElementPage;
 
 namespace Flotilla.Cli.Rebuild;
 
-/// <summary>The commands that build a stream with its groups, consumers and pending entries. For one reading.</summary>
+/// <summary>The commands that build a stream with its groups, consumers and pending entries.</summary>
 /// <remarks>
-/// Only an entry that exists can be claimed, and entries can only be appended. So entries and claims are merged by their ids, and a
-/// pending entry that was deleted is added for a moment. That changes the stream's counters, which are therefore set last.
+/// Only an entry that exists can be claimed, but a pending entry may have been deleted, or lie above the stream's last id. So the groups
+/// come first, and claim placeholders. Then the stream is emptied, and gets its real entries and its counters.
 /// </remarks>
-internal sealed class StreamSteps(CollectionSource source)
+internal static class StreamSteps
 {
-    // The next pending entries of each group, by the first one's id and the group's place.
-    private readonly PriorityQueue<(ReadOnlyMemory<byte> Group, Queue<RespReply> Page), (UInt128 Id, int Place)> _pending = new();
-
-    private UInt128? NextPending => _pending.TryPeek(out _, out var next) ? next.Id : null;
-
     /// <summary>Reads the stream up to the entry that is its last one now.</summary>
-    public async IAsyncEnumerable<BuildStep> ReadAsync()
+    public static async IAsyncEnumerable<BuildStep> ReadAsync(ICollectionSource source)
     {
-        var stream = await source.AskAsync("XINFO STREAM");
-        if (Field(stream, "last-generated-id") is not { } last)
+        if (await source.StreamAsync() is not { } stream)
         {
             yield break;
         }
@@ -28,79 +22,63 @@ internal sealed class StreamSteps(CollectionSource source)
         // No other command makes an empty stream.
         yield return new("XGROUP CREATE", Words("- 0 MKSTREAM"));
         yield return new("XGROUP DESTROY", Words("-"));
-        var groups = ByName(await source.AskAsync("XINFO GROUPS"));
-        foreach (var (place, (group, _)) in groups.Index())
-        {
-            yield return new("XGROUP CREATE", [group, .. Words("0")]);
-            foreach (var (consumer, _) in ByName(await source.AskAsync("XINFO CONSUMERS", group)))
-            {
-                yield return new("XGROUP CREATECONSUMER", [group, consumer]);
-            }
-
-            await QueueAsync(group, place, [], First);
-        }
-
-        await foreach (var step in EntriesAsync(IdOf(last.Text)!.Value))
+        await foreach (var step in source.GroupsAsync().SelectMany(group => GroupAsync(source, group)))
         {
             yield return step;
         }
 
-        yield return new("XSETID", [last.Bytes], Field(stream, "entries-added") is not { } added ? ""
-            : $"ENTRIESADDED {added.Integer} MAXDELETEDID {Field(stream, "max-deleted-entry-id")!.Text}");
-        foreach (var (group, fields) in groups)
+        foreach (var step in stream.Added < 0 ? CountAdded(stream.Added.Value - stream.Length) : [])
         {
-            var read = Field(fields, "entries-read") is { Kind: RespReplyKind.Integer } count ? $"ENTRIESREAD {count.Integer}" : "";
-            yield return new("XGROUP SETID", [group, Field(fields, "last-delivered-id")!.Bytes], read);
+            yield return step;
         }
+
+        var last = IdOf(stream.LastId);
+        await foreach (var entry in source.ElementsAsync().TakeWhile(entry => IdOf(Encoding.ASCII.GetString(entry[0].Span)) <= last))
+        {
+            yield return new("XADD", entry);
+        }
+
+        var added = stream.Added >= 0 ? $"ENTRIESADDED {stream.Added}" : "";
+        yield return new("XSETID", Words(stream.LastId), $"{added} MAXDELETEDID {stream.MaxDeletedId}");
     }
 
-    private static RespReply? Field(IReadOnlyList<RespReply> pairs, string name) =>
-        pairs.Chunk(2).FirstOrDefault(pair => pair[0].Text == name)?[^1];
-
-    private static List<(ReadOnlyMemory<byte> Name, IReadOnlyList<RespReply> Fields)> ByName(IReadOnlyList<RespReply> maps) =>
-    [
-        .. maps.Select(static map => (Name: Field(map.Items, "name")!.Bytes, map.Items))
-            .OrderBy(static one => Encoding.Latin1.GetString(one.Name.Span), StringComparer.Ordinal),
-    ];
-
-    private async IAsyncEnumerable<BuildStep> EntriesAsync(UInt128 last)
+    private static async IAsyncEnumerable<BuildStep> GroupAsync(ICollectionSource source, GroupState group)
     {
-        await using var entries = source.ElementsAsync().GetAsyncEnumerator(CancellationToken.None);
-        var (entry, isEmpty) = (await NextEntryAsync(), true);
-        while ((entry is null || NextPending < entry ? NextPending : entry) is { } id && id <= last)
+        var read = group.EntriesRead >= 0 ? $"ENTRIESREAD {group.EntriesRead}" : "";
+        yield return new("XGROUP CREATE", [group.Name, .. Words(group.LastId)], read);
+        await foreach (var consumer in source.ConsumersAsync(group))
         {
-            var name = id == entry ? entries.Current[0] : _pending.Peek().Page.Peek().Items[0].Bytes;
-            yield return new("XADD", id == entry ? entries.Current : [name, .. Words("- -")]);
-            while (NextPending == id && _pending.TryDequeue(out var next, out var order))
-            {
-                // Its id, consumer, idle time and number of deliveries.
-                var claim = next.Page.Dequeue().Items;
-                var rest = Words($"0 {claim[0].Text} FORCE JUSTID RETRYCOUNT {claim[3].Integer}");
-                yield return new("XCLAIM", [next.Group, claim[1].Bytes, .. rest], $"IDLE {claim[2].Integer}");
-                await QueueAsync(next.Group, order.Place, next.Page, IdAfter(claim[0].Text));
-            }
+            yield return new("XGROUP CREATECONSUMER", [group.Name, consumer]);
+        }
 
-            if (id == entry)
+        await foreach (var pending in source.PendingAsync(group))
+        {
+            ReadOnlyMemory<byte>[] claim = [group.Name, pending.Consumer, .. Words($"0 {pending.Id}")];
+            var deliveries = Settable(pending.Deliveries);
+            yield return new("XADD", Words($"MAXLEN 1 {pending.Id} - -"));
+            yield return new("XCLAIM", [.. claim, .. Words($"FORCE JUSTID RETRYCOUNT {deliveries}")], pending.TimeOption);
+            for (; deliveries != pending.Deliveries; deliveries++)
             {
-                (entry, isEmpty) = (await NextEntryAsync(), false);
-            }
-            else
-            {
-                // XSETID can't make a stream forget that XDEL was ever used.
-                yield return isEmpty ? new("XTRIM", Words("MAXLEN 0")) : new("XDEL", [name]);
+                yield return new("XCLAIM", claim, pending.TimeOption);
             }
         }
 
-        async ValueTask<UInt128?> NextEntryAsync() =>
-            await entries.MoveNextAsync() ? IdOf(Encoding.ASCII.GetString(entries.Current[0].Span)) : null;
+        yield return new("XTRIM", Words("MAXLEN 0"));
+        yield return new("XSETID", Words("0 ENTRIESADDED 0"));
     }
 
-    private async ValueTask QueueAsync(ReadOnlyMemory<byte> group, int place, Queue<RespReply> page, string? from)
+    // Gives an empty stream its number of added entries.
+    private static IEnumerable<BuildStep> CountAdded(long added)
     {
-        page = page.Count > 0 || from is null ? page : new(await source.AskAsync("XPENDING", [group, .. Words($"{from} + 200")]));
-        if (page.TryPeek(out var first))
+        yield return new("XSETID", Words($"0 ENTRIESADDED {Settable(added)}"));
+        for (var count = Settable(added); count != added; count++)
         {
-            _pending.Enqueue((group, page), (IdOf(first.Items[0].Text)!.Value, place));
+            yield return new("XADD", Words("MAXLEN 0 * - -"));
         }
+
+        yield return new("XSETID", Words("0"));
     }
+
+    // No option takes a counter that has overflowed. It is set to the highest number, and overflows again.
+    private static long Settable(long counter) => counter < 0 ? long.MaxValue : counter;
 }

@@ -6,9 +6,9 @@ namespace Flotilla.Cli.Status;
 internal static class LastBackup
 {
     /// <summary>Reports a backup that is safely stored. A failure is only a warning, since the backup is good all the same.</summary>
-    public static async Task ReportAsync(Shell shell, FlotillaClient client, long bytes, string? series)
+    public static async Task ReportAsync(Shell shell, FlotillaClient client, string id, long bytes, string? series, string? replaces)
     {
-        var result = await client.RecordBackupAsync(bytes, series, shell.Stop);
+        var result = await client.CompleteBackupAsync(id, bytes, series, replaces, shell.Stop);
         if (result.Outcome != CallOutcome.Ok)
         {
             var reason = result.Error is { Status: 405 } ? "the node that was asked runs an earlier release"

@@ -82,7 +82,11 @@ public sealed record WaitingDocument(string Id, string Rpc, int? Shard);
 public sealed record LeaderHint(string? Node, string? Http);
 
 /// <summary>Answer to <c>GET /config</c>.</summary>
-public sealed record ConfigDocument(IReadOnlyList<NodeDocument> Nodes, IReadOnlyList<ShardDocument> Shards);
+public sealed record ConfigDocument(IReadOnlyList<NodeDocument> Nodes, IReadOnlyList<ShardDocument> Shards)
+{
+    /// <summary>The prefixes of the keys that the asking user may write; absent if that user may write all keys.</summary>
+    public IReadOnlyList<string>? WritablePrefixes { get; init; }
+}
 
 /// <summary>A node of the cluster. Addresses are <c>HOST:PORT</c>.</summary>
 public sealed record NodeDocument(string Id, string? Http, string? Rpc, string? Resp, bool Alive)
@@ -180,6 +184,12 @@ public sealed record RaftStatusDocument(string Node, IReadOnlyList<ReplicaDocume
 
     /// <summary>The nodes that do not answer this one; absent if there are none.</summary>
     public IReadOnlyList<string>? Silent { get; init; }
+
+    /// <summary>The longest key that the answering process takes; absent before release 1.9.0.</summary>
+    public int? MaxKeyBytes { get; init; }
+
+    /// <summary>The longest value that the answering process takes; absent before release 1.9.0.</summary>
+    public int? MaxValueBytes { get; init; }
 
     /// <summary>The answering node's memory for data.</summary>
     public MemoryDocument? Memory { get; init; }

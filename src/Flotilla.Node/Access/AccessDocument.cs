@@ -1,5 +1,6 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
+using Flotilla.Contracts.Http;
 
 namespace Flotilla.Node.Access;
 
@@ -24,6 +25,9 @@ internal sealed record AccessDocument
     /// <summary>Only in page 0. It is kept here because every process knows this document, and no key or digest includes it.</summary>
     public StoredBackup? LastBackup { get; init; }
 
+    /// <summary>Only in page 0. Read it with <see cref="BegunBackups"/>, since earlier releases do not update it.</summary>
+    public BegunBackupsDocument? Begun { get; init; }
+
     /// <summary>Members of later releases.</summary>
     [JsonExtensionData]
     public IDictionary<string, JsonElement>? More { get; set; }
@@ -33,11 +37,30 @@ internal sealed record AccessDocument
     {
         Users = [new StoredUser { Name = "admin", Rights = ["admin", "operate", "write"] }],
     };
+
+    /// <summary>The backups that the cluster has begun; null if it was told of none.</summary>
+    public BegunBackupsDocument? BegunBackups() =>
+        LastBackup is { Id: null } anonymous ? new(Begun?.Ids ?? [], anonymous.AtMs) : Begun;
+
+    /// <summary>This page after a backup has begun.</summary>
+    public AccessDocument WithBegun(string id)
+    {
+        var begun = BegunBackups() ?? new([], 0);
+        var ids = begun.Ids.Union([id], StringComparer.Ordinal).TakeLast(BegunBackupsDocument.MaxIds);
+        return this with { Begun = begun with { Ids = [.. ids] } };
+    }
+
+    /// <summary>This page after a backup is complete. The cluster keeps its series, unless that is <paramref name="replaces"/>.</summary>
+    public AccessDocument WithComplete(StoredBackup backup, string? replaces)
+    {
+        var present = LastBackup?.Series;
+        var series = present == replaces ? backup.Series ?? present : present ?? backup.Series;
+        return (backup.Id is null ? this : WithBegun(backup.Id)) with { LastBackup = backup with { Series = series } };
+    }
 }
 
 /// <summary>A complete backup: when a node was told of it, in milliseconds since the Unix epoch, and its size.</summary>
-/// <remarks>The first series that the cluster is told stays for good.</remarks>
-internal sealed record StoredBackup(long AtMs, long Bytes, string? Series = null);
+internal sealed record StoredBackup(long AtMs, long Bytes, string? Series = null, string? Id = null);
 
 /// <summary>A user in the document.</summary>
 internal sealed record StoredUser

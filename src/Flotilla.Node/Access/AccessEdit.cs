@@ -71,10 +71,10 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         _needsRoom = false; // A stolen key must not stay valid for lack of room.
     }
 
-    /// <summary>Replaces the record of the last backup.</summary>
-    public void Record(StoredBackup backup)
+    /// <summary>Changes the page that has the record of the backups.</summary>
+    public void RecordBackup(Func<AccessDocument, AccessDocument> change)
     {
-        this[0] = this[0] with { LastBackup = backup with { Series = this[0].LastBackup?.Series ?? backup.Series } };
+        this[0] = change(this[0]);
         _needsRoom = false;
     }
 

@@ -41,10 +41,16 @@ internal sealed class AccessRules
         _pages.SelectMany(static page => page.Users.Values).OrderBy(static user => user.Name, StringComparer.Ordinal);
 
     /// <summary>The last backup, with its present age; null while this process does not know the document.</summary>
-    public LastBackupDocument? LastBackup => !State.IsKnown ? null
-        : _pages[0].Document.LastBackup is var (atMs, bytes, series)
-            ? new(atMs, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds() - atMs, bytes) { Series = series }
-        : LastBackupDocument.None;
+    public LastBackupDocument? LastBackup
+    {
+        get
+        {
+            var page = _pages[0].Document;
+            var last = page.LastBackup;
+            var ageMs = Machine.Current.GetUtcNow().ToUnixTimeMilliseconds() - last?.AtMs;
+            return State.IsKnown ? new(last?.AtMs, ageMs, last?.Bytes) { Series = last?.Series, Begun = page.BegunBackups() } : null;
+        }
+    }
 
     /// <summary>Reads a version. A page that can't be read allows nothing.</summary>
     public static AccessRules Of(AccessState state) => Made.GetValue(state, static state => new AccessRules(state));

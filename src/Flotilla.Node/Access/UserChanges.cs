@@ -204,9 +204,17 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         return null;
     });
 
+    /// <summary>Records that the backup with this id begins.</summary>
+    public Task<ChangeAnswer> BeginBackupAsync(string id, TimeSpan patience) => RecordAsync(patience, page => page.WithBegun(id));
+
     /// <summary>Records that a backup of this size is complete now.</summary>
-    /// <remarks>One at a time, and after a pause. Otherwise a flood of them could keep an administrator from revoking its sender.</remarks>
-    public async Task<ChangeAnswer> RecordBackupAsync(long bytes, TimeSpan patience, string? series = null)
+    /// <remarks>The cluster takes the <paramref name="series"/> if it has none, or that of <paramref name="replaces"/>.</remarks>
+    public Task<ChangeAnswer> RecordBackupAsync(
+        long bytes, TimeSpan patience, string? series = null, string? id = null, string? replaces = null) =>
+        RecordAsync(patience, page => page.WithComplete(new StoredBackup(Now.ToUnixTimeMilliseconds(), bytes, series, id), replaces));
+
+    // One at a time, and after a pause. Otherwise a flood of them could keep an administrator from revoking its sender.
+    private async Task<ChangeAnswer> RecordAsync(TimeSpan patience, Func<AccessDocument, AccessDocument> change)
     {
         if (Interlocked.Exchange(ref _isRecording, true))
         {
@@ -218,7 +226,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
             await Machine.Current.Delay(RecordPauseMs);
             return await ReplaceAsync(patience, edit =>
             {
-                edit.Record(new StoredBackup(Now.ToUnixTimeMilliseconds(), bytes, series));
+                edit.RecordBackup(change);
                 return null;
             });
         }
@@ -233,8 +241,9 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     /// replace a real one with it.
     /// </summary>
     public static bool HasOnlyLastBackup(AccessPages pages) =>
-        pages?.Present.ToArray() is [var only] && UserPage.Of(only.Content).Document is { LastBackup: { } backup } document
-        && UserPage.Write(document).AsSpan().SequenceEqual(UserPage.Write(AccessDocument.First with { LastBackup = backup }));
+        pages?.Present.ToArray() is [var only] && UserPage.Of(only.Content).Document is var document
+        && document is not { LastBackup: null, Begun: null }
+        && UserPage.Write(document with { LastBackup = null, Begun = null }).AsSpan().SequenceEqual(UserPage.Write(AccessDocument.First));
 
     /// <summary>Why no certificate can be revoked yet; null if it can.</summary>
     public ChangeAnswer? RefusalToRevoke => !access.State.IsKnown ? Unknown : access.HasPages ? null : NeedsUpgrade("revoked certificates");

@@ -4,31 +4,45 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Server.Http;
 
-/// <summary><c>PUT /backup?bytes=N</c> records a complete backup. Only the client knows that it is safely stored.</summary>
+/// <summary>
+/// <c>PUT /backup?bytes=N</c> records a complete backup. Only the client knows that it is safely stored. With an <c>id</c> and without
+/// <c>bytes</c>, the request records that a backup begins.
+/// </summary>
 internal static class LastBackupRoute
 {
     /// <summary>Shorter than an attempt of the client, which would otherwise give up before it learns the reason.</summary>
     private static readonly TimeSpan Patience = TimeSpan.FromMilliseconds(700);
 
+    private static readonly string[] HexFields = ["id", "series", "replaces"];
+
     /// <summary>Answers a request.</summary>
     public static async Task AnswerAsync(HttpExchange exchange, string query, UserChanges keeper)
     {
         var (fields, problem) = await FormFields.ReadAsync(exchange, query);
-        if (problem is not null || !long.TryParse(fields["bytes"], NumberStyles.None, CultureInfo.InvariantCulture, out var bytes))
+        if (Array.Find(HexFields, name => fields[name] is { } text && BackupViewRoute.Parse(text) is null) is { } wrong)
         {
-            await exchange.Fail(Problems.BadRequest, problem ?? "\"bytes\" must be the size of the backup, 0 or more.");
+            problem ??= $"\"{wrong}\" must be 16 hexadecimal digits.";
+        }
+
+        var id = fields["id"]?.ToLowerInvariant();
+        var series = fields["series"]?.ToLowerInvariant();
+        var replaces = fields["replaces"]?.ToLowerInvariant();
+        var begins = id is not null && (fields["bytes"] ?? series ?? replaces) is null;
+        if (!long.TryParse(fields["bytes"], NumberStyles.None, CultureInfo.InvariantCulture, out var bytes) && !begins)
+        {
+            problem ??= "\"bytes\" must be the size of the backup, 0 or more.";
+        }
+
+        if (problem is not null)
+        {
+            await exchange.Fail(Problems.BadRequest, problem);
             return;
         }
 
-        var series = fields["series"];
-        if (series is not null && BackupViewRoute.Parse(series) is null)
-        {
-            await exchange.Fail(Problems.BadRequest, "\"series\" must be 16 hexadecimal digits.");
-            return;
-        }
-
-        exchange.Act = $"complete with {bytes} bytes";
-        var answer = await keeper.RecordBackupAsync(bytes, Patience, series?.ToLowerInvariant());
+        exchange.Act = begins ? $"begun as {id}" : $"complete with {bytes} bytes";
+        var answer = begins
+            ? await keeper.BeginBackupAsync(id!, Patience)
+            : await keeper.RecordBackupAsync(bytes, Patience, series, id, replaces);
         await (answer.Code == ChangeCode.Done ? exchange.SendNothing(204)
             : answer.Code == ChangeCode.UnderWay ? exchange.Fail(Problems.Indeterminate, "Its record was not confirmed in time.")
             : exchange.Fail(Problems.Of(answer.Code), answer.Detail));

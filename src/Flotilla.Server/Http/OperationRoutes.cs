@@ -1,8 +1,8 @@
 using System.Buffers;
 using System.Text;
 using Flotilla.Contracts.Http;
-using Flotilla.Contracts.Security;
 using Flotilla.Node;
+using Flotilla.Node.Access;
 using Flotilla.Server.Metrics;
 
 namespace Flotilla.Server.Http;
@@ -10,17 +10,17 @@ namespace Flotilla.Server.Http;
 /// <summary>Routes for operators and their tools: state, probes, metrics, documents.</summary>
 /// <param name="gateway">The cluster as this process knows it.</param>
 /// <param name="exporter">The metrics of <c>/metrics</c>.</param>
-/// <param name="credentials">What this process shows and trusts; null for no TLS.</param>
+/// <param name="options">The limits and credentials of this process.</param>
 /// <param name="stopping">Cancelled when the process is no longer ready.</param>
 internal sealed class OperationRoutes(
-    IGateway gateway, PrometheusExporter exporter, Credentials? credentials, CancellationToken stopping)
+    IGateway gateway, PrometheusExporter exporter, HttpServerOptions options, CancellationToken stopping)
 {
     private const string Text = "text/plain; charset=utf-8";
 
     /// <summary>The OpenAPI document.</summary>
     public static byte[] OpenApi { get; } = Asset("openapi.json");
 
-    private readonly NodeRelay _relay = new(gateway, credentials);
+    private readonly NodeRelay _relay = new(gateway, options.Credentials);
     private volatile bool _wasReady;
 
     /// <summary>Answers a request.</summary>
@@ -33,7 +33,8 @@ internal sealed class OperationRoutes(
             case Route.Status:
                 return Fresh(exchange).Send(200, ClusterDocuments.Status(gateway.View), DocumentsJson.Default.StatusDocument);
             case Route.Config:
-                return Fresh(exchange).Send(200, ClusterDocuments.Config(gateway.View), DocumentsJson.Default.ConfigDocument);
+                var config = ClusterDocuments.Config(gateway.View) with { WritablePrefixes = WritablePrefixesOf(exchange) };
+                return Fresh(exchange).Send(200, config, DocumentsJson.Default.ConfigDocument);
             case Route.RaftStatus:
                 return Replicas(Fresh(exchange), target);
             case Route.Livez:
@@ -72,11 +73,19 @@ internal sealed class OperationRoutes(
             && query.Has(Parameters.Verbose)
             && query.Verbose is not ("false" or "0");
 
+    private static string[]? WritablePrefixesOf(HttpExchange exchange) =>
+        exchange is { Gate.Mode: AuthMode.On, Caller.User: { } user } && !user.May(isWrite: true, [])
+            ? [.. user.Rights.Where(static right => right.Kind == RightKind.Write).Select(static right => right.Prefix)]
+            : null;
+
+    private RaftStatusDocument RaftStatus() =>
+        ClusterDocuments.RaftStatus(gateway.View) with { MaxKeyBytes = options.MaxKeyBytes, MaxValueBytes = options.MaxValueBytes };
+
     private Task Replicas(HttpExchange exchange, RequestTarget target) =>
         !QueryParameters.TryParse(target.Query, Parameters.Node, strict: false, out var query, out var problem)
             ? exchange.Fail(Problems.BadRequest, problem)
             : _relay.Passes(exchange, query.Node, "/raft/status", out var answered) ? answered
-            : exchange.Send(200, ClusterDocuments.RaftStatus(gateway.View), DocumentsJson.Default.RaftStatusDocument);
+            : exchange.Send(200, RaftStatus(), DocumentsJson.Default.RaftStatusDocument);
 
     private Task Ready(HttpExchange exchange, bool verbose)
     {

@@ -149,7 +149,7 @@ internal sealed partial class RecordRoutes
     private long MaxBody(BodyKind body) => body switch
     {
         BodyKind.Bytes => options.MaxValueBytes,
-        BodyKind.IdempotencyKeys => Math.Min(options.MaxValueBytes, MaxKeysBytes),
+        BodyKind.IdempotencyKeys => MaxKeysBytes,
         BodyKind.Json => options.MaxJsonBytes,
         _ => 4096,
     };
@@ -158,6 +158,7 @@ internal sealed partial class RecordRoutes
     {
         BodyKind.Increment => "The body of an increment is over 4096 bytes. Nothing was written.",
         BodyKind.Expiry => "The body of a PATCH is over 4096 bytes. Nothing was written.",
+        BodyKind.IdempotencyKeys => $"The idempotency keys are over {MaxKeysBytes} bytes. Nothing was written.",
         _ => RecordRules.ValueOver(options.MaxValueBytes),
     });
 }

@@ -33,7 +33,7 @@ internal sealed class ServedRoutes(
 
     private readonly ConsoleRoutes _console = new(served, options, logger, stopping);
 
-    private readonly OperationRoutes _operations = new(served.Gateway, exporter, options.Credentials, stopping);
+    private readonly OperationRoutes _operations = new(served.Gateway, exporter, options, stopping);
 
     /// <inheritdoc/>
     public Task Answer(HttpExchange exchange, RequestTarget target)

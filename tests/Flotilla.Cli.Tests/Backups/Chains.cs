@@ -1,4 +1,5 @@
 using System.Text.Json;
+using System.Web;
 using Flotilla.Cli.Backup;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Contracts.Http;
@@ -16,6 +17,7 @@ public sealed class Chains : IAsyncLifetime
     private readonly string _folder = Terminal.TempDir() + "/";
     private readonly Random _random = new(44);
     private FakeServer _server = null!;
+    private Func<int, byte[]> _send = null!;
     private int _border = 8192; // The first slot of shard 2.
 
     private static CancellationToken Token => TestContext.Current.CancellationToken;
@@ -30,8 +32,21 @@ public sealed class Chains : IAsyncLifetime
         var shard = new ShardDocument(1, "active", "raft", "n1", 1, ["n1"], [], [], 8192, [], "1");
         NodeDocument[] nodes = [new("n1", _server.Address.ToString(), null, null, true)];
         _server.Status = new("n1", false, $"{Samples.ClusterId:x16}", nodes, [shard, shard with { Id = 2 }], 0);
-        _server.Status = _server.Status with { LastBackup = new(1, 1, 1) { Series = Series } };
-        _server.Backup = Send;
+        _server.Status = _server.Status with { LastBackup = LastBackupDocument.None with { Series = Series } };
+        _server.BackupView = request =>
+        {
+            var query = HttpUtility.ParseQueryString(request.Split('?')[1]);
+            if (query["id"] is not { } id)
+            {
+                return _send(int.Parse(query["shard"]!));
+            }
+
+            var last = _server.Status.LastBackup!;
+            var begun = new BegunBackupsDocument([.. (last.Begun?.Ids ?? []).Union([id])], 0);
+            _server.Status = _server.Status with { LastBackup = last with { Series = query["series"] ?? last.Series, Begun = begun } };
+            return [];
+        };
+        _send = Send;
     }
 
     public ValueTask DisposeAsync() => _server.DisposeAsync();
@@ -95,7 +110,7 @@ public sealed class Chains : IAsyncLifetime
         await BackUpAsync();
         Fill(2000);
         var breaks = 2;
-        _server.Backup = shard => breaks-- > 0 ? Send(shard)[..700_000] : Send(shard);
+        _send = shard => breaks-- > 0 ? Send(shard)[..700_000] : Send(shard);
         Assert.Equal(_records, (await Samples.ReadAsync(await BackUpAsync())).Records);
         Assert.InRange(new FileInfo(await BackUpAsync()).Length, 0, 2000);
 
@@ -126,15 +141,17 @@ public sealed class Chains : IAsyncLifetime
     }
 
     [Fact, Trait("Hazard", "85")]
-    public async Task A_backup_whose_base_is_deleted_meanwhile_fails()
+    public async Task A_backup_whose_base_is_deleted_meanwhile_becomes_a_full_one()
     {
         var full = await BackUpAsync();
-        _server.Backup = shard =>
+        await BackUpAsync();
+        _send = shard =>
         {
             File.Delete(full);
             return Send(shard);
         };
-        Assert.Contains("needs 000001.00", (await RunAsync(1, "backup", _folder, "--incremental")).Err, StringComparison.Ordinal);
+        Assert.Contains("needs 000001.00", (await RunAsync(0, "backup", _folder, "--incremental")).Err, StringComparison.Ordinal);
+        Assert.Equal("1.01 2.00", Steps);
         Assert.Contains("can't be restored", (await RunAsync(0, "backup", _folder, "--list")).Err, StringComparison.Ordinal);
     }
 
@@ -150,7 +167,7 @@ public sealed class Chains : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Nothing_is_deleted_unless_the_new_backup_can_be_restored()
+    public async Task Nothing_builds_on_a_damaged_value_and_its_backup_displaces_no_good_one()
     {
         Fill(100);
         await BackUpAsync();
@@ -159,16 +176,78 @@ public sealed class Chains : IAsyncLifetime
             await RandomAccess.WriteAsync(full, new byte[100], 5000, Token);
         }
 
-        await RunAsync(1, "backup", _folder, "--incremental", "--keep", "1");
-        Assert.Equal("1.00 2.00 2.01", Steps);
+        Assert.Equal(_records, (await Samples.ReadAsync(await BackUpAsync("--keep", "2"))).Records);
+        Assert.Equal("1.00 2.00 3.00", Steps);
+    }
+
+    [Fact, Trait("Hazard", "85")]
+    public async Task A_cluster_and_a_copy_of_its_disks_delete_only_their_own_backups()
+    {
+        await BackUpAsync();
+        var copy = _server.Status;
+        await BackUpAsync();
+        var original = _server.Status;
+
+        _server.Status = copy;
+        await RunAsync(0, "backup", Terminal.TempDir() + "/");
+        await BackUpAsync("--keep", "1");
+        await BackUpAsync("--keep", "1", "--full-every", "1");
+        Assert.Equal("1.00 1.01 3.00", Steps);
+        await RunAsync(2, "restore", _folder);
+
+        _server.Status = original;
+        await BackUpAsync("--keep", "1", "--full-every", "1");
+        Assert.Equal("3.00 4.00", Steps);
+    }
+
+    [Fact]
+    public async Task What_a_copy_writes_at_the_same_time_stays()
+    {
+        await BackUpAsync();
+        var id = BackupName.NewId(DateTimeOffset.UtcNow);
+        _send = shard =>
+        {
+            File.WriteAllText(_folder + BackupName.Of(1, 1, id, Series).Text, "");
+            File.WriteAllText(_folder + BackupName.Of(2, 0, id, "00000000000000aa").Text + ".partial", "");
+            return Send(shard);
+        };
+        await BackUpAsync("--keep", "1", "--full-every", "1");
+        Assert.Equal("1.00 1.01 2.00 2.00", Steps);
+    }
+
+    [Fact]
+    public void Backups_of_which_a_cluster_has_no_ids_are_its_own_up_to_the_time_that_it_knows()
+    {
+        var released = new LastBackupDocument(100_000, 5000, 1) { Series = Series };
+        var clockIsAhead = new OwnBackups(released, nowMs: 165_000);
+        Assert.True(clockIsAhead.Has(At(160)));
+        Assert.False(clockIsAhead.Has(At(161)));
+
+        string[] ids = [.. Enumerable.Range(200, BegunBackupsDocument.MaxIds).Select(static second => At(second).Id)];
+        var hasForgotten = new OwnBackups(released with { Begun = new(ids, 0) }, nowMs: 105_000);
+        Assert.True(hasForgotten.Has(At(199)));
+        Assert.False(hasForgotten.Has(At(300)));
+
+        static BackupName At(int second) => BackupName.Of(1, 0, BackupName.NewId(DateTimeOffset.FromUnixTimeSeconds(second)), Series);
+    }
+
+    [Fact]
+    public async Task A_backup_that_ignores_transactions_is_not_called_whole()
+    {
+        await BackUpAsync("--ignore-transactions");
+        Assert.Matches("half of any transaction\nundamaged:", (await RunAsync(0, "backup", "--verify", _folder)).Err);
+        Assert.Contains("half of any transaction", (await RunAsync(0, "restore", _folder)).Err, StringComparison.Ordinal);
+        await BackUpAsync();
+        Assert.Contains("whole:", (await RunAsync(0, "backup", "--verify", _folder)).Err, StringComparison.Ordinal);
     }
 
     [Fact]
     public async Task Retention_goes_by_numbers_and_spares_other_files_and_clusters()
     {
-        var future = DateTimeOffset.UnixEpoch.AddYears(200);
-        string[] staying = [BackupName.New(1, 0, future, "00000000000000aa").Text, "monday.flotilla", "monday.flotilla.partial"];
-        string[] going = [BackupName.New(2, 0, future, Series).Text, BackupName.New(3, 0, future, Series).Text + ".partial"];
+        var future = BackupName.NewId(DateTimeOffset.UnixEpoch.AddYears(200));
+        _server.Status = _server.Status! with { LastBackup = _server.Status.LastBackup! with { Begun = new([future], 0) } };
+        string[] staying = [BackupName.Of(1, 0, future, "00000000000000aa").Text, "monday.flotilla", "monday.flotilla.partial"];
+        string[] going = [BackupName.Of(2, 0, future, Series).Text, BackupName.Of(3, 0, future, Series).Text + ".partial"];
         foreach (var name in staying.Concat(going))
         {
             await File.WriteAllTextAsync(_folder + name, "", Token);

@@ -134,7 +134,7 @@ public sealed class Copying_collections : CopyTest
     }
 
     [Fact]
-    public async Task A_restore_that_cannot_build_a_collection_fails_after_all_other_records()
+    public async Task A_restore_that_cannot_build_a_collection_writes_nothing_unless_it_may_skip_them()
     {
         await Redis.DoAsync("MSET a 1 b 1 c 1 d 1", "RPUSH {a} x", "RPUSH {b} x", "RPUSH {c} x", "RPUSH {d} x");
         await CopyAsync(0, Redis.Url);
@@ -143,15 +143,18 @@ public sealed class Copying_collections : CopyTest
         await SucceedAsync("mode quorum");
         var restore = await FlotillaAsync($"restore {PathOf("file")} --force");
         Assert.Equal(1, restore.Exit);
-        Says("stopped after 4 of 8", restore);
+        Says("4 of 8 records can't be restored. Nothing was written", restore);
         Says("is in mode quorum", restore);
+        var rest = await FlotillaAsync($"restore {PathOf("file")} --force --skip-refused");
+        Assert.Equal(8, rest.Exit);
+        Says("restored 4 of 8", rest);
     }
 
     [Fact]
     public void A_partial_key_has_the_slot_and_the_rights_of_its_key() => Assert.All(["a", "{a", "{}a", "a}{", "{redis:1}a"], static text =>
     {
         var key = Encoding.ASCII.GetBytes(text);
-        var partial = ClusterCollections.PartialKeyOf(key);
+        var partial = BuildPlan.PartialKeyOf(key, 4096);
         Assert.Equal((KeySlot.Of(key), true), (KeySlot.Of(partial), partial.AsSpan().StartsWith(key)));
     });
 

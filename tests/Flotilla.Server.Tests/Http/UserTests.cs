@@ -223,6 +223,7 @@ public sealed class UserTests
         Assert.Equal(200, (await door.PutAsync("/kv/a/1", "v", Bearer(token))).Status);
         (await door.PutAsync("/kv/b", "v", Bearer(token))).IsProblem(403, "forbidden");
         (await door.PutAsync("/kv/a/1", "v", Bearer(short_))).IsProblem(401, "unauthenticated");
+        Assert.Contains("\"writablePrefixes\":[\"a/\"]", (await door.GetAsync("/config", Bearer(token))).Text, StringComparison.Ordinal);
         (await door.SendAsync("PUT", "/users", body, headers: Bearer(token))).IsProblem(403, "forbidden");
         Assert.Equal("admin root shop", Names(cluster.Users));
         foreach (var wrong in new[]

@@ -24,8 +24,9 @@ internal sealed class RealCluster : IAsyncDisposable
     /// <param name="replicas">The intended number of replicas.</param>
     /// <param name="flagsOf">A cluster that has ended, and whose flags this one gets; null for new ports.</param>
     /// <param name="resp">Whether the nodes have a port for Redis clients.</param>
+    /// <param name="replica">The limits of the nodes; null for the defaults.</param>
     public static async Task<RealCluster> StartAsync(
-        int nodes, int shards, int replicas = 3, RealCluster? flagsOf = null, bool resp = false)
+        int nodes, int shards, int replicas = 3, RealCluster? flagsOf = null, bool resp = false, ReplicaOptions? replica = null)
     {
         var cluster = new RealCluster();
         var ports = cluster._ports = flagsOf?._ports ?? [.. Enumerable.Range(0, nodes).Select(static _ => Loopback.ReservePort())];
@@ -43,6 +44,7 @@ internal sealed class RealCluster : IAsyncDisposable
                     InitialCluster = members,
                     Shards = shards,
                     Replicas = Math.Min(replicas, nodes),
+                    Replica = replica ?? new(),
                     Wal = new WalOptions { SegmentBytes = 4 << 20 },
                 },
                 NullLoggerFactory.Instance,

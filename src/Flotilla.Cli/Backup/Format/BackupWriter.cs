@@ -49,6 +49,9 @@ internal sealed class BackupWriter : IDisposable
     /// <summary>The highest mode epoch of the records' versions.</summary>
     public uint ModeEpoch { get; set; }
 
+    /// <summary>Whether the images may hold half of a transaction.</summary>
+    public bool IgnoresTransactions { get; set; }
+
     private ulong Salt => _base?.Contents!.Salt ?? _id;
 
     /// <summary>Begins a backup.</summary>
@@ -117,7 +120,8 @@ internal sealed class BackupWriter : IDisposable
     /// <summary>Ends the file, and makes it durable under its name.</summary>
     public async Task CompleteAsync(CancellationToken stop)
     {
-        var contents = new Contents(Salt, ModeEpoch, _base is null ? null : new BaseBackup(_base.Name, _base.Id), _images);
+        var earlier = _base is null ? null : new BaseBackup(_base.Name, _base.Id);
+        var contents = new Contents(Salt, ModeEpoch, earlier, _images, IgnoresTransactions);
         _section.Reset();
         await _section.AddAsync(JsonSerializer.SerializeToUtf8Bytes(contents, ContentsJson.Default.Contents), stop);
         var end = new BackupEnd(_id, (await EndSectionAsync(stop)).Offset);

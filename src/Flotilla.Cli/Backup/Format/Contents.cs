@@ -7,7 +7,9 @@ namespace Flotilla.Cli.Backup.Format;
 /// <param name="ModeEpoch">The highest mode epoch of the records' versions.</param>
 /// <param name="Base">The backup whose records this one changes; null for a full backup.</param>
 /// <param name="Images">The images of shards. Bytes outside their sections are left over from attempts that failed.</param>
-internal sealed record Contents(ulong Salt, uint ModeEpoch, BaseBackup? Base, IReadOnlyList<StoredImage> Images);
+/// <param name="IgnoresTransactions">The shards were read without a view, so a transaction may be in only some of them.</param>
+internal sealed record Contents(
+    ulong Salt, uint ModeEpoch, BaseBackup? Base, IReadOnlyList<StoredImage> Images, bool IgnoresTransactions = false);
 
 /// <summary>Another backup in the same folder.</summary>
 internal sealed record BaseBackup(string Name, ulong Id);

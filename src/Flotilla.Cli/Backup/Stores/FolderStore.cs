@@ -33,7 +33,8 @@ internal sealed class FolderStore(string folder) : IStore
     }
 
     /// <inheritdoc/>
-    public Task<IUpload> CreateAsync(string name, CancellationToken stop) => Task.FromResult<IUpload>(new FileUpload(PathOf(name)));
+    public Task<IUpload> CreateAsync(string name, long expectedBytes, CancellationToken stop) =>
+        Task.FromResult<IUpload>(new FileUpload(PathOf(name)));
 
     /// <inheritdoc/>
     public Task DeleteAsync(string name, CancellationToken stop)

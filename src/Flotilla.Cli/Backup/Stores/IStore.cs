@@ -14,7 +14,10 @@ internal interface IStore : IDisposable
     Task<IStoredFile> OpenAsync(string name, CancellationToken stop);
 
     /// <summary>Begins a file. An older one of this name stays until the new one is complete.</summary>
-    Task<IUpload> CreateAsync(string name, CancellationToken stop);
+    /// <param name="name">The file.</param>
+    /// <param name="expectedBytes">An estimate of its length.</param>
+    /// <param name="stop">Cancels the request.</param>
+    Task<IUpload> CreateAsync(string name, long expectedBytes, CancellationToken stop);
 
     /// <summary>Deletes a file, if it is there.</summary>
     Task DeleteAsync(string name, CancellationToken stop);

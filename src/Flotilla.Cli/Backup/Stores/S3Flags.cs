@@ -19,14 +19,39 @@ internal static class S3Flags
     private static readonly Flag<TimeSpan> GiveUpAfter = new(
         "--s3-give-up-after", "TIME", "Stop if the object store fails for this long",
         Readers.Time(TimeSpan.FromSeconds(1), TimeSpan.FromDays(1)), "5m");
+    private static readonly Flag<string> Addressing = new(
+        "--s3-addressing", "STYLE", "path for HOST/BUCKET, or virtual for BUCKET.HOST", Readers.OneOf("path", "virtual"), "path");
+    private static readonly Flag<string> Encryption = new(
+        "--s3-encryption", "KIND", "Server-side encryption: AES256, aws:kms or aws:kms:dsse [default: that of the bucket]",
+        Readers.OneOf("AES256", "aws:kms", "aws:kms:dsse"));
+    private static readonly Flag<string> KmsKey = new("--s3-kms-key", "ID", "With aws:kms, the id or ARN of the key", Word);
+    private static readonly Flag<long> PartSize = new(
+        "--s3-part-size", "SIZE", "An upload has up to 10,000 parts of this size [default: by the size of the cluster]",
+        Readers.Size(5 << 20, S3Upload.MaxPartBytes));
 
-    /// <summary>All of them.</summary>
-    public static IReadOnlyList<Flag> All { get; } = [Endpoint, Region, AccessKey, SecretKey, CloudCredentials, GiveUpAfter];
+    /// <summary>The flags that reach a store.</summary>
+    public static IReadOnlyList<Flag> ForReading { get; } =
+        [Endpoint, Region, Addressing, AccessKey, SecretKey, CloudCredentials, GiveUpAfter];
+
+    /// <summary>The flags for new objects.</summary>
+    public static IReadOnlyList<Flag> ForWriting { get; } = [Encryption, KmsKey, PartSize];
 
     /// <summary>The store that the flags describe. Sends no request.</summary>
     public static S3Store Open(Invocation invocation, string bucket, string folder)
     {
         var endpoint = invocation.Get(Endpoint);
+        var isVirtual = invocation.Get(Addressing) == "virtual";
+        if (isVirtual && !FitsHostName(bucket, new Uri(endpoint)))
+        {
+            throw new UsageException($"{Addressing.Name} virtual needs a host's name in {Endpoint.Name}, and a bucket of a-z, 0-9 and -");
+        }
+
+        var encryption = invocation.TryGet(Encryption, out var kind) ? kind : null;
+        if (invocation.Has(KmsKey) && encryption is null or "AES256")
+        {
+            throw new UsageException($"{KmsKey.Name} needs {Encryption.Name} aws:kms");
+        }
+
         var key = KeyOf(invocation);
         if (key is not null)
         {
@@ -40,7 +65,8 @@ internal static class S3Flags
             {
                 ServiceURL = endpoint,
                 AuthenticationRegion = invocation.Get(Region),
-                ForcePathStyle = true,
+                ForcePathStyle = !isVirtual,
+                HttpClientFactory = new S3Http(),
                 MaxErrorRetry = 0,
 
                 // Few stores know AWS's newer checksums. Parts have an MD5, and the backup has checksums of its own.
@@ -48,13 +74,23 @@ internal static class S3Flags
                 ResponseChecksumValidation = ResponseChecksumValidation.WHEN_REQUIRED,
             };
             var retries = new S3Retries(endpoint, invocation.Get(GiveUpAfter), invocation.Shell.Time, invocation.Warn);
-            return new S3Store(key is null ? new AmazonS3Client(config) : new AmazonS3Client(key, config), retries, bucket, folder);
+            return new S3Store(key is null ? new AmazonS3Client(config) : new AmazonS3Client(key, config), retries, bucket, folder)
+            {
+                Encryption = encryption,
+                KmsKey = invocation.TryGet(KmsKey, out var kmsKey) ? kmsKey : null,
+                PartBytes = invocation.TryGet(PartSize, out var partBytes) ? (int)partBytes : null,
+                Warn = invocation.Warn,
+            };
         }
         catch (Exception problem) when (problem is AmazonClientException or TypeInitializationException or InvalidOperationException)
         {
             throw new UsageException($"AWS's SDK can't use its variables or its files in ~/.aws: {problem.GetBaseException().Message}");
         }
     }
+
+    // Otherwise the SDK would use a path, and not say so.
+    private static bool FitsHostName(string bucket, Uri endpoint) => endpoint.HostNameType == UriHostNameType.Dns
+        && bucket.Length is >= 3 and <= 63 && bucket.All(static c => char.IsAsciiLetterLower(c) || char.IsAsciiDigit(c) || c == '-');
 
     private static BasicAWSCredentials? KeyOf(Invocation invocation)
     {

@@ -10,38 +10,47 @@ namespace Flotilla.Cli.Backup.Stores;
 /// <param name="folder">Empty, or ends with a slash.</param>
 internal sealed class S3Store(AmazonS3Client client, S3Retries retries, string bucket, string folder) : IStore
 {
+    /// <summary>The server-side encryption of new objects, such as <c>aws:kms</c>; null for the bucket's default.</summary>
+    public string? Encryption { get; init; }
+
+    /// <summary>The key of KMS for new objects; null for the default one.</summary>
+    public string? KmsKey { get; init; }
+
+    /// <summary>The length of an upload's parts; null to choose it by the expected length of the file.</summary>
+    public int? PartBytes { get; init; }
+
+    /// <summary>Hears if the store does not confirm the encryption.</summary>
+    public required Action<string> Warn { get; init; }
+
     /// <inheritdoc/>
     public string PathOf(string name) => $"s3://{bucket}/{folder}{name}";
 
     /// <inheritdoc/>
     public async Task<IReadOnlyList<(string Name, long Bytes)>> ListAsync(CancellationToken stop)
     {
-        var files = new List<(string, long)>();
-        var request = new ListObjectsV2Request { BucketName = bucket, Prefix = folder, Delimiter = "/" };
-        do
+        var files = await ListByTokenAsync(stop) ?? await ListByMarkerAsync(stop);
+        return [.. files.DistinctBy(static file => file.Key, StringComparer.Ordinal).Select(file => (NameOf(file.Key), file.Size ?? 0))];
+    }
+
+    /// <inheritdoc/>
+    public Task<IStoredFile> OpenAsync(string name, CancellationToken stop) => OpenAsync(name, expectedEncryption: null, stop);
+
+    /// <inheritdoc/>
+    public async Task<IUpload> CreateAsync(string name, long expectedBytes, CancellationToken stop)
+    {
+        var request = new InitiateMultipartUploadRequest
         {
-            var page = await retries.SendAsync($"list {PathOf("")}", (_, cancel) => client.ListObjectsV2Async(request, cancel), stop);
-            files.AddRange((page.S3Objects ?? []).Select(file => (NameOf(file.Key), file.Size ?? 0)));
-            request.ContinuationToken = page.IsTruncated == true ? page.NextContinuationToken : null;
-        }
-        while (request.ContinuationToken is not null);
-        return files;
-    }
-
-    /// <inheritdoc/>
-    public async Task<IStoredFile> OpenAsync(string name, CancellationToken stop)
-    {
-        var found = await retries.SendAsync(
-            $"find {PathOf(name)}", (_, cancel) => client.GetObjectMetadataAsync(bucket, folder + name, cancel), stop);
-        return new StoredObject(this, name, found.ContentLength);
-    }
-
-    /// <inheritdoc/>
-    public async Task<IUpload> CreateAsync(string name, CancellationToken stop)
-    {
+            BucketName = bucket,
+            Key = folder + name,
+            ServerSideEncryptionMethod = Encryption is null ? null : ServerSideEncryptionMethod.FindValue(Encryption),
+            ServerSideEncryptionKeyManagementServiceKeyId = KmsKey,
+        };
         var begun = await retries.SendAsync(
-            $"begin {PathOf(name)}", (_, cancel) => client.InitiateMultipartUploadAsync(bucket, folder + name, cancel), stop);
-        return new S3Upload(client, retries, bucket, folder + name, begun.UploadId, cancel => OpenAsync(name, cancel));
+            $"begin {PathOf(name)}", (_, cancel) => client.InitiateMultipartUploadAsync(request, cancel), stop);
+        return new S3Upload(client, retries, bucket, folder + name, begun.UploadId, cancel => OpenAsync(name, Encryption, cancel))
+        {
+            PartBytes = PartBytes ?? S3Upload.PartBytesFor(expectedBytes),
+        };
     }
 
     /// <inheritdoc/>
@@ -65,6 +74,59 @@ internal sealed class S3Store(AmazonS3Client client, S3Retries retries, string b
     public void Dispose() => client.Dispose();
 
     private string NameOf(string key) => key.StartsWith(folder, StringComparison.Ordinal) ? key[folder.Length..] : "";
+
+    private async Task<IStoredFile> OpenAsync(string name, string? expectedEncryption, CancellationToken stop)
+    {
+        var found = await retries.SendAsync(
+            $"find {PathOf(name)}", (_, cancel) => client.GetObjectMetadataAsync(bucket, folder + name, cancel), stop);
+        if (expectedEncryption is not null && found.ServerSideEncryptionMethod?.Value != expectedEncryption)
+        {
+            Warn($"{PathOf(name)} may not be encrypted: the object store does not confirm --s3-encryption {expectedEncryption}");
+        }
+
+        return new StoredObject(this, name, found.ContentLength);
+    }
+
+    // Null if a page is cut and has no new token, as from a store that knows only the first version of ListObjects.
+    private async Task<List<S3Object>?> ListByTokenAsync(CancellationToken stop)
+    {
+        var files = new List<S3Object>();
+        var tokens = new HashSet<string>(StringComparer.Ordinal);
+        var request = new ListObjectsV2Request { BucketName = bucket, Prefix = folder, Delimiter = "/" };
+        do
+        {
+            var page = await retries.SendAsync($"list {PathOf("")}", (_, cancel) => client.ListObjectsV2Async(request, cancel), stop);
+            files.AddRange(page.S3Objects ?? []);
+            if (page.IsTruncated != true)
+            {
+                return files;
+            }
+
+            request.ContinuationToken = page.NextContinuationToken;
+        }
+        while (!string.IsNullOrEmpty(request.ContinuationToken) && tokens.Add(request.ContinuationToken));
+        return null;
+    }
+
+    private async Task<List<S3Object>> ListByMarkerAsync(CancellationToken stop)
+    {
+        var files = new List<S3Object>();
+        var markers = new HashSet<string>(StringComparer.Ordinal);
+        var request = new ListObjectsRequest { BucketName = bucket, Prefix = folder, Delimiter = "/" };
+        do
+        {
+            var page = await retries.SendAsync($"list {PathOf("")}", (_, cancel) => client.ListObjectsAsync(request, cancel), stop);
+            files.AddRange(page.S3Objects ?? []);
+            if (page.IsTruncated != true)
+            {
+                return files;
+            }
+
+            request.Marker = page.NextMarker ?? files.LastOrDefault()?.Key;
+        }
+        while (!string.IsNullOrEmpty(request.Marker) && markers.Add(request.Marker));
+        throw new StoreException($"the object store lists only a part of {PathOf("")}, and does not continue: name a file");
+    }
 
     private async Task DeleteAsync<T>(string what, Func<CancellationToken, Task<T>> request, CancellationToken stop)
     {

@@ -1,3 +1,4 @@
+using System.Numerics;
 using Amazon.S3;
 using Amazon.S3.Model;
 using Amazon.Util;
@@ -10,6 +11,11 @@ internal sealed class S3Upload(
     AmazonS3Client client, S3Retries retries, string bucket, string key, string id, Func<CancellationToken, Task<IStoredFile>> open)
     : IUpload
 {
+    /// <summary>The longest part.</summary>
+    public const int MaxPartBytes = 1 << 30;
+
+    private const int MaxParts = 10_000;
+
     private static readonly TimeSpan AbortPatience = TimeSpan.FromSeconds(3);
 
     private readonly CancellationTokenSource _abandoned = new();
@@ -21,15 +27,23 @@ internal sealed class S3Upload(
     private long _bytes;
     private bool _isComplete;
 
-    /// <summary>An upload has 10,000 parts at most. So each 900 have twice the length, which makes 5 TiB in all.</summary>
-    private int PartBytes => (16 << 20) << Math.Min(_number / 900, 6);
+    /// <summary>The length of all parts but the last. Some stores refuse parts that differ.</summary>
+    public required int PartBytes { get; init; }
+
+    /// <summary>A length of parts with which a file may become four times as long as expected. A power of two, from 16 MiB on.</summary>
+    public static int PartBytesFor(long expectedBytes) =>
+        (int)BitOperations.RoundUpToPowerOf2((uint)Math.Clamp(expectedBytes / (MaxParts / 4), 16 << 20, MaxPartBytes));
 
     /// <inheritdoc/>
     public async ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, CancellationToken stop)
     {
-        // Some stores want parts of exactly the same length.
         while (PartBytes - (int)_filling.Length is var room && bytes.Length > room)
         {
+            if (_number == MaxParts)
+            {
+                throw new StoreException($"{key} needs over {MaxParts:N0} parts of {PartBytes >> 20} MiB: give a larger --s3-part-size");
+            }
+
             await _filling.WriteAsync(bytes[..room], stop);
             bytes = bytes[room..];
             await BeginPartAsync(stop);
@@ -43,10 +57,9 @@ internal sealed class S3Upload(
     {
         await BeginPartAsync(stop);
         await _sending.WaitAsync(stop);
-        var request = new CompleteMultipartUploadRequest { BucketName = bucket, Key = key, UploadId = id, PartETags = _parts };
         try
         {
-            await retries.SendAsync($"complete {key}", (_, cancel) => client.CompleteMultipartUploadAsync(request, cancel), stop);
+            await retries.SendAsync($"complete {key}", SendCompletionAsync, stop);
         }
         catch (FileNotFoundException)
         {
@@ -75,6 +88,13 @@ internal sealed class S3Upload(
             Task aborting = client.AbortMultipartUploadAsync(bucket, key, id, limit.Token);
             await aborting.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
+    }
+
+    // A store may need minutes for this, and sends spaces meanwhile.
+    private async Task<CompleteMultipartUploadResponse> SendCompletionAsync(Action progress, CancellationToken stop)
+    {
+        S3Http.Progress.Value = progress;
+        return await client.CompleteMultipartUploadAsync(new() { BucketName = bucket, Key = key, UploadId = id, PartETags = _parts }, stop);
     }
 
     private async Task BeginPartAsync(CancellationToken stop)

@@ -115,7 +115,8 @@ internal readonly struct ScoredSet(DataRun call, Collection elements)
         }
     }
 
-    private static Scored Ranked(Element element) => new(element.Key[MemberAt..], ScoreIn(element.Key.Span[1..]));
+    /// <summary>What an element of the second half says.</summary>
+    public static Scored Ranked(Element element) => new(element.Key[MemberAt..], ScoreIn(element.Key.Span[1..]));
 
     // Both zeros are the same score.
     private static ulong OrderOf(double score) =>

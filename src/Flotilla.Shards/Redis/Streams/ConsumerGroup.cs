@@ -25,7 +25,11 @@ internal readonly record struct PendingEntry(StreamId Id, long Owner, long Deliv
 /// <summary>A group of a stream during one command. <see cref="StreamValue"/> describes its elements.</summary>
 internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> name, long number)
 {
-    private readonly Section _owned = stream.GroupParts[number][2];
+    public const byte ConsumersPart = 0;
+    public const byte PendingPart = 1;
+    private const byte OwnedPart = 2;
+
+    private readonly Section _owned = stream.GroupParts[number][OwnedPart];
 
     public StreamValue Stream => stream;
 
@@ -37,9 +41,9 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
     /// <summary>Their number, or <see cref="StreamValue.Unknown"/>.</summary>
     public long EntriesRead { get; private set; }
 
-    public Section Consumers { get; } = stream.GroupParts[number][0];
+    public Section Consumers { get; } = stream.GroupParts[number][ConsumersPart];
 
-    public Section Pending { get; } = stream.GroupParts[number][1];
+    public Section Pending { get; } = stream.GroupParts[number][PendingPart];
 
     /// <summary>The number of entries that are still to be delivered; null if it is unknown.</summary>
     public long? Lag =>
@@ -50,8 +54,15 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
 
     public static ConsumerGroup Decode(StreamValue stream, ReadOnlyMemory<byte> name, ReadOnlyMemory<byte> value)
     {
+        var stored = Read(value);
+        return new(stream, name, stored.Number) { EntriesRead = stored.EntriesRead, LastId = StreamId.AtEndOf(value) };
+    }
+
+    /// <summary>The numbers in the value of a group's element.</summary>
+    public static (long Number, long EntriesRead) Read(ReadOnlyMemory<byte> value)
+    {
         var from = new EncodedReader<MalformedPayloadException>(value);
-        return new(stream, name, (long)from.Varint(long.MaxValue)) { EntriesRead = from.Int64(), LastId = StreamId.AtEndOf(value) };
+        return ((long)from.Varint(long.MaxValue), from.Int64());
     }
 
     public void MoveTo(StreamId lastId, long entriesRead)

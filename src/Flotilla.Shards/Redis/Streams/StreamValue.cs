@@ -19,9 +19,9 @@ internal sealed class StreamValue(DataRun call, Collection elements)
     /// <summary>Stands for a number of entries that deletions have made unknown.</summary>
     public const long Unknown = -1;
 
-    private static readonly byte[] GroupsPrefix = [0];
-    private static readonly byte[] GroupPartsPrefix = [1];
-    private static readonly byte[] EntriesPrefix = [2];
+    public static readonly byte[] GroupsPrefix = [0];
+    public static readonly byte[] GroupPartsPrefix = [1];
+    public static readonly byte[] EntriesPrefix = [2];
 
     public bool Exists => !elements.Head.IsEmpty;
 

@@ -1,0 +1,113 @@
+using System.Security.Cryptography;
+using Flotilla.Cli.Backup.Stores;
+
+namespace Flotilla.Cli.Backup;
+
+/// <summary>Adds one backup to a folder, and deletes those that it replaces.</summary>
+/// <param name="shell">The command's surroundings.</param>
+/// <param name="store">The folder.</param>
+/// <param name="own">The backups that the cluster has begun.</param>
+/// <param name="id">The <see cref="BackupName.Id"/> of the new one.</param>
+/// <param name="warn">Prints a warning.</param>
+internal sealed class FolderBackup(Shell shell, IStore store, OwnBackups own, string id, Action<string> warn)
+{
+    private BackupName? _made;
+    private int? _damagedChain;
+
+    /// <summary>The series of the new backup, if the cluster has another one or none.</summary>
+    public string? NewSeries => _made?.Series == own.Series ? null : _made?.Series;
+
+    /// <summary>Writes the backup, and reads it back. Returns null after a <see cref="BackupRun.Failure"/>.</summary>
+    /// <param name="run">Fetches the records.</param>
+    /// <param name="folder">A listing from before the cluster was asked for its backups.</param>
+    /// <param name="longestChain">The most backups in a chain; 1 for a full backup.</param>
+    public Task<BackupSummary?> AddAsync(BackupRun run, BackupFolder folder, int longestChain)
+    {
+        var series = own.Series;
+        if (folder.Names.LastOrDefault(name => name.Series == series && !own.Has(name)) is { } foreign)
+        {
+            warn($"this cluster has no record of {store.PathOf(foreign.Text)}, as if it or another one ran on copied disks. "
+                + "It begins a new series of backups, and --keep deletes none of the earlier ones");
+            series = null;
+        }
+
+        return AddAsync(run, folder, series ?? RandomNumberGenerator.GetHexString(16, lowercase: true), longestChain);
+    }
+
+    /// <summary>Deletes what the newest backups do not need. A failure is a warning, since the new backup is good all the same.</summary>
+    public async Task PruneAsync(int keep)
+    {
+        var made = _made!;
+        try
+        {
+            var folder = await BackupFolder.ListAsync(store, shell.Stop);
+            var deleted = 0;
+            foreach (var chain in folder.UnneededChains(made, keep, name => name == made || own.Has(name), _damagedChain))
+            {
+                deleted += await DeleteAsync(chain);
+            }
+
+            if (deleted > 0)
+            {
+                await shell.Err.WriteLineAsync($"older backups deleted: {deleted}");
+            }
+
+            await store.DeleteUnfinishedAsync(IsReplaced, shell.Stop);
+        }
+        catch (Exception problem) when (problem is StoreException or IOException or UnauthorizedAccessException)
+        {
+            warn($"the backup is complete, but --keep has not finished: {problem.Message}");
+        }
+
+        // If such a backup still runs, it fails. This one has taken its place.
+        bool IsReplaced(string file) =>
+            BackupName.Parse(file) is { } name && own.Has(name) && (name.Chain, name.Step).CompareTo((made.Chain, made.Step)) <= 0;
+    }
+
+    private async Task<BackupSummary?> AddAsync(BackupRun run, BackupFolder folder, string series, int longestChain)
+    {
+        var next = await folder.NextAsync(series, id, longestChain, warn, shell.Stop);
+        using var earlier = next.Base;
+        if (await run.WriteAsync(store, next.Name.Text, hasIndex: true, earlier) is not { } summary)
+        {
+            return null;
+        }
+
+        if (await run.FindDamageAsync(store, next.Name.Text) is not { } damage)
+        {
+            _made = next.Name;
+            await shell.Err.WriteLineAsync($"stored as {summary.File}");
+            return summary;
+        }
+
+        await DeleteAsync([next.Name]);
+        if (earlier is null)
+        {
+            throw BackupRun.FailedCheck(damage);
+        }
+
+        warn($"this is a full backup, since the incremental one could not be restored: {damage}");
+        _damagedChain = next.Name.Chain;
+        return await AddAsync(run, folder, series, longestChain: 1);
+    }
+
+    // Returns how many are deleted. It stops at a backup that stays, since that needs the following ones.
+    private async Task<int> DeleteAsync(IEnumerable<BackupName> chain)
+    {
+        var deleted = 0;
+        try
+        {
+            foreach (var name in chain)
+            {
+                await store.DeleteAsync(name.Text, shell.Stop);
+                deleted++;
+            }
+        }
+        catch (Exception problem) when (problem is StoreException { Exit: ExitCode.Failed } or IOException or UnauthorizedAccessException)
+        {
+            warn($"a backup that is not needed stays: {problem.Message}");
+        }
+
+        return deleted;
+    }
+}

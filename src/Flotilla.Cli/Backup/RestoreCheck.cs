@@ -1,0 +1,117 @@
+using Flotilla.Cli.Backup.Format;
+using Flotilla.Cli.Load;
+using Flotilla.Cli.Rebuild;
+using Flotilla.Contracts;
+using Flotilla.Shards;
+using Flotilla.Shards.Redis;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Cli.Backup;
+
+/// <summary>Goes through a restore without writing, and finds each record that can't be read or that the cluster would refuse.</summary>
+/// <param name="target">The cluster.</param>
+/// <param name="time">The clock. Records that have expired are not restored, and so not refused.</param>
+/// <param name="refuse">Gets the key of each such record, and the reason.</param>
+internal sealed class RestoreCheck(RestoreTarget target, TimeProvider time, Action<byte[], string> refuse) : IDisposable
+{
+    private readonly long _nowMs = time.UtcMs();
+    private RecordSpool? _spool;
+
+    /// <summary>The number of refused records.</summary>
+    public long Refused { get; private set; }
+
+    /// <summary>Whether the restore would write idempotency keys.</summary>
+    public bool HasIdempotencyKeys { get; private set; }
+
+    /// <summary>A reader whose reading is this check. <paramref name="counting"/> is the cover of an earlier reading.</summary>
+    public BackupReader ReaderOf(StoredBackup backup, Selection selection, SlotCover counting, CancellationToken stop) =>
+        new(backup, selection, time)
+        {
+            Counting = counting,
+            OnKey = key => HasIdempotencyKeys |= key.DueMs > _nowMs,
+            OnRecord = CheckRecord,
+            AfterImage = () => CheckCollectionsAsync(stop),
+        };
+
+    /// <inheritdoc/>
+    public void Dispose() => _spool?.Dispose();
+
+    private bool HasExpired(long expiresAtMs) => expiresAtMs > 0 && expiresAtMs <= _nowMs;
+
+    private void CheckRecord(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    {
+        if (CollectionRestorer.Takes(key, value))
+        {
+            (_spool ??= new RecordSpool()).Add(key, value, expiresAtMs);
+        }
+        else if (!HasExpired(expiresAtMs) && PutRefusal(key, value, expiresAtMs) is { } refusal)
+        {
+            Refused++;
+            refuse(key.ToArray(), refusal);
+        }
+    }
+
+    private string? PutRefusal(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
+    {
+        var refusal = target.KeyRefusal(key) ?? target.ValueRefusal(value.Length);
+        if (RecordTypes.Of(value) != RecordType.String)
+        {
+            var put = Command.Put(key.ToArray(), value.ToArray());
+            refusal ??= RecordTypes.RefusalOf(put.Value) ?? target.LevelRefusal("a hash", put.Level);
+        }
+
+        if (BulkPuts.IsFar(expiresAtMs, _nowMs))
+        {
+            refusal ??= target.CommandRefusal("an expiry in over 100 years", key);
+        }
+
+        return refusal;
+    }
+
+    private async Task CheckCollectionsAsync(CancellationToken stop)
+    {
+        using var spool = _spool;
+        _spool = null;
+        foreach (var collection in (spool?.Collections() ?? []).Where(collection => !HasExpired(collection.ExpiresAtMs)))
+        {
+            var refusal = target.KeyRefusal(collection.Key)
+                ?? target.CommandRefusal("a collection", collection.Key)
+                ?? await BuildRefusalAsync(collection, stop);
+            if (refusal is not null)
+            {
+                Refused++;
+                refuse(collection.Key, refusal);
+            }
+        }
+    }
+
+    private async Task<string?> BuildRefusalAsync(BackedUpCollection collection, CancellationToken stop)
+    {
+        var longest = 0;
+        try
+        {
+            await foreach (var part in new BuildPlan(collection, collection.Key, collection.ExpiresAtMs, target.MaxKeyBytes).PartsAsync())
+            {
+                stop.ThrowIfCancellationRequested();
+                if ((part.IsTooLarge ? "an element does not fit into a command" : target.KeyRefusal(part.Key)) is { } refusal)
+                {
+                    return refusal;
+                }
+
+                longest = Math.Max(longest, part.Commands.Max(LongestValueIn));
+            }
+        }
+        catch (MalformedPayloadException)
+        {
+            return "a page of this collection is missing or malformed in the backup";
+        }
+
+        return target.ValueRefusal(longest);
+    }
+
+    private static int LongestValueIn(ReadOnlyMemory<byte>[] command)
+    {
+        var keys = DataCommand.Find(command[0].Span)!.KeysAmong(command);
+        return command.Where((_, at) => !keys.Contains(at)).Max(static word => word.Length);
+    }
+}

@@ -1,0 +1,140 @@
+using System.Text.RegularExpressions;
+using Flotilla.Cli.Tests.Fakes;
+using Flotilla.Shards;
+
+namespace Flotilla.Cli.Tests.Backups;
+
+/// <summary>Records at the limits of a real node come back whole, or are named before anything is written.</summary>
+public sealed class Restoring_extremes : IAsyncDisposable
+{
+    private const long Highest = long.MaxValue;
+
+    private readonly string _file = Path.Combine(Terminal.TempDir(), "b");
+    private RealCluster? _cluster;
+    private RedisConnection? _redis;
+
+    public ValueTask DisposeAsync()
+    {
+        _redis?.Dispose();
+        return _cluster?.DisposeAsync() ?? default;
+    }
+
+    [Fact]
+    public async Task Streams_keep_any_counters_and_pending_entries()
+    {
+        await StartAsync();
+        await DoAsync(
+            "XADD low 1 a 1", "XADD low 5 a 1", $"XADD low {ulong.MaxValue}-{ulong.MaxValue} a 1", "XGROUP CREATE low g 0",
+            "XREADGROUP GROUP g ann STREAMS low >", "XTRIM low MAXLEN 0", "XSETID low 2", "XADD low 3 b 2", "XGROUP CREATE low  0",
+            "XREADGROUP GROUP  bob STREAMS low >", $"XCLAIM low  eve 0 3 RETRYCOUNT {Highest}", "XCLAIM low  eve 0 3",
+            "XADD over 1 a 1", $"XSETID over 1 ENTRIESADDED {Highest}", "XADD over 2 a 1", "XADD over 3 a 1", "XADD over 4 a 1",
+            "COPY over {over}cut", "XDEL {over}cut 1 2 4");
+        await SurviveAsync("XINFO STREAM low FULL", "XINFO STREAM over FULL", "XINFO STREAM {over}cut FULL");
+    }
+
+    [Fact]
+    public async Task A_group_keeps_more_consumers_than_a_command_can_list()
+    {
+        await StartAsync();
+        await DoAsync("XGROUP CREATE s g 0 MKSTREAM");
+        await DoAsync([.. Enumerable.Range(0, 20).Select(static i => $"XGROUP CREATECONSUMER s g {i}{Text(900_000)}")]);
+        await SurviveAsync("XINFO GROUPS s");
+    }
+
+    [Fact]
+    public async Task The_longest_keys_elements_and_expiries_come_back()
+    {
+        await StartAsync(ReplicaOptions.LongestKeyBytes, ReplicaOptions.LongestValueBytes);
+        var key = Text(ReplicaOptions.LongestKeyBytes - 1);
+        var value = Text(ReplicaOptions.LongestValueBytes - 64);
+        await DoAsync(
+            $"XADD x{key} 1 a {value}", "XADD wide 1" + string.Concat(Enumerable.Repeat($" a {Text(140)}", 24_998)),
+            $"RPUSH l{key} {value}", $"SADD s{key} {value} a", $"ZADD z{key} -0 {value} 5e-324 a", $"HSET h{key} a {value} b {Text(99)}",
+            $"SET t{key} {value}{Text(64)} PXAT {Highest}", "HSET small a 1", "PEXPIREAT small 99999999999999");
+        await SurviveAsync(
+            $"XRANGE x{key} - +", "XRANGE wide - +", $"LRANGE l{key} 0 -1", $"SMEMBERS s{key}", $"ZRANGE z{key} 0 -1 WITHSCORES",
+            $"HMGET h{key} a b", $"GET t{key}", $"PEXPIRETIME t{key}", "PEXPIRETIME small");
+    }
+
+    [Theory, InlineData(16), InlineData(100)]
+    public async Task Nodes_with_low_limits_take_their_own_backup(int maxKeyBytes)
+    {
+        await StartAsync(maxKeyBytes, maxValueBytes: 32);
+        await DoAsync($"RPUSH {Text(maxKeyBytes)} {string.Join(' ', Enumerable.Range(0, 2000))}");
+        await RunAsync(0, "put", "idempotent", "1");
+        await SurviveAsync($"LRANGE {Text(maxKeyBytes)} 0 -1", "DBSIZE");
+    }
+
+    [Fact]
+    public async Task All_records_over_the_limits_are_named_before_anything_is_written()
+    {
+        await StartAsync();
+        var value = Text(1001);
+        await DoAsync($"MSET fits {Text(1000)} text {value} {Text(51)} 1", $"RPUSH list a {value}", $"XGROUP CREATE s {value} 0 MKSTREAM");
+        await RunAsync(0, "backup", _file);
+        await StartAsync(maxKeyBytes: 50, maxValueBytes: 1000);
+        var said = await RunAsync(1, "restore", _file);
+        Assert.All(["text", "list", "s"], key => Assert.Matches($" {key}: .*1001 bytes.*--max-value", said));
+        Assert.Matches($"{Text(51)}: .*--max-key", said);
+        Assert.Equal(":0", await _redis!.AskAsync("DBSIZE"));
+        await RunAsync(8, "restore", _file, "--skip-refused");
+        Assert.Equal(":1", await _redis.AskAsync("DBSIZE"));
+    }
+
+    [Fact]
+    public async Task Missing_rights_and_a_low_format_level_are_named_before_anything_is_written()
+    {
+        await StartAsync();
+        await DoAsync("MSET mine/a 1 other 1", "RPUSH mine/list a");
+        await RunAsync(0, "backup", _file);
+        await using var server = await FakeServer.StartAsync();
+        server.Config = new([], [new(1, "active", "raft", "n1", 1, ["n1"], [], [], 16384, [[0, 16383]], "1") { FormatLevel = 7 }])
+        {
+            WritablePrefixes = ["mine/"],
+        };
+        var refused = await Terminal.RunAsync(["restore", _file], new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
+        Assert.Matches("other: this user lacks the right.*\n.*mine/list: .*upgrade finish\n.*2 of 3 records", refused.Err);
+        Assert.All(server.Requests, static request => Assert.Equal("GET", request.Method));
+    }
+
+    private static string Text(int length) => new('v', length);
+
+    private async Task StartAsync(int maxKeyBytes = 4 << 10, int maxValueBytes = 1 << 20)
+    {
+        await DisposeAsync();
+        var limits = new ReplicaOptions { MaxKeyBytes = maxKeyBytes, MaxValueBytes = maxValueBytes };
+        _cluster = await RealCluster.StartAsync(nodes: 1, shards: 1, resp: true, replica: limits);
+        await RunAsync(0, "scan");
+        _redis = await RedisConnection.OpenAsync(_cluster.Nodes[0].Resp!.Value);
+    }
+
+    private async Task<List<string>> DoAsync(params string[] commands)
+    {
+        var replies = new List<string>();
+        foreach (var command in commands)
+        {
+            var reply = (await _redis!.AskAsync(command.Split(' ')))!;
+            Assert.False(reply.StartsWith('-'), $"command {replies.Count}: {reply}");
+            replies.Add(Regex.Replace(reply, @"(?:seen|active)-time :-?\d+", "", default, Regex.InfiniteMatchTimeout));
+        }
+
+        return replies;
+    }
+
+    private async Task SurviveAsync(params string[] reads)
+    {
+        var before = await DoAsync(reads);
+        await RunAsync(0, "backup", _file);
+        await RunAsync(0, "backup", "--verify", _file);
+        await DoAsync("FLUSHALL");
+        await RunAsync(0, "restore", _file);
+        Assert.Equal(before, await DoAsync(reads));
+    }
+
+    private async Task<string> RunAsync(int exit, params string[] line)
+    {
+        var result = await Terminal.RunAsync(line, _cluster!.Env);
+        Assert.True(result.Exit == exit, $"{result.Exit}: {result.Err}");
+        return result.Err;
+    }
+}

@@ -7,7 +7,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1
 
-released=5dd1c70c
+released=97d4b0d4
 baseline=$PWD/artifacts/released/$released
 
 version=${PACKAGE_VERSION:-$(scripts/release/version.sh)}

@@ -15,6 +15,8 @@ for long in full-memory upgrade turn-on-security; do
     echo "== scripts/$long.sh"
     "scripts/$long.sh" || failed+=("$long")
 done
+echo "== scripts/upgrade.sh 1b6bace"
+scripts/upgrade.sh 1b6bace || failed+=(upgrade-from-the-first-release)
 echo "== tests/redis/faults.sh"
 tests/redis/faults.sh || failed+=(redis)
 [ ${#failed[@]} -eq 0 ] || { echo "failed: ${failed[*]}" >&2; exit 1; }

@@ -4,9 +4,12 @@
 # upgrades the ring and starts each node again, and the earlier release is refused. Fails on any client error, on a lost
 # write, and on a history that is not linearizable. Takes about three minutes.
 #
-#   scripts/upgrade.sh [COMMIT]          (default: 1b6bace, the first release that can be upgraded)
+# From 97d4b0d4 on, Redis clients also fill collections by scripts and transactions, and nodes are killed, so that each
+# release replays the other's logs. These clients may get the errors of an outage; all their values are checked.
+#
+#   scripts/upgrade.sh [COMMIT]          (default: 97d4b0d4, the last release; the first is 1b6bace)
 set -euo pipefail
 cd "$(dirname "$0")/.."
 dotnet build -c Release -v q -nologo tests/Flotilla.Cluster.Tests
-export FLOTILLA_SOAK=1 FLOTILLA_UPGRADE_FROM=${1:-1b6bace}
+export FLOTILLA_SOAK=1 FLOTILLA_UPGRADE_FROM=${1:-97d4b0d4}
 exec dotnet run -c Release --no-build --project tests/Flotilla.Cluster.Tests -- -class Flotilla.Cluster.Tests.UpgradeTests -showliveoutput -parallel none

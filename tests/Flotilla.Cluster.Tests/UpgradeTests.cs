@@ -8,18 +8,23 @@ namespace Flotilla.Cluster.Tests;
 /// </summary>
 public sealed class UpgradeTests(ITestOutputHelper output)
 {
-    /// <summary>Every later release must be able to upgrade its clusters. <c>scripts/test.sh</c> builds it before the suites.</summary>
-    private const string FirstRelease = "1b6bace";
+    /// <summary><c>scripts/test.sh</c> builds it before the suites.</summary>
+    private const string LastRelease = "97d4b0d4";
+
+    /// <summary>From this release on, the load has scripts, collections and transactions, and nodes are also killed.</summary>
+    private const string FirstWithScripts = "97d4b0d4";
 
     private const int NoSuchCommit = 2;
 
     private static readonly string? From = Environment.GetEnvironmentVariable("FLOTILLA_UPGRADE_FROM");
 
+    private CollectionLoad? _collections;
+
     [Fact]
     [Trait("Hazard", "70")]
     public async Task An_earlier_release_is_upgraded_one_node_at_a_time_and_back_without_a_client_error()
     {
-        var built = Shell.Run($"{WorkTree.Root}/scripts/shared/build-release.sh", [From ?? FirstRelease], Timeout.InfiniteTimeSpan);
+        var built = Shell.Run($"{WorkTree.Root}/scripts/shared/build-release.sh", [From ?? LastRelease], Timeout.InfiniteTimeSpan);
         Assert.SkipWhen(From is null && built.ExitCode == NoSuchCommit, built.Error);
         Assert.True(built.ExitCode == 0, built.Error);
         var earlier = built.Output.Trim();
@@ -29,15 +34,20 @@ public sealed class UpgradeTests(ITestOutputHelper output)
             node.Program = earlier;
         }
 
+        string[] isLater = ["-C", WorkTree.Root, "merge-base", "--is-ancestor", FirstWithScripts, From ?? LastRelease];
+        var ports = Shell.Run("git", isLater).ExitCode == 0 ? RedisPorts.GiveTo(cluster) : null;
         await cluster.StartAsync();
+        await using var collections = ports is null ? null : new CollectionLoad(ports);
+        _collections = collections;
         await using var load = new KeyedLoad(cluster.Options, cluster.Options with { DirectRouting = true });
-        await load.EachKeyIsWrittenAsync();
+        await WritesGoOnAsync(load);
         if (From is null)
         {
             // The whole upgrade takes minutes, so only scripts/upgrade.sh runs it.
             var node = await cluster.LeaderAsync(1);
             await ReplaceAsync(node, Shell.Cli, cluster, load);
             await ReplaceAsync(node, earlier, cluster, load);
+            await KillAndReplaceAsync([node], Shell.Cli, cluster, load);
         }
         else
         {
@@ -45,10 +55,20 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         }
 
         output.WriteLine(await load.FinishAsync());
+        if (collections is not null)
+        {
+            output.WriteLine(await collections.FinishAsync());
+            await cluster.ConvergedAsync();
+        }
     }
 
     private async Task GoTheWholeWayAsync(TestCluster cluster, string earlier, KeyedLoad load)
     {
+        if (_collections is not null)
+        {
+            await ReplayEachOthersLogsAsync(cluster, earlier, load);
+        }
+
         foreach (var program in new[] { Shell.Cli, earlier, Shell.Cli })
         {
             foreach (var node in cluster.Nodes)
@@ -68,7 +88,7 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         var finished = cluster.Flotilla("upgrade", "finish");
         output.WriteLine(finished.Output + finished.Error);
         Assert.True(finished.ExitCode == 0, finished.Error);
-        await load.EachKeyIsWrittenAsync();
+        await WritesGoOnAsync(load);
         await Eventually.IsTrueAsync(
             () => cluster.Nodes.All(static node => node.Said.Contains("has format level", StringComparison.Ordinal)),
             "every data directory says which level it has reached");
@@ -90,6 +110,16 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         output.WriteLine(joining.Said);
     }
 
+    /// <summary>A killed node writes no checkpoint, so the other release applies its last entries again.</summary>
+    private async Task ReplayEachOthersLogsAsync(TestCluster cluster, string earlier, KeyedLoad load)
+    {
+        await KillAndReplaceAsync([cluster.Nodes[0]], Shell.Cli, cluster, load);
+        await KillAndReplaceAsync([cluster.Nodes[1]], Shell.Cli, cluster, load);
+        await KillAndReplaceAsync([cluster.Nodes[0]], earlier, cluster, load);
+        await KillAndReplaceAsync([.. cluster.Nodes], Shell.Cli, cluster, load);
+        await KillAndReplaceAsync([.. cluster.Nodes], earlier, cluster, load);
+    }
+
     /// <summary>
     /// Moves the slots to their owners by the newest ring. Nodes that never took a snapshot then restart from their logs.
     /// </summary>
@@ -108,7 +138,28 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         Assert.Contains("3\tactive\t2\t6007\t", shown, StringComparison.Ordinal);
     }
 
-    private static async Task ReplaceAsync(TestNode node, string program, TestCluster cluster, KeyedLoad load, bool isStopped = false)
+    private async Task WritesGoOnAsync(KeyedLoad load)
+    {
+        await load.EachKeyIsWrittenAsync();
+        if (_collections is not null)
+        {
+            await _collections.EachKeyIsWrittenAsync();
+        }
+    }
+
+    private async Task KillAndReplaceAsync(TestNode[] nodes, string program, TestCluster cluster, KeyedLoad load)
+    {
+        await Task.WhenAll(nodes.Select(static node => node.KillAsync()));
+        foreach (var node in nodes)
+        {
+            node.Program = program;
+        }
+
+        await cluster.StartAsync(nodes);
+        await WritesGoOnAsync(load);
+    }
+
+    private async Task ReplaceAsync(TestNode node, string program, TestCluster cluster, KeyedLoad load, bool isStopped = false)
     {
         if (!isStopped)
         {
@@ -117,6 +168,6 @@ public sealed class UpgradeTests(ITestOutputHelper output)
 
         node.Program = program;
         await cluster.StartAsync(node);
-        await load.EachKeyIsWrittenAsync();
+        await WritesGoOnAsync(load);
     }
 }

@@ -83,7 +83,9 @@ internal sealed class LogPlayer
     // No result shows the steps, so the command runs once more, on changes that are dropped.
     private long StepsOf(ReadOnlyMemory<byte> payload)
     {
-        if (PinnedLog.CommandsOf(payload) is not [var piece, ..] || RedisBatch.FormOf(in piece) != BatchForm.Piece)
+        var commands = new List<Command>();
+        _ = CommandCodec.Decode(payload, commands, out var limits);
+        if (commands is not [var piece, ..] || RedisBatch.FormOf(in piece) != BatchForm.Piece)
         {
             return 0;
         }
@@ -96,7 +98,8 @@ internal sealed class LogPlayer
             NowMs = Machine.LogTimeMs,
             MaxValueBytes = piece.MaxValueBytes,
             Version = new Version(0, 0, ulong.MaxValue, 0),
-            StoredKeys = [],
+            Level = Machine.Level,
+            Limits = limits,
         };
         _ = records.Run(batch.Commands[0].Command, batch.Commands[0].Arguments, batch.Head.ReplyBytes);
         return records.Steps;

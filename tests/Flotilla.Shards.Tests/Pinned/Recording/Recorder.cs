@@ -38,6 +38,9 @@ internal sealed class Recorder(int level)
 
     public BatchHead Head { get; set; } = new(BatchForm.Piece, "{redis:1}"u8.ToArray());
 
+    /// <summary>The limits that its entries carry; null for none.</summary>
+    public EntryLimits? Limits { get; set; } = level >= FormatLevel.EntryLimits ? EntryLimits.Default : null;
+
     /// <summary>Whether a log of this level may contain the command.</summary>
     public bool Knows(string line)
     {
@@ -49,7 +52,7 @@ internal sealed class Recorder(int level)
     public CommandResult[] Log(params IEnumerable<Command> commands)
     {
         var allowed = commands.Where(command => command.Level <= level).Select(Limited).ToArray();
-        Entries.Add(_player.Apply(CommandCodec.Encode(NowMs, allowed)));
+        Entries.Add(_player.Apply(CommandCodec.Encode(NowMs, allowed, Limits)));
         return [.. _player.Results];
     }
 
@@ -94,7 +97,7 @@ internal sealed class Recorder(int level)
     /// <summary>What a leader logs for a batch with scripts.</summary>
     public Command Traced(Command batch)
     {
-        var round = new ScriptRound(Machine, _options, static nowMs => nowMs * 1000);
+        var round = new ScriptRound(Machine, _options, static nowMs => nowMs * 1000) { Limits = Limits ?? EntryLimits.Unnamed };
         Assert.DoesNotContain(Pause.ForRecords, round.Run(Limited(batch), NowMs));
         return round.Result;
     }

@@ -150,6 +150,17 @@ public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, Ti
             $"needs the right {right} for {named}; the rights are: {(rights.Length == 0 ? "none" : string.Join(", ", rights))}");
     }
 
+    /// <summary>Decides about a request that names no key, but is for users of records, such as a script. Null: it may pass.</summary>
+    /// <param name="caller">Who sends it; null is refused.</param>
+    /// <param name="what">The request, for the audit log.</param>
+    public GateRefusal? CheckAnyKey(Caller? caller, string what)
+    {
+        var rights = caller?.User?.Rights ?? [];
+        return HasRight(caller, isWrite: false, []) || rights.Any(right => HasRight(caller, isWrite: false, right.PrefixBytes.Span))
+            ? null
+            : Refuse(caller, what, null, "needs the right read or write for some keys");
+    }
+
     /// <summary>
     /// Narrows a listing to what the caller may read or write: prefixes in their order, of which none begins with another. If there is
     /// nothing to narrow or nothing left, it is the given prefix, about which <c>Check</c> then decides.

@@ -196,7 +196,7 @@ internal sealed partial class RedisClient
 
     /// <summary>Why a valid command is not carried out now; null if it is.</summary>
     private string? Refusal(RedisCommand entry, RespCommand command) =>
-        SignInRefusal(entry) ?? UserLimits.Refusal(Served.Gate, _caller, entry, command)
+        SignInRefusal(entry) ?? UserLimits.Refusal(Served.Gate, _caller, entry, command) ?? EarlyRights.Refusal(this, entry, command)
         ?? (IsLoading && !entry.IsServedWhileLoading ? RedisErrors.Loading : null) ?? LoadRefusal(entry)
         ?? Subscriptions.Refusal(entry)
         ?? (Ends.IsCluster && !IsLoading ? ClusterPortRefusal(entry) ?? ClusterCommands.Refusal(this, entry, command) : null)

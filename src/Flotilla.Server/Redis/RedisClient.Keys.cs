@@ -68,7 +68,7 @@ internal sealed partial class RedisClient
         return true;
     }
 
-    /// <summary>Whether it has the rights for all keys of a command. If not, the gateway decides, and writes the audit log.</summary>
+    /// <summary>Whether it certainly has the rights for a command. If not, the gateway decides, and writes the audit log.</summary>
     public bool HasRights(in QueuedCommand command)
     {
         var (gate, caller, data) = (Served.Gate, Caller, command.Data);
@@ -85,7 +85,7 @@ internal sealed partial class RedisClient
             }
         }
 
-        return data.FindPrefixes is null;
+        return command.Positions.Count > 0 && data.FindPrefixes is null;
     }
 
     private string? CopyRefusal(RedisCommand entry, RespCommand command)

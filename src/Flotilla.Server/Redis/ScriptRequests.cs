@@ -79,13 +79,21 @@ internal static class ScriptRequests
         client.Reply.WriteEncoded(reply.Span);
     }
 
+    /// <summary>Why a client may not ask which scripts exist; null if it may, because it may run or manage them.</summary>
+    public static GateRefusal? CheckExists(RedisClient client) => client.Caller is { User: { } user } caller && user.Has(RightKind.Operate)
+        ? client.Served.Gate?.Check(caller, RightKind.Operate, "script exists")
+        : client.Served.Gate?.CheckAnyKey(client.Caller, "script exists");
+
     private static async ValueTask LoadAsync(RedisClient client, RespCommand command)
     {
-        if (!ConnectionCommands.Refuses(client, "script load", right: null))
+        if (client.Served.Gate?.CheckAnyKey(client.Caller, "script load") is { } refusal)
         {
-            var (script, error) = await client.Server.Scripts.AddAsync(client, command[2], isLoaded: true);
-            await (script is null ? client.Fail(error!) : client.ReplyWith(script.Sha));
+            client.Reply.WriteError(EarlyRights.ErrorOf(refusal));
+            return;
         }
+
+        var (script, error) = await client.Server.Scripts.AddAsync(client, command[2], isLoaded: true);
+        await (script is null ? client.Fail(error!) : client.ReplyWith(script.Sha));
     }
 
     // As in Valkey. The slow log has only the SHA-1.
@@ -100,6 +108,12 @@ internal static class ScriptRequests
 
     private static async ValueTask ExistsAsync(RedisClient client, RespCommand command)
     {
+        if (CheckExists(client) is { } refusal)
+        {
+            client.Reply.WriteError(EarlyRights.ErrorOf(refusal));
+            return;
+        }
+
         var found = new List<bool>();
         for (var i = 2; i < command.Count; i++)
         {

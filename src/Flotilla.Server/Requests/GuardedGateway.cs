@@ -5,6 +5,7 @@ using Flotilla.Node.Gateways;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
 using Flotilla.Shards.Redis.Blocking;
+using Flotilla.Shards.Scripting;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Requests;
@@ -91,6 +92,23 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
         }
 
         return ReadAsync(keys, "get together", options, () => gateway.GetManyAsync(keys, options));
+    }
+
+    /// <summary>Why a caller may not run a Redis command in the database with this prefix; null if it may.</summary>
+    public static GateRefusal? CheckRedisCommand(
+        Gate gate, Caller? caller, ReadOnlyMemory<byte> database, DataCommand command, ReadOnlyMemory<byte>[] arguments)
+    {
+        var hasKeys = false;
+        foreach (var (prefix, isWrite) in command.NeededRights(arguments))
+        {
+            hasKeys = true;
+            if (gate.Check(caller, isWrite, RedisDatabase.KeyOf(database, prefix).Span, command.Name) is { } refusal)
+            {
+                return refusal;
+            }
+        }
+
+        return hasKeys || StoredScripts.Owns(command) ? null : gate.CheckAnyKey(caller, command.Name);
     }
 
     private static void Note(in Command command, IRequestTrace? trace)
@@ -222,18 +240,7 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
 
         foreach (var (command, arguments) in batch.Commands)
         {
-            foreach (var prefix in command.FindPrefixes?.Invoke(arguments) ?? [])
-            {
-                if (gate.Check(caller, isWrite: false, RedisDatabase.KeyOf(batch.Head.Prefix, prefix).Span, command.Name) is { } refusal)
-                {
-                    return Refused(refusal);
-                }
-            }
-        }
-
-        foreach (var (command, key) in batch.Keys())
-        {
-            if (gate.Check(caller, command.IsWrite, key.Span, command.Name) is { } refusal)
+            if (CheckRedisCommand(gate, caller, batch.Head.Prefix, command, arguments) is { } refusal)
             {
                 return Refused(refusal);
             }

@@ -55,7 +55,7 @@ public sealed record DataCommand : CommandSpec
     /// <summary>See <see cref="DataFlags"/>.</summary>
     public DataFlags Flags { get; }
 
-    /// <summary>Whether it may write. Then it goes into the log, and needs the right to write its keys instead of reading them.</summary>
+    /// <summary>Whether it may write. Then it goes into the log.</summary>
     public bool IsWrite => (Flags & DataFlags.Write) != DataFlags.None;
 
     /// <summary>See <see cref="DataFlags.Blocks"/>.</summary>
@@ -85,6 +85,9 @@ public sealed record DataCommand : CommandSpec
     /// <summary>Finds what the keys begin with that it reads beside those that it names. The user must be allowed to read them.</summary>
     public Func<IReadOnlyList<ReadOnlyMemory<byte>>, IEnumerable<ReadOnlyMemory<byte>>>? FindPrefixes { get; init; }
 
+    /// <summary>For a write that only reads its other keys: finds the index of the key that it may change, or 0 for none.</summary>
+    public Func<IReadOnlyList<ReadOnlyMemory<byte>>, int>? FindDestination { get; init; }
+
     /// <summary>It names no keys, but works on all of a <see cref="RedisDatabase"/>.</summary>
     public bool IsOfDatabase => FirstKey == 0 && FindKeys is null;
 
@@ -96,6 +99,28 @@ public sealed record DataCommand : CommandSpec
 
     /// <summary>The command with this name, in any case; null for none.</summary>
     public static DataCommand? Find(ReadOnlySpan<byte> name) => Table.Find(name);
+
+    /// <summary>The keys, or beginnings of keys, that a user must be allowed to read or to write, without the database's prefix.</summary>
+    /// <param name="arguments">All arguments, with the name.</param>
+    public IEnumerable<(ReadOnlyMemory<byte> Prefix, bool IsWrite)> NeededRights(IReadOnlyList<ReadOnlyMemory<byte>> arguments)
+    {
+        if (IsOfDatabase)
+        {
+            yield return (default, IsWrite);
+        }
+
+        var keys = KeysAmong(arguments);
+        var destination = FindDestination?.Invoke(arguments);
+        for (var i = 0; i < keys.Count; i++)
+        {
+            yield return (arguments[keys[i]], destination is null ? IsWrite : keys[i] == destination);
+        }
+
+        foreach (var prefix in FindPrefixes?.Invoke(arguments) ?? [])
+        {
+            yield return (prefix, false);
+        }
+    }
 
     /// <summary>The keys among the arguments, in their order.</summary>
     /// <param name="arguments">All arguments, with the name.</param>

@@ -52,9 +52,9 @@ internal static partial class DataCommands
         new("sunion", -2, Returns, AllKeys, static call => SetCommands.Combine(call, Union)),
         new("sinter", -2, Returns, AllKeys, static call => SetCommands.Combine(call, Intersection)),
         new("sdiff", -2, Returns, AllKeys, static call => SetCommands.Combine(call, Difference)),
-        new("sunionstore", -3, Write | Grows, AllKeys, static call => SetCommands.Store(call, Union)),
-        new("sinterstore", -3, Write | Grows, AllKeys, static call => SetCommands.Store(call, Intersection)),
-        new("sdiffstore", -3, Write | Grows, AllKeys, static call => SetCommands.Store(call, Difference)),
+        StoresAt(1, new("sunionstore", -3, Write | Grows, AllKeys, static call => SetCommands.Store(call, Union))),
+        StoresAt(1, new("sinterstore", -3, Write | Grows, AllKeys, static call => SetCommands.Store(call, Intersection))),
+        StoresAt(1, new("sdiffstore", -3, Write | Grows, AllKeys, static call => SetCommands.Store(call, Difference))),
         KeysCountedAt(1, new("sintercard", -3, None, NoKeys, SetCommands.CountCommon)),
     ];
 
@@ -85,7 +85,7 @@ internal static partial class DataCommands
         new("zrevrangebyscore", -4, Returns, OneKey, static call => RangeCommands.Get(call, RangeKind.Score, backwards: true)),
         new("zrangebylex", -4, Returns, OneKey, static call => RangeCommands.Get(call, RangeKind.Name, backwards: false)),
         new("zrevrangebylex", -4, Returns, OneKey, static call => RangeCommands.Get(call, RangeKind.Name, backwards: true)),
-        new("zrangestore", -5, Write | Grows, TwoKeys, RangeCommands.Store),
+        StoresAt(1, new("zrangestore", -5, Write | Grows, TwoKeys, RangeCommands.Store)),
         new("zcount", 4, Fast, OneKey, static call => RangeCommands.Count(call, RangeKind.Score)),
         new("zlexcount", 4, Fast, OneKey, static call => RangeCommands.Count(call, RangeKind.Name)),
         new("zremrangebyrank", 4, Write, OneKey, static call => RangeCommands.Remove(call, RangeKind.Rank)),
@@ -95,9 +95,11 @@ internal static partial class DataCommands
         KeysCountedAt(1, new("zinter", -3, Returns, NoKeys, static call => new Combination(call, Intersection).Get())),
         KeysCountedAt(1, new("zdiff", -3, Returns, NoKeys, static call => new Combination(call, Difference).Get())),
         KeysCountedAt(1, new("zintercard", -3, None, NoKeys, static call => new Combination(call, Intersection).Count())),
-        KeysCountedAt(2, new("zunionstore", -4, Write | Grows, OneKey, static call => new Combination(call, Union).Store())),
-        KeysCountedAt(2, new("zinterstore", -4, Write | Grows, OneKey, static call => new Combination(call, Intersection).Store())),
-        KeysCountedAt(2, new("zdiffstore", -4, Write | Grows, OneKey, static call => new Combination(call, Difference).Store())),
+        StoresAt(1, KeysCountedAt(2, new("zunionstore", -4, Write | Grows, OneKey, static call => new Combination(call, Union).Store()))),
+        StoresAt(
+            1, KeysCountedAt(2, new("zinterstore", -4, Write | Grows, OneKey, static call => new Combination(call, Intersection).Store()))),
+        StoresAt(
+            1, KeysCountedAt(2, new("zdiffstore", -4, Write | Grows, OneKey, static call => new Combination(call, Difference).Store()))),
     ];
 
     private static DataCommand KeysCountedAt(int at, DataCommand row) =>

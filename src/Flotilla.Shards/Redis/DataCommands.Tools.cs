@@ -13,14 +13,17 @@ internal static partial class DataCommands
         new("setbit", 4, Write | Grows, OneKey, BitmapCommands.Set),
         new("bitcount", -2, None, OneKey, BitmapCommands.Count),
         new("bitpos", -3, None, OneKey, BitmapCommands.Position),
-        new("bitop", -4, Write | Grows, (2, -1, 1), BitmapCommands.Combine),
-        new("bitfield", -2, Write | Grows, OneKey, static call => BitFieldCommand.Run(call, mayWrite: true)),
+        StoresAt(2, new("bitop", -4, Write | Grows, (2, -1, 1), BitmapCommands.Combine)),
+        new("bitfield", -2, Write | Grows, OneKey, static call => BitFieldCommand.Run(call, mayWrite: true))
+        {
+            FindDestination = static arguments => arguments.Skip(2).Any(BitFieldCommand.IsWritingVerb) ? 1 : 0,
+        },
         new("bitfield_ro", -2, Fast, OneKey, static call => BitFieldCommand.Run(call, mayWrite: false)),
     ];
 
     private static DataCommand[] ToolRows =>
     [
-        Sort("sort", Write | Grows | Returns),
+        Sort("sort", Write | Grows | Returns) with { FindDestination = static arguments => new SortOptions(arguments).StoreAt },
         Sort("sort_ro", Returns),
         new("object", -2, None, (2, 2, 1), ObjectCommands.Describe),
         new("memory", -2, None, (2, 2, 1), ObjectCommands.Measure),

@@ -66,7 +66,7 @@ internal static partial class DataCommands
         new("type", 2, Fast, OneKey, KeyCommands.Type),
         new("rename", 3, Write, TwoKeys, KeyCommands.Rename),
         new("renamenx", 3, Write | Fast, TwoKeys, KeyCommands.RenameIfAbsent),
-        new("copy", -3, Write | Grows, TwoKeys, KeyCommands.Copy),
+        StoresAt(2, new("copy", -3, Write | Grows, TwoKeys, KeyCommands.Copy)),
         new("expire", -3, Write | Fast, OneKey, static call => ExpiryCommands.Expire(call, isAbsolute: false, unitMs: 1000)),
         new("pexpire", -3, Write | Fast, OneKey, static call => ExpiryCommands.Expire(call, isAbsolute: false, unitMs: 1)),
         new("expireat", -3, Write | Fast, OneKey, static call => ExpiryCommands.Expire(call, isAbsolute: true, unitMs: 1000)),
@@ -100,6 +100,8 @@ internal static partial class DataCommands
         new("hscan", -3, Returns, OneKey, HashCommands.Scan) { MatchFrom = 3 },
         new("hrandfield", -2, Returns, OneKey, HashCommands.Pick) { Level = FormatLevel.Collections },
     ];
+
+    private static DataCommand StoresAt(int at, DataCommand row) => row with { FindDestination = _ => at };
 
     private static IEnumerable<DataCommand> In(string group, DataCommand[] rows, int level = FormatLevel.RedisCommands) =>
         rows.Select(row => row with { Group = group, Level = Math.Max(level, row.Level) });

@@ -160,11 +160,14 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         return false;
     }
 
-    private bool HasRights(DataCommand command, ReadOnlyMemory<byte>[] arguments) => Rights.IsEmpty
-        || (Allows(command.IsWrite, command.IsOfDatabase ? [default] : command.KeysOf(arguments))
-            && (command.Name != "publish" || ScriptRights.AllowChannel(Rights, arguments[1].Span))
-            && Allows(isWrite: false, command.FindPrefixes?.Invoke(arguments) ?? []));
+    private bool HasRights(DataCommand command, ReadOnlyMemory<byte>[] arguments)
+    {
+        if (command.Name == "publish")
+        {
+            return ScriptRights.AllowChannel(Rights, arguments[1].Span);
+        }
 
-    private bool Allows(bool isWrite, IEnumerable<ReadOnlyMemory<byte>> prefixes) =>
-        prefixes.All(prefix => ScriptRights.Allow(Rights, isWrite, RedisDatabase.KeyOf(records.Prefix, prefix).Span));
+        return Rights.IsEmpty || command.NeededRights(arguments)
+            .All(right => ScriptRights.Allow(Rights, right.IsWrite, RedisDatabase.KeyOf(records.Prefix, right.Prefix).Span));
+    }
 }

@@ -18,6 +18,9 @@ public static class StoredScripts
 
     private static readonly byte[] Key = HiddenKeys.Of(HiddenKind.Scripts, HiddenKeys.TagOf(RedisBatch.NoKey.Span));
 
+    /// <summary>Whether a command is part of these requests. Only nodes send it, after they have checked their client's rights.</summary>
+    public static bool Owns(DataCommand command) => command.Name.StartsWith(CommandPrefix, StringComparison.Ordinal);
+
     /// <summary>Removes all.</summary>
     public static Command Flush() => Batch(BatchForm.Piece, Of("del"));
 

@@ -1,3 +1,5 @@
+using System.Text;
+
 namespace Flotilla.Shards.Redis.Bitmaps;
 
 /// <summary>BITFIELD and BITFIELD_RO: integers of any width in a string.</summary>
@@ -30,6 +32,9 @@ internal static class BitFieldCommand
             Write(call, results);
         }
     }
+
+    public static bool IsWritingVerb(ReadOnlyMemory<byte> word) =>
+        Ascii.EqualsIgnoreCase(word.Span, "SET"u8) || Ascii.EqualsIgnoreCase(word.Span, "INCRBY"u8);
 
     private static void Write(DataRun call, List<long?> results)
     {

@@ -1,0 +1,39 @@
+using Flotilla.Node;
+using Flotilla.Node.Access;
+using Flotilla.Server.Requests;
+using Flotilla.Shards.Redis;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis;
+
+/// <summary>
+/// Checks the rights for a command when it arrives, if the check at its execution would be too late: a transaction would run without it,
+/// its script would be stored, or some of its keys would be written. That later check still happens, since rights may end meanwhile.
+/// </summary>
+internal static class EarlyRights
+{
+    /// <summary>The error for a command whose user lacks a right; null if the command may go on.</summary>
+    public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
+    {
+        var isEarly = client.Transaction.IsOpen || entry.Data is { IsScript: true } or { IsWrite: true, Joining: not Joining.None };
+        if (!isEarly || client.Served.Gate is not { Mode: AuthMode.On } gate)
+        {
+            return null;
+        }
+
+        return Check(gate, client, entry, command) is { } refusal ? ErrorOf(refusal) : null;
+    }
+
+    /// <summary>A refusal as a Redis error.</summary>
+    public static string ErrorOf(GateRefusal refusal) => $"{Problems.Of(refusal.Code).Redis} {refusal.Detail}";
+
+    private static GateRefusal? Check(Gate gate, RedisClient client, RedisCommand entry, RespCommand command) => entry switch
+    {
+        { Data: { } data } => GuardedGateway.CheckRedisCommand(gate, client.Caller, client.Prefix, data, DataRequests.ArgumentsOf(command)),
+        { Name: "script|load" } => gate.CheckAnyKey(client.Caller, "script load"),
+        { Name: "script|exists" } => ScriptRequests.CheckExists(client),
+        { Name: "script|flush" or "client|list" or "client|kill" or "client|unblock" or "config|set" or "slowlog|reset" } =>
+            gate.Check(client.Caller!, RightKind.Operate, entry.Name.Replace('|', ' ')),
+        _ => null,
+    };
+}

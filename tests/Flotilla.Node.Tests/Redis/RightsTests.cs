@@ -1,0 +1,124 @@
+using Flotilla.Node.Access;
+using Flotilla.Node.Tests.Clusters;
+using Flotilla.Shards.Redis;
+using Flotilla.Testing;
+
+namespace Flotilla.Node.Tests.Redis;
+
+/// <summary>What Redis clients with few rights may do. Tokens need TLS or the loopback address, so the node has real sockets.</summary>
+public sealed class RightsTests
+{
+    private static readonly TimeSpan Patience = TimeSpan.FromMinutes(1);
+
+    [Fact]
+    public Task The_right_to_read_a_source_is_enough() => WithUserAsync(["read {t}shared", "write {t}own", "write far"], async (ann, all) =>
+    {
+        Assert.Equal(":2 +OK :1", await AskAsync(all, "SADD {t}shared 1 2, SET {t}shared-text a, ZADD {t}shared-z 1 a"));
+        (string Command, string Reply)[] allowed =
+        [
+            ("COPY {t}shared {t}own REPLACE", ":1"), ("SUNIONSTORE {t}own {t}shared", ":2"), ("ZINTERSTORE {t}own 1 {t}shared", ":2"),
+            ("ZRANGESTORE {t}own {t}shared-z 0 -1", ":1"), ("BITOP NOT {t}own {t}shared-text", ":1"), ("SORT {t}shared STORE {t}own", ":2"),
+            ("SORT {t}shared", "*[$1 $2]"), ("BITFIELD {t}shared-text GET u8 0", "*[:97]"),
+        ];
+        foreach (var (command, reply) in allowed)
+        {
+            Assert.Equal($"{reply} +OK +QUEUED *[{reply}] {reply}", await InEveryFormAsync(ann, command));
+        }
+
+        string[] refused =
+        [
+            "COPY {t}own {t}shared REPLACE", "COPY {t}secret {t}own", "SDIFFSTORE {t}shared {t}shared {t}shared", "RENAME {t}shared {t}own",
+            "SMOVE {t}shared {t}own 1", "SORT {t}shared STORE {t}own STORE {t}shared", "SORT {t}shared GET {t}secret*",
+            "BITFIELD {t}shared-text GET u8 0 incrby u8 0 1",
+        ];
+        foreach (var command in refused)
+        {
+            Assert.Equal("-NOPERM +OK -NOPERM -EXECABORT -ERR", await InEveryFormAsync(ann, command));
+        }
+
+        Assert.Equal(":1 $a -NOPERM", await AskAsync(ann, "COPY {t}shared-text far, GET far, COPY far {t}shared REPLACE"));
+        Assert.Equal("*[$1 $2] $a", await AskAsync(all, "SMEMBERS {t}shared, GET {t}shared-text"));
+    });
+
+    [Fact]
+    public Task A_user_without_rights_runs_no_command_for_records_and_stores_no_script() => WithUserAsync([], async (ann, all) =>
+    {
+        var sha = Scripts.Script.ShaOf("return"u8);
+        var lines = DataCommand.All.Where(static row => row is { MayBlock: false, Name: not ("object" or "memory") })
+            .Select(static row => row.Name + string.Concat(Enumerable.Repeat(" 0", Math.Abs(row.Arity) - 1)))
+            .Concat(["BLPOP k 0", "BLMOVE k k LEFT LEFT 0", "BZMPOP 0 1 k MIN", "XREAD STREAMS k 0", "XREADGROUP GROUP g c STREAMS k >"])
+            .Concat(["OBJECT ENCODING k", "MEMORY USAGE k", "SCAN 0", "RANDOMKEY", "FLUSHALL", "EVAL return 0", "SCRIPT LOAD return"])
+            .Concat([$"SCRIPT EXISTS {sha}", $"SCRIPT SHOW {sha}", "SCRIPT FLUSH"]);
+        foreach (var line in lines)
+        {
+            Assert.Equal($"{line}: +OK -NOPERM +OK -NOPERM", $"{line}: {await AskAsync(ann, $"SELECT 0, {line}, SELECT 1, {line}")}");
+        }
+
+        Assert.Equal("+OK -NOPERM -NOPERM -EXECABORT", await AskAsync(ann, "MULTI, SCRIPT LOAD return, EVAL return 0, EXEC"));
+        Assert.Equal("+PONG :0", await AskAsync(ann, "PING, PUBLISH news hello"));
+        Assert.Equal("*[:0]", await AskAsync(all, $"SCRIPT EXISTS {sha}"));
+    });
+
+    [Fact]
+    public Task A_reader_loads_and_runs_scripts_that_read() => WithUserAsync(["read r"], async (ann, _) =>
+    {
+        var sha = Scripts.Script.ShaOf("return(7)"u8);
+        Assert.Equal("-NOPERM *[:0]", await AskAsync(ann, $"EVAL return(7) 1 r, SCRIPT EXISTS {sha}"));
+        Assert.Equal($"${sha} :7 :7", await AskAsync(ann, $"SCRIPT LOAD return(7), EVALSHA_RO {sha} 1 r, EVALSHA {sha} 0"));
+    });
+
+    [Fact]
+    public Task One_missing_right_refuses_the_whole() => WithUserAsync(["write own"], async (ann, all) =>
+    {
+        // So many keys would be written one by one.
+        var pairs = string.Join(' ', Enumerable.Range(0, 1001).Select(static number => $"own{number} v"));
+        Assert.Equal("-NOPERM", await AskAsync(ann, $"MSET {pairs} other v"));
+        foreach (var command in new[] { "GET other", "SCRIPT FLUSH", "CLIENT LIST", "SLOWLOG RESET" })
+        {
+            Assert.Equal("+OK +QUEUED -NOPERM -EXECABORT", await AskAsync(ann, $"MULTI, SET own v, {command}, EXEC"));
+        }
+
+        Assert.Equal(":0", await AskAsync(all, "DBSIZE"));
+    });
+
+    /// <summary>Runs a test with two clients: one with these rights, and one that may write all keys.</summary>
+    private static async Task WithUserAsync(string[] rights, Func<RedisConnection, RedisConnection, Task> test)
+    {
+        var folder = Directory.CreateTempSubdirectory("flotilla-rights-");
+        try
+        {
+            await using var node = await RealNode.StartAsync(folder, static o => o with { Gate = new GateOptions(AuthMode.On) });
+            await Eventually.IsTrueAsync(() => node.Access.State.IsKnown, "the node knows its users");
+            using var ann = await RedisConnection.OpenAsync(node.Resp!.Value);
+            using var all = await RedisConnection.OpenAsync(node.Resp!.Value);
+            await SignInAsync(new UserChanges(node.Access), ann, "ann", rights);
+            await SignInAsync(new UserChanges(node.Access), all, "all", ["write"]);
+            await test(ann, all);
+        }
+        finally
+        {
+            folder.Delete(recursive: true);
+        }
+    }
+
+    private static async Task SignInAsync(UserChanges users, RedisConnection client, string name, string[] rights)
+    {
+        await users.SetAsync(name, [.. rights.Select(static right => Right.Parse(right, out _)!)], Patience);
+        Assert.Equal("+OK", await client.AskAsync("AUTH", (await users.AddTokenAsync(name, life: null, Patience)).Token!));
+    }
+
+    private static Task<string> InEveryFormAsync(RedisConnection client, string command) =>
+        AskAsync(client, $"{command}, MULTI, {command}, EXEC, EVAL return(redis.call(unpack(ARGV))) 1 {{t}}own {command}");
+
+    private static async Task<string> AskAsync(RedisConnection client, string commands)
+    {
+        var replies = new List<string?>();
+        foreach (var command in commands.Split(", "))
+        {
+            var reply = await client.AskAsync(command.Split(' '));
+            replies.Add(reply is ['-', ..] ? reply.Split(' ')[0] : reply);
+        }
+
+        return string.Join(' ', replies);
+    }
+}

@@ -16,7 +16,7 @@ if [ ! -e "$baseline/done" ] && git cat-file -e "$released" 2> /dev/null; then
     echo "packing the release $released, to compare with"
     source=$(mktemp -d)
     trap 'rm -rf "$source"' EXIT
-    git archive "$released" -- src/Flotilla src/Flotilla.{Client,Contracts} '*.props' global.json | tar -x -C "$source"
+    git archive "$released" -- src '*.props' global.json | tar -x -C "$source"
     echo '<Solution><Project Path="src/Flotilla.Contracts/Flotilla.Contracts.csproj" />
         <Project Path="src/Flotilla.Client/Flotilla.Client.csproj" /></Solution>' > "$source/released.slnx"
     dotnet pack "$source/released.slnx" -v quiet -p:PackageOutputPath="$baseline" \

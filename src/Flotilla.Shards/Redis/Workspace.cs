@@ -89,6 +89,13 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
         return outcome;
     }
 
+    /// <summary>Empties <see cref="Lacking"/>, since the next command waits before it can run.</summary>
+    public void ForgetLacking()
+    {
+        _needed?.Clear();
+        Named = [];
+    }
+
     public void Undo()
     {
         changes.Undo(_before.Changes);

@@ -13,6 +13,8 @@ internal readonly record struct ScriptCall(DataCommand Command, ReadOnlyMemory<b
     {
         if ((Command.IsOfDatabase ? changes.FetchRange(records.Prefix.Span, records.Limits) : true) is not { } fits)
         {
+            // In a small cache, the records of the previous command and the range would evict each other without end.
+            records.ForgetLacking();
             return false;
         }
 

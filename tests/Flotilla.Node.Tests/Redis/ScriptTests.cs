@@ -125,6 +125,15 @@ public sealed class ScriptTests
         }
     }
 
+    [SimulatedFact]
+    public async Task A_script_lists_a_database_that_is_larger_than_the_cache_after_it_has_read_pages()
+    {
+        var (_, client) = await StartAsync();
+        var text = new string('x', 1000);
+        _ = await AskAsync(client, [.. Enumerable.Range(0, 20).SelectMany(i => new[] { $"SET k{i} {text}", $"RPUSH list {text}" })]);
+        Assert.Equal(":21", await client.AskAsync("EVAL", "redis.call('LRANGE', 'list', 0, -1) return redis.call('DBSIZE')", "0"));
+    }
+
     // The client is at a follower, so the leader does not know its scripts.
     private static async Task<(SimulatedCluster, RedisConnection)> StartAsync()
     {

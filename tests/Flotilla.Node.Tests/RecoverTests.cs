@@ -147,6 +147,19 @@ public sealed class RecoverTests
         Assert.Equal("v", await cluster[2].Gateway.ReadAsync("k", CallOptions.Default with { Stale = mode == ShardMode.Async }));
     }
 
+    [SimulatedFact]
+    public async Task A_survivor_that_still_counts_on_its_dead_leader_is_not_taken_for_a_recovered_shard()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var leader = cluster.LeaderOf(Shard);
+        var survivor = cluster[(leader + 1) % 3];
+        await cluster.InTurnAsync(static node => node.KillAsync(losesPower: true), leader, (leader + 2) % 3);
+
+        await survivor.Changes.RecoverAsync(Shard, confirmed: true, TimeSpan.Zero).EndsAsync(ChangeCode.Refused);
+        await survivor.Changes.RecoverAsync(Shard, confirmed: true, TimeSpan.FromSeconds(5)).EndsAsync(ChangeCode.Done);
+        await survivor.Gateway.WriteAsync("k", "v");
+    }
+
     /// <summary>Kills n1 and n2 once n3 has all writes. There is nothing to recover until n3 has noticed that nobody leads.</summary>
     private static async Task LoseTwoAsync(SimulatedCluster cluster)
     {

@@ -28,14 +28,22 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
     {
         var deadline = NodeClock.Now.PlusMs(patience.TotalMilliseconds);
         var found = await SurveyAsync(route);
-        while (SilentMember(route, found) is not null && !found.Exists(HasLeader) && NodeClock.Now < deadline)
+        while (IsUnsettled(route, found) && NodeClock.Now < deadline)
         {
-            // A node that has just died still looks connected.
+            // A node that has just died still looks connected, and its followers still count on it.
             await Machine.Current.Delay(TimeSpan.FromMilliseconds(PollMs));
             found = await SurveyAsync(route);
         }
 
         var leader = found.Find(HasLeader);
+        if (leader is not null && !MajorityAnswers(route, found))
+        {
+            return new ShardProgress(
+                route.Shard,
+                ChangeCode.Refused,
+                $"{leader.Node} says that it has a leader, but no majority answers. It may not have noticed the loss yet: ask again");
+        }
+
         if (leader is not null)
         {
             return new ShardProgress(
@@ -143,6 +151,13 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
                 "it has a leader or may have one, or the replica has no part in it any more: nothing was changed");
 
     private static bool HasLeader(Survivor survivor) => survivor.Reply.Code == ChangeCode.Busy;
+
+    private static bool IsUnsettled(ShardRoute route, List<Survivor> found) =>
+        found.Exists(HasLeader) ? !MajorityAnswers(route, found) : SilentMember(route, found) is not null;
+
+    private static bool MajorityAnswers(ShardRoute route, List<Survivor> found) =>
+        found.Count(survivor => survivor.Reply.Code is ChangeCode.Busy or ChangeCode.Done && route.Voters.Contains(survivor.Node))
+            >= Majority.Of(route.Voters.Count);
 
     // NotLeader with a reason comes from a node whose loop has not answered in time, and without one from a node without a replica.
     private static Survivor? SilentMember(ShardRoute route, List<Survivor> found) => found.Find(survivor =>

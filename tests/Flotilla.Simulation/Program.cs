@@ -2,7 +2,7 @@ using System.Globalization;
 using Flotilla.Linearizability;
 using Flotilla.Simulation;
 
-// Runs one seed and prints all events, or runs a range of seeds and prints the failures.
+// Runs one seed and prints all events, or runs a range of seeds and prints the failures and how often each thing happened.
 //   dotnet run -c Release --project tests/Flotilla.Simulation -- 42
 //   dotnet run -c Release --project tests/Flotilla.Simulation -- 42 --history FILE
 //   dotnet run -c Release --project tests/Flotilla.Simulation -- 1..200 [--until-failure]
@@ -34,9 +34,15 @@ if (range.Length == 1)
 var last = ulong.Parse(range[1], CultureInfo.InvariantCulture);
 var tried = 0;
 var failures = 0;
+var totals = new SortedDictionary<string, long>(StringComparer.Ordinal);
 foreach (var result in Seeds.Run(first, last))
 {
     tried++;
+    foreach (var (what, count) in result.Counts)
+    {
+        totals[what] = totals.GetValueOrDefault(what) + count;
+    }
+
     if (result.Failure is not null)
     {
         failures++;
@@ -48,5 +54,6 @@ foreach (var result in Seeds.Run(first, last))
     }
 }
 
+Console.WriteLine(string.Join(", ", totals.Select(total => $"{total.Key} {total.Value}")));
 Console.WriteLine($"{tried} seeds, {failures} failed");
 return failures == 0 ? 0 : 1;

@@ -15,10 +15,11 @@ namespace Flotilla.Cli.Backup;
 /// <param name="options">
 /// Endpoints that forward the request if a node can't be reached directly, and the timeout: how long a node may send nothing.
 /// </param>
-internal sealed class ShardSource(FlotillaClientOptions options) : IDisposable
+/// <param name="connections">Replaces the sockets of this machine, as in the simulator.</param>
+internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? connections = null) : IDisposable
 {
     private readonly HttpClient _http =
-        DirectHttp.Client(TimeSpan.FromSeconds(1), Timeout.InfiniteTimeSpan, options.Credentials, options.TimeProvider);
+        connections ?? DirectHttp.Client(TimeSpan.FromSeconds(1), Timeout.InfiniteTimeSpan, options.Credentials, options.TimeProvider);
 
     private readonly HashSet<HostPort> _unreached = [];
     private long _records;

@@ -14,6 +14,12 @@ internal sealed record HttpReply(int Status, string Body)
     public const int NotSent = 0;
     public const int Lost = 1;
 
+    /// <summary>The header <c>Flotilla-Mode</c>.</summary>
+    public string? Mode { get; init; }
+
+    /// <summary>The version in the header <c>ETag</c>.</summary>
+    public string? Version { get; init; }
+
     public JsonNode Json => field ??= Body.StartsWith('{') ? JsonNode.Parse(Body)! : new JsonObject();
 
     /// <summary>What the manual lets a client conclude. Throws for an answer that no request of these clients may get.</summary>
@@ -39,8 +45,15 @@ internal static class HttpCall
     public static async Task<HttpReply> SendAsync(
         HostPort address, HttpMethod method, string path, string? body = null, params (string Name, string Value)[] headers)
     {
+        using var content = body is null ? null : new StringContent(body);
+        return await SendContentAsync(address, method, path, content, headers);
+    }
+
+    public static async Task<HttpReply> SendContentAsync(
+        HostPort address, HttpMethod method, string path, HttpContent? content, (string Name, string Value)[] headers)
+    {
         using var http = SimulatedCluster.HttpTo(address);
-        using var request = new HttpRequestMessage(method, path) { Content = body is null ? null : new StringContent(body) };
+        using var request = new HttpRequestMessage(method, path) { Content = content };
         foreach (var (name, value) in headers.Append(("Grpc-Timeout", "1500m")))
         {
             request.Headers.TryAddWithoutValidation(name, value);
@@ -50,7 +63,11 @@ internal static class HttpCall
         try
         {
             using var response = await http.SendAsync(request, limit.Token);
-            return new HttpReply((int)response.StatusCode, await response.Content.ReadAsStringAsync(CancellationToken.None));
+            return new HttpReply((int)response.StatusCode, await response.Content.ReadAsStringAsync(CancellationToken.None))
+            {
+                Mode = response.Headers.TryGetValues("Flotilla-Mode", out var modes) ? modes.First() : null,
+                Version = response.Headers.ETag?.Tag.Trim('"'),
+            };
         }
         catch (Exception e) when (e is HttpRequestException or OperationCanceledException)
         {

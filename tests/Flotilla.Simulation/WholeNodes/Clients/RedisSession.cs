@@ -9,12 +9,18 @@ namespace Flotilla.Simulation.WholeNodes.Clients;
 internal sealed class RedisSession(WholeRun run, bool isCluster = false) : IDisposable
 {
     /// <summary>Longer than a node waits for a shard.</summary>
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(6);
+    private readonly TimeSpan _patience = TimeSpan.FromSeconds(run.Settings.HasSmallNodes ? 3 : 6);
 
     private RedisConnection? _connection;
     private HostPort? _master;
 
     public bool IsOpen => _connection is not null;
+
+    /// <summary>The database that each connection selects.</summary>
+    public int Database { get; init; }
+
+    /// <summary>The port of the latest connection.</summary>
+    public HostPort Address { get; private set; }
 
     /// <summary>Connects if it has no connection, and now and then anyway. False if nobody was reached.</summary>
     public async Task<bool> OpenAsync()
@@ -23,10 +29,15 @@ internal sealed class RedisSession(WholeRun run, bool isCluster = false) : IDisp
         {
             Dispose();
             var node = run.Pick(run.Supervisor.Nodes).Options;
-            (var address, _master) = (_master ?? (isCluster ? node.RespCluster : node.Resp)!.Value, null);
+            Address = _master ?? (isCluster ? node.RespCluster : node.Resp)!.Value;
+            _master = null;
             try
             {
-                _connection = await RedisConnection.OpenAsync(address, patience: Patience);
+                _connection = await RedisConnection.OpenAsync(Address, patience: _patience);
+                if (Database != 0 && await AskAsync(["SELECT", $"{Database}"]) is not ["+OK"])
+                {
+                    Dispose();
+                }
             }
             catch (SocketException)
             {

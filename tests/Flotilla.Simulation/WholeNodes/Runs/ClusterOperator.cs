@@ -13,6 +13,12 @@ internal sealed class ClusterOperator(WholeRun run)
 
     public async Task RunAsync()
     {
+        if (run.Settings.UsesAsync)
+        {
+            await run.PauseAsync(2);
+            await SwitchAsync("async");
+        }
+
         for (; !run.FaultsAreOver; await run.PauseAsync(3))
         {
             await (run.Random.Next(7) switch
@@ -25,27 +31,50 @@ internal sealed class ClusterOperator(WholeRun run)
             });
         }
 
-        if (run.Settings.UsesQuorum)
+        if (run.Settings.UsesQuorum || run.Settings.UsesAsync)
         {
             await SwitchAsync("raft");
         }
     }
 
+    public Task JoinAllShardsAsync(WholeNode node) =>
+        RepeatAsync("add node", HttpMethod.Post, $"/raft/join?nodeid={node.Options.NodeId}&addr={node.Rpc}&shard=all&waitSeconds=1");
+
+    /// <summary>Continues all shards on the only node that is left, removes the lost ones, and adds two.</summary>
+    public async Task RecoverAsync(List<WholeNode> lost)
+    {
+        foreach (var shard in Shards)
+        {
+            await RepeatAsync("recover", HttpMethod.Post, $"/raft/recover?shard={shard}&confirm=true&waitSeconds=1");
+        }
+
+        foreach (var node in lost)
+        {
+            await LeaveAsync(node);
+        }
+
+        await AddNodeAsync();
+        await AddNodeAsync();
+    }
+
     private async Task AddNodeAsync()
     {
         var contact = run.Random.Next(2) == 0 ? run.Pick(Nodes).Rpc : (Contracts.HostPort?)null;
-        var node = run.Cluster[run.Cluster.Add(contact: null, options => run.Settings.Apply(options) with { Join = contact })];
+        var node = run.Cluster[run.Cluster.Add(contact: null, options => run.Configure(options) with { Join = contact })];
         Nodes.Add(node);
-        await RepeatAsync("add node", HttpMethod.Post, $"/raft/join?nodeid={node.Options.NodeId}&addr={node.Rpc}&shard=all&waitSeconds=1");
+        await JoinAllShardsAsync(node);
     }
 
     private async Task RemoveNodeAsync()
     {
         var node = run.Pick(Nodes);
-        await RepeatAsync("remove node", HttpMethod.Post, $"/raft/leave?nodeid={node.Options.NodeId}&waitSeconds=1");
+        await LeaveAsync(node);
         Nodes.Remove(node);
         await node.KillAsync(losesPower: true);
     }
+
+    private Task LeaveAsync(WholeNode node) =>
+        RepeatAsync("remove node", HttpMethod.Post, $"/raft/leave?nodeid={node.Options.NodeId}&waitSeconds=1");
 
     private Task AddShardAsync()
     {

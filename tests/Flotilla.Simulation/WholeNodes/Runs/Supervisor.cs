@@ -9,6 +9,7 @@ namespace Flotilla.Simulation.WholeNodes.Runs;
 /// </summary>
 internal sealed class Supervisor(WholeRun run)
 {
+    private readonly ClusterLog _log = run.Cluster.Log;
     private int _linesRead;
 
     /// <summary>The nodes that are meant to run.</summary>
@@ -40,11 +41,18 @@ internal sealed class Supervisor(WholeRun run)
                 }
             }
 
-            Defect ??= run.Cluster.Log.Lines[_linesRead..].Where(static line => line.Text.Contains("report it", StringComparison.Ordinal))
+            Defect ??= _log.Lines[_linesRead..].Where(static line => line.Text.Contains("report it", StringComparison.Ordinal))
                 .Select(static line => $"{line.Host} logs {line.Id.Id} {line.Text}").FirstOrDefault();
             WholeRun.Require(Defect is null, $"Defect: {Defect}");
-            _linesRead = run.Cluster.Log.Lines.Count;
+            _linesRead = _log.Lines.Count;
         }
+    }
+
+    /// <summary>Kills nodes for good.</summary>
+    public Task DestroyAsync(List<WholeNode> nodes)
+    {
+        Nodes.RemoveAll(nodes.Contains);
+        return Task.WhenAll(nodes.Select(static node => node.KillAsync(losesPower: true)));
     }
 
     private async Task StartAsync(WholeNode node)

@@ -4,6 +4,7 @@ using Flotilla.Linearizability;
 using Flotilla.Machines;
 using Flotilla.Node;
 using Flotilla.Simulation.WholeNodes.Clients;
+using Flotilla.Simulation.WholeNodes.Limits;
 using Flotilla.Simulation.WholeNodes.Transactions;
 using Flotilla.Testing.Machines;
 using Flotilla.Topology.Descriptors;
@@ -22,22 +23,43 @@ public sealed class WholeRun
     /// <summary>From this one on, the clients send transactions over keys of several shards.</summary>
     public const ulong FirstTransactionSeed = 6_000_001;
 
+    /// <summary>From this one on, the nodes have small limits and little memory, and some clusters are restored or recovered.</summary>
+    public const ulong FirstLimitSeed = 7_000_001;
+
     private const double FaultSeconds = 15;
 
     private readonly SortedDictionary<string, int> _counts = new(StringComparer.Ordinal);
     private readonly TaskCompletionSource _failed = new();
+    private SimulatedProcess? _router;
 
     private WholeRun(ulong seed)
     {
         World = new SimulatedWorld(checked((int)seed));
         Settings = RunSettings.Draw(Random) with { CacheBytes = seed % 2 == 0 ? long.MaxValue : 4 << 10, ReadsByLease = seed % 3 == 0 };
-        Settings = seed < FirstTransactionSeed ? Settings : Settings with { Transacts = true, Shards = Settings.Shards + 1 };
-        Shards = [.. Enumerable.Range(1, Settings.Shards)];
+        Settings = seed switch
+        {
+            < FirstTransactionSeed => Settings,
+            < FirstLimitSeed => Settings with { Transacts = true, Shards = Settings.Shards + 1 },
+            _ => Settings with
+            {
+                HasSmallNodes = true,
+                HasSmallEntries = true,
+                RequestTimeout = SmallLimits.RequestTimeout,
+                UsesQuorum = false,
+                UsesAsync = seed % 5 == 0,
+                Disaster = (seed % 8) switch
+                {
+                    1 or 2 => Disaster.LosesAll,
+                    3 or 4 => Disaster.LosesMajority,
+                    _ => Disaster.None,
+                },
+            },
+        };
     }
 
     internal SimulatedWorld World { get; }
 
-    internal RunSettings Settings { get; }
+    internal RunSettings Settings { get; private set; }
 
     internal Random Random => World.Random;
 
@@ -48,7 +70,7 @@ public sealed class WholeRun
     internal HostPort Router { get; private set; }
 
     /// <summary>The shards that the operator wants, in order.</summary>
-    internal List<int> Shards { get; }
+    internal List<int> Shards { get; private set; } = [];
 
     /// <summary>The operator's latest request and its answer.</summary>
     internal string? LastChange { get; set; }
@@ -56,14 +78,16 @@ public sealed class WholeRun
     /// <summary>What the clients have asked and got, for the checker.</summary>
     internal List<Operation> History { get; } = [];
 
+    internal RunPhase Phase { get; set; }
+
     /// <summary>No fault strikes any more, and the operator begins nothing new.</summary>
-    internal bool FaultsAreOver { get; private set; }
+    internal bool FaultsAreOver => Phase != RunPhase.Faults;
 
     /// <summary>The cluster has healed: from now on every request must succeed.</summary>
-    internal bool IsHealed { get; private set; }
+    internal bool IsHealed => Phase is RunPhase.Healed or RunPhase.Over;
 
     /// <summary>The clients write no more.</summary>
-    internal bool IsOver { get; private set; }
+    internal bool IsOver => Phase is RunPhase.Over or RunPhase.Lost;
 
     /// <summary>Runs a seed.</summary>
     /// <param name="seed">Decides everything in the run.</param>
@@ -71,6 +95,7 @@ public sealed class WholeRun
     public static SimulationResult Run(ulong seed, TextWriter? transcript = null)
     {
         var run = new WholeRun(seed);
+        var settings = run.Settings.ToString();
         string? failure = null;
         AppDomain.CurrentDomain.FirstChanceException += run.NoteDefect;
         try
@@ -93,7 +118,7 @@ public sealed class WholeRun
         transcript?.WriteLine($"digest of all frames and lines: {run.World.Digest:x16}");
         run._counts["events"] = (int)run.World.Events;
         run.History.ForEach(operation => run.Count(operation.Outcome.ToString().ToLowerInvariant()));
-        return new SimulationResult(seed, failure, run.Settings.ToString(), run._counts, run.History);
+        return new SimulationResult(seed, failure, settings, run._counts, run.History);
     }
 
     /// <summary>Fails the run unless a condition holds.</summary>
@@ -128,6 +153,47 @@ public sealed class WholeRun
         }
     }
 
+    /// <summary>Gives a new node the flags of this run, and its host the memory.</summary>
+    internal NodeOptions Configure(NodeOptions options) =>
+        Settings.HasSmallNodes ? SmallLimits.Apply(this, Settings.Apply(options)) : Settings.Apply(options);
+
+    /// <summary>Destroys all nodes and the router, and starts an empty cluster on other hosts.</summary>
+    internal async Task ReplaceClusterAsync(RunSettings settings)
+    {
+        _router!.Kill();
+        await Supervisor.DestroyAsync([.. Supervisor.Nodes]);
+        Settings = settings;
+        await StartClusterAsync();
+    }
+
+    /// <summary>Lets faults and the operator work for some seconds. Then the cluster must heal, and the clients end.</summary>
+    internal async Task StrikeAndHealAsync(Task[] clients, Func<Task> strike, double seconds = FaultSeconds)
+    {
+        var faults = BeginAsync(strike());
+        var changes = BeginAsync(new ClusterOperator(this).RunAsync());
+        await Claim.PassAsync(seconds);
+        await HealAsync(faults, changes);
+        await Claim.PassAsync(1);
+        await EndClientsAsync(clients);
+    }
+
+    /// <summary>Ends the faults, and waits until the operator's changes have ended and the cluster is healthy.</summary>
+    internal async Task HealAsync(Task faults, Task changes)
+    {
+        Phase = RunPhase.Healing;
+        await faults;
+        World.Say("the faults are over");
+        await Healing.AwaitAsync(this, changes);
+        Phase = RunPhase.Healed;
+    }
+
+    /// <summary>Stops the clients, and waits for their last requests.</summary>
+    internal Task EndClientsAsync(Task[] clients)
+    {
+        Phase = IsHealed ? RunPhase.Over : RunPhase.Lost;
+        return Claim.WithinAsync(10, () => Array.TrueForAll(clients, static one => one.IsCompleted), "all requests have ended");
+    }
+
     /// <summary>These exceptions are defects even if they are caught, or end a task that nobody awaits.</summary>
     private void NoteDefect(object? sender, FirstChanceExceptionEventArgs thrown)
     {
@@ -142,20 +208,37 @@ public sealed class WholeRun
     private async Task LiveAsync()
     {
         World.Network.Latency = Settings.Latency;
-        Cluster = await SimulatedCluster.StartAsync(Settings.Nodes, Settings.Shards, change: Settings.Apply);
-        Router = new HostPort($"{(await Cluster.StartRouterAsync()).Process.Host.Address}", 3000);
+        await StartClusterAsync();
+        await (Settings switch
+        {
+            { HasSmallNodes: true } => new LimitRun(this).RunAsync(),
+            { Transacts: true } => ServeTransactionsAsync(),
+            _ => ServeMixedClientsAsync(),
+        });
+    }
+
+    private async Task StartClusterAsync()
+    {
+        Shards = [.. Enumerable.Range(1, Settings.Shards)];
+        Cluster = await SimulatedCluster.StartAsync(Settings.Nodes, Settings.Shards, change: Configure);
+        _router = (await Cluster.StartRouterAsync()).Process;
+        Router = new HostPort($"{_router.Host.Address}", 3000);
         Supervisor = new Supervisor(this);
         _ = BeginAsync(Supervisor.RunAsync());
-        await (Settings.Transacts ? ServeTransactionsAsync() : ServeMixedClientsAsync());
+        if (Settings.HasSmallNodes)
+        {
+            await AwaitLevelAsync(Raft.Membership.FormatLevel.Newest);
+        }
     }
+
+    private Task AwaitLevelAsync(int level) => Claim.WithinAsync(
+        2,
+        () => Supervisor.Nodes.SelectMany(static node => node.Gateway.View.Shards).All(shard => shard.Level >= level),
+        $"a new cluster has format level {level}");
 
     private async Task ServeTransactionsAsync()
     {
-        await Claim.WithinAsync(
-            2,
-            () => Supervisor.Nodes.SelectMany(static node => node.Gateway.View.Shards)
-                .All(static shard => shard.Level >= Raft.Membership.FormatLevel.Transactions),
-            "a new cluster has the level for transactions");
+        await AwaitLevelAsync(Raft.Membership.FormatLevel.Transactions);
         var (bank, appenders, groups) = (new Bank(this), new Appenders(this), await KeyGroups.LoadAsync(this));
         Task[] clients =
         [
@@ -190,21 +273,25 @@ public sealed class WholeRun
         await queues.CheckAsync();
         await Task.WhenAll([.. watchers.Select(static one => one.CheckAsync()), channel.CheckAsync(), Healing.CheckReplicasAsync(this)]);
     }
+}
 
-    private async Task StrikeAndHealAsync(Task[] clients, Func<Task> strike)
-    {
-        var faults = BeginAsync(strike());
-        var changes = BeginAsync(new ClusterOperator(this).RunAsync());
-        await Claim.PassAsync(FaultSeconds);
-        FaultsAreOver = true;
-        await faults;
-        World.Say("the faults are over");
-        await Healing.AwaitAsync(this, changes);
-        IsHealed = true;
-        await Claim.PassAsync(1);
-        IsOver = true;
-        await Claim.WithinAsync(10, () => Array.TrueForAll(clients, static one => one.IsCompleted), "all requests have ended");
-    }
+/// <summary>What the faults, the operator and the clients of a run do now.</summary>
+internal enum RunPhase
+{
+    /// <summary>All of them work.</summary>
+    Faults,
+
+    /// <summary>No fault and no change begins.</summary>
+    Healing,
+
+    /// <summary>Every request must succeed.</summary>
+    Healed,
+
+    /// <summary>The cluster is healthy, and the clients stop.</summary>
+    Over,
+
+    /// <summary>The cluster has lost its majority, and the clients stop.</summary>
+    Lost,
 }
 
 /// <summary>What a seed chooses before the run.</summary>
@@ -230,8 +317,24 @@ internal sealed record RunSettings(
     /// <summary>The clients send transactions, and faults strike at their steps.</summary>
     public bool Transacts { get; init; }
 
-    internal IReadOnlyList<ShardMode> Modes =>
-        UsesQuorum ? [ShardMode.Raft, ShardMode.Quorum] : [ShardMode.Raft, ShardMode.Sync, ShardMode.Chain];
+    /// <summary>The nodes have little memory, and take only short keys and values.</summary>
+    public bool HasSmallNodes { get; init; }
+
+    /// <summary>Each node has small limits of its own for commands, transactions and entries.</summary>
+    public bool HasSmallEntries { get; init; }
+
+    /// <summary>The operator also switches to mode async.</summary>
+    public bool UsesAsync { get; init; }
+
+    /// <summary>What the cluster loses after it has healed.</summary>
+    public Disaster Disaster { get; init; }
+
+    internal IReadOnlyList<ShardMode> Modes => this switch
+    {
+        { UsesQuorum: true } => [ShardMode.Raft, ShardMode.Quorum],
+        { UsesAsync: true } => [ShardMode.Raft, ShardMode.Async],
+        _ => [ShardMode.Raft, ShardMode.Sync, ShardMode.Chain],
+    };
 
     public static RunSettings Draw(Random random) => new(
         Nodes: 3 + random.Next(2), Shards: 1 + random.Next(3), TimeSpan.FromMilliseconds(random.Next(2) == 0 ? 0.5 : 10),

@@ -1,0 +1,36 @@
+using Flotilla.Simulation.WholeNodes.Runs;
+using Flotilla.Testing;
+
+namespace Flotilla.Simulation.Tests;
+
+/// <summary>Seeds on whole nodes with small limits and little memory, with backups, restores and recoveries.</summary>
+public sealed class LimitRunTests
+{
+    private static readonly string[] Forms = ["command", "script", "MULTI", "MULTI with a script", "MULTI across slots"];
+
+    private static readonly string[] FrequentEvents =
+    [
+        .. Forms.SelectMany(static form => new[] { $"{form} Ok", $"{form} beyond a limit" }),
+        "script with WRONGTYPE", "limit of a key or value", "limit of a key or value in a script", "limit of a growing value",
+        "limit of a command", "limit of a transaction's writes", "limit of a script's writes",
+        "XADD", "XREADGROUP", "SADD", "HSET", "COPY", "SORT", "SUNIONSTORE", "ZINTERSTORE", "ZRANGESTORE", "copy in a crowd Ok",
+        "switch to async", "backup", "restore", "restore continues a collection", "recover",
+    ];
+
+    private static readonly string[] RareEvents =
+    [
+        "limit of a transaction's steps", "limit of a listed database", "limit of a reply", "FLUSHDB", "MULTI with WRONGTYPE",
+        "put Ok in mode async", "writes wait for a checkpoint", "backup failed", "restore repeats a request",
+        "Restore gives an earlier state", "Recovery gives an earlier state",
+    ];
+
+    [Fact]
+    [Trait("Hazard", "90")]
+    [Trait("Hazard", "91")]
+    public void A_refused_request_changes_nothing_and_the_bytes_of_a_node_stay_bounded()
+    {
+        var totals = SimulationTests.RunFrom(WholeRun.FirstLimitSeed, Soak.IsOn ? 100UL : 8);
+        string[] events = Soak.IsOn ? [.. FrequentEvents, .. RareEvents] : FrequentEvents;
+        Assert.All(events, what => Assert.True(totals.GetValueOrDefault(what) >= 1, $"{what} never happened"));
+    }
+}

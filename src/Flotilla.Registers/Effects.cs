@@ -61,7 +61,11 @@ public abstract record RegisterAnswer
     public sealed record NoRoom(IReadOnlyList<Voter> Full) : RegisterAnswer;
 
     /// <summary>There are too many calls, or the overlay is full. The call certainly had no effect.</summary>
-    public sealed record Overloaded : RegisterAnswer;
+    public sealed record Overloaded : RegisterAnswer
+    {
+        /// <summary>The cause is the number of calls.</summary>
+        public bool IsBusy { get; init; }
+    }
 
     /// <summary>
     /// The write may have taken effect, or may still do so. With <paramref name="Name"/> it can be retried as the same write.

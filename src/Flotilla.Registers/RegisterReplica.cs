@@ -260,7 +260,7 @@ public sealed class RegisterReplica
 
     private RegisterAnswer? Refusal() =>
         Standing != EpochStanding.Open ? new RegisterAnswer.NotOpen()
-        : Calls >= _context.Options.MaxCalls ? new RegisterAnswer.Overloaded()
+        : Calls >= _context.Options.MaxCalls ? new RegisterAnswer.Overloaded { IsBusy = true }
         : null;
 
     // An earlier attempt of a retry may have been stored, so the answer must not say that nothing happened.

@@ -53,7 +53,7 @@ namespace Flotilla.Shards;
 ///   kinds 17, 19 to 21   the kinds 1 and 3 to 5 with KeepsExpiry, also in an Atomic; such an Increment ends with ttl:varint
 ///
 /// Format 6, since format level 9, adds between stamp and count:
-///   limits               9 × varint (EntryLimits)
+///   limits               10 × varint (EntryLimits)
 /// </code>
 /// Nothing follows the last command. A count of 0 is a time entry, which only advances the log time. Plain commands
 /// look the same in all formats. Each batch has exactly one encoding per format, and the decoder accepts nothing else.

@@ -21,6 +21,7 @@ public sealed record EntryLimits
         RangeBytes = 8 << 20,
         NamedBytes = long.MaxValue,
         BudgetBytes = long.MaxValue,
+        PartBytes = long.MaxValue,
     };
 
     /// <summary>The limits of a leader whose members have much memory.</summary>
@@ -53,6 +54,14 @@ public sealed record EntryLimits
     /// <summary>The bytes of changes and replies after which an entry begins no further batch (<see cref="EntryBudget"/>).</summary>
     public required long BudgetBytes { get; init; }
 
+    /// <summary>
+    /// The most bytes by which a transaction's prepared changes at one shard may exceed its commands. They wait in memory for the decision.
+    /// </summary>
+    public required long PartBytes { get; init; }
+
+    /// <summary>With so many bytes of prepared changes, a shard prepares no more.</summary>
+    internal long AllPartsBytes => Math.Clamp(PartBytes, 1, 8 << 20);
+
     /// <summary>Whether limits matter for a command. Other commands name one record, and write no more than one value.</summary>
     internal static bool ApplyTo(in Command command) =>
         command.Kind is CommandKind.RedisBatch or CommandKind.Transact or CommandKind.Atomic;
@@ -69,23 +78,26 @@ public sealed record EntryLimits
         RangeBytes = reader.Int32(1, int.MaxValue),
         NamedBytes = (long)reader.Varint(long.MaxValue),
         BudgetBytes = (long)reader.Varint(long.MaxValue),
+        PartBytes = (long)reader.Varint(long.MaxValue),
     };
 
     /// <summary>Lowers the limits to what the smallest member can apply.</summary>
     /// <param name="maxBatchBytes">
     /// The most bytes of named records that the leader admits. An entry allows twice as many, since they may grow before it is applied.
     /// </param>
-    internal EntryLimits For(long maxBatchBytes) => this with
+    /// <param name="replicas">How many replicas share a node's memory.</param>
+    internal EntryLimits For(long maxBatchBytes, int replicas) => this with
     {
         NamedBytes = 2 * Math.Min(maxBatchBytes, long.MaxValue / 2),
         BudgetBytes = Math.Min(BudgetBytes, maxBatchBytes / 4),
+        PartBytes = Math.Min(PartBytes, maxBatchBytes / replicas),
     };
 
     /// <summary>All limits as varints, in the order of their declaration.</summary>
     internal ReadOnlyMemory<byte> Encode()
     {
         ReadOnlySpan<long> limits =
-            [CommandSteps, CommandBytes, BatchSteps, BatchBytes, ReplyBytes, RangeRecords, RangeBytes, NamedBytes, BudgetBytes];
+            [CommandSteps, CommandBytes, BatchSteps, BatchBytes, ReplyBytes, RangeRecords, RangeBytes, NamedBytes, BudgetBytes, PartBytes];
         var writer = new EncodedWriter(64);
         foreach (var limit in limits)
         {

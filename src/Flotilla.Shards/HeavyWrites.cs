@@ -31,6 +31,7 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
 
     private readonly Queue<Waiter> _queue = new();
     private readonly Dictionary<Slot, int> _slots = []; // how many wait for each
+    private int _replicas = 1;
     private long _roundWork;
     private long _lightWork; // of the writes that did not wait, and are not proposed yet
     private bool _awaitsRecords;
@@ -43,22 +44,25 @@ internal sealed class HeavyWrites(ReplicaOptions options, WaitingWrites writes)
     public Instant EarliestDeadline { get; private set; } = Instant.Never;
 
     /// <summary>The most bytes of the records that one batch names.</summary>
-    public long MaxBatchBytes
-    {
-        get;
-        set
-        {
-            Limits = value == field ? Limits : options.Limits.For(value);
-            field = value;
-        }
-    } = long.MaxValue;
+    public long MaxBatchBytes { get; private set; } = long.MaxValue;
 
     /// <summary>The limits for entries that follow from <see cref="MaxBatchBytes"/>.</summary>
-    public EntryLimits Limits { get; private set; } = options.Limits.For(long.MaxValue);
+    public EntryLimits Limits { get; private set; } = options.Limits.For(long.MaxValue, replicas: 1);
 
     private long MaxRoundWork => (long)FlushesPerRound * options.ApplyBytesPerFlush;
 
     private long HeavyWork => Math.Max(1, options.ApplyBytesPerFlush / HeavyPerFlush);
+
+    /// <inheritdoc cref="Replica.LimitBatches"/>
+    public void LimitBatches(long maxBytes, int replicas)
+    {
+        if (maxBytes != MaxBatchBytes || replicas != _replicas)
+        {
+            MaxBatchBytes = maxBytes;
+            _replicas = replicas;
+            Limits = options.Limits.For(maxBytes, replicas);
+        }
+    }
 
     /// <summary>Whether the next flush can release a write.</summary>
     public bool IsDue(LogIndex applied) => _queue.Count > 0 && !_awaitsRecords && (_roundWork < MaxRoundWork || _roundEnd <= applied);

@@ -5,6 +5,7 @@ using Flotilla.Raft.Membership;
 using Flotilla.Shards.Image;
 using Flotilla.Shards.Memory;
 using Flotilla.Shards.Redis;
+using Flotilla.Shards.Scripting;
 using Flotilla.Shards.Transactions;
 
 namespace Flotilla.Shards;
@@ -41,6 +42,9 @@ public sealed partial class Replica
     /// <summary>Why this node's disk takes no more records, for clients; null while it does. The node sets this.</summary>
     public string? DiskRefusal { get; set; }
 
+    /// <summary>This node's disk is so low that what is left must stay for deletes. The node sets this.</summary>
+    public bool IsDiskVeryLow { get; set; }
+
     /// <summary>The number of the <see cref="Records"/> without the hidden ones.</summary>
     public long Keys => Records.Count - _machine.Store.Counts.Hidden.Keys;
 
@@ -54,8 +58,12 @@ public sealed partial class Replica
     public IReadOnlyList<DatabaseSize> Databases() =>
         _machine.Level < FormatLevel.RedisDatabases ? [] : _machine.Store.Counts.Databases.Shown(Ownership.Slots.Slots);
 
-    // What a script gets whose first write needs more room; null if there is room.
-    private CommandResult? GrowthRefusal => DiskRefusal is null ? RefusalBy(Memory.Full) : CommandResult.Of(ResultCode.Overloaded);
+    // Null if there is room for all scripts.
+    private RoomShortage? ShortageForScripts()
+    {
+        var refusal = DiskRefusal is null ? RefusalBy(Memory.Full) : CommandResult.Of(ResultCode.Overloaded);
+        return refusal is null ? null : new RoomShortage(refusal.Value, IsSevere: IsDiskVeryLow || VotersAmong(Memory.Overfull).Any());
+    }
 
     // Overloaded, with the names of the full voters; null if the command may be executed.
     private CommandResult? RefusalForMemory(in Command command)

@@ -33,7 +33,7 @@ public sealed partial class Replica
         _writes.AwaitsDisk = Lag >= CheckpointLag.HoldsWrites;
         _writes.Limits = Raft.Level >= FormatLevel.EntryLimits ? _heavy.Limits : null;
         AdmitPostponed();
-        _scripts.GrowthRefusal = _scripts.Count > 0 ? GrowthRefusal : null;
+        _scripts.Shortage = _scripts.Count > 0 ? ShortageForScripts() : null;
         _scripts.Release(Raft, _machine, _logClock.Stamp(clock), clock.Now, _output);
         ReleaseLocked(clock);
         _heavy.Release(Raft, _machine, clock.Now, _output);

@@ -34,12 +34,6 @@ public sealed partial class Replica
     /// <summary>The node sets this before a flush.</summary>
     public CheckpointLag Lag { get; set; }
 
-    /// <summary>
-    /// The most bytes of the records that one batch names. A larger one gets <see cref="ResultCode.Overloaded"/>, with this number as the
-    /// counter of its version. The node sets this.
-    /// </summary>
-    public long MaxBatchBytes { get => _heavy.MaxBatchBytes; set => _heavy.MaxBatchBytes = value; }
-
     /// <summary>What a smaller member can spare for idempotency keys, in bytes; null if none is smaller. The node sets this.</summary>
     public long? MaxIdempotencyBytes
     {
@@ -73,6 +67,14 @@ public sealed partial class Replica
 
     // Only where a checkpoint can begin, or it would wait for ever.
     private bool AwaitsCheckpoint => Lag == CheckpointLag.HoldsEntries && _machine.MayTakeImage;
+
+    /// <summary>Fits batches and entries to the memory of the smallest member. The node calls this.</summary>
+    /// <param name="maxBytes">
+    /// The most bytes of the records that one batch names. A larger one gets <see cref="ResultCode.Overloaded"/>, with this number as the
+    /// counter of its version.
+    /// </param>
+    /// <param name="replicas">How many replicas share a node's memory.</param>
+    public void LimitBatches(long maxBytes, int replicas) => _heavy.LimitBatches(maxBytes, replicas);
 
     /// <summary>The checkpoint for a clean stop; null if the last one is enough, or if there can be none now.</summary>
     public StateCheckpoint? TakeLastCheckpoint() =>

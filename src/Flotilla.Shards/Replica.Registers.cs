@@ -268,6 +268,9 @@ public sealed partial class Replica
                 _output.Answer(call, new CommandResult(ResultCode.NoRoom, default,
                     Encoding.ASCII.GetBytes(string.Join(" and ", full.Select(voter => _registers.Voters[voter.Number])))));
                 break;
+            case RegisterAnswer.Overloaded { IsBusy: true }:
+                _output.Answer(call, Busy.Of(BusyCause.Queue));
+                break;
             case RegisterAnswer.Indeterminate unclear:
                 _output.Answer(call, NamedAnswer.Unclear(unclear.Name));
                 break;

@@ -17,6 +17,7 @@ public sealed partial class StateMachine
     private const string WritesTooMuch = "it would write more than 16 MiB";
     private const string WorksTooMuch = "its commands would take more than four million steps";
     private const string CopiesTooMuch = "it has over 1000 commands, and they would copy more than 1 GiB";
+    private const string PreparesTooMuch = "it spans shards, and would write more at one of them than the smallest node has memory for";
     internal const string RepliesTooMuch = "its replies would have more than 8 MiB";
     private const string ListsTooMuch = "it needs the whole database, which has more than 10000 keys or 8 MiB";
 
@@ -177,6 +178,13 @@ public sealed partial class StateMachine
             if (!isPiece && machine.Level >= FormatLevel.EntryLimits && _exceeded is not null)
             {
                 return Exceeded(_exceeded);
+            }
+
+            // One value always fits.
+            if (machine._step is { MakesPart: true, Share: var share }
+                && machine._changes.Bytes - share.Value.Length > Math.Max(records.Limits.PartBytes, records.MaxValueBytes))
+            {
+                return Exceeded(PreparesTooMuch);
             }
 
             var hasChanged = machine._changes.Count > 0 || machine._step is not null;

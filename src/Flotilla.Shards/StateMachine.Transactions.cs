@@ -77,7 +77,7 @@ public sealed partial class StateMachine
 
         var result = step.Share.Kind == CommandKind.Atomic ? ExecuteAll(step.Share, version) : Run(step.Share, version, room, out _);
         _step = _redisBatch is null ? null : step;
-        if (result is { Code: ResultCode.Ok, Value.IsEmpty: true })
+        if (NotRun.Is(in result) && !NeedsMoreRoom(step, in result))
         {
             return Conflict.Of(Transactions.Floor); // It pauses, or its session has no room for the replies now.
         }
@@ -89,20 +89,26 @@ public sealed partial class StateMachine
             return TransactionStep.Prepared(version, in result);
         }
 
+        var commits = result.Code == ResultCode.Ok && !NotRun.Is(in result);
         if (step.Parts.Count > 0)
         {
-            Transactions.Add(new Decision(step.Attempt, Entry.Index, result.Code == ResultCode.Ok ? step.Parts : []));
-            Transactions.Commits += result.Code == ResultCode.Ok ? 1 : 0;
+            Transactions.Add(new Decision(step.Attempt, Entry.Index, commits ? step.Parts : []));
+            Transactions.Commits += commits ? 1 : 0;
         }
 
-        return result.Code == ResultCode.Ok ? result with { Version = step.Attempt.Mark } : result;
+        return commits ? result with { Version = step.Attempt.Mark } : result;
     }
+
+    // The gateway has offered less than the most room for replies, so another attempt would not help.
+    private static bool NeedsMoreRoom(TransactionStep step, in CommandResult notRun) =>
+        NotRun.CauseOf(in notRun) == NotRunCause.NoRoomForReply
+        && RedisBatchCodec.HeadOf(step.Share.Value).ReplyBytes < RedisBatch.MaxReplyBytes;
 
     // Only now are all its records in memory.
     private bool TryBegin(TransactionStep step, Version version)
     {
         var keys = KeysOf(step.Share);
-        if (!Transactions.Admits(step)
+        if (!Transactions.Admits(step, _budget.Limits)
             || keys.Any(key => SlotRefusal(Slot.Of(key.Span), stale: false) is not null || Transactions.HolderOf(key) is not null))
         {
             return false;

@@ -95,7 +95,7 @@ public sealed class EntryBudgetTests
     {
         var fleet = Fleet.Led(3);
         fleet.Raise(FormatLevel.EntryLimits);
-        fleet.Leader.Replica!.MaxBatchBytes = 10_000;
+        fleet.Leader.Replica!.LimitBatches(10_000, replicas: 1);
         var puts = Enumerable.Range(0, 3).Select(static i => Command.Put(B($"{{a}}{i}"), new byte[10_000]));
         var refusal = fleet.Result(ExecuteTogether(fleet, [.. puts, Multi("DEL {a}0 {a}1 {a}2")])[^1]);
         Assert.Equal((ResultCode.Overloaded, 10_000UL), (refusal.Code, refusal.Version.Counter));

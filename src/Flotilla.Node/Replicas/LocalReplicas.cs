@@ -142,6 +142,10 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
 
     long ILoopHost.MaxBatchBytes => Memory.SmallestBudget / 4;
 
+    int ILoopHost.ReplicaCount => Math.Max(1, Host.Count);
+
+    bool ILoopHost.IsDiskVeryLow => _disk.IsVeryLow;
+
     long? ILoopHost.MaxIdempotencyBytes => Memory.SmallerMember?.IdempotencyBytes(Math.Max(1, Host.Count));
 
     /// <summary>

@@ -100,6 +100,8 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     }
 
     /// <summary>Sends replies from a pooled buffer. If many must wait for the client and there is no memory, cuts the connection.</summary>
+    /// <param name="replies">The replies.</param>
+    /// <param name="isPromised">Their memory was reserved before their commands ran, so no lack of memory cuts the connection.</param>
     /// <exception cref="IOException">The connection is broken.</exception>
     public ValueTask SendAsync(ReadOnlyMemory<byte> replies, bool isPromised = false) =>
         WriteAsync(replies, replies.Length > FreeBytes ? BitOperations.RoundUpToPowerOf2((uint)replies.Length) : 0, isPromised);
@@ -167,6 +169,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     {
         if (isPromised)
         {
+            cost = Math.Max(0, cost - ReservedBytes());
             memory.Take(cost);
         }
         else if (cost > 0 && !memory.TryTakeForAnswer(cost))
@@ -178,7 +181,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
 
         try
         {
-            using var unread = memory.AwaitClient(() => cost + _heldBytes + ReservedBytes(), Abort, IsSpared);
+            using var unread = isPromised ? null : memory.AwaitClient(() => cost + _heldBytes + ReservedBytes(), Abort, IsSpared);
             while (MayReceiveAhead(cost))
             {
                 await Waits.Any(sending, _aside ??= ReadAsideAsync());

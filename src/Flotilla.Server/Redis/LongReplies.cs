@@ -33,10 +33,6 @@ internal static class LongReplies
         return returns;
     }
 
-    /// <summary>Whether the reply can have several values. That of a fast command without optional arguments has one at most.</summary>
-    public static bool ReturnsManyValues(DataCommand data, RespCommand command) =>
-        data.Flags.HasFlag(DataFlags.Returns) && (!data.Flags.HasFlag(DataFlags.Fast) || command.Count > Math.Abs(data.Arity));
-
     /// <summary>Reserves memory that a client may need, until its replies are sent. Leaves half of it to what can't wait.</summary>
     public static bool TryReserve(RedisClient client, long bytes) =>
         client.Server.Options.Memory is var memory && memory.Held + bytes <= memory.MaxBytes / 2 && client.TryHold(bytes);

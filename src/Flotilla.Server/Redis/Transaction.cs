@@ -338,11 +338,10 @@ internal sealed class Transaction
     private static string Aborted(string error) =>
         "EXECABORT Transaction discarded because of: " + error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..];
 
-    // A transaction of one slot is sent again if its replies are longer. One of several slots is not, so it must expect the worst.
-    private static int ExpectedValueBytes(RedisClient client, Kept[] data, bool spans) =>
-        spans && Array.Exists(data, static one => LongReplies.ReturnsManyValues(one.Data!, one.Command))
-            ? RedisBatch.MaxReplyBytes
-            : LongReplies.BytesOf(client, data.Count(static one => LongReplies.ReturnsValue(one.Data!, one.Command)));
+    // Shards of earlier levels take a lack of room for the replies of several slots as a conflict.
+    private static bool CanAskForRoom(RedisClient client, Kept[] data) =>
+        data.SelectMany(static one => one.Data!.KeysOf(DataRequests.ArgumentsOf(one.Command)))
+            .All(key => client.LevelOf(Slot.Of(key.Span)) >= FormatLevel.EntryLimits);
 
     // Null if it has written the reply to EXEC, because the commands have not run.
     private static async ValueTask<IReadOnlyList<ReadOnlyMemory<byte>>?> TryRunAsync(
@@ -358,9 +357,9 @@ internal sealed class Transaction
         var commands = data.Length > 0 ? Array.ConvertAll(data, static one => DataRequests.ArgumentsOf(one.Command))
             : [[Exists, watched[0].Key[head.Prefix.Length..]]];
         var writes = Array.Exists(data, static one => one.Data!.IsWrite);
-        var valueBytes = ExpectedValueBytes(client, data, spans: slot is null);
+        var valueBytes = LongReplies.BytesOf(client, data.Count(static one => LongReplies.ReturnsValue(one.Data!, one.Command)));
         var room = Math.Min(valueBytes + RequestMemory.Small + (data.Length * KeptBytes), RedisBatch.MaxReplyBytes);
-        var firstHead = writes && slot is not null ? head with { ReplyBytes = room } : head;
+        var firstHead = writes && (slot is not null || CanAskForRoom(client, data)) ? head with { ReplyBytes = room } : head;
         var answer = !writes || await LongReplies.TryReserveForWriteAsync(client, valueBytes)
             ? await client.Served.Gateway.ExecuteAsync(RedisBatch.Of(commands, watched, firstHead), client.Options)
             : DataRequests.NoMemory;

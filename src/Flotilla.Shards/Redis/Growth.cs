@@ -5,9 +5,6 @@ namespace Flotilla.Shards.Redis;
 /// <summary>Which Redis commands a shard without room refuses. Only a leader asks, so this is no part of any format.</summary>
 public static class Growth
 {
-    /// <summary>Lists lose an item by index if it is replaced by a short marker, which is then removed.</summary>
-    private const int LongestMarker = 64;
-
     /// <summary>Whether a command may need more room for records. A script is judged by its commands while it runs.</summary>
     /// <param name="command">The command.</param>
     /// <param name="arguments">All arguments, with the name.</param>
@@ -26,22 +23,14 @@ public static class Growth
 
         return command.Name switch
         {
-            "xsetid" => false,
-            "lset" => arguments[3].Length > LongestMarker,
+            "lmove" or "blmove" or "rpoplpush" or "brpoplpush" or "xsetid" => false,
             "incr" or "decr" or "incrby" or "decrby" => !exists(arguments[1]),
-            "hincrby" => !arguments[3].Span.StartsWith("-"u8) || !exists(arguments[1]), // A reentrant lock is released so.
             "xgroup" => Is(arguments[1], "create") || Is(arguments[1], "createconsumer"),
             "sort" => command.KeysAmong(arguments).Count > 1,
             "bitfield" => arguments.Skip(2).Any(static word => Is(word, "set") || Is(word, "incrby")),
-            _ => !IsMove(command),
+            _ => true,
         };
     }
-
-    /// <summary>Whether a script may add records after this write. An increment is no such write: queues number each new job so.</summary>
-    internal static bool LetsScriptFinish(DataCommand command) =>
-        command.IsWrite && (!command.Flags.HasFlag(DataFlags.Grows) || IsMove(command) || command.Name == "xgroup");
-
-    private static bool IsMove(DataCommand command) => command.Name is "lmove" or "blmove" or "rpoplpush" or "brpoplpush";
 
     private static bool Is(ReadOnlyMemory<byte> argument, string word) => Ascii.EqualsIgnoreCase(argument.Span, word);
 }

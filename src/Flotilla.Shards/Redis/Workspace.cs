@@ -13,6 +13,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
 
     private List<ReadOnlyMemory<byte>>? _needed;
     private (int Changes, long WrittenBytes, uint Ids, ulong Picks) _before; // the present command
+    private long _grownBefore; // the present command
     private uint _ids;
     private ulong _picks;
     private long _touchedBytes;
@@ -57,6 +58,12 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
     /// <summary>The bytes that all commands have written, also if a later one has replaced them.</summary>
     public long WrittenBytes { get; private set; }
 
+    /// <summary>Whether to count <see cref="GrownBytes"/>, which costs a lookup for each write.</summary>
+    public bool CountsGrowth { get; init; }
+
+    /// <summary>The bytes of keys, values and elements that all commands have added, less those that they have removed.</summary>
+    public long GrownBytes { get; private set; }
+
     /// <summary>How many records the last command has found.</summary>
     public int Found { get; private set; }
 
@@ -82,6 +89,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
     {
         (_before, Found, LastWork, _touchedBytes) = ((changes.Mark, WrittenBytes, _ids, _picks), 0, 0, 0);
         _needed?.Clear();
+        _grownBefore = GrownBytes;
         var outcome = Call.Run(command, arguments, maxReplyBytes);
         LastWork += Work.OfCommand + Work.OfRecords(_touchedBytes, arguments.Count) + (Call.Steps * Work.OfStep);
         Steps += outcome == RunOutcome.NotFetched ? 0 : Call.Steps + (Call.ReadBytes / BytesPerStep);
@@ -100,6 +108,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
     {
         changes.Undo(_before.Changes);
         (_, WrittenBytes, _ids, _picks) = _before;
+        GrownBytes = _grownBefore;
     }
 
     /// <summary>Takes back the last command, and replaces its reply by the error of a limit.</summary>
@@ -109,9 +118,6 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
         Reply.Begin(RedisBatch.MaxReplyBytes);
         _ = Call.FailAtLimit(error);
     }
-
-    /// <summary>Whether a key certainly has a record. It does not wait for the disk.</summary>
-    public bool Has(ReadOnlyMemory<byte> key) => Fetch(KeyOf(key)) && changes.TryFind(KeyOf(key), LogTimeMs, out _);
 
     public bool MayUse(ReadOnlyMemory<byte> key) => RedisBatch.MayUse(KeyOf(key).Span, Slot);
 
@@ -171,10 +177,18 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IDa
         return [.. HiddenKeys.TagOf(KeyOf(key).Span), .. name[2..]];
     }
 
+    private static long SizeOf(Record? record) =>
+        record is { } there ? there.Key.Length + (Root.Read(there.Value)?.Bytes ?? there.Value.Length) : 0;
+
     private void Set(ReadOnlyMemory<byte> key, in Record? record, bool isNew = false, int pageBytes = 0)
     {
         var bytes = record?.Value.Length ?? 0;
         (WrittenBytes, _touchedBytes) = (WrittenBytes + bytes, _touchedBytes + bytes);
+        if (CountsGrowth && !HiddenRange.Contains(key.Span))
+        {
+            GrownBytes += SizeOf(record) - SizeOf(changes.TryFind(key, LogTimeMs, out var old) ? old : null);
+        }
+
         changes.Set(key, in record, isNew, pageBytes);
     }
 

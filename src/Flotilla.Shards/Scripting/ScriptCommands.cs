@@ -21,6 +21,17 @@ internal static class ScriptCommands
         "punsubscribe", "quit", "randomkey", "reset", "role", "script", "select", "subscribe", "unsubscribe", "unwatch", "wait", "watch",
     ];
 
+    // Scripts of Redis 7.2 can call these.
+    private static readonly string[] Missing =
+    [
+        "cluster", "command", "dump", "flushall", "geoadd", "geodist", "geohash", "geopos", "georadius", "georadius_ro",
+        "georadiusbymember", "georadiusbymember_ro", "geosearch", "geosearchstore", "info", "lastsave", "migrate", "move", "pfadd",
+        "pfcount", "pfmerge", "pubsub", "randomkey", "restore", "select", "slowlog", "spublish", "swapdb", "wait",
+    ];
+
+    /// <summary>Whether Redis would run a command that <see cref="Find"/> does not know.</summary>
+    public static bool IsMissing(ReadOnlyMemory<byte> name) => Array.Exists(Missing, one => Ascii.EqualsIgnoreCase(name.Span, one));
+
     public static DataCommand? Find(ReadOnlySpan<byte> name) =>
         DataCommand.Find(name) is { Group: not DataCommands.ScriptingGroup } command ? command : Own.Find(name);
 

@@ -18,7 +18,8 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     private readonly EncodedWriter _reply = new(32);
     private StableHash _digest = new(0);
     private int _messages;
-    private bool _mayFinish;
+    private bool _hasWritten;
+    private string? _missing; // The name of the last command, if only Redis has it.
     private string? _limit; // The one that a command has met.
 
     /// <summary>See <see cref="ScriptRights"/>.</summary>
@@ -26,11 +27,8 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
     public required bool MayWrite { get; init; }
 
-    /// <summary>Whether the script may add records before it has removed any. As in Redis, it always may afterwards.</summary>
-    public required bool MayGrow { get; init; }
-
-    /// <summary>The script must be stopped, because a write needs more room.</summary>
-    public bool LacksRoom { get; private set; }
+    /// <summary>Judges the script while its shard lacks room; otherwise null.</summary>
+    public required ScriptGrowth? Growth { get; init; }
 
     /// <summary>What <c>TIME</c> answers.</summary>
     public required long NowMicroseconds { get; init; }
@@ -47,7 +45,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         TraceBytes > MaxTraceBytes ? "its commands, messages and reply exceed the limit of 4 MiB"
         : changes.Bytes > records.Limits.BatchBytes ? "its writes exceed the limit of 16 MiB"
         : _messages > MaxMessages ? $"its messages exceed the limit of {MaxMessages}"
-        : LacksRoom ? "there is no room for its writes"
+        : Growth is { IsRefused: true } ? "there is no room for its writes"
         : _limit;
 
     private int TraceBytes => ScriptTrace.FrameBytes + _calls.Length + _reply.Length;
@@ -56,6 +54,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     {
         reply = default;
         var known = ScriptCommands.Find(command[0].Span);
+        _missing = known is null && ScriptCommands.IsMissing(command[0]) ? Encoding.ASCII.GetString(command[0].Span) : null;
         if ((known is null ? ScriptCommands.RefusalOf(command[0]) : RefusalOf(known, command)) is { } refusal)
         {
             reply = Encoding.ASCII.GetBytes($"-{refusal}\r\n");
@@ -64,14 +63,15 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
         var call = new ScriptCall(known!, command, isResp2);
         _limit = LimitOf(call.Command, command);
-        LacksRoom = _limit is null && !MayGrow && !_mayFinish && Growth.IsPossible(call.Command, command, records.Has);
+        Growth?.BeforeCall(in call);
         if (Exceeded is not null || !call.TryRun(records, changes))
         {
             return false;
         }
 
         _limit = records.Exceeded;
-        _mayFinish |= Growth.LetsScriptFinish(call.Command);
+        _hasWritten |= call.Command.IsWrite;
+        Growth?.AfterCall(in call);
         Note(in call);
         reply = records.Reply.Last;
         return Exceeded is null;
@@ -83,6 +83,13 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     /// <summary>The trace of a script that is done. It counts only if nothing is <see cref="Exceeded"/> afterwards.</summary>
     public ScriptTrace End(ReadOnlySpan<byte> reply)
     {
+        // A script may probe for a command. But one that has failed for it must not stay half done.
+        if (_hasWritten && _missing is not null && reply.StartsWith("-"u8))
+        {
+            _limit = $"scripts cannot call {_missing.ToUpperInvariant()}";
+        }
+
+        Growth?.End();
         _reply.Append(reply);
         return new ScriptTrace(records.NowMs, IsStopped: false, _digest.Value, _reply.Written, _calls.Written);
     }

@@ -51,8 +51,8 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
     /// <summary>Writes without an answer.</summary>
     public int Count { get; private set; }
 
-    /// <inheritdoc cref="ScriptRound.GrowthRefusal"/>
-    public CommandResult? GrowthRefusal { get; set; }
+    /// <inheritdoc cref="ScriptRound.Shortage"/>
+    public RoomShortage? Shortage { get; set; }
 
     /// <summary>A round has begun, and not ended.</summary>
     public bool IsRunning => _running.Count > 0;
@@ -211,7 +211,7 @@ internal sealed class ScriptLines(ReplicaOptions options, WaitingWrites writes, 
             {
                 MayNeedMuch = () => (_needsMuch ??= line) == line,
                 Limits = writes.Limits ?? EntryLimits.Unnamed,
-                GrowthRefusal = GrowthRefusal,
+                Shortage = Shortage,
             };
             line.Steps = StepsOf(line, line.Round);
             _running.Add(line);

@@ -35,8 +35,8 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     /// <summary>The limits of the entries that its batches will be in.</summary>
     public EntryLimits Limits { get; init; } = EntryLimits.Default;
 
-    /// <summary>The answer for a batch with a script whose first write needs more room; null while the shard has room.</summary>
-    public CommandResult? GrowthRefusal { get; init; }
+    /// <summary>The shard's lack of room for more records; null while it has room.</summary>
+    public RoomShortage? Shortage { get; init; }
 
     /// <summary>The time that it has taken, without its pauses.</summary>
     public double UsedMs { get; private set; }
@@ -74,6 +74,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             MaxValueBytes = command.MaxValueBytes,
             Level = machine.Level,
             Limits = Limits,
+            CountsGrowth = Shortage is not null,
             Version = new Version(0, 0, ulong.MaxValue, ++_batches),
         };
         var (logged, bytes) = (batch.Commands.Select(static one => one.Arguments).ToArray(), command.Value.Length);
@@ -95,7 +96,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
             if (Refusal is not null)
             {
-                _isSpoilt = i > 0 || records.WrittenBytes > 0;
+                _isSpoilt = i > 0 || records.WrittenBytes > 0 || records.GrownBytes != 0;
                 yield break;
             }
 
@@ -155,7 +156,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         {
             Rights = head.Rights,
             MayWrite = call.Command.IsWrite && script.Writes != false,
-            MayGrow = GrowthRefusal is null || script.AllowsOom,
+            Growth = Shortage is null ? null : new ScriptGrowth(records, Shortage, script.AllowsOom),
             NowMicroseconds = microsecondsAt(records.NowMs),
             MaxTraceBytes = RedisBatch.MaxBytes - ErrorBytes - otherBytes,
         };
@@ -174,7 +175,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             }
         }
 
-        Refusal = host.LacksRoom ? GrowthRefusal : null;
+        Refusal = host.Growth is { IsRefused: true } ? Shortage!.Refusal : null;
         _isSpoilt = _trace!.IsStopped || _trace.Reply.Length > head.ReplyBytes;
     }
 

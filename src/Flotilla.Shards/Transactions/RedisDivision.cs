@@ -59,14 +59,16 @@ internal sealed class RedisDivision : Division
     {
         _replies[number] = new(RedisBatch.RepliesOf(in result));
         _replyBytes += result.Value.Length;
-        return result.Code != ResultCode.Ok ? result
+        var room = _batch.Head.ReplyBytes;
+        return result.Code != ResultCode.Ok || NotRun.Is(in result) ? result
             : _replyBytes > RedisBatch.MaxResultBytes ? StateMachine.Exceeded(StateMachine.RepliesTooMuch)
+            : _replyBytes > room && room < RedisBatch.MaxReplyBytes ? NotRun.Of(NotRunCause.NoRoomForReply)
             : null;
     }
 
     public override CommandResult Join(in CommandResult decided)
     {
-        if (decided.Code != ResultCode.Ok || _replies.Count == 0)
+        if (decided.Code != ResultCode.Ok || NotRun.Is(in decided) || _replies.Count == 0)
         {
             return decided;
         }

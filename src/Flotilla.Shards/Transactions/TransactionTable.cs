@@ -17,10 +17,7 @@ public sealed record Decision(TransactionAttempt Attempt, LogIndex Index, IReadO
 /// </summary>
 public sealed class TransactionTable
 {
-    /// <summary>With so many bytes of parts, a shard makes no more. Part of the format.</summary>
-    private const long FullPartBytes = 8 << 20;
-
-    /// <summary>Likewise, with so many decisions it decides no more attempts with parts.</summary>
+    /// <summary>With so many decisions, a shard decides no more attempts with parts. Part of the format.</summary>
     private const int FullDecisions = 100_000;
 
     private readonly Dictionary<UInt128, Part> _parts = [];
@@ -64,12 +61,12 @@ public sealed class TransactionTable
         Parts.Where(part => Array.Exists(part.Keys, key => slots.Contains(Slot.Of(key.Span))));
 
     /// <summary>Whether a step may run, as far as its attempt goes.</summary>
-    internal bool Admits(TransactionStep step) => step.Kind switch
+    internal bool Admits(TransactionStep step, EntryLimits limits) => step.Kind switch
     {
         StepKind.Recall => false,
         StepKind.Decide => step.Parts.Count == 0
             || (step.Attempt.Number >= Floor && !_decisions.ContainsKey(step.Attempt.Id) && _decisions.Count < FullDecisions),
-        _ => _partBytes < FullPartBytes && !_parts.ContainsKey(step.Attempt.Id),
+        _ => _partBytes < limits.AllPartsBytes && !_parts.ContainsKey(step.Attempt.Id),
     };
 
     internal void Add(Part part)

@@ -18,6 +18,10 @@ internal sealed class NoNode : ILoopHost
 
     public string? StalledBecause => null;
 
+    public int ReplicaCount => 1;
+
+    public bool IsDiskVeryLow => false;
+
     public long MaxBatchBytes => long.MaxValue;
 
     public long? MaxIdempotencyBytes => null;

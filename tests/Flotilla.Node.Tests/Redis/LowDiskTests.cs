@@ -40,14 +40,26 @@ public sealed class LowDiskTests
         Assert.Equal("+OK", await client.AskAsync("EVAL", "#!lua flags=allow-oom\nreturn redis.call('set', 'new', 'v')", "0"));
     }
 
-    private static async Task<RedisConnection> OnLowDiskAsync()
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
+    public async Task Scripts_leave_the_last_room_to_deletes()
+    {
+        using var client = await OnLowDiskAsync(percentOfReserve: 65);
+        Assert.Equal(
+            "-OOM -OOM :1 :0",
+            await AskAsync(
+                client, "EVAL redis.call('del','new')redis.call('set','new','v') 0", "EVAL redis.call('hincrby','new','f',-1) 0",
+                "EVAL redis.call('del','jobs')return(redis.call('rpush','log','x')) 0", "EXISTS new jobs"));
+        Assert.Matches("^-OOM ", await client.AskAsync("EVAL", "#!lua flags=allow-oom\nreturn redis.call('set', 'new', 'v')", "0"));
+    }
+
+    private static async Task<RedisConnection> OnLowDiskAsync(int percentOfReserve = 90)
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
         var client = await cluster.RedisToAsync(0);
         Assert.Equal(
             "+OK :4 +OK +OK",
             await AskAsync(client, "SELECT 1", "RPUSH jobs 1 2 3 4", "MSET lock me n 1", "XGROUP CREATE stream group 0 MKSTREAM"));
-        cluster[0].Host.Disk.FreeBytes = cluster[0].Options.DiskReserveBytes / 4 * 3;
+        cluster[0].Host.Disk.FreeBytes = cluster[0].Options.DiskReserveBytes * percentOfReserve / 100;
         await Claim.WithinAsync(1.1, () => cluster[0].Warns(), "the disk is low");
         return client;
     }

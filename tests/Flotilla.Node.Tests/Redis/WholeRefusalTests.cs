@@ -39,6 +39,7 @@ public sealed class WholeRefusalTests
         }
 
         await AssertStoppedAsync(client, "redis.pcall(unpack(ARGV))", "DBSIZE");
+        await AssertStoppedAsync(client, "redis.call('pfadd', '{a}seen', 'x')");
         await AssertStoppedAsync(client, "redis.pcall('set', KEYS[1], string.rep('x', 5000))");
         await AssertStoppedAsync(client, "redis.pcall('set', string.rep('{a}', 2000), 'v')");
         await AssertStoppedAsync(client, "pcall(loadstring, string.rep(' ', 300000))");
@@ -82,7 +83,8 @@ public sealed class WholeRefusalTests
         }
 
         Assert.Equal(":5", await client.AskAsync("EVAL", "redis.pcall('incr', '{a}long') return redis.call('incr', KEYS[1])", "1", "{a}n"));
-        Assert.Equal(":6 -ERR :7", await AskAsync(client, "INCR {a}n", "COPY {a}long {a}copy", "INCR {a}n"));
+        Assert.Equal(":6", await client.AskAsync("EVAL", "local n=redis.call('incr', KEYS[1]) redis.pcall('info') return n", "1", "{a}n"));
+        Assert.Equal(":7 -ERR :8", await AskAsync(client, "INCR {a}n", "COPY {a}long {a}copy", "INCR {a}n"));
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -103,10 +105,11 @@ public sealed class WholeRefusalTests
     [SimulatedTheory(Seeds = "1")]
     [InlineData("MULTI,LRANGE @ 0 -1,DEL @,EXEC")]
     [InlineData("MULTI,LRANGE @ 0 -1,DEL @ other@,EXEC")]
+    [InlineData("MULTI,INCR other@,LRANGE @ 0 -1,DEL @,EXEC")]
     [InlineData("LPOP @ 100")]
     public async Task Clients_that_take_more_than_the_memory_for_replies_at_once_all_get_their_items(string commands)
     {
-        var cluster = await SmallNodeAsync();
+        var cluster = await SmallNodeAsync(shards: 2);
         var clients = await Task.WhenAll(Enumerable.Range(0, 6).Select(_ => cluster.RedisToAsync(0)));
         var item = new string('x', 100_000);
         for (var i = 0; i < 15 * clients.Length; i++)
@@ -119,6 +122,40 @@ public sealed class WholeRefusalTests
         Assert.All(replies, reply => Assert.Equal(15 * item.Length, reply.AsSpan().Count('x')));
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_slow_reader_of_removed_items_is_not_disconnected_to_free_memory_for_others()
+    {
+        var cluster = await SmallNodeAsync();
+        var clients = await Task.WhenAll(Enumerable.Range(0, 4).Select(_ => cluster.RedisToAsync(0)));
+        var item = new string('x', 100_000);
+        for (var i = 0; i < 15 * clients.Length; i++)
+        {
+            _ = await AskAsync(clients[0], $"RPUSH {i % clients.Length} {item}");
+        }
+
+        foreach (var (i, client) in clients.Index())
+        {
+            await client.WriteAsync($"LPOP {i} 100\r\n");
+            await Claim.PassAsync(3);
+        }
+
+        foreach (var (i, client) in clients.Index())
+        {
+            var taken = (await client.ReadAsync()).AsSpan().Count('x') / item.Length;
+            Assert.Equal($":{15 - taken}", await AskAsync(client, $"LLEN {i}"));
+        }
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_transaction_whose_prepared_changes_would_fill_the_memory_is_refused()
+    {
+        using var client = await (await SmallNodeAsync(shards: 4)).RedisToAsync(0);
+        var writes = Enumerable.Range(0, 24).Select(static key => $"SETBIT k{key} 8000000 1").ToList();
+        _ = await AskAsync(client, ["MULTI", .. writes]);
+        Assert.Matches("^-EXECABORT .* smallest node", await client.AskAsync("EXEC"));
+        Assert.EndsWith("*[:0 :0] :2", await AskAsync(client, ["MULTI", .. writes[..2], "EXEC", "DBSIZE"]), StringComparison.Ordinal);
+    }
+
     private static async Task AssertStoppedAsync(RedisConnection client, string attempt, string arguments = "")
     {
         // The arguments are a part of the text or made there, so that only the script's command can meet a limit.
@@ -129,9 +166,9 @@ public sealed class WholeRefusalTests
         Assert.Equal(":30 $text :0", await AskAsync(client, "LLEN {a}long", "GET {a}text", "EXISTS {a}copy"));
     }
 
-    private static async Task<SimulatedCluster> SmallNodeAsync()
+    private static async Task<SimulatedCluster> SmallNodeAsync(int shards = 1)
     {
-        var cluster = SimulatedCluster.Make(1, shards: 1);
+        var cluster = SimulatedCluster.Make(1, shards);
         cluster[0].Host.HeapBytes = 32 << 20;
         cluster[0].Host.OtherBytes = 0;
         await cluster[0].StartAsync();

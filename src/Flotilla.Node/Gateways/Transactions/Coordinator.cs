@@ -253,6 +253,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             Obstacle = answer.Code switch
             {
                 ResultCode.Ok or ResultCode.VersionMismatch => Obstacle,
+                ResultCode.NoQuorum when NodeClock.Now >= Deadline && Obstacle.Code == ResultCode.Overloaded => Obstacle,
                 ResultCode.NotOwner or ResultCode.SlotMoving => Outcome.Of(ResultCode.SlotMoving, null),
                 _ => answer,
             };

@@ -59,6 +59,9 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     /// <summary>The node accepts no new writes.</summary>
     public bool IsLow => _refusal is not null;
 
+    /// <summary>The disk is more than halfway from low to full, or the log can't grow.</summary>
+    public bool IsVeryLow => _refused || FreeBytes < (LowBytes + Floor) / 2;
+
     /// <summary>The node stores no new entries, not even those of other leaders.</summary>
     public bool IsFull => _isFull;
 

@@ -28,8 +28,14 @@ internal interface ILoopHost
     /// <summary>The living nodes without memory for more records.</summary>
     MemoryLevels Memory { get; }
 
-    /// <summary>See <see cref="Shards.Replica.MaxBatchBytes"/>.</summary>
+    /// <summary>See <see cref="Shards.Replica.LimitBatches"/>.</summary>
     long MaxBatchBytes { get; }
+
+    /// <summary>How many replicas share this node's memory; 1 at least.</summary>
+    int ReplicaCount { get; }
+
+    /// <inheritdoc cref="Shards.Replica.IsDiskVeryLow"/>
+    bool IsDiskVeryLow { get; }
 
     /// <summary>See <see cref="Shards.Replica.MaxIdempotencyBytes"/>.</summary>
     long? MaxIdempotencyBytes { get; }

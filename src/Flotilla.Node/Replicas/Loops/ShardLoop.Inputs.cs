@@ -146,9 +146,10 @@ internal sealed partial class ShardLoop
         switch (call.Kind)
         {
             case CallKind.Command:
-                target.Replica.MaxBatchBytes = _services.Host.MaxBatchBytes;
+                target.Replica.LimitBatches(_services.Host.MaxBatchBytes, _services.Host.ReplicaCount);
                 target.Replica.MaxIdempotencyBytes = _services.Host.MaxIdempotencyBytes;
                 target.Replica.DiskRefusal = _services.Host.NoWritesBecause;
+                target.Replica.IsDiskVeryLow = _services.Host.IsDiskVeryLow;
                 target.Replica.Execute(id, ask.Command, call.Deadline, clock);
                 break;
             case CallKind.Get when call.Commands is { } commands:

@@ -37,7 +37,6 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
     private readonly Stack<Executor> _idle = new();
     private volatile bool _hasEnded;
     private long _unusedBytes;
-    private Instant _advancedAt; // when a thread last took a job
 
     /// <summary>Why a read gets no answer, or null. To wait behind other reads that advance is no stall.</summary>
     public Stall? Stall
@@ -53,7 +52,8 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
                     return Stall.Fails(Reading, failure);
                 }
 
-                return old.Exists(job => (job.TakenAt ?? _advancedAt) < overdue) ? Stall.Hangs(Reading) : null;
+                // A job that no thread has taken waits for one that hangs, or only for a busy loop.
+                return old.Exists(job => job.TakenAt < overdue) ? Stall.Hangs(Reading) : null;
             }
         }
     }
@@ -146,8 +146,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         {
             if (!_hasEnded && _unusedBytes < MaxUnusedBytes && _waiting.TryDequeue(out var job))
             {
-                _advancedAt = NodeClock.Now;
-                job.Value.TakenAt = _advancedAt;
+                job.Value.TakenAt = NodeClock.Now;
                 return job;
             }
 

@@ -98,6 +98,7 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
         Attempts++;
         (Hint, Pause) = (null, TimeSpan.Zero);
         _attemptTook = elapsed - _attemptBegan;
+        _anybody |= !reply.NobodyThere;
         switch (verdict)
         {
             case Verdict.Again when _request.IsAdministrative && reply.Said == Said.Nothing:
@@ -160,11 +161,11 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
 
         // An earlier answer says more than a timeout or a refused connection.
         _last = reply.Error.Status == 0 && _last.Status > 0 ? _last : reply.Error;
-        _anybody |= !reply.NobodyThere;
 
         // Another endpoint may work, so it is tried at once. The client pauses after it has tried all of them.
         Pause = reply.RetryAfter ?? (Attempts < options.Endpoints.Count ? TimeSpan.Zero : Backoff(Attempts - 1, jitter()));
-        return (Pause <= options.Timeout - elapsed && (_anybody || elapsed <= options.RefusedPatience)) || GiveUp();
+        var isClusterDown = !_anybody && Attempts >= options.Endpoints.Count && elapsed > options.RefusedPatience;
+        return (Pause <= options.Timeout - elapsed && !isClusterDown) || GiveUp();
     }
 
     /// <summary>The time that must be left for another attempt, so that a certain refusal does not become an unknown outcome.</summary>

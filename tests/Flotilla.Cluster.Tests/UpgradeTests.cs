@@ -39,7 +39,14 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         await cluster.StartAsync();
         await using var collections = ports is null ? null : new CollectionLoad(ports);
         _collections = collections;
-        await using var load = new KeyedLoad(cluster.Options, cluster.Options with { DirectRouting = true });
+        var options = cluster.Options;
+        if (From is not null && collections is not null)
+        {
+            // All nodes will be down at once, and by default a client does not wait for a cluster that does not run.
+            options = options with { RefusedPatience = options.Timeout };
+        }
+
+        await using var load = new KeyedLoad(options, options with { DirectRouting = true });
         await WritesGoOnAsync(load);
         if (From is null)
         {

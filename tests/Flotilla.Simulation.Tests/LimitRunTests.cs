@@ -21,7 +21,7 @@ public sealed class LimitRunTests
     [
         "limit of a transaction's steps", "limit of a listed database", "limit of a reply", "FLUSHDB", "MULTI with WRONGTYPE",
         "put Ok in mode async", "writes wait for a checkpoint", "backup failed", "restore repeats a request",
-        "Restore gives an earlier state", "Recovery gives an earlier state",
+        "Restore gives an earlier state", "Recovery gives an earlier state", "limit of a prepared part",
     ];
 
     [Fact]

@@ -48,5 +48,6 @@ internal static class SmallLimits
         RangeRecords = run.Pick([6, 100]),
         RangeBytes = run.Pick([2 << 10, 64 << 10]),
         BudgetBytes = run.Pick([1, 1 << 10, MaxBudgetBytes]),
+        PartBytes = run.Pick([1 << 10, 64 << 10]),
     };
 }

@@ -26,7 +26,14 @@ internal sealed class Supervisor(WholeRun run)
 
     public async Task RunAsync()
     {
-        for (; ; await Claim.PassAsync(0.1))
+        // A node that starts while the world ends would never be freed.
+        var worldEnds = false;
+        run.World.AtEnd(() =>
+        {
+            worldEnds = true;
+            return Task.CompletedTask;
+        });
+        for (; !worldEnds; await Claim.PassAsync(0.1))
         {
             foreach (var node in Nodes.Except(Held).ToList())
             {

@@ -14,6 +14,7 @@ internal sealed record Exchange(Request Request, string? Reply)
         ("a command", "a command may handle"),
         ("a transaction's writes", "it would write more than"),
         ("a transaction's steps", "its commands would take more than"),
+        ("a prepared part", "it spans shards"),
         ("a script's writes", "its writes exceed the limit"),
         ("a listed database", "10000 keys"),
         ("a reply", "8 MiB"),

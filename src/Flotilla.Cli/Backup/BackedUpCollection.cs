@@ -15,6 +15,9 @@ internal sealed class BackedUpCollection(byte[] key, long expiresAtMs, StoredCol
     /// <summary>When it expires, in milliseconds since the Unix epoch; 0 for never.</summary>
     public long ExpiresAtMs => expiresAtMs;
 
+    /// <summary>The size of its elements.</summary>
+    public long Bytes => stored.Root.Bytes;
+
     /// <inheritdoc/>
     public RecordType Type => stored.Root.Type;
 

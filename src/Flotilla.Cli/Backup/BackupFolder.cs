@@ -76,21 +76,7 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
         && Names.Where(name => (name.Series, name.Chain) == (backup.Series, backup.Chain) && name.Step < backup.Step)
             .DistinctBy(static name => name.Step).Count() == backup.Step;
 
-    /// <summary>The chains that neither a new backup nor the newest ones need: the oldest first, each with its last step first.</summary>
-    /// <param name="made">The new backup.</param>
-    /// <param name="keep">So many backups stay.</param>
-    /// <param name="isOwn">Whether the cluster has made a backup. A chain with any other one stays.</param>
-    /// <param name="damagedChain">A chain whose backups do not count; null for none.</param>
-    public IEnumerable<IEnumerable<BackupName>> UnneededChains(BackupName made, int keep, Func<BackupName, bool> isOwn, int? damagedChain)
-    {
-        var newestFirst = Names.Where(name => name.Series == made.Series).Reverse().ToList();
-        var kept = newestFirst.Where(name => name.Chain != damagedChain && isOwn(name) && IsWhole(name)).Take(keep).ToList();
-        if (kept.Count < keep)
-        {
-            return [];
-        }
-
-        var firstNeeded = Math.Min(kept[^1].Chain, made.Chain);
-        return newestFirst.GroupBy(static name => name.Chain).Where(chain => chain.Key < firstNeeded && chain.All(isOwn)).Reverse();
-    }
+    /// <summary>The chains of a series by their numbers: the newest first, each with its last step first.</summary>
+    public List<IGrouping<int, BackupName>> ChainsOf(string series) =>
+        [.. Names.Where(name => name.Series == series).Reverse().GroupBy(static name => name.Chain)];
 }

@@ -24,14 +24,12 @@ internal sealed class BackupRun(Shell shell, FlotillaClient client, ClusterOverv
     public string? Failure { get; private set; }
 
     /// <summary>Writes a file of a store, or without one to standard output. Returns null after a <see cref="Failure"/>.</summary>
-    public async Task<BackupSummary?> WriteAsync(IStore? store, string name, bool hasIndex, StoredBackup? earlier)
+    /// <remarks>A file that is not one of a folder of many has no index, and is read back before it replaces an older one.</remarks>
+    public async Task<BackupSummary?> WriteAsync(IStore? store, string name, bool isOfMany, StoredBackup? earlier)
     {
         var head = new BackupHead(_clusterId, shell.Time.UtcMs(), cluster.Shards.Count);
-        var expectedBytes = Math.Max(cluster.Shards.Sum(static shard => shard.Bytes), cluster.LastBackup?.Bytes ?? 0);
-        await using var upload = store is null
-            ? new PipeUpload(shell.StrictOut?.Invoke() ?? shell.StdOut)
-            : await store.CreateAsync(name, expectedBytes, shell.Stop);
-        using var backup = await BackupWriter.BeginAsync(upload, head, hasIndex, earlier, shell.Stop);
+        await using var upload = await BeginAsync(store, name, isOfMany);
+        using var backup = await BackupWriter.BeginAsync(upload, head, hasIndex: isOfMany, earlier, shell.Stop);
         using var source = new ShardSource(client.Options);
         var fetching = FetchAsync(source, backup);
         var progress = new ProgressLine(shell, Math.Max(1, cluster.Shards.Sum(static shard => shard.Keys)), 0);
@@ -47,12 +45,39 @@ internal sealed class BackupRun(Shell shell, FlotillaClient client, ClusterOverv
         return summary with { IgnoresTransactions = ignoresTransactions };
     }
 
-    /// <summary>Reads a new backup back, with all that it builds on. Returns why it can't be restored, or null.</summary>
-    public async Task<string?> FindDamageAsync(IStore store, string name)
+    /// <summary>Reads a backup, with all that it builds on. Returns why it can't be restored, or null.</summary>
+    public Task<string?> FindDamageAsync(IStore store, string name) => DamageOfAsync(StoredBackup.OpenAsync(store, name, shell.Stop));
+
+    /// <summary>The error for a new backup in which <see cref="FindDamageAsync"/> has found damage.</summary>
+    public static StoreException FailedCheck(string damage) =>
+        new($"the new backup has failed its check, and is not recorded. Check the disk or the object store: {damage}");
+
+    private async Task<IUpload> BeginAsync(IStore? store, string name, bool isOfMany)
+    {
+        if (store is null)
+        {
+            return new PipeUpload(shell.StrictOut?.Invoke() ?? shell.StdOut);
+        }
+
+        var expectedBytes = Math.Max(cluster.Shards.Sum(static shard => shard.Bytes), cluster.LastBackup?.Bytes ?? 0);
+        return isOfMany
+            ? await store.CreateAsync(name, expectedBytes, shell.Stop)
+            : await store.CreateCheckedAsync(name, expectedBytes, CheckAsync, shell.Stop);
+
+        async Task CheckAsync(IStoredFile file)
+        {
+            if (await DamageOfAsync(StoredBackup.OpenAsync($"the new {store.PathOf(name)}", file, null, shell.Stop)) is { } damage)
+            {
+                throw FailedCheck(damage);
+            }
+        }
+    }
+
+    private async Task<string?> DamageOfAsync(Task<StoredBackup> opening)
     {
         try
         {
-            using var backup = await StoredBackup.OpenAsync(store, name, shell.Stop);
+            using var backup = await opening;
             using var reader = new BackupReader(backup, default, shell.Time);
             await reader.CheckAsync(shell);
             return null;
@@ -62,10 +87,6 @@ internal sealed class BackupRun(Shell shell, FlotillaClient client, ClusterOverv
             return BackupFolder.Describe(problem);
         }
     }
-
-    /// <summary>The error for a new backup in which <see cref="FindDamageAsync"/> has found damage.</summary>
-    public static StoreException FailedCheck(string damage) =>
-        new($"the new backup has failed its check, and is not recorded. Check the disk or the object store: {damage}");
 
     private async Task<string?> FetchAsync(ShardSource source, BackupWriter backup)
     {

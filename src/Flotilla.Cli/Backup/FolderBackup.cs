@@ -12,7 +12,6 @@ namespace Flotilla.Cli.Backup;
 internal sealed class FolderBackup(Shell shell, IStore store, OwnBackups own, string id, Action<string> warn)
 {
     private BackupName? _made;
-    private int? _damagedChain;
 
     /// <summary>The series of the new backup, if the cluster has another one or none.</summary>
     public string? NewSeries => _made?.Series == own.Series ? null : _made?.Series;
@@ -35,14 +34,14 @@ internal sealed class FolderBackup(Shell shell, IStore store, OwnBackups own, st
     }
 
     /// <summary>Deletes what the newest backups do not need. A failure is a warning, since the new backup is good all the same.</summary>
-    public async Task PruneAsync(int keep)
+    public async Task PruneAsync(BackupRun run, int keep, int longestChain)
     {
         var made = _made!;
         try
         {
             var folder = await BackupFolder.ListAsync(store, shell.Stop);
             var deleted = 0;
-            foreach (var chain in folder.UnneededChains(made, keep, name => name == made || own.Has(name), _damagedChain))
+            foreach (var chain in await UnneededChainsAsync(run, folder, keep, longestChain))
             {
                 deleted += await DeleteAsync(chain);
             }
@@ -68,7 +67,7 @@ internal sealed class FolderBackup(Shell shell, IStore store, OwnBackups own, st
     {
         var next = await folder.NextAsync(series, id, longestChain, warn, shell.Stop);
         using var earlier = next.Base;
-        if (await run.WriteAsync(store, next.Name.Text, hasIndex: true, earlier) is not { } summary)
+        if (await run.WriteAsync(store, next.Name.Text, isOfMany: true, earlier) is not { } summary)
         {
             return null;
         }
@@ -87,8 +86,45 @@ internal sealed class FolderBackup(Shell shell, IStore store, OwnBackups own, st
         }
 
         warn($"this is a full backup, since the incremental one could not be restored: {damage}");
-        _damagedChain = next.Name.Chain;
         return await AddAsync(run, folder, series, longestChain: 1);
+    }
+
+    // A damaged chain does not count. To read all that stay would take too long, so it reads the oldest one, which takes the place of
+    // those that go, and each that has ended early, as one does when a backup finds damage in it.
+    private async Task<IEnumerable<IEnumerable<BackupName>>> UnneededChainsAsync(
+        BackupRun run, BackupFolder folder, int keep, int longestChain)
+    {
+        var made = _made!;
+        var chains = folder.ChainsOf(made.Series);
+        var kept = 0;
+        foreach (var chain in chains)
+        {
+            var older = chains.FindAll(other => other.Key < Math.Min(chain.Key, made.Chain) && other.All(IsOwn));
+            var counting = chain.Where(name => IsOwn(name) && folder.IsWhole(name)).ToList();
+            if (older.Count == 0 || counting.Count == 0)
+            {
+                continue;
+            }
+
+            var isOldest = kept + counting.Count >= keep;
+            var needsCheck = chain.Key != made.Chain && (isOldest || counting.Count < longestChain);
+            if (needsCheck && await run.FindDamageAsync(store, counting[0].Text) is { } damage)
+            {
+                warn($"--keep does not count {counting[0].Text} and the backups that it builds on: {damage}");
+            }
+            else if (isOldest)
+            {
+                return older.AsEnumerable().Reverse();
+            }
+            else
+            {
+                kept += counting.Count;
+            }
+        }
+
+        return [];
+
+        bool IsOwn(BackupName name) => name == made || own.Has(name);
     }
 
     // Returns how many are deleted. It stops at a backup that stays, since that needs the following ones.

@@ -49,6 +49,19 @@ internal sealed class RestoreCheck(RestoreTarget target, TimeProvider time, Acti
             Refused++;
             refuse(key.ToArray(), refusal);
         }
+        else
+        {
+            NeedRoom(key, value.Length, expiresAtMs);
+        }
+    }
+
+    // Keys do not count, since a node stores their common prefixes once. Nor do records that may expire while the restore runs.
+    private void NeedRoom(ReadOnlySpan<byte> key, long bytes, long expiresAtMs)
+    {
+        if (expiresAtMs == 0 || expiresAtMs > _nowMs + TimeSpan.MillisecondsPerHour)
+        {
+            target.Room.AddRecord(key, bytes);
+        }
     }
 
     private string? PutRefusal(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
@@ -81,6 +94,10 @@ internal sealed class RestoreCheck(RestoreTarget target, TimeProvider time, Acti
             {
                 Refused++;
                 refuse(collection.Key, refusal);
+            }
+            else
+            {
+                NeedRoom(collection.Key, collection.Bytes, collection.ExpiresAtMs);
             }
         }
     }

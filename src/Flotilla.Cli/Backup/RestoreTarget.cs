@@ -21,11 +21,18 @@ internal sealed class RestoreTarget
     /// <summary>The lowest format level of the shards.</summary>
     public int Level { get; private set; } = FormatLevel.Newest;
 
+    /// <summary>The room on the nodes' disks.</summary>
+    public RestoreRoom Room { get; private init; } = new([]);
+
     /// <summary>Asks the living nodes of a cluster for their limits. Warns of each that does not tell them.</summary>
     public static async Task<RestoreTarget> AskAsync(
         FlotillaClient client, ConfigDocument config, Action<string> warn, CancellationToken stop)
     {
-        var target = new RestoreTarget { _writablePrefixes = [.. (config.WritablePrefixes ?? [""]).Select(Encoding.UTF8.GetBytes)] };
+        var target = new RestoreTarget
+        {
+            _writablePrefixes = [.. (config.WritablePrefixes ?? [""]).Select(Encoding.UTF8.GetBytes)],
+            Room = new(config.Shards),
+        };
 
         // Only a leader tells the mode and the level of its shard.
         foreach (var shard in config.Shards.Where(static shard => shard.Leader is not null && shard.Slots > 0))
@@ -40,6 +47,11 @@ internal sealed class RestoreTarget
         foreach (var node in config.Nodes.Where(static node => node.Alive))
         {
             var answer = await client.RaftStatusOfAsync(node.Id, stop);
+            if (answer.Document?.Memory?.Storage is { } disk)
+            {
+                target.Room.AddDisk(node.Id, disk);
+            }
+
             if (answer.Document is { MaxKeyBytes: { } keyBytes, MaxValueBytes: { } valueBytes })
             {
                 target.MaxKeyBytes = Math.Min(target.MaxKeyBytes, keyBytes);

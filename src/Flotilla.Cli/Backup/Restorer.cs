@@ -4,7 +4,9 @@ using Flotilla.Cli.Backup.Stores;
 using Flotilla.Cli.Load;
 using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
+using Flotilla.Contracts;
 using Flotilla.Server;
+using Flotilla.Shards.ExactlyOnce;
 
 namespace Flotilla.Cli.Backup;
 
@@ -51,6 +53,9 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
     /// <summary>Idempotency keys left out because their shard's mode keeps none.</summary>
     public long IdempotencyKeysLeftOut => Interlocked.Read(ref _keysLeftOut);
 
+    /// <summary>Whether idempotency keys were left out for lack of the right, or because records were.</summary>
+    public bool HasSkippedKeys { get; private set; }
+
     /// <summary>Puts that were repeated.</summary>
     public long Repeated => _budget.Repeated;
 
@@ -76,7 +81,7 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
             Counting = counting,
 
             // An idempotency key must not vouch for a record that is left out.
-            OnKey = Skipped.Count == 0 && Target.MayWrite([]) ? keys.Add : null,
+            OnKey = Skipped.Count == 0 && Target.MayWrite([]) ? keys.Add : SkipKey,
             OnRecord = (key, value, _, expiresAtMs) =>
             {
                 if (Skipped.Count > 0 && Skipped.Contains(Convert.ToBase64String(key)))
@@ -128,6 +133,8 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
             await puts.CompleteAsync();
         }
     }
+
+    private void SkipKey(RestoredKey key) => HasSkippedKeys |= key.DueMs > client.Options.TimeProvider.UtcMs();
 
     private bool Ended(OutgoingRecord record, CallError? error)
     {

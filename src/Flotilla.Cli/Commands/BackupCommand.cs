@@ -185,14 +185,9 @@ internal sealed class BackupCommand : CliCommand
     {
         var shell = invocation.Shell;
         var started = shell.Time.GetTimestamp();
-        if (await run.WriteAsync(place.Store, place.Name, hasIndex: false, earlier: null) is not { } summary)
+        if (await run.WriteAsync(place.Store, place.Name, isOfMany: false, earlier: null) is not { } summary)
         {
             return Explain(invocation, run);
-        }
-
-        if (place.Store is not null && await run.FindDamageAsync(place.Store, place.Name) is { } damage)
-        {
-            throw BackupRun.FailedCheck(damage);
         }
 
         await ReportAsync(invocation, summary, BackedUp(shell, started));
@@ -217,7 +212,8 @@ internal sealed class BackupCommand : CliCommand
 
         var own = new OwnBackups(status.Document.LastBackup ?? LastBackupDocument.None, shell.Time.UtcMs());
         var backup = new FolderBackup(shell, store, own, id, invocation.Warn);
-        if (await backup.AddAsync(run, folder, invocation.Get(Incremental) ? invocation.Get(FullEvery) : 1) is not { } summary)
+        var longestChain = invocation.Get(Incremental) ? invocation.Get(FullEvery) : 1;
+        if (await backup.AddAsync(run, folder, longestChain) is not { } summary)
         {
             return Explain(invocation, run);
         }
@@ -226,7 +222,7 @@ internal sealed class BackupCommand : CliCommand
         await LastBackup.ReportAsync(shell, client, id, summary.Bytes, backup.NewSeries, own.Series);
         if (invocation.TryGet(Keep, out var keep))
         {
-            await backup.PruneAsync(keep);
+            await backup.PruneAsync(run, keep, longestChain);
         }
 
         return ExitCode.Done;

@@ -187,6 +187,18 @@ internal sealed class RestoreCommand : CliCommand
             await shell.Err.WriteLineAsync("flotilla restore: the backup's idempotency keys need the right to write all keys");
         }
 
+        foreach (var shortage in target.Room.Shortages)
+        {
+            invocation.Warn(shortage);
+        }
+
+        if (target.Room.IsTooSmall)
+        {
+            await shell.Err.WriteLineAsync(
+                "flotilla restore: the records do not fit. Nothing was written. Give these nodes more disk space, or restore a part.");
+            return null;
+        }
+
         if (skips || (check.Refused == 0 && !refusesKeys))
         {
             return skipped;
@@ -262,13 +274,14 @@ internal sealed class RestoreCommand : CliCommand
     {
         var shell = invocation.Shell;
         var skipped = restorer.Skipped.Count;
+        var skipsNothing = skipped == 0 && !restorer.HasSkippedKeys;
         var complete = restorer.Failure is null && restorer.Restored + restorer.Expired + skipped == found.Records;
         if (CommonFlags.Json(invocation))
         {
             Json.WriteLine(shell.Out, new RestoreReport(
                 restorer.Restored, restorer.Expired, restorer.Repeated, restorer.IdempotencyKeys, Math.Round(seconds, 3),
                 Math.Round(restorer.Restored / Math.Max(seconds, 0.001), 1),
-                complete && skipped == 0, found.Content));
+                complete && skipsNothing, found.Content));
         }
 
         var extras = (restorer.IdempotencyKeys > 0 ? $", and {restorer.IdempotencyKeys:N0} idempotency keys" : "")
@@ -277,6 +290,7 @@ internal sealed class RestoreCommand : CliCommand
                 : "")
             + (restorer.Expired > 0 ? $", {restorer.Expired} left out that have expired" : "")
             + (skipped > 0 ? $", {skipped:N0} left out that are refused" : "")
+            + (restorer.HasSkippedKeys ? ", without the idempotency keys" : "")
             + (restorer.Repeated > 0 ? $", {restorer.Repeated} puts repeated after an unknown outcome" : "");
         await shell.Err.WriteLineAsync(string.Create(
             CultureInfo.InvariantCulture,
@@ -284,7 +298,7 @@ internal sealed class RestoreCommand : CliCommand
                 + $"{seconds:0.0} s ({restorer.Restored / Math.Max(seconds, 0.001):N0}/s){extras}, content {found.Content}"));
         if (complete)
         {
-            return skipped == 0 ? ExitCode.Done : ExitCode.NotAllCopied;
+            return skipsNothing ? ExitCode.Done : ExitCode.NotAllCopied;
         }
 
         if (restorer.Failure is { } refusal)

@@ -21,9 +21,6 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
     private const string Surplus = "only in Flotilla";
     private const string Spared = "only in Flotilla, and not deleted since their database is empty in Redis";
 
-    // Flotilla cuts a longer time to live to 100 years from the day of the copy, so such times can't be compared.
-    private const long FarMs = RecordRules.MaxTtlSeconds * 990;
-
     private long _listed;
     private long _compared;
 
@@ -165,7 +162,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
             var (record, name) = (paged[key], RecordKeyOf(master, key.Key));
             var (digest, longestBytes) = await there.DigestAsync();
             var here = new ClusterCollections(client.SendRedisAsync, retries.NewBudget("read")).Open(key.Type, name, stop);
-            if (digest == (TypeOf(record) == key.Type ? (await here.DigestAsync()).Digest : 0))
+            if (TypeOf(record) == key.Type ? await HasSameElementsAsync(here, there, digest) : digest == 0)
             {
                 return;
             }
@@ -183,6 +180,22 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         }
     }
 
+    private async Task<bool> HasSameElementsAsync(CollectionSource here, CollectionSource there, UInt128 digestThere)
+    {
+        try
+        {
+            return (await here.DigestAsync()).Digest == digestThere;
+        }
+        catch (CopyException refusal) when (here.Type == RecordType.Stream && refusal.Exit == ExitCode.Failed)
+        {
+            // No command lists consumers page by page. A refusal with another cause comes again.
+            var ours = await (here with { CountsConsumers = true }).DigestAsync();
+            var theirs = await (there with { CountsConsumers = true }).DigestAsync();
+            retries.Say($"{Findings.Show(here.Key)} has too many consumers to list, so those without pending entries are only counted");
+            return ours.Digest == theirs.Digest;
+        }
+    }
+
     private string? DifferenceOf(SourceKey key, BatchResult record, bool isSame) =>
         record.Outcome == CallOutcome.NotFound ? (key.Refusal is null && !EndsSoon(key.ExpiresAtMs) ? "missing in Flotilla" : null)
         : key.Refusal is not null ? "stale in Flotilla, and can't be copied"
@@ -193,8 +206,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
 
     private bool EndsSoon(long expiresAtMs) => expiresAtMs != 0 && expiresAtMs <= Now + toleranceMs;
 
-    private bool IsSameExpiry(long one, long other) =>
-        (one == 0) == (other == 0) && (Math.Abs(one - other) <= toleranceMs || Math.Min(one, other) > Now + FarMs);
+    private bool IsSameExpiry(long one, long other) => (one == 0) == (other == 0) && Math.Abs(one - other) <= toleranceMs;
 
     private async Task<IReadOnlyList<BatchResult>> SendAsync(List<BatchCommand> commands) => commands.Count == 0 ? []
         : await retries.RepeatAsync(async () =>

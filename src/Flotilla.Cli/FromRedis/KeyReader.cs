@@ -45,7 +45,7 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
         {
             -2 => Absent,
             -1 => 0,
-            _ => now + Math.Min(ms.Integer, RecordRules.MaxTtlMs),
+            _ => now + Math.Min(ms.Integer, long.MaxValue - now),
         });
     }
 

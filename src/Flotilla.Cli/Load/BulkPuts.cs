@@ -144,7 +144,9 @@ internal sealed class BulkPuts(
         {
             if (results[i].Outcome == CallOutcome.Ok && IsFar(batch[i].ExpiresAtMs, now))
             {
-                results[i] = await ExpireAsync(batch[i]);
+                // The modes quorum and async have no such command. There the record is stored, with the longest expiry of a put.
+                var extended = await ExpireAsync(batch[i]);
+                results[i] = extended.Error?.Code is "unsupported_in_mode" ? results[i] : extended;
             }
 
             var (outcome, _, _, error) = results[i];

@@ -83,7 +83,7 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
 
     private IEnumerable<ReadOnlyMemory<byte>[]> CommandsOf(byte[] target, List<BuildStep> steps) =>
         source.Type == RecordType.Stream || steps.Count == 0
-            ? steps.Select(ReadOnlyMemory<byte>[] (step) => [.. Command(step.Name, target), .. step.Arguments, .. Words(step.Options)])
+            ? steps.Select(step => step.CommandFor(target))
             : [[.. Command(steps[0].Name, target), .. steps.SelectMany(static step => step.Arguments)]];
 
     private async IAsyncEnumerable<(List<BuildStep> Steps, bool IsLast)> BatchesAsync(int maxSteps)
@@ -92,7 +92,7 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
         var bytes = 0L;
         await foreach (var step in BuildStep.AllOf(source))
         {
-            var size = key.Length + step.Arguments.Sum(static argument => (long)argument.Length + ArgumentBytes);
+            var size = key.Length + step.Arguments.Concat(step.BeforeKey ?? []).Sum(static word => (long)word.Length + ArgumentBytes);
             if (batch.Count == maxSteps || (batch.Count > 0 && bytes + size > MaxBytes))
             {
                 yield return (batch, false);

@@ -1,4 +1,5 @@
 using Flotilla.Shards.Redis;
+using static Flotilla.Server.Requests.ElementPage;
 
 namespace Flotilla.Cli.Rebuild;
 
@@ -8,6 +9,12 @@ namespace Flotilla.Cli.Rebuild;
 /// <param name="Options">Further words. They are not compared, since they depend on the time or on the release of Redis.</param>
 internal readonly record struct BuildStep(string Name, ReadOnlyMemory<byte>[] Arguments, string Options = "")
 {
+    /// <summary>Arguments between the name and the key; null for none.</summary>
+    public ReadOnlyMemory<byte>[]? BeforeKey { get; init; }
+
+    /// <summary>The whole command for a key.</summary>
+    public ReadOnlyMemory<byte>[] CommandFor(byte[] key) => [.. Words(Name), .. BeforeKey ?? [], key, .. Arguments, .. Words(Options)];
+
     /// <summary>The commands that build a collection from nothing. None if it is gone.</summary>
     public static IAsyncEnumerable<BuildStep> AllOf(ICollectionSource source)
     {

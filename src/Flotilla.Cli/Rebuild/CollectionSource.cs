@@ -19,6 +19,9 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, AskRedis As
     private const int PendingCount = 200;
     private const int PageBytes = 256 << 10;
 
+    /// <summary>For a digest: sends no command that lists all consumers of a group, and gives their number as the only name.</summary>
+    public bool CountsConsumers { get; init; }
+
     /// <summary>Whether a reply is an error because another client has removed or replaced what was to be read.</summary>
     public static bool IsGone(RespReply reply) =>
         reply.Bytes.Span.StartsWith("WRONGTYPE"u8) || reply.Bytes.Span.StartsWith("NOGROUP"u8) || reply.Text is "ERR no such key";
@@ -68,6 +71,13 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, AskRedis As
     /// <inheritdoc/>
     public async IAsyncEnumerable<ReadOnlyMemory<byte>> ConsumersAsync(GroupState group)
     {
+        if (CountsConsumers)
+        {
+            var found = (await AskAsync("XINFO GROUPS")).FirstOrDefault(other => NameOf(other).Span.SequenceEqual(group.Name.Span));
+            yield return BitConverter.GetBytes(Field(found?.Items ?? [], "consumers")?.Integer ?? 0);
+            yield break;
+        }
+
         foreach (var consumer in ByName(await AskAsync("XINFO CONSUMERS", group.Name)))
         {
             yield return NameOf(consumer);
@@ -77,14 +87,15 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, AskRedis As
     /// <summary>The pending entries of a group, up to the one that is its last now.</summary>
     public async IAsyncEnumerable<PendingState> PendingAsync(GroupState group)
     {
-        if (await AskAsync("XPENDING", group.Name) is not [{ Integer: > 0 }, _, var last, _])
+        var last = CountsConsumers ? "+" : await LastPendingAsync(group);
+        if (last is null)
         {
             yield break;
         }
 
         for (var from = ElementPage.First; from is not null;)
         {
-            var page = await AskAsync("XPENDING", [group.Name, .. ElementPage.Words($"{from} {last.Text} {PendingCount}")]);
+            var page = await AskAsync("XPENDING", [group.Name, .. ElementPage.Words($"{from} {last} {PendingCount}")]);
             foreach (var entry in page.Select(static entry => entry.Items))
             {
                 yield return new(Id: entry[0].Text, Consumer: entry[1].Bytes, Deliveries: entry[3].Integer, $"IDLE {entry[2].Integer}");
@@ -123,6 +134,9 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, AskRedis As
 
     private static IEnumerable<RespReply> ByName(IReadOnlyList<RespReply> maps) =>
         maps.OrderBy(static map => Encoding.Latin1.GetString(NameOf(map).Span), StringComparer.Ordinal);
+
+    private async Task<string?> LastPendingAsync(GroupState group) =>
+        await AskAsync("XPENDING", group.Name) is [{ Integer: > 0 }, _, var last, _] ? last.Text : null;
 
     /// <summary>The items of the reply to a command about it. None if it is gone.</summary>
     private async Task<IReadOnlyList<RespReply>> AskAsync(string name, params ReadOnlyMemory<byte>[] arguments)

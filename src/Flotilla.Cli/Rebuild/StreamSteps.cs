@@ -44,8 +44,11 @@ internal static class StreamSteps
 
     private static async IAsyncEnumerable<BuildStep> GroupAsync(ICollectionSource source, GroupState group)
     {
-        var read = group.EntriesRead >= 0 ? $"ENTRIESREAD {group.EntriesRead}" : "";
-        yield return new("XGROUP CREATE", [group.Name, .. Words(group.LastId)], read);
+        foreach (var step in CreateGroup(group))
+        {
+            yield return step;
+        }
+
         await foreach (var consumer in source.ConsumersAsync(group))
         {
             yield return new("XGROUP CREATECONSUMER", [group.Name, consumer]);
@@ -65,6 +68,28 @@ internal static class StreamSteps
 
         yield return new("XTRIM", Words("MAXLEN 0"));
         yield return new("XSETID", Words("0 ENTRIESADDED 0"));
+    }
+
+    private static IEnumerable<BuildStep> CreateGroup(GroupState group)
+    {
+        var hasOverflowed = group.EntriesRead < long.MinValue / 2;
+        if (!hasOverflowed)
+        {
+            var read = group.EntriesRead >= 0 ? $"ENTRIESREAD {group.EntriesRead}" : "";
+            return [new("XGROUP CREATE", [group.Name, .. Words(group.LastId)], read)];
+        }
+
+        // A group that reads the last entry takes over the stream's number of added entries.
+        return
+        [
+            new("XGROUP CREATE", [group.Name, .. Words("0")]),
+            .. CountAdded(unchecked(group.EntriesRead - 1)),
+            new("XADD", Words($"{group.LastId} - -")),
+            new("XREADGROUP GROUP", Words(">")) { BeforeKey = [group.Name, .. Words("- NOACK STREAMS")] },
+            new("XGROUP DELCONSUMER", [group.Name, .. Words("-")]),
+            new("XTRIM", Words("MAXLEN 0")),
+            new("XSETID", Words("0 ENTRIESADDED 0")),
+        ];
     }
 
     // Gives an empty stream its number of added entries.

@@ -24,7 +24,7 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
     private static readonly string[] Writes =
     [
         "del", "rename", "pexpire", "pexpireat", "persist", "rpush", "sadd", "zadd", "hset",
-        "xadd", "xdel", "xtrim", "xsetid", "xgroup", "xclaim",
+        "xadd", "xdel", "xtrim", "xsetid", "xgroup", "xclaim", "xreadgroup",
     ];
 
     private static readonly string Expected =

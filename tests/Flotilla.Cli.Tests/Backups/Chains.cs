@@ -178,6 +178,21 @@ public sealed class Chains : IAsyncLifetime
 
         Assert.Equal(_records, (await Samples.ReadAsync(await BackUpAsync("--keep", "2"))).Records);
         Assert.Equal("1.00 2.00 3.00", Steps);
+        await BackUpAsync("--keep", "3", "--full-every", "1");
+        Assert.Equal("1.00 2.00 3.00 4.00", Steps);
+        await BackUpAsync("--keep", "3");
+        Assert.Equal("3.00 4.00 4.01", Steps);
+    }
+
+    [Fact]
+    public async Task A_damaged_chain_between_good_ones_counts_in_no_later_run()
+    {
+        await BackUpAsync();
+        await BackUpAsync("--full-every", "1");
+        await File.WriteAllTextAsync(await BackUpAsync("--full-every", "1"), "damaged", Token);
+        await BackUpAsync();
+        await BackUpAsync("--keep", "4");
+        Assert.Equal("1.00 2.00 3.00 4.00 4.01", Steps);
     }
 
     [Fact, Trait("Hazard", "85")]

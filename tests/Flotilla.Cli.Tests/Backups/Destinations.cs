@@ -83,6 +83,22 @@ public sealed class Destinations
         Assert.Equal("1", (await Samples.ReadAsync(path)).Records["a"].Value);
     }
 
+    [Fact]
+    public async Task A_backup_that_fails_its_check_leaves_nothing_and_keeps_the_older_one()
+    {
+        var path = Samples.Write(1000, [Samples.Put("a", "1")]);
+        var stop = TestContext.Current.CancellationToken;
+        using var store = new FolderStore("");
+        await using (var file = await store.CreateCheckedAsync(path, 0, static read => throw new StoreException($"{read.Bytes}"), stop))
+        {
+            await file.WriteAsync(new byte[100], stop);
+            Assert.Equal("100", (await Assert.ThrowsAsync<StoreException>(() => file.CompleteAsync(stop))).Message);
+        }
+
+        Assert.Equal([path], Directory.GetFiles(Path.GetDirectoryName(path)!));
+        Assert.Equal("1", (await Samples.ReadAsync(path)).Records["a"].Value);
+    }
+
     [Theory]
     [InlineData("backup b --incremental", "--incremental needs a folder")]
     [InlineData("backup - --keep 2", "--keep needs a folder")]

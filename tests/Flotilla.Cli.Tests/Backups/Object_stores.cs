@@ -78,6 +78,32 @@ public sealed class Object_stores : IAsyncLifetime
         Assert.Equal(recorded, _cluster.Nodes[0].Gateway.View.LastBackup!.AtMs);
     }
 
+    [Theory, InlineData(0, "^monday$"), InlineData(1, "^monday$"), InlineData(2, "^monday.*partial$")]
+    public async Task One_good_object_stays_whichever_upload_of_a_replacement_is_damaged(int damaged, string good)
+    {
+        await FillAsync(1);
+        Assert.Equal(0, (await Terminal.RunAsync(["backup", "s3://shop/monday"], _env)).Exit);
+        var older = _bucket.Objects["monday"];
+        var uploads = 0;
+        _bucket.Completing = _ => Task.FromResult(++uploads == damaged ? _bucket.Parts[0][500_000]++ : 0);
+        Assert.Equal(Math.Sign(damaged), (await Terminal.RunAsync(["backup", "s3://shop/monday"], _env)).Exit);
+        Assert.Equal(damaged == 1, older == _bucket.Objects["monday"]);
+        var last = _bucket.Objects.Keys.Max(StringComparer.Ordinal);
+        Assert.Matches(good, last);
+        Assert.Equal(0, (await Terminal.RunAsync(["backup", "--verify", $"s3://shop/{last}"], _env)).Exit);
+    }
+
+    [Fact]
+    public async Task A_key_that_may_not_delete_replaces_an_object_with_a_warning()
+    {
+        _bucket.Objects["monday"] = [];
+        _bucket.Script = static (request, response) => response.StatusCode = request.Method is "DELETE" ? 403 : 200;
+        var result = await Terminal.RunAsync(["backup", "s3://shop/monday"], _env);
+        Assert.Equal(0, result.Exit);
+        Assert.Matches("replaced before the new one is checked", result.Err);
+        Assert.NotEmpty(Assert.Single(_bucket.Objects).Value);
+    }
+
     [Fact]
     public async Task A_cluster_knows_a_backup_that_was_never_recorded_and_leaves_its_series_to_a_copy()
     {

@@ -1,5 +1,7 @@
+using System.Text;
 using System.Text.RegularExpressions;
 using Flotilla.Cli.Tests.Fakes;
+using Flotilla.Client;
 using Flotilla.Shards;
 
 namespace Flotilla.Cli.Tests.Backups;
@@ -28,7 +30,8 @@ public sealed class Restoring_extremes : IAsyncDisposable
             "XREADGROUP GROUP g ann STREAMS low >", "XTRIM low MAXLEN 0", "XSETID low 2", "XADD low 3 b 2", "XGROUP CREATE low  0",
             "XREADGROUP GROUP  bob STREAMS low >", $"XCLAIM low  eve 0 3 RETRYCOUNT {Highest}", "XCLAIM low  eve 0 3",
             "XADD over 1 a 1", $"XSETID over 1 ENTRIESADDED {Highest}", "XADD over 2 a 1", "XADD over 3 a 1", "XADD over 4 a 1",
-            "COPY over {over}cut", "XDEL {over}cut 1 2 4");
+            "COPY over {over}cut", "XDEL {over}cut 1 2 4", "XGROUP CREATE over all 0", "XREADGROUP GROUP all - STREAMS over >",
+            $"XGROUP CREATE over one 1 ENTRIESREAD {Highest}", "XREADGROUP GROUP one ann COUNT 1 STREAMS over >");
         await SurviveAsync("XINFO STREAM low FULL", "XINFO STREAM over FULL", "XINFO STREAM {over}cut FULL");
     }
 
@@ -95,6 +98,57 @@ public sealed class Restoring_extremes : IAsyncDisposable
         var refused = await Terminal.RunAsync(["restore", _file], new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
         Assert.Matches("other: this user lacks the right.*\n.*mine/list: .*upgrade finish\n.*2 of 3 records", refused.Err);
         Assert.All(server.Requests, static request => Assert.Equal("GET", request.Method));
+    }
+
+    [Theory]
+    [InlineData("n1", 0, 25_000, "n1 needs at least.*\n.*do not fit. Nothing was written")]
+    [InlineData("n1 n2 n3", 0, 25_000, "n1 needs at least.*\n.*1 of 3 records")]
+    [InlineData("n1", 0, 31_000, "right to write it\n.*1 of 3 records")]
+    [InlineData("n1", 30_000, 1000, "right to write it\n.*1 of 3 records")]
+    public async Task A_backup_is_refused_for_its_size_only_if_no_majority_can_hold_it(string voters, int onDisk, int room, string said)
+    {
+        await StartAsync();
+        await DoAsync($"MSET mine/a {Text(10_000)} other {Text(10_000)}", $"RPUSH mine/list {Text(10_000)} {Text(10_000)}");
+        await RunAsync(0, "backup", _file);
+        using var client = new FlotillaClient(_cluster!.Options);
+        var config = (await client.ConfigAsync(TestContext.Current.CancellationToken)).Document!;
+        var status = (await client.RaftStatusOfAsync("n1", TestContext.Current.CancellationToken)).Document!;
+        Assert.NotNull(status.Memory?.Storage);
+
+        await using var server = await FakeServer.StartAsync();
+        server.Raft = status with { Memory = new(0, 0) { Storage = new(onDisk, room, 0, 0, 0, 0) } };
+        var shard = config.Shards[0] with { Voters = voters.Split(' ') };
+        server.Config = new([new("n1", server.Address.ToString(), null, null, true)], [shard])
+        {
+            WritablePrefixes = ["mine/"],
+        };
+        var refused = await Terminal.RunAsync(["restore", _file], new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
+        Assert.Matches(said, refused.Err);
+        Assert.All(server.Requests, static request => Assert.Equal("GET", request.Method));
+    }
+
+    [Fact]
+    public async Task A_restore_that_skips_only_the_idempotency_keys_is_not_called_complete()
+    {
+        await StartAsync();
+        await RunAsync(0, "put", "mine/a", "1", "--timeout", "10m");
+        await RunAsync(0, "backup", _file);
+        await using var server = await FakeServer.StartAsync();
+        server.Config = new([], []) { WritablePrefixes = ["mine/"] };
+        var result = await Terminal.RunAsync(["restore", _file, "--skip-refused"], new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
+        Assert.Matches("restored 1 of 1 records.*without the idempotency keys", result.Err);
+        Assert.Equal(8, result.Exit);
+    }
+
+    [Theory, InlineData("BLOCK 0 STREAMS s >", "*-1"), InlineData("COUNT 1 NOACK", "-ERR")]
+    public async Task The_route_of_a_restore_answers_any_read_of_a_group_at_once(string options, string reply)
+    {
+        await StartAsync();
+        await DoAsync("XGROUP CREATE s g 0 MKSTREAM");
+        using var client = new FlotillaClient(_cluster!.Options);
+        var command = Samples.Bytes($"XREADGROUP GROUP g ann {options}\r\n");
+        var result = await client.SendRedisAsync(Samples.Bytes("s"), command, null, TestContext.Current.CancellationToken);
+        Assert.StartsWith(reply, result.Error?.ToString() ?? Encoding.UTF8.GetString(result.Value.Span), StringComparison.Ordinal);
     }
 
     private static string Text(int length) => new('v', length);

@@ -64,6 +64,9 @@ internal sealed class FakeBucket : IAsyncDisposable
             case "DELETE":
                 Objects.TryRemove(key, out _);
                 break;
+            case "HEAD" when !Objects.ContainsKey(key):
+                response.StatusCode = 404;
+                break;
             case "HEAD":
                 response.ContentLength = Objects[key].Length;
                 break;

@@ -102,6 +102,16 @@ public sealed class Copying_collections : CopyTest
         Assert.Equal("", (await SucceedAsync("scan")).Out);
     }
 
+    [Fact]
+    public async Task A_group_with_more_consumers_than_a_command_can_list_is_copied_and_compared()
+    {
+        await Redis.DoAsync("XADD s 1 a 1", "XGROUP CREATE s g 0", "XREADGROUP GROUP g ann STREAMS s >");
+        await Redis.LuaAsync("for i = 1, 20 do r('XGROUP', 'CREATECONSUMER', 's', 'g', i .. string.rep('x', 900000)) end");
+        Says("only counted", await CopyAsync(0, Redis.Url));
+        await Redis.DoAsync("XGROUP CREATECONSUMER s g bob");
+        Assert.Equal(["other value: 1 s"], Lines(ReportOf(await CopyAsync(7, Redis.Url, "--compare-only")).Differences));
+    }
+
     // The list takes four requests, and a fifth to rename it.
     [Theory, InlineData(1), InlineData(3), InlineData(5)]
     public async Task A_lost_answer_adds_no_element_twice(int lost)

@@ -24,6 +24,16 @@ public sealed class Copying_keys : CopyTest
         var hash = (await client.ListAsync("hash"u8.ToArray(), 1, null, cancel)).Document!.Items[0];
         Assert.InRange(hash.ExpiresAtMs!.Value - 4_000_000_000_000, -60_000, 60_000);
         Assert.Equal(("""{"b":"2","a":"1"}""", "hash"), (hash.Value, hash.Type));
+        var far = (await client.ListAsync("far"u8.ToArray(), 1, null, cancel)).Document!.Items[0];
+        Assert.InRange(far.ExpiresAtMs!.Value - 9_000_000_000_000_000_000, -60_000, 60_000);
+    }
+
+    [Fact]
+    public async Task An_expiry_that_the_mode_cuts_is_reported_and_does_not_stop_the_copy()
+    {
+        await Redis.DoAsync("SET far 1 PXAT 9000000000000000000");
+        Assert.Equal(0, (await FlotillaAsync("mode quorum")).Exit);
+        Assert.Equal(["other expiry: 1 far"], Lines(ReportOf(await CopyAsync(7, Redis.Url)).Differences));
     }
 
     [Fact]

@@ -23,17 +23,21 @@ internal sealed class FileUpload : IUpload
         _file.SetLength(0);
     }
 
+    /// <summary>Reads the whole file before it gets its name, and throws if it must not.</summary>
+    public Func<IStoredFile, Task> Check { get; init; } = static _ => Task.CompletedTask;
+
     /// <inheritdoc/>
     public ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, CancellationToken stop) => _file.WriteAsync(bytes, stop);
 
     /// <inheritdoc/>
-    public Task CompleteAsync(CancellationToken stop)
+    public async Task CompleteAsync(CancellationToken stop)
     {
         RandomAccess.FlushToDisk(_file.SafeFileHandle);
+        using var written = new LocalFile(_file, leavesOpen: true);
+        await Check(written);
         File.Move(_file.Name, _path, overwrite: true);
         _isComplete = true;
         new FileDisk(Path.GetDirectoryName(_path)!).SyncDirectory();
-        return Task.CompletedTask;
     }
 
     /// <inheritdoc/>

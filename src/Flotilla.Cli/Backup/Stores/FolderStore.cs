@@ -37,6 +37,10 @@ internal sealed class FolderStore(string folder) : IStore
         Task.FromResult<IUpload>(new FileUpload(PathOf(name)));
 
     /// <inheritdoc/>
+    public Task<IUpload> CreateCheckedAsync(string name, long expectedBytes, Func<IStoredFile, Task> check, CancellationToken stop) =>
+        Task.FromResult<IUpload>(new FileUpload(PathOf(name)) { Check = check });
+
+    /// <inheritdoc/>
     public Task DeleteAsync(string name, CancellationToken stop)
     {
         File.Delete(PathOf(name));

@@ -19,6 +19,9 @@ internal interface IStore : IDisposable
     /// <param name="stop">Cancels the request.</param>
     Task<IUpload> CreateAsync(string name, long expectedBytes, CancellationToken stop);
 
+    /// <summary>Begins a file that replaces an older one only if <paramref name="check"/> reads it without an exception.</summary>
+    Task<IUpload> CreateCheckedAsync(string name, long expectedBytes, Func<IStoredFile, Task> check, CancellationToken stop);
+
     /// <summary>Deletes a file, if it is there.</summary>
     Task DeleteAsync(string name, CancellationToken stop);
 

@@ -1,7 +1,7 @@
 namespace Flotilla.Cli.Backup.Stores;
 
-/// <summary>A file on this machine. Owns the stream.</summary>
-internal sealed class LocalFile(Stream file) : IStoredFile
+/// <summary>A file on this machine. Owns the stream, unless it <paramref name="leavesOpen"/>.</summary>
+internal sealed class LocalFile(Stream file, bool leavesOpen = false) : IStoredFile
 {
     /// <inheritdoc/>
     public long Bytes { get; } = file.Length;
@@ -37,5 +37,11 @@ internal sealed class LocalFile(Stream file) : IStoredFile
     }
 
     /// <inheritdoc/>
-    public void Dispose() => file.Dispose();
+    public void Dispose()
+    {
+        if (!leavesOpen)
+        {
+            file.Dispose();
+        }
+    }
 }

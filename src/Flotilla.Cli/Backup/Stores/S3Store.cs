@@ -19,7 +19,7 @@ internal sealed class S3Store(AmazonS3Client client, S3Retries retries, string b
     /// <summary>The length of an upload's parts; null to choose it by the expected length of the file.</summary>
     public int? PartBytes { get; init; }
 
-    /// <summary>Hears if the store does not confirm the encryption.</summary>
+    /// <summary>Hears if the store does not confirm the encryption, or refuses a temporary object.</summary>
     public required Action<string> Warn { get; init; }
 
     /// <inheritdoc/>
@@ -52,6 +52,10 @@ internal sealed class S3Store(AmazonS3Client client, S3Retries retries, string b
             PartBytes = PartBytes ?? S3Upload.PartBytesFor(expectedBytes),
         };
     }
+
+    /// <inheritdoc/>
+    public Task<IUpload> CreateCheckedAsync(string name, long expectedBytes, Func<IStoredFile, Task> check, CancellationToken stop) =>
+        S3Replacement.BeginAsync(this, name, expectedBytes, check, stop);
 
     /// <inheritdoc/>
     public Task DeleteAsync(string name, CancellationToken stop) =>

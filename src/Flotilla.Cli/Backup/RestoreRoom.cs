@@ -1,0 +1,35 @@
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
+
+namespace Flotilla.Cli.Backup;
+
+/// <summary>Compares the least that a restore stores on each node with the most that the node's disk can take.</summary>
+/// <param name="shards">The shards of the cluster.</param>
+internal sealed class RestoreRoom(IReadOnlyList<ShardDocument> shards)
+{
+    private readonly long[] _bytesBySlot = new long[Topology.Slot.Count];
+    private readonly SortedDictionary<string, StorageDocument> _disks = new(StringComparer.Ordinal);
+
+    /// <summary>Whether a shard has no majority with enough room. While slots move, their nodes are not certain, and it is false.</summary>
+    public bool IsTooSmall => shards.All(static shard => shard.Moves is null or []) && shards.Any(LacksMajority);
+
+    /// <summary>A sentence for each node that can't hold its part.</summary>
+    public IEnumerable<string> Shortages => _disks.Keys.Where(IsShort).Select(node =>
+        $"{node} needs at least {NeededAt(node):N0} bytes for its records, and its disk has room for {_disks[node].Room:N0}");
+
+    /// <summary>Notes what a node says of its disk. All other nodes count as large enough.</summary>
+    public void AddDisk(string node, StorageDocument disk) => _disks[node] = disk;
+
+    /// <summary>Counts a record of the backup.</summary>
+    public void AddRecord(ReadOnlySpan<byte> key, long bytes) => _bytesBySlot[KeySlot.Of(key)] += bytes;
+
+    private bool LacksMajority(ShardDocument shard) =>
+        BytesOf(shard) > 0 && shard.Voters.Any(IsShort) && 2 * shard.Voters.Count(IsShort) >= shard.Voters.Count;
+
+    // The node's present records may all be replaced or deleted ones.
+    private bool IsShort(string node) => _disks.TryGetValue(node, out var disk) && NeededAt(node) - disk.OnDisk > disk.Room;
+
+    private long NeededAt(string node) => shards.Where(shard => shard.Voters.Contains(node, StringComparer.Ordinal)).Sum(BytesOf);
+
+    private long BytesOf(ShardDocument shard) => shard.Ranges.Sum(range => _bytesBySlot[range[0]..(range[1] + 1)].Sum());
+}

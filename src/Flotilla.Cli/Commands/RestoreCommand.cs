@@ -304,6 +304,10 @@ internal sealed class RestoreCommand : CliCommand
         if (restorer.Failure is { } refusal)
         {
             await shell.Err.WriteLineAsync($"flotilla restore: {refusal.Message}");
+            if (refusal.ExitCode == ExitCode.Failed)
+            {
+                await shell.Err.WriteLineAsync("First remove that cause, or the next run stops there too.");
+            }
         }
 
         await shell.Err.WriteLineAsync(

@@ -24,7 +24,11 @@ public sealed class Object_stores : IAsyncLifetime
         _cluster = await RealCluster.StartAsync(nodes: 1, shards: 1);
         var secret = Path.Combine(Terminal.TempDir(), "secret");
         await File.WriteAllTextAsync(secret, "sesame");
-        File.SetUnixFileMode(secret, UnixFileMode.UserRead);
+        if (!OperatingSystem.IsWindows())
+        {
+            File.SetUnixFileMode(secret, UnixFileMode.UserRead);
+        }
+
         _env = _cluster.Env;
         _env["FLOTILLA_S3_ENDPOINT"] = _bucket.Url;
         _env["FLOTILLA_S3_ACCESS_KEY"] = "ann";

@@ -25,8 +25,8 @@ passed=0 failed=0
 at_once=$(($(nproc) + 1))
 [ -z "${FLOTILLA_SOAK:-}" ] || suite_limit_s=3600 at_once=1
 
-# These begin first, so that short suites keep all cores busy at the end.
-longest=(installed Cluster Simulation manual Node Console security object-store Cli Extensions Orleans unified workers)
+# These begin first, so that short suites keep all cores busy at the end. Simulation is long too, but uses all cores by itself.
+longest=(installed Cluster manual Node Console security object-store Cli Extensions Orleans unified workers)
 
 finish() {
     echo "$passed passed, $failed failed"

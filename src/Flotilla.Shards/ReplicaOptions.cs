@@ -32,7 +32,7 @@ public sealed record ReplicaOptions
     /// <summary>The replica stops within an entry whose changes and records take more memory than this. By default it never does.</summary>
     public long MaxEntryMemoryBytes { get; init; } = long.MaxValue;
 
-    /// <summary>These options with at most so many bytes of idempotency keys, and half as many of results in sessions.</summary>
+    /// <summary>Copies the options, with at most so many bytes of idempotency keys, and half as many of results in sessions.</summary>
     public ReplicaOptions WithIdempotencyBytes(long bytes)
     {
         const int BytesPerResult = 64;

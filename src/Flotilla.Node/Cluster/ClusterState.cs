@@ -28,7 +28,7 @@ internal enum Reluctance
     /// <summary>Its data directory will be replaced.</summary>
     IsUnfit = 4,
 
-    /// <summary>It makes no progress.</summary>
+    /// <summary>The node makes no progress.</summary>
     IsStalled = 8,
 }
 

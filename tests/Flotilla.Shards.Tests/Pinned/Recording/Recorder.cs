@@ -9,7 +9,7 @@ namespace Flotilla.Shards.Tests.Pinned.Recording;
 /// <summary>Makes entries, applies them, and keeps them with their outcomes. Commands are lines as in tests/redis/answers.</summary>
 internal sealed class Recorder(int level)
 {
-    /// <summary>Its arguments are the protocol, and then each command after the number of its words.</summary>
+    /// <summary>A script whose arguments are the protocol, and then each command after the number of its words.</summary>
     private const string CallsAll = """
         redis.setresp(tonumber(ARGV[1]))
         local at, errors = 2, {}

@@ -88,21 +88,29 @@ public sealed partial class Replica
     private IEnumerable<NodeId> VotersAmong(IReadOnlyList<NodeId> nodes) =>
         nodes.Count == 0 ? [] : nodes.Where(node => Raft.Configuration.IsVoter(node) || EpochVoters.Contains(node));
 
-    /// <summary>Whether a write may need more room for records.</summary>
-    public bool MayGrow(in Command command) =>
-        command.Kind switch
+    /// <summary>Whether a write may need more room for records. A counter that is not in memory counts as new.</summary>
+    public bool MayGrow(in Command command) => MayGrow(in command, coldCountersExist: false);
+
+    /// <summary>Whether a write may need more room even if its counters are found on disk. Requests them from there.</summary>
+    public bool MayGrowWhateverIsOnDisk(in Command command) => MayGrow(in command, coldCountersExist: true);
+
+    private bool MayGrow(in Command command, bool coldCountersExist)
+    {
+        var mayGrow = command.Kind switch
         {
             CommandKind.Put or CommandKind.PutIfAbsent or CommandKind.CompareAndSwap or CommandKind.LearnKeys => true,
-            CommandKind.Increment => !Has(command.Key),
-            CommandKind.Transact => MayGrow(TransactionStep.ShareOf(in command) with { WriteIdentity = null }),
-            CommandKind.Atomic => AtomicBatch.CommandsOf(in command).Exists(inner => MayGrow(in inner)),
-            CommandKind.RedisBatch => MayGrow(RedisBatch.Decode(in command)),
+            CommandKind.Increment => !Exists(command.Key),
+            CommandKind.Transact => MayGrow(TransactionStep.ShareOf(in command) with { WriteIdentity = null }, coldCountersExist),
+            CommandKind.Atomic => AtomicBatch.CommandsOf(in command).Exists(inner => MayGrow(in inner, coldCountersExist)),
+            CommandKind.RedisBatch => BatchMayGrow(RedisBatch.Decode(in command)),
             _ => false,
-        }
-        && !_machine.TryRecall(in command, outlived: false, out _);
+        };
+        return mayGrow && !_machine.TryRecall(in command, outlived: false, out _);
 
-    private bool MayGrow(DecodedBatch batch) =>
-        batch.Commands.Any(one => Growth.IsPossible(one.Command, one.Arguments, key => Has(RedisDatabase.KeyOf(batch.Head.Prefix, key))));
+        bool BatchMayGrow(DecodedBatch batch) => batch.Commands.Any(one =>
+            Growth.IsPossible(one.Command, one.Arguments, key => Exists(RedisDatabase.KeyOf(batch.Head.Prefix, key))));
 
-    private bool Has(ReadOnlyMemory<byte> key) => _machine.Store.Fetch(key.Span) && _machine.Store.TryGet(key.Span, out _);
+        bool Exists(ReadOnlyMemory<byte> key) =>
+            _machine.Store.Fetch(key.Span) ? _machine.Store.TryGet(key.Span, out _) : coldCountersExist;
+    }
 }

@@ -52,6 +52,20 @@ public sealed class LowDiskTests
         Assert.Matches("^-OOM ", await client.AskAsync("EVAL", "#!lua flags=allow-oom\nreturn redis.call('set', 'new', 'v')", "0"));
     }
 
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
+    public async Task A_counter_counts_on_although_it_is_not_in_memory()
+    {
+        var cluster = await SimulatedCluster.StartAsync(
+            1, shards: 1, change: static options => options with { Replica = options.Replica with { MaxCacheBytes = 20_000 } });
+        using var client = await cluster.RedisToAsync(0);
+        Assert.Equal("+OK", await AskAsync(client, "MSET m 1 n 1 o 1"));
+        await cluster[0].Gateway.WriteKeysAsync(200, new string('x', 2000), "filler");
+        await LowerDiskAsync(cluster, percentOfReserve: 90);
+
+        Assert.Equal(":2", await AskAsync(client, "INCR m"));
+        Assert.Equal(":2 -OOM :0 :3 :0", await AskAsync(client, "INCR n", "INCR new", "DECR o", "INCR n", "EXISTS new"));
+    }
+
     private static async Task<RedisConnection> OnLowDiskAsync(int percentOfReserve = 90)
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
@@ -59,8 +73,13 @@ public sealed class LowDiskTests
         Assert.Equal(
             "+OK :4 +OK +OK",
             await AskAsync(client, "SELECT 1", "RPUSH jobs 1 2 3 4", "MSET lock me n 1", "XGROUP CREATE stream group 0 MKSTREAM"));
+        await LowerDiskAsync(cluster, percentOfReserve);
+        return client;
+    }
+
+    private static async Task LowerDiskAsync(SimulatedCluster cluster, int percentOfReserve)
+    {
         cluster[0].Host.Disk.FreeBytes = cluster[0].Options.DiskReserveBytes * percentOfReserve / 100;
         await Claim.WithinAsync(1.1, () => cluster[0].Warns(), "the disk is low");
-        return client;
     }
 }

@@ -185,7 +185,9 @@ internal sealed partial class ShardLoop
             && (_services.Host.IsFull || target.Replica.MayGrow(call.Ask.Command)))
         {
             // Nothing was written. If other nodes have room, this node no longer leads, and the gateway finds the new leader.
-            var atLeader = stall is null ? ResultCode.Overloaded : ResultCode.NoQuorum;
+            // It also repeats an increment whose counter must come from the disk first.
+            var lacksRoom = _services.Host.IsFull || target.Replica.MayGrowWhateverIsOnDisk(call.Ask.Command);
+            var atLeader = stall is null && lacksRoom ? ResultCode.Overloaded : ResultCode.NoQuorum;
             call.Fail(target.Replica.Raft.Role == Role.Leader ? atLeader : ResultCode.NotLeader, refusal);
             return true;
         }

@@ -21,10 +21,7 @@ internal sealed class Sandbox
 
     private static readonly LuaFunction Hook = new(OnHookAsync);
     private static readonly Prototype Empty = Compiler.Compile("return function() end", "", out _)!.ChildPrototypes[0];
-    private static readonly Library Missing = new()
-    {
-        { "__index", static call => ScriptError.Throw($"Script attempted to access nonexistent global variable '{call.Text(1)}'") },
-    };
+    private static readonly Library Missing = new() { { "__index", static call => RefuseGlobal(call.Text(1)) } };
 
     private readonly LuaTable _names = new(0, 64) { Metatable = Missing.Content };
     private int _nesting;
@@ -136,6 +133,11 @@ internal sealed class Sandbox
         State.Stack.PopUntil(at);
         return result;
     }
+
+    // Redis would go on with such a script. So it is stopped as by a limit, and its earlier writes do not stay.
+    private static LuaValue RefuseGlobal(string name) => name is "coroutine"
+        ? throw Budget.Current.Exceed("Lua has no coroutines here")
+        : ScriptError.Throw($"Script attempted to access nonexistent global variable '{name}'");
 
     private static async ValueTask<int> OnHookAsync(Call call, CancellationToken unused)
     {

@@ -11,6 +11,7 @@ internal static class StringFunctions
     {
         { "byte", Many(Bytes) },
         { "char", Characters },
+        { "dump", Many(static _ => throw Budget.Current.Exceed("Lua has no string.dump here")) },
         { "find", Many(static call => Find(call, withPositions: true)) },
         { "format", StringFormat.Format },
         { "gfind", Matches },

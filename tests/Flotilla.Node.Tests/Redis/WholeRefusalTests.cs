@@ -44,6 +44,8 @@ public sealed class WholeRefusalTests
         await AssertStoppedAsync(client, "redis.pcall('set', string.rep('{a}', 2000), 'v')");
         await AssertStoppedAsync(client, "pcall(loadstring, string.rep(' ', 300000))");
         await AssertStoppedAsync(client, "pcall(loadstring, 'return 1' .. string.rep(' or 1', 5000))");
+        await AssertStoppedAsync(client, "pcall(function() return coroutine.wrap(type) end)");
+        await AssertStoppedAsync(client, "pcall(string.dump, function() end)");
     }
 
     [SimulatedFact(Seeds = "1")]

@@ -57,9 +57,10 @@ internal sealed class TransferLeaderCommand : CliCommand
                 return new(config.Outcome, null, config.Error);
             }
 
-            var leader = config.Document.Shards.FirstOrDefault(one => one.Id == shard)?.Leader;
+            var known = config.Document.Shards.FirstOrDefault(one => one.Id == shard);
+            var leader = known?.Leader;
             _firstLeader ??= leader;
-            if (leader == _firstLeader)
+            if (known is null || (leader is not null && leader == _firstLeader))
             {
                 return await client.TransferLeadershipAsync(shard, node: null, wait, cancel);
             }

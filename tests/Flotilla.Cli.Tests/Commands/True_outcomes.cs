@@ -60,6 +60,22 @@ public sealed class True_outcomes
     }
 
     [Fact]
+    public async Task A_transfer_to_any_node_waits_until_it_knows_the_first_leader()
+    {
+        await using var server = await FakeServer.StartAsync();
+        server.Changes.Enqueue(new ChangeDocument(null, false, [new(1, false, "n1 hands over")]));
+        var requests = 0;
+        server.Script = _ =>
+        {
+            var config = OneShard("raft", leader: ChangesAt(server) == 0 ? "n1" : "n2");
+            server.Config = requests++ > 0 ? config : config with { Shards = [config.Shards[0] with { Leader = null }] };
+            return null;
+        };
+        Assert.Equal(0, (await RunAsync(server, "transfer-leader 1")).Exit);
+        Assert.Equal(1, ChangesAt(server));
+    }
+
+    [Fact]
     public async Task A_batch_that_never_fits_into_memory_is_sent_once()
     {
         await using var server = await FakeServer.StartAsync();

@@ -134,7 +134,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         async ValueTask BuildOneAsync(SourceKey key, CollectionSource collection, CancellationToken stop)
         {
             byte[] target = [.. source.PrefixOf(master.Database).Span, .. key.Key];
-            var cluster = new ClusterCollections(client.SendRedisAsync, budget);
+            var cluster = new ClusterCollections(client.SendRedisAsync, budget) { MaxKeyBytes = reader.MaxKeyBytes };
             var error = await cluster.BuildAsync(collection, target, key.ExpiresAtMs, stop);
             Interlocked.Add(ref _copied, error is null ? 1 : 0);
             if (!Ended(target, error, budget))

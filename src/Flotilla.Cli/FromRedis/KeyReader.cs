@@ -33,6 +33,9 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     private const int GroupFields = 10_000;
     private static readonly byte[][] AllFields = RedisLink.Command("SAMPLES 0");
 
+    /// <summary>Flotilla's longest key.</summary>
+    public int MaxKeyBytes => int.CreateSaturating(maxKeyBytes);
+
     /// <summary>The type that has this name in Redis; a string for any other name.</summary>
     public static RecordType TypeOf(string? name) => Array.Find(Enum.GetValues<RecordType>(), type => RecordTypes.NameOf(type) == name);
 

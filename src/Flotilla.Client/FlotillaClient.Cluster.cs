@@ -23,10 +23,13 @@ public sealed partial class FlotillaClient
     /// <summary>Records a complete backup with its id, which <see cref="LastBackupDocument.Begun"/> then has: <c>PUT /backup</c>.</summary>
     /// <remarks>The cluster takes the <paramref name="series"/> if it has none, or that of <paramref name="replaces"/>.</remarks>
     public ValueTask<WriteResult> CompleteBackupAsync(
-        string id, long bytes, string? series = null, string? replaces = null, CancellationToken cancel = default)
+        BegunBackupDocument backup, long bytes, string? series = null, string? replaces = null, CancellationToken cancel = default)
     {
+        ArgumentNullException.ThrowIfNull(backup);
+        var folder = backup.Folder is null ? "" : $"&folder={Uri.EscapeDataString(backup.Folder)}";
         var newSeries = series is null ? "" : $"&series={Uri.EscapeDataString(series)}&replaces={Uri.EscapeDataString(replaces ?? "")}";
-        return DoneAsync(RepeatableChange("PUT", $"/backup?bytes={bytes}&id={Uri.EscapeDataString(id)}{newSeries}"), cancel);
+        var path = $"/backup?bytes={bytes}&id={Uri.EscapeDataString(backup.Id)}{folder}{newSeries}";
+        return DoneAsync(RepeatableChange("PUT", path), cancel);
     }
 
     /// <summary>The state of the node that is asked: <c>GET /status</c>.</summary>

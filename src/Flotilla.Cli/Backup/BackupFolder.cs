@@ -1,3 +1,5 @@
+using System.Security.Cryptography;
+using System.Text;
 using Flotilla.Cli.Backup.Format;
 using Flotilla.Cli.Backup.Stores;
 using Flotilla.Cli.Flags;
@@ -21,6 +23,9 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
 
     /// <summary>The names of the backups, the oldest first.</summary>
     public IEnumerable<BackupName> Names => backups.Select(static backup => backup.Name);
+
+    /// <summary>What a cluster remembers of the folder's path: 16 hexadecimal digits.</summary>
+    public string Id => Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(store.PathOf(""))))[..16];
 
     /// <summary>Lists a folder. Files with other names are never touched.</summary>
     public static async Task<BackupFolder> ListAsync(IStore store, CancellationToken stop) => new(store,

@@ -2,34 +2,58 @@ using Flotilla.Contracts.Http;
 
 namespace Flotilla.Cli.Backup;
 
-/// <summary>
-/// Tells the backups of a cluster from those of a copy of its disks, which has the same series. A cluster learns the id of each backup
-/// before the file exists. Clocks decide only about files that are older than all that it remembers.
-/// </summary>
-/// <param name="last">What the cluster remembers.</param>
-/// <param name="nowMs">When it said so, by the clock of this machine.</param>
-internal sealed class OwnBackups(LastBackupDocument last, long nowMs)
+/// <summary>Tells the backups of a cluster from those of a copy of its disks, which has the same series.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A cluster learns the id of each backup before the file exists, and remembers the newest ones of each folder.</item>
+/// <item>It continues its series in a folder only if all files of that series there are its own. So a file that it remembers is a
+/// witness for the earlier ones, which it may have forgotten.</item>
+/// <item>A file that a copy wrote during the witness's backup has escaped that check. But it is too young to be forgotten.</item>
+/// <item>Earlier releases tell no ids. Their files are judged by the time of their last record.</item>
+/// </list>
+/// </remarks>
+internal sealed class OwnBackups
 {
-    /// <summary>The cluster's series; null before its first backup into a folder.</summary>
-    public string? Series => last.Series;
+    private readonly IReadOnlyList<BegunBackupDocument> _remembered;
+    private readonly BackupName? _witness;
+    private readonly long _forgottenUntilMs;
+    private readonly long _withoutIdsUntilMs;
 
-    /// <summary>Whether this cluster has begun a backup.</summary>
-    public bool Has(BackupName name)
+    /// <param name="last">What the cluster remembers.</param>
+    /// <param name="listed">The backups in the folder, the oldest first.</param>
+    /// <param name="nowMs">When the cluster answered, by the clock of this machine.</param>
+    public OwnBackups(LastBackupDocument last, IEnumerable<BackupName> listed, long nowMs)
     {
-        var ids = last.Begun?.Ids ?? [];
-        if (ids.Contains(name.Id, StringComparer.Ordinal))
+        Series = last.Series;
+        _remembered = last.Begun?.Backups ?? [];
+        _witness = listed.FirstOrDefault(name => name.Series == Series && RecordOf(name)?.Folder is not null);
+        if (_witness is not null)
         {
-            return true;
+            var folder = RecordOf(_witness)!.Folder;
+            _forgottenUntilMs = BackupName.BegunMsOf(_remembered.First(backup => backup.Folder == folder).Id);
         }
 
         // The names have the time of this machine, and the record has that of a node.
         var aheadMs = Math.Max(0, (nowMs - last.AtMs - last.AgeMs) ?? 0);
-        var knownSinceMs = (last.Begun?.SinceMs ?? last.AtMs ?? 0) + aheadMs;
-        if (ids.Count >= BegunBackupsDocument.MaxIds)
+        _withoutIdsUntilMs = (last.Begun?.SinceMs ?? last.AtMs ?? 0) + aheadMs;
+    }
+
+    /// <summary>The cluster's series; null before its first backup into a folder.</summary>
+    public string? Series { get; }
+
+    /// <summary>Whether this cluster has begun a backup.</summary>
+    public bool Has(BackupName name)
+    {
+        if (RecordOf(name) is not null)
         {
-            knownSinceMs = Math.Max(knownSinceMs, BackupName.BegunMsOf(ids[0]));
+            return true;
         }
 
-        return name.Series == Series && name.Begun.ToUnixTimeMilliseconds() <= knownSinceMs;
+        var begunMs = name.Begun.ToUnixTimeMilliseconds();
+        var isWitnessed = _witness is not null && (name.Chain, name.Step).CompareTo((_witness.Chain, _witness.Step)) < 0;
+        var isForgotten = isWitnessed && begunMs <= _forgottenUntilMs;
+        return name.Series == Series && (isForgotten || begunMs <= _withoutIdsUntilMs);
     }
+
+    private BegunBackupDocument? RecordOf(BackupName name) => _remembered.FirstOrDefault(backup => backup.Id == name.Id);
 }

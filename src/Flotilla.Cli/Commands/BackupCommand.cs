@@ -191,7 +191,8 @@ internal sealed class BackupCommand : CliCommand
         }
 
         await ReportAsync(invocation, summary, BackedUp(shell, started));
-        await LastBackup.ReportAsync(shell, client, BackupName.NewId(shell.Time.GetUtcNow()), summary.Bytes, series: null, replaces: null);
+        var id = BackupName.NewId(shell.Time.GetUtcNow());
+        await LastBackup.ReportAsync(shell, client, new(id, Folder: null), summary.Bytes, series: null, replaces: null);
         return ExitCode.Done;
     }
 
@@ -210,7 +211,7 @@ internal sealed class BackupCommand : CliCommand
             return CommonFlags.Explain(invocation, status.Outcome, status.Error);
         }
 
-        var own = new OwnBackups(status.Document.LastBackup ?? LastBackupDocument.None, shell.Time.UtcMs());
+        var own = new OwnBackups(status.Document.LastBackup ?? LastBackupDocument.None, folder.Names, shell.Time.UtcMs());
         var backup = new FolderBackup(shell, store, own, id, invocation.Warn);
         var longestChain = invocation.Get(Incremental) ? invocation.Get(FullEvery) : 1;
         if (await backup.AddAsync(run, folder, longestChain) is not { } summary)
@@ -219,7 +220,7 @@ internal sealed class BackupCommand : CliCommand
         }
 
         await ReportAsync(invocation, summary, BackedUp(shell, started));
-        await LastBackup.ReportAsync(shell, client, id, summary.Bytes, backup.NewSeries, own.Series);
+        await LastBackup.ReportAsync(shell, client, new(id, folder.Id), summary.Bytes, backup.NewSeries, own.Series);
         if (invocation.TryGet(Keep, out var keep))
         {
             await backup.PruneAsync(run, keep, longestChain);

@@ -1,4 +1,5 @@
 using Flotilla.Client;
+using Flotilla.Contracts.Http;
 
 namespace Flotilla.Cli.Status;
 
@@ -6,9 +7,10 @@ namespace Flotilla.Cli.Status;
 internal static class LastBackup
 {
     /// <summary>Reports a backup that is safely stored. A failure is only a warning, since the backup is good all the same.</summary>
-    public static async Task ReportAsync(Shell shell, FlotillaClient client, string id, long bytes, string? series, string? replaces)
+    public static async Task ReportAsync(
+        Shell shell, FlotillaClient client, BegunBackupDocument backup, long bytes, string? series, string? replaces)
     {
-        var result = await client.CompleteBackupAsync(id, bytes, series, replaces, shell.Stop);
+        var result = await client.CompleteBackupAsync(backup, bytes, series, replaces, shell.Stop);
         if (result.Outcome != CallOutcome.Ok)
         {
             var reason = result.Error is { Status: 405 } ? "the node that was asked runs an earlier release"

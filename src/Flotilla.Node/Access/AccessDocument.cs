@@ -40,22 +40,18 @@ internal sealed record AccessDocument
 
     /// <summary>The backups that the cluster has begun; null if it was told of none.</summary>
     public BegunBackupsDocument? BegunBackups() =>
-        LastBackup is { Id: null } anonymous ? new(Begun?.Ids ?? [], anonymous.AtMs) : Begun;
+        LastBackup is { Id: null } anonymous ? new(Begun?.Backups ?? [], anonymous.AtMs) : Begun;
 
     /// <summary>This page after a backup has begun.</summary>
-    public AccessDocument WithBegun(string id)
-    {
-        var begun = BegunBackups() ?? new([], 0);
-        var ids = begun.Ids.Union([id], StringComparer.Ordinal).TakeLast(BegunBackupsDocument.MaxIds);
-        return this with { Begun = begun with { Ids = [.. ids] } };
-    }
+    public AccessDocument WithBegun(string id, string? folder = null) =>
+        this with { Begun = (BegunBackups() ?? new([], 0)).With(id, folder) };
 
     /// <summary>This page after a backup is complete. The cluster keeps its series, unless that is <paramref name="replaces"/>.</summary>
-    public AccessDocument WithComplete(StoredBackup backup, string? replaces)
+    public AccessDocument WithComplete(StoredBackup backup, string? replaces, string? folder)
     {
         var present = LastBackup?.Series;
         var series = present == replaces ? backup.Series ?? present : present ?? backup.Series;
-        return (backup.Id is null ? this : WithBegun(backup.Id)) with { LastBackup = backup with { Series = series } };
+        return (backup.Id is null ? this : WithBegun(backup.Id, folder)) with { LastBackup = backup with { Series = series } };
     }
 }
 

@@ -210,8 +210,8 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     /// <summary>Records that a backup of this size is complete now.</summary>
     /// <remarks>The cluster takes the <paramref name="series"/> if it has none, or that of <paramref name="replaces"/>.</remarks>
     public Task<ChangeAnswer> RecordBackupAsync(
-        long bytes, TimeSpan patience, string? series = null, string? id = null, string? replaces = null) =>
-        RecordAsync(patience, page => page.WithComplete(new StoredBackup(Now.ToUnixTimeMilliseconds(), bytes, series, id), replaces));
+        long bytes, TimeSpan patience, string? series = null, string? id = null, string? replaces = null, string? folder = null) =>
+        RecordAsync(patience, page => page.WithComplete(new(Now.ToUnixTimeMilliseconds(), bytes, series, id), replaces, folder));
 
     // One at a time, and after a pause. Otherwise a flood of them could keep an administrator from revoking its sender.
     private async Task<ChangeAnswer> RecordAsync(TimeSpan patience, Func<AccessDocument, AccessDocument> change)

@@ -13,7 +13,7 @@ internal static class LastBackupRoute
     /// <summary>Shorter than an attempt of the client, which would otherwise give up before it learns the reason.</summary>
     private static readonly TimeSpan Patience = TimeSpan.FromMilliseconds(700);
 
-    private static readonly string[] HexFields = ["id", "series", "replaces"];
+    private static readonly string[] HexFields = ["id", "series", "replaces", "folder"];
 
     /// <summary>Answers a request.</summary>
     public static async Task AnswerAsync(HttpExchange exchange, string query, UserChanges keeper)
@@ -27,7 +27,8 @@ internal static class LastBackupRoute
         var id = fields["id"]?.ToLowerInvariant();
         var series = fields["series"]?.ToLowerInvariant();
         var replaces = fields["replaces"]?.ToLowerInvariant();
-        var begins = id is not null && (fields["bytes"] ?? series ?? replaces) is null;
+        var folder = fields["folder"]?.ToLowerInvariant();
+        var begins = id is not null && (fields["bytes"] ?? series ?? replaces ?? folder) is null;
         if (!long.TryParse(fields["bytes"], NumberStyles.None, CultureInfo.InvariantCulture, out var bytes) && !begins)
         {
             problem ??= "\"bytes\" must be the size of the backup, 0 or more.";
@@ -42,7 +43,7 @@ internal static class LastBackupRoute
         exchange.Act = begins ? $"begun as {id}" : $"complete with {bytes} bytes";
         var answer = begins
             ? await keeper.BeginBackupAsync(id!, Patience)
-            : await keeper.RecordBackupAsync(bytes, Patience, series, id, replaces);
+            : await keeper.RecordBackupAsync(bytes, Patience, series, id, replaces, folder);
         await (answer.Code == ChangeCode.Done ? exchange.SendNothing(204)
             : answer.Code == ChangeCode.UnderWay ? exchange.Fail(Problems.Indeterminate, "Its record was not confirmed in time.")
             : exchange.Fail(Problems.Of(answer.Code), answer.Detail));

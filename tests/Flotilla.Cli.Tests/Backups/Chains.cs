@@ -42,7 +42,7 @@ public sealed class Chains : IAsyncLifetime
             }
 
             var last = _server.Status.LastBackup!;
-            var begun = new BegunBackupsDocument([.. (last.Begun?.Ids ?? []).Union([id])], 0);
+            var begun = (last.Begun ?? new([], 0)).With(id, query["folder"]);
             _server.Status = _server.Status with { LastBackup = last with { Series = query["series"] ?? last.Series, Begun = begun } };
             return [];
         };
@@ -195,8 +195,8 @@ public sealed class Chains : IAsyncLifetime
         Assert.Equal("1.00 2.00 3.00 4.00 4.01", Steps);
     }
 
-    [Fact, Trait("Hazard", "85")]
-    public async Task A_cluster_and_a_copy_of_its_disks_delete_only_their_own_backups()
+    [Theory, InlineData(1), InlineData(BegunBackupsDocument.MaxBackups + 1), Trait("Hazard", "85")]
+    public async Task A_cluster_and_a_copy_of_its_disks_delete_only_their_own_backups(int backupsElsewhere)
     {
         await BackUpAsync();
         var copy = _server.Status;
@@ -204,7 +204,7 @@ public sealed class Chains : IAsyncLifetime
         var original = _server.Status;
 
         _server.Status = copy;
-        await RunAsync(0, "backup", Terminal.TempDir() + "/");
+        await BackUpElsewhereAsync(backupsElsewhere);
         await BackUpAsync("--keep", "1");
         await BackUpAsync("--keep", "1", "--full-every", "1");
         Assert.Equal("1.00 1.01 3.00", Steps);
@@ -213,6 +213,20 @@ public sealed class Chains : IAsyncLifetime
         _server.Status = original;
         await BackUpAsync("--keep", "1", "--full-every", "1");
         Assert.Equal("3.00 4.00", Steps);
+    }
+
+    [Fact]
+    public async Task Retention_goes_on_in_a_folder_whose_older_backups_the_cluster_has_forgotten()
+    {
+        for (var chain = 1; chain <= 30; chain++)
+        {
+            await BackUpAsync("--full-every", "1");
+        }
+
+        await BackUpElsewhereAsync(BegunBackupsDocument.MaxBackups + 1);
+        Assert.Equal(BegunBackupsDocument.MaxBackups, _server.Status!.LastBackup!.Begun!.Backups.Count);
+        var made = await BackUpAsync("--keep", "1", "--full-every", "1");
+        Assert.Equal([made], Files);
     }
 
     [Fact]
@@ -234,14 +248,9 @@ public sealed class Chains : IAsyncLifetime
     public void Backups_of_which_a_cluster_has_no_ids_are_its_own_up_to_the_time_that_it_knows()
     {
         var released = new LastBackupDocument(100_000, 5000, 1) { Series = Series };
-        var clockIsAhead = new OwnBackups(released, nowMs: 165_000);
+        var clockIsAhead = new OwnBackups(released, [], nowMs: 165_000);
         Assert.True(clockIsAhead.Has(At(160)));
         Assert.False(clockIsAhead.Has(At(161)));
-
-        string[] ids = [.. Enumerable.Range(200, BegunBackupsDocument.MaxIds).Select(static second => At(second).Id)];
-        var hasForgotten = new OwnBackups(released with { Begun = new(ids, 0) }, nowMs: 105_000);
-        Assert.True(hasForgotten.Has(At(199)));
-        Assert.False(hasForgotten.Has(At(300)));
 
         static BackupName At(int second) => BackupName.Of(1, 0, BackupName.NewId(DateTimeOffset.FromUnixTimeSeconds(second)), Series);
     }
@@ -260,7 +269,7 @@ public sealed class Chains : IAsyncLifetime
     public async Task Retention_goes_by_numbers_and_spares_other_files_and_clusters()
     {
         var future = BackupName.NewId(DateTimeOffset.UnixEpoch.AddYears(200));
-        _server.Status = _server.Status! with { LastBackup = _server.Status.LastBackup! with { Begun = new([future], 0) } };
+        _server.Status = _server.Status! with { LastBackup = _server.Status.LastBackup! with { Begun = new([new(future, null)], 0) } };
         string[] staying = [BackupName.Of(1, 0, future, "00000000000000aa").Text, "monday.flotilla", "monday.flotilla.partial"];
         string[] going = [BackupName.Of(2, 0, future, Series).Text, BackupName.Of(3, 0, future, Series).Text + ".partial"];
         foreach (var name in staying.Concat(going))
@@ -296,6 +305,15 @@ public sealed class Chains : IAsyncLifetime
         var puts = _records.Where(record => slots.Contains(Slot.Of(Samples.Bytes(record.Key))))
             .Select(static record => Samples.Put(record.Key, record.Value.Value, Math.Max(0, record.Value.ExpiresAtMs - 1000)));
         return Samples.Sent(shard, Samples.ImageOf(1000, slots, [.. puts]));
+    }
+
+    private async Task BackUpElsewhereAsync(int times)
+    {
+        var elsewhere = Terminal.TempDir() + "/";
+        for (var i = 0; i < times; i++)
+        {
+            await RunAsync(0, "backup", elsewhere);
+        }
     }
 
     private async Task<string> BackUpAsync(params string[] flags) => JsonElement

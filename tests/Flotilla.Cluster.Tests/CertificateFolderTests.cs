@@ -39,8 +39,9 @@ public sealed class CertificateFolderTests
         await load.FinishAsync();
     }
 
-    private static string[] Under(string folder) =>
-        ["setpriv", "--bounding-set=-dac_override,-dac_read_search", "env", $"FLOTILLA_CERTS={folder}"];
+    private static string[] Under(string folder) => Environment.IsPrivilegedProcess
+        ? ["setpriv", "--bounding-set=-dac_override,-dac_read_search", "env", $"FLOTILLA_CERTS={folder}"]
+        : ["env", $"FLOTILLA_CERTS={folder}"];
 
     /// <summary>Waits until each process warns about its folder, or no longer does.</summary>
     private static async Task WarnAsync(IReadOnlyList<HostPort> processes, string[] folders, bool expected)

@@ -14,6 +14,7 @@ public sealed class DiskFaultTests
     [Trait("Hazard", "9")]
     public async Task A_failed_sync_stops_the_node_with_a_clear_message_and_it_comes_back_with_all_that_it_acknowledged()
     {
+        Needs.StraceOfOthers();
         await using var cluster = new TestCluster(1);
         await cluster.StartAsync();
         var (node, acknowledged) = (cluster.Nodes[0], 0);
@@ -39,6 +40,7 @@ public sealed class DiskFaultTests
     [Trait("Hazard", "5")]
     public async Task A_leader_whose_disk_hangs_hands_leadership_over()
     {
+        Needs.StraceOfOthers();
         await using var cluster = new TestCluster(3);
         await cluster.StartAsync();
         var (leader, puts) = (await cluster.LeaderAsync(1), 0);

@@ -8,10 +8,11 @@ public sealed class ForeignClientTests
     [Fact]
     public async Task A_foreign_grpc_client_puts_gets_and_deletes_on_a_real_node()
     {
+        Needs.PythonWithGrpc();
         await using var cluster = new TestCluster(1);
         await cluster.StartAsync();
         var script = Path.Combine(WorkTree.Root, "tests", "Flotilla.Wire.Tests", "foreign", "kv_client.py");
-        var (exitCode, output, error) = Shell.Run("/usr/bin/python3", [script, "check", $"{cluster.Nodes[0].Rpc}"]);
+        var (exitCode, output, error) = Shell.Run(Needs.SystemPython, [script, "check", $"{cluster.Nodes[0].Rpc}"]);
         Assert.True(exitCode == 0, output + error);
     }
 }

@@ -14,8 +14,6 @@ public sealed class UpgradeTests(ITestOutputHelper output)
     /// <summary>From this release on, the load has scripts, collections and transactions, and nodes are also killed.</summary>
     private const string FirstWithScripts = "97d4b0d4";
 
-    private const int NoSuchCommit = 2;
-
     private static readonly string? From = Environment.GetEnvironmentVariable("FLOTILLA_UPGRADE_FROM");
 
     private CollectionLoad? _collections;
@@ -24,8 +22,8 @@ public sealed class UpgradeTests(ITestOutputHelper output)
     [Trait("Hazard", "70")]
     public async Task An_earlier_release_is_upgraded_one_node_at_a_time_and_back_without_a_client_error()
     {
+        Needs.Commit(LastRelease);
         var built = Shell.Run($"{WorkTree.Root}/scripts/shared/build-release.sh", [From ?? LastRelease], Timeout.InfiniteTimeSpan);
-        Assert.SkipWhen(From is null && built.ExitCode == NoSuchCommit, built.Error);
         Assert.True(built.ExitCode == 0, built.Error);
         var earlier = built.Output.Trim();
         await using var cluster = new TestCluster(3);

@@ -15,6 +15,7 @@ public sealed class SmallDisk : IDisposable
     /// <summary>Mounts the disk over a directory, and creates the directory if needed.</summary>
     public SmallDisk(string directory, int mebibytes)
     {
+        Needs.MountNamespace();
         Directory.CreateDirectory(directory);
         var script = $"mount -t tmpfs -o size={mebibytes}m tmpfs \"$0\" && echo mounted && exec sleep infinity";
         _holder = Process.Start(new ProcessStartInfo("unshare", ["--map-root-user", "--mount", "sh", "-c", script, directory])

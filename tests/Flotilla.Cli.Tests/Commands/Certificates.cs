@@ -112,9 +112,7 @@ public sealed class Certificates
     [Fact]
     public async Task Openssl_finds_them_good_too()
     {
-        var openssl = (Environment.GetEnvironmentVariable("PATH") ?? "").Split(':').Select(static folder => Path.Combine(folder, "openssl"))
-            .FirstOrDefault(File.Exists);
-        Assert.SkipWhen(openssl is null, "openssl is not installed");
+        Needs.Program("openssl", "openssl");
         await MakeAsync("ca");
         await MakeAsync("node n1 kv1.example.com 10.0.0.1");
         await MakeAsync("user ann");
@@ -124,7 +122,7 @@ public sealed class Certificates
             "-purpose sslclient n1/node.crt", "-purpose sslclient ann.crt",
         })
         {
-            var start = new ProcessStartInfo(openssl!, ["verify", "-x509_strict", "-CAfile", "ca.crt", .. check.Split(' ')])
+            var start = new ProcessStartInfo("openssl", ["verify", "-x509_strict", "-CAfile", "ca.crt", .. check.Split(' ')])
             {
                 WorkingDirectory = _folder,
                 RedirectStandardOutput = true,

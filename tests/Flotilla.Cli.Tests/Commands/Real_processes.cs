@@ -64,8 +64,7 @@ public sealed class Real_processes
         using (var process = Start(server, "load", file, "--clients", "4"))
         {
             await enough.Task.WaitAsync(TestContext.Current.CancellationToken);
-            using var kill = Process.Start("kill", ["-INT", $"{process.Id}"]);
-            await kill.WaitForExitAsync(TestContext.Current.CancellationToken);
+            Signals.Send(process.Id, "INT");
             gate.SetResult();
             await process.WaitForExitAsync(TestContext.Current.CancellationToken);
             Assert.Equal(130, process.ExitCode);

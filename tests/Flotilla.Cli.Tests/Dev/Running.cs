@@ -219,8 +219,7 @@ public sealed class Running : IDisposable
 
         public async Task<int> StopAsync(string signal)
         {
-            using var kill = Process.Start("kill", [$"-{signal}", $"{_process.Id}"]);
-            await kill.WaitForExitAsync();
+            Signals.Send(_process.Id, signal);
             return await EndAsync();
         }
 

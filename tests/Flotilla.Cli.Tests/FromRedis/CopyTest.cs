@@ -10,6 +10,8 @@ public abstract class CopyTest : IAsyncLifetime
 {
     private readonly string _folder = Terminal.TempDir();
 
+    private protected CopyTest() => Needs.Redis();
+
     private protected RealRedis Redis { get; private set; } = null!;
 
     private protected RealCluster Cluster { get; private set; } = null!;

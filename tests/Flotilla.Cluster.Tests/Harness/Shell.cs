@@ -34,5 +34,5 @@ internal static class Shell
         })!;
 
     /// <summary>Sends a signal to a process that the test started.</summary>
-    public static void Signal(Process process, string signal) => Run("kill", [$"-{signal}", $"{process.Id}"]);
+    public static void Signal(Process process, string signal) => Signals.Send(process.Id, signal);
 }

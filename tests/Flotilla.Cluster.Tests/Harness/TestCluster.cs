@@ -14,6 +14,7 @@ internal sealed class TestCluster : IAsyncDisposable
     /// <summary>Plans a cluster whose nodes have these flags, and does not start it yet.</summary>
     public TestCluster(int nodes, params string[] flags)
     {
+        Needs.Linux();
         Nodes = [.. Enumerable.Range(1, nodes).Select(static i => new TestNode($"n{i}"))];
         _flags = ["--initial-cluster", string.Join(',', Nodes.Select(static node => $"{node.Id}={node.Rpc}")), .. flags];
     }

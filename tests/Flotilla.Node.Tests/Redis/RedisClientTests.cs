@@ -21,6 +21,7 @@ public sealed class RedisClientTests
     [Fact]
     public async Task Four_thousand_commands_are_answered_as_by_Redis_but_for_the_known_differences()
     {
+        Needs.Program("python3", "python3");
         var folder = Directory.CreateTempSubdirectory("flotilla-redis-");
         string said;
         try

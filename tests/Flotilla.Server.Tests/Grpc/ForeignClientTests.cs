@@ -1,11 +1,12 @@
 using System.Diagnostics;
+using Flotilla.Testing;
 
 namespace Flotilla.Server.Tests.Grpc;
 
 /// <summary>Debian's python3-grpcio as a client that shares no code with ours.</summary>
 public sealed class ForeignClientTests
 {
-    private const string Python = "/usr/bin/python3";
+    private const string Python = Needs.SystemPython;
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
 
     private static CancellationToken Token => TestContext.Current.CancellationToken;
@@ -33,7 +34,7 @@ public sealed class ForeignClientTests
 
     private static async Task<(int Code, string Output)> RunAsync(params string[] arguments)
     {
-        Assert.True(File.Exists(Python), $"{Python} is missing: apt-get install python3-grpcio");
+        Needs.PythonWithGrpc();
         var start = new ProcessStartInfo(Python) { RedirectStandardOutput = true, RedirectStandardError = true, UseShellExecute = false };
         start.ArgumentList.Add(Path.Combine(AppContext.BaseDirectory, "kv_client.py"));
         foreach (var argument in arguments)

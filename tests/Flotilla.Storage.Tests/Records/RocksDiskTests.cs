@@ -213,6 +213,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
     // Runs the program with a fault in a system call of its main thread.
     private (int ExitCode, string[] Lines) Checkpointer(string fault, int count)
     {
+        Needs.Strace();
         var program = Path.Combine(AppContext.BaseDirectory, "Flotilla.Checkpointer.dll");
         string[] arguments = ["-o", "/dev/null", "-e", $"inject={fault}", "dotnet", program, Folder, $"{Keys}", $"{count}"];
         var start = new ProcessStartInfo("strace", arguments) { UseShellExecute = false, RedirectStandardOutput = true };

@@ -18,6 +18,7 @@ internal sealed class RealRedis : IAsyncDisposable
 
     public static async Task<RealRedis> StartAsync(params string[] settings)
     {
+        Needs.Redis();
         var redis = new RealRedis();
         await redis.RunAsync(settings);
         redis._connection = await RedisConnection.OpenAsync(redis.Port);

@@ -12,6 +12,7 @@ public sealed class Building : IDisposable
     [Fact]
     public async Task The_build_is_machine_code_wherever_NuGet_keeps_packages_and_what_is_published_runs_on_any_processor()
     {
+        Needs.Linux();
         var cancel = TestContext.Current.CancellationToken;
         var folder = Directory.CreateDirectory(Path.Combine(_root, "Ann's work")).FullName;
         await File.WriteAllTextAsync(Path.Combine(folder, "p.cs"), "System.Console.WriteLine();", cancel);

@@ -16,15 +16,16 @@ public sealed class Launching
 
     public Launching()
     {
+        Needs.Linux();
         _bin = Path.Combine(_root, "path");
         Directory.CreateDirectory(_bin);
-        Directory.CreateDirectory(Path.Combine(_root, "tree/src/Flotilla.Cli/obj"));
+        Directory.CreateDirectory(Path.Combine(_root, "my tree/src/Flotilla.Cli/obj"));
         foreach (var file in new[] { "Directory.Build.props", "Directory.Packages.props", "global.json", "src/Flotilla.Cli/Program.cs" })
         {
-            File.WriteAllText(Path.Combine(_root, "tree", file), "x");
+            File.WriteAllText(Path.Combine(_root, "my tree", file), "x");
         }
 
-        File.Copy(Path.Combine(WorkTree.Root, "flotilla"), Path.Combine(_root, "tree/flotilla"));
+        File.Copy(Path.Combine(WorkTree.Root, "flotilla"), Path.Combine(_root, "my tree/flotilla"));
         WriteScript(Path.Combine(_bin, "dotnet"), """
             #!/usr/bin/env bash
             [ ! -e /proc/self/fd/9 ] || echo "leaked lock" >> "$LOG"
@@ -47,7 +48,7 @@ public sealed class Launching
 
     private string Log => Path.Combine(_root, "log");
 
-    private string Tree => Path.Combine(_root, "tree");
+    private string Tree => Path.Combine(_root, "my tree");
 
     [Fact]
     public async Task It_builds_once_and_passes_everything_on_through_a_symlink_and_from_anywhere()
@@ -92,6 +93,24 @@ public sealed class Launching
     }
 
     [Fact]
+    public async Task It_builds_once_with_the_tools_of_macOS()
+    {
+        Needs.Program("perl", "perl-base");
+        foreach (var tool in new[] { "bash", "find", "sort", "cksum", "env", "perl", "mkdir", "sed", "cat", "chmod", "mv" })
+        {
+            File.CreateSymbolicLink(Path.Combine(_bin, tool), await WhichAsync(tool));
+        }
+
+        WriteScript(Path.Combine(_bin, "stat"), $$"""
+            #!/usr/bin/env bash
+            [ "$1 $2" = '-f %N %z %Fm' ] && exec {{await WhichAsync("stat")}} -c '%n %s %.9Y' "${@:3}"
+            """);
+        var runs = await Task.WhenAll(Enumerable.Range(0, 6).Select(_ => RunWithPathAsync(_bin, Path.Combine(Tree, "flotilla"), _root)));
+        Assert.All(runs, static run => Assert.Equal((7, "runtime in /my dotnet\n"), (run.Exit, run.Err)));
+        Assert.Single(await BuildsAsync());
+    }
+
+    [Fact]
     public async Task A_build_that_fails_shows_the_errors_and_is_tried_again()
     {
         await File.WriteAllTextAsync(Path.Combine(Tree, "broken"), "", TestContext.Current.CancellationToken);
@@ -106,7 +125,7 @@ public sealed class Launching
     public async Task Without_the_sdk_it_says_what_to_install()
     {
         File.Delete(Path.Combine(_bin, "dotnet"));
-        foreach (var tool in new[] { "bash", "readlink", "find", "sort", "cksum", "env" })
+        foreach (var tool in new[] { "bash", "readlink", "find", "stat", "sort", "cksum", "env" })
         {
             File.CreateSymbolicLink(Path.Combine(_bin, tool), await WhichAsync(tool));
         }

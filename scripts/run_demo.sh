@@ -264,7 +264,7 @@ done
 
 # Settings of the caller's commands are none of the nodes'.
 for variable in "${!FLOTILLA_@}"; do
-    unset "$variable"
+    [ "$variable" = FLOTILLA_POLLER ] || unset "$variable"
 done
 
 "$root/flotilla" --version > /dev/null # Builds, if need be: once, and with its messages here.

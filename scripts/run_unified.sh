@@ -165,7 +165,7 @@ fi
 
 # Settings of the caller's commands are none of the nodes'.
 for variable in "${!FLOTILLA_@}"; do
-    unset "$variable"
+    [ "$variable" = FLOTILLA_POLLER ] || unset "$variable"
 done
 
 "$root/flotilla" --version > /dev/null 9>&- # Builds, if need be: once, and with its messages here.

@@ -5,6 +5,7 @@ using System.CommandLine.Parsing;
 using Flotilla.Cli.Backup.Stores;
 using Flotilla.Cli.Commands;
 using Flotilla.Cli.Flags;
+using Flotilla.Machines.Real;
 using Flotilla.Node;
 using Flotilla.Wire.Backups;
 
@@ -120,6 +121,11 @@ internal static class Application
             || Refusal.MisspeltFlag(parse, arguments) is not null)
         {
             return await RefuseAsync(parse, root, arguments, shell);
+        }
+
+        if (Pollers.RefusalOf(shell.Env.Find(Pollers.Variable)) is { } refusal)
+        {
+            throw new UsageException(refusal);
         }
 
         var invocation = new Invocation(parse, shell, arguments, [.. commands.SelectMany(c => c.Flags), CommonFlags.Config]);

@@ -3,6 +3,7 @@ using System.Diagnostics;
 using System.Runtime.InteropServices;
 using Flotilla.Cli;
 using Flotilla.Cli.Flags;
+using Flotilla.Cli.Output;
 using Flotilla.Machines.Disk;
 using Flotilla.Server;
 using Microsoft.Win32.SafeHandles;
@@ -43,6 +44,7 @@ using var hangUp = PosixSignalRegistration.Create(PosixSignal.SIGHUP, context =>
         OnSignal(context);
     }
 });
+using var console = WindowsConsole.Begin();
 using var stdout = Console.OpenStandardOutput();
 
 // A queue, so that a node's threads can log without waiting for the reader of standard error.
@@ -61,7 +63,9 @@ return await Application.RunAsync(args, new Shell
     Runner = new NodeRunner(),
     StdIn = Console.OpenStandardInput,
     StdOut = stdout,
-    StrictOut = static () => new FileStream(new SafeFileHandle(1, ownsHandle: false), FileAccess.Write, bufferSize: 0),
+    StrictOut = static () => OperatingSystem.IsWindows()
+        ? WindowsFiles.OpenStrictOutput()
+        : new FileStream(new SafeFileHandle(1, ownsHandle: false), FileAccess.Write, bufferSize: 0),
     Err = stderr,
     Env = new Variables(Environment.GetEnvironmentVariables().Cast<DictionaryEntry>()
         .Select(static variable => KeyValuePair.Create((string)variable.Key, (string?)variable.Value ?? ""))),

@@ -124,8 +124,9 @@ internal static class Dial
             if (running.Count > 0)
             {
                 var ended = running.ToList();
-                Socket.Select(null, ended, null, attempts.HasNext && left > NextAfter ? NextAfter : left);
-                foreach (var socket in ended)
+                var failed = running.ToList(); // Windows does not report a failed attempt as writable.
+                Socket.Select(null, ended, failed, attempts.HasNext && left > NextAfter ? NextAfter : left);
+                foreach (var socket in ended.Union(failed))
                 {
                     running.Remove(socket);
                     connected = FirstOf(connected, attempts.Judge(socket));
@@ -231,7 +232,27 @@ internal static class Dial
         {
             var socket = new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
             KeepAlive.Set(socket);
+            if (OperatingSystem.IsWindows() && IPAddress.IsLoopback(address))
+            {
+                AcceptFirstRefusal(socket);
+            }
+
             return socket;
+        }
+
+        // Windows repeats a refused attempt for two seconds, so a node that was killed would look like one that hangs.
+        private static void AcceptFirstRefusal(Socket socket)
+        {
+            const int initialRetransmission = unchecked((int)0x98000011); // SIO_TCP_INITIAL_RTO
+            byte[] usualTimeAndNoRepeats = [0xFF, 0xFF, 0xFE, 0];
+            try
+            {
+                _ = socket.IOControl(initialRetransmission, usualTimeAndNoRepeats, null);
+            }
+            catch (SocketException)
+            {
+                // Without this option the refusal only comes later.
+            }
         }
 
         private Socket? Fail(Socket? socket, IPAddress address, SocketError error)

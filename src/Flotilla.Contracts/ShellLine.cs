@@ -10,9 +10,21 @@ namespace Flotilla.Contracts;
 internal static class ShellLine
 {
     private const string Plain = "_@%+:,./-=";
+    private const string PlainOnWindows = @"_+:./-\";
+
+    // PowerShell also ends a string at a typographic quote.
+    private const string SyntaxInQuotes = "$`%\"\u201C\u201D\u201E";
 
     /// <summary>How to call this program in a shell: by the script of the clone that it was built in, or by its name.</summary>
-    public static string Program { get; } = IsInClone(AppContext.BaseDirectory) ? "./flotilla" : "flotilla";
+    public static string Program { get; } = IsInClone(AppContext.BaseDirectory) ? Launcher : "flotilla";
+
+    private static string Launcher => OperatingSystem.IsWindows() ? @".\flotilla.cmd" : "./flotilla";
+
+    /// <summary>The command of this system that shows which process listens on a port.</summary>
+    public static string WhoListens(int port) =>
+        OperatingSystem.IsWindows() ? $"netstat -ano | findstr :{port}"
+        : OperatingSystem.IsMacOS() ? $"lsof -i :{port}"
+        : $"ss -ltnp 'sport = :{port}'";
 
     /// <summary>A command of this program, as it is called here.</summary>
     /// <param name="command">The command with its flags, as it stands.</param>
@@ -32,7 +44,18 @@ internal static class ShellLine
     /// <summary>
     /// One word, quoted if it has to be. Control characters are escaped: a terminal would carry them out, even within quotes.
     /// </summary>
-    public static string Word(string word) =>
+    public static string Word(string word) => OperatingSystem.IsWindows() ? WindowsWord(word) : UnixWord(word);
+
+    /// <summary>One word for PowerShell. The quotes are double ones, so that usual paths also work in <c>cmd</c>.</summary>
+    internal static string WindowsWord(string word)
+    {
+        var isPlain = word.Length > 0 && word.All(static c => char.IsAsciiLetterOrDigit(c) || PlainOnWindows.Contains(c));
+        return isPlain ? word : $"\"{string.Concat(word.Select(EscapedOnWindows))}\"";
+    }
+
+    private static string EscapedOnWindows(char c) => char.IsControl(c) || SyntaxInQuotes.Contains(c) ? $"$([char]{(int)c})" : $"{c}";
+
+    private static string UnixWord(string word) =>
         word.Any(char.IsControl) ? $"$'{string.Concat(word.EnumerateRunes().Select(Escaped))}'"
         : word.Length == 0 || word[0] == '=' || !word.All(IsPlain) ? $"'{word.Replace("'", "'\\''", StringComparison.Ordinal)}'"
         : word;

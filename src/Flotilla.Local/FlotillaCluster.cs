@@ -9,9 +9,6 @@ namespace Flotilla.Local;
 /// </summary>
 public sealed class FlotillaCluster : IAsyncDisposable
 {
-    private const int StopSignal = 19;
-    private const int ContinueSignal = 18;
-
     private static readonly TimeSpan Patience = TimeSpan.FromMinutes(2);
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
 
@@ -109,10 +106,10 @@ public sealed class FlotillaCluster : IAsyncDisposable
     }
 
     /// <summary>Stops a node without closing its connections, as a hung machine does.</summary>
-    public void Suspend(FlotillaNode node) => Own(node).Signal(StopSignal);
+    public void Suspend(FlotillaNode node) => Own(node).SetPaused(true);
 
     /// <summary>Lets a suspended node continue.</summary>
-    public void Resume(FlotillaNode node) => Own(node).Signal(ContinueSignal);
+    public void Resume(FlotillaNode node) => Own(node).SetPaused(false);
 
     /// <inheritdoc/>
     public async ValueTask DisposeAsync()

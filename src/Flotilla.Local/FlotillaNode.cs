@@ -2,7 +2,7 @@ using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
-using System.Runtime.InteropServices;
+using Flotilla.Cli.Dev;
 using Flotilla.Contracts;
 
 namespace Flotilla.Local;
@@ -11,9 +11,16 @@ namespace Flotilla.Local;
 public sealed class FlotillaNode
 {
     private const int KeptLines = 200;
+    private const int FirstPort = 20_000;
+    private const int PortPairs = 5_000;
+
+    // Ports are taken in turn, so that no node gets those of another one that has not started yet.
+    private static int _lastPair = Random.Shared.Next(PortPairs);
 
     private readonly ConcurrentQueue<string> _log = new();
     private Process? _process;
+    private Task _reading = Task.CompletedTask;
+    private bool _isPaused;
 
     internal FlotillaNode(string name) => (Name, Address) = (name, FreeAddress());
 
@@ -34,14 +41,16 @@ public sealed class FlotillaNode
 
     /// <summary>
     /// Two free ports on a loopback address of their own. They are below those that the system gives to clients, so they stay free while
-    /// the node is down.
+    /// the node is down. macOS has only one loopback address.
     /// </summary>
     internal static HostPort FreeAddress()
     {
         for (var attempt = 1; ; attempt++)
         {
-            var host = IPAddress.Parse($"127.{Random.Shared.Next(1, 255)}.{Random.Shared.Next(256)}.{Random.Shared.Next(1, 255)}");
-            var port = Random.Shared.Next(20_000, 30_000);
+            var host = OperatingSystem.IsMacOS()
+                ? IPAddress.Loopback
+                : IPAddress.Parse($"127.{Random.Shared.Next(1, 255)}.{Random.Shared.Next(256)}.{Random.Shared.Next(1, 255)}");
+            var port = FirstPort + (Interlocked.Increment(ref _lastPair) % PortPairs * 2);
             try
             {
                 using TcpListener http = new(host, port), rpc = new(host, port + 1);
@@ -49,9 +58,10 @@ public sealed class FlotillaNode
                 rpc.Start();
                 return new HostPort(host.ToString(), port);
             }
-            catch (SocketException busy) when (busy.SocketErrorCode == SocketError.AddressAlreadyInUse && attempt < 100)
+            catch (SocketException busy)
+                when (busy.SocketErrorCode is SocketError.AddressAlreadyInUse or SocketError.AccessDenied && attempt < PortPairs)
             {
-                continue;
+                continue; // Windows denies access to the ranges that it has reserved.
             }
         }
     }
@@ -67,19 +77,13 @@ public sealed class FlotillaNode
             RedirectStandardOutput = true,
             RedirectStandardError = true,
             UseShellExecute = false,
+            CreateNoWindow = true,
         };
 
-        // These are flags too, and are meant for another cluster.
-        foreach (var name in start.Environment.Keys.Where(static name => name.StartsWith("FLOTILLA_", StringComparison.Ordinal)).ToList())
-        {
-            start.Environment.Remove(name);
-        }
-
+        Processes.ForgetSettings(start);
         _process = Process.Start(start)!;
-        _process.OutputDataReceived += Hear;
-        _process.ErrorDataReceived += Hear;
-        _process.BeginOutputReadLine();
-        _process.BeginErrorReadLine();
+        _reading = Processes.ReadLinesAsync(_process, Hear);
+        _isPaused = false;
     }
 
     internal async Task KillAsync()
@@ -89,29 +93,33 @@ public sealed class FlotillaNode
         {
             process.Kill();
             await process.WaitForExitAsync();
+            await _reading;
             process.StandardInput.Dispose();
         }
     }
 
-    internal void Signal(int signal)
+    internal void SetPaused(bool isPaused)
     {
-        if (!IsRunning || kill(_process!.Id, signal) != 0)
+        if (_process is not { HasExited: false, Id: var id })
         {
             throw new InvalidOperationException($"Node {Name} does not run.");
         }
+
+        if (isPaused && !_isPaused)
+        {
+            Processes.Pause(id);
+        }
+        else if (!isPaused && _isPaused)
+        {
+            Processes.Resume(id);
+        }
+
+        _isPaused = isPaused;
     }
 
-#pragma warning disable IDE1006, SYSLIB1054 // The name is that of the C library, and two integers need no marshalling.
-    [DllImport("libc")]
-    private static extern int kill(int process, int signal);
-#pragma warning restore IDE1006, SYSLIB1054
-
-    private void Hear(object sender, DataReceivedEventArgs line)
+    private void Hear(string line)
     {
-        if (line.Data is not null)
-        {
-            _log.Enqueue(line.Data);
-            _ = _log.Count > KeptLines && _log.TryDequeue(out _);
-        }
+        _log.Enqueue(line);
+        _ = _log.Count > KeptLines && _log.TryDequeue(out _);
     }
 }

@@ -7,21 +7,21 @@ internal static class LocalProgram
 {
     /// <summary>The <c>dotnet</c> command of the runtime that runs this process, or the one in the path.</summary>
     public static string Host =>
-        Path.GetFullPath("../../../dotnet", RuntimeEnvironment.GetRuntimeDirectory()) is var own && File.Exists(own) ? own : "dotnet";
+        Path.GetFullPath($"../../../{HostName}", RuntimeEnvironment.GetRuntimeDirectory()) is var own && File.Exists(own) ? own : HostName;
 
     /// <summary>The program's assembly. The build has written its path into the application's <c>runtimeconfig.json</c>.</summary>
-    public static string Assembly => !OperatingSystem.IsLinux()
-        ? throw new PlatformNotSupportedException("Flotilla's nodes run on Linux only. Use WSL or a dev container.")
-        : AppContext.GetData("Flotilla.Program") is string path && File.Exists(path)
-            ? Fastest(Path.GetFullPath(path))
-            : throw new FileNotFoundException(
-                "The server of the package Flotilla.Local is missing. Restore and build this project on the machine that runs it.");
+    public static string Assembly => AppContext.GetData("Flotilla.Program") is string path && File.Exists(path)
+        ? Fastest(Path.GetFullPath(path))
+        : throw new FileNotFoundException(
+            "The server of the package Flotilla.Local is missing. Restore and build this project on the machine that runs it.");
+
+    private static string HostName => OperatingSystem.IsWindows() ? "dotnet.exe" : "dotnet";
 
     // The package has machine code only for the kind of machine that made it.
     private static string Fastest(string portable)
     {
         var machine = $"linux-{RuntimeInformation.ProcessArchitecture.ToString().ToLowerInvariant()}";
         var compiled = Path.Combine(Path.GetDirectoryName(portable)!, machine, Path.GetFileName(portable));
-        return File.Exists(compiled) ? compiled : portable;
+        return OperatingSystem.IsLinux() && File.Exists(compiled) ? compiled : portable;
     }
 }

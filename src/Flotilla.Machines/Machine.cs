@@ -4,7 +4,7 @@ using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
 using Flotilla.Machines.Connections;
 using Flotilla.Machines.Disk;
-using Flotilla.Machines.Linux;
+using Flotilla.Machines.Real;
 using Flotilla.Machines.Sockets;
 using Microsoft.AspNetCore.Hosting.Server;
 
@@ -12,7 +12,7 @@ namespace Flotilla.Machines;
 
 /// <summary>
 /// All that a process takes from its machine: time, chance, threads, connections, disk, memory and load. The program runs on
-/// <see cref="LinuxMachine"/>. The simulator gives each of its processes a machine of its own, and runs them all on one thread
+/// <see cref="RealMachine"/>. The simulator gives each of its processes a machine of its own, and runs them all on one thread
 /// (docs/internals/simulator.md). An analyzer bans every other way to these things from the node (<c>BannedSymbols.Machine.txt</c>).
 /// Thread-safe.
 /// </summary>
@@ -26,7 +26,7 @@ public abstract class Machine : TimeProvider
     private object? _sharedGate;
 
     /// <summary>The machine of the code that runs on this thread.</summary>
-    public static Machine Current => _current ?? LinuxMachine.Instance;
+    public static Machine Current => _current ?? RealMachine.Instance;
 
     /// <inheritdoc/>
     public sealed override long TimestampFrequency => 1_000_000_000;

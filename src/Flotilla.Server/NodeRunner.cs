@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using Flotilla.Machines.Linux;
+using Flotilla.Machines.Real;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
 

@@ -40,7 +40,8 @@ internal static class Ports
     public static string DescribeFailure(HostPort listen, string flag, Exception failure) => CodeOf(failure) switch
     {
         SocketError.AddressAlreadyInUse =>
-            $"another process uses the port. Stop it (`ss -ltnp 'sport = :{listen.Port}'` shows it), or choose another port with {flag}.",
+            $"another process uses the port. Stop it (`{ShellLine.WhoListens(listen.Port)}` shows it), "
+                + $"or choose another port with {flag}.",
         SocketError.AccessDenied => $"this user may not use the port. Choose one above 1023 with {flag}.",
         SocketError.AddressNotAvailable => $"this machine does not have the address. Choose one from `ip address` with {flag}.",
         SocketError.HostNotFound or SocketError.NoData or SocketError.TryAgain =>

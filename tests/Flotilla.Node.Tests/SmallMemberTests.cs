@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Net;
-using Flotilla.Machines.Linux;
+using Flotilla.Machines.Real;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Shards;
 using Flotilla.Testing;

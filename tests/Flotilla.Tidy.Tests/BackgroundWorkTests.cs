@@ -13,10 +13,10 @@ public sealed partial class BackgroundWorkTests
     [
         "src/Flotilla.Cli/Commands/InputWatch.cs",
         "src/Flotilla.Extensions/Locks/HeldLeases.cs",
-        "src/Flotilla.Machines/Linux/EpollLoop.cs", // It continues tasks, which keep their exceptions, and work that catches its own.
-        "src/Flotilla.Machines/Linux/HeapHeadroom.cs",
-        "src/Flotilla.Machines/Linux/LinuxMachine.cs", // Likewise.
-        "src/Flotilla.Machines/Linux/Watchdog.cs",
+        "src/Flotilla.Machines/Real/HeapHeadroom.cs",
+        "src/Flotilla.Machines/Real/PollingLoop.cs", // It continues tasks, which keep their exceptions, and work that catches its own.
+        "src/Flotilla.Machines/Real/RealMachine.cs", // Likewise.
+        "src/Flotilla.Machines/Real/Watchdog.cs",
         "src/Flotilla.Server/LineQueue.cs",
     ];
 

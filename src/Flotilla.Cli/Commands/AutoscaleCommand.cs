@@ -37,6 +37,11 @@ internal sealed class AutoscaleCommand : CliCommand
     /// <inheritdoc/>
     public override async Task<int> RunAsync(Invocation invocation)
     {
+        if (invocation.Has(OnScale))
+        {
+            LinuxOnly.Require("--on-scale", "use flotilla dev --autoscale");
+        }
+
         var shell = invocation.Shell;
         var rules = ScaleFlags.Read(invocation, invocation.Get(MinNodes), MostNodes, invocation.Get(ShardsPerNode));
         var log = TextWriter.Synchronized(shell.Err);

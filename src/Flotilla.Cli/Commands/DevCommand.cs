@@ -6,7 +6,7 @@ using Flotilla.Cli.Lab;
 using Flotilla.Cli.Scaling;
 using Flotilla.Client;
 using Flotilla.Contracts;
-using Flotilla.Machines.Linux;
+using Flotilla.Machines.Real;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Storage.Identity;
@@ -241,11 +241,18 @@ internal sealed class DevCommand : CliCommand
         {
             var (ca, certificate) = (ShellLine.Word(security.Authority), ShellLine.Word(security.Certificate));
             signedIn = $" --cacert {ca} --cert {certificate} --key {ShellLine.Word(Path.ChangeExtension(security.Certificate, ".key"))}";
-            to.WriteLine($"  export FLOTILLA_CA={ca} FLOTILLA_CERT={certificate}");
+            to.WriteLine(OperatingSystem.IsWindows()
+                ? $"  Set-Item env:FLOTILLA_CA {ca}; Set-Item env:FLOTILLA_CERT {certificate}"
+                : $"  export FLOTILLA_CA={ca} FLOTILLA_CERT={certificate}");
         }
 
-        to.WriteLine($"  curl{signedIn} -X PUT {scheme}://{router}/kv/hello -d '{{\"value\":\"world\"}}'");
-        to.WriteLine($"  curl{signedIn} {scheme}://{router}/kv/hello");
+        // Each shell of Windows quotes JSON in another way.
+        if (!OperatingSystem.IsWindows())
+        {
+            to.WriteLine($"  curl{signedIn} -X PUT {scheme}://{router}/kv/hello -d '{{\"value\":\"world\"}}'");
+            to.WriteLine($"  curl{signedIn} {scheme}://{router}/kv/hello");
+        }
+
         to.WriteLine($"  {ShellLine.Program} put hello world{endpoint}");
         to.WriteLine($"  {ShellLine.Program} get hello{endpoint}");
         if (ports.SingleOf(plan[0]) is { Port: var redisPort })
@@ -262,7 +269,8 @@ internal sealed class DevCommand : CliCommand
         {
             to.WriteLine($"  {ShellLine.Program} user set ann read=hello{endpoint}");
             to.WriteLine($"  {ShellLine.Program} user token ann --out ann.token{endpoint}");
-            to.WriteLine($"  env -u FLOTILLA_CERT {ShellLine.Program} put hello again --token-file ann.token{endpoint}   # refused");
+            var signedOut = OperatingSystem.IsWindows() ? "Remove-Item env:FLOTILLA_CERT;" : "env -u FLOTILLA_CERT";
+            to.WriteLine($"  {signedOut} {ShellLine.Program} put hello again --token-file ann.token{endpoint}   # refused");
         }
 
         to.WriteLine();

@@ -62,6 +62,11 @@ internal sealed class DoctorCommand : CliCommand
             throw new UsageException($"doctor can't check '{part}': machine, cluster, or nothing for both");
         }
 
+        if (part is not "cluster")
+        {
+            LinuxOnly.Require("the check of a machine", "use flotilla doctor cluster");
+        }
+
         var settings = NodeSettings.Read(invocation, _ofNode, invocation.TryGet(EnvFile, out var path) ? EnvironmentFile.Read(path) : null);
         if (part is "cluster" && settings.Refusal is { } refusal)
         {

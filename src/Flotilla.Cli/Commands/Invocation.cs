@@ -1,6 +1,7 @@
 using System.CommandLine;
 using Flotilla.Cli.Flags;
 using Flotilla.Contracts;
+using Flotilla.Machines.Real;
 
 namespace Flotilla.Cli.Commands;
 
@@ -96,7 +97,7 @@ internal sealed class Invocation
     /// </summary>
     public void CheckVariables(bool hasData)
     {
-        foreach (var (name, meant) in Shell.Env.Unknown([.. _known.Select(static flag => flag.EnvironmentName)]))
+        foreach (var (name, meant) in Shell.Env.Unknown([.. _known.Select(static flag => flag.EnvironmentName), Pollers.Variable]))
         {
             var clause = meant is null ? "" : Suggestions.Clause(meant);
             if (meant is not null && !hasData && Shell.Env.Find(meant) is null)

@@ -1,6 +1,6 @@
 using Flotilla.Cli.Flags;
 using Flotilla.Contracts;
-using Flotilla.Machines.Linux;
+using Flotilla.Machines.Real;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
@@ -160,6 +160,12 @@ internal static class NodeFlags
             throw new UsageException(
                 $"--heartbeat {heartbeat}ms is more than a third of --election-timeout {election}ms: "
                     + "one lost heartbeat would start elections");
+        }
+
+        if (invocation.Get(Reads) == "lease")
+        {
+            // The clocks of other systems may stand still while the machine sleeps.
+            LinuxOnly.Require("--reads lease", "use --reads majority");
         }
 
         var (script, longestScript) = (invocation.Get(ScriptTimeout), invocation.Get(RequestTimeout) / 2);

@@ -21,7 +21,7 @@ internal sealed class ChildProcess : IDisposable
         Plan = plan;
         _process = process;
         _log = log;
-        _pumps = Task.WhenAll(PumpAsync(process.StandardOutput), PumpAsync(process.StandardError));
+        _pumps = Processes.ReadLinesAsync(process, Log);
         Ended = EndAsync();
     }
 
@@ -52,18 +52,9 @@ internal sealed class ChildProcess : IDisposable
         get
         {
             var program = Environment.ProcessPath ?? throw new InvalidOperationException("the program's path is unknown");
-            return string.Equals(Path.GetFileNameWithoutExtension(program), "dotnet", StringComparison.Ordinal)
+            return string.Equals(Path.GetFileNameWithoutExtension(program), "dotnet", StringComparison.OrdinalIgnoreCase)
                 ? [program, Path.Combine(AppContext.BaseDirectory, "flotilla.dll")]
                 : [program];
-        }
-    }
-
-    /// <summary>Removes our settings from the child's environment: its command line has all of them.</summary>
-    public static void ForgetSettings(ProcessStartInfo start)
-    {
-        foreach (var name in start.Environment.Keys.Where(k => k.StartsWith("FLOTILLA_", StringComparison.Ordinal)).ToList())
-        {
-            start.Environment.Remove(name);
         }
     }
 
@@ -78,7 +69,7 @@ internal sealed class ChildProcess : IDisposable
             RedirectStandardError = true,
             UseShellExecute = false,
         };
-        ForgetSettings(start);
+        Processes.ForgetSettings(start);
         var log = new StreamWriter(new FileStream(logFile, FileMode.Append, FileAccess.Write, FileShare.ReadWrite)) { AutoFlush = true };
         log.WriteLine(string.Create(CultureInfo.InvariantCulture, $"--- {time.GetLocalNow():O} {plan.CommandLine}"));
         try
@@ -98,15 +89,19 @@ internal sealed class ChildProcess : IDisposable
     /// <summary>Pauses the process, like a machine that hangs, or lets it continue.</summary>
     public void Pause(bool pause)
     {
-        Signal(pause ? "STOP" : "CONT", Id.ToString(CultureInfo.InvariantCulture));
-        IsPaused = pause;
-    }
+        lock (_gate)
+        {
+            if (pause && !IsPaused)
+            {
+                Processes.Pause(Id);
+            }
+            else if (!pause && IsPaused)
+            {
+                Processes.Resume(Id);
+            }
 
-    /// <summary>Sends a signal to a process, which .NET can't do.</summary>
-    public static void Signal(string name, string pid)
-    {
-        using var kill = Process.Start("/bin/sh", ["-c", $"kill -{name} {pid}"]);
-        kill.WaitForExit();
+            IsPaused = pause;
+        }
     }
 
     /// <summary>Writes a line to the standard input of the process, which may have ended.</summary>
@@ -175,27 +170,24 @@ internal sealed class ChildProcess : IDisposable
         return _process.ExitCode;
     }
 
-    private async Task PumpAsync(StreamReader from)
+    private void Log(string line)
     {
-        while (await from.ReadLineAsync(CancellationToken.None) is { } line)
+        lock (_gate)
         {
-            lock (_gate)
+            _tail.Enqueue(line);
+            if (_tail.Count > TailLines)
             {
-                _tail.Enqueue(line);
-                if (_tail.Count > TailLines)
-                {
-                    _ = _tail.Dequeue();
-                }
+                _ = _tail.Dequeue();
+            }
 
-                try
-                {
-                    _log.WriteLine(line);
-                }
-                catch (IOException)
-                {
-                    // The log can't be written, for example because the disk is full. Continue to read, for the last lines and so
-                    // that the child's pipe never fills.
-                }
+            try
+            {
+                _log.WriteLine(line);
+            }
+            catch (IOException)
+            {
+                // The log can't be written, for example because the disk is full. Continue to read, for the last lines and so
+                // that the child's pipe never fills.
             }
         }
     }

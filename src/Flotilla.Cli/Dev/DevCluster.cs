@@ -261,12 +261,12 @@ internal sealed class DevCluster(
             return;
         }
 
-        ChildProcess.Signal("TERM", pid);
+        Processes.Terminate(pid);
         for (var asked = Time.GetTimestamp(); node.Pid is not null; await Task.Delay(GonePause, Time))
         {
             if (Time.GetElapsedTime(asked) > EndPatience)
             {
-                ChildProcess.Signal("KILL", pid);
+                Processes.Kill(pid);
             }
         }
     }

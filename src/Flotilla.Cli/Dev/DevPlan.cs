@@ -18,7 +18,7 @@ internal sealed record DevProcess(
     /// <summary>
     /// The process that uses the node's data directory, even if it was started elsewhere. Null if there is none, and for a router.
     /// </summary>
-    public string? Pid => Arguments.IndexOf("--data-dir") is >= 0 and var index && Arguments[index + 1] is var directory
+    public int? Pid => Arguments.IndexOf("--data-dir") is >= 0 and var index && Arguments[index + 1] is var directory
         ? NodeDirectory.PidIn(directory, directory)
         : null;
 
@@ -91,7 +91,7 @@ internal static class DevPlan
                         : process.Pid is { } pid
                             ? $"{process.Name} runs already, as process {pid}: end it (`kill {pid}`). Nothing was started."
                         : $"port {port}, meant for {process.Name}'s {purpose}, is in use: "
-                            + $"end what listens there (`ss -ltnp 'sport = :{port}'` tells who, perhaps another `flotilla dev`), "
+                            + $"end what listens there (`{ShellLine.WhoListens(port)}` tells who, perhaps another `flotilla dev`), "
                             + $"or choose other ports with {flag}. Nothing was started.";
                 }
             }

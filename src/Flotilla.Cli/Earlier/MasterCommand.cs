@@ -58,6 +58,11 @@ internal sealed class MasterCommand : CliCommand
         }
 
         var isScaled = ScaleFlags.IsOn(invocation);
+        if (isScaled)
+        {
+            LinuxOnly.Require("master --autoscale", "use flotilla dev --autoscale");
+        }
+
         var rules = isScaled ? ScaleFlags.Read(invocation, workers.Length, 1000, shardsPerNode: 1) : null;
         if (rules is not null && workers.FirstOrDefault(static worker => !IsHere(worker)) is { Port: not 0 } elsewhere)
         {

@@ -46,7 +46,7 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove, TimeProvider ti
             return Task.FromResult<string?>($"{node.Name} does not run in {Directory.GetCurrentDirectory()}: end it where it was started.");
         }
 
-        ChildProcess.Signal("TERM", pid);
+        Processes.Terminate(pid);
         return Task.FromResult<string?>(null);
     }
 
@@ -56,7 +56,7 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove, TimeProvider ti
     private static string DirectoryOf(int port) =>
         Path.GetFullPath(Path.Combine("data", string.Create(CultureInfo.InvariantCulture, $"worker_{port}")));
 
-    private static string? PidOf(int port) =>
+    private static int? PidOf(int port) =>
         NodeDirectory.PidIn(DirectoryOf(port), port.ToString(CultureInfo.InvariantCulture));
 
     private string? Start(int port, ClusterLook look)
@@ -100,7 +100,7 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove, TimeProvider ti
         // the launcher uses for workers.
         const string Detached = "exec setsid bash -c 'exec -a bin/worker \"$@\"' bash \"$@\" </dev/null >>\"$0\" 2>&1";
         var start = new ProcessStartInfo("/bin/sh", ["-c", Detached, directory + ".log", .. ChildProcess.OwnCommand, .. node]);
-        ChildProcess.ForgetSettings(start);
+        Processes.ForgetSettings(start);
         using var process = Process.Start(start);
     }
 }

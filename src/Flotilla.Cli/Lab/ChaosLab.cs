@@ -44,7 +44,7 @@ internal sealed class ChaosLab(DevCluster cluster, LabClients clients)
 
         if (running is null)
         {
-            return byHand is null ? $"{name} does not run. Restart it first." : DoByHand(deed, name, byHand);
+            return byHand is null ? $"{name} does not run. Restart it first." : DoByHand(deed, name, byHand.Value);
         }
 
         switch (deed)
@@ -66,14 +66,20 @@ internal sealed class ChaosLab(DevCluster cluster, LabClients clients)
     }
 
     /// <summary>The same for a node that was started in another terminal. We have no pipe to it, only signals.</summary>
-    private static string? DoByHand(string deed, string name, string pid)
+    private static string? DoByHand(string deed, string name, int pid)
     {
         if (deed is not ("kill" or "pause" or "resume"))
         {
             return $"{name} was started in another terminal, so it can only be killed and paused here. Kill it and restart it here first.";
         }
 
-        ChildProcess.Signal(deed switch { "kill" => "KILL", "pause" => "STOP", _ => "CONT" }, pid);
+        if (deed is not "kill" && !OperatingSystem.IsLinux())
+        {
+            return $"{name} was started in another terminal, and pausing such a node works only on Linux.";
+        }
+
+        Action<int> signal = deed switch { "kill" => Processes.Kill, "pause" => Processes.Pause, _ => Processes.Resume };
+        signal(pid);
         return null;
     }
 

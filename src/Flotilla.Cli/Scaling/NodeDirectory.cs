@@ -1,3 +1,5 @@
+using System.ComponentModel;
+using System.Diagnostics;
 using System.Globalization;
 
 namespace Flotilla.Cli.Scaling;
@@ -8,17 +10,22 @@ internal static class NodeDirectory
     /// <summary>The process that uses the directory; null if none runs.</summary>
     /// <param name="directory">The data directory.</param>
     /// <param name="argument">
-    /// Text that the process's command line must contain, because the id of an ended process may belong to another one now.
+    /// Text that the process's command line must contain on Linux, because the id of an ended process may belong to another one now.
     /// </param>
-    public static string? PidIn(string directory, string argument)
+    public static int? PidIn(string directory, string argument)
     {
         try
         {
-            var pid = File.ReadAllText(Path.Combine(directory, "pid")).Trim();
-            var isNumber = int.TryParse(pid, NumberStyles.None, CultureInfo.InvariantCulture, out _);
-            return isNumber && File.ReadAllText($"/proc/{pid}/cmdline").Contains(argument, StringComparison.Ordinal)
-                ? pid
-                : null;
+            var path = Path.Combine(directory, "pid");
+            if (!int.TryParse(File.ReadAllText(path).Trim(), NumberStyles.None, CultureInfo.InvariantCulture, out var pid))
+            {
+                return null;
+            }
+
+            var isNode = OperatingSystem.IsLinux()
+                ? File.ReadAllText($"/proc/{pid}/cmdline").Contains(argument, StringComparison.Ordinal)
+                : MayHaveWritten(pid, path);
+            return isNode ? pid : null;
         }
         catch (IOException)
         {
@@ -26,8 +33,8 @@ internal static class NodeDirectory
         }
     }
 
-    /// <summary>Whether a process was stopped by a signal, and has not been continued.</summary>
-    public static bool IsPaused(string pid)
+    /// <summary>Whether a process was stopped by a signal, and has not been continued. Only Linux tells that.</summary>
+    public static bool IsPaused(int pid)
     {
         try
         {
@@ -57,5 +64,20 @@ internal static class NodeDirectory
         }
 
         Directory.Move(directory, old);
+    }
+
+    // A process that has inherited the id of an ended node has started after that node wrote the file.
+    private static bool MayHaveWritten(int pid, string path)
+    {
+        try
+        {
+            using var process = Process.GetProcessById(pid);
+            return process is { HasExited: false, ProcessName: "flotilla" or "dotnet" }
+                && process.StartTime.ToUniversalTime() <= File.GetLastWriteTimeUtc(path);
+        }
+        catch (Exception gone) when (gone is ArgumentException or InvalidOperationException or Win32Exception)
+        {
+            return false;
+        }
     }
 }

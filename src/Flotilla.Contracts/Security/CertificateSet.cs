@@ -93,7 +93,7 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
         }
 
         var chain = Parse(certificate, Certificates);
-        var own = Parse(files.Key ?? certificate, text => WithKey(chain[0], text));
+        var own = Parse(files.Key ?? certificate, text => ForTls(WithKey(chain[0], text)));
         chain.RemoveAt(0);
 
         // Browsers and keychains then offer only certificates of these CAs.
@@ -107,6 +107,20 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
         var found = new X509Certificate2Collection();
         found.ImportFromPem(pem);
         return found.Count > 0 ? found : throw new CryptographicException("it has no certificate in PEM format");
+    }
+
+    // The TLS of Windows runs in another process, which can't use a key in this one's memory. An import gives the key to the system.
+    private static X509Certificate2 ForTls(X509Certificate2 certificate)
+    {
+        if (!OperatingSystem.IsWindows())
+        {
+            return certificate;
+        }
+
+        using (certificate)
+        {
+            return X509CertificateLoader.LoadPkcs12(certificate.Export(X509ContentType.Pkcs12), password: null);
+        }
     }
 
     private static X509Certificate2 WithKey(X509Certificate2 certificate, string key)

@@ -1,4 +1,4 @@
-using Flotilla.Machines.Linux;
+using Flotilla.Machines.Real;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Machines.Connections;

@@ -2,7 +2,7 @@ using System.Net;
 using System.Net.Security;
 using System.Security.Authentication;
 using Flotilla.Contracts.Security;
-using Flotilla.Machines.Linux;
+using Flotilla.Machines.Real;
 using Flotilla.Machines.Sockets;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;

@@ -1,5 +1,5 @@
 using System.IO.Enumeration;
-using Flotilla.Machines.Linux;
+using Flotilla.Machines.Real;
 using Flotilla.Machines.RocksDb;
 using Microsoft.Win32.SafeHandles;
 
@@ -7,7 +7,7 @@ namespace Flotilla.Machines.Disk;
 
 /// <summary>
 /// A real directory. On Linux a sync is <c>fdatasync</c>. Elsewhere it is .NET's own flush, and directories are not synced,
-/// because only Linux needs that. Thread-safe; its files allow several readers and one writer.
+/// so only Linux is safe from a loss of power. Thread-safe; its files allow several readers and one writer.
 /// </summary>
 public sealed class FileDisk : IDirectory
 {
@@ -23,7 +23,9 @@ public sealed class FileDisk : IDirectory
     }
 
     /// <inheritdoc/>
-    public long FreeBytes => Guarded(_root, static root => new DriveInfo(root).AvailableFreeSpace);
+    public long FreeBytes => OperatingSystem.IsWindows()
+        ? WindowsFiles.FreeBytes(_root)
+        : Guarded(_root, static root => new DriveInfo(root).AvailableFreeSpace);
 
     /// <inheritdoc/>
     public long UsedBytes => Directory.Exists(_root)
@@ -34,7 +36,7 @@ public sealed class FileDisk : IDirectory
     public IDirectory Folder(string name) => new FileDisk(PathOf(name));
 
     /// <inheritdoc/>
-    public IRecordDisk OpenRecords() => new RocksDisk(PathOf(""), HeapLimit.BlockCacheOf(LinuxMachine.Instance.HeapBytes));
+    public IRecordDisk OpenRecords() => new RocksDisk(PathOf(""), HeapLimit.BlockCacheOf(RealMachine.Instance.HeapBytes));
 
     /// <inheritdoc/>
     public void MoveFolder(string name, string into) => Guarded((From: PathOf(name), To: Path.Combine(_root, into, name)), static paths =>
@@ -67,7 +69,15 @@ public sealed class FileDisk : IDirectory
     /// <inheritdoc/>
     public void Rename(string from, string to) => Guarded((From: PathOf(from), To: PathOf(to)), static paths =>
     {
-        File.Move(paths.From, paths.To, overwrite: true);
+        if (OperatingSystem.IsWindows())
+        {
+            WindowsFiles.Rename(paths.From, paths.To);
+        }
+        else
+        {
+            File.Move(paths.From, paths.To, overwrite: true);
+        }
+
         return true;
     });
 

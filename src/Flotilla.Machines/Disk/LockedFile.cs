@@ -2,13 +2,18 @@ namespace Flotilla.Machines.Disk;
 
 /// <summary>A file that only one process can open at a time.</summary>
 /// <remarks>
-/// The framework's own locks are not enough: they do nothing on a file system without locks, or if
+/// The framework's own locks are enough only on Windows. Elsewhere they do nothing on a file system without locks, or if
 /// <c>DOTNET_SYSTEM_IO_DISABLEFILELOCKING</c> is set.
 /// </remarks>
 public static class LockedFile
 {
-    // EWOULDBLOCK of Linux.
-    internal const int WouldBlock = 11;
+    private const int WouldBlockOfLinux = 11;
+    private const int WouldBlockOfMacOS = 35;
+    private const int SharingViolation = WindowsFiles.ErrorBase + 32;
+
+    /// <summary>The <see cref="Exception.HResult"/> of opening a file that another handle has locked.</summary>
+    public static int HeldElsewhere =>
+        OperatingSystem.IsWindows() ? SharingViolation : OperatingSystem.IsLinux() ? WouldBlockOfLinux : WouldBlockOfMacOS;
 
     /// <summary>
     /// Opens a file for reading and writing, or creates it, and locks it (<c>flock</c>). The lock belongs to the open file, so it
@@ -25,14 +30,14 @@ public static class LockedFile
         {
             file = new FileStream(path, FileMode.OpenOrCreate, FileAccess.ReadWrite, FileShare.None, bufferBytes);
         }
-        catch (IOException e) when (e.HResult == WouldBlock)
+        catch (IOException e) when (e.HResult == HeldElsewhere)
         {
             return null;
         }
 
         try
         {
-            if (NativeMethods.TryLock(file.SafeFileHandle, path))
+            if (OperatingSystem.IsWindows() || NativeMethods.TryLock(file.SafeFileHandle, path))
             {
                 return file;
             }
@@ -57,13 +62,13 @@ public static class LockedFile
         try
         {
             using var same = File.OpenHandle(path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite | FileShare.Delete);
-            return !NativeMethods.TryLock(same, path);
+            return !OperatingSystem.IsWindows() && !NativeMethods.TryLock(same, path);
         }
         catch (Exception e) when (e is FileNotFoundException or DirectoryNotFoundException)
         {
             return false;
         }
-        catch (IOException e) when (e.HResult == WouldBlock)
+        catch (IOException e) when (e.HResult == HeldElsewhere)
         {
             return true;
         }

@@ -5,7 +5,7 @@ namespace Flotilla.Machines.Disk;
 
 /// <summary>
 /// Linux calls that the framework does not offer: <c>fdatasync</c> (the framework calls <c>fsync</c>, which also writes the
-/// file's times), the sync of a directory, allocation in advance, and locks that report errors.
+/// file's times), the sync of a directory, allocation in advance, and locks that report errors. macOS shares the locks and the umask.
 /// </summary>
 internal static partial class NativeMethods
 {
@@ -64,7 +64,7 @@ internal static partial class NativeMethods
             return true;
         }
 
-        return Marshal.GetLastPInvokeError() == LockedFile.WouldBlock ? false : throw new IOException(
+        return Marshal.GetLastPInvokeError() == LockedFile.HeldElsewhere ? false : throw new IOException(
             $"{Failure("flock", path).Message} Without a lock two processes could write there at once, "
             + "so its file system must have locks, as local disks do.");
     }

@@ -9,6 +9,12 @@ public static class NoRoom
     private const int TooManyOpenFiles = 24;
     private const int QuotaExceeded = 122;
 
+    private const int QuotaExceededOfMacOS = 69;
+    private const int AccessDeniedOfWindows = WindowsFiles.ErrorBase + 5;
+    private const int HandleDiskFullOfWindows = WindowsFiles.ErrorBase + 39;
+    private const int DiskFullOfWindows = WindowsFiles.ErrorBase + 112;
+    private const int QuotaExceededOfWindows = WindowsFiles.ErrorBase + 1295;
+
     /// <summary>The <see cref="Exception.HResult"/> of a full disk.</summary>
     public const int DiskFull = 28;
 
@@ -28,7 +34,7 @@ public static class NoRoom
     }
 
     /// <summary>True only for a full disk and a quota that is used up: deleting data helps.</summary>
-    public static bool IsLackOfSpace(Exception? failure) => failure?.HResult is DiskFull or QuotaExceeded;
+    public static bool IsLackOfSpace(Exception? failure) => failure is not null && LinuxNumberOf(failure) is DiskFull or QuotaExceeded;
 
     /// <summary>A description of the cause, and how to check or change it.</summary>
     public static string ReasonOf(Exception failure)
@@ -37,7 +43,16 @@ public static class NoRoom
         return KnownReasonOf(failure) ?? failure.Message;
     }
 
-    private static string? KnownReasonOf(Exception failure) => failure.HResult switch
+    private static int LinuxNumberOf(Exception failure) => failure.HResult switch
+    {
+        AccessDeniedOfWindows => PermissionDenied,
+        DiskFullOfWindows or HandleDiskFullOfWindows => DiskFull,
+        QuotaExceededOfWindows => QuotaExceeded,
+        QuotaExceededOfMacOS when OperatingSystem.IsMacOS() => QuotaExceeded,
+        var same => same,
+    };
+
+    private static string? KnownReasonOf(Exception failure) => LinuxNumberOf(failure) switch
     {
         // .NET has its own exception for missing permissions, which FileDisk wraps.
         _ when failure is UnauthorizedAccessException || failure.InnerException is UnauthorizedAccessException =>

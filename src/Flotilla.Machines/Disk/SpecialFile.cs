@@ -1,3 +1,5 @@
+using System.Diagnostics;
+
 namespace Flotilla.Machines.Disk;
 
 /// <summary>Detects devices, pipes and sockets, which .NET does not distinguish from regular files.</summary>
@@ -11,8 +13,29 @@ public static class SpecialFile
     /// <param name="followLinks">Whether to check the target of a symbolic link. Otherwise a link counts as no regular file.</param>
     public static bool IsAt(string path, bool followLinks)
     {
-        const int formatMask = 0xF000;
-        const int regular = 0x8000;
-        return FileStatus.Of(path, followLinks) is { Mode: var mode } && (mode & formatMask) != regular;
+        if (OperatingSystem.IsLinux())
+        {
+            const int formatMask = 0xF000;
+            const int regular = 0x8000;
+            return FileStatus.Of(path, followLinks) is { Mode: var mode } && (mode & formatMask) != regular;
+        }
+
+        var file = new FileInfo(path);
+        var isDeviceOfWindows = file.FullName.StartsWith(@"\\.\", StringComparison.Ordinal);
+        var isLink = file is { Exists: true, LinkTarget: not null };
+        if (isDeviceOfWindows || Directory.Exists(path) || (isLink && !followLinks))
+        {
+            return true;
+        }
+
+        if (OperatingSystem.IsWindows() || !file.Exists)
+        {
+            return false;
+        }
+
+        // macOS has no statx, and its stat differs from processor to processor.
+        using var test = Process.Start("/bin/test", ["-f", file.FullName]);
+        test.WaitForExit();
+        return test.ExitCode != 0;
     }
 }

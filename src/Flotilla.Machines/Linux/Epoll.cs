@@ -1,5 +1,6 @@
 using System.ComponentModel;
 using System.Runtime.InteropServices;
+using Flotilla.Machines.Real;
 using Flotilla.Machines.Sockets;
 using Microsoft.Win32.SafeHandles;
 
@@ -9,10 +10,10 @@ namespace Flotilla.Machines.Linux;
 /// Linux's <c>epoll</c>: one thread waits for many sockets. It reports changes (edge-triggered), so a socket that has bytes is reported
 /// again only when more arrive. One thread waits; any thread may call the other members.
 /// </summary>
-internal sealed partial class Epoll : IDisposable
+internal sealed partial class Epoll : IPoller
 {
     /// <summary>The name under which <see cref="Wake"/> is reported.</summary>
-    public const long Woken = 0;
+    private const long Woken = 0;
 
     // A stream to another node is found in the same pass among this many clients.
     private const int MostEvents = 4096;
@@ -34,15 +35,14 @@ internal sealed partial class Epoll : IDisposable
     // Each write to the bell is a change, so nobody needs to read it.
     public Epoll() => Change(Add, _bell, SocketEvents.Readable, Woken);
 
-    /// <summary>Reports the events of a socket under a name from now on.</summary>
-    /// <exception cref="Win32Exception">The system has no room for it.</exception>
-    public void Watch(SafeHandle socket, long name) =>
-        Change(Add, socket, SocketEvents.Readable | SocketEvents.Writable | SocketEvents.Ended, name);
+    /// <inheritdoc/>
+    public void Watch(KernelSocket socket, long name) =>
+        Change(Add, socket.Socket.SafeHandle, SocketEvents.Readable | SocketEvents.Writable | SocketEvents.Ended, name);
 
-    /// <summary>Reports no more events of a socket. Those that <see cref="Wait"/> has returned may still name it.</summary>
-    public void Forget(SafeHandle socket) => Change(Delete, socket, default, default);
+    /// <inheritdoc/>
+    public void Forget(KernelSocket socket) => Change(Delete, socket.Socket.SafeHandle, default, default);
 
-    /// <summary>Ends the present or the next wait, if there is one.</summary>
+    /// <inheritdoc/>
     public void Wake()
     {
         try
@@ -55,15 +55,14 @@ internal sealed partial class Epoll : IDisposable
         }
     }
 
-    /// <summary>Waits for events, and returns how many there are.</summary>
-    /// <param name="timeoutMs">The longest wait; -1 for no limit.</param>
+    /// <inheritdoc/>
     public int Wait(int timeoutMs)
     {
         var count = WaitFor(_epoll, _events, MostEvents, timeoutMs);
         return count >= 0 ? count : Marshal.GetLastPInvokeError() == Interrupted ? 0 : throw new Win32Exception();
     }
 
-    /// <summary>An event of the last wait.</summary>
+    /// <inheritdoc/>
     public (long Name, SocketEvents Events) this[int index] =>
         (BitConverter.ToInt64(_events, (index * EventBytes) + NameAt), (SocketEvents)BitConverter.ToInt32(_events, index * EventBytes));
 

@@ -147,9 +147,9 @@ internal static unsafe partial class Rocks
     // Beside the program, or one folder up: Flotilla.Local has two builds of the program.
     private static nint Load()
     {
-        var machine = $"linux-{RuntimeInformation.ProcessArchitecture.ToString().ToLowerInvariant()}";
-        var isMusl = RuntimeInformation.RuntimeIdentifier.Contains("musl", StringComparison.Ordinal) || File.Exists("/etc/alpine-release");
-        var name = $"runtimes/{machine}/native/librocksdb{(isMusl ? "-musl" : "")}.so";
+        var (system, file, needs) = LibraryOfSystem();
+        var machine = $"{system}-{RuntimeInformation.ProcessArchitecture.ToString().ToLowerInvariant()}";
+        var name = Path.Combine("runtimes", machine, "native", file);
         var folder = new DirectoryInfo(AppContext.BaseDirectory);
         var path = Path.Combine(folder.FullName, name);
         try
@@ -159,9 +159,23 @@ internal static unsafe partial class Rocks
         catch (DllNotFoundException e)
         {
             throw new DllNotFoundException(
-                "RocksDB can't be loaded. A node needs the program's folder 'runtimes', x64 or arm64, and glibc 2.34 or musl. "
-                + e.Message.Trim().Split('\n')[^1],
-                e);
+                $"RocksDB can't be loaded. A node needs the program's folder 'runtimes', {needs}. " + e.Message.Trim().Split('\n')[^1], e);
         }
+    }
+
+    private static (string System, string File, string Needs) LibraryOfSystem()
+    {
+        if (OperatingSystem.IsWindows())
+        {
+            return ("win", "rocksdb.dll", "and .NET for x64, also on an Arm processor");
+        }
+
+        if (OperatingSystem.IsMacOS())
+        {
+            return ("osx", "librocksdb.dylib", "and macOS 11 or later");
+        }
+
+        var isMusl = RuntimeInformation.RuntimeIdentifier.Contains("musl", StringComparison.Ordinal) || File.Exists("/etc/alpine-release");
+        return ("linux", isMusl ? "librocksdb-musl.so" : "librocksdb.so", "x64 or arm64, and glibc 2.34 or musl");
     }
 }

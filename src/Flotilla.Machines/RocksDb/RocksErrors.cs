@@ -30,8 +30,7 @@ internal static class RocksErrors
         Rocks.Free(error);
 
         // The kernel's reason counts first, since RocksDB also calls it corruption if it may not open a file at a start.
-        var errno = Enumerable.Range(1, LastErrno)
-            .FirstOrDefault(errno => text.Contains($": {Marshal.GetPInvokeErrorMessage(errno)}", StringComparison.Ordinal));
+        var errno = OperatingSystem.IsWindows() ? WindowsErrorIn(text) : SystemErrorIn(text);
         return (errno == 0 && text.StartsWith("Corruption", StringComparison.Ordinal)) || errno == NoSuchFile
             ? Damaged(folder, text)
             : new IOException($"The records in {folder} can't be used: {text}.", errno);
@@ -41,4 +40,25 @@ internal static class RocksErrors
 
     public static DamagedRecordsException Damaged(string folder, string what) =>
         new($"The records in {folder} are damaged: {what.TrimEnd('.')}.");
+
+    /// <summary>The number of the system's error whose message is in a text; 0 for none.</summary>
+    private static int SystemErrorIn(string text) => Enumerable.Range(1, LastErrno)
+        .FirstOrDefault(errno => text.Contains($": {Marshal.GetPInvokeErrorMessage(errno)}", StringComparison.Ordinal));
+
+    // RocksDB has its own words for two errors, whatever the language of Windows is.
+    private static int WindowsErrorIn(string text)
+    {
+        if (text.Contains(": No space left on device", StringComparison.Ordinal))
+        {
+            return NoRoom.DiskFull;
+        }
+
+        if (text.Contains(": No such file or directory", StringComparison.Ordinal))
+        {
+            return NoSuchFile;
+        }
+
+        var number = SystemErrorIn(text);
+        return number == 0 ? 0 : WindowsFiles.ErrorBase + number;
+    }
 }

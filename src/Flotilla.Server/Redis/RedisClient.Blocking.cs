@@ -40,6 +40,17 @@ internal sealed partial class RedisClient
         }
     }
 
+    /// <summary>Waits, and receives meanwhile: the portable poller notices that a client has left only when its bytes are read.</summary>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public async Task PauseAsync(int ms)
+    {
+        var pause = Machine.Current.Delay(ms);
+        while (!pause.IsCompleted && !HasEnded)
+        {
+            await _stream.ReceiveAheadAsync([pause]);
+        }
+    }
+
     // False if the command does not wait, or is invalid. Then it goes the way of all others.
     private async ValueTask<bool> TryRunBlockingAsync(RedisCommand entry, RespCommand command)
     {

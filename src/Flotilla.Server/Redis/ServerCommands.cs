@@ -94,7 +94,7 @@ internal static class ServerCommands
                 break;
             }
 
-            await Machine.Current.Delay(Math.Min(LeftMs(), WaitPauseMs));
+            await client.PauseAsync(Math.Min(LeftMs(), WaitPauseMs));
         }
 
         client.IsBlocked = false;

@@ -1,4 +1,4 @@
-using Flotilla.Machines.Linux;
+using Flotilla.Machines.Real;
 using Flotilla.Node.Replicas.Memory;
 
 namespace Flotilla.Node.Tests.Parts;

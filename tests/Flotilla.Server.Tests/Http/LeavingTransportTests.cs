@@ -1,6 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
-using Flotilla.Machines.Linux;
+using Flotilla.Machines.Real;
 using Flotilla.Server.Http;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Server.Kestrel.Transport.Sockets;

@@ -6,7 +6,7 @@ using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
 using Flotilla.Machines;
 using Flotilla.Machines.Connections;
-using Flotilla.Machines.Linux;
+using Flotilla.Machines.Real;
 using Flotilla.Machines.Sockets;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Connections;

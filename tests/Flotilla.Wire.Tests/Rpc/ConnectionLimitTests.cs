@@ -2,7 +2,7 @@ using System.Net.Sockets;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Protos;
 using Flotilla.Machines.Connections;
-using Flotilla.Machines.Linux;
+using Flotilla.Machines.Real;
 using Flotilla.Wire.Rpc;
 
 namespace Flotilla.Wire.Tests.Rpc;

@@ -2,7 +2,7 @@ using System.Net;
 using System.Net.Sockets;
 using Flotilla.Contracts;
 using Flotilla.Machines.Connections;
-using Flotilla.Machines.Linux;
+using Flotilla.Machines.Real;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Wire.Tests.Rpc;
@@ -19,7 +19,7 @@ public sealed class KeepAliveTests
         var token = TestContext.Current.CancellationToken;
         using var acceptor = new Acceptor(new IPEndPoint(IPAddress.Loopback, 0), new ConnectionLimit("http", 2, 10, NullLogger.Instance));
         using var client = await Dial.ConnectAsync(new HostPort("127.0.0.1", acceptor.Address.Port), TimeSpan.FromSeconds(30), token);
-        using var server = (await acceptor.AcceptAsync(static accepted => ((LinuxSocket)accepted).Socket, token))!;
+        using var server = (await acceptor.AcceptAsync(static accepted => ((KernelSocket)accepted).Socket, token))!;
         foreach (var socket in new[] { client, server })
         {
             Assert.Equal(1, socket.GetSocketOption(SocketOptionLevel.Socket, SocketOptionName.KeepAlive));

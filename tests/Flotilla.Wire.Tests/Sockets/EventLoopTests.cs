@@ -1,27 +1,31 @@
 using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
-using Flotilla.Machines.Linux;
+using Flotilla.Machines.Real;
 using Flotilla.Machines.Sockets;
 
 namespace Flotilla.Wire.Tests.Sockets;
 
-public sealed class EventLoopTests : IAsyncDisposable
+public sealed class DefaultLoopTests() : EventLoopTests(null);
+
+public sealed class PortableLoopTests() : EventLoopTests("portable");
+
+public abstract class EventLoopTests(string? poller) : IAsyncDisposable
 {
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
     private static readonly TimeSpan SlowClient = TimeSpan.FromMilliseconds(6);
 
-    private readonly EventLoops _loops = new(1);
     private readonly List<IDisposable> _open = [];
 
     public async ValueTask DisposeAsync()
     {
         await Task.Yield(); // A test may end on the loop's thread, and the next one must not begin there.
         _open.ForEach(static one => one.Dispose());
-        _loops.Dispose();
+        Loop.Dispose();
+        GC.SuppressFinalize(this);
     }
 
-    private EventLoop Loop => _loops.All[0];
+    private EventLoop Loop { get; } = PollingLoop.Start(1, poller)[0];
 
     private static CancellationToken Cancel => TestContext.Current.CancellationToken;
 
@@ -214,7 +218,7 @@ public sealed class EventLoopTests : IAsyncDisposable
     public async Task What_comes_after_the_end_of_a_loop_runs_on_the_thread_pool()
     {
         var done = NewSignal();
-        _loops.Dispose();
+        Loop.Dispose();
         Assert.False(Loop.TryAfterPass(static () => { }));
         Loop.Post(done.SetResult);
         await done.Task.WaitAsync(Patience, Cancel);
@@ -228,7 +232,7 @@ public sealed class EventLoopTests : IAsyncDisposable
         listener.Start();
         var client = new Socket(SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
         client.Connect(listener.LocalEndpoint);
-        var server = Loop.Add(LinuxSocket.Of(listener.AcceptSocket()), isUrgent);
+        var server = Loop.Add(KernelSocket.Of(listener.AcceptSocket()), isUrgent);
         _open.AddRange([server, client]);
         return (server, client);
     }

@@ -3,7 +3,7 @@ using System.Net;
 using System.Net.Sockets;
 using Flotilla.Machines;
 using Flotilla.Machines.Connections;
-using Flotilla.Machines.Linux;
+using Flotilla.Machines.Real;
 using Flotilla.Machines.Sockets;
 using Microsoft.AspNetCore.Connections;
 
@@ -19,7 +19,7 @@ public sealed class LoopConnectionTests : IAsyncDisposable
         using var listener = new TcpListener(IPAddress.Loopback, 0);
         listener.Start();
         _client.Connect(listener.LocalEndpoint);
-        _connection = new LoopConnection(LinuxSocket.Of(listener.AcceptSocket()), Machine.Current.SharedLoops.Next(), isShared: false);
+        _connection = new LoopConnection(KernelSocket.Of(listener.AcceptSocket()), Machine.Current.SharedLoops.Next(), isShared: false);
         _connection.Begin(_connection.Socket);
     }
 

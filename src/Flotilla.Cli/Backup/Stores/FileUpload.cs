@@ -86,7 +86,6 @@ internal sealed class FileUpload : IUpload
 
     private static FileStream OpenPartial(string partial)
     {
-        const int wouldBlock = 11;
         if (SpecialFile.IsAt(partial, followLinks: false))
         {
             throw new IOException($"{partial} is needed as the name of the temporary file: remove what is there");
@@ -95,9 +94,11 @@ internal sealed class FileUpload : IUpload
         try
         {
             // An exclusive lock, where the file system has locks: two backups under one name would mix.
-            return new FileStream(partial, FileMode.OpenOrCreate, FileAccess.ReadWrite, FileShare.None, bufferSize: 0);
+            // Windows must be told that the file will be renamed or deleted while it is open.
+            var share = OperatingSystem.IsWindows() ? FileShare.Delete : FileShare.None;
+            return new FileStream(partial, FileMode.OpenOrCreate, FileAccess.ReadWrite, share, bufferSize: 0);
         }
-        catch (IOException problem) when (problem.HResult == wouldBlock)
+        catch (IOException problem) when (problem.HResult == LockedFile.HeldElsewhere)
         {
             throw new IOException($"{partial} is being written by another backup: wait until that ends, or name another file", problem);
         }

@@ -1,4 +1,4 @@
-using Flotilla.Machines.Linux;
+using Flotilla.Machines.Real;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Shards;
 

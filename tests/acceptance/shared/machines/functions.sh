@@ -63,7 +63,7 @@ end_machine() {
 }
 
 # tiering: what scripts/test.sh has told the runtime's compiler, for processes that start with an empty environment.
-tiering() { env | grep -E '^DOTNET_(TieredPGO|TC_|EnableWrite)' || true; }
+tiering() { env | grep -E '^DOTNET_(TieredPGO|TC_|EnableWrite)|^FLOTILLA_POLLER=' || true; }
 
 # as_user USER COMMAND…: replaces this process. Where the tests have only one user, that is the one.
 as_user() {

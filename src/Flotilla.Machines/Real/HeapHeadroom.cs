@@ -1,4 +1,4 @@
-namespace Flotilla.Machines.Linux;
+namespace Flotilla.Machines.Real;
 
 /// <summary>Keeps the heap within <see cref="HeapLimit.Bytes"/>, by compacting it shortly before.</summary>
 /// <remarks>

@@ -1,4 +1,4 @@
-namespace Flotilla.Machines.Linux;
+namespace Flotilla.Machines.Real;
 
 /// <summary>
 /// Measures the memory in use, without garbage. It is what the last full collection found alive, plus the growth of the records
@@ -38,7 +38,7 @@ internal sealed class LiveMemory(Func<long> records) : IMemoryMeter
     /// </summary>
     public void Collect()
     {
-        var nowMs = LinuxMachine.Instance.NowMs;
+        var nowMs = RealMachine.Instance.NowMs;
         if (nowMs - _askedAtMs < _pauseMs)
         {
             return;

@@ -4,18 +4,19 @@ using System.Security.Cryptography;
 using Flotilla.Contracts;
 using Flotilla.Machines.Connections;
 using Flotilla.Machines.Disk;
+using Flotilla.Machines.Linux;
 using Flotilla.Machines.Sockets;
 using Microsoft.AspNetCore.Hosting.Server;
 
-namespace Flotilla.Machines.Linux;
+namespace Flotilla.Machines.Real;
 
 /// <summary>The machine that this process runs on.</summary>
-internal sealed class LinuxMachine : Machine
+internal sealed class RealMachine : Machine
 {
     // Counting from here keeps the numbers small, and so the doubles exact.
     private readonly long _origin = BootClock.NowNs();
 
-    public static LinuxMachine Instance { get; } = new();
+    public static RealMachine Instance { get; } = new();
 
     public override TimeSpan Uptime
     {
@@ -78,12 +79,12 @@ internal sealed class LinuxMachine : Machine
 
     // A thread waits for the connection. After an awaited connect, .NET's own thread for sockets would wake for each message too.
     public override Task<TcpSocket> ConnectAsync(HostPort to, TimeSpan patience) => Task.Factory.StartNew(
-        TcpSocket () => LinuxSocket.Of(Dial.Connect(to, patience)),
+        TcpSocket () => KernelSocket.Of(Dial.Connect(to, patience)),
         CancellationToken.None,
         TaskCreationOptions.LongRunning,
         TaskScheduler.Default);
 
-    public override ListeningSocket Listen(IPEndPoint address, bool awaitsBytes) => new LinuxListener(address, awaitsBytes);
+    public override ListeningSocket Listen(IPEndPoint address, bool awaitsBytes) => new KernelListener(address, awaitsBytes);
 
     public override Task<IHttpListener> ServeAsync<T>(HttpPort port, IHttpApplication<T> application, CancellationToken cancellation) =>
         KestrelListener.StartAsync(port, application, cancellation);
@@ -106,18 +107,8 @@ internal sealed class LinuxMachine : Machine
 
     public override IMemoryMeter MeasureMemory(Func<long> records) => new LiveMemory(records);
 
-    protected internal override EventLoop[] StartLoops(int count)
-    {
-        var loops = new EpollLoop[count];
-        var watchdog = new Watchdog(loops);
-        for (var i = 0; i < count; i++)
-        {
-            loops[i] = new EpollLoop($"loop-{i}", watchdog);
-        }
-
-        watchdog.Start();
-        return [.. loops];
-    }
+    protected internal override EventLoop[] StartLoops(int count) =>
+        PollingLoop.Start(count, Environment.GetEnvironmentVariable(Pollers.Variable));
 
     protected internal override Task Follow(Task task) => task;
 

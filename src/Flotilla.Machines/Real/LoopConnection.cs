@@ -4,7 +4,7 @@ using Flotilla.Machines.Sockets;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Http.Features;
 
-namespace Flotilla.Machines.Linux;
+namespace Flotilla.Machines.Real;
 
 /// <summary>
 /// A connection of Kestrel whose socket belongs to an <see cref="EventLoop"/>. The loop receives and decrypts, and Kestrel handles the

@@ -1,6 +1,6 @@
 using Flotilla.Machines.Disk;
 
-namespace Flotilla.Machines.Linux;
+namespace Flotilla.Machines.Real;
 
 /// <summary>A file for lines. A full one is renamed, and the oldest is deleted.</summary>
 internal sealed class RotatingFile(string path, long maxBytes, int kept) : ILogFile

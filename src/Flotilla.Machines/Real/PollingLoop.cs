@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using Flotilla.Machines.Sockets;
 
-namespace Flotilla.Machines.Linux;
+namespace Flotilla.Machines.Real;
 
 /// <summary>
 /// A thread that makes the passes of a loop, and waits for its sockets in between. There it also waits for the disk, since waking another
@@ -14,13 +14,13 @@ namespace Flotilla.Machines.Linux;
 /// runs the loop from then on. So exactly one does, and it sees all that the one before has written.</item>
 /// </list>
 /// </summary>
-internal sealed class EpollLoop : EventLoop
+internal sealed class PollingLoop : EventLoop
 {
     private const int Working = 0;
     private const int Sleeping = 1;
     private const int Wanted = 2;
 
-    private readonly Epoll _epoll = new();
+    private readonly IPoller _poller;
     private readonly ConcurrentDictionary<long, LoopSocket> _sockets = new();
     private readonly TaskCompletionSource _ended = new();
     private readonly string _name;
@@ -29,9 +29,11 @@ internal sealed class EpollLoop : EventLoop
     private long _wait;
     private long _waits;
 
-    public EpollLoop(string name, Watchdog watchdog)
+    private PollingLoop(string name, IPoller poller, Watchdog watchdog)
     {
-        (_name, _watchdog) = (name, watchdog);
+        _name = name;
+        _poller = poller;
+        _watchdog = watchdog;
         new Thread(Run) { IsBackground = true, Name = name }.Start();
     }
 
@@ -40,6 +42,22 @@ internal sealed class EpollLoop : EventLoop
 
     /// <summary>The number of waits for the disk so far.</summary>
     public long Waits => Volatile.Read(ref _waits);
+
+    /// <summary>Starts loops, and their watchdog.</summary>
+    /// <param name="count">The number of loops.</param>
+    /// <param name="poller">A value of <see cref="Pollers.Variable"/>.</param>
+    public static EventLoop[] Start(int count, string? poller)
+    {
+        var loops = new PollingLoop[count];
+        var watchdog = new Watchdog(loops);
+        for (var i = 0; i < count; i++)
+        {
+            loops[i] = new PollingLoop($"loop-{i}", Pollers.Open(poller), watchdog);
+        }
+
+        watchdog.Start();
+        return [.. loops];
+    }
 
     /// <summary>Continues the loop on a new thread, unless this wait has ended by then.</summary>
     public void Rescue(long wait) =>
@@ -57,7 +75,7 @@ internal sealed class EpollLoop : EventLoop
         _sockets[reader.Number] = reader;
         try
         {
-            _epoll.Watch(((LinuxSocket)socket).Socket.SafeHandle, reader.Number);
+            _poller.Watch((KernelSocket)socket, reader.Number);
         }
         catch
         {
@@ -70,7 +88,7 @@ internal sealed class EpollLoop : EventLoop
     {
         if (_sockets.TryRemove(reader.Number, out _))
         {
-            _epoll.Forget(((LinuxSocket)socket).Socket.SafeHandle);
+            _poller.Forget((KernelSocket)socket);
         }
     }
 
@@ -78,7 +96,7 @@ internal sealed class EpollLoop : EventLoop
     {
         if (Interlocked.Exchange(ref _state, Wanted) == Sleeping)
         {
-            _epoll.Wake();
+            _poller.Wake();
         }
     }
 
@@ -98,7 +116,7 @@ internal sealed class EpollLoop : EventLoop
         }
 
         End();
-        _epoll.Dispose();
+        _poller.Dispose();
         _watchdog.Release();
         _ended.SetResult();
     }
@@ -108,7 +126,7 @@ internal sealed class EpollLoop : EventLoop
     {
         var waitMs = WaitMs();
         var maySleep = waitMs != 0 && Interlocked.CompareExchange(ref _state, Sleeping, Working) == Working;
-        var events = _epoll.Wait(maySleep ? waitMs : 0);
+        var events = _poller.Wait(maySleep ? waitMs : 0);
 
         // Whatever was added before a wake up to here is taken in this pass. A later wake begins another one.
         _ = Interlocked.Exchange(ref _state, Working);
@@ -120,7 +138,7 @@ internal sealed class EpollLoop : EventLoop
     {
         for (var i = 0; i < events; i++)
         {
-            var (name, happened) = _epoll[i];
+            var (name, happened) = _poller[i];
             if (_sockets.TryGetValue(name, out var socket))
             {
                 socket.Notice(happened);

@@ -4,7 +4,7 @@ using Flotilla.Machines.Connections;
 using Flotilla.Machines.Sockets;
 using Microsoft.AspNetCore.Connections;
 
-namespace Flotilla.Machines.Linux;
+namespace Flotilla.Machines.Real;
 
 /// <summary>Gives Kestrel the connections of an <see cref="Acceptor"/>.</summary>
 /// <param name="limit">Counts the connections of all addresses of one server.</param>

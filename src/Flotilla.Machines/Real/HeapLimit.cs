@@ -1,6 +1,6 @@
 using Microsoft.Extensions.Logging;
 
-namespace Flotilla.Machines.Linux;
+namespace Flotilla.Machines.Real;
 
 /// <summary>
 /// Sets the limit of the managed heap from the memory that the node may use. The rest is for code, stacks and sockets. The runtime

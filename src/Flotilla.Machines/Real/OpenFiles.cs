@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 
-namespace Flotilla.Machines.Linux;
+namespace Flotilla.Machines.Real;
 
 /// <summary>
 /// How many files and sockets this process may open, and how many of them clients may use. Clients never get the last ones,
@@ -28,9 +28,9 @@ public static partial class OpenFiles
 
     private static long Read()
     {
-        // RLIMIT_NOFILE of Linux; the same on x64 and arm64.
-        const int openFiles = 7;
-        return OperatingSystem.IsLinux() && GetResourceLimit(openFiles, out var limit) == 0 && limit.Current <= long.MaxValue
+        // RLIMIT_NOFILE; the same on x64 and arm64.
+        var openFiles = OperatingSystem.IsLinux() ? 7 : 8;
+        return !OperatingSystem.IsWindows() && GetResourceLimit(openFiles, out var limit) == 0 && limit.Current <= long.MaxValue
             ? (long)limit.Current
             : long.MaxValue;
     }

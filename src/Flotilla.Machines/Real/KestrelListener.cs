@@ -8,7 +8,7 @@ using Microsoft.AspNetCore.Hosting.Server.Features;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
 using Microsoft.Extensions.Options;
 
-namespace Flotilla.Machines.Linux;
+namespace Flotilla.Machines.Real;
 
 /// <summary>Kestrel on the sockets of the loops, without host, container or pipeline.</summary>
 internal sealed class KestrelListener(KestrelServer server) : IHttpListener

@@ -1,7 +1,7 @@
 using System.Diagnostics;
 using System.Runtime.InteropServices;
 
-namespace Flotilla.Machines.Linux;
+namespace Flotilla.Machines.Real;
 
 /// <summary>
 /// <c>CLOCK_BOOTTIME</c>: a monotonic clock that also counts while the machine is suspended. <see cref="Stopwatch"/> does not, so a
@@ -12,7 +12,7 @@ internal static partial class BootClock
     private const int ClockThreadCputime = 3;
     private const int ClockBoottime = 7;
 
-    /// <summary>Nanoseconds since the machine started. Other systems than Linux run no nodes, and use the framework's clock.</summary>
+    /// <summary>Nanoseconds since the machine started. Other systems than Linux use the framework's clock, and no leases.</summary>
     public static long NowNs() =>
         !OperatingSystem.IsLinux() ? Stopwatch.GetElapsedTime(0).Ticks * TimeSpan.NanosecondsPerTick
         : GetTime(ClockBoottime, out var time) == 0 ? (time.Seconds * 1_000_000_000L) + time.Nanoseconds

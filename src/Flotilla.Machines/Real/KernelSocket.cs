@@ -4,12 +4,15 @@ using Flotilla.Contracts;
 using Flotilla.Machines.Sockets;
 using Microsoft.AspNetCore.Server.Kestrel.Transport.Sockets;
 
-namespace Flotilla.Machines.Linux;
+namespace Flotilla.Machines.Real;
 
 /// <summary>A connected socket of the kernel.</summary>
-internal sealed class LinuxSocket(Socket socket, IPEndPoint local, IPEndPoint remote) : TcpSocket
+internal sealed class KernelSocket(Socket socket, IPEndPoint local, IPEndPoint remote) : TcpSocket
 {
     public Socket Socket => socket;
+
+    /// <summary>The portable poller that watches this socket, and must know of its reads and sends. Null with <c>epoll</c>.</summary>
+    public PortablePoller? Poller { get; set; }
 
     public override IPEndPoint Local => local;
 
@@ -17,12 +20,12 @@ internal sealed class LinuxSocket(Socket socket, IPEndPoint local, IPEndPoint re
 
     /// <summary>Takes over a socket.</summary>
     /// <exception cref="SocketException">The other side has closed it already. It is disposed of.</exception>
-    public static LinuxSocket Of(Socket socket)
+    public static KernelSocket Of(Socket socket)
     {
         try
         {
             (socket.Blocking, socket.NoDelay) = (false, true);
-            return new LinuxSocket(socket, (IPEndPoint)socket.LocalEndPoint!, (IPEndPoint)socket.RemoteEndPoint!);
+            return new KernelSocket(socket, (IPEndPoint)socket.LocalEndPoint!, (IPEndPoint)socket.RemoteEndPoint!);
         }
         catch
         {
@@ -31,10 +34,22 @@ internal sealed class LinuxSocket(Socket socket, IPEndPoint local, IPEndPoint re
         }
     }
 
-    public override int Receive(Span<byte> buffer, bool peeks, out SocketError failure) =>
-        socket.Receive(buffer, peeks ? SocketFlags.Peek : SocketFlags.None, out failure);
+    public override int Receive(Span<byte> buffer, bool peeks, out SocketError failure)
+    {
+        var flags = peeks ? SocketFlags.Peek : SocketFlags.None;
+        return Poller is null ? socket.Receive(buffer, flags, out failure) : Poller.Receive(socket, buffer, flags, out failure);
+    }
 
-    public override int Send(ReadOnlySpan<byte> bytes, out SocketError failure) => socket.Send(bytes, SocketFlags.None, out failure);
+    public override int Send(ReadOnlySpan<byte> bytes, out SocketError failure)
+    {
+        var sent = socket.Send(bytes, SocketFlags.None, out failure);
+        if (sent < bytes.Length)
+        {
+            Poller?.WatchForRoom(socket);
+        }
+
+        return sent;
+    }
 
     public override void Shutdown(SocketShutdown how)
     {
@@ -60,7 +75,7 @@ internal sealed class LinuxSocket(Socket socket, IPEndPoint local, IPEndPoint re
 }
 
 /// <summary>A listening socket of the kernel.</summary>
-internal sealed class LinuxListener : ListeningSocket
+internal sealed class KernelListener : ListeningSocket
 {
     private const int Tcp = 6;
     private const int DeferAccept = 9;
@@ -69,7 +84,7 @@ internal sealed class LinuxListener : ListeningSocket
 
     private readonly Socket _listening;
 
-    public LinuxListener(IPEndPoint address, bool awaitsBytes)
+    public KernelListener(IPEndPoint address, bool awaitsBytes)
     {
         _listening = SocketTransportOptions.CreateDefaultBoundListenSocket(address);
         KeepAlive.Set(_listening);
@@ -93,7 +108,7 @@ internal sealed class LinuxListener : ListeningSocket
     {
         try
         {
-            return LinuxSocket.Of(await _listening.AcceptAsync(cancellation));
+            return KernelSocket.Of(await _listening.AcceptAsync(cancellation));
         }
         catch (Exception e) when (e is ObjectDisposedException or SocketException { SocketErrorCode: SocketError.OperationAborted })
         {

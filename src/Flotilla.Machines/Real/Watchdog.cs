@@ -1,11 +1,11 @@
-namespace Flotilla.Machines.Linux;
+namespace Flotilla.Machines.Real;
 
 /// <summary>
 /// A thread that notices when a loop waits long for the disk, and has another thread continue that loop. It never uses the disk itself,
 /// and sleeps while no loop does. Thread-safe.
 /// </summary>
 /// <param name="loops">The loops.</param>
-internal sealed class Watchdog(IReadOnlyList<EpollLoop> loops)
+internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
 {
     /// <summary>A wait that is seen at two looks in a row is too long. So a disk stops a loop for twice this time at most.</summary>
     private const int PeriodMs = 10;
@@ -92,7 +92,7 @@ internal sealed class Watchdog(IReadOnlyList<EpollLoop> loops)
         return isNeeded;
     }
 
-    private static void Rescue(EpollLoop loop, long wait)
+    private static void Rescue(PollingLoop loop, long wait)
     {
         try
         {

@@ -1,0 +1,86 @@
+using System.ComponentModel;
+using System.Diagnostics;
+using System.Runtime.InteropServices;
+
+namespace Flotilla.Cli.Dev;
+
+/// <summary>Controls other processes in the same way on every system. <c>Flotilla.Local</c> compiles this file too.</summary>
+internal static class Processes
+{
+    private const int KillSignal = 9;
+    private const int TerminateSignal = 15;
+
+    private static int StopSignal => OperatingSystem.IsLinux() ? 19 : 17;
+
+    private static int ContinueSignal => OperatingSystem.IsLinux() ? 18 : 19;
+
+    /// <summary>Removes the variables that stand for flags from a child's environment: its command line has all its flags.</summary>
+    public static void ForgetSettings(ProcessStartInfo start)
+    {
+        var settings = start.Environment.Keys.Where(static name => name.StartsWith("FLOTILLA_", StringComparison.Ordinal));
+        foreach (var name in settings.Where(static name => name is not "FLOTILLA_POLLER").ToList())
+        {
+            start.Environment.Remove(name);
+        }
+    }
+
+    /// <summary>Passes on each line of a child's output and errors, from two threads. Completes after the last line.</summary>
+    public static Task ReadLinesAsync(Process child, Action<string> take) =>
+        Task.WhenAll(ReadLinesAsync(child.StandardOutput.BaseStream, take), ReadLinesAsync(child.StandardError.BaseStream, take));
+
+    /// <summary>Stops all threads of a process, if it exists. Windows counts these calls, so don't pause a paused process.</summary>
+    public static void Pause(int id) => Signal(id, StopSignal, static process => _ = NtSuspendProcess(process.SafeHandle));
+
+    /// <summary>Lets a paused process continue, if it exists.</summary>
+    public static void Resume(int id) => Signal(id, ContinueSignal, static process => _ = NtResumeProcess(process.SafeHandle));
+
+    /// <summary>Asks a process to end, if it exists. Windows has no such request, so there it is killed.</summary>
+    public static void Terminate(int id) => Signal(id, TerminateSignal, static process => process.Kill());
+
+    /// <summary>Kills a process, if it exists.</summary>
+    public static void Kill(int id) => Signal(id, KillSignal, static process => process.Kill());
+
+    private static void Signal(int id, int signal, Action<Process> onWindows)
+    {
+        if (!OperatingSystem.IsWindows())
+        {
+            _ = SendSignal(id, signal);
+            return;
+        }
+
+        try
+        {
+            using var process = Process.GetProcessById(id);
+            onWindows(process);
+        }
+        catch (Exception gone) when (gone is ArgumentException or InvalidOperationException or Win32Exception)
+        {
+            // The process has ended first.
+        }
+    }
+
+    // On Windows even an asynchronous read of such a pipe blocks a thread, and a few children would block the whole pool.
+    private static Task ReadLinesAsync(Stream pipe, Action<string> take) => Task.Factory.StartNew(
+        () =>
+        {
+            using var reader = new StreamReader(pipe);
+            while (reader.ReadLine() is { } line)
+            {
+                take(line);
+            }
+        },
+        CancellationToken.None,
+        TaskCreationOptions.LongRunning,
+        TaskScheduler.Default);
+
+#pragma warning disable SYSLIB1054 // Generated marshalling would need unsafe code.
+    [DllImport("libc", EntryPoint = "kill")]
+    private static extern int SendSignal(int process, int signal);
+
+    [DllImport("ntdll")]
+    private static extern int NtSuspendProcess(SafeHandle process);
+
+    [DllImport("ntdll")]
+    private static extern int NtResumeProcess(SafeHandle process);
+#pragma warning restore SYSLIB1054
+}

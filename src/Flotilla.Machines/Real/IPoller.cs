@@ -1,0 +1,27 @@
+using Flotilla.Machines.Sockets;
+
+namespace Flotilla.Machines.Real;
+
+/// <summary>
+/// Lets one thread wait for many sockets. A socket whose state stays the same is not reported again and again, so unread bytes cost
+/// nothing. After a read, new bytes are reported; after a send without room, new room is. Any thread may watch, forget and wake.
+/// </summary>
+internal interface IPoller : IDisposable
+{
+    /// <summary>An event of the last wait. Its name may be that of no socket.</summary>
+    (long Name, SocketEvents Events) this[int index] { get; }
+
+    /// <summary>Reports the events of a socket under a positive name from now on.</summary>
+    /// <exception cref="System.ComponentModel.Win32Exception">The system has no room for it.</exception>
+    void Watch(KernelSocket socket, long name);
+
+    /// <summary>Reports no more events of a socket, so it may be closed. Those of the last wait may still name it.</summary>
+    void Forget(KernelSocket socket);
+
+    /// <summary>Ends the present or the next wait, if there is one.</summary>
+    void Wake();
+
+    /// <summary>Waits for events, and returns how many there are. It may return early without any.</summary>
+    /// <param name="timeoutMs">The longest wait; -1 for no limit.</param>
+    int Wait(int timeoutMs);
+}

@@ -1,0 +1,240 @@
+using System.Net;
+using System.Net.Sockets;
+using Flotilla.Machines.Sockets;
+
+namespace Flotilla.Machines.Real;
+
+/// <summary>
+/// A poller for every system, on .NET's <c>Socket.Select</c>. Each wait costs time for every socket, so it is meant for development.
+/// <list type="number">
+/// <item><c>Select</c> reports states, not changes. So a socket leaves the readers or the writers when it is reported. The next read, or
+/// the next send without room, adds it again, and ends a wait that has begun without it.</item>
+/// <item><c>Select</c> reports the end of a connection like bytes. A peek tells them apart, once all earlier bytes are read. If the peek
+/// takes the socket's error, the next read gets that error.</item>
+/// <item>.NET resets a connection that is closed during a <c>Select</c>, which drops its unsent bytes. So <see cref="Forget"/> returns
+/// only after the present wait.</item>
+/// </list>
+/// </summary>
+internal sealed class PortablePoller : IPoller
+{
+    // Select counts microseconds in 32 bits.
+    private const int LongestWaitMs = int.MaxValue / 1000;
+
+    private readonly object _gate = new();
+    private readonly Socket _bell = new(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp) { Blocking = false };
+    private readonly Dictionary<Socket, Watched> _watched = [];
+    private readonly HashSet<Socket> _readers = [];
+    private readonly HashSet<Socket> _writers = [];
+
+    // Only the thread that waits uses these four.
+    private readonly List<Socket> _readable = [];
+    private readonly List<Socket> _writable = [];
+    private readonly List<(long Name, SocketEvents Events)> _events = [];
+    private readonly byte[] _oneByte = new byte[1];
+
+    private long _endedWaits;
+    private bool _isWaiting;
+    private bool _hasRung;
+
+    public PortablePoller()
+    {
+        // A socket that is connected to itself receives from nobody else.
+        _bell.Bind(new IPEndPoint(IPAddress.Loopback, 0));
+        _bell.Connect(_bell.LocalEndPoint!);
+        _readers.Add(_bell);
+    }
+
+    /// <inheritdoc/>
+    public (long Name, SocketEvents Events) this[int index] => _events[index];
+
+    /// <inheritdoc/>
+    public void Watch(KernelSocket socket, long name)
+    {
+        lock (_gate)
+        {
+            socket.Poller = this;
+            _watched.Add(socket.Socket, new Watched(name));
+            Add(_readers, socket.Socket);
+        }
+    }
+
+    /// <inheritdoc/>
+    public void Forget(KernelSocket socket)
+    {
+        lock (_gate)
+        {
+            Remove(socket.Socket);
+            var endedBefore = _endedWaits;
+            while (_isWaiting && _endedWaits == endedBefore)
+            {
+                Wake();
+                Monitor.Wait(_gate);
+            }
+        }
+    }
+
+    /// <summary>Reads from a socket, and reports the bytes or the end that follow.</summary>
+    public int Receive(Socket socket, Span<byte> buffer, SocketFlags flags, out SocketError failure)
+    {
+        lock (_gate)
+        {
+            var watched = _watched.GetValueOrDefault(socket);
+            if (watched is { Failure: not SocketError.Success })
+            {
+                failure = watched.Failure;
+                return 0;
+            }
+
+            var count = socket.Receive(buffer, flags, out failure);
+            if (watched is { HasEnded: false })
+            {
+                Add(_readers, socket);
+            }
+
+            return count;
+        }
+    }
+
+    /// <summary>Reports a socket once it has room for bytes to send.</summary>
+    public void WatchForRoom(Socket socket)
+    {
+        lock (_gate)
+        {
+            if (_watched.ContainsKey(socket))
+            {
+                Add(_writers, socket);
+            }
+        }
+    }
+
+    /// <inheritdoc/>
+    public void Wake()
+    {
+        lock (_gate)
+        {
+            if (!_hasRung && !_bell.SafeHandle.IsClosed)
+            {
+                _hasRung = _bell.Send([1], SocketFlags.None, out _) > 0;
+            }
+        }
+    }
+
+    /// <inheritdoc/>
+    public int Wait(int timeoutMs)
+    {
+        _events.Clear();
+        _readable.Clear();
+        _writable.Clear();
+        lock (_gate)
+        {
+            _readable.AddRange(_readers);
+            _writable.AddRange(_writers);
+            _isWaiting = true;
+        }
+
+        try
+        {
+            Socket.Select(_readable, _writable, null, timeoutMs < 0 ? -1 : Math.Min(timeoutMs, LongestWaitMs) * 1000);
+            Report();
+        }
+        catch (Exception e) when (e is ObjectDisposedException
+            or SocketException { SocketErrorCode: SocketError.Interrupted or SocketError.OperationAborted })
+        {
+            // A signal has arrived, or the loop is ending: then its sockets are closed without being forgotten.
+            RemoveClosed();
+        }
+        finally
+        {
+            lock (_gate)
+            {
+                _isWaiting = false;
+                _endedWaits++;
+                Monitor.PulseAll(_gate);
+            }
+        }
+
+        return _events.Count;
+    }
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        lock (_gate)
+        {
+            _bell.Dispose();
+        }
+    }
+
+    private void Add(HashSet<Socket> sockets, Socket socket)
+    {
+        if (sockets.Add(socket) && _isWaiting)
+        {
+            Wake();
+        }
+    }
+
+    private void Remove(Socket socket)
+    {
+        _watched.Remove(socket);
+        _readers.Remove(socket);
+        _writers.Remove(socket);
+    }
+
+    private void RemoveClosed()
+    {
+        lock (_gate)
+        {
+            _watched.Keys.Where(static socket => socket.SafeHandle.IsClosed).ToList().ForEach(Remove);
+        }
+    }
+
+    private void Report()
+    {
+        lock (_gate)
+        {
+            foreach (var socket in _readable)
+            {
+                if (socket == _bell)
+                {
+                    _ = _bell.Receive(_oneByte, SocketFlags.None, out _);
+                    _hasRung = false;
+                }
+                else if (_readers.Remove(socket))
+                {
+                    ReportBytesOrEnd(socket, _watched[socket]);
+                }
+            }
+
+            foreach (var socket in _writable)
+            {
+                if (_writers.Remove(socket))
+                {
+                    _events.Add((_watched[socket].Name, SocketEvents.Writable));
+                }
+            }
+        }
+    }
+
+    private void ReportBytesOrEnd(Socket socket, Watched watched)
+    {
+        var count = socket.Receive(_oneByte, SocketFlags.Peek, out var failure);
+        if (failure == SocketError.WouldBlock)
+        {
+            _readers.Add(socket); // Another thread has read the bytes meanwhile.
+            return;
+        }
+
+        watched.Failure = failure;
+        watched.HasEnded = count == 0;
+        _events.Add((watched.Name, watched.HasEnded ? SocketEvents.Ended : SocketEvents.Readable));
+    }
+
+    private sealed class Watched(long name)
+    {
+        public long Name => name;
+
+        public bool HasEnded { get; set; }
+
+        public SocketError Failure { get; set; }
+    }
+}

@@ -1,3 +1,5 @@
+using System.Diagnostics.CodeAnalysis;
+using System.Runtime.CompilerServices;
 using System.Text;
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
@@ -39,6 +41,11 @@ public readonly struct FlotillaBytes(ReadOnlyMemory<byte> memory) : IEquatable<F
 
     /// <summary>A value as JSON.</summary>
     public static FlotillaBytes Json<T>(T value, JsonTypeInfo<T> type) => JsonSerializer.SerializeToUtf8Bytes(value, type);
+
+    /// <summary>A value as JSON, by reflection. The default options are <see cref="JsonSerializerOptions.Web"/>.</summary>
+    [RequiresUnreferencedCode(FlotillaJson.NeedsReflection), RequiresDynamicCode(FlotillaJson.NeedsReflection)]
+    [OverloadResolutionPriority(-1)]
+    public static FlotillaBytes Json<T>(T value, JsonSerializerOptions? options = null) => Json(value, FlotillaJson.TypeOf<T>(options));
 
     /// <summary>Reads the bytes as JSON.</summary>
     /// <exception cref="JsonException">They are not JSON of this type.</exception>

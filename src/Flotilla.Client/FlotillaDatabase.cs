@@ -12,8 +12,6 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     /// <summary>The name of the <c>ActivitySource</c> and of the <c>Meter</c>.</summary>
     public const string TelemetryName = "Flotilla.Client";
 
-    private const int PageSize = 1000;
-
     // A node takes request lines of 64 KiB.
     private const int MaxQueryLength = 65_000;
 
@@ -175,21 +173,16 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     }
 
     /// <inheritdoc/>
-    public async IAsyncEnumerable<FlotillaRecord> ScanAsync(
-        FlotillaBytes prefix, [EnumeratorCancellation] CancellationToken cancel = default)
-    {
-        string? cursor = null;
-        do
-        {
-            var page = await ListAsync(prefix, cursor, cancel).ConfigureAwait(false);
-            foreach (var item in page.Items)
-            {
-                yield return RecordOf(item);
-            }
+    public IAsyncEnumerable<FlotillaRecord> ScanAsync(FlotillaBytes prefix, CancellationToken cancel = default) =>
+        ScanRangeAsync(prefix: prefix, cancel: cancel);
 
-            cursor = page.Cursor;
-        }
-        while (cursor is not null);
+    /// <inheritdoc/>
+    public IAsyncEnumerable<FlotillaRecord> ScanRangeAsync(
+        FlotillaBytes from = default, FlotillaBytes to = default, int limit = 0, FlotillaBytes prefix = default,
+        CancellationToken cancel = default)
+    {
+        var range = new ScanRange(from, to, limit, prefix);
+        return range.IsEmpty ? AsyncEnumerable.Empty<FlotillaRecord>() : ReadPagesAsync(range, cancel);
     }
 
     /// <inheritdoc/>
@@ -307,11 +300,34 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         return IsOk(call, deleted.Outcome, deleted.Error, cancel);
     }
 
-    private async ValueTask<ListResponse> ListAsync(FlotillaBytes prefix, string? cursor, CancellationToken cancel)
+    private async IAsyncEnumerable<FlotillaRecord> ReadPagesAsync(ScanRange range, [EnumeratorCancellation] CancellationToken cancel)
+    {
+        var cursor = range.FirstCursor();
+        var returned = 0L;
+        do
+        {
+            var page = await ListAsync(range.Prefix, range.PageSize(returned), cursor, cancel).ConfigureAwait(false);
+            foreach (var record in page.Items.Select(RecordOf))
+            {
+                if (range.EndsBefore(record.Key))
+                {
+                    yield break;
+                }
+
+                returned++;
+                yield return record;
+            }
+
+            cursor = page.Cursor;
+        }
+        while (cursor is not null && returned < range.Limit);
+    }
+
+    private async ValueTask<ListResponse> ListAsync(FlotillaBytes prefix, int limit, string? cursor, CancellationToken cancel)
     {
         await LeaveContext();
         using var call = Begin("SCAN");
-        var page = await Client.ListAsync(prefix.Memory, PageSize, cursor, cancel);
+        var page = await Client.ListAsync(prefix.Memory, limit, cursor, cancel);
         return IsOk(call, page.Outcome, page.Error, cancel) ? page.Document! : throw Unexpected(page.Error);
     }
 

@@ -1,11 +1,12 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Globalization;
 using System.Runtime.CompilerServices;
 
 namespace Flotilla.Client;
 
 /// <summary>
-/// The records of a Flotilla cluster. <see cref="FlotillaDatabase"/> implements it, and <see cref="FlotillaDatabaseExtensions"/> adds
-/// text and JSON. Thread-safe.
+/// The records of a Flotilla cluster. <see cref="FlotillaDatabase"/> implements it. <see cref="FlotillaDatabaseExtensions"/> and
+/// <see cref="FlotillaJson"/> add text and JSON. Thread-safe.
 /// </summary>
 /// <remarks>
 /// A missing record and a condition that does not hold are results. Every other failure is a <see cref="FlotillaException"/>, thrown
@@ -52,6 +53,31 @@ public interface IFlotillaDatabase
     /// </summary>
     IAsyncEnumerable<FlotillaChange> WatchAsync(
         FlotillaBytes prefix, FlotillaWatchOptions? options = null, CancellationToken cancel = default);
+
+    /// <summary>Reads the records of a range of keys, in the byte order of their keys. This is not a snapshot.</summary>
+    /// <remarks>A wrapper should pass this call on: the default implementation also reads records before the range.</remarks>
+    /// <param name="from">The first key, which is included; empty to begin with the first record.</param>
+    /// <param name="to">The end, which is excluded; empty for no end.</param>
+    /// <param name="limit">The most records; 0 for no limit.</param>
+    /// <param name="prefix">Only keys that begin with it. <paramref name="from"/> and <paramref name="to"/> are still whole keys.</param>
+    /// <param name="cancel">Cancels the scan.</param>
+    /// <exception cref="ArgumentOutOfRangeException">The limit is negative.</exception>
+    [SuppressMessage("Naming", "CA1716", Justification = "Visual Basic can write the parameter as [to].")]
+    IAsyncEnumerable<FlotillaRecord> ScanRangeAsync(
+        FlotillaBytes from = default, FlotillaBytes to = default, int limit = 0, FlotillaBytes prefix = default,
+        CancellationToken cancel = default)
+    {
+        var range = new ScanRange(from, to, limit, prefix);
+        if (range.IsEmpty)
+        {
+            return AsyncEnumerable.Empty<FlotillaRecord>();
+        }
+
+        var records = ScanAsync(range.Prefix, cancel)
+            .SkipWhile(record => range.BeginsAfter(record.Key))
+            .TakeWhile(record => !range.EndsBefore(record.Key));
+        return limit == 0 ? records : records.Take(limit);
+    }
 
     /// <summary>Reads the record of each key, or null, in the order of the keys. They may be of any shards. This is no snapshot.</summary>
     async ValueTask<IReadOnlyList<FlotillaRecord?>> GetManyAsync(IEnumerable<FlotillaBytes> keys, CancellationToken cancel = default) =>

@@ -5,7 +5,8 @@ namespace Flotilla.Server.Http;
 
 /// <summary>
 /// The opaque cursor of a listing: a format byte, the length of the prefix, and the next key (which begins with the prefix), as
-/// base64url. It has all that the next page needs, so it works at any node and never expires.
+/// base64url. It has all that the next page needs, so it works at any node and never expires. The .NET client writes this
+/// format itself to begin a scan at a key, so nodes must always read it.
 /// </summary>
 internal static class ListCursor
 {

@@ -11,6 +11,15 @@ namespace Flotilla.Extensions.Caching.Hybrid;
 /// Tells FusionCache of changed entries, by one watch of its records. The write of a record is its own announcement, so none can get
 /// lost between the two. An entry that skips the shared cache is announced by a short-lived record under <c>news/</c>.
 /// </summary>
+/// <remarks>
+/// FusionCache deletes the record for both <c>Remove</c> and <c>Expire</c>, and says only afterwards which it was. So:
+/// <list type="number">
+/// <item>A deletion or an announcement expires the copies at once. Only fail-safe can still use them.</item>
+/// <item>The reason follows as a short-lived record. One under <c>removed/</c> drops the copies; one under <c>expired/</c> keeps them.
+/// Releases up to 1.8.0 ignore both, and drop their copies.</item>
+/// <item>If no reason follows, the copies are dropped: it was a deletion by hand or by such a release, or the reason was lost.</item>
+/// </list>
+/// </remarks>
 internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDisposable
 {
     private const string Sender = "flotilla";
@@ -24,6 +33,9 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     private readonly CancellationTokenSource _closed = new();
     private readonly FlotillaBytes _id = Guid.NewGuid().ToString("N");
     private readonly string _news;
+    private readonly string _removed;
+    private readonly string _expired;
+    private readonly UnexplainedDeletions _deletions;
     private Action<BackplaneMessage> _tell = static _ => { };
     private volatile bool _isInUse;
     private volatile bool _areClearsUnknown;
@@ -33,6 +45,9 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         (_database, _time, _logger) = (database, database.Clock(), logger);
         Copies = new LocalCopies(() => (long)_time.GetElapsedTime(0).TotalMilliseconds, memory, Expire);
         (Entries, _news) = ($"{prefix}{FusionCacheOptions.DistributedCacheWireFormatVersion}/", $"{prefix}news/");
+        _removed = $"{prefix}removed/";
+        _expired = $"{prefix}expired/";
+        _deletions = new UnexplainedDeletions(() => Copies.NowMs);
         Watch = new EndlessWatch(database, prefix, Take, DoubtAll, () => logger);
     }
 
@@ -73,15 +88,49 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     }
 
     /// <inheritdoc/>
-    public ValueTask PublishAsync(BackplaneMessage message, FusionCacheEntryOptions options, CancellationToken token = default) =>
-        new(!options.SkipDistributedCacheWrite || message.CacheKey is not { } key ? Task.CompletedTask
-            : IsTag(key) ? AnnounceAsync(key, token)
-            : Outage.WriteAsync(key, value: null, life: null, () => AnnounceAsync(key, Closed)).WaitAsync(token));
+    public async ValueTask PublishAsync(BackplaneMessage message, FusionCacheEntryOptions options, CancellationToken token = default)
+    {
+        if (message.CacheKey is not { } key)
+        {
+            return;
+        }
+
+        if (message.Action == BackplaneMessageAction.EntrySet)
+        {
+            _deletions.NoteWrite(key);
+        }
+
+        if (options.SkipDistributedCacheWrite)
+        {
+            var announced = IsTag(key)
+                ? AnnounceAsync(key, token)
+                : Outage.WriteAsync(key, value: null, life: null, () => AnnounceAsync(key, Closed));
+            await announced.WaitAsync(token).ConfigureAwait(false);
+        }
+
+        if (ReasonOf(message, options) is not { } reason)
+        {
+            return;
+        }
+
+        if (options.AllowBackgroundBackplaneOperations)
+        {
+            // FusionCache's synchronous methods would block a thread of the pool for it.
+            Detached.Start(() => ExplainAsync(reason + key));
+            return;
+        }
+
+        await ExplainAsync(reason + key).WaitAsync(token).ConfigureAwait(false);
+    }
 
     /// <summary>Removes an entry. Others may have copies of one that has no record, so that can be announced.</summary>
     public async Task DeleteAsync(string key, bool announces, CancellationToken cancel)
     {
-        if (!await _database.DeleteAsync(Entries + key, cancel) && announces)
+        if (await _database.DeleteAsync(Entries + key, cancel))
+        {
+            _deletions.NoteReason(key); // FusionCache itself has removed or expired the copy of this process.
+        }
+        else if (announces)
         {
             await AnnounceAsync(key, cancel);
         }
@@ -112,20 +161,82 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         Copies.Dispose();
     }
 
-    /// <summary>Makes the other processes drop their copies of an entry whose record has not changed.</summary>
+    /// <summary>Makes the other processes stop using their copies of an entry whose record has not changed.</summary>
     private async Task AnnounceAsync(string key, CancellationToken cancel) =>
         await _database.PutAsync(_news + key, _id, NewsLife, cancel);
+
+    /// <summary>The prefix of the record that says what becomes of the expired copies; null if the message needs none.</summary>
+    private string? ReasonOf(BackplaneMessage message, FusionCacheEntryOptions options) => message.Action switch
+    {
+        BackplaneMessageAction.EntryRemove => _removed,
+        BackplaneMessageAction.EntryExpire => _expired,
+        _ => options is { SkipDistributedCacheWrite: true, IsFailSafeEnabled: true } ? _expired : null,
+    };
+
+    /// <summary>Writes the record of a reason, for as long as the other processes wait for it. Never throws.</summary>
+    private async Task ExplainAsync(string record)
+    {
+        using var tooLate = new CancellationTokenSource(TimeSpan.FromMilliseconds(UnexplainedDeletions.WaitMs), _time);
+        try
+        {
+            await _database.PutAsync(record, _id, NewsLife, tooLate.Token).ConfigureAwait(false);
+        }
+        catch (Exception failure)
+        {
+            LogUnexplained(_logger, failure.Message);
+        }
+    }
 
     private void Take(FlotillaChange change)
     {
         var record = change.Key.ToString();
-        if (record.StartsWith(Entries, StringComparison.Ordinal) && Copies.Heard(record[Entries.Length..], change.Digest))
+        if (record.StartsWith(Entries, StringComparison.Ordinal))
         {
-            Drop(record[Entries.Length..]);
+            TakeEntry(record[Entries.Length..], change);
         }
-        else if (record.StartsWith(_news, StringComparison.Ordinal) && change.Digest is { } by && by != ValueDigest.Of(_id.Memory.Span))
+        else if (change.Digest is { } by && by != ValueDigest.Of(_id.Memory.Span))
         {
-            Drop(record[_news.Length..]);
+            TakeAnnouncement(record);
+        }
+    }
+
+    private void TakeEntry(string key, FlotillaChange change)
+    {
+        var isOutdated = Copies.Heard(key, change.Digest);
+        if (change.Kind == FlotillaChangeKind.Put)
+        {
+            _deletions.NoteWrite(key);
+            if (isOutdated)
+            {
+                Drop(key);
+            }
+
+            return;
+        }
+
+        if (change.Kind == FlotillaChangeKind.Delete)
+        {
+            _deletions.NoteDeletion(key);
+        }
+
+        Expire(key);
+    }
+
+    private void TakeAnnouncement(string record)
+    {
+        if (record.StartsWith(_news, StringComparison.Ordinal))
+        {
+            _deletions.NoteDeletion(record[_news.Length..]);
+            Expire(record[_news.Length..]);
+        }
+        else if (record.StartsWith(_removed, StringComparison.Ordinal))
+        {
+            _deletions.NoteReason(record[_removed.Length..]);
+            Drop(record[_removed.Length..]);
+        }
+        else if (record.StartsWith(_expired, StringComparison.Ordinal))
+        {
+            _deletions.NoteReason(record[_expired.Length..]);
         }
     }
 
@@ -169,6 +280,7 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     private Task SweepAsync() => RepeatAsync(() =>
     {
         Copies.Sweep();
+        _deletions.TakeOverdue().ForEach(Drop);
         return Task.CompletedTask;
     });
 
@@ -211,4 +323,7 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
 
     [LoggerMessage(21, LogLevel.Error, "Internal error in the hybrid cache: local copies may be stale. Please report it with this line.")]
     private static partial void LogDefect(ILogger logger, Exception failure);
+
+    [LoggerMessage(26, LogLevel.Debug, "Other processes may not hear why an entry was deleted, and then drop their copies: {Reason}")]
+    private static partial void LogUnexplained(ILogger logger, string reason);
 }

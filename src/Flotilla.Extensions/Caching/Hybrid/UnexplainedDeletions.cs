@@ -1,0 +1,69 @@
+namespace Flotilla.Extensions.Caching.Hybrid;
+
+/// <summary>
+/// Finds deleted records for which no process has said whether fail-safe may keep the copies. A deletion and its reason may be in
+/// different shards, so they arrive in any order. Thread-safe.
+/// </summary>
+/// <param name="nowMs">A clock that never goes back.</param>
+internal sealed class UnexplainedDeletions(Func<long> nowMs)
+{
+    /// <summary>How long a deletion and its reason wait for each other.</summary>
+    public const int WaitMs = 1000;
+
+    private readonly Lock _gate = new();
+    private readonly Dictionary<string, Balance> _keys = new(StringComparer.Ordinal);
+
+    /// <summary>Notes that the record of a key was deleted.</summary>
+    public void NoteDeletion(string key) => Add(key, 1);
+
+    /// <summary>Notes the reason for one deletion of a key.</summary>
+    public void NoteReason(string key) => Add(key, -1);
+
+    /// <summary>Notes that a key has a new value, which earlier deletions do not concern.</summary>
+    public void NoteWrite(string key)
+    {
+        lock (_gate)
+        {
+            if (_keys.GetValueOrDefault(key).MissingReasons > 0)
+            {
+                _keys.Remove(key);
+            }
+        }
+    }
+
+    /// <summary>Returns the keys whose deletion has waited in vain, and forgets them.</summary>
+    public List<string> TakeOverdue()
+    {
+        var now = nowMs();
+        var overdue = new List<string>();
+        lock (_gate)
+        {
+            foreach (var (key, balance) in _keys.Where(pair => pair.Value.UntilMs <= now))
+            {
+                _keys.Remove(key);
+                if (balance.MissingReasons > 0)
+                {
+                    overdue.Add(key);
+                }
+            }
+        }
+
+        return overdue;
+    }
+
+    private void Add(string key, int missingReasons)
+    {
+        lock (_gate)
+        {
+            var before = _keys.Remove(key, out var known) ? known : new Balance(0, nowMs() + WaitMs);
+            var missing = before.MissingReasons + missingReasons;
+            if (missing != 0)
+            {
+                _keys[key] = before with { MissingReasons = missing };
+            }
+        }
+    }
+
+    /// <summary>The deletions of a key less its reasons, and when they stop waiting.</summary>
+    private readonly record struct Balance(int MissingReasons, long UntilMs);
+}

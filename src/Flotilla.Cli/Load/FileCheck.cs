@@ -24,13 +24,12 @@ internal sealed class FileCheck(Stream file, string name, string? encoding, long
     /// <returns>The format to load the file in; null to detect it from the beginning of the file.</returns>
     public async Task<RecordFormat?> RunAsync(RecordFormat? said, CancellationToken cancel)
     {
-        var (isGood, hasQuotes) = await ReadAsync(said, cancel);
-        if (isGood || !hasQuotes)
+        if (!(await ReadAsync(said, cancel)).MayBeTable)
         {
             return said;
         }
 
-        // If the lines are invalid but valid as quoted cells, a spreadsheet has saved the file.
+        // If the lines are valid as quoted cells, a spreadsheet has saved the file.
         var (bad, records) = (Bad, Records);
         try
         {
@@ -49,7 +48,7 @@ internal sealed class FileCheck(Stream file, string name, string? encoding, long
         return said;
     }
 
-    private async Task<(bool IsGood, bool HasQuotes)> ReadAsync(RecordFormat? format, CancellationToken cancel)
+    private async Task<(bool IsGood, bool MayBeTable)> ReadAsync(RecordFormat? format, CancellationToken cancel)
     {
         (Bad, _records) = (null, 0);
         var isGood = true;
@@ -71,6 +70,11 @@ internal sealed class FileCheck(Stream file, string name, string? encoding, long
         }
 
         file.Position = 0;
-        return (isGood, reader is LineReader { HasQuotes: true });
+        if (reader is not LineReader { HasQuotes: true } lines)
+        {
+            return (isGood, MayBeTable: false);
+        }
+
+        return (isGood, MayBeTable: !isGood || lines.HasEmptyRows);
     }
 }

@@ -3,7 +3,7 @@ using System.Text;
 
 namespace Flotilla.Cli.Load;
 
-/// <summary>Reads one record a line: key, tab and value, or a JSON object. Skips blank lines.</summary>
+/// <summary>Reads one record a line: key, tab and value, or a JSON object. Skips lines of only spaces and tabs.</summary>
 /// <param name="text">The text.</param>
 /// <param name="isJson">True if the lines are JSON.</param>
 /// <param name="isSure">True if the user gave the format, so that no other format is considered.</param>
@@ -19,13 +19,19 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
     private long _tabbed;
     private long _quoted;
     private long _firstQuoted;
-    private bool _hasNames;
+    private long? _namesLine;
 
     /// <inheritdoc/>
     public override string Form => text.Encoding + (isJson ? ", JSON lines" : ", tab-separated");
 
     /// <summary>True if a key or value begins with a quote, so the file may come from a spreadsheet.</summary>
     public bool HasQuotes { get; private set; }
+
+    /// <summary>True if a skipped line begins with a tab, which is how a spreadsheet saves an empty row.</summary>
+    public bool HasEmptyRows { get; private set; }
+
+    /// <inheritdoc/>
+    protected override bool HasRows => !isJson;
 
     /// <inheritdoc/>
     public override IEnumerable<string> Remarks
@@ -37,9 +43,9 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
                 yield return remark;
             }
 
-            if (_hasNames)
+            if (_namesLine is { } line)
             {
-                yield return "line 1, \"key\" and \"value\", is stored as a record, too; --format csv takes it for names of columns";
+                yield return $"line {line}, \"key\" and \"value\", is stored as a record, too; --format csv takes it for names of columns";
             }
 
             if (_quoted > 0)
@@ -89,10 +95,12 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
                 line = line[..^1];
             }
 
-            if (!line.Span.Trim((byte)' ').IsEmpty)
+            if (!IsBlank(line.Span))
             {
                 return Parse(line);
             }
+
+            HasEmptyRows |= line.Span.StartsWith((byte)'\t');
         }
     }
 
@@ -151,6 +159,18 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
         }
     }
 
+    private bool IsBlank(ReadOnlySpan<byte> line)
+    {
+        if (line.ContainsAnyExcept(" \t"u8))
+        {
+            return false;
+        }
+
+        // With --format tsv, spaces before a tab are a key like any other.
+        var isExactTsv = isSure && !isJson;
+        return !isExactTsv || line.IndexOf((byte)'\t') <= 0;
+    }
+
     private InputRecord Parse(ReadOnlyMemory<byte> line)
     {
         if (text.RefusalOf(line.Span, mustBeText: isJson) is { } problem)
@@ -166,6 +186,7 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
         var tab = line.IndexOf((byte)'\t');
         if (tab < 0)
         {
+            HasQuotes |= !isSure && line.StartsWith((byte)'"'); // A quoted key may span lines.
             var hint = line.IndexOfAny(",;|"u8) < 0 ? "" : "; --format csv reads tables whose first row names the columns key and value";
             return Bad($"expected key<TAB>value, but there is no tab{hint}");
         }
@@ -190,7 +211,11 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
     {
         _records++;
         _tabbed += value.Contains((byte)'\t') ? 1 : 0;
-        _hasNames |= _line == 1 && Ascii.EqualsIgnoreCase(key, "key"u8) && Ascii.EqualsIgnoreCase(value, "value"u8);
+        if (_records == 1 && Ascii.EqualsIgnoreCase(key, "key"u8) && Ascii.EqualsIgnoreCase(value, "value"u8))
+        {
+            _namesLine = _line;
+        }
+
         if (key[0] != '"' && value is not [(byte)'"', ..])
         {
             return null;

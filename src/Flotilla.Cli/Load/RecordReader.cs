@@ -49,12 +49,17 @@ internal abstract class RecordReader : IDisposable
     private long _records;
     private long _empty;
     private bool _beginsEmpty;
+    private InputRecord _last;
+    private string? _totalRemark;
 
     /// <summary>The format and encoding, for people.</summary>
     public abstract string Form { get; }
 
     /// <summary>True if the first line could be a title instead of a record.</summary>
     protected bool MayHaveTitle { get; init; }
+
+    /// <summary>True if the records are rows of a table, the last of which could be a total.</summary>
+    protected virtual bool HasRows => false;
 
     /// <summary>What <see cref="InputRecord.Line"/> counts.</summary>
     public virtual string Unit => "line";
@@ -67,6 +72,11 @@ internal abstract class RecordReader : IDisposable
             if (_beginsEmpty && _empty == 1 && _records > 1)
             {
                 yield return "the first line is stored as a record, too, the only one without a value: delete it if it is a title";
+            }
+
+            if (_totalRemark is not null)
+            {
+                yield return _totalRemark;
             }
 
             foreach (var (remark, count) in _remarks)
@@ -102,11 +112,10 @@ internal abstract class RecordReader : IDisposable
             return isLines || !isJson ? new LineReader(text, isJson: true, isSure: true) : new DocumentReader(text);
         }
 
-        var begin = text.Head.AsSpan().TrimStart("\r\n"u8);
-        var end = begin.IndexOfAny("\r\n"u8);
-        var first = Encoding.UTF8.GetString(end < 0 ? begin : begin[..end]);
+        var first = FirstRow(text.Head);
         var header = TableHeader.Find(text.Head);
-        if (first.Contains('\t'))
+        var isKeyUnfinished = header is null && first.StartsWith('"') && int.IsOddInteger(first.AsSpan().Count('"'));
+        if (first.Contains('\t') || isKeyUnfinished)
         {
             // Check this first: a file of keys, tabs and values may begin with a record whose key is "key".
             return said == RecordFormat.Csv || (named == RecordFormat.Csv && header is not null)
@@ -119,6 +128,20 @@ internal abstract class RecordReader : IDisposable
             : throw new IOException(
                 $"the first row of a table must name its columns, key and value among them, and it is '{Printable.Field(first)}'. "
                 + "Add such a row.");
+    }
+
+    /// <summary>The first line that has more than tabs; empty if there is none.</summary>
+    private static string FirstRow(ReadOnlySpan<byte> head)
+    {
+        foreach (var line in head.SplitAny("\r\n"u8))
+        {
+            if (head[line].ContainsAnyExcept((byte)'\t'))
+            {
+                return Encoding.UTF8.GetString(head[line]);
+            }
+        }
+
+        return "";
     }
 
     /// <summary>The format by the file's name, or null.</summary>
@@ -143,6 +166,7 @@ internal abstract class RecordReader : IDisposable
             var next = await NextAsync(cancel);
             if (next is { Problem: null } record)
             {
+                _last = record;
                 Digest = Add(Digest, record);
                 _empty += MayHaveTitle && record.Value.AsSpan().Trim("\t "u8).IsEmpty ? 1 : 0;
                 _beginsEmpty |= _records++ == 0 && _empty == 1;
@@ -150,6 +174,11 @@ internal abstract class RecordReader : IDisposable
                 {
                     _remarks[remark] = _remarks.GetValueOrDefault(remark) + 1;
                 }
+            }
+
+            if (next is null && HasRows && _records > 1)
+            {
+                _totalRemark = TotalRow.Remark(_last);
             }
 
             return next;

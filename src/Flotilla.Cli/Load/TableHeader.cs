@@ -22,6 +22,9 @@ internal sealed record TableHeader(string Separator, int Key, int Value, string[
     /// <summary>True if cells are aligned with spaces, which do not belong to them.</summary>
     public bool IsAligned { get; private init; }
 
+    /// <summary>True if a space, which does not belong to the cell, follows the separator except before a quote.</summary>
+    public bool PadsPlainCells { get; private init; }
+
     /// <summary>The column of the lifetime, or -1.</summary>
     public int Lifetime { get; } = Array.FindIndex(Names, Load.Lifetime.IsNamed);
 
@@ -71,8 +74,16 @@ internal sealed record TableHeader(string Separator, int Key, int Value, string[
             {
                 var isAligned = cells[1..].Any(static cell => cell.StartsWith("  ", StringComparison.Ordinal))
                     || cells[..^1].Any(static cell => cell.EndsWith(' '));
-                var isPadded = !isAligned && IsPadded(cells) && (rest.IsEmpty || IsPadded(FirstLine(rest).Split(separator)));
-                return new TableHeader(isPadded ? $"{separator} " : $"{separator}", key, value, names) { IsAligned = isAligned };
+                var header = new TableHeader($"{separator}", key, value, names) { IsAligned = isAligned };
+                if (isAligned || !IsPadded(cells))
+                {
+                    return header;
+                }
+
+                var first = OutsideQuotes(FirstLine(rest)).Split(separator);
+                return rest.IsEmpty || IsPadded(first)
+                    ? header with { Separator = $"{separator} " }
+                    : header with { PadsPlainCells = first[1..].All(static cell => cell is [' ' or '"', ..]) };
             }
         }
 
@@ -82,9 +93,11 @@ internal sealed record TableHeader(string Separator, int Key, int Value, string[
     /// <summary>True if a space follows each separator.</summary>
     private static bool IsPadded(string[] cells) => cells.Length > 1 && cells[1..].All(static cell => cell.StartsWith(' '));
 
+    private static string OutsideQuotes(string line) => string.Join('"', line.Split('"').Where(static (_, index) => index % 2 == 0));
+
     private static string FirstLine(ReadOnlySpan<byte> text)
     {
-        text = text.TrimStart("\r\n"u8);
+        text = text.TrimStart("\r\n\t "u8);
         var end = text.IndexOfAny("\r\n"u8);
         return Encoding.UTF8.GetString(end < 0 ? text : text[..end]);
     }

@@ -28,7 +28,7 @@ internal sealed class TableReader : RecordReader
 
         // Decode each byte as one character, so that cells come out as the original bytes.
         var bytes = new StreamReader(text.All, Encoding.Latin1, detectEncodingFromByteOrderMarks: false, BufferBytes);
-        _rows = new CsvParser(bytes, new CsvConfiguration(CultureInfo.InvariantCulture)
+        _rows = new CsvParser(new QuotePaddingFilter(bytes, header.Separator), new CsvConfiguration(CultureInfo.InvariantCulture)
         {
             Delimiter = header.Separator,
             TrimOptions = header.IsAligned ? TrimOptions.Trim : TrimOptions.None,
@@ -64,6 +64,9 @@ internal sealed class TableReader : RecordReader
         }
     }
 
+    /// <inheritdoc/>
+    protected override bool HasRows => true;
+
     private long Line => _header.Above.Lines + _rows.RawRow;
 
     /// <inheritdoc/>
@@ -73,7 +76,7 @@ internal sealed class TableReader : RecordReader
         while (await ReadRowAsync())
         {
             _isBroken = false;
-            var cells = _rows.Record!;
+            var cells = Cells();
             if (_isBelowNames && Array.Exists(cells, static cell => !string.IsNullOrWhiteSpace(cell)))
             {
                 return Parse(cells);
@@ -109,6 +112,24 @@ internal sealed class TableReader : RecordReader
         _ => "tab",
     };
 
+    private static string TextOf(string cell) => Encoding.UTF8.GetString(Encoding.Latin1.GetBytes(cell));
+
+    private string[] Cells()
+    {
+        var cells = _rows.Record!;
+        if (_header.PadsPlainCells)
+        {
+            return Array.ConvertAll(cells, cell => HasBareSpace(cell) ? cell[1..] : cell);
+        }
+
+        // Where people type a space after each separator, some rows lack it.
+        return cells is [var row] && !_rows.RawRecord.Contains('"') ? row.Split(_header.Separator[0]) : cells;
+    }
+
+    /// <summary>Whether a cell of the present row begins with a space, and is not in quotes.</summary>
+    private bool HasBareSpace(string cell) =>
+        cell.StartsWith(' ') && _rows.RawRecord.Contains(_header.Separator + cell, StringComparison.Ordinal);
+
     private InputRecord Parse(string[] cells)
     {
         if (_isBroken)
@@ -142,7 +163,12 @@ internal sealed class TableReader : RecordReader
         {
             var point = _header.Separator is [';', ..] ? PointMeaning.Unknown : PointMeaning.LikelyFraction;
             var (expiry, remark) = _header.Lifetime >= 0 && _header.Lifetime < cells.Length
-                ? Lifetime.Read(_header.Names[_header.Lifetime], cells[_header.Lifetime], point) : default;
+                ? Lifetime.Read(_header.Names[_header.Lifetime], TextOf(cells[_header.Lifetime]), point) : default;
+            if (HasBareSpace(cells[_header.Key]) || HasBareSpace(cells[_header.Value]))
+            {
+                remark ??= "the space after the separator is stored as part of the key or value; remove it if it is not meant so";
+            }
+
             return new InputRecord(Line, key, value, Expiry: expiry, Remark: remark);
         }
         catch (FormatException wrong)

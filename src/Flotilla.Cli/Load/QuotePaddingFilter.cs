@@ -1,0 +1,111 @@
+using System.Text;
+
+namespace Flotilla.Cli.Load;
+
+/// <summary>
+/// Passes a table on without the spaces and tabs around its quoted cells, as in <c>a, "b, c"</c>. The parser's own trimming would also
+/// take the spaces of cells without quotes, which belong to their values.
+/// </summary>
+/// <param name="table">The table. It is disposed of with the filter.</param>
+/// <param name="separator">See <see cref="TableHeader.Separator"/>.</param>
+internal sealed class QuotePaddingFilter(TextReader table, string separator) : TextReader
+{
+    private const int MaxPadding = 4096;
+
+    private readonly StringBuilder _ready = new();
+    private readonly StringBuilder _padding = new();
+    private Place _place = Place.RowStart;
+    private bool _hasEnded;
+
+    private enum Place
+    {
+        RowStart,
+        AfterSeparator,
+        InPlainCell,
+        InQuotes,
+        AfterQuotes,
+    }
+
+    /// <inheritdoc/>
+    public override int Read() => throw new NotSupportedException("The table is read asynchronously.");
+
+    /// <inheritdoc/>
+    public override async Task<int> ReadAsync(char[] buffer, int index, int count)
+    {
+        while (_ready.Length == 0 && !_hasEnded)
+        {
+            var read = await table.ReadAsync(buffer.AsMemory(index, count));
+            foreach (var character in buffer.AsSpan(index, read))
+            {
+                Take(character);
+            }
+
+            if (read == 0)
+            {
+                _hasEnded = true;
+                EndPadding(isKept: _place != Place.AfterQuotes);
+            }
+        }
+
+        var length = Math.Min(count, _ready.Length);
+        _ready.CopyTo(0, buffer, index, length);
+        _ready.Remove(0, length);
+        return length;
+    }
+
+    /// <inheritdoc/>
+    protected override void Dispose(bool disposing)
+    {
+        table.Dispose();
+        base.Dispose(disposing);
+    }
+
+    private void Take(char character)
+    {
+        if (_place == Place.InQuotes)
+        {
+            _place = character == '"' ? Place.AfterQuotes : Place.InQuotes;
+        }
+        else if (character == separator[0] || character is '\r' or '\n')
+        {
+            EndPadding(isKept: _place != Place.AfterQuotes);
+            _place = character == separator[0] ? Place.AfterSeparator : Place.RowStart;
+        }
+        else if (_place != Place.InPlainCell)
+        {
+            TakeAtEdgeOfCell(character);
+            return;
+        }
+
+        _ready.Append(character);
+    }
+
+    private void TakeAtEdgeOfCell(char character)
+    {
+        if (character is ' ' or '\t' && _padding.Length < MaxPadding)
+        {
+            _padding.Append(character);
+            return;
+        }
+
+        var isQuote = character == '"';
+        EndPadding(isKept: !isQuote || _place == Place.AfterQuotes);
+        if (isQuote && _place == Place.AfterSeparator)
+        {
+            _ready.Append(separator.AsSpan(1)); // The space that is part of the separator, if it has one.
+        }
+
+        _ready.Append(character);
+        _place = isQuote ? Place.InQuotes : Place.InPlainCell;
+    }
+
+    private void EndPadding(bool isKept)
+    {
+        if (isKept)
+        {
+            _ready.Append(_padding);
+        }
+
+        _padding.Clear();
+    }
+}

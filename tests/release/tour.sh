@@ -21,8 +21,8 @@ obtain() {
     ./flotilla --version
 }
 
-# The lines of shell code after the one that starts the cluster, in the page's first section.
-commands() { sed '/^## /q' "$root/$1" | sed -n '/^```bash$/,/^```$/ { /^```/!p }' | sed '0,/flotilla dev/d'; }
+# The lines of shell code after the one that starts the cluster, in the page's first section. The tests are left out.
+commands() { sed '/^## /q' "$root/$1" | sed -n '/^```bash$/,/^```$/ { /^```/!p }' | sed '0,/flotilla dev/d; /test\.sh/d'; }
 
 begin() {
     : > dev.log

@@ -83,6 +83,7 @@ internal sealed class KernelListener : ListeningSocket
     private const int Backlog = 512;
 
     private readonly Socket _listening;
+    private volatile bool _isClosed;
 
     public KernelListener(IPEndPoint address, bool awaitsBytes)
     {
@@ -110,11 +111,16 @@ internal sealed class KernelListener : ListeningSocket
         {
             return KernelSocket.Of(await _listening.AcceptAsync(cancellation));
         }
-        catch (Exception e) when (e is ObjectDisposedException or SocketException { SocketErrorCode: SocketError.OperationAborted })
+        catch (Exception e) when (_isClosed && e is ObjectDisposedException or SocketException)
         {
+            // The error alone does not tell this: Windows may also abort the accept of a socket that still listens.
             return null;
         }
     }
 
-    public override void Close() => _listening.Dispose();
+    public override void Close()
+    {
+        _isClosed = true;
+        _listening.Dispose();
+    }
 }

@@ -22,6 +22,7 @@ echo sources> "%sources%"
 for %%f in ("%sources%") do set "now=%%~tf"
 call :fingerprint >> "%sources%"
 if not exist "%program%" goto build
+if not exist "%work%\built.txt" goto build
 fc /b "%sources%" "%work%\built.txt" > nul 2>&1
 if "%errorlevel%"=="0" exit /b 0
 
@@ -45,14 +46,16 @@ exit /b 0
 
 rem Prints names, sizes and times of all sources: a removed file or an older checkout counts as a change, too.
 :fingerprint
-call :files "*.props"
-call :files "global.json"
+call :files *.props
+call :files global.json
 call :folder "src"
 exit /b 0
 
 :folder
-call :files "%~1\*"
-for /d %%d in ("%~1\*") do if not "%%~nxd"=="bin" if not "%%~nxd"=="obj" call :folder "%~1\%%~nxd"
+pushd %1
+call :files *
+for /d %%d in (*) do if not "%%d"=="bin" if not "%%d"=="obj" call :folder "%%d"
+popd
 exit /b 0
 
 rem Times have only minutes here. A file of this minute may change again unseen, so it makes the list unlike any other.

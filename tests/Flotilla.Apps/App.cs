@@ -1,11 +1,14 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
+using Flotilla.Testing;
 
 namespace Flotilla.Apps;
 
 /// <summary>A process of this program, as a test sees it.</summary>
 public sealed class App : IDisposable
 {
+    private static readonly Notifier Printed = new();
+
     private readonly Process _process;
     private readonly ConcurrentQueue<string> _errors = new();
     private readonly ConcurrentQueue<string> _lines = new();
@@ -29,6 +32,8 @@ public sealed class App : IDisposable
         })!;
         _process.OutputDataReceived += (_, line) => Hear(_lines, line.Data);
         _process.ErrorDataReceived += (_, line) => Hear(_errors, line.Data);
+        _process.Exited += static (_, _) => Printed.Notify();
+        _process.EnableRaisingEvents = true;
         _process.BeginOutputReadLine();
         _process.BeginErrorReadLine();
     }
@@ -39,6 +44,10 @@ public sealed class App : IDisposable
     public IReadOnlyList<string> Lines => _process.HasExited && !_errors.IsEmpty
         ? throw new InvalidOperationException(string.Join('\n', _errors))
         : [.. _lines];
+
+    /// <summary>Waits for a condition on the <see cref="Lines"/> of any of these processes.</summary>
+    public static Task UntilAsync(Func<bool> condition, string what, TimeSpan? patience = null) =>
+        Printed.UntilAsync(condition, what, patience);
 
     public void Tell(string line) => _process.StandardInput.WriteLine(line);
 
@@ -67,6 +76,7 @@ public sealed class App : IDisposable
         if (line is not null)
         {
             into.Enqueue(line);
+            Printed.Notify();
         }
     }
 }

@@ -59,7 +59,7 @@ public sealed class CacheTests(SharedCluster shared)
         await cache.SetAsync("sliding", [1], new() { SlidingExpiration = soon });
         await cache.SetAsync("past", [1]);
         await cache.SetAsync("past", [2], new() { AbsoluteExpiration = DateTimeOffset.UnixEpoch });
-        await Eventually.IsTrueAsync(async () => !await shared.Database.ScanAsync(_own).AnyAsync(), "all entries have expired");
+        await shared.UntilAsync(_own, static records => records is [], "all entries have expired");
     }
 
     [Fact]
@@ -78,7 +78,7 @@ public sealed class CacheTests(SharedCluster shared)
         Assert.Equal(first.Version, await VersionAsync());
         clock.Advance(TimeSpan.FromSeconds(1));
         Assert.Equal([1], await cache.GetAsync("a"));
-        await Eventually.IsTrueAsync(async () => await VersionAsync() != first.Version, "the read has extended the entry");
+        await shared.UntilAsync(_own, records => $"{records.Single().Version}" != first.Version, "the read has extended the entry");
         var second = await VersionAsync();
         clock.Advance(Hour);
         await Eventually.IsTrueAsync(

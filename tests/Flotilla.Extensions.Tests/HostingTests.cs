@@ -81,16 +81,18 @@ public sealed class HostingTests(SharedCluster shared)
         settings.AddFlotilla("kv", _own);
         Assert.Equal("first", settings["shop:title"]);
         var seen = new ConcurrentQueue<string?>();
+        var reloads = new Notifier();
         using var following = ChangeToken.OnChange(((IConfiguration)settings).GetReloadToken, () =>
         {
             seen.Enqueue(settings["Shop:Title"]);
+            reloads.Notify();
             Assert.NotEqual("refused", settings["Shop:Title"]);
         });
 
         await shared.Database.PutAsync(_own + "Shop/Title", "refused");
-        await Eventually.IsTrueAsync(() => !seen.IsEmpty, "the first reload");
+        await reloads.UntilAsync(() => !seen.IsEmpty, "the first reload");
         await shared.Database.DeleteAsync(_own + "Shop/Title");
-        await Eventually.IsTrueAsync(() => seen.Count == 2, "the second reload");
+        await reloads.UntilAsync(() => seen.Count == 2, "the second reload");
         Assert.Equal(["refused", "default"], seen);
     }
 
@@ -114,17 +116,20 @@ public sealed class HostingTests(SharedCluster shared)
             $"{balancer.Address},directRouting=false", _own, isOptional, new ManualClock(Pauses.Skipped)));
         await shared.Database.PutAsync(_own + "a", "1");
         using ConfigurationManager early = new(), late = new();
+        var reloads = new Notifier();
+        using var followingEarly = ChangeToken.OnChange(((IConfiguration)early).GetReloadToken, reloads.Notify);
+        using var followingLate = ChangeToken.OnChange(((IConfiguration)late).GetReloadToken, reloads.Notify);
         Add(early, isOptional: true);
-        await Eventually.IsTrueAsync(() => early["a"] == "1", "the first value");
+        await reloads.UntilAsync(() => early["a"] == "1", "the first value");
         balancer.Close();
 
         Assert.Throws<FlotillaException>(() => Add(new ConfigurationBuilder(), isOptional: false).Build());
         Add(late, isOptional: true);
         Assert.Equal(("1", null), (early["a"], late["a"]));
         balancer.Open();
-        await Eventually.IsTrueAsync(() => late["a"] == "1", "the late application has the value");
+        await reloads.UntilAsync(() => late["a"] == "1", "the late application has the value");
         await shared.Database.PutAsync(_own + "a", "2");
-        await Eventually.IsTrueAsync(() => early["a"] == "2" && late["a"] == "2", "both have the new value");
+        await reloads.UntilAsync(() => early["a"] == "2" && late["a"] == "2", "both have the new value");
     }
 
     [Theory]

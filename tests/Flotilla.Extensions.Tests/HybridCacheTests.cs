@@ -84,7 +84,7 @@ public sealed class HybridCacheTests(SharedCluster shared)
         await reader.SetAsync("a", "old", Local.Duplicate().SetSkipBackplaneNotifications(true));
         await writer.SetAsync("a", "new", Local);
         await SeesAsync(reader, null);
-        await Eventually.IsTrueAsync(async () => !await shared.Database.ScanAsync(_own).AnyAsync(), "the announcement has expired");
+        await shared.UntilAsync(_own, static records => records is [], "the announcement has expired");
         Assert.Equal("new", await writer.GetOrDefaultAsync<string>("a"));
     }
 

@@ -68,7 +68,9 @@ public sealed class LockTests(SharedCluster shared)
         await using var next = await second.AcquireAsync("a");
         Assert.False(await WritesAsync(handle, "{b}x"));
         _clock.Advance(Lease / 3);
-        await Eventually.IsTrueAsync(() => handle.HandleLostToken.IsCancellationRequested, "the first holder knows");
+        var lost = new Notifier();
+        handle.HandleLostToken.Register(lost.Notify);
+        await lost.UntilAsync(() => handle.HandleLostToken.IsCancellationRequested, "the first holder knows");
         await handle.DisposeAsync();
         Assert.Null(await first.TryAcquireAsync("a"));
         Assert.True(await WritesAsync(next, "{b}x"));
@@ -126,11 +128,11 @@ public sealed class LockTests(SharedCluster shared)
     public async Task A_process_without_a_free_thread_in_its_pool_renews_its_lock_and_gives_it_up_at_its_exit()
     {
         using var app = new App("starved", $"127.0.0.1:{TestPorts.Next()},{shared.Cluster.ConnectionString},timeout=5m", _own);
-        await Eventually.IsTrueAsync(() => app.Lines.Count > 0, "its pool is blocked");
+        await App.UntilAsync(() => app.Lines.Count > 0, "its pool is blocked");
         var lease = $"{_own}{{a}}a/lock";
-        await Eventually.IsTrueAsync(async () => $"{(await shared.Database.GetAsync(lease))!.Version}" != app.Lines[0], "a renewal");
+        await shared.UntilAsync(lease, records => $"{records.Single().Version}" != app.Lines[0], "a renewal");
         app.Tell("exit");
-        await Eventually.IsTrueAsync(async () => await shared.Database.GetAsync(lease) is null, "the lock is free");
+        await shared.UntilAsync(lease, static records => records is [], "the lock is free");
     }
 
     [Fact]
@@ -171,7 +173,7 @@ public sealed class LockTests(SharedCluster shared)
                 'W' => locks.AcquireWriteLockAsync("a").AsTask(),
                 _ => locks.AcquireReadLockAsync("a").AsTask(),
             });
-            await (turns is [var holder] ? holder : Eventually.IsTrueAsync(() => database.Puts("/place") > places, "it has a place"));
+            await (turns is [var holder] ? holder : database.Commits.UntilAsync(() => database.Puts("/place") > places, "its place"));
         }
 
         await TicketsAsync(3 + kinds.Count(static kind => kind == 'R'));
@@ -257,7 +259,7 @@ public sealed class LockTests(SharedCluster shared)
         Assert.Null(await second.TryAcquireWriteLockAsync("a"));
 
         var writing = second.AcquireWriteLockAsync("a").AsTask();
-        await Eventually.IsTrueAsync(async () => await shared.Database.GetAsync($"{_own}{{a}}a/writer") is not null, "the writer waits");
+        await shared.UntilAsync($"{_own}{{a}}a/writer", static records => records is [_], "the writer waits");
         Assert.Null(await first.TryAcquireReadLockAsync("a"));
         Assert.False(writing.IsCompleted);
         await readers[1].DisposeAsync();
@@ -329,8 +331,7 @@ public sealed class LockTests(SharedCluster shared)
     private FlotillaLocks Locks(IFlotillaDatabase? database = null) =>
         new(database ?? shared.Database, new FlotillaLockOptions { Prefix = _own, Lease = Lease }, logger: null, _clock, 2 * Lease);
 
-    private Task TicketsAsync(int count) =>
-        Eventually.IsTrueAsync(async () => await shared.Database.ScanAsync($"{_own}{{a}}a/wait-").CountAsync() == count, "the tickets");
+    private Task TicketsAsync(int count) => shared.UntilAsync($"{_own}{{a}}a/wait-", tickets => tickets.Count == count, "the tickets");
 
     private async Task<T> AfterTheWaitAsync<T>(Task<T> waiting)
     {

@@ -16,6 +16,9 @@ internal sealed class OwnDatabase(IFlotillaDatabase real) : IFlotillaDatabase
     /// <summary>Batches take effect, and then lose their answers.</summary>
     public bool LosesCommits { get; init; }
 
+    /// <summary>Notifies after each batch.</summary>
+    public Notifier Commits { get; } = new();
+
     /// <summary>How often batches have put a key with this end.</summary>
     public int Puts(string end) => _committed.SelectMany(static batch => batch.Steps)
         .Count(step => step is AtomicStep.Put put && put.Key.ToString().EndsWith(end, StringComparison.Ordinal));
@@ -44,6 +47,7 @@ internal sealed class OwnDatabase(IFlotillaDatabase real) : IFlotillaDatabase
     {
         var result = await real.CommitAsync(batch, cancel);
         _committed.Enqueue(batch);
+        Commits.Notify();
         return LosesCommits ? throw new FlotillaException(CallOutcome.Unknown, "timeout", "the answer was lost") : result;
     }
 

@@ -10,6 +10,7 @@ public sealed class ProcessTests(ITestOutputHelper output)
     [Fact]
     public async Task Processes_never_hold_a_lock_together_and_no_old_token_writes()
     {
+        Needs.Linux();
         await using var cluster = await FlotillaCluster.StartAsync(flags: ["--shards", "1"]);
         var (processes, rounds) = Soak.IsOn ? (20, 20) : (3, 1);
         var apps = Enumerable.Range(0, processes).Select(_ => new App("lock", $"{cluster.ConnectionString},timeout=5m")).ToList();
@@ -18,20 +19,20 @@ public sealed class ProcessTests(ITestOutputHelper output)
             List<string[]> Said(string word) =>
                 [.. apps.SelectMany(static app => app.Lines).Select(static line => line.Split(' ')).Where(line => line[0] == word)];
             Task MoreWritesAsync() => UntilAsync(Said("wrote").Count + 25);
-            Task UntilAsync(int writes) => Eventually.IsTrueAsync(() => Said("wrote").Count >= writes, $"{writes} writes");
+            Task UntilAsync(int writes) => App.UntilAsync(() => Said("wrote").Count >= writes, $"{writes} writes");
 
             for (var round = 0; round < rounds; round++)
             {
                 // A holder is stopped just before it writes. It goes on when another one has written.
                 var holder = apps[round % processes];
                 holder.Tell("wait");
-                await Eventually.IsTrueAsync(() => Said("waits").Count > round, "the holder has the lock");
+                await App.UntilAsync(() => Said("waits").Count > round, "the holder has the lock");
                 await holder.SignalAsync("STOP");
                 var token = Said("waits").Max(static line => RecordVersion.Parse(line[1]));
-                await Eventually.IsTrueAsync(() => Said("wrote").Exists(line => RecordVersion.Parse(line[1]) > token), "the next holder");
+                await App.UntilAsync(() => Said("wrote").Exists(line => RecordVersion.Parse(line[1]) > token), "the next holder");
                 await holder.SignalAsync("CONT");
                 holder.Tell("write");
-                await Eventually.IsTrueAsync(() => holder.Lines.Contains($"refused {token}"), "the old token is refused");
+                await App.UntilAsync(() => holder.Lines.Contains($"refused {token}"), "the old token is refused");
 
                 var leader = await cluster.LeaderOfAsync(LockHolder.Counter);
                 await cluster.KillAsync(leader);
@@ -59,6 +60,7 @@ public sealed class ProcessTests(ITestOutputHelper output)
     [Fact]
     public async Task New_addresses_idle_connections_and_cancelled_calls_leak_nothing()
     {
+        Needs.Linux();
         var (rounds, calls) = Soak.IsOn ? (5, 10_000) : (2, 1_000);
         await using var cluster = await FlotillaCluster.StartAsync(nodes: 1);
         using var name = new Balancer(cluster.Nodes[0].Address);
@@ -67,7 +69,7 @@ public sealed class ProcessTests(ITestOutputHelper output)
         {
             var before = app.Lines.Count;
             app.Tell(command);
-            await Eventually.IsTrueAsync(() => app.Lines.Count > before, command, seconds: 300);
+            await App.UntilAsync(() => app.Lines.Count > before, command, TimeSpan.FromMinutes(5));
             return app.Lines[^1];
         }
 

@@ -33,6 +33,23 @@ public sealed class SharedCluster : IAsyncLifetime
     public FlotillaBuilder AddTo(IServiceCollection services, string? connection = null, TimeProvider? time = null) =>
         services.AddSingleton(_ => Connect(connection ?? Cluster.ConnectionString, time)).AddFlotilla();
 
+    /// <summary>Waits for a condition on the records with a prefix. A watch tells when to read them again.</summary>
+    public async Task UntilAsync(string prefix, Func<List<FlotillaRecord>, bool> condition, string what)
+    {
+        using var limit = new CancellationTokenSource(TimeSpan.FromSeconds(90));
+
+        // The first heartbeat comes as soon as the watch has begun.
+        await foreach (var _ in Database.WatchAsync(prefix, new FlotillaWatchOptions { Heartbeat = TimeSpan.FromSeconds(5) }))
+        {
+            if (condition(await Database.ScanAsync(prefix).ToListAsync()))
+            {
+                return;
+            }
+
+            Assert.False(limit.IsCancellationRequested, $"not within 90 s: {what}");
+        }
+    }
+
     public async ValueTask InitializeAsync()
     {
         Cluster = await FlotillaCluster.StartAsync(nodes: 1, ["--resp", $"127.0.0.1:{RedisPort}"]);

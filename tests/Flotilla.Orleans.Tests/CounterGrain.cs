@@ -1,3 +1,5 @@
+using System.Collections.Concurrent;
+using Flotilla.Testing;
 using Orleans.Placement;
 
 namespace Flotilla.Orleans.Tests;
@@ -27,6 +29,12 @@ public sealed class CounterGrain([PersistentState("count")] IPersistentState<Cou
 
     private readonly Guid _activation = Guid.NewGuid();
 
+    /// <summary>The count that a reminder has stored last, by grain. All silos run in this process.</summary>
+    public static ConcurrentDictionary<long, long> RemindedCounts { get; } = [];
+
+    /// <summary>Notifies when <see cref="RemindedCounts"/> has changed.</summary>
+    public static Notifier Reminded { get; } = new();
+
     public async Task<(long Count, Guid Activation, SiloAddress Silo)> Add()
     {
         try
@@ -50,5 +58,9 @@ public sealed class CounterGrain([PersistentState("count")] IPersistentState<Cou
 
     public Task AddByReminder() => this.RegisterOrUpdateReminder("add", Period, Period);
 
-    public Task ReceiveReminder(string reminderName, TickStatus status) => Add();
+    public async Task ReceiveReminder(string reminderName, TickStatus status)
+    {
+        RemindedCounts[this.GetPrimaryKeyLong()] = (await Add()).Count;
+        Reminded.Notify();
+    }
 }

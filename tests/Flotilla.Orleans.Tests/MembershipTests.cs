@@ -104,6 +104,14 @@ public sealed class MembershipTests(SharedSilo shared) : IDisposable
         IAmAliveTime = Noon,
     };
 
-    private Task InsertAsync(MembershipEntry entry) =>
-        Eventually.IsTrueAsync(async () => await Table.InsertRowAsync(entry, (await Table.ReadAllAsync()).Version.Next()), "inserted");
+    private async Task InsertAsync(MembershipEntry entry)
+    {
+        var read = await Table.ReadAllAsync();
+        while (!await Table.InsertRowAsync(entry, read.Version.Next()))
+        {
+            var refused = read.Version.Version;
+            read = await Table.ReadAllAsync();
+            Assert.True(read.Version.Version > refused, "an insert has failed, and no other has won");
+        }
+    }
 }

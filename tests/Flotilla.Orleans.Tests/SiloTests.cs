@@ -3,6 +3,7 @@ using System.Net;
 using Flotilla.Client;
 using Flotilla.Extensions;
 using Flotilla.Local;
+using Flotilla.Testing;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Options;
@@ -20,6 +21,7 @@ public sealed class SiloTests(ITestOutputHelper output)
 
     private readonly ConcurrentQueue<(int Grain, long Count, Guid Activation, SiloAddress Silo)> _acknowledged = new();
     private readonly int[] _failed = new int[Grains];
+    private readonly Notifier _counted = new();
 
     [Fact]
     public async Task A_killed_leader_and_a_killed_silo_lose_no_state_and_no_two_activations_write()
@@ -68,7 +70,9 @@ public sealed class SiloTests(ITestOutputHelper output)
         Assert.True(activations > Grains, "no grain has moved");
         foreach (var (grain, before) in reminded.Zip(await Task.WhenAll(reminded.Select(static grain => grain.Read()))))
         {
-            await Eventually.IsTrueAsync(async () => await grain.Read() > before, "the reminder goes on");
+            await CounterGrain.Reminded.UntilAsync(
+                () => CounterGrain.RemindedCounts.GetValueOrDefault(grain.GetPrimaryKeyLong()) > before, "the reminder goes on");
+            Assert.True(await grain.Read() > before);
         }
 
         output.WriteLine($"{_acknowledged.Count} writes of {activations} activations of {Grains} grains; {_failed.Sum()} calls failed");
@@ -111,10 +115,10 @@ public sealed class SiloTests(ITestOutputHelper output)
     private Task AllCountAsync()
     {
         var before = _acknowledged.Count;
-        return Eventually.IsTrueAsync(
+        return _counted.UntilAsync(
             () => _acknowledged.Skip(before).CountBy(static write => write.Grain).Count(static writes => writes.Value >= 10) == Grains,
             "each grain counts",
-            seconds: 180);
+            TimeSpan.FromMinutes(3));
     }
 
     private async Task CountAsync(IGrainFactory grains, int grain, CancellationToken stop)
@@ -125,6 +129,7 @@ public sealed class SiloTests(ITestOutputHelper output)
             {
                 var (count, activation, silo) = await grains.GetGrain<ICounter>(grain).Add();
                 _acknowledged.Enqueue((grain, count, activation, silo));
+                _counted.Notify();
             }
             catch (Exception)
             {

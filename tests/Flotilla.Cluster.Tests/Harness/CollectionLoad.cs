@@ -33,6 +33,7 @@ internal sealed class CollectionLoad : IAsyncDisposable
         new("multi-", Database: 1, IsScript: false),
     ];
 
+    private readonly Notifier _written = new();
     private readonly RedisPorts[] _nodes;
     private readonly Task[] _loops;
     private volatile bool _isOver;
@@ -46,15 +47,14 @@ internal sealed class CollectionLoad : IAsyncDisposable
     /// <summary>Waits until each client has had some more writes acknowledged.</summary>
     public async Task EachKeyIsWrittenAsync()
     {
-        foreach (var writer in _writers)
+        var written = Task.WhenAll(_writers.Select(WritesAsync));
+        await await Task.WhenAny([.. _loops, written]); // A loop ends early only by a failure.
+
+        Task WritesAsync(Writer writer)
         {
             var wanted = writer.Positions.Count + _nodes.Length;
-            await Eventually.IsTrueAsync(
-                async () =>
-                {
-                    await Task.WhenAll(_loops.Where(static loop => loop.IsFaulted));
-                    return writer.Positions.Count > wanted;
-                },
+            return _written.UntilAsync(
+                () => writer.Positions.Count > wanted,
                 () => $"{writer.Name} writes in database {writer.Database}; its last error was {writer.LastError}");
         }
     }
@@ -127,6 +127,7 @@ internal sealed class CollectionLoad : IAsyncDisposable
             if (reply is ['*', '[', ':', .. var replies])
             {
                 writer.Positions[number] = int.Parse(replies.Split(' ')[0]) - 1;
+                _written.Notify();
             }
             else if (reply is not null)
             {

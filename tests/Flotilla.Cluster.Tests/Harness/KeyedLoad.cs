@@ -22,6 +22,7 @@ internal sealed class KeyedLoad : IAsyncDisposable
     private readonly ConcurrentQueue<(string Key, long StartUs, long EndUs, string Version)> _versions = new();
     private readonly ConcurrentDictionary<string, long> _lastWriteUs = new(StringComparer.Ordinal);
     private readonly Stopwatch _clock = Stopwatch.StartNew();
+    private readonly Notifier _written = new();
     private readonly Seen?[] _seen = new Seen?[Keys.Length];
     private readonly Random[] _random = [.. Enumerable.Range(0, Others).Select(static other => new Random(other))];
     private readonly FlotillaClient[] _clients;
@@ -49,7 +50,7 @@ internal sealed class KeyedLoad : IAsyncDisposable
     public Task EachKeyIsWrittenAsync()
     {
         var fromUs = NowUs;
-        return Eventually.IsTrueAsync(() => Array.TrueForAll(Keys, key => _lastWriteUs.GetValueOrDefault(key) > fromUs), "writes go on");
+        return _written.UntilAsync(() => Array.TrueForAll(Keys, key => _lastWriteUs.GetValueOrDefault(key) > fromUs), "writes go on");
     }
 
     /// <summary>
@@ -170,6 +171,7 @@ internal sealed class KeyedLoad : IAsyncDisposable
         }
 
         _lastWriteUs.AddOrUpdate(key, start, (_, last) => Math.Max(last, start));
+        _written.Notify();
         return new Seen(value, result.Version);
     }
 

@@ -25,6 +25,7 @@ internal sealed class RedisLoad : IAsyncDisposable
     private readonly ConcurrentDictionary<string, long> _lastWriteUs = new(StringComparer.Ordinal);
     private readonly ConcurrentDictionary<string, int> _tally = new(StringComparer.Ordinal);
     private readonly Stopwatch _clock = Stopwatch.StartNew();
+    private readonly Notifier _written = new();
     private readonly Task[] _clients;
     private volatile bool _isOver;
 
@@ -47,13 +48,9 @@ internal sealed class RedisLoad : IAsyncDisposable
     public async Task EachKeyIsWrittenAsync()
     {
         var fromUs = NowUs;
-        await Eventually.IsTrueAsync(
-            async () =>
-            {
-                await Task.WhenAll(_clients.Where(static client => client.IsFaulted));
-                return Array.TrueForAll(All, key => _lastWriteUs.GetValueOrDefault(key) > fromUs);
-            },
-            () => $"each key is written; so far {Tally}");
+        var written = _written.UntilAsync(
+            () => Array.TrueForAll(All, key => _lastWriteUs.GetValueOrDefault(key) > fromUs), () => $"each key is written; so far {Tally}");
+        await await Task.WhenAny([.. _clients, written]); // A client ends early only by a failure.
     }
 
     /// <summary>Reads all keys at a plain port. Returns how many reads have succeeded.</summary>
@@ -181,6 +178,7 @@ internal sealed class RedisLoad : IAsyncDisposable
             if (operation is { Outcome: Outcome.Ok, Kind: not OperationKind.Get, Found: not false })
             {
                 _lastWriteUs.AddOrUpdate(operation.Key, operation.StartUs, (_, last) => Math.Max(last, operation.StartUs));
+                _written.Notify();
             }
         }
     }

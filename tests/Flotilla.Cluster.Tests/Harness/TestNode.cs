@@ -10,6 +10,7 @@ namespace Flotilla.Cluster.Tests.Harness;
 internal sealed class TestNode(string id)
 {
     private readonly StringBuilder _said = new();
+    private readonly Notifier _heard = new();
 
     public string Id { get; } = id;
 
@@ -57,6 +58,10 @@ internal sealed class TestNode(string id)
         Assert.True(IsRunning, Said);
     }
 
+    /// <summary>Waits until its output has these words.</summary>
+    public Task SaysAsync(string words) =>
+        _heard.UntilAsync(() => Said.Contains(words, StringComparison.Ordinal), () => $"{Id} says '{words}'; it said:\n{Said}");
+
     /// <summary>The node's report on its replicas, or null if it does not answer.</summary>
     public async Task<RaftStatusDocument?> StatusAsync()
     {
@@ -96,5 +101,7 @@ internal sealed class TestNode(string id)
         {
             _said.Append(line.Data).Append('\n');
         }
+
+        _heard.Notify();
     }
 }

@@ -3,6 +3,7 @@ using Flotilla.Node.Operations.Meters;
 using Flotilla.Raft;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Server.Tests.Http;
+using Flotilla.Testing.Machines;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers.Reports;
 
@@ -49,14 +50,14 @@ public sealed class ReportTests
         Assert.Empty(reports.Told);
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_request_that_the_listener_refuses_for_load_is_counted_and_others_are_not()
     {
         var reports = new FakeReports();
         await using var door = await HttpFixture.StartAsync(static options => options with { MaxInFlight = 0 }, reports: reports);
         (await door.GetAsync("/kv/a")).IsProblem(429, "overloaded");
         (await door.GetAsync("/nowhere")).IsProblem(404, "unknown_route");
-        await Eventually.IsTrueAsync(() => reports.Refused == 1, "the refusal was counted");
+        await Claim.WithinAsync(0.01, () => reports.Refused == 1, "the refusal was counted");
     }
 
     private static string Names(JsonElement members) => string.Join(' ', members.EnumerateObject().Select(static member => member.Name));

@@ -3,6 +3,7 @@ using System.Text;
 using Flotilla.Node;
 using Flotilla.Raft;
 using Flotilla.Shards;
+using Flotilla.Testing;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Record = Flotilla.Data.Record;
@@ -14,6 +15,7 @@ namespace Flotilla.Server.Tests.Fakes;
 internal sealed class FakeGateway : IGateway
 {
     private readonly Lock _gate = new();
+    private readonly Notifier _asked = new();
     private readonly SortedDictionary<string, Record> _records = new(StringComparer.Ordinal);
     private readonly Dictionary<string, (Command Command, CommandResult Result)> _kept = new(StringComparer.Ordinal);
     private ulong _index;
@@ -57,6 +59,12 @@ internal sealed class FakeGateway : IGateway
         OnGet = _ => new ValueTask<Answer>(answer());
     }
 
+    /// <summary>Waits until so many writes have arrived. Not for virtual time.</summary>
+    public Task WritesAsync(int count) => _asked.UntilAsync(() => Writes.Count == count, $"{count} writes have reached the gateway");
+
+    /// <summary>Waits until so many reads have arrived. Not for virtual time.</summary>
+    public Task ReadsAsync(int count) => _asked.UntilAsync(() => Reads.Count == count, $"{count} reads have reached the gateway");
+
     public static Answer Answered(ResultCode code, string? detail = null) =>
         new(CommandResult.Of(code), new ShardId(2), new NodeId("n2"), "127.0.0.1:8002", detail);
 
@@ -70,6 +78,7 @@ internal sealed class FakeGateway : IGateway
         Writes.Enqueue((command, options));
         LastCommand = command;
         LastOptions = options;
+        _asked.Notify();
         return OnExecute?.Invoke(command, options) ?? new(Answered(ApplyOnce(command)));
     }
 
@@ -87,6 +96,7 @@ internal sealed class FakeGateway : IGateway
     public ValueTask<Answer> GetAsync(ReadOnlyMemory<byte> key, CallOptions options)
     {
         Reads.Enqueue(options);
+        _asked.Notify();
         LastOptions = options;
         if (OnGet?.Invoke(options) is { } answer)
         {
@@ -105,6 +115,7 @@ internal sealed class FakeGateway : IGateway
     public ValueTask<ScanAnswer> ScanAsync(ScanRequest request, CallOptions options)
     {
         Reads.Enqueue(options);
+        _asked.Notify();
         LastOptions = options;
         LastScan = request;
         if (OnScan?.Invoke(request) is { } answer)

@@ -5,6 +5,7 @@ using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Server.Tests.Http;
 using Flotilla.Shards;
+using Flotilla.Testing.Machines;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Rpc;
@@ -246,7 +247,7 @@ public sealed class KvServiceTests
         var release = new TaskCompletionSource<Answer>();
         kv.Gateway.AnswerAll(() => release.Task);
         var first = kv.PutAsync(new PutRequest { Key = Bytes("k") });
-        Assert.True(SpinWait.SpinUntil(() => !kv.Gateway.LastCommand.Key.IsEmpty, Patience));
+        await kv.Gateway.WritesAsync(1);
         Assert.Equal("overloaded", (await FailsAsync(() => kv.GetAsync(new GetRequest { Key = Bytes("k") }))).FlotillaCode);
         release.SetResult(new Answer(CommandResult.Of(ResultCode.Ok), new(1), default, null, null));
         await first;
@@ -294,7 +295,7 @@ public sealed class KvServiceTests
             ("n2", 4ul, 12ul), (events.Current.Shards[0].Leader, events.Current.Shards[0].Term, events.Current.Replicas[0].CommitIndex));
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task Long_requests_held_at_once_are_bounded_by_bytes_whatever_they_ask_for()
     {
         var answer = new TaskCompletionSource<Answer>();
@@ -302,7 +303,7 @@ public sealed class KvServiceTests
         await using var kv = await KvFixture.StartAsync(options);
         kv.Gateway.OnExecute = (_, _) => new(answer.Task);
         var first = kv.PutAsync(new PutRequest { Key = Bytes("a"), Value = ByteString.CopyFrom(new byte[60_000]) });
-        await Eventually.IsTrueAsync(() => kv.Gateway.Writes.Count == 1, "the write has reached the gateway");
+        await Claim.WithinAsync(0.01, () => kv.Gateway.Writes.Count == 1, "the write has reached the gateway");
         Assert.InRange(options.Memory.Held, 60_000, 60_100);
         Assert.Equal(
             "overloaded",
@@ -315,7 +316,7 @@ public sealed class KvServiceTests
 
         answer.SetResult(FakeGateway.Answered(ResultCode.Ok));
         await first;
-        await Eventually.IsTrueAsync(() => options.Memory.Held == 0, "all bytes are given back");
+        await Claim.WithinAsync(0.01, () => options.Memory.Held == 0, "all bytes are given back");
     }
 
     [Fact]

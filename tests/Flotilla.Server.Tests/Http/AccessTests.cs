@@ -12,6 +12,7 @@ using Flotilla.Server.Tests.Fakes;
 using Flotilla.Shards;
 using Flotilla.Shards.Redis;
 using Flotilla.Testing;
+using Flotilla.Testing.Machines;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Server.Tests.Http;
@@ -23,6 +24,8 @@ public sealed class AccessTests : IDisposable
     private readonly DirectoryInfo _folder = Directory.CreateTempSubdirectory("flotilla-access-");
 
     private string AuditFile => Path.Combine(_folder.FullName, "audit.log");
+
+    private List<string> SimulatedAudit => SimulatedWorld.Current.Client.Logs.GetValueOrDefault(AuditFile, []);
 
     public void Dispose() => _folder.Delete(recursive: true);
 
@@ -209,7 +212,7 @@ public sealed class AccessTests : IDisposable
             door.SendAsync("PUT", "/users/ann", $$"""{"rights":[],"redisDatabase":{{json}}}""", headers: root);
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task The_audit_log_has_changes_and_refusals_and_neither_values_nor_tokens()
     {
         var token = await _access.AddAsync("ann", "write a/", "operate");
@@ -219,15 +222,15 @@ public sealed class AccessTests : IDisposable
         await door.GetAsync("/Put/b%0A%22/SECRET", Bearer(token));
         await door.SendAsync("PUT", "/config/mode", """{"mode":"sync"}""", headers: Bearer(token));
         await door.GetAsync("/kv/b/1", Bearer("ann.WRONG"));
-        await Eventually.IsTrueAsync(() => File.ReadAllLines(AuditFile).Length >= 4, "four lines");
-        var lines = File.ReadAllLines(AuditFile).Select(static line => JsonDocument.Parse(line).RootElement).ToArray();
+        await Claim.WithinAsync(0.01, () => SimulatedAudit.Count >= 4, "four lines");
+        var lines = SimulatedAudit.Select(static line => JsonDocument.Parse(line).RootElement).ToArray();
         string[] Of(string name) => [.. lines.Select(line => line.TryGetProperty(name, out var value) ? value.GetString()! : "-")];
         Assert.Equal(["user:ann", "user:ann", "user:ann", "nobody"], Of("who"));
         Assert.Equal(["put", "put", "PUT /config/mode sync all shards", "GET /kv/{key}"], Of("what"));
         Assert.Equal(["b/1", "b\n\"", "-", "-"], Of("key"));
         Assert.Equal(["refused", "refused", "done", "refused"], Of("result"));
-        Assert.All(Of("from"), static from => Assert.Equal("127.0.0.1", from));
-        var text = await File.ReadAllTextAsync(AuditFile, TestContext.Current.CancellationToken);
+        Assert.All(Of("from"), static from => Assert.Equal($"{SimulatedWorld.Current.Client.Address}", from));
+        var text = string.Concat(SimulatedAudit);
         Assert.DoesNotContain("SECRET", text, StringComparison.Ordinal);
         Assert.DoesNotContain("WRONG", text, StringComparison.Ordinal);
     }
@@ -239,6 +242,7 @@ public sealed class AccessTests : IDisposable
         Assert.Equal(200, (await door.PutAsync("/kv/a", "v")).Status);
         var audit = await File.ReadAllTextAsync(AuditFile, TestContext.Current.CancellationToken);
         Assert.Contains("would be refused", audit, StringComparison.Ordinal);
+        Assert.Contains("\"from\":\"127.0.0.1\"", audit, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -315,7 +319,7 @@ public sealed class AccessTests : IDisposable
         Assert.Contains("\"last\"", File.ReadAllText(AuditFile), StringComparison.Ordinal);
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task Lines_of_a_loop_reach_the_audit_log_in_their_order()
     {
         var written = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -326,8 +330,8 @@ public sealed class AccessTests : IDisposable
             written.SetResult();
         });
         await written.Task;
-        Assert.True(SpinWait.SpinUntil(() => File.Exists(AuditFile) && File.ReadAllLines(AuditFile).Length == 20, 60_000));
-        Assert.All(File.ReadLines(AuditFile), static (line, i) => Assert.Contains($"\"line {i}\"", line, StringComparison.Ordinal));
+        await Claim.WithinAsync(0.01, () => SimulatedAudit.Count == 20, "all lines are stored");
+        Assert.All(SimulatedAudit, static (line, i) => Assert.Contains($"\"line {i}\"", line, StringComparison.Ordinal));
     }
 
     [Fact]

@@ -88,9 +88,7 @@ public sealed partial class ClientFaultTests : IDisposable
 
     private async Task AssertNoErrorAsync(HttpFixture door)
     {
-        await Eventually.IsTrueAsync(
-            async () => (await door.GetAsync("/metrics")).Text.Contains("flotilla_http_requests_in_flight 1\n", StringComparison.Ordinal),
-            "all other requests have ended");
+        await door.ShowsMetricAsync("flotilla_http_requests_in_flight 1");
         Assert.DoesNotMatch(ServerErrors, (await door.GetAsync("/metrics")).Text);
         await door.Door.StopAsync(TimeSpan.FromMinutes(1)); // The server may log when a connection ends.
         Assert.Equal("", _log.ToString());

@@ -45,7 +45,7 @@ public sealed class ConnectionLimitTests
             await AskAsync(busy[i], "/kv/k");
         }
 
-        Assert.True(SpinWait.SpinUntil(() => door.Gateway.Reads.Count == Places, TimeSpan.FromSeconds(30)));
+        await door.Gateway.ReadsAsync(Places);
         using var told = await door.ConnectAsync();
         using var closed = await door.ConnectAsync();
         Assert.Equal("", await HttpFixture.ReadAsync(closed));

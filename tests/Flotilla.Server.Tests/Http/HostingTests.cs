@@ -67,7 +67,7 @@ public sealed class HostingTests
         var gateway = new FakeGateway { OnExecute = (_, _) => new(answer.Task) };
         await using var door = await HttpFixture.StartAsync(gateway: gateway);
         var write = door.PutAsync("/kv/a", "v");
-        await Eventually.IsTrueAsync(() => !gateway.Writes.IsEmpty, "the write has reached the gateway");
+        await gateway.WritesAsync(1);
 
         var stop = door.Door.StopAsync(TimeSpan.FromSeconds(20));
         await Eventually.IsTrueAsync(RefusedAsync, "new connections are refused");
@@ -118,7 +118,7 @@ public sealed class HostingTests
         var gateway = new FakeGateway { OnExecute = (_, _) => new(new TaskCompletionSource<Answer>().Task) };
         await using var door = await HttpFixture.StartAsync(gateway: gateway);
         var write = door.PutAsync("/kv/a", "v");
-        await Eventually.IsTrueAsync(() => !gateway.Writes.IsEmpty, "the write has reached the gateway");
+        await gateway.WritesAsync(1);
         await door.Door.StopAsync(TimeSpan.FromMilliseconds(50)).WaitAsync(TimeSpan.FromSeconds(20), TestContext.Current.CancellationToken);
         await Assert.ThrowsAsync<HttpRequestException>(() => write);
     }

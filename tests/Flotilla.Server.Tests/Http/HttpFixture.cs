@@ -4,6 +4,7 @@ using System.Text;
 using System.Text.Json;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
+using Flotilla.Machines;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Node.Gateways;
@@ -24,7 +25,9 @@ internal sealed class HttpFixture : IAsyncDisposable
         Door = door;
         Gateway = gateway;
         Changes = changes;
-        Client = new HttpClient { BaseAddress = new Uri(door.Url), Timeout = TimeSpan.FromSeconds(30) };
+        var patience = TimeSpan.FromSeconds(30);
+        var handler = Machine.Current.HttpHandler(new SocketsHttpHandler(), patience);
+        Client = new HttpClient(handler) { BaseAddress = new Uri(door.Url), Timeout = patience };
     }
 
     private static HttpServerOptions Options => new() { Listen = new HostPort("127.0.0.1", 0), Version = "1.2.3" };
@@ -112,6 +115,10 @@ internal sealed class HttpFixture : IAsyncDisposable
 
     public Task<Reply> PutAsync(string target, string value, params (string Name, string Value)[] headers) =>
         SendAsync("PUT", target, JsonSerializer.Serialize(new { value }), headers: headers);
+
+    /// <summary>Polls until <c>/metrics</c> has a line. Kestrel ends a request after its client has the answer, or has left.</summary>
+    public Task ShowsMetricAsync(string line) =>
+        Eventually.IsTrueAsync(async () => (await GetAsync("/metrics")).Text.Contains($"{line}\n", StringComparison.Ordinal), line);
 
     /// <summary>Sends bytes on a new connection, and reads until the server closes it or <paramref name="until"/> has arrived.</summary>
     public async Task<string> RawAsync(string request, string? until = null)

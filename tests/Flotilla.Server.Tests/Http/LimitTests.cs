@@ -3,6 +3,7 @@ using System.Text.Json;
 using Flotilla.Node;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Shards;
+using Flotilla.Testing.Machines;
 using Flotilla.Topology;
 
 namespace Flotilla.Server.Tests.Http;
@@ -97,20 +98,18 @@ public sealed class LimitTests
         await using var door = await HttpFixture.StartAsync(o => o with { Memory = new(2500) }, gateway);
         var first = door.SendAsync("PUT", "/kv/a", bytes: new byte[1000]);
         var second = door.SendAsync("PUT", "/kv/b", bytes: new byte[1000]);
-        await Eventually.IsTrueAsync(() => gateway.Writes.Count == 2, "both writes have reached the gateway");
+        await gateway.WritesAsync(2);
 
         (await door.SendAsync("PUT", "/kv/c", bytes: new byte[1000])).IsProblem(429, "overloaded");
         (await door.SendAsync("PUT", "/kv/c", bytes: new byte[1000], headers: ("Transfer-Encoding", "chunked")))
             .IsProblem(429, "overloaded");
         Assert.Contains("flotilla_http_body_bytes_in_flight 2000\n", (await door.GetAsync("/metrics")).Text, StringComparison.Ordinal);
         var small = door.SendAsync("PUT", "/kv/d", bytes: new byte[10]);
-        await Eventually.IsTrueAsync(() => gateway.Writes.Count == 3, "the small write has reached the gateway");
+        await gateway.WritesAsync(3);
 
         answer.SetResult(FakeGateway.Answered(ResultCode.Ok));
         Assert.All(await Task.WhenAll(first, second, small), reply => Assert.Equal(200, reply.Status));
-        await Eventually.IsTrueAsync(
-            async () => (await door.GetAsync("/metrics")).Text.Contains("flotilla_http_body_bytes_in_flight 0\n", StringComparison.Ordinal),
-            "all bytes are given back");
+        await door.ShowsMetricAsync("flotilla_http_body_bytes_in_flight 0");
     }
 
     [Theory]
@@ -150,7 +149,7 @@ public sealed class LimitTests
         }
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task Long_answers_count_with_bodies_and_are_refused_when_there_is_no_room()
     {
         var answer = new Answer(new CommandResult(ResultCode.Ok, default, new byte[100_000]), new ShardId(1), default, null, null)
@@ -162,19 +161,20 @@ public sealed class LimitTests
         (await door.GetAsync("/kv/a")).IsProblem(429, "overloaded");
         answer = answer with { HoldsValue = false };
         Assert.Equal(200, (await door.GetAsync("/kv/a")).Status);
-        await Eventually.IsTrueAsync(
+        await Claim.WithinAsync(
+            0.01,
             async () => (await door.GetAsync("/metrics")).Text.Contains("flotilla_http_body_bytes_in_flight 0\n", StringComparison.Ordinal),
             "all bytes are given back");
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task More_requests_than_allowed_are_told_to_come_back_and_probes_still_pass()
     {
         var answer = new TaskCompletionSource<Answer>();
         var gateway = new FakeGateway { OnExecute = (_, _) => new(answer.Task) };
         await using var door = await HttpFixture.StartAsync(o => o with { MaxInFlight = 1 }, gateway);
         var first = door.PutAsync("/kv/a", "v");
-        await Eventually.IsTrueAsync(() => !gateway.Writes.IsEmpty, "the write has reached the gateway");
+        await Claim.WithinAsync(0.01, () => !gateway.Writes.IsEmpty, "the write has reached the gateway");
 
         var refused = await door.GetAsync("/kv/a");
         refused.IsProblem(429, "overloaded");
@@ -185,7 +185,7 @@ public sealed class LimitTests
 
         answer.SetResult(FakeGateway.Answered(ResultCode.Ok));
         Assert.Equal(200, (await first).Status);
-        await Eventually.IsTrueAsync(async () => (await door.GetAsync("/status")).Status == 200, "there is room again");
+        await Claim.WithinAsync(0.01, async () => (await door.GetAsync("/status")).Status == 200, "there is room again");
     }
 
     [Fact]

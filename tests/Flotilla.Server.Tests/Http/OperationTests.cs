@@ -2,6 +2,7 @@ using System.Text.RegularExpressions;
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
 using Flotilla.Server.Tests.Fakes;
+using Flotilla.Testing.Machines;
 
 namespace Flotilla.Server.Tests.Http;
 
@@ -190,7 +191,7 @@ public sealed class OperationTests
         }
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task Metrics_count_requests_and_show_the_process_and_its_shards()
     {
         await using var door = await HttpFixture.StartAsync();
@@ -198,7 +199,8 @@ public sealed class OperationTests
         await door.GetAsync("/kv/none");
         await door.GetAsync("/kv/none2");
         Reply metrics = null!;
-        await Eventually.IsTrueAsync(
+        await Claim.WithinAsync(
+            0.01,
             async () => (metrics = await door.GetAsync("/metrics")).Text.Contains(
                 "flotilla_http_requests_total{code=\"404\",route=\"/kv/{key}\"} 2\n", StringComparison.Ordinal),
             "both misses are counted");

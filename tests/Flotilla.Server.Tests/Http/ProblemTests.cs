@@ -103,16 +103,14 @@ public sealed class ProblemTests
             await client.GetStream().WriteAsync(
                 "PUT /kv/gone HTTP/1.1\r\nHost: localhost\r\nContent-Length: 13\r\n\r\n{\"value\":\"v\"}"u8.ToArray(),
                 TestContext.Current.CancellationToken);
-            await Eventually.IsTrueAsync(() => gateway.Writes.Count == 1, "the write has reached the gateway");
+            await gateway.WritesAsync(1);
         }
 
         // The request continues although its connection was reset. It ends like any other once it is answered.
         Assert.Contains("flotilla_http_requests_in_flight 2\n", (await door.GetAsync("/metrics")).Text, StringComparison.Ordinal);
         answer.SetResult(
             new Answer(new CommandResult(ResultCode.Ok, new Version(1, 0, 1, 0), default), new ShardId(1), new NodeId("n1"), null, null));
-        await Eventually.IsTrueAsync(
-            async () => (await door.GetAsync("/metrics")).Text.Contains("flotilla_http_requests_in_flight 1\n", StringComparison.Ordinal),
-            "the request has ended");
+        await door.ShowsMetricAsync("flotilla_http_requests_in_flight 1");
         Assert.Equal(200, (await door.PutAsync("/kv/other", "v")).Status);
     }
 

@@ -3,20 +3,21 @@ using Flotilla.Node;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Testing;
+using Flotilla.Testing.Machines;
 using Flotilla.Topology;
 
 namespace Flotilla.Server.Tests.Http;
 
 public sealed class SizesTests
 {
-    [Fact]
+    [SimulatedFact]
     public async Task A_user_who_takes_all_places_does_not_keep_an_operator_out()
     {
         var (access, reads) = (new FakeAccess(), new HeldReads());
         var (ann, ops) = (await access.AddAsync("ann", "read a/"), await access.AddAsync("ops", "operate"));
         await using var door = await HttpFixture.StartAsync(gate: access.Gate(AuthMode.On), bulkReads: reads);
         var held = Task.WhenAll(Enumerable.Repeat(ann, 4).Select(AskAsync));
-        await Eventually.IsTrueAsync(() => reads.Count == 4, "four requests wait");
+        await Claim.WithinAsync(0.01, () => reads.Count == 4, "four requests wait");
 
         var (fifth, ofOperator) = (await AskAsync(ann), await AskAsync(ops));
         reads.Released.SetResult();

@@ -10,6 +10,7 @@ using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Server.Tests.Requests;
 using Flotilla.Shards.Watching;
+using Flotilla.Testing;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
@@ -209,7 +210,7 @@ public sealed class WatchTests
         Assert.Equal(("id: c1", "event: cut"), (cut[0], cut[1]));
         Assert.StartsWith("""data: {"reason":"slow","cursor":"c1",""", cut[2], StringComparison.Ordinal);
         Assert.Null(await LineAsync(reader));
-        await Eventually.IsTrueAsync(() => watches.Disposed == 1, "the stream is let go of");
+        await watches.StreamIsDisposedAsync();
     }
 
     [Fact]
@@ -226,7 +227,7 @@ public sealed class WatchTests
         Assert.Equal(("id: c1", "event: mode"), (last[0], last[1]));
         Assert.StartsWith("""data: {"shard":2,"cursor":"c1","detail":"Shard 2 """, last[2], StringComparison.Ordinal);
         Assert.Null(await LineAsync(reader));
-        await Eventually.IsTrueAsync(() => watches.Disposed == 1, "the stream is let go of");
+        await watches.StreamIsDisposedAsync();
     }
 
     [Fact]
@@ -253,7 +254,7 @@ public sealed class WatchTests
             await EventAsync(reader);
         }
 
-        await Eventually.IsTrueAsync(() => watches.Disposed == 1, "the stream is let go of");
+        await watches.StreamIsDisposedAsync();
     }
 
     /// <summary>Connects again as an EventSource does, and returns the lines of the answer.</summary>
@@ -296,8 +297,6 @@ public sealed class WatchTests
 
         public (string Bytes, bool IsKey, string? From) Asked { get; private set; }
 
-        public int Disposed => Volatile.Read(ref _stream.Disposed);
-
         public int Waiting => _stream.Events.Count;
 
         public static async Task<FakeWatches> StartAsync(
@@ -335,6 +334,9 @@ public sealed class WatchTests
             _stream.News.Release();
         }
 
+        public Task StreamIsDisposedAsync() =>
+            _stream.Disposal.UntilAsync(() => Volatile.Read(ref _stream.Disposed) == 1, "the stream is disposed of once");
+
         public void Finish(WatchEnd end)
         {
             Volatile.Write(ref _stream.Ended, (int)end);
@@ -360,6 +362,8 @@ public sealed class WatchTests
         public int Disposed;
 
         public ConcurrentQueue<WatchEvent> Events { get; } = [];
+
+        public Notifier Disposal { get; } = new();
 
         public SemaphoreSlim News { get; } = new(0);
 
@@ -388,6 +392,7 @@ public sealed class WatchTests
         public ValueTask DisposeAsync()
         {
             Interlocked.Increment(ref Disposed);
+            Disposal.Notify();
             return ValueTask.CompletedTask;
         }
     }

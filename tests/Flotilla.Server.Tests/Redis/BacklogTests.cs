@@ -7,6 +7,7 @@ using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Server.Tests.Http;
 using Flotilla.Testing;
+using Flotilla.Testing.Machines;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Server.Tests.Redis;
@@ -85,13 +86,13 @@ public sealed class BacklogTests : IAsyncDisposable
         var answer = await _store.GetAsync("a"u8.ToArray(), default);
         _store.OnGet = _ => new ValueTask<Answer>(read.Task);
         await client.SendAsync("GET", "a");
-        await Eventually.IsTrueAsync(() => _store.Reads.Count == 2, "the get is allowed");
+        await _store.ReadsAsync(2);
         await _access.AddAsync("ann", "write b");
         read.SetResult(answer);
         Assert.Null(await client.ReadAsync());
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task Subscribers_that_read_nothing_are_closed_when_the_shared_limit_is_reached_and_one_that_reads_is_not()
     {
         await StartAsync(8);
@@ -109,7 +110,7 @@ public sealed class BacklogTests : IAsyncDisposable
             Assert.Equal($"*[$message $prices ${Long}]", await reader.ReadAsync());
         }
 
-        await Eventually.IsTrueAsync(() => _server.Subscribers.WaitingBytes == 0, "the memory is free");
+        await Claim.WithinAsync(0.01, () => _server.Subscribers.WaitingBytes == 0, "the memory is free");
     }
 
     [Fact]
@@ -165,7 +166,7 @@ public sealed class BacklogTests : IAsyncDisposable
         Assert.Equal("*[$pong $]", await subscriber.AskAsync("PING"));
     }
 
-    [Fact]
+    [SimulatedFact(Seeds = "1")]
     public async Task A_client_that_reads_no_replies_is_closed_when_another_needs_its_memory()
     {
         var memory = await StartAsync(64);
@@ -173,7 +174,8 @@ public sealed class BacklogTests : IAsyncDisposable
         await deaf.WriteAsync(string.Concat(Enumerable.Repeat("GETRANGE a 0 -1\r\n", 100)));
 
         // All memory is granted once the deaf client is given up, and only while it holds some.
-        await Eventually.IsTrueAsync(
+        await Claim.WithinAsync(
+            0.1,
             () =>
             {
                 _access.Clock.Now += TimeSpan.FromSeconds(2);

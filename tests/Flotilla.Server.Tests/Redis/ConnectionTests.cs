@@ -78,7 +78,8 @@ public sealed class ConnectionTests : IAsyncDisposable
         _store.OnExecute = (command, options) =>
             command.Kind == CommandKind.Get ? new ValueTask<Answer>(_store.GetAsync(command.Key, options).AsTask()) : null;
         Assert.Equal("+OK", await client.AskAsync("MSET", "long", text, "short", "s"));
-        await Eventually.IsTrueAsync(() => _memory.TryTake(_memory.MaxBytes), "all memory can be taken");
+        Assert.Equal("+PONG", await client.AskAsync("PING")); // The command before it has returned its memory.
+        Assert.True(_memory.TryTake(_memory.MaxBytes));
         await client.WriteAsync("CLIENT REPLY SKIP\r\nGET long\r\n" + string.Concat(Enumerable.Repeat("GET short\r\nGET long\r\n", 10)));
         for (var i = 0; i < 20; i++)
         {
@@ -220,7 +221,7 @@ public sealed class ConnectionTests : IAsyncDisposable
         var written = new TaskCompletionSource<Answer>();
         _store.AnswerAll(() => written.Task);
         await busy.SendAsync("SET", "a", "1");
-        await Eventually.IsTrueAsync(() => !_store.Writes.IsEmpty, "the write has arrived");
+        await _store.WritesAsync(1);
 
         var stopped = _server!.StopAsync(TestContext.Current.CancellationToken);
         Assert.Null(await idle.ReadAsync());

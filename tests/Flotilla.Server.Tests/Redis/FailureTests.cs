@@ -5,6 +5,7 @@ using Flotilla.Server.Tests.Fakes;
 using Flotilla.Server.Tests.Http;
 using Flotilla.Shards;
 using Flotilla.Testing;
+using Flotilla.Testing.Machines;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Server.Tests.Redis;
@@ -171,12 +172,13 @@ public sealed class FailureTests : RedisTest
         Assert.Equal("+OK +QUEUED _ :1", await AskAsync(client, "MULTI", "SET a 1", "EXEC", "INCR n"));
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task Nobody_passes_the_gate_while_the_node_loads_and_every_refusal_is_in_the_audit_log()
     {
-        var (access, file) = (new FakeAccess(), Path.GetTempFileName());
+        var access = new FakeAccess();
+        var lines = SimulatedWorld.Current.Client.Logs["audit.log"] = [];
         var token = await access.AddAsync("ann", "read a");
-        using (var audit = new AuditLog(file, NullLogger.Instance))
+        using (var audit = new AuditLog("audit.log", NullLogger.Instance))
         {
             var client = await StartAsync(options => options with { Audit = audit }, isLoading: true);
             await client.WriteAsync("GET a\r\nSUBSCRIBE news\r\n");
@@ -186,11 +188,9 @@ public sealed class FailureTests : RedisTest
             Assert.Equal(
                 "-NOAUTH -WRONGPASS -WRONGPASS +OK -NOPERM -NOPERM",
                 await AskAsync(client, "HELLO 3", "AUTH secret", $"AUTH bob {token}", $"AUTH ann {token}", "SET a 1", "CLIENT LIST"));
-            await Eventually.IsTrueAsync(() => File.ReadAllLines(file).Length >= 6, "the lines are written");
+            await Claim.WithinAsync(0.01, () => lines.Count >= 6, "the lines are written");
         }
 
-        var lines = await File.ReadAllLinesAsync(file, TestContext.Current.CancellationToken);
-        File.Delete(file);
         Assert.Equal(
             "auth,auth,client list,hello,put,subscribe",
             string.Join(',', lines.Select(static line => line.Split("\"what\":\"")[1].Split('"')[0]).Order(StringComparer.Ordinal)));

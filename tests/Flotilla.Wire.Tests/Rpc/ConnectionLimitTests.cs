@@ -1,17 +1,15 @@
-using System.Net.Sockets;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Protos;
+using Flotilla.Machines;
 using Flotilla.Machines.Connections;
 using Flotilla.Machines.Real;
+using Flotilla.Testing.Machines;
 using Flotilla.Wire.Rpc;
 
 namespace Flotilla.Wire.Tests.Rpc;
 
 public sealed class ConnectionLimitTests
 {
-    // Longer than the idle time after which a connection may be closed.
-    private static readonly TimeSpan UntilIdle = TimeSpan.FromMilliseconds(1500);
-
     private const string ForClients = "/flotilla.v1.KV/Get";
     private const string ForPeers = "/flotilla.peer.v1.Peer/Get";
 
@@ -44,7 +42,7 @@ public sealed class ConnectionLimitTests
         await held;
     }
 
-    [Fact]
+    [SimulatedFact]
     public async Task A_silent_connection_gives_its_place_to_a_node()
     {
         var services = new RpcServices();
@@ -52,14 +50,15 @@ public sealed class ConnectionLimitTests
             ForPeers, GetRequest.Parser, static (_, _) => ValueTask.FromResult<RpcReply<GetResponse>>(new GetResponse()));
         await using var listener = await RpcListener.StartAsync(
             new HostPort("127.0.0.1", 0), services, maxConnections: 2, cancellation: TestContext.Current.CancellationToken);
-        using var first = new TcpClient("127.0.0.1", listener.Port);
-        using var second = new TcpClient("127.0.0.1", listener.Port);
+        _ = await Machine.Current.ConnectAsync(new HostPort("127.0.0.1", listener.Port), RpcFixture.Patience);
+        _ = await Machine.Current.ConnectAsync(new HostPort("127.0.0.1", listener.Port), RpcFixture.Patience);
 
-        // The kernel holds back a connection without any data for a second or two.
-        await Eventually.IsTrueAsync(() => listener.Connections.Open == 2, "both are accepted");
-        await Task.Delay(UntilIdle, TestContext.Current.CancellationToken);
+        // The kernel holds back a connection without any data for a second.
+        await Claim.WithinAsync(1.01, () => listener.Connections.Open == 2, "both are accepted");
+        await Claim.PassAsync(1.01); // After a second without a request, a connection may be closed.
         using var peer = new RpcChannel(new HostPort("127.0.0.1", listener.Port));
         await GetAsync(peer, ForPeers);
+        Assert.Equal(1, listener.Connections.Replaced);
     }
 
     [Theory]

@@ -24,6 +24,7 @@ public sealed class CredentialFilesTests : IDisposable
     [InlineData(Owner | Group | UnixFileMode.OtherRead, false, false)]
     public void A_private_key_is_for_its_owner_and_one_of_root_also_for_a_group(UnixFileMode mode, bool isTaken, bool isTakenOfRoot)
     {
+        Needs.Linux();
         var folder = _certificates.Node("node:n1");
         var key = Path.Combine(folder, "node.key");
         File.SetUnixFileMode(key, mode);
@@ -94,6 +95,7 @@ public sealed class CredentialFilesTests : IDisposable
     [Fact]
     public void A_key_that_was_refused_counts_once_its_permissions_are_right()
     {
+        Needs.Linux();
         var folder = _certificates.Node("node:n1");
         var key = Path.Combine(folder, "node.key");
         var credentials = Read(folder);

@@ -20,6 +20,7 @@ public sealed class DialTests
     [InlineData(true)]
     public async Task An_address_that_is_silent_or_refuses_does_not_keep_from_the_next(bool waits)
     {
+        Needs.Linux();
         using var there = Listen(Second, 0);
         var port = ((IPEndPoint)there.LocalEndPoint!).Port;
         using (var past = await ConnectAsync(waits, port, Patience, First, Second))
@@ -38,6 +39,7 @@ public sealed class DialTests
     [InlineData(true)]
     public async Task A_failure_says_what_each_address_did(bool waits)
     {
+        Needs.Linux();
         using var silent = new SilentAddress(First, 0);
         var late = await Assert.ThrowsAsync<SocketException>(() => ConnectAsync(waits, silent.Port, Short, First, Second));
         Assert.Equal(SocketError.TimedOut, late.SocketErrorCode);
@@ -51,6 +53,7 @@ public sealed class DialTests
     [Fact]
     public async Task Who_gives_up_waits_for_no_address()
     {
+        Needs.Linux();
         using var silent = new SilentAddress(First, 0);
         using var cancel = new CancellationTokenSource();
         var dialling = Dial.ConnectAsync(new HostPort("127.0.0.2", silent.Port), Patience, cancel.Token).AsTask();

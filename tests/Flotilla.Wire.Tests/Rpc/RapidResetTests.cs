@@ -1,5 +1,4 @@
 using System.Buffers.Binary;
-using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
@@ -23,6 +22,7 @@ public sealed class RapidResetTests
     public async Task A_flood_of_streams_opened_and_reset_is_cut_off_while_others_are_served()
     {
         var started = 0;
+        using var begun = new SemaphoreSlim(0);
         var release = new TaskCompletionSource();
         await using var fixture = await RpcFixture.StartAsync(s => s
             .Unary<GetRequest, GetResponse>(Quick, GetRequest.Parser, (request, _) => new(new GetResponse { Value = request.Key }))
@@ -30,6 +30,7 @@ public sealed class RapidResetTests
             {
                 // The handler continues after its stream is reset, which is the worst case of the attack.
                 Interlocked.Increment(ref started);
+                begun.Release();
                 await release.Task;
                 return RpcStatus.Ok;
             }));
@@ -46,18 +47,13 @@ public sealed class RapidResetTests
             while (opened < 5000 && !goodbye.IsCompleted)
             {
                 var id = (2 * opened) + 1;
-                var before = Volatile.Read(ref started);
                 await stream.WriteAsync(Frame(1, 4, id, Headers()), Token);
                 opened++;
 
                 // Gives each handler time to begin, as long as more may begin.
-                var patience = Stopwatch.StartNew();
-                while (opened <= 2 * RpcKestrel.MaxStreamsPerConnection
-                    && before == Volatile.Read(ref started)
-                    && !goodbye.IsCompleted
-                    && patience.Elapsed < RpcFixture.Patience)
+                if (opened <= 2 * RpcKestrel.MaxStreamsPerConnection)
                 {
-                    await Task.Yield();
+                    await Task.WhenAny(begun.WaitAsync(RpcFixture.Patience, Token), goodbye);
                 }
 
                 await stream.WriteAsync(Frame(3, 0, id, [0, 0, 0, 8]), Token);

@@ -21,7 +21,7 @@ public sealed class BatchWriter
     // Large batches share a buffer until the next full collection. Kept for good, it could take a fifth of a small node's memory for data.
     private readonly WeakReference<byte[]> _large = new([]);
     private byte[]? _retained;
-    private byte[] _buffer = new byte[64 << 10];
+    private byte[] _buffer = new byte[1 << 10];
     private uint _records;
 
     /// <summary>Bytes of the batch so far, its head included.</summary>

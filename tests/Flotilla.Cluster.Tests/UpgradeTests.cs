@@ -16,6 +16,9 @@ public sealed class UpgradeTests(ITestOutputHelper output)
 
     private static readonly string? From = Environment.GetEnvironmentVariable("FLOTILLA_UPGRADE_FROM");
 
+    /// <summary>Between two scripts or transactions of a client. The usual run shares its processors with other tests.</summary>
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(From is null && !Soak.IsOn ? 200 : 50);
+
     private CollectionLoad? _collections;
 
     [Fact]
@@ -35,7 +38,7 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         string[] isLater = ["-C", WorkTree.Root, "merge-base", "--is-ancestor", FirstWithScripts, From ?? LastRelease];
         var ports = Shell.Run("git", isLater).ExitCode == 0 ? RedisPorts.GiveTo(cluster) : null;
         await cluster.StartAsync();
-        await using var collections = ports is null ? null : new CollectionLoad(ports);
+        await using var collections = ports is null ? null : new CollectionLoad(ports, Pause);
         _collections = collections;
         var options = cluster.Options;
         if (From is not null && collections is not null)
@@ -94,9 +97,7 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         output.WriteLine(finished.Output + finished.Error);
         Assert.True(finished.ExitCode == 0, finished.Error);
         await WritesGoOnAsync(load);
-        await Eventually.IsTrueAsync(
-            () => cluster.Nodes.All(static node => node.Said.Contains("has format level", StringComparison.Ordinal)),
-            "every data directory says which level it has reached");
+        await Task.WhenAll(cluster.Nodes.Select(static node => node.SaysAsync("has format level")));
 
         await UpgradeRingAsync(cluster, load);
 
@@ -109,9 +110,7 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         Assert.Contains("Nothing was changed. Start the node with the ", back.Said, StringComparison.Ordinal);
         await ReplaceAsync(back, Shell.Cli, cluster, load, isStopped: true);
         var joining = cluster.Join(cluster.Nodes[1], earlier);
-        await Eventually.IsTrueAsync(
-            () => joining.Said.Contains("runs release", StringComparison.Ordinal),
-            "an earlier release that wants to join is told why it can't");
+        await joining.SaysAsync("runs release");
         output.WriteLine(joining.Said);
     }
 

@@ -16,7 +16,7 @@ public sealed class SiloTests(ITestOutputHelper output)
 {
     private const int Grains = 12;
 
-    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(20);
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(Soak.IsOn ? 20 : 100);
     private static readonly TimeSpan Never = TimeSpan.FromMinutes(5);
 
     private readonly ConcurrentQueue<(int Grain, long Count, Guid Activation, SiloAddress Silo)> _acknowledged = new();

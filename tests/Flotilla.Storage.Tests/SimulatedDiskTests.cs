@@ -13,7 +13,7 @@ public sealed class SimulatedDiskTests
         {
             var disk = Written(synced: true, named: true);
             disk.Crash(seed);
-            Assert.Equal(Enumerable.Repeat((byte)1, 2048), disk.Content("a"));
+            Assert.Equal(Enumerable.Repeat((byte)1, 2048).ToArray(), disk.Content("a"));
         }
     }
 

@@ -115,7 +115,11 @@ internal sealed class SmallLog
             using var wal = Wal.Open(disk, Options);
             var found = WalModel.Describe(wal, Workload.Groups);
             state = States.LastIndexOf(found);
-            Assert.True(state >= 0, $"{what}: the log holds what it never held:\n{found}");
+            if (state < 0)
+            {
+                Assert.Fail($"{what}: the log holds what it never held:\n{found}");
+            }
+
             wal.Append(Workload.Groups[2], Workload.Vote(99, "after"));
             wal.Sync();
             after = WalModel.Describe(wal, Workload.Groups);
@@ -127,7 +131,12 @@ internal sealed class SmallLog
         }
 
         using var again = Wal.Open(disk, Options);
-        Assert.Equal(after, WalModel.Describe(again, Workload.Groups));
+        var reopened = WalModel.Describe(again, Workload.Groups);
+        if (reopened != after)
+        {
+            Assert.Fail($"{what}: the log held\n{after}and after a restart\n{reopened}");
+        }
+
         return state;
     }
 }

@@ -114,6 +114,7 @@ internal sealed class WalModel
     }
 
     /// <summary>A log's content as text. Also checks that the log's answers agree with each other.</summary>
+    /// <remarks>Tests call it for each bit of a log. So it avoids the generic <c>Assert.Equal</c>, which uses reflection.</remarks>
     public static string Describe(Wal wal, IEnumerable<GroupId> groups)
     {
         var text = new StringBuilder();
@@ -123,22 +124,23 @@ internal sealed class WalModel
             var entries = ReadAll(wal, group);
             foreach (var entry in entries)
             {
-                Assert.Equal(entry.Term, recovered.TermStarts.Last(t => t.First <= entry.Index).Term);
+                Assert.True(entry.Term == recovered.TermStarts.Last(t => t.First <= entry.Index).Term, "an entry lies in its term");
             }
 
-            Assert.Equal(recovered.TermStarts.OrderBy(static t => t.First).ThenBy(static t => t.Term), recovered.TermStarts);
+            var sorted = recovered.TermStarts.OrderBy(static t => t.First).ThenBy(static t => t.Term);
+            Assert.True(sorted.SequenceEqual(recovered.TermStarts), "the terms are in order");
             if (recovered.Base.Term != Term.Zero)
             {
                 Assert.True(recovered.TermStarts[0].First <= recovered.Base.Index, "the first term holds the base");
-                Assert.Equal(recovered.Base.Term, recovered.TermStarts[0].Term);
+                Assert.True(recovered.Base.Term == recovered.TermStarts[0].Term, "the first term is that of the base");
             }
 
-            Assert.Equal(0, wal.LogBytes(group, recovered.LastIndex));
-            Assert.Equal(entries.Count > 0, wal.LogBytes(group) > 0);
+            Assert.True(wal.LogBytes(group, recovered.LastIndex) == 0, "no bytes follow the last entry");
+            Assert.True((entries.Count > 0) == (wal.LogBytes(group) > 0), "the log has bytes exactly if it has entries");
             Describe(text, group, recovered.HardState, recovered.Identity, recovered.Base, recovered.LastIndex, entries);
             var registers = wal.RecoveredRegisters(group).Select(static r => (r.Number, r.Bytes)).ToArray();
             Describe(text, wal.RegisterNumbers(group), registers);
-            Assert.Equal(registers.Length > 0, wal.RegisterBytes(group) > 0);
+            Assert.True((registers.Length > 0) == (wal.RegisterBytes(group) > 0), "registers have bytes exactly if there are any");
         }
 
         return text.ToString();
@@ -170,7 +172,7 @@ internal sealed class WalModel
         if (first <= last)
         {
             Assert.True(wal.TryRead(group, first, last, int.MaxValue, entries));
-            Assert.Equal(last, entries[^1].Index);
+            Assert.True(last == entries[^1].Index, "a read ends at the last entry");
         }
 
         Assert.False(wal.TryRead(group, last.Next, last.Next, int.MaxValue, []));

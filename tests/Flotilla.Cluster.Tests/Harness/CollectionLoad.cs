@@ -23,8 +23,6 @@ internal sealed class CollectionLoad : IAsyncDisposable
         return {length, 0}
         """;
 
-    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
-
     private readonly Writer[] _writers =
     [
         new("{script}", Database: 0, IsScript: true),
@@ -38,10 +36,10 @@ internal sealed class CollectionLoad : IAsyncDisposable
     private readonly Task[] _loops;
     private volatile bool _isOver;
 
-    public CollectionLoad(RedisPorts[] nodes)
+    public CollectionLoad(RedisPorts[] nodes, TimeSpan pause)
     {
         _nodes = nodes;
-        _loops = Array.ConvertAll(_writers, writer => Task.Run(() => RunAsync(writer)));
+        _loops = Array.ConvertAll(_writers, writer => Task.Run(() => RunAsync(writer, pause)));
     }
 
     /// <summary>Waits until each client has had some more writes acknowledged.</summary>
@@ -119,7 +117,7 @@ internal sealed class CollectionLoad : IAsyncDisposable
         }
     }
 
-    private async Task RunAsync(Writer writer)
+    private async Task RunAsync(Writer writer, TimeSpan pause)
     {
         for (var number = 1; !_isOver; number++)
         {
@@ -135,7 +133,7 @@ internal sealed class CollectionLoad : IAsyncDisposable
                 writer.LastError = reply;
             }
 
-            await Task.Delay(Pause);
+            await Task.Delay(pause);
         }
     }
 

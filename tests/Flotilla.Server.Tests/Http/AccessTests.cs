@@ -229,7 +229,7 @@ public sealed class AccessTests : IDisposable
         Assert.Equal(["put", "put", "PUT /config/mode sync all shards", "GET /kv/{key}"], Of("what"));
         Assert.Equal(["b/1", "b\n\"", "-", "-"], Of("key"));
         Assert.Equal(["refused", "refused", "done", "refused"], Of("result"));
-        Assert.All(Of("from"), static from => Assert.Equal($"{SimulatedWorld.Current.Client.Address}", from));
+        Assert.All(Of("from"), static from => Assert.Equal("127.0.0.1", from));
         var text = string.Concat(SimulatedAudit);
         Assert.DoesNotContain("SECRET", text, StringComparison.Ordinal);
         Assert.DoesNotContain("WRONG", text, StringComparison.Ordinal);

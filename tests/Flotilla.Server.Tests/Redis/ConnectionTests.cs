@@ -36,7 +36,11 @@ public sealed class ConnectionTests : IAsyncDisposable
         var port = await StartAsync(isTls);
         using var client = await (isTls ? RedisConnection.OpenTlsAsync(port, _certificates) : RedisConnection.OpenAsync(port));
         var text = new string('x', 10_000);
-        await client.WriteAsync(string.Concat(Enumerable.Range(0, 2500).Select(i => RedisConnection.Encode("ECHO", $"{i}{text}"))));
+        for (var i = 0; i < 2500; i++)
+        {
+            await client.SendAsync("ECHO", $"{i}{text}");
+        }
+
         for (var i = 0; i < 2500; i++)
         {
             Assert.Equal($"${i}{text}", await client.ReadAsync());
@@ -53,7 +57,7 @@ public sealed class ConnectionTests : IAsyncDisposable
         using var other = await RedisConnection.OpenAsync(port);
         using (var deaf = await RedisConnection.OpenAsync(port))
         {
-            var sending = deaf.WriteAsync(string.Concat(Enumerable.Repeat(RedisConnection.Encode("ECHO", new string('x', 1 << 20)), 100)));
+            var sending = SendLongCommandsAsync(deaf);
             while (_memory.Held < _memory.MaxBytes / 4)
             {
                 Assert.False(sending.IsCompleted);
@@ -65,6 +69,15 @@ public sealed class ConnectionTests : IAsyncDisposable
         }
 
         await Eventually.IsTrueAsync(() => _memory.Held == 0, "the memory is free");
+
+        static async Task SendLongCommandsAsync(RedisConnection client)
+        {
+            var command = RedisConnection.Encode("ECHO", new string('x', 1 << 20));
+            for (var i = 0; i < 100; i++)
+            {
+                await client.WriteAsync(command);
+            }
+        }
     }
 
     [Theory]

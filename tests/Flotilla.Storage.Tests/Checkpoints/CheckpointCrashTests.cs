@@ -140,7 +140,7 @@ public sealed class CheckpointCrashTests
                         Assert.True(
                             found.Count >= _synced[group].Count && found.Count <= _appended[group].Count,
                             $"{_entries}: {found.Count} of {_synced[group].Count} to {_appended[group].Count}");
-                        Assert.Equal(_appended[group].Take(found.Count), found);
+                        Assert.Equal(_appended[group].Take(found.Count).ToArray(), found.ToArray());
                         _synced[group].Clear();
                         _synced[group].AddRange(found);
                         _appended[group].Clear();

@@ -218,6 +218,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
         string[] arguments = ["-o", "/dev/null", "-e", $"inject={fault}", "dotnet", program, Folder, $"{Keys}", $"{count}"];
         var start = new ProcessStartInfo("strace", arguments) { UseShellExecute = false, RedirectStandardOutput = true };
         start.Environment["DOTNET_EnableDiagnostics"] = "0"; // A killed runtime would leave its sockets behind.
+        start.Environment["DOTNET_TC_CallCountingDelayMs"] = "FFFFFF"; // It ends before optimized code would pay.
         using var process = Process.Start(start)!;
         var lines = process.StandardOutput.ReadToEnd().Split('\n', StringSplitOptions.RemoveEmptyEntries);
         process.WaitForExit();

@@ -127,7 +127,8 @@ public sealed class SimulatedTcp(SimulatedWorld world)
 
     private SimulatedSocket Join(SimulatedProcess process, Listener listener)
     {
-        var here = new SimulatedSocket(process, new IPEndPoint(process.Host.Address, 32_768 + (++_lastPort % 28_000)));
+        var from = IPAddress.IsLoopback(listener.Address.Address) ? IPAddress.Loopback : process.Host.Address;
+        var here = new SimulatedSocket(process, new IPEndPoint(from, 32_768 + (++_lastPort % 28_000)));
         var there = new SimulatedSocket(listener.Process, new IPEndPoint(listener.Process.Host.Address, listener.Address.Port));
         (here.Peer, there.Peer) = (there, here);
         _sockets.AddRange([here, there]);

@@ -1,5 +1,7 @@
 using System.Collections;
+using System.Collections.Concurrent;
 using System.Globalization;
+using System.Reflection;
 using System.Text;
 using Flotilla.Wire.Peers;
 
@@ -8,6 +10,8 @@ namespace Flotilla.Wire.Tests.Peers;
 /// <summary>Writes a frame as text, so that two frames can be compared with all their lists and bytes.</summary>
 internal static class FrameText
 {
+    private static readonly ConcurrentDictionary<Type, FieldInfo[]> Fields = new();
+
     public static string Of(PeerFrame frame)
     {
         var text = new StringBuilder();
@@ -40,6 +44,12 @@ internal static class FrameText
         return text.ToString();
     }
 
+    private static FieldInfo[] FieldsOf(Type type) =>
+    [
+        .. type.GetFields(BindingFlags.Instance | BindingFlags.NonPublic | BindingFlags.Public)
+            .OrderBy(static field => field.Name, StringComparer.Ordinal),
+    ];
+
     private static void Append(StringBuilder text, object? value)
     {
         switch (value)
@@ -70,12 +80,7 @@ internal static class FrameText
                 break;
             default:
                 text.Append(value.GetType().Name).Append("( ");
-                foreach (var field in value.GetType()
-                    .GetFields(
-                        System.Reflection.BindingFlags.Instance
-                        | System.Reflection.BindingFlags.NonPublic
-                        | System.Reflection.BindingFlags.Public)
-                    .OrderBy(f => f.Name, StringComparer.Ordinal))
+                foreach (var field in Fields.GetOrAdd(value.GetType(), FieldsOf))
                 {
                     Append(text, field.GetValue(value));
                 }

@@ -26,9 +26,11 @@ public sealed class PeerCodecFuzzTests
     {
         var random = new Random(12);
         var decoded = 0;
+        var frames = Enumerable.Range(0, 500).Select(static seed => PeerCodec.ToProto(new RandomFrames(seed).Frame()).ToByteArray());
+        byte[][] sound = [.. frames];
         for (var round = 0; round < 50_000; round++)
         {
-            var bytes = PeerCodec.ToProto(new RandomFrames(round % 500).Frame()).ToByteArray().ToList();
+            var bytes = sound[round % sound.Length].ToList();
             for (var i = random.Next(1, 4); i > 0 && bytes.Count > 0; i--)
             {
                 Mutate(bytes, random);

@@ -11,6 +11,8 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Server.Tests.Http;
 
 /// <summary><c>POST /batch</c>.</summary>
+[CollectionDefinition(nameof(BatchTests), DisableParallelization = true)] // One test counts the large buffers of the whole process.
+[Collection(nameof(BatchTests))]
 public sealed class BatchTests
 {
     [Fact]

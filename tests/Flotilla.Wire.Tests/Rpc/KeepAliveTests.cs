@@ -3,6 +3,7 @@ using System.Net.Sockets;
 using Flotilla.Contracts;
 using Flotilla.Machines.Connections;
 using Flotilla.Machines.Real;
+using Flotilla.Testing;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Wire.Tests.Rpc;
@@ -16,6 +17,7 @@ public sealed class KeepAliveTests
     [Fact]
     public async Task A_connection_whose_other_end_is_gone_ends_at_both_sides()
     {
+        Needs.Linux();
         var token = TestContext.Current.CancellationToken;
         using var acceptor = new Acceptor(new IPEndPoint(IPAddress.Loopback, 0), new ConnectionLimit("http", 2, 10, NullLogger.Instance));
         using var client = await Dial.ConnectAsync(new HostPort("127.0.0.1", acceptor.Address.Port), TimeSpan.FromSeconds(30), token);

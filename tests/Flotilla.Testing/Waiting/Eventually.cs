@@ -3,7 +3,10 @@ using System.Runtime.CompilerServices;
 
 namespace Flotilla.Testing.Waiting;
 
-/// <summary>Waits for conditions. The deadline is generous, as a machine may be busy: it only ends waits that never succeed.</summary>
+/// <summary>
+/// Polls in real time, for state that announces no change. The deadline only ends waits that never succeed. Prefer virtual time or a
+/// <see cref="Notifier"/>: <c>PollingTests</c> of the suite Tidy lists the places that may poll.
+/// </summary>
 internal static class Eventually
 {
     public static Task IsTrueAsync(

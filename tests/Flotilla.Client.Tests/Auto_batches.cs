@@ -1,4 +1,5 @@
 using System.Text;
+using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Client.Tests;
 
@@ -10,7 +11,7 @@ public sealed class Auto_batches : ClientTest
     [Fact]
     public async Task Calls_that_come_while_one_is_under_way_go_together_and_each_has_its_own_end()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         var release = Hold(server, "first");
         using var client = Batching(server);
         var first = client.PutAsync(Bytes("first"), Bytes("1"), cancel: Token).AsTask();
@@ -20,22 +21,23 @@ public sealed class Auto_batches : ClientTest
         var exists = client.PutAsync(Bytes("first"), Bytes("3"), new PutOptions { IfAbsent = true }, Token).AsTask();
         var none = client.DeleteAsync(Bytes("none"), cancel: Token).AsTask();
         release.SetResult();
-        Assert.Equal((CallOutcome.Ok, "1.0.1.0"), ((await first).Outcome, (await first).Version));
-        Assert.Equal((CallOutcome.Ok, "1.0.2.0"), ((await put).Outcome, (await put).Version));
+        await Task.WhenAll(first, put);
+        Assert.Equal((CallOutcome.Ok, server.VersionOf("first")), ((await first).Outcome, (await first).Version));
+        Assert.Equal((CallOutcome.Ok, server.VersionOf("a")), ((await put).Outcome, (await put).Version));
         Assert.Equal((CallOutcome.Ok, -7), ((await sum).Outcome, (await sum).Value));
-        Assert.Equal((CallOutcome.VersionMismatch, "1.0.1.0"), ((await exists).Outcome, (await exists).Version));
+        Assert.Equal((CallOutcome.VersionMismatch, server.VersionOf("first")), ((await exists).Outcome, (await exists).Version));
         Assert.Equal(CallOutcome.NotFound, (await none).Outcome);
         Assert.Single(Writes(server).Skip(1).Select(BatchOf).Distinct(StringComparer.Ordinal));
         Assert.Equal(5, Writes(server).Count());
 
         var got = await client.GetAsync(Bytes("a"), cancel: Token);
-        Assert.Equal(("2", "1.0.2.0"), (Encoding.ASCII.GetString(got.Value.Span), got.Version));
+        Assert.Equal(("2", server.VersionOf("a")), (Encoding.ASCII.GetString(got.Value.Span), got.Version));
     }
 
     [Fact]
     public async Task Reads_do_not_wait_for_writes()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.Set("b", "x"u8.ToArray());
         var release = Hold(server, "a");
         using var client = Batching(server);
@@ -49,7 +51,7 @@ public sealed class Auto_batches : ClientTest
     [Fact]
     public async Task A_command_that_is_refused_for_now_holds_up_neither_its_company_nor_those_behind()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         var isFull = true;
         server.Script = seen =>
             seen.Key == "grows" && Volatile.Read(ref isFull) ? new Twist.Refuse(429, "memory_full", RetryAfter: "1") : null;
@@ -74,12 +76,13 @@ public sealed class Auto_batches : ClientTest
     [InlineData("forbidden")]
     public async Task A_call_that_is_refused_for_good_is_refused_alone(string code)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
+        server.Script = static seen => seen.Key == "secret" ? new Twist.Refuse(403, "forbidden") { EndsBatch = true } : null;
         var release = Hold(server, "first");
         using var client = Batching(server);
         var first = client.PutAsync(Bytes("first"), Bytes("1"), cancel: Token).AsTask();
         await SeenAsync(server, "first");
-        var key = code == "forbidden" ? Bytes(FakeServer.ForbiddenKey) : new byte[FakeServer.MaxKeyBytes + 1];
+        var key = code == "forbidden" ? Bytes("secret") : new byte[(4 << 10) + 1];
         var wrong = client.PutAsync(key, Bytes("1"), cancel: Token).AsTask();
         var company = client.IncrementAsync(Bytes("n"), cancel: Token).AsTask();
         release.SetResult();
@@ -90,7 +93,7 @@ public sealed class Auto_batches : ClientTest
     [Fact]
     public async Task Calls_wait_50_ms_for_one_that_is_never_answered()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.Script = static seen => seen.Key == "hangs" ? new Twist.Hang(Apply: false) : null;
         using var client = Batching(server);
         using var stop = new CancellationTokenSource();
@@ -110,7 +113,7 @@ public sealed class Auto_batches : ClientTest
     [Trait("Hazard", "34")]
     public async Task An_interrupted_call_leaves_the_others_alone_and_its_memory_to_the_caller()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         var isRefused = false;
         server.Script = seen => seen.Key == "a" && !isRefused && (isRefused = true) ? new Twist.Refuse(504, "indeterminate") : null;
         var (first, second) = (Hold(server, "first"), Hold(server, "b"));
@@ -134,14 +137,14 @@ public sealed class Auto_batches : ClientTest
         value.AsSpan().Fill((byte)'-');
         second.SetResult();
         Assert.Equal((CallOutcome.Ok, CallOutcome.Ok), ((await before).Outcome, (await other).Outcome));
-        await Eventually.IsTrueAsync(() => server.Get("a") is not null, "the interrupted put is sent again");
+        await server.UntilAsync(() => server.Applied.Contains("a"), "the interrupted put is sent again");
         Assert.Equal(("original", null), (server.Get("a"), server.Get("never")));
     }
 
     [Fact]
     public async Task At_a_node_that_knows_no_batches_each_call_goes_by_itself()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.HasBatches = false;
         using var client = Batching(server);
         var sums = await Task.WhenAll(Enumerable.Range(0, 20).Select(_ => client.IncrementAsync(Bytes("n"), cancel: Token).AsTask()));
@@ -151,7 +154,7 @@ public sealed class Auto_batches : ClientTest
     [Fact]
     public async Task A_write_in_doubt_without_keys_ends_at_once_as_unknown()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.Script = static seen => seen.Key == "b" ? new Twist.Refuse(504, "indeterminate") : null;
         var release = Hold(server, "first");
         using var client = Make(server, static o => o with { AutoBatch = true, ExactlyOnce = false });
@@ -165,12 +168,12 @@ public sealed class Auto_batches : ClientTest
     }
 
     [Theory]
-    [InlineData("quorum")]
-    [InlineData("async")]
-    public async Task Where_shards_issue_the_keys_each_put_goes_by_itself(string mode)
+    [InlineData(ShardMode.Quorum)]
+    [InlineData(ShardMode.Async)]
+    public async Task Where_shards_issue_the_keys_each_put_goes_by_itself(ShardMode mode)
     {
-        await using var server = await FakeServer.StartAsync();
-        server.Mode = mode;
+        await using var server = await NodeProxy.StartAsync(Clock);
+        server.SwitchTo(mode);
         using var client = Batching(server);
         await PutAllAsync();
         var seen = server.Requests.Count;
@@ -185,7 +188,7 @@ public sealed class Auto_batches : ClientTest
     }
 
     /// <summary>Delays the server's answer to writes of this key until the task is done.</summary>
-    private static TaskCompletionSource Hold(FakeServer server, string key)
+    private static TaskCompletionSource Hold(NodeProxy server, string key)
     {
         var release = new TaskCompletionSource();
         var script = server.Script;
@@ -193,12 +196,12 @@ public sealed class Auto_batches : ClientTest
         return release;
     }
 
-    private static Task SeenAsync(FakeServer server, string key) =>
-        Eventually.IsTrueAsync(() => server.Requests.Any(seen => seen.Key == key), $"{key} has arrived");
+    private static Task SeenAsync(NodeProxy server, string key) =>
+        server.UntilAsync(() => server.Requests.Any(seen => seen.Key == key), $"{key} has arrived");
 
-    private static IEnumerable<Seen> Writes(FakeServer server) => server.Requests.Where(static seen => seen.Method != "GET");
+    private static IEnumerable<Seen> Writes(NodeProxy server) => server.Requests.Where(static seen => seen.Method != "GET");
 
-    private static string BatchOf(Seen seen) => seen.Headers["Idempotency-Key"].ToString().Split('/')[0];
+    private static string BatchOf(Seen seen) => seen.IdempotencyKey;
 
-    private FlotillaClient Batching(FakeServer server) => Make(server, static o => o with { AutoBatch = true });
+    private FlotillaClient Batching(NodeProxy server) => Make(server, static o => o with { AutoBatch = true });
 }

@@ -1,5 +1,5 @@
 using System.Text;
-using Flotilla.Contracts.Http;
+using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Client.Tests;
 
@@ -9,8 +9,9 @@ public sealed class Batches : ClientTest
     [Fact]
     public async Task Each_command_ends_as_the_single_call_does()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.Set("there", "x"u8.ToArray());
+        var there = server.VersionOf("there");
         using var client = Make(server);
         var results = await client.BatchAsync(
             [
@@ -19,14 +20,17 @@ public sealed class Batches : ClientTest
                 BatchCommand.Put(Bytes("\u00ff\u0001"), new byte[] { 0, 255 }, new PutOptions { TimeToLive = TimeSpan.FromSeconds(9) }),
                 BatchCommand.Get(Bytes("\u00ff\u0001")),
                 BatchCommand.Put("there"u8.ToArray(), "y"u8.ToArray(), new PutOptions { IfAbsent = true }),
-                BatchCommand.Delete("there"u8.ToArray(), ifVersion: "1.0.1.0"),
+                BatchCommand.Delete("there"u8.ToArray(), ifVersion: there),
                 BatchCommand.Delete("there"u8.ToArray()),
                 BatchCommand.Get("there"u8.ToArray()),
                 BatchCommand.Increment("n"u8.ToArray(), -7),
             ],
             cancel: Token);
+        var a = server.VersionOf("a");
+        var bytes = server.VersionOf("\u00ff\u0001");
+        var n = server.VersionOf("n");
         Assert.Equal(
-            "Ok::1.0.2.0 Ok:1:1.0.2.0 Ok::1.0.3.0 Ok:\0\u00ff:1.0.3.0 VersionMismatch::1.0.1.0 Ok:: NotFound:: NotFound:: Ok:-7:1.0.4.0",
+            $"Ok::{a} Ok:1:{a} Ok::{bytes} Ok:\0\u00ff:{bytes} VersionMismatch::{there} Ok:: NotFound:: NotFound:: Ok:-7:{n}",
             string.Join(' ', results.Select(static r => $"{r.Outcome}:{Encoding.Latin1.GetString(r.Value.Span)}:{r.Version}")));
         Assert.All(results, static r => Assert.Equal(r.Outcome == CallOutcome.Ok, r.Error is null));
         Assert.Empty(await client.BatchAsync([], cancel: Token));
@@ -35,7 +39,7 @@ public sealed class Batches : ClientTest
     [Fact]
     public async Task A_refused_write_is_not_sent_again_when_the_answer_could_come_too_late()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         using var client = Make(server);
         server.Script = static _ => new Twist.Refuse(503, "no_quorum");
         var results = await client.BatchAsync([Put("a", "1"), Put("b", "2")], cancel: Token);
@@ -48,7 +52,7 @@ public sealed class Batches : ClientTest
     [Fact, Trait("Hazard", "34")]
     public async Task A_batch_whose_answer_was_lost_is_sent_again_and_counts_once()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         var broken = 0;
         server.Script = seen => seen.Key == "n3" && Interlocked.Increment(ref broken) <= 2 ? new Twist.Break(Apply: true) : null;
         using var client = Make(server);
@@ -63,21 +67,20 @@ public sealed class Batches : ClientTest
     [Fact, Trait("Hazard", "34")]
     public async Task A_command_in_doubt_is_asked_for_again_under_its_name_and_no_other_is()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         var left = 2;
         server.Script = seen => seen.Key == "n1" && Interlocked.Decrement(ref left) >= 0 ? new Twist.Refuse(504, "indeterminate") : null;
         using var client = Make(server);
         var results = await client.BatchAsync([BatchCommand.Increment(Bytes("n0")), BatchCommand.Increment(Bytes("n1"))], cancel: Token);
         Assert.All(results, static r => Assert.Equal(CallOutcome.Ok, r.Outcome));
         Assert.Equal("n0 n1 n1 n1", string.Join(' ', server.Requests.Select(static r => r.Key)));
-        Assert.Single(server.Requests.Where(static r => r.Key == "n1").Select(static r => r.Headers["Idempotency-Key"].ToString()).Distinct(
-            StringComparer.Ordinal));
+        Assert.Single(server.Requests.Where(static r => r.Key == "n1").Select(static r => (r.IdempotencyKey, r.Place)).Distinct());
     }
 
     [Fact, Trait("Hazard", "34")]
     public async Task A_command_whose_end_nobody_can_tell_any_more_is_unknown_at_once()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.Script = static seen => seen.Key == "n1" ? new Twist.Refuse(504, "indeterminate") { Forgotten = true } : null;
         using var client = Make(server);
         var results = await client.BatchAsync([BatchCommand.Increment(Bytes("n0")), BatchCommand.Increment(Bytes("n1"))], cancel: Token);
@@ -91,7 +94,7 @@ public sealed class Batches : ClientTest
     [InlineData(409, "not_leader")]
     public async Task What_was_refused_for_now_begins_anew_without_the_rest(int status, string code)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         var left = 3;
         server.Script = seen => seen.Key == "b" && Interlocked.Decrement(ref left) >= 0 ? new Twist.Refuse(status, code) : null;
         using var client = Make(server, static o => o with { ExactlyOnce = false });
@@ -103,7 +106,7 @@ public sealed class Batches : ClientTest
     [Fact]
     public async Task The_order_of_writes_of_one_key_is_not_turned_round()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         var refused = false;
         server.Script = _ => !refused && (refused = true) ? new Twist.Refuse(429, "overloaded") : null;
         using var client = Make(server);
@@ -114,7 +117,7 @@ public sealed class Batches : ClientTest
     [Fact]
     public async Task Increments_and_what_nothing_has_overtaken_go_on_and_gets_behind_them_are_read_again()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         var (attempt, refused) = (0, new[] { 0, 3 });
         server.Script = _ => refused.Contains(attempt++) ? new Twist.Refuse(504, "indeterminate") : null;
         using var client = Make(server);
@@ -129,7 +132,7 @@ public sealed class Batches : ClientTest
     [Fact]
     public async Task Without_keys_a_lost_answer_leaves_writes_unknown()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.Script = static seen => seen.Key == "a" ? new Twist.Break(Apply: true) : null;
         using var client = Make(server, static o => o with { ExactlyOnce = false });
         var results = await client.BatchAsync([Put("a", "1"), BatchCommand.Get(Bytes("b"))], cancel: Token);
@@ -138,12 +141,12 @@ public sealed class Batches : ClientTest
     }
 
     [Theory]
-    [InlineData("quorum")]
-    [InlineData("async")]
-    public async Task Where_shards_issue_the_keys_each_put_gets_one_and_what_the_mode_does_not_carry_is_told(string mode)
+    [InlineData(ShardMode.Quorum)]
+    [InlineData(ShardMode.Async)]
+    public async Task Where_shards_issue_the_keys_each_put_gets_one_and_what_the_mode_does_not_carry_is_told(ShardMode mode)
     {
-        await using var server = await FakeServer.StartAsync();
-        server.Mode = mode;
+        await using var server = await NodeProxy.StartAsync(Clock);
+        server.SwitchTo(mode);
         server.Set("d", "x"u8.ToArray());
         using var client = Make(server);
         var results = await client.BatchAsync(
@@ -157,33 +160,31 @@ public sealed class Batches : ClientTest
     [Fact]
     public async Task Direct_routing_sends_each_leader_its_part_and_finds_a_new_one()
     {
-        await using var first = await FakeServer.StartAsync();
-        await using var second = await FakeServer.StartAsync();
-        var half = KeySlot.Count / 2;
-        first.Config = second.Config = new ConfigDocument(
-            [new NodeDocument("n1", first.Address.ToString(), null, null, true), new NodeDocument(
-                "n2", second.Address.ToString(), null, null, true)],
-            [
-                new ShardDocument(1, "active", "raft", "n1", 4, ["n1", "n2"], [], [], half, [[0, half - 1]], "4.1"),
-                new ShardDocument(2, "active", "raft", "n2", 4, ["n1", "n2"], [], [], half, [[half, KeySlot.Count - 1]], "4.1"),
-            ]);
+        await using var cluster = await ProxiedCluster.StartAsync(nodes: 2, shards: 2, Clock);
+        await cluster.LeadAsync(node: 0, shard: 1);
+        await cluster.LeadAsync(node: 1, shard: 2);
+        var first = cluster[0];
+        var second = cluster[1];
         using var client = Make(first, static o => o with { DirectRouting = true });
         var puts = Enumerable.Range(0, 50).Select(static i => Put($"k{i}", "v")).ToArray();
         Assert.All(await client.BatchAsync(puts, cancel: Token), static r => Assert.Equal(CallOutcome.Ok, r.Outcome));
-        Assert.All(first.Applied, a => Assert.True(KeySlot.Of(Bytes(a.Key).Span) < half));
-        Assert.Equal((50, true, true), (first.Count + second.Count, first.Count > 0, second.Count > 0));
+        Assert.Equal((50, false, false), (first.Count, first.Applied.IsEmpty, second.Applied.IsEmpty));
 
-        // This node is no longer the leader, and refuses the commands. The client then sends a batch that may be forwarded.
-        var refused = 0;
-        second.Script = _ => Interlocked.Increment(ref refused) <= second.Count ? new Twist.Refuse(409, "not_leader", first.Url) : null;
+        // No command was refused or forwarded.
+        var sent = first.Requests.Concat(second.Requests).Where(static seen => seen.Method == "PUT").ToList();
+        Assert.Equal(Enumerable.Repeat("/batch?forward=false", 50), sent.Select(static seen => seen.Target));
+
+        // The second node is no longer the leader, and refuses the commands. The client then sends a batch that may be forwarded.
+        await cluster.LeadAsync(node: 0, shard: 2);
+        first.Applied.Clear();
         Assert.All(await client.BatchAsync(puts, cancel: Token), static r => Assert.Equal(CallOutcome.Ok, r.Outcome));
-        Assert.Equal(50, first.Count);
+        Assert.Equal(50, first.Applied.Count);
     }
 
     [Fact]
     public async Task Interrupted_it_says_what_was_not_sent_and_what_is_unknown()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(Token);
         server.Script = _ =>
         {
@@ -199,15 +200,16 @@ public sealed class Batches : ClientTest
     [Fact]
     public async Task An_atomic_batch_ends_as_one()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.Set("{a}1", "x"u8.ToArray());
+        var version = server.VersionOf("{a}1");
         using var client = Make(server);
         var done = await client.AtomicAsync(
-            [BatchCommand.Check(Bytes("{a}1"), "1.0.1.0"), BatchCommand.Check(Bytes("{a}2"), null), Put("{a}2", "y")], Token);
-        Assert.Equal((CallOutcome.Ok, 3, "1.0.2.0"), (done.Outcome, done.Results.Count, done.Results[2].Version));
+            [BatchCommand.Check(Bytes("{a}1"), version), BatchCommand.Check(Bytes("{a}2"), null), Put("{a}2", "y")], Token);
+        Assert.Equal((CallOutcome.Ok, 3, server.VersionOf("{a}2")), (done.Outcome, done.Results.Count, done.Results[2].Version));
         var failed = await client.AtomicAsync([BatchCommand.Increment(Bytes("{a}n")), BatchCommand.Check(Bytes("{a}1"), null)], Token);
         Assert.Equal(
-            (CallOutcome.VersionMismatch, 0, "1.0.1.0", 1), (failed.Outcome, failed.Results.Count, failed.Version, failed.Error!.Command));
+            (CallOutcome.VersionMismatch, 0, version, 1), (failed.Outcome, failed.Results.Count, failed.Version, failed.Error!.Command));
     }
 
     [Theory]
@@ -215,7 +217,7 @@ public sealed class Batches : ClientTest
     [InlineData(false)]
     public async Task At_a_node_that_knows_no_batches_each_command_goes_by_itself(bool exactlyOnce)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.HasBatches = false;
         server.Set("d", "x"u8.ToArray());
         using var client = Make(server, o => o with { ExactlyOnce = exactlyOnce });
@@ -226,7 +228,7 @@ public sealed class Batches : ClientTest
                 Put("a", "2"),
                 BatchCommand.Increment(Bytes("n"), 5),
                 BatchCommand.Increment(Bytes("n"), -7),
-                BatchCommand.Delete(Bytes("d"), ifVersion: "1.0.9.0"),
+                BatchCommand.Delete(Bytes("d"), ifVersion: "1.0.999.0"),
                 BatchCommand.Get(Bytes("none")),
             ],
             cancel: Token);

@@ -17,7 +17,7 @@ public abstract class ClientTest
 
     protected static ReadOnlyMemory<byte> Bytes(string text) => Encoding.UTF8.GetBytes(text);
 
-    protected FlotillaClient Make(FakeServer server, Func<FlotillaClientOptions, FlotillaClientOptions>? with = null) =>
+    protected FlotillaClient Make(NodeProxy server, Func<FlotillaClientOptions, FlotillaClientOptions>? with = null) =>
         Make([server.Address], with);
 
     protected FlotillaClient Make(IReadOnlyList<HostPort> endpoints, Func<FlotillaClientOptions, FlotillaClientOptions>? with = null)

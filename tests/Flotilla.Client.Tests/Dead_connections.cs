@@ -72,7 +72,7 @@ public sealed class Dead_connections : ClientTest
     [InlineData(true)]
     public async Task When_a_load_balancer_forgets_all_idle_connections_the_next_write_uses_a_new_one_and_happens_once(bool autoBatch)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         using var balancer = new Balancer(server.Address);
         using var client = Make([balancer.Address], o => o with { AutoBatch = autoBatch });
         var (begun, all) = (0, new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously));
@@ -98,7 +98,7 @@ public sealed class Dead_connections : ClientTest
     [Fact]
     public async Task A_process_that_accepts_connections_and_does_not_answer_costs_one_second_once()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         using var stopped = new TcpListener(IPAddress.Loopback, 0);
         stopped.Start();
 
@@ -117,7 +117,7 @@ public sealed class Dead_connections : ClientTest
     [Fact]
     public async Task A_connection_is_closed_after_a_minute_without_a_request_and_leaves_no_timer()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         using var client = Make(server);
         await client.GetAsync(Key, cancel: Token);
         Clock.Advance(Seconds(60));

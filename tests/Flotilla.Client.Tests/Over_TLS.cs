@@ -1,5 +1,4 @@
 using Flotilla.Contracts;
-using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
 using Flotilla.Machines.Connections;
 
@@ -17,7 +16,7 @@ public sealed class Over_TLS : ClientTest, IDisposable
     [Fact]
     public async Task Each_request_names_its_sender_by_certificate_and_token_and_a_replaced_token_counts()
     {
-        await using var server = await FakeServer.StartAsync(tls: _certificates.NodeCredentials());
+        await using var server = await NodeProxy.StartAsync(Clock, _certificates.NodeCredentials());
         var token = TokenFile;
         await File.WriteAllTextAsync(token, "ann.first\n", Token);
         _ = _certificates.Client();
@@ -40,7 +39,7 @@ public sealed class Over_TLS : ClientTest, IDisposable
     [Fact]
     public async Task A_token_comes_from_the_connection_string_or_from_a_function_that_may_fail()
     {
-        await using var server = await FakeServer.StartAsync(tls: _certificates.NodeCredentials());
+        await using var server = await NodeProxy.StartAsync(Clock, _certificates.NodeCredentials());
         _ = _certificates.Client();
         var (text, clock, calls) = ($"{server.Address},ca={_certificates.AuthorityFile}", new ManualClock(), 0);
         using var fixedToken = FlotillaDatabase.Connect(text + ",token=ann.text", clock);
@@ -58,7 +57,7 @@ public sealed class Over_TLS : ClientTest, IDisposable
     [Fact]
     public async Task A_blocking_renewal_uses_TLS_and_writes_only_over_its_own_value()
     {
-        await using var server = await FakeServer.StartAsync(tls: _certificates.NodeCredentials());
+        await using var server = await NodeProxy.StartAsync(Clock, _certificates.NodeCredentials());
         using var client = Make(_certificates.Client("ann"), server);
         var time = TimeSpan.FromMinutes(5);
         await client.PutAsync(Key, Value, cancel: Token);
@@ -70,22 +69,20 @@ public sealed class Over_TLS : ClientTest, IDisposable
     [Fact]
     public async Task Leaders_that_the_client_learns_and_watches_are_reached_with_TLS_too()
     {
-        await using var asked = await FakeServer.StartAsync(tls: _certificates.NodeCredentials());
-        await using var leader = await FakeServer.StartAsync(tls: _certificates.NodeCredentials("node:n2"));
-        asked.Config = new ConfigDocument(
-            [new("n1", asked.Address.ToString(), null, null, true), new("n2", leader.Address.ToString(), null, null, true)],
-            [new ShardDocument(1, "active", "raft", "n2", 4, ["n1", "n2"], [], [], KeySlot.Count, [[0, KeySlot.Count - 1]], "4.1")]);
-        using var client = Make(_certificates.Client("ann"), asked);
+        await using var cluster = await ProxiedCluster.StartAsync(nodes: 2, shards: 1, Clock, _certificates.NodeCredentials());
+        await cluster.LeadAsync(node: 1);
+        using var client = Make(_certificates.Client("ann"), cluster[0]);
         Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
-        Assert.Equal([("k", "v")], leader.Applied);
+        Assert.Equal(["k"], cluster[1].Applied);
 
-        asked.Other = static _ => "id: c1\nevent: put\ndata: {\"key\":\"k\",\"value\":\"v\",\"version\":\"1.0.1.0\"}\n\n";
+        var begun = cluster[0].NextWatchAsync();
         using var watch = FlotillaWatch.Key(client.Options, Key);
-        await foreach (var change in watch.ReadAsync(Token))
-        {
-            Assert.Equal(("put", "v", "c1"), (change.Kind, change.Record.Value, change.Cursor));
-            break;
-        }
+        var next = watch.ReadAsync(Token).FirstAsync(Token);
+        await begun;
+        cluster[1].Set("k", Value);
+        var change = await next;
+        Assert.Equal(("put", "v"), (change.Kind, change.Record.Value));
+        Assert.NotEmpty(change.Cursor);
     }
 
     [Theory]
@@ -94,7 +91,7 @@ public sealed class Over_TLS : ClientTest, IDisposable
     public async Task Who_can_not_be_trusted_gets_nothing_and_the_reason_comes_at_once(bool hasTls, string reason)
     {
         using var others = new TestCertificates();
-        await using var wrong = await FakeServer.StartAsync(tls: hasTls ? others.NodeCredentials() : null);
+        await using var wrong = await NodeProxy.StartAsync(Clock, hasTls ? others.NodeCredentials() : null);
         using var client = Make(_certificates.Client(), wrong);
         var put = await client.PutAsync(Key, Value, cancel: Token);
         Assert.Equal((CallOutcome.Failed, "tls_failed"), (put.Outcome, put.Error!.Code));
@@ -105,7 +102,7 @@ public sealed class Over_TLS : ClientTest, IDisposable
         Assert.Empty(wrong.Requests);
 
         // Another endpoint may have a good certificate.
-        await using var right = await FakeServer.StartAsync(tls: _certificates.NodeCredentials());
+        await using var right = await NodeProxy.StartAsync(Clock, _certificates.NodeCredentials());
         using var second = Make(_certificates.Client(), wrong, right);
         Assert.Equal(CallOutcome.Ok, (await second.PutAsync(Key, Value, cancel: Token)).Outcome);
     }
@@ -117,7 +114,7 @@ public sealed class Over_TLS : ClientTest, IDisposable
     {
         using var others = new TestCertificates();
         var certificate = isExpired ? _certificates.User("ann", days: 0) : others.User("ann");
-        await using var server = await FakeServer.StartAsync(tls: _certificates.NodeCredentials());
+        await using var server = await NodeProxy.StartAsync(Clock, _certificates.NodeCredentials());
         _ = _certificates.Client();
         using var client = Make(Credentials.FromFiles(_certificates.AuthorityFile, certificate), server);
         Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
@@ -130,7 +127,7 @@ public sealed class Over_TLS : ClientTest, IDisposable
     [InlineData(403, "forbidden")]
     public async Task Who_may_not_do_it_is_told_once_and_nothing_is_sent_again(int status, string code)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.Script = _ => new Twist.Refuse(status, code);
         using var client = Make(credentials: null, server);
         var put = await client.PutAsync(Key, Value, cancel: Token);
@@ -163,6 +160,6 @@ public sealed class Over_TLS : ClientTest, IDisposable
         return await Assert.ThrowsAsync<WatchEndedException>(async () => await changes.MoveNextAsync());
     }
 
-    private FlotillaClient Make(Credentials? credentials, params FakeServer[] servers) =>
+    private FlotillaClient Make(Credentials? credentials, params NodeProxy[] servers) =>
         Make([.. servers.Select(static server => server.Address)], o => o with { Credentials = credentials, DirectRouting = true });
 }

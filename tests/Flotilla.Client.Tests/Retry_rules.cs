@@ -2,7 +2,6 @@ using System.Net;
 using System.Net.Sockets;
 using System.Text;
 using Flotilla.Contracts;
-using Flotilla.Contracts.Http;
 
 namespace Flotilla.Client.Tests;
 
@@ -14,7 +13,7 @@ public sealed class Retry_rules : ClientTest
     [InlineData("newest")]
     public async Task What_is_no_version_is_refused_before_it_is_sent(string version)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         using var client = Make(server);
         var put = await client.PutAsync(
             "a"u8.ToArray(),
@@ -27,7 +26,7 @@ public sealed class Retry_rules : ClientTest
     [Fact]
     public async Task A_put_and_a_get_give_value_and_version()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         using var client = Make(server);
         var put = await client.PutAsync(Key, Value, cancel: Token);
         var get = await client.GetAsync(Key, cancel: Token);
@@ -47,7 +46,7 @@ public sealed class Retry_rules : ClientTest
     [InlineData(503, "replica_unavailable")]
     public async Task A_write_that_was_refused_for_now_is_sent_again(int status, string code)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         var left = 3;
         server.Script = _ =>
             Interlocked.Decrement(ref left) >= 0
@@ -63,8 +62,8 @@ public sealed class Retry_rules : ClientTest
     [Fact]
     public async Task A_node_that_belongs_to_no_cluster_is_passed_over_at_once()
     {
-        await using var waiting = await FakeServer.StartAsync();
-        await using var server = await FakeServer.StartAsync();
+        await using var waiting = await NodeProxy.StartAsync(Clock);
+        await using var server = await NodeProxy.StartAsync(Clock);
         waiting.Script = _ => new Twist.Refuse(503, "not_joined", RetryAfter: "60");
         using var client = Make(server, o => o with { Endpoints = [waiting.Address, server.Address] });
 
@@ -83,11 +82,10 @@ public sealed class Retry_rules : ClientTest
     [InlineData(true)]
     public async Task A_node_that_ends_its_connections_is_left_for_another_before_it_stops(bool direct)
     {
-        await using var leaving = await FakeServer.StartAsync();
-        await using var server = await FakeServer.StartAsync();
-        leaving.Config = server.Config = new ConfigDocument(
-            [Node("n1", leaving), Node("n2", server)],
-            [new ShardDocument(1, "active", "raft", "n1", 4, ["n1", "n2"], [], [], KeySlot.Count, [[0, KeySlot.Count - 1]], "4.1")]);
+        await using var cluster = await ProxiedCluster.StartAsync(nodes: 2, shards: 1, Clock);
+        await cluster.LeadAsync(node: 0);
+        var leaving = cluster[0];
+        var server = cluster[1];
         using var client = Make(leaving, o => o with { Endpoints = [leaving.Address, server.Address], DirectRouting = direct });
         Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
         Assert.Single(leaving.Applied);
@@ -110,7 +108,7 @@ public sealed class Retry_rules : ClientTest
     [Trait("Hazard", "34")]
     public async Task A_write_without_a_key_that_may_have_happened_is_never_sent_again(int status, string code)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.Script = _ => new Twist.Refuse(status, code);
         using var client = Make(server, o => o with { ExactlyOnce = false });
         var put = await client.PutAsync(Key, Value, cancel: Token);
@@ -129,7 +127,7 @@ public sealed class Retry_rules : ClientTest
     [Trait("Hazard", "34")]
     public async Task What_a_proxy_answers_says_nothing_of_the_write_behind_it(int status)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.Script = _ => server.Requests.Count == 1 ? new Twist.Proxy(status) : null;
         using var plain = Make(server, o => o with { ExactlyOnce = false });
         var unclear = await plain.IncrementAsync(Key, 1, Token);
@@ -148,7 +146,7 @@ public sealed class Retry_rules : ClientTest
     [Trait("Hazard", "34")]
     public async Task A_write_without_a_key_on_a_connection_that_breaks_has_an_unknown_outcome_and_is_never_sent_again(bool applied)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.Script = _ => new Twist.Break(applied);
         using var client = Make(server, o => o with { ExactlyOnce = false });
         var put = await client.PutAsync(Key, Value, cancel: Token);
@@ -161,7 +159,7 @@ public sealed class Retry_rules : ClientTest
     [Trait("Hazard", "34")]
     public async Task A_write_without_a_key_and_an_answer_has_an_unknown_outcome_and_is_never_sent_again()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.Script = _ => new Twist.Hang(Apply: true);
         server.Hanging = () => Clock.Advance(Seconds(6));
         using var client = Make(server, o => o with { ExactlyOnce = false });
@@ -176,7 +174,7 @@ public sealed class Retry_rules : ClientTest
     [InlineData("GET", 2)]
     public async Task An_attempt_has_its_whole_time_and_no_more_however_long_the_one_before_it_took(string method, int seconds)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.Set("k", Value);
         using var client = Make(server);
         foreach (var (took, requests) in new[] { (0.5, 1), (seconds - 0.001, 1), (seconds - 0.001, 1), (seconds, 2) })
@@ -197,7 +195,7 @@ public sealed class Retry_rules : ClientTest
     [Fact]
     public async Task A_write_whose_connection_is_refused_goes_to_the_next_endpoint()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         using var client = Make([Loopback.Closed, server.Address]);
         Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
     }
@@ -205,8 +203,8 @@ public sealed class Retry_rules : ClientTest
     [Fact]
     public async Task Reads_are_asked_again_elsewhere_after_any_failure()
     {
-        await using var bad = await FakeServer.StartAsync();
-        await using var good = await FakeServer.StartAsync();
+        await using var bad = await NodeProxy.StartAsync(Clock);
+        await using var good = await NodeProxy.StartAsync(Clock);
         good.Set("k", Value);
         bad.Hanging = () => Clock.Advance(Seconds(2));
         foreach (var twist in new Twist[]
@@ -232,7 +230,7 @@ public sealed class Retry_rules : ClientTest
     [InlineData(404, "not_found", CallOutcome.NotFound)]
     public async Task A_definite_answer_is_final(int status, string code, CallOutcome expected)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.Script = _ => new Twist.Refuse(status, code);
         using var client = Make(server);
         var put = await client.PutAsync(Key, Value, cancel: Token);
@@ -243,20 +241,21 @@ public sealed class Retry_rules : ClientTest
     [Fact]
     public async Task A_hint_is_followed_to_the_leader()
     {
-        await using var leader = await FakeServer.StartAsync();
-        await using var follower = await FakeServer.StartAsync();
-        follower.Script = _ => new Twist.Refuse(409, "not_leader", leader.Address.ToString());
-        using var client = Make(follower);
+        await using var cluster = await ProxiedCluster.StartAsync(nodes: 2, shards: 1, Clock);
+        await cluster.LeadAsync(node: 1);
+        cluster[0].Script = _ => new Twist.Refuse(409, "not_leader", cluster[1].Address.ToString());
+        using var client = Make(cluster[0]);
         Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
-        Assert.Equal("v", leader.Get("k"));
+        Assert.Equal(("k", "v"), (Assert.Single(cluster[1].Applied), cluster[1].Get("k")));
     }
 
     [Fact]
     [Trait("Hazard", "54")]
     public async Task Two_nodes_that_point_at_each_other_end_at_the_deadline_without_a_storm()
     {
-        await using var a = await FakeServer.StartAsync();
-        await using var b = await FakeServer.StartAsync();
+        await using var cluster = await ProxiedCluster.StartAsync(nodes: 2, shards: 1, Clock);
+        var a = cluster[0];
+        var b = cluster[1];
         a.Script = _ => new Twist.Refuse(409, "not_leader", b.Address.ToString());
         b.Script = _ => new Twist.Refuse(409, "not_leader", a.Address.ToString());
         using var client = Make(a, o => o with { Timeout = TimeSpan.FromSeconds(6) });
@@ -278,7 +277,7 @@ public sealed class Retry_rules : ClientTest
     [Fact]
     public async Task Without_a_majority_the_words_of_the_node_count_and_not_that_others_are_gone()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.Script = _ => new Twist.Refuse(503, "no_quorum", Detail: "no answer from n2, n3");
         using var client = Make([server.Address, Loopback.Closed]);
         var put = await client.PutAsync(Key, Value, cancel: Token);
@@ -290,7 +289,7 @@ public sealed class Retry_rules : ClientTest
     [Fact]
     public async Task A_node_is_told_to_answer_before_the_client_gives_up()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         using var client = Make(
             server,
             o => o with { WriteAttemptTimeout = TimeSpan.FromSeconds(3), ReadAttemptTimeout = TimeSpan.FromSeconds(8) });
@@ -302,7 +301,7 @@ public sealed class Retry_rules : ClientTest
     [Fact]
     public async Task A_wait_longer_than_the_time_left_ends_at_once()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         server.Script = _ => new Twist.Refuse(429, "overloaded", RetryAfter: "3600");
         using var client = Make(server);
         var put = await client.PutAsync(Key, Value, cancel: Token);
@@ -313,7 +312,7 @@ public sealed class Retry_rules : ClientTest
     [Fact]
     public async Task A_cancelled_write_under_way_is_unknown_and_a_cancelled_read_throws()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         using var cancel = new CancellationTokenSource();
         server.Script = _ =>
         {
@@ -356,32 +355,30 @@ public sealed class Retry_rules : ClientTest
     [Fact]
     public async Task Direct_routing_sends_to_the_leader_and_learns_from_hints()
     {
-        await using var n1 = await FakeServer.StartAsync();
-        await using var n2 = await FakeServer.StartAsync();
-        await using var n3 = await FakeServer.StartAsync();
-        n1.Config = new ConfigDocument(
-            [Node("n1", n1), Node("n2", n2), Node("n3", n3)],
-            [new ShardDocument(1, "active", "raft", "n2", 4, ["n1", "n2", "n3"], [], [], KeySlot.Count, [[0, KeySlot.Count - 1]], "4.1")]);
-        n2.Script = _ => new Twist.Refuse(409, "not_leader", n3.Address.ToString());
-        using var client = Make(n1, o => o with { DirectRouting = true });
+        await using var cluster = await ProxiedCluster.StartAsync(nodes: 3, shards: 1, Clock);
+        await cluster.LeadAsync(node: 1);
+        using var client = Make(cluster[0], o => o with { DirectRouting = true });
+        Assert.Equal(CallOutcome.NotFound, (await client.GetAsync(Key, cancel: Token)).Outcome);
+        await cluster.LeadAsync(node: 2);
         Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
         Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
-        Assert.Contains("forward=false", Assert.Single(n2.Requests).Target, StringComparison.Ordinal);
-        Assert.Equal(2, n3.Applied.Count);
+        var refused = Assert.Single(cluster[1].Requests, static seen => seen.Method == "PUT");
+        Assert.Contains("forward=false", refused.Target, StringComparison.Ordinal);
+        Assert.Equal(2, cluster[2].Applied.Count);
     }
 
     [Fact]
     public async Task A_hint_about_one_slot_says_nothing_of_the_other_slots_of_its_shard()
     {
-        await using var n1 = await FakeServer.StartAsync();
-        await using var n2 = await FakeServer.StartAsync();
-        await using var n3 = await FakeServer.StartAsync();
-        n1.Config = new ConfigDocument(
-            [Node("n1", n1), Node("n2", n2), Node("n3", n3)],
-            [new ShardDocument(1, "active", "raft", "n2", 4, ["n1", "n2", "n3"], [], [], KeySlot.Count, [[0, KeySlot.Count - 1]], "4.1")]);
-        // The slot has moved to a shard that n3 leads.
+        await using var cluster = await ProxiedCluster.StartAsync(nodes: 3, shards: 1, Clock);
+        await cluster.LeadAsync(node: 1);
+        var n2 = cluster[1];
+        var n3 = cluster[2];
+
+        // The two answer as if the slot had moved to a shard that n3 leads.
         n2.Script = request => n2.Requests.Count == 1 ? new Twist.Refuse(409, "not_leader", n3.Address.ToString()) : null;
-        using var client = Make(n1, o => o with { DirectRouting = true });
+        n3.Script = static _ => new Twist.Forward();
+        using var client = Make(cluster[0], o => o with { DirectRouting = true });
         Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
         Assert.Equal(
             CallOutcome.Ok,
@@ -394,20 +391,18 @@ public sealed class Retry_rules : ClientTest
     [Fact]
     public async Task Direct_routing_goes_on_through_other_nodes_when_the_leader_is_gone()
     {
-        await using var n1 = await FakeServer.StartAsync();
-        var gone = Loopback.Closed;
-        n1.Config = new ConfigDocument(
-            [Node("n1", n1), new NodeDocument("n2", gone.ToString(), null, null, true)],
-            [new ShardDocument(1, "active", "raft", "n2", 4, ["n1", "n2"], [], [], KeySlot.Count, [[0, KeySlot.Count - 1]], "4.1")]);
-        using var client = Make(n1, o => o with { DirectRouting = true });
+        await using var cluster = await ProxiedCluster.StartAsync(nodes: 2, shards: 1, Clock);
+        await cluster.LeadAsync(node: 1);
+        cluster.Nodes.Addresses[1] = Loopback.Closed;
+        using var client = Make(cluster[0], o => o with { DirectRouting = true });
         Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, Value, cancel: Token)).Outcome);
-        Assert.Equal("v", n1.Get("k"));
+        Assert.Equal("v", cluster[0].Get("k"));
     }
 
     [Fact]
     public async Task Increments_from_many_sides_count_exactly()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         using var client = Make(server);
         await Parallel.ForAsync(0, 40,
             async (_, cancel) => Assert.Equal(CallOutcome.Ok, (await client.IncrementAsync(Key, 1, cancel)).Outcome));
@@ -422,7 +417,7 @@ public sealed class Retry_rules : ClientTest
     [InlineData("'\"<>\\^`|")]
     public async Task Any_key_arrives_as_it_is(string key)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         using var client = Make(server);
         Assert.Equal(
             CallOutcome.Ok,
@@ -433,7 +428,7 @@ public sealed class Retry_rules : ClientTest
     [Fact]
     public async Task A_time_to_live_travels_in_json_with_any_value()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync(Clock);
         using var client = Make(server);
         foreach (var value in new[] { "text"u8.ToArray(), [0xff, 0x00] })
         {
@@ -447,6 +442,4 @@ public sealed class Retry_rules : ClientTest
             Assert.Equal(value, (await client.GetAsync(Key, cancel: Token)).Value.ToArray());
         }
     }
-
-    private static NodeDocument Node(string id, FakeServer server) => new(id, server.Address.ToString(), null, null, true);
 }

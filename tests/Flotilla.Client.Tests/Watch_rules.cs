@@ -65,8 +65,8 @@ public sealed class Watch_rules : ClientTest
     [Fact]
     public async Task A_watch_whose_connection_is_silent_for_15_s_goes_on_at_another_node_after_its_last_whole_event()
     {
-        await using var silent = await FakeServer.StartAsync();
-        await using var other = await FakeServer.StartAsync();
+        await using var silent = await NodeProxy.StartAsync(Clock);
+        await using var other = await NodeProxy.StartAsync(Clock);
         silent.Script = static _ => new Twist.Hang(Apply: false, Event("c1") + Event("c2")[..^1]);
         other.Script = static _ => new Twist.Hang(Apply: false, Event("c2"));
         using var client = Make([silent.Address, other.Address]);

@@ -6,7 +6,7 @@ public enum Pauses
     /// <summary>It ends when the test has moved the clock that far.</summary>
     Held,
 
-    /// <summary>The clock jumps to its end at once. For fake servers, which need no time.</summary>
+    /// <summary>The clock jumps to its end at once. For simulated nodes, which need no real time.</summary>
     Skipped,
 
     /// <summary>It takes its real time, and then the clock jumps to its end. For real servers. The date is the real one.</summary>

@@ -9,9 +9,11 @@ using Flotilla.Shards;
 
 namespace Flotilla.Cli.Tests.Backups;
 
-/// <summary>Runs <c>backup</c> and <c>restore</c> against real nodes, and checks their errors.</summary>
+/// <summary>Runs <c>backup</c> and <c>restore</c> against nodes, and checks their errors.</summary>
 public sealed class Backing_up
 {
+    private readonly Notifier _written = new();
+
     [Fact]
     public async Task Everything_acknowledged_before_a_backup_under_writes_is_in_a_cluster_of_another_shape_afterwards()
     {
@@ -34,13 +36,13 @@ public sealed class Backing_up
                 (await client.PutAsync(Samples.Bytes("large"), new byte[900_000], null, TestContext.Current.CancellationToken)).Outcome);
             using var stop = new CancellationTokenSource();
             var writers = Enumerable.Range(0, 4).Select(i => WriteAsync(client, i, acknowledged, stop.Token)).ToArray();
-            await Eventually.IsTrueAsync(() => acknowledged.Count > 300, "writes go on");
+            await _written.UntilAsync(() => acknowledged.Count > 300, "writes go on");
             promised = acknowledged.ToArray(); // Its own method: a copy by an expression fails while writers add keys.
             var backup = await Terminal.RunAsync(["backup", file], cluster.Env);
             Assert.True(backup.Exit == 0, backup.Err);
             Assert.Contains("3 shards", backup.Err, StringComparison.Ordinal);
             var during = acknowledged.Count;
-            await Eventually.IsTrueAsync(() => acknowledged.Count > during, "writes go on");
+            await _written.UntilAsync(() => acknowledged.Count > during, "writes go on");
             await stop.CancelAsync();
             await Task.WhenAll(writers);
         }
@@ -98,20 +100,12 @@ public sealed class Backing_up
     [Fact]
     public async Task A_backup_goes_on_without_a_node_that_dies()
     {
-        await using var cluster = await RealCluster.StartAsync(nodes: 3, shards: 3);
-        using var client = ClientOf(cluster);
-        for (var i = 0; i < 50; i++)
-        {
-            Assert.Equal(
-                CallOutcome.Ok,
-                (await client.PutAsync(Samples.Bytes($"k{i}"), Samples.Bytes("v"), null, TestContext.Current.CancellationToken)).Outcome);
-        }
-
-        await cluster.Nodes[1].AbortAsync();
+        await using var cluster = await ProxiedCluster.StartAsync(nodes: 3, shards: 3);
+        cluster[0].Set(Enumerable.Range(0, 50).Select(static i => $"k{i}"), Samples.Bytes("v"));
+        await cluster.LeadAsync(node: 1);
+        await cluster.Nodes.RunAsync(static nodes => nodes[1].KillAsync());
         var file = Path.Combine(Terminal.TempDir(), "b");
-
-        // Only a real time limit ends the question to the dead node.
-        var backup = await Terminal.RunAsync(["backup", file, "--output", "json"], cluster.Env.With(TimeProvider.System));
+        var backup = await Terminal.RunAsync(["backup", file, "--output", "json"], cluster.Env);
         Assert.True(backup.Exit == 0, backup.Err);
         Assert.Contains("\"records\":50", backup.Out, StringComparison.Ordinal);
     }
@@ -119,8 +113,8 @@ public sealed class Backing_up
     [Fact]
     public async Task A_damaged_or_cut_file_is_refused_with_its_place_and_nothing_is_written()
     {
-        await using var server = await FakeServer.StartAsync();
-        Env env = new() { ["FLOTILLA_ENDPOINT"] = server.Url };
+        await using var server = await NodeProxy.StartAsync();
+        var env = server.Env;
         var file = Samples.Write(1000, [Samples.Put("a", "1")]);
         var bytes = await File.ReadAllBytesAsync(file, TestContext.Current.CancellationToken);
         Assert.Equal(0, (await Terminal.RunAsync(["backup", "--verify", file], env)).Exit);
@@ -156,11 +150,11 @@ public sealed class Backing_up
     [Fact]
     public async Task What_has_expired_since_is_left_out_and_a_put_of_unknown_outcome_is_repeated()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var breaks = 1;
-        server.Script = seen => seen.Method == "PUT" && Interlocked.Decrement(ref breaks) >= 0 ? new Twist.Break(Apply: true) : null;
+        server.Script = seen => seen.Key == "a" && Interlocked.Decrement(ref breaks) >= 0 ? new Twist.Break(Apply: true) : null;
         var file = Samples.Write(1000, [Samples.Put("a", "1"), Samples.Put("b", "2", ttlMs: 5000)], [Samples.Put("c", "3")]);
-        var restore = await Terminal.RunAsync(["restore", file, "--output", "json"], new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
+        var restore = await Terminal.RunAsync(["restore", file, "--output", "json"], server.Env);
         Assert.True(restore.Exit == 0, restore.Err);
         Assert.Contains("\"records\":2,\"expired\":1,\"repeated\":1,", restore.Out, StringComparison.Ordinal);
         Assert.Equal((2, "1", "3"), (server.Count, server.Get("a"), server.Get("c")));
@@ -169,11 +163,11 @@ public sealed class Backing_up
     [Fact]
     public async Task A_refused_record_ends_a_restore_with_its_name()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Script = seen => seen.Key == "b" ? new Twist.Refuse(413, "too_large") : null;
         var restore = await Terminal.RunAsync(
             ["restore", Samples.Write(1000, [Samples.Put("b", "2")])],
-            new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
+            server.Env);
         Assert.Equal(1, restore.Exit);
         Assert.Contains("refused the record b", restore.Err, StringComparison.Ordinal);
     }
@@ -181,7 +175,7 @@ public sealed class Backing_up
     [Fact]
     public async Task An_interrupted_backup_leaves_no_half_file_nor_does_one_that_nobody_serves()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Status = new StatusDocument(
             "n1", false, "00000000000000aa",
             [new NodeDocument("n1", $"{server.Address}", null, null, true)],
@@ -189,7 +183,7 @@ public sealed class Backing_up
         server.Script = static seen => seen.Target.StartsWith("/backup", StringComparison.Ordinal) ? new Twist.Hang(Apply: false) : null;
         var folder = Terminal.TempDir();
         var (file, clock) = (Path.Combine(folder, "b"), new ManualClock(Pauses.Skipped));
-        var env = new Env { ["FLOTILLA_ENDPOINT"] = server.Url }.With(clock);
+        var env = server.Env.With(clock);
         using var stop = new CancellationTokenSource();
         var hasBegun = false;
         server.Hanging = () =>
@@ -212,19 +206,19 @@ public sealed class Backing_up
     public async Task A_backup_from_one_node_takes_its_shards_from_no_other()
     {
         var file = Path.Combine(Terminal.TempDir(), "b");
-        await using var cluster = await RealCluster.StartAsync(nodes: 3, shards: 1);
+        await using var cluster = await ProxiedCluster.StartAsync(nodes: 3, shards: 1);
         var backup = await Terminal.RunAsync(["backup", file, "--node", "n3"], cluster.Env);
         Assert.True(backup.Exit == 0, backup.Err);
         Assert.Equal(2, (await Terminal.RunAsync(["backup", file, "--node", "n4"], cluster.Env)).Exit);
 
-        await cluster.Nodes[2].StopAsync();
-        var refused = await Terminal.RunAsync(["backup", file, "--node", "n3", "--timeout", "1s"], cluster.Env.With(TimeProvider.System));
+        await cluster.Nodes.RunAsync(static nodes => nodes[2].StopAsync());
+        var refused = await Terminal.RunAsync(["backup", file, "--node", "n3", "--timeout", "1s"], cluster.Env);
         Assert.Equal(5, refused.Exit);
     }
 
     private static FlotillaClient ClientOf(RealCluster cluster) => new(cluster.Options with { DirectRouting = true });
 
-    private static async Task WriteAsync(
+    private async Task WriteAsync(
         FlotillaClient client, int writer, ConcurrentDictionary<string, string> acknowledged, CancellationToken stop)
     {
         for (var i = 0; !stop.IsCancellationRequested; i++)
@@ -233,6 +227,7 @@ public sealed class Backing_up
             if ((await client.PutAsync(Samples.Bytes(key), Samples.Bytes(value), null, CancellationToken.None)).Outcome == CallOutcome.Ok)
             {
                 acknowledged[key] = value;
+                _written.Notify();
             }
         }
     }

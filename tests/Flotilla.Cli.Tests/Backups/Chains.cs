@@ -16,7 +16,7 @@ public sealed class Chains : IAsyncLifetime
     private readonly SortedDictionary<string, (string Value, long ExpiresAtMs)> _records = new(StringComparer.Ordinal) { ["a"] = ("1", 0) };
     private readonly string _folder = Terminal.TempDir() + "/";
     private readonly Random _random = new(44);
-    private FakeServer _server = null!;
+    private ScriptedServer _server = null!;
     private Func<int, byte[]> _send = null!;
     private int _border = 8192; // The first slot of shard 2.
 
@@ -28,7 +28,7 @@ public sealed class Chains : IAsyncLifetime
 
     public async ValueTask InitializeAsync()
     {
-        _server = await FakeServer.StartAsync();
+        _server = await ScriptedServer.StartAsync();
         var shard = new ShardDocument(1, "active", "raft", "n1", 1, ["n1"], [], [], 8192, [], "1");
         NodeDocument[] nodes = [new("n1", _server.Address.ToString(), null, null, true)];
         _server.Status = new("n1", false, $"{Samples.ClusterId:x16}", nodes, [shard, shard with { Id = 2 }], 0);
@@ -292,7 +292,7 @@ public sealed class Chains : IAsyncLifetime
     {
         Array.ForEach(["ab", "b", "{redis:0}a", "{redis:1}a", "{redis:1}b", "{redis:10}a"], key => _records[key] = ("v", 0));
         await RunAsync(keys.Length > 0 ? 0 : 3, ["restore", await BackUpAsync(), .. flags.Split(' ')]);
-        Assert.Equal(keys, string.Join(' ', _server.Applied.Select(static put => put.Key).Order(StringComparer.Ordinal)));
+        Assert.Equal(keys, string.Join(' ', _server.Applied.Order(StringComparer.Ordinal)));
     }
 
     private string Noise(int length) => _random.GetHexString(length);

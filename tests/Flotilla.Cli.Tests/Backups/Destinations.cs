@@ -122,8 +122,8 @@ public sealed class Destinations
     [InlineData("restore b --only-users --prefix a", "restores no records")]
     public async Task A_place_and_flags_that_do_not_fit_are_refused_before_any_request(string line, string why)
     {
-        await using var server = await FakeServer.StartAsync();
-        var refused = await Terminal.RunAsync(line.Split(' '), new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
+        await using var server = await NodeProxy.StartAsync();
+        var refused = await Terminal.RunAsync(line.Split(' '), server.Env);
         Assert.Contains(why, refused.Err, StringComparison.Ordinal);
         Assert.Equal(2, refused.Exit);
         Assert.Empty(server.Requests);

@@ -66,9 +66,9 @@ public sealed class Holding_versions
     [Fact]
     public async Task A_restore_into_a_cluster_of_an_earlier_release_warns_and_goes_on()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         var restore = await Terminal.RunAsync(
-            ["restore", Samples.Write(1000, [Samples.Put("a", "1")])], new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
+            ["restore", Samples.Write(1000, [Samples.Put("a", "1")])], server.Env);
         Assert.True(restore.Exit == 0, restore.Err);
         Assert.Contains("may be given again", restore.Err, StringComparison.Ordinal);
         Assert.Equal("1", server.Get("a"));

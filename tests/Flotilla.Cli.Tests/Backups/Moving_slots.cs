@@ -2,8 +2,10 @@ using System.Collections.Concurrent;
 using System.Globalization;
 using Flotilla.Cli.Backup;
 using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Client;
 using Flotilla.Contracts.Http;
+using Flotilla.Shards;
+using Flotilla.Simulation.WholeNodes;
+using Flotilla.Testing.Machines;
 using Flotilla.Topology;
 using Flotilla.Wire.Backups;
 using Flotilla.Wire.Peers;
@@ -43,7 +45,7 @@ public sealed class Moving_slots
     public async Task Slots_that_were_in_none_of_the_images_are_fetched_from_whoever_has_them_now()
     {
         var moving = SlotSet.Of([Slot.Of("goes"u8)]);
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Status = Cluster(server);
         var asked = new ConcurrentQueue<int>();
         server.Backup = shard =>
@@ -58,7 +60,7 @@ public sealed class Moving_slots
             };
         };
         var file = Path.Combine(Terminal.TempDir(), "b");
-        var backup = await Terminal.RunAsync(["backup", file], new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
+        var backup = await Terminal.RunAsync(["backup", file], server.Env);
         Assert.True(backup.Exit == 0, backup.Err);
         Assert.Contains("3 records of 2 shards", backup.Err, StringComparison.Ordinal);
         Assert.Equal([1, 2, 1], asked);
@@ -67,8 +69,8 @@ public sealed class Moving_slots
         Assert.Equal(["a=2", "b=new", "goes=here"], records.Select(static r => $"{r.Key}={r.Value.Value}"));
 
         // Records that a later image replaces are not written either.
-        Assert.Equal(0, (await Terminal.RunAsync(["restore", file], new Env { ["FLOTILLA_ENDPOINT"] = server.Url })).Exit);
-        Assert.Equal(["a=2", "b=new", "goes=here"], server.Applied.Select(static a => $"{a.Key}={a.Value}").Order(StringComparer.Ordinal));
+        Assert.Equal(0, (await Terminal.RunAsync(["restore", file], server.Env)).Exit);
+        Assert.Equal(["a=2", "b=new", "goes=here"], server.Applied.Select(key => $"{key}={server.Get(key)}").Order());
     }
 
     [Fact]
@@ -94,13 +96,13 @@ public sealed class Moving_slots
     [Fact]
     public async Task Slots_that_nobody_has_end_a_backup_without_a_file()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Status = Cluster(server);
         server.Backup = shard => Samples.Sent(
             shard,
             Samples.ImageOf(1000, shard == 1 ? Low.Except(SlotSet.Of([new Slot(5)])) : SlotSet.All.Except(Low)));
         var folder = Terminal.TempDir();
-        var backup = await Terminal.RunAsync(["backup", Path.Combine(folder, "b")], new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
+        var backup = await Terminal.RunAsync(["backup", Path.Combine(folder, "b")], server.Env);
         Assert.Equal(5, backup.Exit);
         Assert.Contains("1 slots kept moving while the shards were read", backup.Err, StringComparison.Ordinal);
         Assert.Empty(Directory.GetFiles(folder));
@@ -109,48 +111,38 @@ public sealed class Moving_slots
     [Fact]
     public async Task Everything_acknowledged_before_is_in_each_backup_that_is_taken_while_a_shard_comes_and_goes()
     {
-        await using var cluster = await RealCluster.StartAsync(nodes: 1, shards: 2, replicas: 1);
-        using var client = new FlotillaClient(cluster.Options with { DirectRouting = true });
+        await using var cluster = await ProxiedCluster.StartAsync(nodes: 1, shards: 2);
         var acknowledged = new ConcurrentDictionary<string, int>(StringComparer.Ordinal);
         using var stop = new CancellationTokenSource();
-        var writing = Task.Run(async () =>
-        {
-            for (var i = 0; !stop.IsCancellationRequested; i++)
-            {
-                var key = $"k{i % 300}";
-                if ((await client.PutAsync(Samples.Bytes(key), Samples.Bytes($"{i}"), null, CancellationToken.None)).Outcome
-                    == CallOutcome.Ok)
-                {
-                    acknowledged[key] = i;
-                }
-            }
-        }, TestContext.Current.CancellationToken);
-        await Eventually.IsTrueAsync(() => acknowledged.Count == 300, "all keys are written");
+        var writing = await cluster.Nodes.RunAsync(nodes => Task.FromResult(WriteAsync(nodes[0], acknowledged, stop.Token)));
+        await cluster.WithinAsync(2, _ => acknowledged.Count == 300, "all keys are written");
 
         // Shard numbers are never used again, so each shard comes once, gets slots and loses them.
         for (var number = 3; number < (Soak.IsOn ? 5 : 4); number++)
         {
             var shard = new ShardId(number);
-            Assert.Equal(ChangeCode.Done, (await cluster.Nodes[0].Changes.AddShardAsync(shard, address: null)).Code);
+            var added = await cluster.Nodes.RunAsync(nodes => nodes[0].Changes.AddShardAsync(shard, address: null));
+            Assert.Equal(ChangeCode.Done, added.Code);
             await BackUpAsync(cluster, acknowledged);
-            await Eventually.IsTrueAsync(
-                () => cluster.Nodes[0].Gateway.View.Shards.Any(s => s.Shard == shard && s.Ranges.Count > 0), "the shard has slots");
+            await cluster.WithinAsync(
+                10, nodes => nodes[0].Gateway.View.Shards.Any(s => s.Shard == shard && s.Ranges.Count > 0), "the shard has slots");
             await BackUpAsync(cluster, acknowledged);
-            await Eventually.IsTrueAsync(
-                async () => (await cluster.Nodes[0].Changes.RemoveShardAsync(shard, TimeSpan.FromSeconds(10))).Code == ChangeCode.Done,
-                "the removal has begun");
+            await cluster.Nodes.RunAsync(nodes => Claim.WithinAsync(
+                30,
+                async () => (await nodes[0].Changes.RemoveShardAsync(shard, TimeSpan.FromSeconds(10))).Code == ChangeCode.Done,
+                "the removal has begun"));
             await BackUpAsync(cluster, acknowledged);
-            await Eventually.IsTrueAsync(() => cluster.Nodes[0].Gateway.View.Shards.All(s => s.Shard != shard), "the shard is gone");
+            await cluster.WithinAsync(30, nodes => nodes[0].Gateway.View.Shards.All(s => s.Shard != shard), "the shard is gone");
         }
 
         await stop.CancelAsync();
-        await writing;
+        await cluster.Nodes.RunAsync(_ => writing);
         await BackUpAsync(cluster, acknowledged);
     }
 
     private static SlotSet Low { get; } = SlotSet.Where(static s => s.Value < 8192);
 
-    private static StatusDocument Cluster(FakeServer server) => new(
+    private static StatusDocument Cluster(ScriptedServer server) => new(
         "n1", false, Samples.ClusterId.ToString("x16"),
         [new NodeDocument("n1", server.Address.ToString(), null, null, true)],
         [Shard(1, [0, 8191]), Shard(2, [8192, 16383])], 0);
@@ -158,7 +150,21 @@ public sealed class Moving_slots
     private static ShardDocument Shard(int number, int[] range) =>
         new(number, "active", "raft", "n1", 1, ["n1"], [], [], range[1] - range[0] + 1, [range], "1");
 
-    private static async Task BackUpAsync(RealCluster cluster, ConcurrentDictionary<string, int> acknowledged)
+    private static async Task WriteAsync(WholeNode node, ConcurrentDictionary<string, int> acknowledged, CancellationToken stop)
+    {
+        for (var i = 0; !stop.IsCancellationRequested; i++)
+        {
+            var key = $"k{i % 300}";
+            if ((await node.Gateway.PutAsync(key, $"{i}")).Result.Code == ResultCode.Ok)
+            {
+                acknowledged[key] = i;
+            }
+
+            await Claim.PassAsync(0.002);
+        }
+    }
+
+    private static async Task BackUpAsync(ProxiedCluster cluster, ConcurrentDictionary<string, int> acknowledged)
     {
         var promised = acknowledged.ToArray();
         var file = Path.Combine(Terminal.TempDir(), "b");

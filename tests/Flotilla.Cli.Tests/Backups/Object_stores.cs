@@ -1,8 +1,6 @@
 using Flotilla.Cli.Backup;
 using Flotilla.Cli.Backup.Stores;
 using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Node;
-using Flotilla.Shards;
 using Microsoft.AspNetCore.Http;
 
 namespace Flotilla.Cli.Tests.Backups;
@@ -13,7 +11,7 @@ public sealed class Object_stores : IAsyncLifetime
     private const string Encryption = "x-amz-server-side-encryption";
 
     private readonly FakeBucket _bucket = new();
-    private RealCluster _cluster = null!;
+    private ProxiedCluster _cluster = null!;
     private Env _env = null!;
 
     private string Steps => string.Join(' ', _bucket.Objects.Keys.Select(static name => name[5..9]).Order(StringComparer.Ordinal));
@@ -21,7 +19,7 @@ public sealed class Object_stores : IAsyncLifetime
     public async ValueTask InitializeAsync()
     {
         await _bucket.StartAsync();
-        _cluster = await RealCluster.StartAsync(nodes: 1, shards: 1);
+        _cluster = await ProxiedCluster.StartAsync(nodes: 1, shards: 1);
         var secret = Path.Combine(Terminal.TempDir(), "secret");
         await File.WriteAllTextAsync(secret, "sesame");
         if (!OperatingSystem.IsWindows())
@@ -72,20 +70,20 @@ public sealed class Object_stores : IAsyncLifetime
     [Fact]
     public async Task A_backup_that_the_store_damages_is_not_recorded_and_replaces_none()
     {
-        await FillAsync(1);
+        Fill(1);
         await BackUpAsync(0);
-        var recorded = _cluster.Nodes[0].Gateway.View.LastBackup!.AtMs;
+        var recorded = await LastBackupAsync();
         _bucket.Completing = _ => Task.FromResult(_bucket.Parts[0][500_000]++);
         Assert.Matches("failed its check", await BackUpAsync(1, "--keep", "1"));
         Assert.Equal("1.00", Steps);
         Assert.Equal(1, (await Terminal.RunAsync(["backup", "s3://shop/monday"], _env)).Exit);
-        Assert.Equal(recorded, _cluster.Nodes[0].Gateway.View.LastBackup!.AtMs);
+        Assert.Equal(recorded, await LastBackupAsync());
     }
 
     [Theory, InlineData(0, "^monday$"), InlineData(1, "^monday$"), InlineData(2, "^monday.*partial$")]
     public async Task One_good_object_stays_whichever_upload_of_a_replacement_is_damaged(int damaged, string good)
     {
-        await FillAsync(1);
+        Fill(1);
         Assert.Equal(0, (await Terminal.RunAsync(["backup", "s3://shop/monday"], _env)).Exit);
         var older = _bucket.Objects["monday"];
         var uploads = 0;
@@ -143,7 +141,7 @@ public sealed class Object_stores : IAsyncLifetime
     [Fact]
     public async Task All_parts_but_the_last_are_equal_and_suffice_for_the_cluster()
     {
-        await FillAsync(11);
+        Fill(11);
         await BackUpAsync(0, "--s3-part-size", "5MiB");
         Assert.Equal([5 << 20, 5 << 20], _bucket.Parts.SkipLast(1).Select(static part => part.Length));
         Assert.Equal([16, 16, 512, 1024], new[] { 0, 30L << 30, 1L << 40, 1L << 50 }.Select(static n => S3Upload.PartBytesFor(n) >> 20));
@@ -175,14 +173,16 @@ public sealed class Object_stores : IAsyncLifetime
         Assert.Matches($"{status}, a redirect to {_bucket.Url}; .* region north. Set --s3-endpoint", await BackUpAsync(1));
     }
 
-    private async Task FillAsync(int megabytes)
+    private Task<long> LastBackupAsync() =>
+        _cluster.Nodes.RunAsync(static nodes => Task.FromResult(nodes[0].Gateway.View.LastBackup!.AtMs));
+
+    private void Fill(int megabytes)
     {
         for (var i = 0; i < megabytes; i++)
         {
             var value = new byte[1 << 20];
             new Random(i).NextBytes(value);
-            var answer = await _cluster.Nodes[0].Gateway.ExecuteAsync(Command.Put(Samples.Bytes($"k{i}"), value), CallOptions.Default);
-            Assert.Equal(ResultCode.Ok, answer.Result.Code);
+            _cluster[0].Set($"k{i}", value);
         }
     }
 

@@ -6,20 +6,15 @@ using Flotilla.Shards;
 
 namespace Flotilla.Cli.Tests.Backups;
 
-/// <summary>Records at the limits of a real node come back whole, or are named before anything is written.</summary>
+/// <summary>Records at the limits of a node come back whole, or are named before anything is written.</summary>
 public sealed class Restoring_extremes : IAsyncDisposable
 {
     private const long Highest = long.MaxValue;
 
     private readonly string _file = Path.Combine(Terminal.TempDir(), "b");
-    private RealCluster? _cluster;
-    private RedisConnection? _redis;
+    private ProxiedCluster? _cluster;
 
-    public ValueTask DisposeAsync()
-    {
-        _redis?.Dispose();
-        return _cluster?.DisposeAsync() ?? default;
-    }
+    public ValueTask DisposeAsync() => _cluster?.DisposeAsync() ?? default;
 
     [Fact]
     public async Task Streams_keep_any_counters_and_pending_entries()
@@ -79,9 +74,9 @@ public sealed class Restoring_extremes : IAsyncDisposable
         var said = await RunAsync(1, "restore", _file);
         Assert.All(["text", "list", "s"], key => Assert.Matches($" {key}: .*1001 bytes.*--max-value", said));
         Assert.Matches($"{Text(51)}: .*--max-key", said);
-        Assert.Equal(":0", await _redis!.AskAsync("DBSIZE"));
+        Assert.Equal(":0", await AskAsync("DBSIZE"));
         await RunAsync(8, "restore", _file, "--skip-refused");
-        Assert.Equal(":1", await _redis.AskAsync("DBSIZE"));
+        Assert.Equal(":1", await AskAsync("DBSIZE"));
     }
 
     [Fact]
@@ -90,12 +85,12 @@ public sealed class Restoring_extremes : IAsyncDisposable
         await StartAsync();
         await DoAsync("MSET mine/a 1 other 1", "RPUSH mine/list a");
         await RunAsync(0, "backup", _file);
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Config = new([], [new(1, "active", "raft", "n1", 1, ["n1"], [], [], 16384, [[0, 16383]], "1") { FormatLevel = 7 }])
         {
             WritablePrefixes = ["mine/"],
         };
-        var refused = await Terminal.RunAsync(["restore", _file], new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
+        var refused = await Terminal.RunAsync(["restore", _file], server.Env);
         Assert.Matches("other: this user lacks the right.*\n.*mine/list: .*upgrade finish\n.*2 of 3 records", refused.Err);
         Assert.All(server.Requests, static request => Assert.Equal("GET", request.Method));
     }
@@ -115,14 +110,14 @@ public sealed class Restoring_extremes : IAsyncDisposable
         var status = (await client.RaftStatusOfAsync("n1", TestContext.Current.CancellationToken)).Document!;
         Assert.NotNull(status.Memory?.Storage);
 
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Raft = status with { Memory = new(0, 0) { Storage = new(onDisk, room, 0, 0, 0, 0) } };
         var shard = config.Shards[0] with { Voters = voters.Split(' ') };
         server.Config = new([new("n1", server.Address.ToString(), null, null, true)], [shard])
         {
             WritablePrefixes = ["mine/"],
         };
-        var refused = await Terminal.RunAsync(["restore", _file], new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
+        var refused = await Terminal.RunAsync(["restore", _file], server.Env);
         Assert.Matches(said, refused.Err);
         Assert.All(server.Requests, static request => Assert.Equal("GET", request.Method));
     }
@@ -133,9 +128,9 @@ public sealed class Restoring_extremes : IAsyncDisposable
         await StartAsync();
         await RunAsync(0, "put", "mine/a", "1", "--timeout", "10m");
         await RunAsync(0, "backup", _file);
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Config = new([], []) { WritablePrefixes = ["mine/"] };
-        var result = await Terminal.RunAsync(["restore", _file, "--skip-refused"], new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
+        var result = await Terminal.RunAsync(["restore", _file, "--skip-refused"], server.Env);
         Assert.Matches("restored 1 of 1 records.*without the idempotency keys", result.Err);
         Assert.Equal(8, result.Exit);
     }
@@ -157,17 +152,21 @@ public sealed class Restoring_extremes : IAsyncDisposable
     {
         await DisposeAsync();
         var limits = new ReplicaOptions { MaxKeyBytes = maxKeyBytes, MaxValueBytes = maxValueBytes };
-        _cluster = await RealCluster.StartAsync(nodes: 1, shards: 1, resp: true, replica: limits);
-        await RunAsync(0, "scan");
-        _redis = await RedisConnection.OpenAsync(_cluster.Nodes[0].Resp!.Value);
+        _cluster = await ProxiedCluster.StartAsync(nodes: 1, shards: 1, change: options => options with { Replica = limits });
     }
+
+    private Task<string?> AskAsync(params string[] command) => _cluster!.Nodes.RunAsync(async nodes =>
+    {
+        using var redis = await nodes.RedisToAsync(0);
+        return await redis.AskAsync(command);
+    });
 
     private async Task<List<string>> DoAsync(params string[] commands)
     {
         var replies = new List<string>();
         foreach (var command in commands)
         {
-            var reply = (await _redis!.AskAsync(command.Split(' ')))!;
+            var reply = (await AskAsync(command.Split(' ')))!;
             Assert.False(reply.StartsWith('-'), $"command {replies.Count}: {reply}");
             replies.Add(Regex.Replace(reply, @"(?:seen|active)-time :-?\d+", "", default, Regex.InfiniteMatchTimeout));
         }

@@ -1,5 +1,6 @@
 using System.Text.Json;
 using Flotilla.Cli.Backup;
+using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
 using Flotilla.Topology.Access;
@@ -15,7 +16,7 @@ public sealed class Restoring_users
         var rights = string.Join(',', Enumerable.Repeat($"\"read {new string('p', 1000)}\"", 30));
         var pages = Enumerable.Range(0, 30).Select(i => AccessPage.Of(
             i, 1, Samples.Bytes($$"""{"revoked":{"user:u{{i}}":1},"users":[{"name":"u{{i}}","rights":[{{rights}}]}]}""")));
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Other = static _ => """{"users":[{"name":"u0","rights":["admin"],"tokens":1}]}""";
         using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [server.Address], TimeProvider = new ManualClock() });
         Assert.Null(await new BackedUpUsers(AccessPages.Empty.With(pages)).RestoreAsync(client, TestContext.Current.CancellationToken));

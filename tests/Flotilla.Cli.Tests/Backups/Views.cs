@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Contracts.Http;
 using Flotilla.Shards;
+using Flotilla.Testing.Machines;
 using Flotilla.Topology;
 
 namespace Flotilla.Cli.Tests.Backups;
@@ -12,7 +13,7 @@ public sealed class Views
     [Fact]
     public async Task A_backup_whose_view_is_lost_begins_again_and_keeps_nothing_of_it()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         var low = SlotSet.Where(static slot => slot.Value < 8192);
         var shard = new ShardDocument(1, "active", "raft", "n1", 1, ["n1"], [], [], 8192, [], "1") { FormatLevel = 8 };
         NodeDocument[] nodes = [new("n1", server.Address.ToString(), null, null, true)];
@@ -32,7 +33,7 @@ public sealed class Views
             };
         };
         var file = Path.Combine(Terminal.TempDir(), "b");
-        var backup = await Terminal.RunAsync(["backup", file], new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
+        var backup = await Terminal.RunAsync(["backup", file], server.Env);
         Assert.True(backup.Exit == 0, backup.Err);
         Assert.Equal(["new", "new"], (await Samples.ReadAsync(file)).Records.Select(static record => record.Value.Value));
         Assert.Equal(["DELETE?view=1", "DELETE?view=5"], asked.Where(static request => request[0] == 'D'));
@@ -41,17 +42,17 @@ public sealed class Views
     [Fact]
     public async Task A_transaction_is_in_the_backup_and_in_the_status()
     {
-        await using var cluster = await RealCluster.StartAsync(nodes: 1, shards: 2, replicas: 1);
+        await using var cluster = await ProxiedCluster.StartAsync(nodes: 1, shards: 2);
         var puts = Command.Atomic([.. Enumerable.Range(0, 20).Select(static i => Samples.Put($"k{i}", "v"))]);
-        Assert.Equal(ResultCode.Ok, (await cluster.Nodes[0].Gateway.ExecuteAsync(puts, Node.CallOptions.Default)).Result.Code);
+        var answer = await cluster.Nodes.RunAsync(nodes => nodes[0].Gateway.ExecuteAsync(puts, Node.CallOptions.Default).AsTask());
+        Assert.Equal(ResultCode.Ok, answer.Result.Code);
         var file = Path.Combine(Terminal.TempDir(), "b");
         Assert.Contains("20 records", (await Terminal.RunAsync(["backup", file], cluster.Env)).Err, StringComparison.Ordinal);
         var hasty = await Terminal.RunAsync(["backup", file, "--ignore-transactions"], cluster.Env);
         Assert.Contains("20 records", hasty.Err, StringComparison.Ordinal);
-        await Eventually.IsTrueAsync(
-            async () => (await Terminal.RunAsync(["status", "--output", "json"], cluster.Env)).Out
-                .Contains("\"committed\":1,", StringComparison.Ordinal),
-            "the commit is counted");
+        await cluster.Nodes.RunAsync(static _ => Claim.PassAsync(1));
+        var status = await Terminal.RunAsync(["status", "--output", "json"], cluster.Env);
+        Assert.Contains("\"committed\":1,", status.Out, StringComparison.Ordinal);
         Assert.Contains("waits for", (await Terminal.RunAsync(["status"], cluster.Env)).Out, StringComparison.Ordinal);
     }
 }

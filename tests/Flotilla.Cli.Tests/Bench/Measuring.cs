@@ -2,8 +2,6 @@ using System.Text;
 using System.Text.Json;
 using Flotilla.Cli.Bench;
 using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Client;
-using Flotilla.Contracts.Http;
 
 namespace Flotilla.Cli.Tests.Bench;
 
@@ -101,7 +99,7 @@ public sealed class Measuring
     [Fact]
     public async Task Its_records_are_gone_at_the_end_and_others_stay()
     {
-        await using var cluster = await RealCluster.StartAsync(nodes: 1, shards: 2);
+        await using var cluster = await ProxiedCluster.StartAsync(nodes: 1, shards: 2);
         Assert.Equal(0, (await Terminal.RunAsync(["put", "bench:mine", "1"], cluster.Env)).Exit);
         string[] bench = ["bench", "--clients", "4", "--keys", "1500", "--duration", "500ms", "--warm-up", "0s", "--op-timeout", "10s"];
         Assert.Equal(0, (await Terminal.RunAsync([.. bench, "--mix", "mixed"], cluster.Env.With(new WorkClock()))).Exit);
@@ -126,17 +124,10 @@ public sealed class Measuring
     [Fact]
     public async Task A_run_reports_operations_errors_and_gaps_and_records_a_history()
     {
-        await using var server = await FakeServer.StartAsync();
-        server.Config = new ConfigDocument(
-            [new NodeDocument("n1", server.Address.ToString(), null, null, true)],
-            [
-                new ShardDocument(1, "active", "raft", "n1", 1, ["n1"], [], [], KeySlot.Count / 2, [[0, (KeySlot.Count / 2) - 1]], "1"),
-                new ShardDocument(2, "active", "raft", "n1", 1, ["n1"], [], [], KeySlot.Count / 2,
-                    [[KeySlot.Count / 2, KeySlot.Count - 1]], "1"),
-            ]);
+        await using var server = await NodeProxy.StartAsync(shards: 2);
         var n = 0;
         server.Script = seen =>
-            seen.Method == "PUT" && server.Count >= 50 && Interlocked.Increment(ref n) % 50 == 0
+            seen.Method == "PUT" && server.Applied.Count >= 50 && Interlocked.Increment(ref n) % 50 == 0
                 ? new Twist.Refuse(504, "indeterminate")
                 : null;
         var file = Path.Combine(Terminal.TempDir(), "history.jsonl");
@@ -146,7 +137,7 @@ public sealed class Measuring
                 "--warm-up", "0s", "--keys", "50", "--distribution", "zipf",
                 "--history", file, "--output", "json",
             ],
-            new Env { ["FLOTILLA_ENDPOINT"] = server.Url }.With(new WorkClock()));
+            server.Env.With(new WorkClock()));
         Assert.Equal(0, result.Exit);
         var report = JsonDocument.Parse(result.Out).RootElement;
         Assert.True(report.GetProperty("operations").GetInt64() > 10);

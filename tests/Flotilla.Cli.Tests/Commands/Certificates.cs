@@ -31,7 +31,7 @@ public sealed class Certificates
         Assert.All(Files().Where(static file => file.EndsWith(".key", StringComparison.Ordinal)), file =>
             Assert.Equal(Owner, File.GetUnixFileMode(Path.Combine(_folder, file))));
 
-        await using var server = await FakeServer.StartAsync(tls: Credentials.FromFolder(Path.Combine(_folder, "n1"), alsoPlain: false));
+        await using var server = await NodeProxy.StartAsync(tls: Credentials.FromFolder(Path.Combine(_folder, "n1"), alsoPlain: false));
         Env env = new() { ["FLOTILLA_CA"] = Path.Combine(_folder, "ca.crt"), ["FLOTILLA_CERT"] = Path.Combine(_folder, "ann.crt") };
         var put = await Terminal.RunAsync(["put", "k", "v", "--endpoint", $"https://{server.Address}"], env);
         Assert.Equal((0, ""), (put.Exit, put.Err));
@@ -138,7 +138,7 @@ public sealed class Certificates
     [Fact]
     public async Task A_token_is_not_sent_to_another_machine_without_TLS()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var token = Path.Combine(Terminal.TempDir(), "ann.token");
         await File.WriteAllTextAsync(token, "ann.secret", Cancel);
         var here = await Terminal.RunAsync("put", "k", "v", "--endpoint", server.Url, "--token-file", token);

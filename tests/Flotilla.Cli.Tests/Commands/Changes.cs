@@ -34,7 +34,7 @@ public sealed class Changes
     [InlineData("PUT /config/mode?waitSeconds=1", "all shards: mode quorum", "mode", "quorum", "--force")]
     public async Task A_change_is_followed_to_its_end_and_says_how_it_stands(string asked, string done, params string[] words)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Changes.Enqueue(new ChangeDocument("n4", false, [new(1, false, "under way"), new(2, true, "was done before")]));
         server.Changes.Enqueue(new ChangeDocument("n4", false, [new(1, false, "under way"), new(2, true, "was done before")]));
         server.Changes.Enqueue(new ChangeDocument("n4", true, [new(1, true, "done at last"), new(2, true, "was done before")]));
@@ -48,7 +48,7 @@ public sealed class Changes
     public async Task A_switch_of_the_mode_is_foretold_and_a_dry_run_does_no_more()
     {
         const string Effect = "Writes to all shards are refused until n2 answers";
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Changes.Enqueue(new ChangeDocument(null, true, [new(1, true, "its mode is sync")]));
         server.Config = new ConfigDocument(
             [.. new[] { "n1", "n2", "n3" }.Select(static node => new NodeDocument(node, null, null, null, Alive: node != "n2"))],
@@ -73,7 +73,7 @@ public sealed class Changes
     [Fact]
     public async Task Certificates_of_a_removed_node_are_revoked_once_although_the_removal_takes_longer()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Changes.Enqueue(new ChangeDocument("n4", false, [new(1, false, null)]));
         server.Changes.Enqueue(new ChangeDocument("n4", false, [new(1, false, null)]) { Revoked = true });
         server.Changes.Enqueue(new ChangeDocument("n4", true, [new(1, true, null)]));
@@ -87,7 +87,7 @@ public sealed class Changes
     [Fact]
     public async Task What_is_no_mode_is_refused_before_anybody_is_asked()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var result = await Terminal.RunAsync("mode", "best", "--endpoint", server.Url);
         Assert.Equal(2, result.Exit);
         Assert.Contains("is no mode", result.Err, StringComparison.Ordinal);
@@ -97,7 +97,7 @@ public sealed class Changes
     [Fact]
     public async Task A_lost_answer_is_asked_for_again_since_twice_is_the_same_as_once()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Changes.Enqueue(new ChangeDocument("n4", true, [new(1, true, null)]));
         var first = true;
         server.Script = _ => first && !(first = false) ? new Twist.Break(Apply: true) : null;
@@ -113,7 +113,7 @@ public sealed class Changes
     [InlineData(503, "change_under_way", 5)]
     public async Task A_refusal_has_its_exit_code_and_its_words(int status, string code, int exit)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Script = _ => new Twist.Refuse(status, code);
         var result = await Terminal.RunAsync("remove-node", "n4", "--endpoint", server.Url);
         Assert.Equal((exit, ""), (result.Exit, result.Out));
@@ -123,7 +123,7 @@ public sealed class Changes
     [Fact]
     public async Task Whoever_waits_long_enough_is_told_that_it_goes_on()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Changes.Enqueue(new ChangeDocument("n4", false, [new(1, false, "n4 is a learner")]));
         var clock = new ManualClock();
         server.Script = _ =>
@@ -150,7 +150,7 @@ public sealed class Changes
     [Fact]
     public async Task A_refusal_of_one_shard_tells_of_the_others_and_says_nothing_of_writes()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Script = _ => new Twist.Refuse(503, "replica_unavailable", Detail: "Shard 2: it would stop. Start what is down.", Shards: [
             new(1, true, null), new(2, false, "it would stop. Start what is down"), new(3, false, "n4 is being removed"),
         ]);
@@ -182,7 +182,7 @@ public sealed class Changes
         "unavailable: It belongs to no cluster yet. Nothing was read or written (not_joined).\n")]
     public async Task What_ends_before_it_is_done_says_what_becomes_of_it(string code, string detail, string said)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Script = _ => new Twist.Refuse(503, code, Detail: detail);
         var result = await Terminal.RunAsync("remove-node", "n4", "--endpoint", server.Url);
         Assert.Equal((5, said), (result.Exit, result.Err));
@@ -191,7 +191,7 @@ public sealed class Changes
     [Fact]
     public async Task Words_of_the_server_that_nothing_was_written_are_not_said_twice()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Script = _ => new Twist.Refuse(503, "no_quorum", Detail: "It has no leader. Nothing was read or written.");
         var result = await Terminal.RunAsync("put", "k", "v", "--endpoint", server.Url);
         Assert.Equal((5, "unavailable: It has no leader. Nothing was read or written. (no_quorum)\n"), (result.Exit, result.Err));
@@ -202,7 +202,7 @@ public sealed class Changes
     [InlineData("remove-node", "n4")]
     public async Task Whoever_interrupts_a_change_is_told_that_it_goes_on(params string[] words)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         using var stop = new CancellationTokenSource();
         server.Changes.Enqueue(new ChangeDocument("n4", false, [new(1, false, "under way")]));
         server.Script = _ =>

@@ -67,12 +67,10 @@ public sealed class Hashes
         Assert.Equal($"hash\t{Ada}\n", await RunAsync(cluster, "scan --prefix hash"));
         Assert.Equal([(Ada, "hash")], Values(await RunAsync(cluster, "get hash --output json")));
         Assert.Equal([(Ada, "hash")], Values(await RunAsync(cluster, "batch --output json", """{"op":"get","key":"hash"}""")));
+        var begun = cluster[0].NextWatchAsync();
         var watch = RunAsync(cluster, "watch hash --count 1 --output json");
-        while (!watch.IsCompleted)
-        {
-            await RunAsync(cluster, "load -", Lines);
-        }
-
+        await begun;
+        await RunAsync(cluster, "load -", Lines);
         Assert.Equal([(Ada, "hash")], Values(await watch));
     }
 
@@ -89,7 +87,7 @@ public sealed class Hashes
         Assert.Equal(Values(scanned), Values(await RunAsync(copy, "scan --output json")));
 
         var folder = Terminal.TempDir();
-        await using var restored = await RealCluster.StartAsync(1, shards: 1);
+        await using var restored = await ProxiedCluster.StartAsync(1, shards: 1);
         await RunAsync(cluster, $"backup {folder}/b");
         await RunAsync(restored, $"restore {folder}/b");
         Directory.Delete(folder, recursive: true);
@@ -102,14 +100,14 @@ public sealed class Hashes
             static line => (line.GetProperty("value").GetString(), line.TryGetProperty("type", out var type) ? type.GetString() : null)),
     ];
 
-    private static async Task<RealCluster> LoadedAsync(string lines)
+    private static async Task<ProxiedCluster> LoadedAsync(string lines)
     {
-        var cluster = await RealCluster.StartAsync(1, shards: 1);
+        var cluster = await ProxiedCluster.StartAsync(1, shards: 1);
         await RunAsync(cluster, "load -", lines);
         return cluster;
     }
 
-    private static async Task<string> RunAsync(RealCluster cluster, string line, string? input = null)
+    private static async Task<string> RunAsync(ProxiedCluster cluster, string line, string? input = null)
     {
         var result = await Terminal.RunAsync(line.Split(' '), cluster.Env, input);
         Assert.True(result.Exit == 0, result.Err);

@@ -46,7 +46,7 @@ public sealed class Json_output
     [Fact]
     public async Task Every_command_prints_what_it_offers()
     {
-        await using var cluster = await RealCluster.StartAsync(1, 1, 1);
+        await using var cluster = await ProxiedCluster.StartAsync(1, shards: 1);
         var file = Path.Combine(Terminal.TempDir(), "records");
         var commands = CommandList.Make().Where(static command => command.Flags.Contains(CommonFlags.Output)).ToList();
         Assert.Equal([], commands.Select(static command => command.Name).Except(Lines.Keys, StringComparer.Ordinal));

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Net;
 using Flotilla.Cli.Backup;
 using Flotilla.Cli.Backup.Stores;
@@ -5,7 +6,6 @@ using Flotilla.Cli.Tests.Backups;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
 using Flotilla.Contracts;
-using Flotilla.Contracts.Http;
 using Flotilla.Wire.Backups;
 
 namespace Flotilla.Cli.Tests.Commands;
@@ -17,14 +17,14 @@ public sealed class One_endpoint
     public async Task Forwards_where_the_leader_that_it_names_leads_nowhere()
     {
         using var nowhere = new SilentAddress(IPAddress.Loopback, 0);
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Script = seen => seen.Target.Contains("forward=true", StringComparison.Ordinal)
             ? null
             : new Twist.Refuse(409, "not_leader", new HostPort("127.0.0.1", nowhere.Port).ToString());
-        var clock = new ManualClock(Pauses.Skipped);
+        var clock = server.Clock;
         using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [server.Address], TimeProvider = clock });
         var first = client.PutAsync("k"u8.ToArray(), "v"u8.ToArray(), cancel: TestContext.Current.CancellationToken);
-        await Eventually.IsTrueAsync(() => !server.Requests.IsEmpty, "the node has named the leader");
+        await server.UntilAsync(() => !server.Requests.IsEmpty, "the node has named the leader");
         await clock.PassAsync(TimeSpan.FromSeconds(1));
         Assert.Equal(CallOutcome.Ok, (await first).Outcome);
         var second = await client.PutAsync("k"u8.ToArray(), "v"u8.ToArray(), cancel: TestContext.Current.CancellationToken);
@@ -38,7 +38,7 @@ public sealed class One_endpoint
     public async Task Fetches_a_shard_for_a_backup_where_its_node_leads_nowhere()
     {
         using var nowhere = new SilentAddress(IPAddress.Loopback, 0);
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Backup = static shard => Samples.Sent(shard, Samples.ImageOf(1000, Samples.Put("a", "1")));
         var clock = new ManualClock();
         using var source = new ShardSource(new FlotillaClientOptions { Endpoints = [server.Address], TimeProvider = clock });
@@ -52,19 +52,16 @@ public sealed class One_endpoint
     [Fact]
     public async Task Stores_nothing_in_another_cluster_that_has_the_addresses_of_the_nodes_behind_a_tunnel()
     {
-        await using var server = await FakeServer.StartAsync();
-        await using var stranger = await FakeServer.StartAsync();
-        server.Status = new StatusDocument("n1", Router: false, "0000000000000001", [], [], 0);
-        stranger.Status = server.Status with { ClusterId = "0000000000000002" };
-        server.Script = seen => seen.Target.Contains("/status", StringComparison.Ordinal)
-            || seen.Target.Contains("forward=true", StringComparison.Ordinal)
-                ? null
-                : new Twist.Refuse(409, "not_leader", stranger.Address.ToString());
-        var clock = new ManualClock(Pauses.Skipped);
+        await using var server = await NodeProxy.StartAsync();
+        await using var stranger = await NodeProxy.StartAsync(shards: 2);
+        server.Script = seen => seen.Target.Contains("forward=true", StringComparison.Ordinal)
+            ? null
+            : new Twist.Refuse(409, "not_leader", stranger.Address.ToString());
+        var clock = server.Clock;
         using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [server.Address], TimeProvider = clock });
         var put = await client.PutAsync("k"u8.ToArray(), "v"u8.ToArray(), cancel: TestContext.Current.CancellationToken);
         Assert.Equal(CallOutcome.Ok, put.Outcome);
-        Assert.Equal([("k", "v")], server.Applied);
+        Assert.Equal(["k"], server.Applied);
         Assert.Empty(stranger.Applied);
     }
 
@@ -86,9 +83,27 @@ public sealed class One_endpoint
     {
         using var certificates = isTls ? new TestCertificates() : null;
         _ = certificates?.Client();
-        await using var cluster = await RealCluster.StartAsync(nodes: 3, shards: 3);
-        await using var forward = await PortForward.StartAsync(cluster, certificates);
+        await using var cluster = await ProxiedCluster.StartAsync(nodes: 3, shards: 3, tls: certificates?.NodeCredentials());
+        Array.Fill(cluster.Nodes.Addresses, Loopback.Closed);
         var folder = Terminal.TempDir();
+        var env = cluster[0].Env;
+        var unsigned = new ConcurrentQueue<string>();
+        if (certificates is not null)
+        {
+            env["FLOTILLA_ENDPOINT"] = $"https://{cluster[0].Address}";
+            env["FLOTILLA_CERT"] = certificates.User("ann");
+            env["FLOTILLA_CA"] = certificates.AuthorityFile;
+            env["FLOTILLA_TOKEN_FILE"] = Path.Combine(folder, "ann.token");
+            await File.WriteAllTextAsync(env["FLOTILLA_TOKEN_FILE"], "ann.secret", TestContext.Current.CancellationToken);
+            cluster[0].Answered = seen =>
+            {
+                if (seen.Path != "/livez" && seen.Headers.Authorization != "Bearer ann.secret")
+                {
+                    unsigned.Enqueue(seen.Target);
+                }
+            };
+        }
+
         var backup = Path.Combine(folder, "one.flotilla");
         var records = string.Concat(Enumerable.Range(0, 300).Select(static i => $"key{i}\tvalue{i}\n"));
 
@@ -102,21 +117,18 @@ public sealed class One_endpoint
         await RunsAsync("ring", "#shard");
         await RunsAsync("snapshot 1", "snapshot");
         await RunsAsync("transfer-leader 1 n2", "leads shard 1");
-        await Eventually.IsTrueAsync(
-            async () => (await RunsAsync("monitor --count 1", "")).Contains("\tn3\t", StringComparison.Ordinal), "n3 answers in time");
+        await RunsAsync("monitor --count 1", "\tn3\t");
         await RunsAsync($"backup {backup}", "301 records of 3 shards");
         await RunsAsync($"restore {backup} --force", "301 records");
-        await Eventually.IsTrueAsync(
-            async () => await RunsAsync("status", "n3") is var status
-                && !status.Contains("no answer", StringComparison.Ordinal) && !status.Contains(":?", StringComparison.Ordinal),
-            "every node answers");
-        forward.Env.With(new WorkClock());
+        Assert.DoesNotMatch(@"no answer|:\?", await RunsAsync("status", "n3"));
+        env.With(new WorkClock());
         await RunsAsync("bench --duration 100ms --warm-up 0s --clients 4 --keys 100", "put");
+        Assert.Empty(unsigned);
         Directory.Delete(folder, recursive: true);
 
         async Task<string> RunsAsync(string line, string says, string? input = null)
         {
-            var result = await Terminal.RunAsync(line.Split(' '), forward.Env, input);
+            var result = await Terminal.RunAsync(line.Split(' '), env, input);
             Assert.True(result.Exit == 0, $"{line}: exit code {result.Exit}, {result.Err}");
             Assert.Contains(says, result.Out + result.Err, StringComparison.Ordinal);
             return result.Out;

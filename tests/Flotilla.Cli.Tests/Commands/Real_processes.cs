@@ -11,8 +11,9 @@ public sealed class Real_processes
     [Fact]
     public async Task Exit_codes_and_streams_are_those_of_the_contract()
     {
-        await using var server = await FakeServer.StartAsync();
-        Assert.Equal((0, "OK 1.0.1.0\n", ""), await RunAsync(server, "put", "k", "-5"));
+        await using var server = await NodeProxy.StartAsync();
+        var put = await RunAsync(server, "put", "k", "-5");
+        Assert.Equal((0, $"OK {server.VersionOf("k")}\n", ""), put);
         Assert.Equal((0, "-5\n", ""), await RunAsync(server, "get", "k"));
         Assert.Equal((3, "", "not found\n"), await RunAsync(server, "get", "none"));
         Assert.Equal(2, (await RunAsync(server, "nonsense")).Exit);
@@ -22,12 +23,8 @@ public sealed class Real_processes
     [Fact]
     public async Task A_reader_that_has_seen_enough_is_no_failure()
     {
-        await using var server = await FakeServer.StartAsync();
-        for (var i = 0; i < 3000; i++)
-        {
-            server.Set($"k{i}", Encoding.ASCII.GetBytes(new string('x', 1000)));
-        }
-
+        await using var server = await NodeProxy.StartAsync();
+        server.Set(Enumerable.Range(0, 3000).Select(static i => $"k{i}"), Encoding.ASCII.GetBytes(new string('x', 1000)));
         using var process = Start(server, "scan");
         Assert.StartsWith(
             "k0\t",
@@ -41,7 +38,7 @@ public sealed class Real_processes
     [Fact]
     public async Task An_interrupt_ends_a_load_cleanly_and_it_goes_on_later()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var file = Path.Combine(Terminal.TempDir(), "big.tsv");
         await File.WriteAllTextAsync(
             file,
@@ -51,7 +48,7 @@ public sealed class Real_processes
         var gate = new TaskCompletionSource();
         server.Script = _ =>
         {
-            if (server.Applied.Count < 500)
+            if (server.Applied.IsEmpty)
             {
                 return null;
             }
@@ -82,7 +79,7 @@ public sealed class Real_processes
     [Fact]
     public async Task Arguments_that_are_no_UTF8_are_refused_instead_of_becoming_one_another()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var program = WorkTree.Program;
         foreach (var command in new[] { "put \"$k\" one", "put k \"$k\"", "get \"$k\"", "scan --prefix \"$k\"" })
         {
@@ -99,7 +96,7 @@ public sealed class Real_processes
     [Fact]
     public async Task A_named_pipe_is_read_as_standard_input_is()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var program = WorkTree.Program;
         var said = await ShellAsync(server, $"exec dotnet '{program}' load <(printf 'a\\t1\\nb\\t2\\n')");
         Assert.Equal((0, "2"), (said.Exit, server.Get("b")));
@@ -108,7 +105,7 @@ public sealed class Real_processes
     [Fact]
     public async Task A_packed_file_that_was_cut_off_is_refused_as_a_whole()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var file = Path.Combine(Terminal.TempDir(), "cut.tsv.gz");
         _ = await ShellAsync(server, $"seq 1 9000 | sed 's/.*/k&\\tv/' | gzip | head -c 9000 > '{file}'");
         var load = await RunAsync(server, "load", file, "--skip-bad");
@@ -122,7 +119,7 @@ public sealed class Real_processes
     [Trait("Hazard", "17")]
     public async Task A_data_directory_that_can_not_be_locked_is_refused(string under, string said)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var (program, data) = (WorkTree.Program, Terminal.TempDir());
         var (http, rpc) = (Loopback.ReservePort(), Loopback.ReservePort());
         var node = $"node --node-id a --http 127.0.0.1:{http} --rpc 127.0.0.1:{rpc} --data-dir '{data}'";
@@ -132,10 +129,10 @@ public sealed class Real_processes
         Assert.False(File.Exists(Path.Combine(data, "identity.json")));
     }
 
-    private static Process Start(FakeServer server, params string[] arguments) =>
+    private static Process Start(NodeProxy server, params string[] arguments) =>
         Start("dotnet", [WorkTree.Program, .. arguments], server);
 
-    private static Process Start(string program, string[] arguments, FakeServer server)
+    private static Process Start(string program, string[] arguments, NodeProxy server)
     {
         var start = new ProcessStartInfo(program, arguments)
         {
@@ -148,10 +145,10 @@ public sealed class Real_processes
         return Process.Start(start)!;
     }
 
-    private static Task<(int Exit, string Out, string Err)> RunAsync(FakeServer server, params string[] arguments) =>
+    private static Task<(int Exit, string Out, string Err)> RunAsync(NodeProxy server, params string[] arguments) =>
         EndAsync(Start(server, arguments));
 
-    private static Task<(int Exit, string Out, string Err)> ShellAsync(FakeServer server, string line) =>
+    private static Task<(int Exit, string Out, string Err)> ShellAsync(NodeProxy server, string line) =>
         EndAsync(Start("bash", ["-c", line], server));
 
     private static async Task<(int Exit, string Out, string Err)> EndAsync(Process started)

@@ -9,7 +9,7 @@ public sealed class Records
     [Fact]
     public async Task Expiries_are_kept_and_changed_and_only_a_typed_flag_deletes_by_prefix()
     {
-        await using var cluster = await RealCluster.StartAsync(1, 1, 1);
+        await using var cluster = await ProxiedCluster.StartAsync(1, shards: 1);
         var env = cluster.Env;
         (string Line, int Exit, bool Expires)[] steps =
         [
@@ -43,8 +43,8 @@ public sealed class Records
     [InlineData("false", "put", "--if-absent", "k", "false")]
     public async Task A_value_is_stored_as_it_is_typed(string value, params string[] arguments)
     {
-        await using var server = await FakeServer.StartAsync();
-        var result = await Terminal.RunAsync(arguments, new() { ["FLOTILLA_ENDPOINT"] = server.Url });
+        await using var server = await NodeProxy.StartAsync();
+        var result = await Terminal.RunAsync(arguments, server.Env);
         Assert.Equal((0, ""), (result.Exit, result.Err));
         Assert.Equal(value, server.Get("k"));
     }
@@ -74,17 +74,19 @@ public sealed class Records
     [Fact]
     public async Task Exit_codes_say_how_it_ended()
     {
-        await using var server = await FakeServer.StartAsync();
-        Env env = new() { ["FLOTILLA_ENDPOINT"] = server.Url, ["FLOTILLA_TIMEOUT"] = "4s" };
+        await using var server = await NodeProxy.StartAsync();
+        var env = server.Env;
+        env["FLOTILLA_TIMEOUT"] = "4s";
         Assert.Equal(3, (await Terminal.RunAsync(["get", "k"], env)).Exit);
         Assert.Equal(3, (await Terminal.RunAsync(["del", "k"], env)).Exit);
         var put = await Terminal.RunAsync(["put", "k", "v", "--if-absent"], env);
-        Assert.Equal((0, "OK 1.0.1.0\n"), (put.Exit, put.Out));
+        var version = server.VersionOf("k");
+        Assert.Equal((0, $"OK {version}\n"), (put.Exit, put.Out));
         Assert.Equal(4, (await Terminal.RunAsync(["put", "k", "w", "--if-absent"], env)).Exit);
-        Assert.Equal(4, (await Terminal.RunAsync(["put", "k", "w", "--if-version", "1.0.9.0"], env)).Exit);
-        Assert.Equal(0, (await Terminal.RunAsync(["put", "k", "w", "--if-version", "1.0.1.0"], env)).Exit);
+        Assert.Equal(4, (await Terminal.RunAsync(["put", "k", "w", "--if-version", "1.0.999.0"], env)).Exit);
+        Assert.Equal(0, (await Terminal.RunAsync(["put", "k", "w", "--if-version", version], env)).Exit);
         Assert.Equal((0, "w\n"), (await Terminal.RunAsync(["get", "k"], env)) is var get ? (get.Exit, get.Out) : default);
-        Assert.Equal(4, (await Terminal.RunAsync(["del", "k", "--if-version", "1.0.1.0"], env)).Exit);
+        Assert.Equal(4, (await Terminal.RunAsync(["del", "k", "--if-version", version], env)).Exit);
         Assert.Equal((0, "OK\n"), (await Terminal.RunAsync(["del", "k"], env)) is var del ? (del.Exit, del.Out) : default);
         server.Script = _ => new Twist.Refuse(503, "replica_unavailable", RetryAfter: "60");
         Assert.Equal(5, (await Terminal.RunAsync(["put", "k", "v"], env)).Exit);
@@ -101,13 +103,16 @@ public sealed class Records
     [Fact]
     public async Task Json_output_is_one_document_a_line()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Set("bytes", [0xff, 0xfe]);
-        Env env = new() { ["FLOTILLA_ENDPOINT"] = server.Url, ["FLOTILLA_OUTPUT"] = "json" };
-        Assert.Equal("{\"key\":\"ä\",\"version\":\"1.0.2.0\"}\n", (await Terminal.RunAsync(["put", "ä", "<ü>"], env)).Out);
-        Assert.Equal("{\"key\":\"ä\",\"value\":\"<ü>\",\"version\":\"1.0.2.0\"}\n", (await Terminal.RunAsync(["get", "ä"], env)).Out);
+        var env = server.Env;
+        env["FLOTILLA_OUTPUT"] = "json";
+        var put = await Terminal.RunAsync(["put", "ä", "<ü>"], env);
+        var version = server.VersionOf("ä");
+        Assert.Equal($$"""{"key":"ä","version":"{{version}}"}""" + "\n", put.Out);
+        Assert.Equal($$"""{"key":"ä","value":"<ü>","version":"{{version}}"}""" + "\n", (await Terminal.RunAsync(["get", "ä"], env)).Out);
         Assert.Equal(
-            "{\"key\":\"bytes\",\"valueBase64\":\"//4=\",\"version\":\"1.0.1.0\"}\n",
+            $$"""{"key":"bytes","valueBase64":"//4=","version":"{{server.VersionOf("bytes")}}"}""" + "\n",
             (await Terminal.RunAsync(["get", "bytes"], env)).Out);
         Assert.Equal("{\"key\":\"n\",\"value\":-3}\n", (await Terminal.RunAsync(["incr", "n", "-3"], env)).Out);
         Assert.Equal("{\"key\":\"n\",\"deleted\":true}\n", (await Terminal.RunAsync(["del", "n"], env)).Out);
@@ -120,11 +125,11 @@ public sealed class Records
     [Fact]
     public async Task Several_keys_are_read_in_one_request_and_a_missing_one_is_told()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Script = seen => seen.Target.Contains("keys=x", StringComparison.Ordinal) ? new Twist.Refuse(413, "too_large") : null;
         server.Set("{u}a", "1"u8.ToArray());
         server.Set("{u}b", "2\t3"u8.ToArray());
-        Env env = new() { ["FLOTILLA_ENDPOINT"] = server.Url };
+        var env = server.Env;
         Assert.Equal(
             (0, "{u}b\t2\\t3\n{u}a\t1\n"),
             await Terminal.RunAsync(["get", "{u}b", "{u}a"], env) is var both ? (both.Exit, both.Out) : default);
@@ -138,14 +143,10 @@ public sealed class Records
     [Fact]
     public async Task A_scan_goes_over_all_pages_and_stops_at_its_limit()
     {
-        await using var server = await FakeServer.StartAsync();
-        for (var i = 0; i < 2500; i++)
-        {
-            server.Set($"p/{i:d5}", "v\tw\n"u8.ToArray());
-        }
-
+        await using var server = await NodeProxy.StartAsync();
+        server.Set(Enumerable.Range(0, 2500).Select(static i => $"p/{i:d5}"), "v\tw\n"u8.ToArray());
         server.Set("q", "x"u8.ToArray());
-        Env env = new() { ["FLOTILLA_ENDPOINT"] = server.Url };
+        var env = server.Env;
         var all = (await Terminal.RunAsync(["scan", "--prefix", "p/"], env)).Out.TrimEnd().Split('\n');
         Assert.Equal(2500, all.Length);
         Assert.Equal("p/00000\tv\\tw\\n", all[0]);
@@ -159,9 +160,9 @@ public sealed class Records
     [Fact]
     public async Task Control_characters_reach_no_terminal_behind_a_pipe()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Set("\u001b[2Jk", "a\u0007\u009b31m"u8.ToArray());
-        Env env = new() { ["FLOTILLA_ENDPOINT"] = server.Url };
+        var env = server.Env;
         Assert.Equal("\\u001b[2Jk\ta\\u0007\\u009b31m\n", (await Terminal.RunAsync(["scan"], env)).Out);
         Assert.Equal("a\u0007\u009b31m\n", (await Terminal.RunAsync(["get", "\u001b[2Jk"], env)).Out);
     }
@@ -169,10 +170,10 @@ public sealed class Records
     [Fact]
     public async Task A_file_or_standard_input_can_be_the_value()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var file = Path.Combine(Terminal.TempDir(), "v");
         await File.WriteAllTextAsync(file, "from a file\n", TestContext.Current.CancellationToken);
-        Env env = new() { ["FLOTILLA_ENDPOINT"] = server.Url };
+        var env = server.Env;
         Assert.Equal(0, (await Terminal.RunAsync(["put", "a", "--file", file], env)).Exit);
         Assert.Equal(0, (await Terminal.RunAsync(["put", "b", "--file", "-"], env, input: "from input")).Exit);
         Assert.Equal(("from a file\n", "from input"), (server.Get("a"), server.Get("b")));
@@ -183,7 +184,7 @@ public sealed class Records
     [Fact]
     public async Task The_second_endpoint_serves_when_the_first_is_gone()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var result = await Terminal.RunAsync("put", "k", "v", "--endpoint", $"{Loopback.Closed}", "--endpoint", server.Url);
         Assert.Equal(0, result.Exit);
     }

@@ -65,9 +65,9 @@ public sealed class Rings
     public async Task What_makes_no_sense_is_refused(params string[] words) =>
         Assert.Equal(2, (await Terminal.RunAsync(words)).Exit);
 
-    private static async Task<FakeServer> ClusterAsync(int? ring, int? formatLevel)
+    private static async Task<ScriptedServer> ClusterAsync(int? ring, int? formatLevel)
     {
-        var server = await FakeServer.StartAsync();
+        var server = await ScriptedServer.StartAsync();
         ShardDocument Shard(int id, int first, int last) =>
             new(id, "active", "raft", "n1", 1, ["n1"], [], ["n1"], last - first + 1, [[first, last]], "1.1")
             {

@@ -23,15 +23,16 @@ public sealed class Sending_batches
         """)]
     public async Task Lines_and_documents_are_carried_out_in_order(string input)
     {
-        await using var server = await FakeServer.StartAsync();
-        var result = await Terminal.RunAsync(["batch", "-"], Env(server), input);
-        Assert.Equal((0, "ok\t1.0.1.0\nok\t1.0.1.0\t1\nok\t1.0.2.0\t-2\nok\n", ""), (result.Exit, result.Out, result.Err));
+        await using var server = await NodeProxy.StartAsync();
+        var result = await Terminal.RunAsync(["batch", "-"], server.Env, input);
+        Assert.Equal((0, ""), (result.Exit, result.Err));
+        Assert.Matches($@"^ok\t([0-9.]+)\nok\t\1\t1\nok\t{server.VersionOf("n")}\t-2\nok\n\z", result.Out);
     }
 
     [Fact]
     public async Task A_file_is_read_and_results_can_be_had_as_json()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Set("b", [255]);
         var file = Path.Combine(Terminal.TempDir(), "orders.jsonl");
         const string commands = """
@@ -39,25 +40,25 @@ public sealed class Sending_batches
             {"op":"put","key":"c","value":"x","ifVersion":"1.0.7.0"}
             """;
         await File.WriteAllTextAsync(file, commands, TestContext.Current.CancellationToken);
-        var result = await Terminal.RunAsync(["batch", file, "--output", "json"], Env(server));
+        var result = await Terminal.RunAsync(["batch", file, "--output", "json"], server.Env);
         Assert.Equal(4, result.Exit);
         var lines = result.Out.Split('\n');
-        Assert.Equal("{\"status\":200,\"version\":\"1.0.1.0\",\"valueBase64\":\"/w==\"}", lines[0]);
+        Assert.Equal($$"""{"status":200,"version":"{{server.VersionOf("b")}}","valueBase64":"/w=="}""", lines[0]);
         Assert.StartsWith("{\"status\":412,\"code\":\"version_mismatch\"", lines[1], StringComparison.Ordinal);
     }
 
     [Fact]
     public async Task An_empty_value_is_a_value_in_json()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         const string commands = """
             {"op":"put","key":"a","value":""}
             {"op":"get","key":"a"}
             {"op":"get","key":"b"}
             """;
-        var lines = (await Terminal.RunAsync(["batch", "-", "--output", "json"], Env(server), commands)).Out.Split('\n');
-        Assert.Equal("""{"status":200,"version":"1.0.1.0"}""", lines[0]);
-        Assert.Equal("""{"status":200,"version":"1.0.1.0","value":""}""", lines[1]);
+        var lines = (await Terminal.RunAsync(["batch", "-", "--output", "json"], server.Env, commands)).Out.Split('\n');
+        Assert.Equal($$"""{"status":200,"version":"{{server.VersionOf("a")}}"}""", lines[0]);
+        Assert.Equal($$"""{"status":200,"version":"{{server.VersionOf("a")}}","value":""}""", lines[1]);
         Assert.StartsWith("""{"status":404,"code":"not_found",""", lines[2], StringComparison.Ordinal);
     }
 
@@ -69,9 +70,9 @@ public sealed class Sending_batches
     [InlineData(504, "indeterminate", 6)]
     public async Task The_gravest_outcome_is_the_exit_code(int status, string code, int exit)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Script = seen => seen.Key == "b" ? new Twist.Refuse(status, code) : null;
-        var env = Env(server);
+        var env = server.Env;
         env["FLOTILLA_TIMEOUT"] = "4s";
         const string commands = """
             {"op":"delete","key":"a"}
@@ -79,7 +80,7 @@ public sealed class Sending_batches
             {"op":"put","key":"c","value":""}
             """;
         var result = await Terminal.RunAsync(["batch", "-"], env, commands);
-        Assert.Equal((exit, $"not_found\n{code}\nok\t1.0.1.0\n"), (result.Exit, result.Out));
+        Assert.Equal((exit, $"not_found\n{code}\nok\t{server.VersionOf("c")}\n"), (result.Exit, result.Out));
         Assert.NotEqual("", result.Err);
     }
 
@@ -89,10 +90,10 @@ public sealed class Sending_batches
     [InlineData("get", 503, 5, "unavailable: no leader. Nothing was written. (no_quorum)\n")]
     public async Task What_was_not_done_is_named_if_others_were_written(string op, int status, int exit, string told)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Set("a", "1"u8.ToArray());
         server.Script = seen => seen.Key == "b" ? new Twist.Refuse(status, "no_quorum", Detail: "no leader. Nothing was written.") : null;
-        var env = Env(server);
+        var env = server.Env;
         env["FLOTILLA_TIMEOUT"] = "4s";
         var other = op == "put" ? """{"op":"put","key":"a","value":"2"}""" : """{"op":"get","key":"a"}""";
         var result = await Terminal.RunAsync(["batch", "-"], env, $$"""{{other}} {"op":"put","key":"b","value":"2"} {{other}}""");
@@ -117,8 +118,8 @@ public sealed class Sending_batches
     [InlineData("no json")]
     public async Task What_makes_no_sense_is_told_and_nothing_is_sent(string bad)
     {
-        await using var server = await FakeServer.StartAsync();
-        var result = await Terminal.RunAsync(["batch", "-"], Env(server), "{\"op\":\"delete\",\"key\":\"a\"}\n" + bad);
+        await using var server = await NodeProxy.StartAsync();
+        var result = await Terminal.RunAsync(["batch", "-"], server.Env, "{\"op\":\"delete\",\"key\":\"a\"}\n" + bad);
         Assert.Equal((1, ""), (result.Exit, result.Out));
         Assert.Contains("command 2: ", result.Err, StringComparison.Ordinal);
         Assert.Contains("Nothing was sent", result.Err, StringComparison.Ordinal);
@@ -127,15 +128,14 @@ public sealed class Sending_batches
 
     [Theory]
     [InlineData(
-        "{\"op\":\"check\",\"key\":\"a\",\"ifVersion\":\"1.0.1.0\"}\n{\"op\":\"put\",\"key\":\"b\",\"value\":\"1\"}", 0, "--atomic")]
+        "{\"op\":\"check\",\"key\":\"a\",\"ifVersion\":\"VERSION\"}\n{\"op\":\"put\",\"key\":\"b\",\"value\":\"1\"}", 0, "--atomic")]
     [InlineData("""{"atomic":true,"commands":[{"op":"put","key":"b","value":"1"},{"op":"check","key":"a","ifAbsent":true}]}""", 4)]
     public async Task All_or_nothing_has_one_outcome(string input, int exit, params string[] flags)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Set("a", "x"u8.ToArray());
-        var result = await Terminal.RunAsync(["batch", "-", .. flags], Env(server), input);
-        Assert.Equal((exit, exit == 0 ? "ok\nok\t1.0.2.0\n" : ""), (result.Exit, result.Out));
+        input = input.Replace("VERSION", server.VersionOf("a"), StringComparison.Ordinal);
+        var result = await Terminal.RunAsync(["batch", "-", .. flags], server.Env, input);
+        Assert.Equal((exit, exit == 0 ? $"ok\nok\t{server.VersionOf("b")}\n" : ""), (result.Exit, result.Out));
     }
-
-    private static Env Env(FakeServer server) => new() { ["FLOTILLA_ENDPOINT"] = server.Url };
 }

@@ -15,7 +15,7 @@ public sealed class Shards
     [InlineData("GET /removeshard?shardID=4", "shard 4 is leaving", "remove-shard", "4")]
     public async Task A_shard_is_added_or_removed_and_the_command_says_what_it_is_now(string asked, string said, params string[] words)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Life = words[0] == "add-shard" ? server.Life : new(4, "leaving", null, "it still owns 3378 slots");
         var result = await Terminal.RunAsync([.. words, "--endpoint", server.Url]);
         Assert.Equal((0, said + "\n", ""), (result.Exit, result.Out, result.Err));
@@ -33,7 +33,7 @@ public sealed class Shards
     [InlineData(503, "no_quorum", 5, "unavailable: Shard 4 exists already. (no_quorum)")]
     public async Task A_refusal_has_its_exit_code_and_the_words_of_the_server(int status, string code, int exit, string said)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Script = _ => new Twist.Refuse(status, code, Detail: "Shard 4 exists already.");
         foreach (var command in new[] { "add-shard", "remove-shard" })
         {
@@ -46,10 +46,10 @@ public sealed class Shards
     [Fact]
     public async Task A_lost_answer_is_asked_for_again_since_twice_is_the_same_as_once()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var first = true;
         server.Script = _ => first && !(first = false) ? new Twist.Break(Apply: true) : null;
-        Assert.Equal((0, "shard 4 is joining, created at n2\n"), await RunAsync(server, "add-shard", "4"));
+        Assert.Equal((0, "shard 4 is joining, created at n1\n"), await RunAsync(server, "add-shard", "4"));
         Assert.Equal(2, server.Requests.Count);
     }
 
@@ -73,7 +73,7 @@ public sealed class Shards
         Assert.Contains("Is the cluster running?", result.Err, StringComparison.Ordinal);
     }
 
-    private static async Task<(int Exit, string Out)> RunAsync(FakeServer server, params string[] words)
+    private static async Task<(int Exit, string Out)> RunAsync(NodeProxy server, params string[] words)
     {
         var result = await Terminal.RunAsync([.. words, "--endpoint", server.Url]);
         return (result.Exit, result.Out);

@@ -13,7 +13,7 @@ public sealed class True_outcomes
     {
         foreach (var lost in new Twist[] { new Twist.Break(Apply: false), new Twist.Refuse(504, "indeterminate") })
         {
-            await using var server = await FakeServer.StartAsync();
+            await using var server = await NodeProxy.StartAsync();
             Answer(server, new Twist.Refuse(503, "no_quorum"), lost);
             IsUnknown(await RunAsync(server, line));
             Assert.Equal(2, ChangesAt(server));
@@ -27,7 +27,7 @@ public sealed class True_outcomes
     {
         foreach (var refusal in new Twist.Refuse[] { new(503, "change_under_way", RetryAfter: "60"), new(400, "bad_request") })
         {
-            await using var server = await FakeServer.StartAsync();
+            await using var server = await NodeProxy.StartAsync();
             Answer(server, new Twist.Break(Apply: false), refusal);
             IsUnknown(await RunAsync(server, line));
         }
@@ -36,7 +36,7 @@ public sealed class True_outcomes
     [Fact]
     public async Task A_recovery_is_in_doubt_only_once_it_is_confirmed()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Script = static _ => new Twist.Break(Apply: false);
         Assert.Equal(5, (await RunAsync(server, "recover --shard 1 --yes")).Exit);
         server.Changes.Enqueue(new ChangeDocument(null, false, [new(1, false, "n1 has the newest log")]));
@@ -48,7 +48,7 @@ public sealed class True_outcomes
     [Fact]
     public async Task A_slow_transfer_to_any_node_does_not_ask_the_next_leader()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Changes.Enqueue(new ChangeDocument(null, false, [new(1, false, "n1 hands over")]));
         server.Script = _ =>
         {
@@ -62,7 +62,7 @@ public sealed class True_outcomes
     [Fact]
     public async Task A_transfer_to_any_node_waits_until_it_knows_the_first_leader()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Changes.Enqueue(new ChangeDocument(null, false, [new(1, false, "n1 hands over")]));
         var requests = 0;
         server.Script = _ =>
@@ -78,9 +78,9 @@ public sealed class True_outcomes
     [Fact]
     public async Task A_batch_that_never_fits_into_memory_is_sent_once()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Script = static _ => new Twist.Refuse(429, "overloaded") { Permanent = true };
-        var env = new Env { ["FLOTILLA_ENDPOINT"] = server.Url };
+        var env = server.Env;
         var result = await Terminal.RunAsync(["batch", "--atomic"], env, """{"op":"delete","key":"a"}""");
         Assert.Equal((1, 1), (result.Exit, ChangesAt(server)));
     }
@@ -88,7 +88,7 @@ public sealed class True_outcomes
     [Theory, InlineData("raft"), InlineData("quorum")]
     public async Task A_dry_run_names_all_that_a_mode_stops(string present)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Config = OneShard(present, "n1");
         var said = (await RunAsync(server, "mode quorum --dry-run")).Out;
         string[] stopped = ["lists", "streams", "HSET", "scripts", "MULTI", "queues", "transactions", "locks", "Orleans", "restore"];
@@ -99,11 +99,11 @@ public sealed class True_outcomes
     private static ConfigDocument OneShard(string mode, string leader) =>
         new([], [new ShardDocument(1, "active", mode, leader, 1, [], [], [], 16384, [], "1.1")]);
 
-    private static int ChangesAt(FakeServer server) => server.Requests.Count(IsChange);
+    private static int ChangesAt(NodeProxy server) => server.Requests.Count(IsChange);
 
     private static bool IsChange(Seen seen) => seen.Target is not ("/config" or "/livez");
 
-    private static void Answer(FakeServer server, Twist first, Twist later) =>
+    private static void Answer(NodeProxy server, Twist first, Twist later) =>
         server.Script = seen => !IsChange(seen) ? null : ChangesAt(server) == 1 ? first : later;
 
     private static void IsUnknown(CliResult result)
@@ -112,6 +112,6 @@ public sealed class True_outcomes
         Assert.Equal(6, result.Exit);
     }
 
-    private static Task<CliResult> RunAsync(FakeServer server, string line) =>
+    private static Task<CliResult> RunAsync(NodeProxy server, string line) =>
         Terminal.RunAsync([.. line.Split(' '), "--endpoint", server.Url]);
 }

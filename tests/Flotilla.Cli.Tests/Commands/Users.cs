@@ -39,7 +39,7 @@ public sealed class Users
     [InlineData("DELETE /users/a%3Fb", "", "", "a?b is removed\n", "remove a?b")]
     public async Task Each_step_is_one_request(string asked, string body, string answer, string said, string words)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Other = _ => answer;
         var result = await RunAsync(server, words);
         Assert.Equal((0, said), (result.Exit, result.Out));
@@ -56,7 +56,7 @@ public sealed class Users
     [UnsupportedOSPlatform("windows")]
     public async Task A_token_can_go_into_a_file_that_only_the_owner_reads()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Other = static _ => """{"token":"ann.secret"}""";
         var file = Path.Combine(Terminal.TempDir(), "ann.token");
         var result = await RunAsync(server, $"token ann --out {file}");
@@ -76,7 +76,7 @@ public sealed class Users
     [Fact]
     public async Task A_user_who_is_not_there_is_exit_code_3()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Script = static _ => new Twist.Refuse(404, "not_found", Detail: "There is no user ann.");
         foreach (var words in new[] { "token ann", "revoke ann", "remove ann" })
         {
@@ -99,13 +99,13 @@ public sealed class Users
     [InlineData("--keep-newest belongs to", "remove ann --keep-newest")]
     public async Task What_makes_no_sense_is_a_usage_error(string said, string words)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var result = await RunAsync(server, words);
         Assert.Equal((2, ""), (result.Exit, result.Out));
         Assert.Contains(said, result.Err, StringComparison.Ordinal);
         Assert.Empty(server.Requests);
     }
 
-    private static Task<CliResult> RunAsync(FakeServer server, string words) =>
+    private static Task<CliResult> RunAsync(NodeProxy server, string words) =>
         Terminal.RunAsync(["user", .. words.Split(' '), "--endpoint", server.Url]);
 }

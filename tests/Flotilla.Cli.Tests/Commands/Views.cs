@@ -230,9 +230,9 @@ public sealed class Views
                 "monitor", "--endpoint", $"{Loopback.Closed}",
                 "--count", "1", "--timeout", "100ms")).Exit);
 
-    private static async Task<FakeServer> ClusterAsync()
+    private static async Task<ScriptedServer> ClusterAsync()
     {
-        var server = await FakeServer.StartAsync();
+        var server = await ScriptedServer.StartAsync();
         ShardDocument Shard(int id, string? leader, ulong term) =>
             new(id, "active", "raft", leader, term, ["n1", "n2"], [], ["n1", "n2"], 8192, [[(id - 1) * 8192, (id * 8192) - 1]], "7.1");
         ReplicaDocument Replica(int shard, string role, ulong term, ulong commit, ulong applied, long keys) =>
@@ -253,7 +253,7 @@ public sealed class Views
     [InlineData("json")]
     public async Task Status_of_a_router_that_has_heard_of_nobody_yet_is_unavailable(string output)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await ScriptedServer.StartAsync();
         server.Status = new StatusDocument("router", true, "0", [], [], 0);
         var result = await Terminal.RunAsync("status", "--endpoint", server.Url, "--output", output);
         Assert.Equal((5, ""), (result.Exit, result.Out));

@@ -1,22 +1,22 @@
 using System.Text.Json;
 using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Shards;
+using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Cli.Tests.Commands;
 
-/// <summary>Runs <c>flotilla watch</c> against real nodes.</summary>
+/// <summary>Runs <c>flotilla watch</c> against nodes.</summary>
 public sealed class Watching
 {
-    private static readonly TimeSpan BetweenWrites = TimeSpan.FromMilliseconds(10);
-
     [Fact]
     public async Task Changes_are_printed_and_a_cursor_goes_on_at_another_node_when_one_stops()
     {
-        await using var cluster = await RealCluster.StartAsync(3, shards: 2);
+        await using var cluster = await ProxiedCluster.StartAsync(3, shards: 2);
         var put = await Terminal.RunAsync(["put", "other", "x"], cluster.Env);
         Assert.Equal(0, put.Exit);
+        var begun = cluster[0].NextWatchAsync();
         var first = Terminal.RunAsync(["watch", "--prefix", "a/", "--count", "3", "--output", "json"], cluster.Env);
-        await WriteUntilSeenAsync(cluster, first);
+        await begun;
+        cluster[1].Set(["a/1", "a/2", "a/3"], "v"u8.ToArray());
         var result = await first;
         Assert.Equal(0, result.Exit);
         var lines = result.Out.Split('\n', StringSplitOptions.RemoveEmptyEntries)
@@ -28,9 +28,11 @@ public sealed class Watching
         Assert.Contains($"--from {cursor}", result.Err, StringComparison.Ordinal);
 
         // Continues from the cursor, while the node that serves the watch stops.
+        begun = cluster[0].NextWatchAsync();
         var gone = Terminal.RunAsync(["watch", "a/last", "--from", cursor, "--count", "2"], cluster.Env);
+        await begun;
         await Terminal.RunAsync(["put", "a/last", "1"], cluster.Env);
-        await cluster.Nodes[0].StopAsync();
+        await cluster.Nodes.RunAsync(static nodes => nodes[0].StopAsync());
         await Terminal.RunAsync(["del", "a/last"], cluster.Env);
         var told = (await gone).Out.Split('\n');
         Assert.StartsWith("put\ta/last\t1\t", told[0], StringComparison.Ordinal);
@@ -40,7 +42,7 @@ public sealed class Watching
     [Fact]
     public async Task A_cursor_that_can_not_be_used_says_what_to_do()
     {
-        await using var cluster = await RealCluster.StartAsync(1, shards: 1);
+        await using var cluster = await ProxiedCluster.StartAsync(1, shards: 1);
         var bad = await Terminal.RunAsync(["watch", "--from", "nonsense"], cluster.Env);
         Assert.Equal(1, bad.Exit);
         Assert.Contains("bad_request", bad.Err, StringComparison.Ordinal);
@@ -51,7 +53,7 @@ public sealed class Watching
     [Fact]
     public async Task Too_old_a_cursor_is_a_failure_with_clear_words()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Script = _ => new Twist.Refuse(410, "compacted");
         var result = await Terminal.RunAsync("watch", "--endpoint", server.Url, "--from", "AAAA");
         Assert.Equal(1, result.Exit);
@@ -62,8 +64,8 @@ public sealed class Watching
     [Fact]
     public async Task While_a_shard_has_no_events_it_fails_at_once()
     {
-        await using var server = await FakeServer.StartAsync();
-        server.Script = _ => new Twist.Refuse(409, "unsupported_in_mode");
+        await using var server = await NodeProxy.StartAsync();
+        server.SwitchTo(ShardMode.Quorum);
         var result = await Terminal.RunAsync("watch", "--endpoint", server.Url);
         Assert.Equal(1, result.Exit);
         Assert.Contains("unsupported_in_mode", result.Err, StringComparison.Ordinal);
@@ -72,7 +74,7 @@ public sealed class Watching
     [Fact]
     public async Task Whoever_does_not_answer_in_time_is_named()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Script = _ => new Twist.Hang(Apply: false);
         var clock = new ManualClock(Pauses.Skipped);
         server.Hanging = () => clock.Advance(TimeSpan.FromSeconds(6));
@@ -93,7 +95,7 @@ public sealed class Watching
     [InlineData("id: c1\nevent: heartbeat\ndata: {}\n\n")]
     public async Task Ctrl_C_ends_it_well_before_and_after_its_beginning(string? beginning)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         using var stop = new CancellationTokenSource();
         server.Script = _ => new Twist.Hang(Apply: false, beginning);
         var clock = new ManualClock();
@@ -101,18 +103,5 @@ public sealed class Watching
         await clock.TimerAsync(TimeSpan.FromSeconds(beginning is null ? 6 : 15));
         await stop.CancelAsync();
         Assert.Equal(0, (await watching).Exit);
-    }
-
-    // The moment at which the watch begins is unknown, so writes continue until it has seen enough.
-    private static async Task WriteUntilSeenAsync(RealCluster cluster, Task watching)
-    {
-        for (var i = 0; !watching.IsCompleted; i++)
-        {
-            Assert.True(i < 2000, "the watch sees nothing");
-            await cluster.Nodes[1].Gateway.ExecuteAsync(
-                Command.Put(new[] { (byte)'a', (byte)'/', (byte)('0' + (i % 10)) }, new byte[] { 118 }),
-                Node.CallOptions.Default);
-            await Task.Delay(BetweenWrites, TestContext.Current.CancellationToken);
-        }
     }
 }

@@ -183,6 +183,8 @@ public sealed class Running : IDisposable
     {
         private readonly Process _process;
         private readonly StringBuilder _text = new();
+        private readonly Notifier _said = new();
+        private int _openStreams = 2;
 
         public DevProcess(string[] arguments)
         {
@@ -213,7 +215,7 @@ public sealed class Running : IDisposable
 
         public async Task WaitForAsync(string words, int times = 1)
         {
-            await Eventually.IsTrueAsync(() => Text.Split(words).Length > times || _process.HasExited, $"it says '{words}'");
+            await _said.UntilAsync(() => Text.Split(words).Length > times || _openStreams == 0, $"it says '{words}'");
             Assert.True(Text.Split(words).Length > times, $"never said '{words}':\n{Text}");
         }
 
@@ -244,7 +246,10 @@ public sealed class Running : IDisposable
             lock (_text)
             {
                 _ = _text.Append(line).Append('\n');
+                _openStreams -= line is null ? 1 : 0;
             }
+
+            _said.Notify();
         }
     }
 }

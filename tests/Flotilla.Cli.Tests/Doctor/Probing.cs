@@ -3,10 +3,11 @@ using System.Net.Sockets;
 using System.Text.Json.Nodes;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Machines.Linux;
+using Flotilla.Node.Access;
 
 namespace Flotilla.Cli.Tests.Doctor;
 
-/// <summary><c>doctor</c> with real files, ports and nodes.</summary>
+/// <summary><c>doctor</c> with real files and ports, and simulated nodes.</summary>
 public sealed class Probing
 {
     private readonly string _folder = Terminal.TempDir();
@@ -43,8 +44,8 @@ public sealed class Probing
     [Fact]
     public async Task A_backup_ends_the_warning_and_shows_in_the_status()
     {
-        await using var cluster = await RealCluster.StartAsync(nodes: 1, shards: 1);
-        await Eventually.IsTrueAsync(() => cluster.Nodes[0].Gateway.View.LastBackup is not null, "the node knows that there is no backup");
+        await using var cluster = await ProxiedCluster.StartAsync(nodes: 1, shards: 1);
+        await cluster.WithinAsync(2, static nodes => nodes[0].Gateway.View.LastBackup is not null, "the node knows of no backup");
         var before = await Terminal.RunAsync(["doctor", "cluster"], cluster.Env);
         Assert.NotEqual(0, before.Exit);
         Assert.Matches("warning +backup", before.Out);
@@ -60,13 +61,15 @@ public sealed class Probing
     [Fact]
     public async Task The_record_of_a_backup_puts_no_user_into_the_next_one()
     {
-        await using var cluster = await RealCluster.StartAsync(nodes: 1, shards: 1);
-        await Eventually.IsTrueAsync(() => cluster.Nodes[0].Access.State.IsKnown, "the node knows its users");
-        var (users, file) = (new Node.Access.UserChanges(cluster.Nodes[0].Access), Path.Combine(_folder, "backup"));
-        Assert.Equal(Wire.Peers.ChangeCode.Done, (await users.RecordBackupAsync(7, TimeSpan.FromMinutes(1))).Code);
+        await using var cluster = await ProxiedCluster.StartAsync(nodes: 1, shards: 1);
+        await cluster.WithinAsync(2, static nodes => nodes[0].Access.State.IsKnown, "the node knows its users");
+        var file = Path.Combine(_folder, "backup");
+        var patience = TimeSpan.FromMinutes(1);
+        var recorded = await cluster.Nodes.RunAsync(nodes => new UserChanges(nodes[0].Access).RecordBackupAsync(7, patience));
+        Assert.Equal(Wire.Peers.ChangeCode.Done, recorded.Code);
         Assert.DoesNotContain("admin:", await UsersInBackupAsync(), StringComparison.Ordinal);
 
-        _ = await users.AddTokenAsync("admin", life: null, TimeSpan.FromMinutes(1));
+        _ = await cluster.Nodes.RunAsync(nodes => new UserChanges(nodes[0].Access).AddTokenAsync("admin", life: null, patience));
         Assert.Contains("admin:", await UsersInBackupAsync(), StringComparison.Ordinal);
 
         async Task<string> UsersInBackupAsync()

@@ -66,7 +66,7 @@ public static class Terminal
 /// <summary>Environment variables, and the clock.</summary>
 public sealed class Env() : Dictionary<string, string>(StringComparer.Ordinal)
 {
-    /// <summary>Null for a new clock that skips pauses, as fake servers allow.</summary>
+    /// <summary>Null for a new clock that skips pauses, as simulated nodes allow.</summary>
     public TimeProvider? Time { get; private set; }
 
     /// <summary>For real servers, which need real pauses.</summary>
@@ -83,6 +83,18 @@ public sealed class Env() : Dictionary<string, string>(StringComparer.Ordinal)
 /// <summary>Points command lines at a cluster.</summary>
 internal static class ClusterEnv
 {
+    extension(NodeProxy server)
+    {
+        public Env Env => new Env { ["FLOTILLA_ENDPOINT"] = server.Url }.With(server.Clock);
+    }
+
+    extension(ProxiedCluster cluster)
+    {
+        public Env Env => new Env { ["FLOTILLA_ENDPOINT"] = string.Join(',', cluster.Endpoints) }.With(cluster.Nodes.Clock);
+
+        public FlotillaClientOptions Options => new() { Endpoints = cluster.Endpoints, TimeProvider = cluster.Nodes.Clock };
+    }
+
     extension(RealCluster cluster)
     {
         public Env Env => Env.Real(string.Join(',', cluster.Nodes.Select(static n => n.Http.ToString())));

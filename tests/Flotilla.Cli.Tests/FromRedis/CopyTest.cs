@@ -14,8 +14,9 @@ public abstract class CopyTest : IAsyncLifetime
 
     private protected RealRedis Redis { get; private set; } = null!;
 
-    private protected RealCluster Cluster { get; private set; } = null!;
+    private protected ProxiedCluster Cluster { get; private set; } = null!;
 
+    // Redis expires keys by the real date.
     private protected ManualClock Clock { get; } = new(Pauses.Slept);
 
     private protected Env Env { get; set; } = [];
@@ -25,8 +26,9 @@ public abstract class CopyTest : IAsyncLifetime
     public async ValueTask InitializeAsync()
     {
         Redis = await RealRedis.StartAsync();
-        Cluster = await RealCluster.StartAsync(1, shards: 2);
-        Env = Cluster.Env.With(Clock);
+        Cluster = await ProxiedCluster.StartAsync(
+            1, shards: 2, Clock, change: static options => options with { Resp = null, RespCluster = null });
+        Env = Cluster.Env;
     }
 
     public async ValueTask DisposeAsync()

@@ -117,8 +117,7 @@ public sealed class Copying_collections : CopyTest
     public async Task A_lost_answer_adds_no_element_twice(int lost)
     {
         await Redis.LuaAsync(LongList);
-        await using var forward = await PortForward.StartAsync(Cluster);
-        (Env, forward.Loses) = (forward.Env, path => Task.FromResult(path is "/redis" && --lost == 0));
+        Cluster[0].Script = seen => seen.Path is "/redis" && --lost == 0 ? new Twist.Break(Apply: true) : null;
         await CopyAsync(0, Redis.Url);
         Assert.Equal(string.Concat(Enumerable.Range(1, 3000).Select(static i => $"{i}\n")), (await SucceedAsync("elements jobs")).Out);
     }
@@ -131,13 +130,14 @@ public sealed class Copying_collections : CopyTest
         await SucceedAsync($"backup {PathOf("file")}");
         await SucceedAsync("put jobs old");
         using var stop = new CancellationTokenSource();
-        await using var forward = await PortForward.StartAsync(Cluster);
-        forward.Loses = async path =>
+        Cluster[0].Answered = seen =>
         {
-            await (path is "/redis" ? stop.CancelAsync() : Task.CompletedTask);
-            return false;
+            if (seen.Path is "/redis")
+            {
+                stop.Cancel();
+            }
         };
-        Says("stopped after 0 of 1", await Terminal.RunUntilAsync(["restore", PathOf("file"), "--force"], forward.Env, null, stop.Token));
+        Says("stopped after 0 of 1", await Terminal.RunUntilAsync(["restore", PathOf("file"), "--force"], Env, null, stop.Token));
         Assert.StartsWith("jobs\told\njobs.partial-", (await SucceedAsync("scan")).Out, StringComparison.Ordinal);
         await SucceedAsync($"restore {PathOf("file")} --force");
         await CopyAsync(0, Redis.Url, "--compare-only");
@@ -188,12 +188,10 @@ public sealed class Copying_collections : CopyTest
             Says("not its elements", await Terminal.RunAsync(["load", "-"], Env, (await SucceedAsync(scan)).Out));
         }
 
+        var begun = Cluster[0].NextWatchAsync();
         var watch = SucceedAsync("watch list --count 1 --output json");
-        while (!watch.IsCompleted)
-        {
-            await SucceedAsync("expire list 1h");
-        }
-
+        await begun;
+        await SucceedAsync("expire list 1h");
         Assert.Contains("\"type\":\"list\"", (await watch).Out, StringComparison.Ordinal);
     }
 

@@ -1,5 +1,4 @@
 using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Client;
 
 namespace Flotilla.Cli.Tests.FromRedis;
 
@@ -78,23 +77,21 @@ public sealed class Interruptions : CopyTest
     [Fact]
     public async Task The_copy_survives_the_death_of_a_leader()
     {
-        await using var three = await RealCluster.StartAsync(3, shards: 1);
+        await using var three = await ProxiedCluster.StartAsync(3, shards: 1);
         Env = three.Env;
         await Redis.FillAsync(3000);
         await using var relay = new Relay(Redis);
         Assert.Equal(0, (await FlotillaAsync("transfer-leader 1 n2")).Exit);
-        relay.AtScan(2, Fate.Passed, three.Nodes[1].AbortAsync);
+        relay.AtScan(2, Fate.Passed, () => three.Nodes.RunAsync(static nodes => nodes[1].KillAsync()));
         Assert.Equal(3000, ReportOf(await CopyAsync(0, relay.Url)).Compared);
     }
 
     [Fact]
     public async Task A_full_cluster_ends_the_copy_with_its_reason()
     {
-        using var client = new FlotillaClient(Cluster.Options);
-        await using var full = await FakeServer.StartAsync();
-        full.Status = (await client.StatusAsync(TestContext.Current.CancellationToken)).Document;
+        await using var full = await NodeProxy.StartAsync();
         full.Script = static seen => seen.Method is "PUT" ? new Twist.Refuse(429, "overloaded", Detail: "n1 is full") : null;
-        Env = new Env { ["FLOTILLA_ENDPOINT"] = full.Url };
+        Env = full.Env;
         await Redis.DoAsync("SET a 1");
         Says("nothing could be stored for 1m: n1 is full", await CopyAsync(5, Redis.Url, "--force"));
         Assert.True(File.Exists(ProgressFile));

@@ -9,8 +9,8 @@ public sealed class Copying
     [Fact]
     public async Task Records_end_in_the_copy_when_they_were_to_end()
     {
-        await using var from = await RealCluster.StartAsync(1, shards: 2);
-        await using var to = await RealCluster.StartAsync(1, shards: 1);
+        await using var from = await ProxiedCluster.StartAsync(1, shards: 2);
+        await using var to = await ProxiedCluster.StartAsync(1, shards: 1, from.Nodes.Clock);
         Assert.Equal(0, (await Terminal.RunAsync(["put", "session", "secret", "--ttl", "1h"], from.Env)).Exit);
         Assert.Equal(0, (await Terminal.RunAsync(["put", "plain", "stays"], from.Env)).Exit);
         var all = (await Terminal.RunAsync(["scan", "--output", "json"], from.Env)).Out;
@@ -29,8 +29,8 @@ public sealed class Copying
     [InlineData("{\"key\":\"a\",\"value\":\"1\",\"expiresAtMs\":\"tomorrow\"}", "\"expiresAtMs\" must be")]
     public async Task A_line_may_say_how_long_its_record_lives(string line, string? problem)
     {
-        await using var server = await FakeServer.StartAsync();
-        var load = await Terminal.RunAsync(["load", "-"], new Env { ["FLOTILLA_ENDPOINT"] = server.Url }, line);
+        await using var server = await NodeProxy.StartAsync();
+        var load = await Terminal.RunAsync(["load", "-"], server.Env, line);
         Assert.Equal(problem is null ? 0 : 1, load.Exit);
         Assert.Contains(problem ?? "loaded 1", load.Err, StringComparison.Ordinal);
         Assert.Equal(problem is null, server.Requests.Any(static seen => seen.Body.AsSpan().IndexOf("\"ttlSeconds\":"u8) >= 0));

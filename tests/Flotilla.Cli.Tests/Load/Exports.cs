@@ -16,7 +16,7 @@ public sealed class Exports
         + "{\"LockIndex\":0,\"Key\":\"c\",\"Flags\":0,\"Value\":null,\"CreateIndex\":3,\"ModifyIndex\":3}]")]
     public async Task Consul_exports_values_as_base64(string text)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var result = await LoadAsync(server, "export.json", text);
         Assert.Equal(("1", "", 2), (server.Get("a/b"), server.Get("c"), server.Count));
         Assert.Contains("2 records: their values were read as base64, as Consul exports them", result.Err, StringComparison.Ordinal);
@@ -28,7 +28,7 @@ public sealed class Exports
     [InlineData("KVS", "\n")]
     public async Task Etcd_exports_keys_too_and_not_the_end_of_leases(string text, string between)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         const string first = "{\"key\":\"YS9i\",\"create_revision\":2,\"mod_revision\":5,\"version\":4,\"value\":\"MQ==\"}";
         const string second = "{\"key\":\"Yw==\",\"create_revision\":3,\"mod_revision\":3,\"version\":1,\"value\":\"Mg==\",\"lease\":7587}";
         var result = await LoadAsync(server, "export.json", text.Replace("KVS", first + between + second, StringComparison.Ordinal));
@@ -39,7 +39,7 @@ public sealed class Exports
     [Fact]
     public async Task Redis_dump_exports_strings_as_they_are_with_their_lives()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         const string text = "{\"db\":0,\"key\":\"a\",\"ttl\":-1,\"type\":\"string\",\"value\":\"1\",\"size\":1}\n";
         Assert.Equal(0, (await LoadAsync(server, "a.json", text)).Exit);
         Assert.Equal("1", server.Get("a"));
@@ -56,7 +56,7 @@ public sealed class Exports
     [InlineData("{\n  \"key\": \"a\",\n  \"value\": \"1\"\n}\n{\n  \"key\": \"b\",\n  \"value\": \"2\"\n}\n")]
     public async Task A_JSON_document_loads_like_lines(string text)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var result = await LoadAsync(server, "a", text);
         Assert.Equal(("1", "2", 2), (server.Get("a"), server.Get("b"), server.Count));
         Assert.Contains("read as UTF-8, JSON\n", result.Err, StringComparison.Ordinal);
@@ -65,7 +65,7 @@ public sealed class Exports
     [Fact]
     public async Task A_long_document_is_read_piece_by_piece()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var records = Enumerable.Range(0, 3000).Select(static i => $"{{\"key\":\"k{i}\",\"value\":\"{new string('x', i)}\"}}");
         var result = await LoadAsync(server, "a.json", $"[{string.Join(',', records)}]");
         Assert.Equal((0, 3000, 2999), (result.Exit, server.Count, server.Get("k2999")!.Length));
@@ -80,7 +80,7 @@ public sealed class Exports
         "1 records: they were not in database 0 of Redis")]
     public async Task What_an_export_lacks_or_loses_is_told(string text, string told)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var result = await LoadAsync(server, "a.json", text);
         Assert.Equal(("1", 0), (server.Get("a"), result.Exit));
         Assert.Contains(told, result.Err, StringComparison.Ordinal);
@@ -98,7 +98,7 @@ public sealed class Exports
         "line 1: \"expires\" does not say how it counts: name it \"ttlSeconds\"")]
     public async Task What_is_not_clear_is_refused_with_the_cause(string text, string said)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var result = await LoadAsync(server, "a.json", text);
         Assert.Equal((1, 0), (result.Exit, server.Count));
         Assert.Contains(said, result.Err, StringComparison.Ordinal);
@@ -110,7 +110,7 @@ public sealed class Exports
     [InlineData("{\"a\"}\tone\n", "{\"a\"}", "one")]
     public async Task A_key_may_begin_like_JSON(string text, string key, string value)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         Assert.Equal(0, (await LoadAsync(server, "a", text)).Exit);
         Assert.Equal(value, server.Get(key));
     }
@@ -122,7 +122,7 @@ public sealed class Exports
     [InlineData("Stock\r\n\r\n,,\r\nkey\tvalue\r\na\t1\r\nb\t2\r\n", "'Stock'")]
     public async Task What_stands_above_the_names_of_columns_is_passed_over_and_told(string text, string told)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var result = await LoadAsync(server, "a.csv", text);
         Assert.Equal(("1", "2", 2), (server.Get("a"), server.Get("b"), server.Count));
         Assert.Contains("what stands above the names of the columns was passed over (", result.Err, StringComparison.Ordinal);
@@ -132,7 +132,7 @@ public sealed class Exports
     [Fact]
     public async Task Bad_rows_below_a_title_have_the_number_of_their_line()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var result = await LoadAsync(server, "a.csv", "Stock\nkey,value\na,1\n,2\n");
         Assert.Contains("line 4: the key is empty", result.Err, StringComparison.Ordinal);
     }
@@ -146,7 +146,7 @@ public sealed class Exports
         + "{\"key\":\"b\",\"value\":\"2\",\"ttl\":null}\n{\"key\":\"c\",\"value\":\"3\",\"ttl\":-1}\n")]
     public async Task A_column_may_say_how_long_records_live(string text, string? refused = null)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var result = await LoadAsync(server, text[0] == '{' ? "a.jsonl" : "a.csv", text);
         if (refused is not null)
         {
@@ -169,15 +169,15 @@ public sealed class Exports
     [InlineData("key | value\na | one\nb | two\n", "one", "two")]
     public async Task Spaces_that_belong_to_a_value_stay(string text, string a, string b)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         Assert.Equal(0, (await LoadAsync(server, "a.csv", text)).Exit);
         Assert.Equal((a, b), (server.Get("a"), server.Get("b")));
     }
 
-    private Task<CliResult> LoadAsync(FakeServer server, string name, string text)
+    private Task<CliResult> LoadAsync(NodeProxy server, string name, string text)
     {
         var path = Path.Combine(_dir, name);
         File.WriteAllText(path, text, new UTF8Encoding(encoderShouldEmitUTF8Identifier: false));
-        return Terminal.RunAsync(["load", path], new() { ["FLOTILLA_ENDPOINT"] = server.Url });
+        return Terminal.RunAsync(["load", path], server.Env);
     }
 }

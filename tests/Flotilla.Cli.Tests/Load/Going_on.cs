@@ -1,7 +1,6 @@
 using System.Security.Cryptography;
 using System.Text;
 using Flotilla.Cli.Tests.Fakes;
-using Flotilla.Contracts.Http;
 
 namespace Flotilla.Cli.Tests.Load;
 
@@ -20,7 +19,7 @@ public sealed class Going_on
     [InlineData("key0000000\t", "key\t")]
     public async Task A_file_that_has_changed_before_that_place_is_refused(string before, string after)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         await InterruptAsync(server);
         await File.WriteAllTextAsync(_file, Text().Replace(before, after, StringComparison.Ordinal), TestContext.Current.CancellationToken);
         var result = await LoadAsync(server);
@@ -33,7 +32,7 @@ public sealed class Going_on
     [Fact]
     public async Task Behind_that_place_a_file_may_be_mended()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         await InterruptAsync(server);
         var mended = Text().Replace($"value {Done:d210}\n", "mended\n", StringComparison.Ordinal);
         await File.WriteAllTextAsync(_file, mended, TestContext.Current.CancellationToken);
@@ -45,12 +44,12 @@ public sealed class Going_on
     [Fact]
     public async Task Standard_input_that_differs_is_refused_too()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         string[] arguments = ["load", "-", "--progress-file", Progress, "--clients", "1"];
         Refuse(server);
-        Assert.Equal(1, (await Terminal.RunAsync(arguments, Env(server), Text())).Exit);
+        Assert.Equal(1, (await Terminal.RunAsync(arguments, server.Env, Text())).Exit);
         server.Script = static _ => null;
-        var result = await Terminal.RunAsync(arguments, Env(server), "one more\tline\n" + Text());
+        var result = await Terminal.RunAsync(arguments, server.Env, "one more\tline\n" + Text());
         Assert.Equal(1, result.Exit);
         Assert.Contains("has changed since", result.Err, StringComparison.Ordinal);
     }
@@ -58,20 +57,20 @@ public sealed class Going_on
     [Fact]
     public async Task Another_cluster_has_nothing_of_it()
     {
-        await using var server = await FakeServer.StartAsync();
-        await using var other = await FakeServer.StartAsync();
-        (server.Status, other.Status) = (Status("0a"), Status("0b"));
+        await using var server = await NodeProxy.StartAsync();
+        await using var other = await NodeProxy.StartAsync(shards: 2);
         await InterruptAsync(server);
         var result = await LoadAsync(other);
         Assert.Equal((1, 0), (result.Exit, other.Count));
-        Assert.Contains("tells of a load into another cluster (0a), and this is 0b. Remove ", result.Err, StringComparison.Ordinal);
+        var said = $"tells of a load into another cluster ({server.ClusterId}), and this is {other.ClusterId}. Remove ";
+        Assert.Contains(said, result.Err, StringComparison.Ordinal);
         Assert.Equal((0, Lines), ((await LoadAsync(server)).Exit, server.Count));
     }
 
     [Fact]
     public async Task What_an_earlier_release_remembers_is_gone_on_with()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         await File.WriteAllTextAsync(_file, Text(), TestContext.Current.CancellationToken);
         var done = Encoding.UTF8.GetBytes(Text()[..Text().IndexOf($"key{Done:d7}", StringComparison.Ordinal)]);
         var fingerprint = Convert.ToHexString(SHA256.HashData(done.AsSpan(0, 64 << 10)));
@@ -85,18 +84,14 @@ public sealed class Going_on
         Assert.Contains("is no progress file", (await LoadAsync(server)).Err, StringComparison.Ordinal);
     }
 
-    private static StatusDocument Status(string cluster) => new("n1", false, cluster, [], [], 0);
-
-    private static Env Env(FakeServer server) => new() { ["FLOTILLA_ENDPOINT"] = server.Url };
-
     // Long lines: the changes lie far behind the 64 KiB that an earlier release compared.
     private static string Text() => string.Concat(Enumerable.Range(0, Lines).Select(static i => $"key{i:d7}\tvalue {i:d210}\n"));
 
     // One record is refused, so the load stops at a known place, with all earlier records stored.
-    private static void Refuse(FakeServer server) =>
+    private static void Refuse(NodeProxy server) =>
         server.Script = static seen => seen.Key == $"key{Done:d7}" ? new Twist.Refuse(400, "bad_request") : null;
 
-    private async Task InterruptAsync(FakeServer server)
+    private async Task InterruptAsync(NodeProxy server)
     {
         await File.WriteAllTextAsync(_file, Text(), TestContext.Current.CancellationToken);
         Refuse(server);
@@ -105,5 +100,5 @@ public sealed class Going_on
         server.Script = static _ => null;
     }
 
-    private Task<CliResult> LoadAsync(FakeServer server) => Terminal.RunAsync(["load", _file, "--clients", "1"], Env(server));
+    private Task<CliResult> LoadAsync(NodeProxy server) => Terminal.RunAsync(["load", _file, "--clients", "1"], server.Env);
 }

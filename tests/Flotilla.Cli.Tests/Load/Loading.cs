@@ -1,4 +1,5 @@
 using System.Text;
+using System.Text.RegularExpressions;
 using Flotilla.Cli.Tests.Fakes;
 
 namespace Flotilla.Cli.Tests.Load;
@@ -19,7 +20,7 @@ public sealed class Loading
     [InlineData("a", "\uFEFF{\"key\":\"k1\",\"value\":\"v1\"}\n  {\"key\":\"k2\",\"value\":\"v\\t2\"}\n{\"key\":\"k3\",\"value\":\"\"}")]
     public async Task Both_formats_are_read_by_name_or_by_content(string name, string text)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var result = await LoadAsync(server, Write(name, text));
         Assert.Equal(0, result.Exit);
         Assert.Equal(("v1", "v\t2", "", 3), (server.Get("k1"), server.Get("k2"), server.Get("k3"), server.Count));
@@ -30,8 +31,8 @@ public sealed class Loading
     [Fact]
     public async Task Standard_input_is_read_and_the_format_can_be_said()
     {
-        await using var server = await FakeServer.StartAsync();
-        var result = await Terminal.RunAsync(["load", "-", "--format", "tsv", "--output", "json"], Env(server), "{x\tjust text\n");
+        await using var server = await NodeProxy.StartAsync();
+        var result = await Terminal.RunAsync(["load", "-", "--format", "tsv", "--output", "json"], server.Env, "{x\tjust text\n");
         Assert.Equal(0, result.Exit);
         Assert.Equal("just text", server.Get("{x"));
         Assert.Contains("\"records\":1", result.Out, StringComparison.Ordinal);
@@ -52,7 +53,7 @@ public sealed class Loading
         "line 2: \"value\" must be text")]
     public async Task A_bad_line_is_told_with_its_number_and_stops_the_load_unless_it_may_be_skipped(string name, string text, string said)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var file = Write(name, text);
         var stopped = await LoadAsync(server, file);
         Assert.Equal(1, stopped.Exit);
@@ -68,7 +69,7 @@ public sealed class Loading
     [Fact]
     public async Task A_record_that_the_cluster_refuses_takes_none_of_its_batch_along()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var file = Write("refused.tsv", $"{Lines(150)}{new string('k', 5000)}\tv\n{Lines(300)}");
         var stopped = await LoadAsync(server, file, "--clients", "1");
         Assert.Equal(1, stopped.Exit);
@@ -83,7 +84,7 @@ public sealed class Loading
     [InlineData("--skip-bad", "--exactly-once")]
     public async Task A_cluster_that_does_not_know_the_user_ends_the_load_and_blames_no_line(params string[] flags)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Script = static _ => new Twist.Refuse(401, "unauthenticated", Detail: "The token has ended");
         var result = await LoadAsync(server, Write("unknown.tsv", Lines(3000)), flags);
         Assert.Equal(1, result.Exit);
@@ -95,7 +96,7 @@ public sealed class Loading
     [Fact]
     public async Task A_node_that_knows_no_batches_is_loaded_record_by_record()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.HasBatches = false;
         var result = await LoadAsync(server, Write("old.tsv", Lines(2000)));
         Assert.Equal((0, 2000, 2000), (result.Exit, server.Count, server.Applied.Count));
@@ -104,7 +105,7 @@ public sealed class Loading
     [Fact]
     public async Task An_interrupted_load_goes_on_where_everything_before_is_acknowledged()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         const int lines = 20_000;
         const int underWay = 8 * 500;
         var file = Write("many.tsv", Lines(lines));
@@ -118,7 +119,7 @@ public sealed class Loading
 
             return null;
         };
-        var first = await Terminal.RunUntilAsync(["load", file, "--clients", "8"], Env(server), null, stop.Token);
+        var first = await Terminal.RunUntilAsync(["load", file, "--clients", "8"], server.Env, null, stop.Token);
         Assert.Equal(130, first.Exit);
         Assert.Contains("Run the same command again", first.Err, StringComparison.Ordinal);
         Assert.True(File.Exists(file + ".flotilla-progress"));
@@ -138,23 +139,23 @@ public sealed class Loading
     [Fact]
     public async Task Standard_input_goes_on_with_a_progress_file()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var progress = Path.Combine(_dir, "progress");
         string[] arguments = ["load", "-", "--progress-file", progress, "--clients", "4"];
         var text = Lines(300);
         server.Script = seen => seen.Key == "key0000200" ? new Twist.Refuse(400, "bad_request") : null;
-        var first = await Terminal.RunAsync(arguments, Env(server), text);
+        var first = await Terminal.RunAsync(arguments, server.Env, text);
         Assert.Equal(1, first.Exit);
         Assert.Contains("line 201: the cluster refused it", first.Err, StringComparison.Ordinal);
         server.Script = _ => null;
-        Assert.Equal(0, (await Terminal.RunAsync(arguments, Env(server), text)).Exit);
+        Assert.Equal(0, (await Terminal.RunAsync(arguments, server.Env, text)).Exit);
         Assert.Equal(300, server.Count);
     }
 
     [Fact]
     public async Task A_put_of_unknown_outcome_is_put_anew_and_no_keys_are_spent_on_a_file()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var broken = 0;
         server.Script = seen => seen.Key.EndsWith('7') && Interlocked.Increment(ref broken) <= 5 ? new Twist.Break(Apply: true) : null;
         var result = await LoadAsync(server, Write("r.tsv", Lines(100)));
@@ -170,7 +171,7 @@ public sealed class Loading
     [Fact]
     public async Task A_put_of_unknown_outcome_is_executed_once_if_that_is_asked_for()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var broken = 0;
         server.Script = seen => seen.Key.EndsWith('7') && Interlocked.Increment(ref broken) <= 5 ? new Twist.Break(Apply: true) : null;
         var result = await LoadAsync(server, Write("r.tsv", Lines(100)), "--exactly-once");
@@ -186,7 +187,7 @@ public sealed class Loading
     [Fact]
     public async Task Of_lines_with_the_same_key_the_last_one_wins()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var text = string.Concat(Enumerable.Range(0, 500).Select(i => $"k{i % 5}\t{i}\n"));
         Assert.Equal(0, (await LoadAsync(server, Write("same.tsv", text))).Exit);
         Assert.Equal(["495", "496", "497", "498", "499"], Enumerable.Range(0, 5).Select(i => server.Get($"k{i}")));
@@ -195,7 +196,7 @@ public sealed class Loading
     [Fact]
     public async Task What_is_refused_for_the_moment_waits_its_turn()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var refused = 0;
         server.Script = _ => Interlocked.Increment(ref refused) % 3 == 0 ? new Twist.Refuse(429, "overloaded") : null;
         var result = await LoadAsync(server, Write("o.tsv", Lines(1000)));
@@ -206,7 +207,7 @@ public sealed class Loading
     [Fact]
     public async Task Long_values_go_as_they_are_and_wait_for_room()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var text = string.Concat(Enumerable.Range(0, 40).Select(static i => $"k{i}\t{new string('v', i % 2 == 0 ? 900_000 : 9)}\n"));
         var result = await LoadAsync(server, Write("long.tsv", text));
         Assert.Equal((0, 40), (result.Exit, server.Count));
@@ -216,10 +217,10 @@ public sealed class Loading
     [Fact]
     public async Task A_cluster_that_stays_away_ends_the_load_as_unavailable()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         server.Script = seen => seen.Method == "PUT" ? new Twist.Refuse(503, "no_quorum") : null;
         var clock = new ManualClock(Pauses.Skipped);
-        var result = await Terminal.RunAsync(["load", Write("u.tsv", Lines(1)), "--give-up-after", "20s"], Env(server).With(clock));
+        var result = await Terminal.RunAsync(["load", Write("u.tsv", Lines(1)), "--give-up-after", "20s"], server.Env.With(clock));
         Assert.Equal(5, result.Exit);
         Assert.InRange(clock.Elapsed.TotalSeconds, 24, 24.6); // Three calls of 10 s, whose last 2 s are too short for an attempt.
         Assert.Contains("nothing could be stored", result.Err, StringComparison.Ordinal);
@@ -237,25 +238,23 @@ public sealed class Loading
     [Fact]
     public async Task What_scan_writes_as_json_is_what_load_reads()
     {
-        await using var from = await FakeServer.StartAsync();
-        await using var to = await FakeServer.StartAsync();
+        await using var from = await NodeProxy.StartAsync();
+        await using var to = await NodeProxy.StartAsync();
         from.Set("tab\tand\nline", "a \"quoted\" value \u001b\\"u8.ToArray());
         from.Set("bytes", [0, 255, 10]);
-        var scan = await Terminal.RunAsync(["scan", "--output", "json"], Env(from));
-        Assert.Equal(0, (await Terminal.RunAsync(["load", "-"], Env(to), scan.Out)).Exit);
-        Assert.Equal(
-            scan.Out.Replace("1.0.1.0", "", StringComparison.Ordinal).Length,
-            (await Terminal.RunAsync(["scan", "--output", "json"], Env(to))).Out
-                .Replace("1.0.1.0", "", StringComparison.Ordinal).Length);
+        var scan = await Terminal.RunAsync(["scan", "--output", "json"], from.Env);
+        Assert.Equal(0, (await Terminal.RunAsync(["load", "-"], to.Env, scan.Out)).Exit);
+        var copy = await Terminal.RunAsync(["scan", "--output", "json"], to.Env);
+        Assert.Equal(WithoutVersions(scan.Out), WithoutVersions(copy.Out));
         Assert.Equal(from.Get("tab\tand\nline"), to.Get("tab\tand\nline"));
     }
 
-    private static Env Env(FakeServer server) => new() { ["FLOTILLA_ENDPOINT"] = server.Url };
+    private static string WithoutVersions(string json) => Regex.Replace(json, "\"version\":\"[0-9.]+\"", "", RegexOptions.NonBacktracking);
 
     private static string Lines(int count) => string.Concat(Enumerable.Range(0, count).Select(i => $"key{i:d7}\tvalue {i}\n"));
 
-    private static Task<CliResult> LoadAsync(FakeServer server, string file, params string[] more) =>
-        Terminal.RunAsync(["load", file, .. more], Env(server));
+    private static Task<CliResult> LoadAsync(NodeProxy server, string file, params string[] more) =>
+        Terminal.RunAsync(["load", file, .. more], server.Env);
 
     private string Write(string name, string text)
     {

@@ -21,9 +21,9 @@ public sealed class Numbers
     [InlineData("key;value;ttl\na;3.600;3600.000\nb;1;604.8\nc;1;1.000E+03\nd;1;-1.000\n", 0, null)]
     public async Task A_lifetime_that_can_be_read_in_two_ways_is_refused_or_told(string text, int exit, string? said)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         string[] line = ["load", "-", "--format", text[0] == '{' ? "json" : "csv"];
-        var load = await Terminal.RunAsync(line, new Env { ["FLOTILLA_ENDPOINT"] = server.Url }, text);
+        var load = await Terminal.RunAsync(line, server.Env, text);
         Assert.Contains(said ?? "loaded", load.Err, StringComparison.Ordinal);
         Assert.Equal((exit, exit == 0), (load.Exit, server.Count > 0));
         Assert.True(said is not null || !load.Err.Contains("\"ttl\"", StringComparison.Ordinal), load.Err);
@@ -38,8 +38,8 @@ public sealed class Numbers
     [InlineData("bench --value-size NaN", 2, "a size such as")]
     public async Task A_flag_that_can_be_read_in_two_ways_is_told(string line, int exit, string said)
     {
-        await using var server = await FakeServer.StartAsync();
-        var result = await Terminal.RunAsync(line.Split(' '), new Env { ["FLOTILLA_ENDPOINT"] = server.Url });
+        await using var server = await NodeProxy.StartAsync();
+        var result = await Terminal.RunAsync(line.Split(' '), server.Env);
         Assert.Contains(said, result.Err, StringComparison.Ordinal);
         Assert.Equal((exit, said is ""), (result.Exit, result.Err is ""));
     }

@@ -18,7 +18,7 @@ public sealed class Reading
     [InlineData("utf-32", "UTF-32")]
     public async Task A_byte_order_mark_tells_the_encoding(string encoding, string said)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var written = Encoding.GetEncoding(encoding);
         var file = Write("a.txt", [.. written.GetPreamble(), .. written.GetBytes("bash\tGNU shell\r\ncafé\tZürich 😀")]);
         var result = await LoadAsync(server, file);
@@ -29,7 +29,7 @@ public sealed class Reading
     [Fact]
     public async Task Utf16_without_a_mark_is_known_by_its_zeros()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var text = Encoding.Unicode.GetBytes("{\"key\":\"café\",\"value\":\"a – b\"}");
         Assert.Equal(0, (await LoadAsync(server, Write("a.jsonl", text))).Exit);
         Assert.Equal("a – b", server.Get("café"));
@@ -38,7 +38,7 @@ public sealed class Reading
     [Fact]
     public async Task A_code_page_has_to_be_said_and_nothing_is_stored_until_then()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var file = Write("a.txt", Encoding.GetEncoding("windows-1252").GetBytes("plain\tx\ncafé\tZürich\n"));
         var refused = await LoadAsync(server, file);
         Assert.Equal((1, 0), (refused.Exit, server.Count));
@@ -53,16 +53,16 @@ public sealed class Reading
     [Fact]
     public async Task Bytes_are_stored_as_they_stand_if_somebody_says_so()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         Assert.Equal(0, (await LoadAsync(server, Write("a.tsv", [.. "k\t"u8, 0xFF, 0, 0xFE]), "--encoding", "bytes")).Exit);
-        var stored = await Terminal.RunAsync(["scan", "--output", "json"], Env(server));
+        var stored = await Terminal.RunAsync(["scan", "--output", "json"], server.Env);
         Assert.Contains("\"valueBase64\":\"/wD+\"", stored.Out, StringComparison.Ordinal);
     }
 
     [Fact]
     public async Task Bytes_that_utf16_does_not_know_are_told_with_their_line()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         byte[] text = [.. Encoding.Unicode.GetBytes("\uFEFFa\t1\nb\t"), 0x3D, 0xD8, .. Encoding.Unicode.GetBytes("\n")];
         var result = await LoadAsync(server, Write("a.txt", text));
         Assert.Equal((1, 0), (result.Exit, server.Count));
@@ -76,7 +76,7 @@ public sealed class Reading
     [InlineData("key,value\ra,1\rb,2\rc,3\r", "a.csv")]
     public async Task Lines_may_end_as_on_old_Macs(string text, string name)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         Assert.Equal(0, (await LoadAsync(server, Write(name, text))).Exit);
         Assert.Equal(("1", "2", "3", 3), (server.Get("a"), server.Get("b"), server.Get("c"), server.Count));
     }
@@ -87,7 +87,7 @@ public sealed class Reading
     [InlineData("a\tb\rc", "b\rc")]
     public async Task A_carriage_return_in_a_value_stays_there(string text, string value)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         Assert.Equal(0, (await LoadAsync(server, Write("a.tsv", text))).Exit);
         Assert.Equal(value, server.Get("a"));
     }
@@ -100,12 +100,12 @@ public sealed class Reading
     [InlineData("key, value\nbash, GNU shell\nnote, \"says \"\"hello\"\", and more\"\nlong, \"two\r\nlines\"\n", "comma")]
     public async Task A_table_names_its_columns_and_so_its_separator(string text, string separator)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var result = await LoadAsync(server, Write("a.csv", text));
         Assert.Equal(("GNU shell", "says \"hello\", and more"), (server.Get("bash"), server.Get("note")));
         Assert.Equal(("two\r\nlines", 3), (server.Get("long"), server.Count));
         Assert.Contains($", read as UTF-8, {separator}-separated\n", result.Err, StringComparison.Ordinal);
-        var piped = await Terminal.RunAsync(["load", "-", "--format", "csv"], Env(server), text);
+        var piped = await Terminal.RunAsync(["load", "-", "--format", "csv"], server.Env, text);
         Assert.Contains("loaded 3 records", piped.Err, StringComparison.Ordinal);
     }
 
@@ -118,7 +118,7 @@ public sealed class Reading
     [InlineData("key,value\na,1\nb,\"never closed\nc,3\n", "a quote")]
     public async Task A_table_that_is_not_clear_is_refused_as_a_whole(string text, string said)
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var result = await LoadAsync(server, Write("a.csv", text));
         Assert.Equal((1, 0), (result.Exit, server.Count));
         Assert.Contains(said, result.Err, StringComparison.Ordinal);
@@ -127,7 +127,7 @@ public sealed class Reading
     [Fact]
     public async Task Cells_that_a_spreadsheet_put_in_quotes_are_read_as_it_means_them()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         const string text = "plain\tx\r\nquote\t\"To be, or not to be\"\r\nnote\t\"says \"\"hello\"\" to all, and more\"\r\n";
         Assert.Equal(0, (await LoadAsync(server, Write("a.txt", text))).Exit);
         Assert.Equal(("x", "To be, or not to be"), (server.Get("plain"), server.Get("quote")));
@@ -139,7 +139,7 @@ public sealed class Reading
     [Fact]
     public async Task What_may_be_meant_as_it_stands_is_stored_so_and_told()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var quotes = await LoadAsync(server, Write("a.txt", "a\t\"1\"\nb\t5\" pipe\nc\t\"open\n"));
         Assert.Equal(("\"1\"", "5\" pipe", "\"open"), (server.Get("a"), server.Get("b"), server.Get("c")));
         Assert.Contains("1 records are stored with the quotes around key or value (line 1)", quotes.Err, StringComparison.Ordinal);
@@ -157,7 +157,7 @@ public sealed class Reading
     [Fact]
     public async Task A_packed_file_is_unpacked_and_a_damaged_one_refused()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         using var packed = new MemoryStream();
         await using (var zip = new GZipStream(packed, CompressionMode.Compress, leaveOpen: true))
         {
@@ -176,7 +176,7 @@ public sealed class Reading
     [Fact]
     public async Task What_is_no_text_is_refused_also_where_bad_lines_may_be_skipped()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         var file = Write("a.xlsx", [.. "PK\u0003\u0004"u8, 20, 0, 8, 0, 0xE9, 9, 0x80, 10, .. "k\tv\n"u8]);
         var result = await LoadAsync(server, file, "--skip-bad");
         Assert.Equal((1, 0), (result.Exit, server.Count));
@@ -186,7 +186,7 @@ public sealed class Reading
     [Fact]
     public async Task A_text_cut_inside_an_emoji_is_a_bad_line()
     {
-        await using var server = await FakeServer.StartAsync();
+        await using var server = await NodeProxy.StartAsync();
         const string cut = "{\"key\":\"t\",\"value\":\"so nice \\ud83d\"}";
         var file = Write("a.jsonl", $"{{\"key\":\"a\",\"value\":\"1\"}}\n{cut}\n{{\"key\":\"c\",\"value\":\"3\"}}\n");
         var refused = await LoadAsync(server, file);
@@ -196,10 +196,8 @@ public sealed class Reading
         Assert.Equal(("1", null, "3"), (server.Get("a"), server.Get("t"), server.Get("c")));
     }
 
-    private static Env Env(FakeServer server) => new() { ["FLOTILLA_ENDPOINT"] = server.Url };
-
-    private static Task<CliResult> LoadAsync(FakeServer server, string file, params string[] more) =>
-        Terminal.RunAsync(["load", file, .. more], Env(server));
+    private static Task<CliResult> LoadAsync(NodeProxy server, string file, params string[] more) =>
+        Terminal.RunAsync(["load", file, .. more], server.Env);
 
     private string Write(string name, string text) => Write(name, Encoding.UTF8.GetBytes(text));
 

@@ -11,6 +11,7 @@ public sealed class Destinations
     [Fact]
     public void What_is_no_regular_file_is_refused_and_stays()
     {
+        Needs.Linux();
         var folder = Terminal.TempDir();
         var pipe = Path.Combine(folder, "pipe");
         MakePipe(pipe);
@@ -29,6 +30,7 @@ public sealed class Destinations
     [Fact]
     public async Task A_missing_folder_and_a_name_that_is_taken_are_told_in_words()
     {
+        Needs.Linux();
         var folder = Terminal.TempDir();
         Refuses(Path.Combine(folder, "none", "b"), $"there is no folder {folder}/none: make it first");
         var circle = Path.Combine(folder, "circle");
@@ -47,6 +49,7 @@ public sealed class Destinations
     [Fact]
     public async Task The_file_that_a_symbolic_link_leads_to_is_written_and_the_link_stays()
     {
+        Needs.Linux();
         var folder = Terminal.TempDir();
         var elsewhere = Terminal.TempDir();
         foreach (var isThere in new[] { true, false })
@@ -122,6 +125,11 @@ public sealed class Destinations
     [InlineData("restore b --only-users --prefix a", "restores no records")]
     public async Task A_place_and_flags_that_do_not_fit_are_refused_before_any_request(string line, string why)
     {
+        if (line.Contains("/dev/", StringComparison.Ordinal))
+        {
+            Needs.Linux();
+        }
+
         await using var server = await NodeProxy.StartAsync();
         var refused = await Terminal.RunAsync(line.Split(' '), server.Env);
         Assert.Contains(why, refused.Err, StringComparison.Ordinal);

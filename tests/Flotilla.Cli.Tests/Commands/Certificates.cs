@@ -22,6 +22,7 @@ public sealed class Certificates
     [Fact]
     public async Task A_cluster_and_its_users_trust_what_the_command_makes()
     {
+        Needs.Linux();
         var made = await MakeAsync("ca");
         Assert.Contains("Next, for each node: flotilla cert node NAME HOST…", made, StringComparison.Ordinal);
         made = await MakeAsync("node n1 localhost 127.0.0.1");

@@ -25,13 +25,13 @@ public sealed class Hashes
         await using var cluster = await LoadedAsync(Lines);
         foreach (var line in new[] { "scan", "get hash", "get hash --raw", "get hash string", "batch" })
         {
-            var printed = await Terminal.RunAsync(line.Split(' '), cluster.Env, """{"op":"get","key":"hash"}""");
+            var printed = await Terminal.RunAsync(Terminal.Words(line), cluster.Env, """{"op":"get","key":"hash"}""");
             Assert.Contains("is a hash of a Redis client", printed.Err, StringComparison.Ordinal);
         }
 
         foreach (var line in new[] { "scan --keys", "scan --output json", "get string" })
         {
-            Assert.Empty((await Terminal.RunAsync(line.Split(' '), cluster.Env)).Err);
+            Assert.Empty((await Terminal.RunAsync(Terminal.Words(line), cluster.Env)).Err);
         }
 
         var put = await Terminal.RunAsync(["put", "k", "--file", "-"], cluster.Env, "{\"redisType\":\"set\",\"length\":1,\"bytes\":9}\n");
@@ -109,7 +109,7 @@ public sealed class Hashes
 
     private static async Task<string> RunAsync(ProxiedCluster cluster, string line, string? input = null)
     {
-        var result = await Terminal.RunAsync(line.Split(' '), cluster.Env, input);
+        var result = await Terminal.RunAsync(Terminal.Words(line), cluster.Env, input);
         Assert.True(result.Exit == 0, result.Err);
         return result.Out;
     }

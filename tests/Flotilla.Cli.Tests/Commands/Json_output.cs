@@ -57,7 +57,7 @@ public sealed class Json_output
             var line = Lines[command.Name].Replace("FILE", file, StringComparison.Ordinal)
                 .Replace("BACKUP", file + ".backup", StringComparison.Ordinal);
             var env = command.Name == "bench" ? cluster.Env.With(new WorkClock()) : cluster.Env;
-            var result = await Terminal.RunAsync([.. line.Split(' '), "--output", "json"], env);
+            var result = await Terminal.RunAsync([.. Terminal.Words(line), "--output", "json"], env);
             Assert.True(result.Exit is 0 or 1 or 3 or 5, $"{line}: exit code {result.Exit}, {result.Err}");
             Assert.True(result.Exit != 0 || result.Out != "" || command.Name == "recover", $"{line} prints nothing");
             foreach (var document in result.Out.Split('\n', StringSplitOptions.RemoveEmptyEntries))

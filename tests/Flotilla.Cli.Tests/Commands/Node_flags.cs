@@ -17,6 +17,7 @@ public sealed class Node_flags
     [Fact]
     public async Task A_node_is_described_by_its_flags()
     {
+        Needs.Linux(); // For --reads lease.
         var node = (await Terminal.RunAsync([.. Plain, "--initial-cluster", "A=127.0.0.1:50051,B=127.0.0.1:50052",
             "--shards", "5", "--replicas", "2", "--forward", "off", "--heal-after", "off",
             "--election-timeout", "1s", "--heartbeat", "100ms", "--segment-size", "8MiB", "--max-value", "2MiB",

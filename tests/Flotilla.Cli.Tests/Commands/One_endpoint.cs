@@ -16,6 +16,7 @@ public sealed class One_endpoint
     [Fact]
     public async Task Forwards_where_the_leader_that_it_names_leads_nowhere()
     {
+        Needs.Linux();
         using var nowhere = new SilentAddress(IPAddress.Loopback, 0);
         await using var server = await NodeProxy.StartAsync();
         server.Script = seen => seen.Target.Contains("forward=true", StringComparison.Ordinal)
@@ -37,6 +38,7 @@ public sealed class One_endpoint
     [Fact]
     public async Task Fetches_a_shard_for_a_backup_where_its_node_leads_nowhere()
     {
+        Needs.Linux();
         using var nowhere = new SilentAddress(IPAddress.Loopback, 0);
         await using var server = await ScriptedServer.StartAsync();
         server.Backup = static shard => Samples.Sent(shard, Samples.ImageOf(1000, Samples.Put("a", "1")));
@@ -128,7 +130,7 @@ public sealed class One_endpoint
 
         async Task<string> RunsAsync(string line, string says, string? input = null)
         {
-            var result = await Terminal.RunAsync(line.Split(' '), env, input);
+            var result = await Terminal.RunAsync(Terminal.Words(line), env, input);
             Assert.True(result.Exit == 0, $"{line}: exit code {result.Exit}, {result.Err}");
             Assert.Contains(says, result.Out + result.Err, StringComparison.Ordinal);
             return result.Out;

@@ -16,6 +16,7 @@ public sealed class Pasted_lines
     [InlineData("line\nnext\t\u001b[201~\u009bé'\\")]
     public async Task A_shell_reads_each_word_as_it_was(string word)
     {
+        Needs.Linux();
         var line = ShellLine.Word(word);
         Assert.DoesNotContain(line, char.IsControl);
         var start = new ProcessStartInfo("bash", ["-c", $"printf %s {line}"]) { RedirectStandardOutput = true, UseShellExecute = false };

@@ -2,12 +2,15 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Text;
 using Flotilla.Cli.Tests.Fakes;
+using Flotilla.Contracts;
 
 namespace Flotilla.Cli.Tests.Commands;
 
 /// <summary>Runs the built command as a process, and checks exit codes, streams and signals.</summary>
 public sealed class Real_processes
 {
+    private static string Program => ShellLine.Word(WorkTree.Program);
+
     [Fact]
     public async Task Exit_codes_and_streams_are_those_of_the_contract()
     {
@@ -38,6 +41,7 @@ public sealed class Real_processes
     [Fact]
     public async Task An_interrupt_ends_a_load_cleanly_and_it_goes_on_later()
     {
+        Needs.Linux();
         await using var server = await NodeProxy.StartAsync();
         var file = Path.Combine(Terminal.TempDir(), "big.tsv");
         await File.WriteAllTextAsync(
@@ -79,32 +83,33 @@ public sealed class Real_processes
     [Fact]
     public async Task Arguments_that_are_no_UTF8_are_refused_instead_of_becoming_one_another()
     {
+        Needs.Linux();
         await using var server = await NodeProxy.StartAsync();
-        var program = WorkTree.Program;
         foreach (var command in new[] { "put \"$k\" one", "put k \"$k\"", "get \"$k\"", "scan --prefix \"$k\"" })
         {
-            var said = await ShellAsync(server, $"k=$(printf 'caf\\351'); exec dotnet '{program}' {command}");
+            var said = await ShellAsync(server, $"k=$(printf 'caf\\351'); exec dotnet {Program} {command}");
             Assert.Equal((2, ""), (said.Exit, said.Out));
             Assert.Contains("is no UTF-8", said.Err, StringComparison.Ordinal);
         }
 
-        Assert.Equal(2, (await ShellAsync(server, $"FLOTILLA_PREFIX=$(printf 'caf\\351') exec dotnet '{program}' scan")).Exit);
-        Assert.Equal(0, (await ShellAsync(server, $"exec dotnet '{program}' put caf\uFFFD one")).Exit);
+        Assert.Equal(2, (await ShellAsync(server, $"FLOTILLA_PREFIX=$(printf 'caf\\351') exec dotnet {Program} scan")).Exit);
+        Assert.Equal(0, (await ShellAsync(server, $"exec dotnet {Program} put caf\uFFFD one")).Exit);
         Assert.Equal((1, "one"), (server.Count, server.Get("caf\uFFFD")));
     }
 
     [Fact]
     public async Task A_named_pipe_is_read_as_standard_input_is()
     {
+        Needs.Linux();
         await using var server = await NodeProxy.StartAsync();
-        var program = WorkTree.Program;
-        var said = await ShellAsync(server, $"exec dotnet '{program}' load <(printf 'a\\t1\\nb\\t2\\n')");
+        var said = await ShellAsync(server, $"exec dotnet {Program} load <(printf 'a\\t1\\nb\\t2\\n')");
         Assert.Equal((0, "2"), (said.Exit, server.Get("b")));
     }
 
     [Fact]
     public async Task A_packed_file_that_was_cut_off_is_refused_as_a_whole()
     {
+        Needs.Linux();
         await using var server = await NodeProxy.StartAsync();
         var file = Path.Combine(Terminal.TempDir(), "cut.tsv.gz");
         _ = await ShellAsync(server, $"seq 1 9000 | sed 's/.*/k&\\tv/' | gzip | head -c 9000 > '{file}'");
@@ -119,11 +124,17 @@ public sealed class Real_processes
     [Trait("Hazard", "17")]
     public async Task A_data_directory_that_can_not_be_locked_is_refused(string under, string said)
     {
+        Needs.Program("flock", "util-linux");
+        if (under.StartsWith("strace", StringComparison.Ordinal))
+        {
+            Needs.Strace();
+        }
+
         await using var server = await NodeProxy.StartAsync();
-        var (program, data) = (WorkTree.Program, Terminal.TempDir());
+        var data = Terminal.TempDir();
         var (http, rpc) = (Loopback.ReservePort(), Loopback.ReservePort());
         var node = $"node --node-id a --http 127.0.0.1:{http} --rpc 127.0.0.1:{rpc} --data-dir '{data}'";
-        var refused = await ShellAsync(server, $"{string.Format(CultureInfo.InvariantCulture, under, data)} dotnet '{program}' {node}");
+        var refused = await ShellAsync(server, $"{string.Format(CultureInfo.InvariantCulture, under, data)} dotnet {Program} {node}");
         Assert.Equal(1, refused.Exit);
         Assert.Contains(said, refused.Err, StringComparison.Ordinal);
         Assert.False(File.Exists(Path.Combine(data, "identity.json")));

@@ -56,6 +56,7 @@ public sealed class Users
     [UnsupportedOSPlatform("windows")]
     public async Task A_token_can_go_into_a_file_that_only_the_owner_reads()
     {
+        Needs.Linux();
         await using var server = await ScriptedServer.StartAsync();
         server.Other = static _ => """{"token":"ann.secret"}""";
         var file = Path.Combine(Terminal.TempDir(), "ann.token");
@@ -107,5 +108,5 @@ public sealed class Users
     }
 
     private static Task<CliResult> RunAsync(NodeProxy server, string words) =>
-        Terminal.RunAsync(["user", .. words.Split(' '), "--endpoint", server.Url]);
+        Terminal.RunAsync(["user", .. Terminal.Words(words), "--endpoint", server.Url]);
 }

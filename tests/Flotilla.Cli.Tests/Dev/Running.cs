@@ -22,6 +22,7 @@ public sealed class Running : IDisposable
     [Fact]
     public async Task A_cluster_starts_loses_a_node_stops_and_finds_its_data_again_with_another_mode_and_more_nodes()
     {
+        Needs.Linux();
         // Another program has the port of n2 for Redis clients.
         var redis = _http + 4;
         using var other = new TcpListener(IPAddress.Loopback, redis + 2);
@@ -69,6 +70,7 @@ public sealed class Running : IDisposable
     [Fact]
     public async Task Nodes_that_are_restarted_by_hand_are_watched_and_keep_their_router_while_one_of_them_runs()
     {
+        Needs.Linux();
         var dev = Dev("--nodes", "2", "--shards", "1", "--replicas", "2", "--resp-base", "off");
         await dev.WaitForAsync("Data and logs:");
         await KillAsync(dev, "n1");
@@ -114,7 +116,8 @@ public sealed class Running : IDisposable
     {
         var words = $"./flotilla node --node-id {name} ";
         await dev.WaitForAsync(words, times);
-        var node = Start(dev.Text.Split('\n').First(line => line.Contains(words, StringComparison.Ordinal)).Trim().Split(' ')[1..]);
+        var printed = dev.Text.Split('\n').First(line => line.Contains(words, StringComparison.Ordinal));
+        var node = Start([.. Terminal.Words(printed.Trim())[1..].Select(static word => word.Trim('\''))]);
         await dev.WaitForAsync($"{name} is back", times);
         return node;
     }

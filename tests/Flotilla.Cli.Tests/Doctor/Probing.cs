@@ -15,6 +15,7 @@ public sealed class Probing
     [Fact]
     public async Task Before_the_first_start_it_finds_a_taken_port_and_a_misspelt_variable_and_leaves_nothing_behind()
     {
+        Needs.Linux();
         using var other = new TcpListener(IPAddress.Loopback, 0);
         other.Start();
         var file = Write("env", $"""
@@ -35,6 +36,7 @@ public sealed class Probing
     [Fact]
     public async Task A_line_that_systemd_would_skip_is_refused_without_its_value()
     {
+        Needs.Linux();
         var result = await Terminal.RunAsync("doctor", "machine", "--env-file", Write("env", "\nexport TOKEN=secret"));
         Assert.Equal(2, result.Exit);
         Assert.Contains("line 2", result.Err, StringComparison.Ordinal);

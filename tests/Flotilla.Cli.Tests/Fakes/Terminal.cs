@@ -35,6 +35,14 @@ public static class Terminal
         return new CliResult(exit, Encoding.UTF8.GetString(stdout.ToArray()), stderr.ToString(), runner.Node, runner.Router);
     }
 
+    /// <summary>Splits a line at its spaces, except those in the path of the temporary folder.</summary>
+    public static string[] Words(string line)
+    {
+        var temp = Path.GetTempPath();
+        var masked = line.Replace(temp, temp.Replace(' ', '\0'), StringComparison.Ordinal);
+        return [.. masked.Split(' ').Select(static word => word.Replace('\0', ' '))];
+    }
+
     /// <summary>Makes a new directory, which is deleted when the tests end.</summary>
     public static string TempDir()
     {

@@ -61,5 +61,5 @@ public abstract class CopyTest : IAsyncLifetime
         return result;
     }
 
-    private protected Task<CliResult> FlotillaAsync(string line) => Terminal.RunAsync(line.Split(' '), Env);
+    private protected Task<CliResult> FlotillaAsync(string line) => Terminal.RunAsync(Terminal.Words(line), Env);
 }

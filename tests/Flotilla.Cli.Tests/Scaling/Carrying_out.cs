@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.IO.Pipelines;
 using System.Text.Json;
 using Flotilla.Cli.Scaling;
 using Flotilla.Cli.Tests.Fakes;
@@ -25,9 +26,11 @@ public sealed class Carrying_out
     [Fact]
     public async Task Nodes_are_called_for_by_their_total_and_shards_follow()
     {
+        Needs.Linux();
         var called = Path.Combine(Terminal.TempDir(), "called");
         await using var cluster = await MadeUp.StartAsync(called);
-        var said = await cluster.ScaleAsync(() => cluster.Shards == 5, $"echo \"$FLOTILLA_NODES\" >>{called}; printf '%s\\n' >>{called}");
+        var said = await cluster.ScaleAsync(
+            () => cluster.Shards == 5, $"echo \"$FLOTILLA_NODES\" >>'{called}'; printf '%s\\n' >>'{called}'");
         Assert.Equal("5\n5\n", await File.ReadAllTextAsync(called, TestContext.Current.CancellationToken));
         Assert.Equal(
             ["/addshard?shardID=4&shardAddress=127.0.0.1%3A8004", "/addshard?shardID=5&shardAddress=127.0.0.1%3A8005"], cluster.Asked);
@@ -48,6 +51,7 @@ public sealed class Carrying_out
     [Fact]
     public async Task A_command_that_fails_is_named()
     {
+        Needs.Linux();
         await using var cluster = await MadeUp.StartAsync("");
         var said = await cluster.ScaleAsync(() => cluster.Notes.Count > 1, "exit 7;");
         Assert.Contains("The command for 5 nodes has ended with exit code 7: exit 7; 5", said, StringComparison.Ordinal);
@@ -65,8 +69,9 @@ public sealed class Carrying_out
     [Fact]
     public async Task The_command_is_told_which_node_was_removed()
     {
+        Needs.Linux();
         var told = Path.Combine(Terminal.TempDir(), "told");
-        var fleet = new CommandFleet($"echo \"$FLOTILLA_REMOVED of $FLOTILLA_NODES\" >>{told};:", TextWriter.Null, new ManualClock());
+        var fleet = new CommandFleet($"echo \"$FLOTILLA_REMOVED of $FLOTILLA_NODES\" >>'{told}';:", TextWriter.Null, new ManualClock());
         var stop = TestContext.Current.CancellationToken;
         Assert.Null(await fleet.EndAsync(new NodeLook("n5", null, 0, 0), 4, stop));
         Assert.Null(await fleet.StartAsync(5, new ClusterLook(0, [], [], 1, []), stop));
@@ -76,9 +81,10 @@ public sealed class Carrying_out
     [Fact]
     public async Task A_command_that_fails_is_called_again_after_a_minute_and_not_before()
     {
+        Needs.Linux();
         var called = Path.Combine(Terminal.TempDir(), "called");
         var (clock, look, stop) = (new ManualClock(), new ClusterLook(0, [], [], 1, []), TestContext.Current.CancellationToken);
-        var fleet = new CommandFleet($"echo $FLOTILLA_NODES >>{called}; exit 3;", TextWriter.Null, clock);
+        var fleet = new CommandFleet($"echo $FLOTILLA_NODES >>'{called}'; exit 3;", TextWriter.Null, clock);
         foreach (var (second, total) in new[] { (0, 4), (2, 4), (59, 5), (60, 6), (119, 6) })
         {
             clock.Advance(TimeSpan.FromSeconds(second) - clock.Elapsed);
@@ -91,9 +97,12 @@ public sealed class Carrying_out
     [Fact]
     public async Task A_command_that_hangs_is_told_after_10_s_is_not_called_a_second_time_and_is_ended_after_10_minutes()
     {
+        Needs.Linux();
         var called = Path.Combine(Terminal.TempDir(), "called");
         var (clock, look, stop) = (new ManualClock(), new ClusterLook(0, [], [], 1, []), TestContext.Current.CancellationToken);
-        var fleet = new CommandFleet($"echo called >>{called}; exec sleep 1000;:", TextWriter.Null, clock);
+        var output = new Pipe();
+        await using var say = new StreamWriter(output.Writer.AsStream()) { AutoFlush = true };
+        var fleet = new CommandFleet($"echo called >>'{called}'; echo running; exec sleep 1000;:", say, clock);
         foreach (var total in new[] { 5, 6 })
         {
             var starting = fleet.StartAsync(total, look, stop);
@@ -101,7 +110,7 @@ public sealed class Carrying_out
             Assert.StartsWith("The command for 5 nodes still runs, and is ended after 10", await starting, StringComparison.Ordinal);
         }
 
-        await Eventually.IsTrueAsync(() => new FileInfo(called) is { Exists: true, Length: > 0 }, "the command runs");
+        _ = await output.Reader.ReadAsync(stop);
         await clock.PassAsync(TimeSpan.FromSeconds(580));
         Assert.StartsWith("The command for 5 nodes did not end", await fleet.StartAsync(6, look, stop), StringComparison.Ordinal);
         Assert.Equal("called\n", await File.ReadAllTextAsync(called, stop));

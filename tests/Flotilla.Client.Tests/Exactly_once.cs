@@ -120,7 +120,7 @@ public sealed class Exactly_once : ClientTest
         server.SwitchTo(ShardMode.Raft);
         Assert.Equal(CallOutcome.Ok, (await client.GetAsync(Key, cancel: Token)).Outcome);
         Assert.Equal(CallOutcome.Ok, (await client.PutAsync(Key, "4"u8.ToArray(), cancel: Token)).Outcome);
-        Assert.Equal("own", Assert.Single(KeysSent(9)));
+        Assert.Equal(["own", "own"], KeysSent(9)); // The refusal of the first tells the new stretch of the log.
 
         string[] KeysSent(int after) => [.. server.Requests.Skip(after).Select(static r =>
             r.Target.Contains("prepare=true", StringComparison.Ordinal) ? "asks"

@@ -173,7 +173,7 @@ public sealed class Object_stores : IAsyncLifetime
         Assert.Matches($"{status}, a redirect to {_bucket.Url}; .* region north. Set --s3-endpoint", await BackUpAsync(1));
     }
 
-    private Task<long> LastBackupAsync() =>
+    private Task<long?> LastBackupAsync() =>
         _cluster.Nodes.RunAsync(static nodes => Task.FromResult(nodes[0].Gateway.View.LastBackup!.AtMs));
 
     private void Fill(int megabytes)

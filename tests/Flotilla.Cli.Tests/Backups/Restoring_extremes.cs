@@ -6,15 +6,20 @@ using Flotilla.Shards;
 
 namespace Flotilla.Cli.Tests.Backups;
 
-/// <summary>Records at the limits of a node come back whole, or are named before anything is written.</summary>
+/// <summary>Records at the limits of a real node come back whole, or are named before anything is written.</summary>
 public sealed class Restoring_extremes : IAsyncDisposable
 {
     private const long Highest = long.MaxValue;
 
     private readonly string _file = Path.Combine(Terminal.TempDir(), "b");
-    private ProxiedCluster? _cluster;
+    private RealCluster? _cluster;
+    private RedisConnection? _redis;
 
-    public ValueTask DisposeAsync() => _cluster?.DisposeAsync() ?? default;
+    public ValueTask DisposeAsync()
+    {
+        _redis?.Dispose();
+        return _cluster?.DisposeAsync() ?? default;
+    }
 
     [Fact]
     public async Task Streams_keep_any_counters_and_pending_entries()
@@ -74,9 +79,9 @@ public sealed class Restoring_extremes : IAsyncDisposable
         var said = await RunAsync(1, "restore", _file);
         Assert.All(["text", "list", "s"], key => Assert.Matches($" {key}: .*1001 bytes.*--max-value", said));
         Assert.Matches($"{Text(51)}: .*--max-key", said);
-        Assert.Equal(":0", await AskAsync("DBSIZE"));
+        Assert.Equal(":0", await _redis!.AskAsync("DBSIZE"));
         await RunAsync(8, "restore", _file, "--skip-refused");
-        Assert.Equal(":1", await AskAsync("DBSIZE"));
+        Assert.Equal(":1", await _redis.AskAsync("DBSIZE"));
     }
 
     [Fact]
@@ -152,21 +157,17 @@ public sealed class Restoring_extremes : IAsyncDisposable
     {
         await DisposeAsync();
         var limits = new ReplicaOptions { MaxKeyBytes = maxKeyBytes, MaxValueBytes = maxValueBytes };
-        _cluster = await ProxiedCluster.StartAsync(nodes: 1, shards: 1, change: options => options with { Replica = limits });
+        _cluster = await RealCluster.StartAsync(nodes: 1, shards: 1, resp: true, replica: limits);
+        await RunAsync(0, "scan");
+        _redis = await RedisConnection.OpenAsync(_cluster.Nodes[0].Resp!.Value);
     }
-
-    private Task<string?> AskAsync(params string[] command) => _cluster!.Nodes.RunAsync(async nodes =>
-    {
-        using var redis = await nodes.RedisToAsync(0);
-        return await redis.AskAsync(command);
-    });
 
     private async Task<List<string>> DoAsync(params string[] commands)
     {
         var replies = new List<string>();
         foreach (var command in commands)
         {
-            var reply = (await AskAsync(command.Split(' ')))!;
+            var reply = (await _redis!.AskAsync(command.Split(' ')))!;
             Assert.False(reply.StartsWith('-'), $"command {replies.Count}: {reply}");
             replies.Add(Regex.Replace(reply, @"(?:seen|active)-time :-?\d+", "", default, Regex.InfiniteMatchTimeout));
         }

@@ -73,7 +73,7 @@ public sealed class Loading
         var file = Write("refused.tsv", $"{Lines(150)}{new string('k', 5000)}\tv\n{Lines(300)}");
         var stopped = await LoadAsync(server, file, "--clients", "1");
         Assert.Equal(1, stopped.Exit);
-        Assert.Contains("line 151: the cluster refused it: the key is too long", stopped.Err, StringComparison.Ordinal);
+        Assert.Contains("line 151: the cluster refused it: The key has 5000 bytes", stopped.Err, StringComparison.Ordinal);
         var skipped = await LoadAsync(server, file, "--clients", "1", "--skip-bad");
         Assert.Equal((0, 300), (skipped.Exit, server.Count));
         Assert.Contains("1 bad line", skipped.Err, StringComparison.Ordinal);

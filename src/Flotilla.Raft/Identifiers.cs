@@ -128,8 +128,12 @@ public readonly record struct Instant(long Microseconds) : IComparable<Instant>
     /// <inheritdoc/>
     public int CompareTo(Instant other) => Microseconds.CompareTo(other.Microseconds);
 
-    /// <summary>The instant <paramref name="ms"/> milliseconds later.</summary>
-    public Instant PlusMs(double ms) => new(Microseconds + (long)(ms * 1000));
+    /// <summary>The instant so many milliseconds later, or <see cref="Never"/> if that is beyond the range.</summary>
+    public Instant PlusMs(double ms)
+    {
+        var later = (long)(ms * 1000);
+        return later > 0 && Microseconds > long.MaxValue - later ? Never : new(Microseconds + later);
+    }
 
     /// <summary>Milliseconds from <paramref name="earlier"/> to this one.</summary>
     public double MsSince(Instant earlier) => (Microseconds - earlier.Microseconds) / 1000.0;

@@ -34,7 +34,7 @@ public sealed class Certificates
 
         await using var server = await NodeProxy.StartAsync(tls: Credentials.FromFolder(Path.Combine(_folder, "n1"), alsoPlain: false));
         Env env = new() { ["FLOTILLA_CA"] = Path.Combine(_folder, "ca.crt"), ["FLOTILLA_CERT"] = Path.Combine(_folder, "ann.crt") };
-        var put = await Terminal.RunAsync(["put", "k", "v", "--endpoint", $"https://{server.Address}"], env);
+        var put = await Terminal.RunAsync(["put", "k", "v", "--endpoint", $"https://{server.Address}"], env.With(server.Clock));
         Assert.Equal((0, ""), (put.Exit, put.Err));
         Assert.Equal("user:ann", Assert.Single(server.Requests).Security!.Identity.ToString());
     }
@@ -142,7 +142,7 @@ public sealed class Certificates
         await using var server = await NodeProxy.StartAsync();
         var token = Path.Combine(Terminal.TempDir(), "ann.token");
         await File.WriteAllTextAsync(token, "ann.secret", Cancel);
-        var here = await Terminal.RunAsync("put", "k", "v", "--endpoint", server.Url, "--token-file", token);
+        var here = await Terminal.RunAsync(["put", "k", "v", "--token-file", token], server.Env);
         Assert.Equal((0, "Bearer ann.secret"), (here.Exit, Assert.Single(server.Requests).Headers.Authorization.ToString()));
 
         // This address leads to the same server, but is none of the loopback ones.
@@ -152,7 +152,7 @@ public sealed class Certificates
         server.Script = seen => seen.Target.Contains("forward=true", StringComparison.Ordinal)
             ? null
             : new Twist.Refuse(409, "not_leader", $"0.0.0.0:{server.Address.Port}");
-        var forwarded = await Terminal.RunAsync("put", "k", "v", "--endpoint", server.Url, "--token-file", token);
+        var forwarded = await Terminal.RunAsync(["put", "k", "v", "--token-file", token], server.Env);
         Assert.Equal((0, 4), (forwarded.Exit, server.Requests.Count));
         Assert.All(server.Requests, seen => Assert.Equal(server.Address.ToString(), seen.Headers.Host));
     }

@@ -98,8 +98,10 @@ public sealed class Loading
     {
         await using var server = await NodeProxy.StartAsync();
         server.HasBatches = false;
-        var result = await LoadAsync(server, Write("old.tsv", Lines(2000)));
-        Assert.Equal((0, 2000, 2000), (result.Exit, server.Count, server.Applied.Count));
+
+        // More records than one batch holds.
+        var result = await LoadAsync(server, Write("old.tsv", Lines(600)), "--clients", "1");
+        Assert.Equal((0, 600, 600), (result.Exit, server.Count, server.Applied.Count));
     }
 
     [Fact]

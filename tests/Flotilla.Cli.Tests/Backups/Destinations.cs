@@ -145,7 +145,7 @@ public sealed class Destinations
 
     private static void MakePipe(string path)
     {
-        using var made = Process.Start("mkfifo", path);
+        using var made = Process.Start("mkfifo", [path]);
         made.WaitForExit();
         Assert.Equal(0, made.ExitCode);
     }

@@ -9,7 +9,8 @@ public sealed partial class PollingTests
     private static readonly string[] Allowed =
     [
         // Other processes, which must be asked.
-        "Cli.Tests/",
+        "Cli.Tests/Dev/Running.cs",
+        "Cli.Tests/FromRedis/Connecting.cs",
         "Cluster.Tests/",
         "Extensions.Tests/ProcessTests.cs",
 
@@ -22,7 +23,7 @@ public sealed partial class PollingTests
         "Storage.Tests/Records/RocksDiskTests.cs",
 
         // Kestrel, TLS, the kernel's sockets, and real threads.
-        "Client.Tests/",
+        "Client.Tests/Over_TLS.cs",
         "Extensions.Tests/HostingTests.cs",
         "Node.Tests/AuditTests.cs",
         "Node.Tests/InsightTests.cs",

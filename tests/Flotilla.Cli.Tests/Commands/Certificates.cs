@@ -3,6 +3,7 @@ using System.Runtime.Versioning;
 using System.Security.Cryptography.X509Certificates;
 using Flotilla.Cli.Certificates;
 using Flotilla.Cli.Tests.Fakes;
+using Flotilla.Contracts;
 using Flotilla.Contracts.Protos;
 using Flotilla.Contracts.Security;
 using Flotilla.Wire.Rpc;
@@ -27,7 +28,8 @@ public sealed class Certificates
         Assert.Contains("Next, for each node: flotilla cert node NAME HOST…", made, StringComparison.Ordinal);
         made = await MakeAsync("node n1 localhost 127.0.0.1");
         Assert.Contains($"{_folder}/n1 holds ca.crt, node.crt and node.key", made, StringComparison.Ordinal);
-        Assert.Contains($"--ca {_folder}/ca.crt --cert {_folder}/ann.crt", await MakeAsync("user ann"), StringComparison.Ordinal);
+        var flags = $"--ca {ShellLine.Word($"{_folder}/ca.crt")} --cert {ShellLine.Word($"{_folder}/ann.crt")}";
+        Assert.Contains(flags, await MakeAsync("user ann"), StringComparison.Ordinal);
         Assert.Equal(["ann.crt", "ann.key", "ca.crt", "ca.key", "n1/ca.crt", "n1/node.crt", "n1/node.key"], Files());
         Assert.All(Files().Where(static file => file.EndsWith(".key", StringComparison.Ordinal)), file =>
             Assert.Equal(Owner, File.GetUnixFileMode(Path.Combine(_folder, file))));

@@ -5,7 +5,7 @@
 #   scripts/pack.sh [--no-build]
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1
+export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 NameCommit=true
 
 released=97d4b0d4
 baseline=$PWD/artifacts/released/$released
@@ -14,16 +14,16 @@ version=${PACKAGE_VERSION:-$(scripts/release/version.sh)}
 
 if [ ! -e "$baseline/done" ] && git cat-file -e "$released" 2> /dev/null; then
     echo "packing the release $released, to compare with"
-    source=$(mktemp -d)
-    trap 'rm -rf "$source"' EXIT
-    git archive "$released" -- src '*.props' global.json | tar -x -C "$source"
+    program=$(scripts/shared/build-release.sh "$released")
+    source=${program%/src/*}
     echo '<Solution><Project Path="src/Flotilla.Contracts/Flotilla.Contracts.csproj" />
         <Project Path="src/Flotilla.Client/Flotilla.Client.csproj" /></Solution>' > "$source/released.slnx"
-    dotnet pack "$source/released.slnx" -v quiet -p:PackageOutputPath="$baseline" \
-        -p:RunAnalyzers=false -p:PackageVersion=0.0.0 -nodeReuse:false
+    dotnet pack "$source/released.slnx" -v quiet --no-build -p:PackageOutputPath="$baseline" \
+        -p:GenerateDocumentationFile=false -p:PackageVersion=0.0.0 -nodeReuse:false
     touch "$baseline/done"
 fi
-[ -e "$baseline/done" ] || echo "pack.sh: this checkout lacks the commit $released, so nothing is compared with that release" >&2
+[ -e "$baseline/done" ] ||
+    echo "skipped: needs the commit $released to compare the packages with: take a clone; in a shallow one, git fetch --unshallow" >&2
 git remote get-url origin > /dev/null 2>&1 || echo "pack.sh: git has no origin, so the packages name no repository" >&2
 
 rm -rf artifacts/packages

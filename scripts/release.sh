@@ -6,7 +6,7 @@
 # The program includes the runtime, because a warm server is slower with NativeAOT (bench/builds.sh).
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_TieredPGO=0
+export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_TieredPGO=0 NameCommit=true
 
 nuget=true processors=()
 for argument; do
@@ -16,7 +16,7 @@ for argument; do
         *) echo "usage: scripts/release.sh [--no-nuget] [amd64] [arm64]" >&2; exit 2 ;;
     esac
 done
-for command in dotnet git python3 dpkg-deb; do
+for command in dotnet python3 dpkg-deb; do
     command -v "$command" > /dev/null || { echo "release.sh: the command $command is missing" >&2; exit 1; }
 done
 

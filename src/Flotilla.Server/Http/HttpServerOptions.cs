@@ -80,7 +80,7 @@ public sealed record HttpServerOptions : RequestLimits
 
     /// <summary>The program's version, for <c>/metrics</c>. Default: the version of this assembly, with the commit.</summary>
     public string Version { get; init; } =
-        typeof(HttpServerOptions).Assembly.GetCustomAttribute<AssemblyInformationalVersionAttribute>()?.InformationalVersion ?? "unknown";
+        Assembly.GetEntryAssembly()?.GetCustomAttribute<AssemblyInformationalVersionAttribute>()?.InformationalVersion ?? "unknown";
 
     /// <summary>The longest JSON body. Each byte of a value may be a six-byte escape, and the other members need room.</summary>
     internal long MaxJsonBytes => (6L * MaxValueBytes) + 4096;

@@ -12,7 +12,7 @@ public sealed record Release(string Name, int Oldest, int Newest)
     private const int CommitDigits = 7;
 
     /// <summary>This program's release.</summary>
-    public static Release Own { get; } = new(NameOf(typeof(Release).Assembly), FormatLevel.Oldest, FormatLevel.Newest);
+    public static Release Own { get; } = new(NameOf(Assembly.GetEntryAssembly()), FormatLevel.Oldest, FormatLevel.Newest);
 
     /// <summary>Stands for a process that does not name its release.</summary>
     public static Release BeforeLevels { get; } = new("1.0.0", FormatLevel.First, FormatLevel.First);
@@ -34,10 +34,10 @@ public sealed record Release(string Name, int Oldest, int Newest)
     /// <inheritdoc/>
     public override string ToString() => Name;
 
-    // A build outside of a repository has no commit.
-    private static string NameOf(Assembly assembly)
+    // Only the program's own assembly has a commit, and only if it was built in a repository.
+    private static string NameOf(Assembly? assembly)
     {
-        var full = assembly.GetCustomAttribute<AssemblyInformationalVersionAttribute>()?.InformationalVersion ?? "unknown";
+        var full = assembly?.GetCustomAttribute<AssemblyInformationalVersionAttribute>()?.InformationalVersion ?? "unknown";
         var commit = full.IndexOf('+', StringComparison.Ordinal);
         return commit < 0 ? full : full[..Math.Min(full.Length, commit + 1 + CommitDigits)];
     }

@@ -14,6 +14,9 @@ namespace Flotilla.Simulation.Nodes;
 /// <summary>Handles a node's snapshots in virtual time on a simulated disk: writes images, and reads, stores and loads pieces.</summary>
 internal sealed class SimulatedSnapshots(World world, SimulatedNode node, SnapshotStore store, Chance chance)
 {
+    // A new buffer for each of the many small snapshots would take a tenth of a run's time.
+    private static readonly ThreadLocal<ArrayBufferWriter<byte>> Block = new(static () => new(ImageWriter.MaxBlockBytes));
+
     private readonly int _boot = node.Boot;
     private readonly SnapshotTransfers _underWay = new(store);
     private readonly List<(HostedReplica Hosted, StateImage Image)> _writing = [];
@@ -135,7 +138,8 @@ internal sealed class SimulatedSnapshots(World world, SimulatedNode node, Snapsh
     {
         using var writer = store.Create(hosted.Genesis.Group, image.LastApplied, image.LastTerm);
         var blocks = new ImageWriter(image);
-        var buffer = new ArrayBufferWriter<byte>(ImageWriter.MaxBlockBytes);
+        var buffer = Block.Value!;
+        buffer.ResetWrittenCount();
         while (blocks.TryWrite(buffer))
         {
             writer.Append(buffer.WrittenSpan);

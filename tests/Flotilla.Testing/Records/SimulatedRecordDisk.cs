@@ -1,4 +1,3 @@
-using System.Security.Cryptography;
 using Flotilla.Data;
 using Flotilla.Machines.Disk;
 using Version = Flotilla.Data.Version;
@@ -113,7 +112,7 @@ public sealed class SimulatedRecordDisk : IRecordDisk
         // No file stays open.
     }
 
-    private static uint ChecksumOf(ReadOnlySpan<byte> bytes) => BitConverter.ToUInt32(SHA256.HashData(bytes));
+    private static uint ChecksumOf(ReadOnlySpan<byte> bytes) => Topology.Crc32C.Compute(0, bytes);
 
     // file = isWhole:u8  (keyBytes:i32  key  valueBytes:i32 (-1: deleted)  value) …  checksum:u32
     private void Write(Batch batch, bool isWhole)

@@ -10,7 +10,15 @@ gzip_level=-6 deb_compression=-Zxz
 [ "${4:-}" != --quick ] || gzip_level=-1 deb_compression=-Znone
 cd -P "$(dirname "${BASH_SOURCE[0]}")/../.."
 
-SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
+if [ -e .git ] && commit=$(git rev-parse HEAD 2> /dev/null); then
+    origin="commit $commit"
+    committer=$(git log -1 --format='%cn <%ce>')
+    SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
+else
+    origin="an archive of the source"
+    committer="The Flotilla authors <flotilla@example.org>"
+    SOURCE_DATE_EPOCH=$(stat -c %Y Directory.Build.props) # git archive gives every file the time of the commit.
+fi
 export SOURCE_DATE_EPOCH
 tree=$(mktemp -d)
 trap 'rm -rf "$tree"' EXIT
@@ -47,12 +55,11 @@ make_archive() {
 }
 
 make_debian_package() {
-    local version=${PACKAGE_VERSION/-/\~} maintainer
-    maintainer=${MAINTAINER:-$(git log -1 --format='%cn <%ce>')}
+    local version=${PACKAGE_VERSION/-/\~} maintainer=${MAINTAINER:-$committer}
     add etc deploy/package/*.env
     install -D -m 644 deploy/debian/lintian-overrides "$tree/usr/share/lintian/overrides/flotilla"
-    printf 'flotilla (%s) unstable; urgency=medium\n\n  * Built from commit %s.\n\n -- %s  %s\n' \
-        "$version" "$(git rev-parse HEAD)" "$maintainer" "$(date -uRd "@$SOURCE_DATE_EPOCH")" | gzip -9n > "$tree/$doc/changelog.gz"
+    printf 'flotilla (%s) unstable; urgency=medium\n\n  * Built from %s.\n\n -- %s  %s\n' \
+        "$version" "$origin" "$maintainer" "$(date -uRd "@$SOURCE_DATE_EPOCH")" | gzip -9n > "$tree/$doc/changelog.gz"
 
     install -D -t "$tree/DEBIAN" deploy/debian/{postinst,prerm,postrm}
     printf 'Version: %s\nArchitecture: %s\nMaintainer: %s\nInstalled-Size: %s\n' \

@@ -8,7 +8,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 release=$(sed -nE 's|.*<Version>(.*)</Version>.*|\1|p' Directory.Build.props)
 sources=(src scripts 'Directory.*' global.json deploy ':!deploy/flotilla.env' ':!deploy/kubernetes*')
 
-if [ ! -e .git ] || [ "$(git rev-parse --is-shallow-repository)" = true ]; then
+if [ ! -e .git ] || [ "$(git rev-parse --is-shallow-repository 2> /dev/null)" != false ]; then
     echo "This is a prerelease, because the history is missing. In a clone: git fetch --unshallow" >&2
     echo "$release.1-dev.$EPOCHSECONDS"
 elif [ -n "$(git status --porcelain -- "${sources[@]}")" ]; then

@@ -1,17 +1,59 @@
 #!/usr/bin/env bash
-# Builds the console's page from console/ into src/Flotilla.Server/Console/page, where it is committed. Needs Node.js 20.
+# Builds the console's page from console/ into src/Flotilla.Server/Console/page, where it is committed. Needs npm.
 #   --check   fails if the sources break a rule of console/biome.json, or if the committed files are not what they give
 #   --test    runs the browser tests against clusters in a network of their own; needs Chromium
+#   --browser prints the path of the Chromium that they use; CHROMIUM names another
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../console"
 . ../scripts/shared/apart.sh
+. ../scripts/shared/needs.sh
 page=../src/Flotilla.Server/Console/page
 
-[ -d node_modules ] && [ node_modules -nt package-lock.json ] || { npm ci --silent && touch node_modules; }
+# Ubuntu's command only asks for a snap, so each candidate has to start.
+find_browser() {
+    local name
+    for name in "${CHROMIUM:-chromium}" chromium-browser google-chrome; do
+        "$name" --version > /dev/null 2>&1 && command -v "$name" && return
+    done
+}
+
+has_recent_node() { node -e 'process.exit(process.features.require_module ? 0 : 1)' 2> /dev/null; }
+
+choose_node() {
+    local package processor
+    ! has_recent_node || return 0
+    dotnet restore runtime/Runtime.proj -v quiet -nodeReuse:false || return
+    package=$(dotnet msbuild runtime/Runtime.proj -getProperty:PkgMicrosoft_Playwright)
+    processor=$(uname -m | sed 's/x86_64/x64/; s/aarch64/arm64/')
+
+    # Only Debian's own Node.js knows where Debian's npm has its modules.
+    export PATH=$package/.playwright/node/linux-$processor:$PATH NODE_PATH=/usr/share/nodejs
+    has_recent_node
+}
+
+install_modules() { [ node_modules -nt package-lock.json ] || { npm ci --silent --no-audit && touch node_modules; }; }
+
+prepare_build() {
+    choose_node || { echo "console.sh: this needs Node.js 20.19, or 22.12 or later" >&2; exit 1; }
+    install_modules
+}
+
+run_tests() {
+    CHROMIUM=$(find_browser) || skip Chromium "install chromium, or set CHROMIUM to its path"
+    export CHROMIUM
+    needs npm
+    choose_node || skip "a recent Node.js" "install version 22.12 or later"
+    install_modules || skip "the packages of npm" "run npm ci in console/, which says why they can't be had"
+    ../flotilla --version > /dev/null
+    apart ../scripts/console.sh
+}
+
 case "${1:-}" in
-    --test) ../flotilla --version > /dev/null && apart ../scripts/console.sh ;;
+    --test) run_tests ;;
     --inside) npm test --silent ;;
+    --browser) find_browser ;;
     --check)
+        prepare_build
         built=$(mktemp -d)
         trap 'rm -rf "$built"' EXIT
         npm run lint --silent -- --log-level=warn
@@ -19,6 +61,6 @@ case "${1:-}" in
         diff -r "$built" "$page" > /dev/null ||
             { echo "console.sh: the page is not what its sources give; run scripts/console.sh and commit it" >&2; exit 1; }
         echo "console.sh: the page is what its sources give" ;;
-    "") npm run build --silent ;;
-    *) echo "console.sh: unknown argument '$1'; --check and --test are known" >&2; exit 2 ;;
+    "") prepare_build && npm run build --silent ;;
+    *) echo "console.sh: unknown argument '$1'; --check, --test and --browser are known" >&2; exit 2 ;;
 esac

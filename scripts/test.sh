@@ -1,25 +1,39 @@
 #!/usr/bin/env bash
-# Installs what the tests need, builds the solution once, and runs the suites, several at a time. Prints the wall time and the processor
-# time of each. The last line is always "N passed, N failed" over all suites; a suite that crashes or runs no test counts as a failure.
+# Builds the solution once, and runs the suites, several at a time. Prints the wall time and the processor time of each. It needs only the
+# SDK: outside tools are installed where that is allowed, and tests that still lack something are skipped and named with the remedy.
+# The last line is always "N passed, N failed, N skipped" over all suites; a suite that crashes or runs no test counts as a failure.
 #
 #   scripts/test.sh                     everything
 #   scripts/test.sh Raft Storage        only tests/Flotilla.Raft.Tests and tests/Flotilla.Storage.Tests
 #   scripts/test.sh Console             only the console's page, in a browser
 #   scripts/test.sh Acceptance          only the scripts in tests/acceptance, or one of them by its name, such as manual
 #   scripts/test.sh --analyzers …       the build also runs the analyzers, as in .ci/run and scripts/check.sh
+#   scripts/test.sh --no-skips …        a skipped test fails the run, as in .ci/run
 #   scripts/test.sh --packaged …        the tests start the program of artifacts/release, as in tests/release/suites.sh
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_SKIP_FIRST_TIME_EXPERIENCE=1 MSBUILDDISABLENODEREUSE=1 NO_COLOR=1
 
+if [ "$(uname)" != Linux ]; then
+    [ $# -eq 0 ] || { echo "test.sh: arguments need Linux. Run one suite with: dotnet test --project tests/FOLDER" >&2; exit 2; }
+    echo "skipped: the suites Console and Acceptance need Linux: run them in WSL or in a container"
+    exec dotnet test -c Release
+fi
+
 # With this protection the runtime maps and unmaps a page for each method that it compiles.
 [ -n "${FLOTILLA_SOAK:-}" ] || export DOTNET_EnableWriteXorExecute=0
 export suite_limit_s=900 logs=artifacts/tests
-analyzers=false
-[ "${1:-}" != --analyzers ] || { analyzers=true; shift; }
-under=()
-[ "${1:-}" != --packaged ] || { under=(tests/release/with-package.sh); shift; }
-passed=0 failed=0
+analyzers=false may_skip=true under=()
+while true; do
+    case ${1:-} in
+        --analyzers) analyzers=true ;;
+        --no-skips) may_skip=false ;;
+        --packaged) under=(tests/release/with-package.sh) ;;
+        *) break ;;
+    esac
+    shift
+done
+passed=0 failed=0 skipped=0
 
 # Suites also wait, so one more runs than there are cores. In the long run (scripts/soak.sh) each test takes the whole machine.
 at_once=$(($(nproc) + 1))
@@ -29,7 +43,7 @@ at_once=$(($(nproc) + 1))
 longest=(installed Cluster manual Node Console security object-store Cli Extensions Orleans unified workers)
 
 finish() {
-    echo "$passed passed, $failed failed"
+    echo "$passed passed, $failed failed, $skipped skipped"
     [ "$failed" -eq 0 ] && exit 0
     exit 1
 }
@@ -41,41 +55,6 @@ give_up() {
     finish
 }
 
-# What tests need beyond the SDK: a command that succeeds where it is there, and Debian's package that brings it.
-needs=(
-    "/usr/bin/python3 -c 'import grpc'|python3-grpcio"
-    "/usr/bin/python3 -c 'import yaml'|python3-yaml"
-    "command -v strace|strace"
-    "command -v ip|iproute2"
-    "command -v unshare|util-linux"
-    "command -v curl|curl"
-    "command -v make|make"
-    "command -v npm|npm"
-    "command -v chromium|chromium"
-    "command -v openssl|openssl"
-    "command -v shellcheck|shellcheck"
-    "command -v redis-server|redis-server"
-)
-
-install_needs() {
-    local need missing=()
-    for need in "${needs[@]}"; do
-        bash -c "${need%|*}" >/dev/null 2>&1 || missing+=("${need#*|}")
-    done
-    [ ${#missing[@]} -eq 0 ] && return
-    local sudo=()
-    if [ "$(id -u)" -ne 0 ]; then
-        command -v sudo >/dev/null || give_up "missing: ${missing[*]}. Install them as root: apt-get install ${missing[*]}"
-        sudo=(sudo -n)
-    fi
-    command -v apt-get >/dev/null || give_up "missing: ${missing[*]} (Debian's package names), and there is no apt-get to install them with"
-    echo "installing ${missing[*]}"
-    if ! { "${sudo[@]}" apt-get update -qq && "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "${missing[@]}"; } </dev/null >artifacts/apt.log 2>&1; then
-        tail -n 20 artifacts/apt.log >&2
-        give_up "could not install ${missing[*]}. Install them by hand: apt-get install ${missing[*]}"
-    fi
-}
-
 # start_suite NAME: runs its tests.
 start_suite() {
     local limited=(timeout --kill-after=10 "$suite_limit_s")
@@ -85,7 +64,7 @@ start_suite() {
 
     # The nodes of these suites have little load. Compiling their code again would take up to a third of their time.
     # installed.sh mostly runs the C# compiler, which gains from it.
-    if [[ -z ${FLOTILLA_SOAK:-} && $1 == @(Cli|Console|Extensions|Orleans|[[:lower:]]*) && $1 != installed ]]; then
+    if [[ -z ${FLOTILLA_SOAK:-} && $1 == @(Cli|Client|Cluster|Console|Extensions|Orleans|[[:lower:]]*) && $1 != installed ]]; then
         export DOTNET_TC_CallCountingDelayMs=FFFFFF
     elif [[ $1 != @(Cluster|Console|[[:lower:]]*) ]]; then
         # The runtime optimizes nothing while new methods keep being called, which in a suite is always.
@@ -100,27 +79,24 @@ start_suite() {
 
 # run_suite NAME: prints a line about it, and adds one to the file of results.
 run_suite() {
-    local name=$1 log=$logs/$1.log code=0 good bad times TIMEFORMAT='%R %U %S'
+    local name=$1 log=$logs/$1.log code=0 good bad skips times result TIMEFORMAT='%R %U %S'
+    : > "$logs/$name.skipped"
     times=$({ time start_suite "$name" < /dev/null > "$log" 2>&1; } 2>&1) || code=$?
-
-    # The summaries of xunit, of Node.js and of an acceptance script.
-    read -r good bad < <(awk '
-        /Total: [0-9]+, Errors: / { sub(/.*Total: /, ""); split($0, n, /[^0-9]+/); good = n[1] - n[3] - n[4]; bad = n[2] + n[3] }
-        /^ℹ pass / { good = $3 }
-        /^ℹ (fail|cancelled) / { bad += $3 }
-        /^accepted$/ { good = 1 }
-        /^not accepted: / { bad = 1 }
-        END { print good + 0, bad + 0 }' "$log")
+    read -r good bad < <(awk -v suite="$name" -v skips="$logs/$name.skipped" -f scripts/shared/read-results.awk "$log")
+    skips=$(wc -l < "$logs/$name.skipped")
     if [ "$code" -eq 124 ] || [ "$code" -eq 137 ]; then
         echo "test.sh: $name did not end within $suite_limit_s s" >&2
         bad=$((bad + 1))
-    elif [ "$bad" -eq 0 ] && { [ "$code" -ne 0 ] || [ "$good" -eq 0 ]; }; then
+    elif [ "$bad" -eq 0 ] && { [ "$code" -ne 0 ] || [ $((good + skips)) -eq 0 ]; }; then
         echo "test.sh: $name crashed or ran no test (exit code $code)" >&2
         bad=1
     fi
     echo "$good $bad $name" >> "$logs/results"
     read -ra times <<< "${times//,/.}"
-    row "$name" "${times[0]}" "${times[1]} + ${times[2]}" "$good passed$([ "$bad" -eq 0 ] || echo ", $bad FAILED")"
+    result="$good passed"
+    [ "$skips" -eq 0 ] || result+=", $skips skipped"
+    [ "$bad" -eq 0 ] || result+=", $bad FAILED"
+    row "$name" "${times[0]}" "${times[1]} + ${times[2]}" "$result"
 }
 
 # row NAME WALL PROCESSOR [RESULT]: a line of the table. The times are expressions of awk, in seconds.
@@ -143,6 +119,15 @@ failures() {
         END { tell() }' "$1" | cut -c1-300 | head -n 200
 }
 
+# Each reason with its first tests.
+list_skips() {
+    LC_ALL=C sort "$logs"/*.skipped | awk -F '\t' -v shown=5 -v files="$logs/*.skipped" '
+        function end_reason() { if (count > shown) print "    and " count - shown " more (" files ")" }
+        $1 != reason { end_reason(); reason = $1; count = 0; print "skipped, " reason }
+        ++count <= shown { print "    " $3 }
+        END { end_reason() }'
+}
+
 mapfile -t scripts < <(basename -a -s .sh tests/acceptance/*.sh)
 mapfile -t all < <(basename -a -s .Tests.csproj tests/*.Tests/*.csproj | sed 's/^Flotilla\.//'; printf '%s\n' Console "${scripts[@]}")
 picks=()
@@ -159,7 +144,7 @@ done
 mkdir -p "$logs" artifacts/launcher
 command -v dotnet >/dev/null || give_up "the .NET 10 SDK is missing: https://dotnet.microsoft.com/download/dotnet/10.0"
 dotnet --version >/dev/null 2>&1 || give_up "no .NET SDK that global.json accepts: $(dotnet --list-sdks | tr '\n' ' ')"
-install_needs
+scripts/shared/install-tools.sh "${picks[@]}"
 
 printf '%-20s %7s %9s\n' "" wall processor
 began=$SECONDS busy=$(busy_s)
@@ -173,14 +158,18 @@ fi
 echo "$sources" > artifacts/launcher/built # Or ./flotilla would build again while tests run the program.
 
 # Beside the suites, the compiler would get a tenth of the machine. If this fails, the test of upgrades says why.
-[[ " ${picks[*]} " != *" Cluster "* ]] || DOTNET_TieredPGO=0 scripts/shared/build-release.sh 97d4b0d4 > /dev/null 2>&1
+[[ " ${picks[*]} " != *" "@(Cluster|installed)" "* ]] || DOTNET_TieredPGO=0 scripts/shared/build-release.sh 97d4b0d4 > /dev/null 2>&1
 row build "$SECONDS - $began" "$(busy_s) - $busy"
 
 : > "$logs/results"
+rm -f "$logs"/*.skipped
 export -f run_suite start_suite row
 printf '%s\n' "${longest[@]}" "${all[@]}" | grep -xFf <(printf '%s\n' "${picks[@]}") | awk '!seen[$0]++' |
     "${under[@]}" xargs -P "$at_once" -n 1 bash -c 'run_suite "$0"' || give_up "not all suites have run"
 row "all, with the build" "$SECONDS - $began" "$(busy_s) - $busy"
+
+skipped=$(cat "$logs"/*.skipped | wc -l)
+list_skips
 
 broken=()
 while read -r good bad name; do
@@ -191,4 +180,5 @@ while read -r good bad name; do
     failures "$logs/$name.log" >&2
 done < "$logs/results"
 [ ${#broken[@]} -eq 0 ] || echo "failed suites: ${broken[*]} (logs in $logs/)" >&2
+$may_skip || [ "$skipped" -eq 0 ] || give_up "with --no-skips, every test must run"
 finish

@@ -2,10 +2,11 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
+import { fileURLToPath } from "node:url";
 import { runnerImport } from "vite";
 
 globalThis.location = new URL("http://127.0.0.1:8001/");
-const file = new URL("../src/calls.ts", import.meta.url).pathname;
+const file = fileURLToPath(new URL("../src/calls.ts", import.meta.url));
 const { flotilla, quote } = (await runnerImport(file, { configFile: false, logLevel: "error" })).module;
 const read = line =>
     execFileSync("bash", ["-c", `printf '%s\\0' ${line}`], {

@@ -2,11 +2,12 @@
 import assert from "node:assert/strict";
 import { createServer } from "node:http";
 import { test } from "node:test";
+import { fileURLToPath } from "node:url";
 import { runnerImport } from "vite";
 
 const page = Object.assign(new EventTarget(), { hidden: false });
 globalThis.document = page;
-const file = new URL("../src/events.ts", import.meta.url).pathname;
+const file = fileURLToPath(new URL("../src/events.ts", import.meta.url));
 const { EventParser, follow } = (await runnerImport(file, { configFile: false, logLevel: "error" })).module;
 
 const read = (...parts) => {

@@ -2,7 +2,7 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { networkInterfaces, tmpdir } from "node:os";
 import { after, before, test } from "node:test";
 import { newPage, root, startBrowser } from "./cluster.js";
 
@@ -10,9 +10,16 @@ const ids = [1, 2];
 const http = id => `[::1]:${32080 + id}`;
 const rpc = id => `[::1]:${32090 + id}`;
 const folder = mkdtempSync(`${tmpdir()}/flotilla-console-`);
-let nodes, browser;
+const hasIpv6 = networkInterfaces().lo.some(one => one.address === "::1");
+const skip = !hasIpv6 && "needs IPv6 on loopback: sysctl net.ipv6.conf.lo.disable_ipv6=0";
+let nodes = [];
+let browser;
 
 before(async () => {
+    if (skip) {
+        return;
+    }
+
     const cluster = ids.map(id => `n${id}=${rpc(id)}`).join();
     const flags = id => [
         "--http",
@@ -41,7 +48,7 @@ after(async () => {
     rmSync(folder, { recursive: true, force: true });
 });
 
-test("The page survives its node", async () => {
+test("The page survives its node", { skip }, async () => {
     const page = await newPage(browser);
     await page.goto(`http://${http(1)}/`);
     await page.getByText("Live from node n1").waitFor();

@@ -7,7 +7,8 @@ apart() {
     # A process namespace as well: whatever ends this script ends what it has started.
     local apart=(unshare -npf --mount-proc --kill-child)
     "${apart[@]}" true 2> /dev/null || apart+=(-r)
-    "${apart[@]}" true 2> /dev/null || apart=(unshare -rn)
+    "${apart[@]}" true 2> /dev/null || apart=(unshare -n)
+    "${apart[@]}" true 2> /dev/null || apart+=(-r)
     if "${apart[@]}" ip link set lo up 2> /dev/null; then
         "${apart[@]}" bash -c "$keep_rpc_ports"'; ip link set lo up && exec bash "$0" --inside' "$1"
     else

@@ -48,7 +48,9 @@ public static class Needs
 
     /// <summary>The right to mount a file system that no other process sees.</summary>
     public static void MountNamespace() => Probe(
-        "unshare --map-root-user --mount mount -t tmpfs tmpfs /tmp", "namespaces", "allow user namespaces, or run as root");
+        $"unshare {string.Join(' ', SmallDisk.Namespaces)} mount -t tmpfs tmpfs /tmp",
+        "namespaces",
+        "allow user namespaces, or give the container SYS_ADMIN");
 
     /// <summary>A commit in the history of the work tree.</summary>
     public static void Commit(string hash)

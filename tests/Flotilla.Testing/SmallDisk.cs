@@ -18,7 +18,7 @@ public sealed class SmallDisk : IDisposable
         Needs.MountNamespace();
         Directory.CreateDirectory(directory);
         var script = $"mount -t tmpfs -o size={mebibytes}m tmpfs \"$0\" && echo mounted && exec sleep infinity";
-        _holder = Process.Start(new ProcessStartInfo("unshare", ["--map-root-user", "--mount", "sh", "-c", script, directory])
+        _holder = Process.Start(new ProcessStartInfo("unshare", [.. Namespaces, "sh", "-c", script, directory])
         {
             UseShellExecute = false,
             RedirectStandardOutput = true,
@@ -37,8 +37,12 @@ public sealed class SmallDisk : IDisposable
     public string SeenFromOutside { get; }
 
     /// <summary>The command prefix that runs a program which sees the disk.</summary>
-    public string[] Under =>
-        ["nsenter", "--target", $"{_holder.Id}", "--user", "--mount", "--preserve-credentials", $"--wd={WorkTree.Root}"];
+    public string[] Under => ["nsenter", "--target", $"{_holder.Id}", "--mount", "--root", $"--wd={WorkTree.Root}", .. AsItsUser];
+
+    /// <summary>The flags of <c>unshare</c>. Root needs no user namespace, and gets none below a changed root.</summary>
+    internal static string[] Namespaces => Environment.IsPrivilegedProcess ? ["--mount"] : ["--mount", "--map-root-user"];
+
+    private static string[] AsItsUser => Environment.IsPrivilegedProcess ? [] : ["--user", "--preserve-credentials"];
 
     private int FreeMiB => (int)(new DriveInfo(SeenFromOutside).AvailableFreeSpace >> 20);
 

@@ -11,6 +11,8 @@ logs="data/dev/logs/*.log dev.log samples/*/log"
 
 install() {
     local packages version known
+    needs_namespaces -n
+    needs curl python3
     "$root/flotilla" --version > /dev/null
     "$root/scripts/pack.sh" --no-build
     packages=$root/artifacts/packages

@@ -121,6 +121,8 @@ reuse_build() {
 }
 
 if [ "${1:-}" != --inside ]; then
+    needs_namespaces -n
+    needs curl make
     checkout=$(mktemp -d -t flotilla-kv-XXXXXX)
     trap 'rm -rf -- "$checkout"' EXIT
     echo "% git checkout"

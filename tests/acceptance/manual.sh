@@ -11,6 +11,9 @@ logs="said bench.log flotilla-?.log machines/*/var/lib/flotilla.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
 
 if [ "${1:-}" != --inside ]; then
+    needs_namespaces -npf --mount-proc
+    needs curl dpkg-deb:dpkg openssl python3 redis-cli:redis-server
+    /usr/bin/python3 -c 'import yaml' 2> /dev/null || skip "YAML for Python" "install python3-yaml"
     apart_in_folder manual FLOTILLA_TEST_DIR
     exit
 fi

@@ -12,9 +12,11 @@ logs="n?.log store.log proxy.log backup.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
 
 if [ "${1:-}" != --inside ]; then
+    needs_namespaces -n
+    needs curl python3
     PATH=$PATH:$root/artifacts/seaweedfs/bin
     command -v weed || micromamba create -q -y -p "$root/artifacts/seaweedfs" --override-channels -c conda-forge seaweedfs=4.18 ||
-        fail "this test needs SeaweedFS's weed on the PATH, or micromamba to install it"
+        skip SeaweedFS "put its weed on the PATH, or micromamba, which then installs it"
     apart_in_folder object-store FLOTILLA_TEST_DIR
     exit
 fi

@@ -10,6 +10,8 @@ logs="n?.log bench.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
 
 if [ "${1:-}" != --inside ]; then
+    needs_namespaces -n
+    needs curl openssl
     apart_in_folder security FLOTILLA_TEST_DIR
     exit
 fi

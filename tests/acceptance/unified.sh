@@ -167,6 +167,8 @@ by_hand() {
 }
 
 if [ "${1:-}" != --inside ]; then
+    needs_namespaces -n
+    needs curl ps:procps
     apart_in_folder unified UNIFIED_DIR
     exit
 fi

@@ -72,6 +72,8 @@ demo() {
 }
 
 if [ "${1:-}" != --inside ]; then
+    needs_namespaces -n
+    needs curl pgrep:procps
     apart_in_folder workers DEMO_DIR
     exit
 fi

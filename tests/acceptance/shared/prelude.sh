@@ -5,6 +5,7 @@ pids=()
 
 root=$(readlink -f -- "$(dirname -- "${BASH_SOURCE[0]}")/../../..")
 . "$root/scripts/shared/apart.sh"
+. "$root/scripts/shared/needs.sh"
 
 fail() {
     local log

@@ -13,10 +13,10 @@ begin_network() {
 # begin_machine ADDRESS [NAME…]: a new machine, which has these names.
 begin_machine() {
     local at=$1 own=$machines/$1 folder holder
-    mkdir -p "$own"/{etc,opt,var/lib}
+    mkdir -p "$own"/{etc,opt/dotnet,var/lib}
     cp -a /etc/. "$own/etc" 2> /dev/null || true
     mkdir -p "$own/etc/dotnet"
-    dirname "$(readlink -f "$(command -v dotnet)")" > "$own/etc/dotnet/install_location"
+    echo /opt/dotnet > "$own/etc/dotnet/install_location"
     [ $# -eq 1 ] || echo "$at ${*:2}" >> "$own/etc/hosts"
     unshare -nm sleep infinity > /dev/null 2>&1 &
     holder=$!
@@ -26,8 +26,11 @@ begin_machine() {
     ip link add "m${at##*.}" type veth peer name eth0 netns "$holder"
     ip link set "m${at##*.}" master machines up
     on "$at" "$keep_rpc_ports; ip link set lo up; ip addr add $at/24 dev eth0; ip link set eth0 up"
+
+    # The SDK may lie below one of the folders that the machine covers, or in a home that its users can't enter.
+    on "$at" "mount --bind -o ro '$(dirname "$(readlink -f "$(command -v dotnet)")")' '$own/opt/dotnet'"
     for folder in etc opt var/lib; do
-        on "$at" "mount --bind '$own/$folder' /$folder"
+        on "$at" "mount --rbind '$own/$folder' /$folder"
     done
 }
 
@@ -45,7 +48,7 @@ change_root() {
 # on ADDRESS COMMAND: runs a command of the shell on a machine, in the present folder if it has that.
 on() {
     [ -e "$machines/$1/pid" ] || { echo "there is no machine $1" >&2; return 255; }
-    local enter=(nsenter -t "$(cat "$machines/$1/pid")" -n -m)
+    local enter=(nsenter -t "$(cat "$machines/$1/pid")" -n -m --root)
     if [ -e "$machines/$1/root" ]; then
         "${enter[@]}" env -i PATH=/usr/sbin:/usr/bin HOME=/ DEBIAN_FRONTEND=noninteractive chroot "$machines/$1/root" bash -c "$2"
     else
@@ -92,7 +95,7 @@ begin_pod() {
     chmod 2775 "$own${data[0]}"
     chmod 700 "$own${data[0]}/lost+found"
     # shellcheck disable=SC2046 # No value has spaces.
-    nsenter -t "$(cat "$own/pid")" -n -m env -i "PATH=/opt/flotilla/bin:$PATH" HOME=/ $(tiering) "${env[@]}" bash -c \
+    nsenter -t "$(cat "$own/pid")" -n -m --root --wd env -i "PATH=/opt/flotilla/bin:$PATH" HOME=/ $(tiering) "${env[@]}" bash -c \
         '. "$0"; as_user "$@"' "$machines_functions" "${user[0]}" "${command[@]}" > "$1.log" 2>&1 < /dev/null &
     pid=$!
 }

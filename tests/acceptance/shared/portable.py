@@ -9,7 +9,7 @@ ANY_PROCESSOR = 0x14C
 for path in sys.argv[1:]:
     with zipfile.ZipFile(path) as package:
         for name in package.namelist():
-            if name.endswith(".dll") and not re.search(r"/linux-[^/]+/", name):
+            if name.endswith(".dll") and not re.search(r"/(linux|win)-[^/]+/", name):
                 image = package.read(name)
                 (header,) = struct.unpack_from("<I", image, 60)
                 if struct.unpack_from("<H", image, header + 4) != (ANY_PROCESSOR,):

@@ -179,6 +179,11 @@ internal sealed class LoadCommand : CliCommand
         var progress = new ProgressLine(shell, input.Length, 0, "checking: ");
         var checking = Task.Run(() => check.RunAsync(format, shell.Stop), CancellationToken.None);
         await progress.FollowAsync(checking, () => (check.Records, input.Position));
+        if (check.Remark is { } remark)
+        {
+            await shell.Err.WriteLineAsync($"flotilla load: {remark}");
+        }
+
         return await checking;
     }
 

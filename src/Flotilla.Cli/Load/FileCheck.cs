@@ -18,13 +18,17 @@ internal sealed class FileCheck(Stream file, string name, string? encoding, long
     /// <summary>What the number of <see cref="Bad"/> counts: see <see cref="RecordReader.Unit"/>.</summary>
     public string Unit { get; private set; } = "line";
 
+    /// <summary>A warning if only an empty row suggests that the quotes are a spreadsheet's; otherwise null.</summary>
+    public string? Remark { get; private set; }
+
     /// <summary>Reads the file, then goes back to its beginning.</summary>
     /// <param name="said">The format, if the user gave one.</param>
     /// <param name="cancel">Stops reading.</param>
     /// <returns>The format to load the file in; null to detect it from the beginning of the file.</returns>
     public async Task<RecordFormat?> RunAsync(RecordFormat? said, CancellationToken cancel)
     {
-        if (!(await ReadAsync(said, cancel)).MayBeTable)
+        var asLines = await ReadAsync(said, cancel);
+        if (!asLines.MayBeTable)
         {
             return said;
         }
@@ -35,6 +39,9 @@ internal sealed class FileCheck(Stream file, string name, string? encoding, long
         {
             if ((await ReadAsync(RecordFormat.Csv, cancel)).IsGood)
             {
+                Remark = asLines.IsGood
+                    ? "the file has a spreadsheet's empty rows, so quotes around cells are not stored; --format tsv keeps them"
+                    : null;
                 return RecordFormat.Csv;
             }
         }

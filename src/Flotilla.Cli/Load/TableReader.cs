@@ -69,6 +69,8 @@ internal sealed class TableReader : RecordReader
 
     private long Line => _header.Above.Lines + _rows.RawRow;
 
+    private bool HasQuotes => _rows.RawRecord.Contains('"');
+
     /// <inheritdoc/>
     protected override async ValueTask<InputRecord?> NextAsync(CancellationToken cancel)
     {
@@ -123,8 +125,11 @@ internal sealed class TableReader : RecordReader
         }
 
         // Where people type a space after each separator, some rows lack it.
-        return cells is [var row] && !_rows.RawRecord.Contains('"') ? row.Split(_header.Separator[0]) : cells;
+        var lacksSpace = cells.Length == 1 || (cells.Length < _header.Names.Length && KeyHasSeparator(cells));
+        return lacksSpace && !HasQuotes ? [.. cells.SelectMany(cell => cell.Split(_header.Separator[0]))] : cells;
     }
+
+    private bool KeyHasSeparator(string[] cells) => _header.Key < cells.Length && cells[_header.Key].Contains(_header.Separator[0]);
 
     /// <summary>Whether a cell of the present row begins with a space, and is not in quotes.</summary>
     private bool HasBareSpace(string cell) =>
@@ -167,6 +172,11 @@ internal sealed class TableReader : RecordReader
             if (HasBareSpace(cells[_header.Key]) || HasBareSpace(cells[_header.Value]))
             {
                 remark ??= "the space after the separator is stored as part of the key or value; remove it if it is not meant so";
+            }
+
+            if (KeyHasSeparator(cells) && !HasQuotes)
+            {
+                remark ??= $"a {Name(_header.Separator)} without a space after it is stored as part of the key";
             }
 
             return new InputRecord(Line, key, value, Expiry: expiry, Remark: remark);

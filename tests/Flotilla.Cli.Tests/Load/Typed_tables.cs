@@ -41,11 +41,29 @@ public sealed class Typed_tables
 
     [Theory]
     [InlineData("a.tsv", "\t\na\t1\n\t\t\t\r\n \t \nb\t2\n\t")]
-    [InlineData("a.txt", "a\t\"1\"\n\t\nb\t2\n")]
     [InlineData("a.csv", "\t\nkey\tvalue\n\t\t\na\t1\nb\t2\n")]
     [InlineData("-", "\t\t\nkey,value\na,1\n\t\nb,2\n")]
     [InlineData("a.jsonl", "\t\n{\"key\":\"a\",\"value\":\"1\"}\n \t\n{\"key\":\"b\",\"value\":\"2\"}\n")]
     public async Task A_row_of_only_tabs_is_skipped(string name, string text) => Assert.Equal(("a=1|b=2", ""), await ReadAsync(name, text));
+
+    [Fact]
+    public async Task Quotes_that_are_dropped_because_of_an_empty_row_give_a_warning()
+    {
+        const string text = "a\t\"1\"\n\t\nb\t2\n";
+        var (records, remarks) = await ReadAsync("a.txt", text);
+        Assert.Equal("a=1|b=2", records);
+        Assert.EndsWith("--format tsv keeps them", remarks, StringComparison.Ordinal);
+        Assert.Equal(("a=\"1\"|b=2", ""), await ReadAsync("a.txt", text, RecordFormat.Tsv));
+    }
+
+    [Fact]
+    public async Task A_missing_space_does_not_silently_lengthen_a_key()
+    {
+        Assert.Equal("a=x|b=y", (await ReadAsync("a.csv", "key, value, note\na, x, n\nb,y, n\n")).Records);
+        var (records, remarks) = await ReadAsync("a.csv", "key, value\na, x\n1,5, y\n");
+        Assert.Equal("a=x|1,5=y", records);
+        Assert.Contains("a comma without a space after it is stored as part of the key", remarks, StringComparison.Ordinal);
+    }
 
     [Fact]
     public async Task The_first_key_of_a_spreadsheet_may_span_lines() =>
@@ -79,7 +97,8 @@ public sealed class Typed_tables
     {
         var cancel = TestContext.Current.CancellationToken;
         using var file = new MemoryStream(Encoding.UTF8.GetBytes(text));
-        format = await new FileCheck(file, name, encoding: null, done: 0).RunAsync(format, cancel);
+        var check = new FileCheck(file, name, encoding: null, done: 0);
+        format = await check.RunAsync(format, cancel);
         using var reader = await RecordReader.OpenAsync(file, name, format, encoding: null, cancel);
         var records = new List<string>();
         while (await reader.ReadAsync(cancel) is { } record)
@@ -89,6 +108,6 @@ public sealed class Typed_tables
                 : $"line {record.Line}: {record.Problem}");
         }
 
-        return (string.Join('|', records), string.Join('\n', reader.Remarks));
+        return (string.Join('|', records), check.Remark + string.Join('\n', reader.Remarks));
     }
 }

@@ -44,7 +44,7 @@ public sealed class AddressCheckTests
 
     private static async Task<string[]> WarningsAsync(string host, string cluster)
     {
-        using var output = new StringWriter();
+        using var output = new StringWriter { NewLine = "\n" };
         using var loggers = new TextLoggerFactory(output);
         var pairs = cluster.Split(',').Select(static one => one.Split('='));
         var members = pairs.Select(static one => new ClusterMember(new NodeId(one[0]), one[1])).ToList();

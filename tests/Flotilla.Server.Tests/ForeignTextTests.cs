@@ -11,7 +11,7 @@ public sealed class ForeignTextTests
     [Fact]
     public void No_word_of_another_process_drives_a_terminal_or_passes_for_a_line_of_the_log()
     {
-        using var output = new StringWriter();
+        using var output = new StringWriter { NewLine = "\n" };
         using var loggers = new TextLoggerFactory(output);
         var log = loggers.CreateLogger("Flotilla.Node");
         log.Log(LogLevel.Warning, default, Foreign, new IOException(Foreign), static (text, _) => text);

@@ -230,8 +230,8 @@ public sealed class SimulationTests
     [InlineData(SeedWithMoves)]
     public void The_same_seed_gives_the_same_transcript(ulong seed)
     {
-        using var first = new StringWriter();
-        using var second = new StringWriter();
+        using var first = new StringWriter { NewLine = "\n" };
+        using var second = new StringWriter { NewLine = "\n" };
         Simulation.Run(seed, first, Short);
         Simulation.Run(seed, second, Short);
         Assert.True(first.ToString().Length > 100_000);
@@ -252,7 +252,7 @@ public sealed class SimulationTests
     public void A_transcript_does_not_change_the_run()
     {
         var silent = Simulation.Run(7, null, Short);
-        using var transcript = new StringWriter();
+        using var transcript = new StringWriter { NewLine = "\n" };
         var told = Simulation.Run(7, transcript, Short);
         Assert.Equal(silent.Counts, told.Counts);
         Assert.Equal(silent.History, told.History);

@@ -10,6 +10,7 @@ public sealed partial class PackageTests
     [Fact]
     public async Task The_protobuf_library_is_not_older_than_the_generator_of_its_messages()
     {
+        Assert.SkipUnless(OperatingSystem.IsLinux(), "needs Linux: run the tests in WSL or in a container");
         var system = $"linux_{RuntimeInformation.ProcessArchitecture.ToString().ToLowerInvariant()}";
         var generator = ((string)AppContext.GetData("PackageFolders")!).Split(';')
             .Select(folder => Path.Combine(folder, "grpc.tools", VersionOf("Grpc.Tools"), "tools", system, "protoc")).First(File.Exists);

@@ -77,7 +77,10 @@ is_ready() { http "http://127.0.0.1:$1/readyz"; }
 is_gone() { ! (: < "/dev/tcp/127.0.0.1/$1"); }
 has_blocked() { redis-cli -p 7001 info clients | grep "^blocked_clients:$1"; }
 ask_lab() { http -X POST "http://$lab/lab/$1?node=$2" > /dev/null; }
-find_lab() { lab=$(http -i -H 'Accept: text/html' http://127.0.0.1:8001/ | grep -oP 'connect-src[^;]* http://\K[0-9.:]+' | grep -v :800.$); }
+
+find_lab() {
+    lab=$(http -i -H 'Accept: text/html' http://127.0.0.1:8001/ | grep -oP 'connect-src[^;]* http://\K[0-9.:]+' | grep -v :800.$)
+}
 
 await() {
     local deadline=$((SECONDS + 180))

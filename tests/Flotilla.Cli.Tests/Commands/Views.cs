@@ -139,7 +139,7 @@ public sealed class Views
     {
         var grid = new Grid("t", "a", "bb", "c") { Spare = ["bb", "c"] };
         grid.Add("1", "2", "333333333");
-        var console = new StringWriter();
+        var console = new StringWriter { NewLine = "\n" };
         AnsiConsole.Create(new AnsiConsoleSettings { Out = new AnsiConsoleOutput(console), Ansi = AnsiSupport.No })
             .Write(grid.ToTable(width));
         Assert.Equal(

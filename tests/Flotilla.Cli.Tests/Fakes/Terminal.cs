@@ -20,7 +20,7 @@ public static class Terminal
     public static async Task<CliResult> RunUntilAsync(string[] arguments, Env? env, string? input, CancellationToken stop)
     {
         using var stdout = new MemoryStream();
-        using var stderr = new StringWriter();
+        using var stderr = new StringWriter { NewLine = "\n" };
         var runner = new Recorder();
         var exit = await Application.RunAsync(arguments, new Shell
         {

@@ -168,7 +168,7 @@ public sealed class Carrying_out
         /// <summary>Scales the cluster until the condition holds. Returns the output.</summary>
         public async Task<string> ScaleAsync(Func<bool> isEnough, string? command)
         {
-            await using var output = new StringWriter();
+            await using var output = new StringWriter { NewLine = "\n" };
             return await ScaleAsync(isEnough, command is null ? null : new CommandFleet(command, output, _clock));
         }
 
@@ -183,7 +183,7 @@ public sealed class Carrying_out
                     stop.Cancel();
                 }
             };
-            await using var log = new StringWriter();
+            await using var log = new StringWriter { NewLine = "\n" };
             var address = new HostPort("127.0.0.1", new Uri(app.Urls.First()).Port);
             using var cluster = new ScaledCluster(new FlotillaClientOptions { Endpoints = [address], TimeProvider = _clock });
             await new Scaler(cluster, Rules, fleet, log).RunAsync(stop.Token);

@@ -337,7 +337,7 @@ public sealed class AccessTests : IDisposable
     [Fact]
     public void A_moved_audit_log_begins_anew_and_an_unwritable_one_costs_no_line()
     {
-        var lines = new StringWriter();
+        var lines = new StringWriter { NewLine = "\n" };
         using var loggers = new TextLoggerFactory(lines);
         using var log = new AuditLog(AuditFile, loggers.CreateLogger("Flotilla.Security"));
         log.Write("ann", null, "first", null, "done");

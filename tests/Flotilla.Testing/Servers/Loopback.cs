@@ -27,14 +27,24 @@ internal static class Loopback
 
     /// <summary>
     /// A port for a server that must know it before it starts. It stays bound without listening, so the system gives it to nobody else.
-    /// A server that names it can listen there, since both have <c>SO_REUSEADDR</c>.
+    /// A server that names it can listen there, since both have <c>SO_REUSEADDR</c>. Only Linux allows that, so on other
+    /// systems the port is merely free.
     /// </summary>
     public static int ReservePort()
     {
         var socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
-        Reserved.Add(socket);
         socket.Bind(new IPEndPoint(IPAddress.Loopback, 0));
-        return ((IPEndPoint)socket.LocalEndPoint!).Port;
+        var port = ((IPEndPoint)socket.LocalEndPoint!).Port;
+        if (OperatingSystem.IsLinux())
+        {
+            Reserved.Add(socket);
+        }
+        else
+        {
+            socket.Dispose();
+        }
+
+        return port;
     }
 
     /// <summary>A server of HTTP that is not started yet; with TLS as the nodes do it.</summary>

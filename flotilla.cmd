@@ -38,7 +38,7 @@ set DOTNET_CLI_TELEMETRY_OPTOUT=1
 call dotnet build src\Flotilla.Cli\Flotilla.Cli.csproj -c Release -v q -nodeReuse:false -p:RunAnalyzers=false > "%work%\build.log" 2>&1
 if not "%errorlevel%"=="0" (
     type "%work%\build.log" 1>&2
-    echo flotilla: the build failed. If flotilla still runs, stop it first: Windows can't replace its files. 1>&2
+    echo flotilla: the build failed. If another flotilla still builds or runs, wait for it or stop it: Windows locks its files. 1>&2
     exit /b 1
 )
 copy /y "%sources%" "%work%\built.txt" > nul

@@ -38,7 +38,8 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         string[] isLater = ["-C", WorkTree.Root, "merge-base", "--is-ancestor", FirstWithScripts, From ?? LastRelease];
         var ports = Shell.Run("git", isLater).ExitCode == 0 ? RedisPorts.GiveTo(cluster) : null;
         await cluster.StartAsync();
-        await using var collections = ports is null ? null : new CollectionLoad(ports, Pause);
+        await using var collections =
+            ports is null ? null : new CollectionLoad(ports, Pause, node => cluster.Nodes[node].Program == earlier);
         _collections = collections;
         var options = cluster.Options;
         if (From is not null && collections is not null)

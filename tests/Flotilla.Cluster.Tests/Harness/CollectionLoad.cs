@@ -33,12 +33,14 @@ internal sealed class CollectionLoad : IAsyncDisposable
 
     private readonly Notifier _written = new();
     private readonly RedisPorts[] _nodes;
+    private readonly Func<int, bool> _runsEarlierRelease;
     private readonly Task[] _loops;
     private volatile bool _isOver;
 
-    public CollectionLoad(RedisPorts[] nodes, TimeSpan pause)
+    public CollectionLoad(RedisPorts[] nodes, TimeSpan pause, Func<int, bool> runsEarlierRelease)
     {
         _nodes = nodes;
+        _runsEarlierRelease = runsEarlierRelease;
         _loops = Array.ConvertAll(_writers, writer => Task.Run(() => RunAsync(writer, pause)));
     }
 
@@ -121,7 +123,9 @@ internal sealed class CollectionLoad : IAsyncDisposable
     {
         for (var number = 1; !_isOver; number++)
         {
-            var reply = await SendAsync(_nodes[number % _nodes.Length].Plain, writer.CommandsOf($"{number}"));
+            var node = number % _nodes.Length;
+            var isEarlier = _runsEarlierRelease(node);
+            var reply = await SendAsync(_nodes[node].Plain, writer.CommandsOf($"{number}"));
             if (reply is ['*', '[', ':', .. var replies])
             {
                 writer.Positions[number] = int.Parse(replies.Split(' ')[0]) - 1;
@@ -129,7 +133,9 @@ internal sealed class CollectionLoad : IAsyncDisposable
             }
             else if (reply is not null)
             {
-                Assert.Matches("^-(LOADING|TRYAGAIN|CLUSTERDOWN|UNCERTAIN) ", reply);
+                // Release 1.8.0 says OOM when a script has waited until its deadline.
+                var ofEarlier = isEarlier ? "|OOM the request timed out" : "";
+                Assert.Matches($"^-(LOADING|TRYAGAIN|CLUSTERDOWN|UNCERTAIN{ofEarlier}) ", reply);
                 writer.LastError = reply;
             }
 

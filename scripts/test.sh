@@ -22,7 +22,9 @@ fi
 
 # With this protection the runtime maps and unmaps a page for each method that it compiles.
 [ -n "${FLOTILLA_SOAK:-}" ] || export DOTNET_EnableWriteXorExecute=0
-export suite_limit_s=900 logs=artifacts/tests
+
+# The limit only ends a suite that hangs. A slow or busy machine must stay far below it.
+export suite_limit_s=3600 logs=artifacts/tests
 analyzers=false may_skip=true under=()
 while true; do
     case ${1:-} in
@@ -37,7 +39,7 @@ passed=0 failed=0 skipped=0
 
 # Suites also wait, so one more runs than there are cores. In the long run (scripts/soak.sh) each test takes the whole machine.
 at_once=$(($(nproc) + 1))
-[ -z "${FLOTILLA_SOAK:-}" ] || suite_limit_s=3600 at_once=1
+[ -z "${FLOTILLA_SOAK:-}" ] || at_once=1
 
 # These begin first, so that short suites keep all cores busy at the end. Simulation is long too, but uses all cores by itself.
 longest=(installed Cluster manual Node Console security object-store Cli Extensions Orleans unified workers)

@@ -24,6 +24,10 @@ install() {
     echo '<configuration><packageSources><clear /></packageSources></configuration>' > nuget.config
     dotnet tool install --tool-path tools flotilla --prerelease --add-source "$packages"
 
+    # The launcher of a tool looks for .NET in a few places only.
+    DOTNET_ROOT=$(dotnet --list-runtimes | sed -nE '1s|^[^[]*\[(.*)/shared/[^/]*\]$|\1|p')
+    export DOTNET_ROOT
+
     version=$(basename "$packages"/Flotilla.Client.*.nupkg .nupkg)
     python3 "$root/tests/acceptance/shared/samples.py" "$root" samples "${version#Flotilla.Client.}"
 

@@ -1,7 +1,9 @@
 using System.Text;
 using Flotilla.Data;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 
 namespace Flotilla.Bench;
@@ -26,7 +28,7 @@ internal static class ApplyBench
         var machine = new StateMachine(new BTree(), AllSlots);
         var opened = new List<CommandResult>();
         var opening = Command.OpenSession() with { WriteIdentity = new WriteIdentity.Opening(SessionTerms.Default) };
-        machine.Apply(EntriesOf(machine, [opening])[0], opened);
+        new EntryRun(machine).Begin(EntriesOf(machine, [opening])[0], opened);
         var session = SessionId.Of(opened[0]);
         Apply(machine, EntriesOf(machine, Enumerable.Range(0, Keys).Select(Put)));
 
@@ -47,5 +49,9 @@ internal static class ApplyBench
             new LogIndex(machine.LastApplied.Value + 1 + (ulong)i), new Term(1), EntryKind.Command, CommandCodec.Encode(1000, some))),
     ];
 
-    private static void Apply(StateMachine machine, Entry[] entries) => Array.ForEach(entries, entry => machine.Apply(in entry, null));
+    private static void Apply(StateMachine machine, Entry[] entries)
+    {
+        var run = new EntryRun(machine);
+        Array.ForEach(entries, entry => run.Begin(in entry, null));
+    }
 }

@@ -2,7 +2,7 @@ using System.Text;
 using Flotilla.Data;
 using Flotilla.Registers;
 using Flotilla.Registers.Epochs;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Hosting.Epochs;
 using Flotilla.Topology;
 
 namespace Flotilla.Bench;

@@ -1,6 +1,5 @@
 using Flotilla.Contracts.Calls;
-using Flotilla.Shards;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Calls;
 
@@ -25,11 +24,11 @@ public static class Answers
         ResultCode.Ok or ResultCode.NotFound or ResultCode.VersionMismatch or ResultCode.BadRequest or ResultCode.KeyReused => Said.Result,
         ResultCode.Indeterminate => Said.Nothing,
         ResultCode.NotLeader or ResultCode.NoQuorum or ResultCode.NoRoom or ResultCode.Locked => Said.NotNow,
-        ResultCode.NotOwner when MovedHint.Of(outcome.Result) is null => Said.NeverHadSlot,
+        ResultCode.NotOwner when outcome.Result.Reason is not Reason.Moved => Said.NeverHadSlot,
         ResultCode.NotOwner or ResultCode.SlotMoving => Said.SlotGone,
         ResultCode.InOtherMode => Said.OtherMode,
         ResultCode.SessionExpired => Said.NameExpired,
-        ResultCode.KeyExpired => outcome.Result.Version.Counter == 0 ? Said.KeySettled : Said.KeyExpired,
+        ResultCode.KeyExpired => outcome.Result.Reason is Reason.StretchEnded ? Said.KeySettled : Said.KeyExpired,
         _ => Said.Refused,
     };
 }

@@ -1,5 +1,5 @@
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 
@@ -55,5 +55,6 @@ public readonly record struct Outcome(CommandResult Result, ScanPage? Page, Node
     public static Outcome Of(ResultCode code, string? detail, NodeId leader = default) => new(CommandResult.Of(code), null, leader, detail);
 
     /// <summary>The refusal of a request because too many wait already.</summary>
-    public static Outcome OfFullQueue(string detail, NodeId leader = default) => new(Busy.Of(BusyCause.Queue), null, leader, detail);
+    public static Outcome OfFullQueue(string detail, NodeId leader = default) =>
+        new(CommandResult.Of(BusyCause.Queue), null, leader, detail);
 }

@@ -1,6 +1,5 @@
 using Flotilla.Raft;
-using Flotilla.Shards;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 
@@ -176,15 +175,15 @@ internal sealed class Course
     // True if it names a shard that got the slot later than any named before.
     private bool Follow(in Outcome outcome)
     {
-        var moved = MovedHint.Of(outcome.Result);
-        var isNews = moved is { } hint && hint.Epoch > _movedAt;
-        if (isNews)
+        if (outcome.Result.Reason is Reason.Moved hint && hint.Epoch > _movedAt)
         {
-            _movedAt = moved!.Value.Epoch;
+            _movedAt = hint.Epoch;
+            Moved = hint.Shard;
+            return true;
         }
 
-        Moved = isNews ? moved!.Value.Shard : outcome.Code == ResultCode.NotOwner ? default : Moved;
-        return isNews;
+        Moved = outcome.Code == ResultCode.NotOwner ? default : Moved;
+        return false;
     }
 
     private double NextMovePause()

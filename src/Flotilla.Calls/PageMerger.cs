@@ -1,5 +1,5 @@
 using Flotilla.Data;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 
 namespace Flotilla.Calls;

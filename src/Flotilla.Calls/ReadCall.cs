@@ -1,6 +1,6 @@
 using Flotilla.Contracts.Calls;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Calls;

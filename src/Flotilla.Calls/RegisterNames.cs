@@ -1,6 +1,5 @@
 using Flotilla.Registers;
-using Flotilla.Shards;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Calls;
 
@@ -32,6 +31,6 @@ internal static class RegisterNames
     {
         WriteIdentity.SameWrite same => same.Name,
         WriteIdentity.ByRegister { Name: { } given } => given,
-        _ => NamedAnswer.Of(outcome.Result),
+        _ => (outcome.Result.Reason as Reason.Unclear)?.Name,
     };
 }

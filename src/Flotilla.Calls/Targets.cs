@@ -1,5 +1,5 @@
 using Flotilla.Raft;
-using Flotilla.Shards.Modes;
+using Flotilla.Shards.Hosting.Modes;
 using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Calls;

@@ -2,9 +2,7 @@ using Flotilla.Calls.Sessions;
 using Flotilla.Contracts.Calls;
 using Flotilla.Raft;
 using Flotilla.Registers;
-using Flotilla.Shards;
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 
 namespace Flotilla.Calls;
@@ -99,14 +97,14 @@ public sealed class WriteCall : ClientCall
     private protected override Step? Judge(in Outcome outcome, Instant now)
     {
         var once = Wanted.Command.WriteIdentity;
-        if (!IsNamed && once is WriteIdentity.NameWanted && NamedAnswer.NameIn(outcome.Result) is { } drawn)
+        if (!IsNamed && once is WriteIdentity.NameWanted && outcome.Result.DrawnName is { } drawn)
         {
             (_name, _namedAt) = (drawn, Target.Route!.Shard);
             Wanted = Wanted with { Command = RegisterNames.First(in _command, _name, Target.Location) };
             return AskAgain();
         }
 
-        if (once is WriteIdentity.InSession && MovedHint.Ahead(outcome.Result) is { } ahead)
+        if (once is WriteIdentity.InSession && outcome.Result.Reason is Reason.Moving ahead)
         {
             // The slot's next owner gets this write in some milliseconds. The first write to a shard waits for a session, so one
             // is opened now.
@@ -301,7 +299,7 @@ public sealed class WriteCall : ClientCall
     /// </summary>
     private void Follow(WriteIdentity? once, in Outcome outcome)
     {
-        if (IsInDoubt && once is WriteIdentity.InSession inSession && MovedHint.Of(outcome.Result) is { } moved)
+        if (IsInDoubt && once is WriteIdentity.InSession inSession && outcome.Result.Reason is Reason.Moved moved)
         {
             var origin = inSession.Origin == default ? Target.Route!.Group : inSession.Origin;
             Wanted = Wanted with

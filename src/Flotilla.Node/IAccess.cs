@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Topology.Access;
 
 namespace Flotilla.Node;
@@ -21,7 +22,7 @@ public interface IAccess
     void MeasureAge();
 
     /// <summary>
-    /// The log that keeps the document takes pages. Before <see cref="Raft.Membership.FormatLevel.ManyUsers"/> the document is page 0
+    /// The log that keeps the document takes pages. Before <see cref="FormatLevel.ManyUsers"/> the document is page 0
     /// alone, and a change is its new content.
     /// </summary>
     bool HasPages { get; }

@@ -1,6 +1,6 @@
 using Flotilla.Raft;
-using Flotilla.Shards;
-using Flotilla.Shards.Image;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 
 namespace Flotilla.Node;

@@ -1,6 +1,6 @@
 using Flotilla.Contracts;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;

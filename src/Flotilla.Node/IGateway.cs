@@ -1,9 +1,12 @@
 using Flotilla.Contracts.Http;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Identity;
-using Flotilla.Raft.Membership;
 using Flotilla.Shards;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Admission;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
@@ -310,10 +313,13 @@ public sealed record ReplicaView(
     /// <summary>Its transactions of several shards; null if it has seen none.</summary>
     public TransactionsView? Transactions { get; init; }
 
+    /// <summary>How many requests wait here, by <see cref="WaitReason"/>; null if none does.</summary>
+    public IReadOnlyDictionary<WaitReason, int>? Waiting { get; init; }
+
     /// <summary>See <see cref="Replica.Databases"/>.</summary>
     public IReadOnlyList<DatabaseSize> Databases { get; init; } = [];
 
-    /// <summary>See <see cref="Replica.SendsLargeSlot"/>.</summary>
+    /// <summary>See <c>Replica.Moves.SendsLargeSlot</c>.</summary>
     public bool SendsLargeSlot { get; init; }
 
     /// <summary>Its group is idle: heartbeats between nodes replace its own.</summary>

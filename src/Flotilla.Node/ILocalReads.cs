@@ -1,4 +1,5 @@
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Admission.Reads;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology;
 
 namespace Flotilla.Node;

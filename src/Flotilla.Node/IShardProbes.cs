@@ -1,4 +1,4 @@
-using Flotilla.Shards;
+using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 
 namespace Flotilla.Node;

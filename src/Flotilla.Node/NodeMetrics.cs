@@ -1,5 +1,5 @@
 using System.Diagnostics.Metrics;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node;

@@ -1,10 +1,11 @@
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
+using Flotilla.Redis;
 using Flotilla.Scripts;
 using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Hosting;
 using Flotilla.Storage;
 using Flotilla.Topology.Descriptors;
 

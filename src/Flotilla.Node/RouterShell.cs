@@ -11,7 +11,7 @@ using Flotilla.Node.Network;
 using Flotilla.Node.Operations.Changes;
 using Flotilla.Node.Operations.Meters;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology.Gossip;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Peers.Reports;

@@ -1,3 +1,5 @@
+using Flotilla.Primitives;
+
 namespace Flotilla.Raft;
 
 /// <summary>The running checksum of all that a replica has applied (<c>Raft.Checksums.cs</c>). The default is none.</summary>
@@ -5,7 +7,7 @@ namespace Flotilla.Raft;
 /// <param name="Value">The same at all replicas that applied the same entries with the same effects. Never 0.</param>
 public readonly record struct Checksum(LogIndex Index, ulong Value)
 {
-    /// <summary>There is no checksum, for example below <see cref="Membership.FormatLevel.Checksums"/>.</summary>
+    /// <summary>There is no checksum, for example below <see cref="FormatLevel.Checksums"/>.</summary>
     public bool IsNone => Value == 0;
 }
 

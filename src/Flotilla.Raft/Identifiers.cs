@@ -141,6 +141,18 @@ public readonly record struct Instant(long Microseconds) : IComparable<Instant>
     /// <summary>The earlier of the two.</summary>
     public static Instant Min(Instant a, Instant b) => a.Microseconds <= b.Microseconds ? a : b;
 
+    /// <summary>The earliest of several times; <see cref="Never"/> for none.</summary>
+    public static Instant Earliest(params ReadOnlySpan<Instant> times)
+    {
+        var earliest = Never;
+        foreach (var time in times)
+        {
+            earliest = Min(earliest, time);
+        }
+
+        return earliest;
+    }
+
     /// <summary>The later of the two.</summary>
     public static Instant Max(Instant a, Instant b) => a.Microseconds >= b.Microseconds ? a : b;
 

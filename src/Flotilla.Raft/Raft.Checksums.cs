@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Raft.Membership;
 using Flotilla.Raft.Progress;
 

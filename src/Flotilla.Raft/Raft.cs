@@ -1,6 +1,6 @@
+using Flotilla.Primitives;
 using Flotilla.Raft.Identity;
 using Flotilla.Raft.Membership;
-using Flotilla.Raft.Progress;
 
 namespace Flotilla.Raft;
 

@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Raft.Identity;
 
 namespace Flotilla.Raft;
@@ -108,10 +109,10 @@ public sealed record RaftOptions
     public bool LowestLeadsFirst { get; init; }
 
     /// <summary>The highest format level that this process reads (Raft.Levels.cs). Lower only to imitate an earlier release.</summary>
-    public int NewestLevel { get; init; } = Membership.FormatLevel.Newest;
+    public int NewestLevel { get; init; } = FormatLevel.Newest;
 
     /// <summary>The format level at which the group started, the same for all members.</summary>
-    public int FirstLevel { get; init; } = Membership.FormatLevel.First;
+    public int FirstLevel { get; init; } = FormatLevel.First;
 
     /// <summary>A read that got no read index after this long fails. Milliseconds, default 1000.</summary>
     public int ReadTimeoutMs { get; init; } = 1000;

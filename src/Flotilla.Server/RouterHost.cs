@@ -1,13 +1,9 @@
-using System.Net;
 using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Node.Access;
-using Flotilla.Node.Gateways;
-using Flotilla.Node.Gateways.Watching;
-using Flotilla.Node.Operations.Meters;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Server.Http;
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server;

@@ -1,3 +1,6 @@
+using Flotilla.Shards.Admission.Reads;
+using Flotilla.Shards.Apply;
+
 namespace Flotilla.Shards;
 
 /// <summary>
@@ -12,7 +15,7 @@ public sealed class ApplyTurns(long workPerPass = 512 << 10)
     private long _workOfOthers;
 
     /// <summary>The replicas share this too.</summary>
-    internal Redis.LongReadTurn LongReads { get; } = new();
+    internal LongReadTurn LongReads { get; } = new();
 
     /// <summary>Begins a pass, and puts its replicas into the order in which to flush them.</summary>
     public void Begin<T>(List<T> flushed, Func<T, Replica> replicaOf)

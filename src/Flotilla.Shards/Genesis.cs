@@ -1,7 +1,7 @@
 using System.Globalization;
 using System.Text;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 

@@ -1,58 +1,49 @@
 using Flotilla.Data;
+using Flotilla.Data.Cache;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Registers;
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.Image;
-using Flotilla.Shards.Modes;
-using Flotilla.Shards.Moves;
-using Flotilla.Shards.Scripting;
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.Admission;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Drivers;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Drivers.Memory;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.Drivers.Saving;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Epochs;
+using Flotilla.Shards.Hosting.Memory;
+using Flotilla.Shards.Hosting.Modes;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Records;
+using Flotilla.Shards.State.Transactions;
+using Flotilla.Shards.State.Watching;
 
 namespace Flotilla.Shards;
 
-/// <summary>Both clocks of a node: the monotonic one for timeouts, the wall clock for the stamps of log entries.</summary>
-/// <param name="Now">The monotonic clock.</param>
-/// <param name="WallMs">Milliseconds since the Unix epoch.</param>
-public readonly record struct ClockReading(Instant Now, long WallMs);
-
-/// <summary>Identifies a request of the node to a replica. The node chooses the numbers, which are unique per replica.</summary>
-public readonly record struct RequestId(ulong Value);
-
 /// <summary>
-/// One replica of one shard as a deterministic state machine: Raft, the records and the waiting requests. <see cref="Execute"/>
-/// gathers commands, and <see cref="Flush"/> puts them into the log, many to an entry. Not thread-safe: one shard loop owns it.
+/// One replica of one shard as a deterministic state machine. It takes inputs, and <see cref="Flush"/> steps its parts in order. Not
+/// thread-safe: one shard loop owns it.
 /// </summary>
 /// <remarks>
-/// <para><see cref="Raft"/> decides which entries are committed, and <see cref="StateMachine"/> applies them.
-/// <c>WaitingWrites</c> and <c>WaitingReads</c> answer the requests, and explain why the answers are right.</para>
+/// <para>Requests enter through the <see cref="Admission"/>, which puts writes into the log, many to an entry. <see cref="Raft"/> decides
+/// which entries are committed. The <see cref="LogApplier"/> has an <see cref="EntryRun"/> apply them to the
+/// <see cref="StateMachine"/>.</para>
 /// <para>A leader stamps its entries with the wall clock (<c>LogClock</c>). All state that depends on time follows from the
 /// stamps, on every replica alike (hazard 8). Reads look at the clock to find out whether the stamps are too old.</para>
 /// </remarks>
-public sealed partial class Replica
+public sealed class Replica
 {
-    private readonly ReplicaOptions _options;
-    private readonly NodeId _self;
-    private readonly WaitingWrites _writes;
-    private readonly HeavyWrites _heavy;
-    private readonly ScriptLines _scripts;
-    private readonly WaitingReads _reads;
+    private readonly ReplicaContext _context;
+    private readonly RegisterHost _registerHost;
     private readonly CommittedEntries _committed;
-    private readonly LogClock _logClock;
-    private readonly MoveHost _moves;
-    private readonly SnapshotSchedule _snapshots;
-    private readonly InSyncGate _inSync;
-    private readonly EpochDriver _epochs;
-    private readonly RegisterHost _registers;
-    private readonly HeldCalls _held = new();
-    private readonly UnsupportedCalls _unsupported = new();
-    private StateMachine _machine;
-
-    // The node reads the last output until the next flush. Answers made meanwhile go into the other one.
-    private ReplicaOutput _output = new();
-    private ReplicaOutput _lastOutput = new();
-
-    private Instant _now;
+    private readonly CacheKeeper _cache;
+    private readonly LogApplier _applier;
+    private readonly InSyncDriver _inSync;
+    private readonly TimeEntries _timeEntries;
+    private readonly OverdueTransactions _overdue;
 
     /// <summary>Starts a replica from its disk. It applies entries up to the commit hint through <see cref="Effect.Fetch"/>.</summary>
     /// <param name="genesis">The shard.</param>
@@ -74,10 +65,6 @@ public sealed partial class Replica
         ArgumentNullException.ThrowIfNull(genesis);
         ArgumentNullException.ThrowIfNull(options);
         ArgumentNullException.ThrowIfNull(recovered);
-        _options = options;
-        _self = self;
-        _now = clock.Now;
-        _nextTimeEntry = clock.Now;
         if (restored?.LastApplied != recovered.Snapshot?.Index)
         {
             throw new ArgumentException(
@@ -85,106 +72,175 @@ public sealed partial class Replica
                 nameof(restored));
         }
 
-        _machine = restored ?? new StateMachine(store ?? new BTree(), genesis.Slots, genesis.Mode, genesis.Ring, genesis.Level);
-        _machine.KeepEvents(options.EventBytes);
-        _snapshots = new SnapshotSchedule(options);
-        _checkpoints = new CheckpointSchedule(options, _machine.Records.Bytes);
-        _writes = new WaitingWrites(options);
-        _heavy = new HeavyWrites(options, _writes);
-        _claim = new(options.WorkingMemory);
-        (_locks, _group) = (new(options), genesis.Group);
-        _scripts = new ScriptLines(options, _writes, _heavy, _locks, _claim);
-        _reads = new WaitingReads(options);
-        _waiters = new(options, (id, result) => _output.Replies.Add((id, result)));
-        _moves = new MoveHost(options.Moves, genesis.Shard, genesis.Group);
-        _committed = new CommittedEntries(self);
-        _logClock = new LogClock(clock.Now);
-        _inSync = new InSyncGate(options, self);
+        var machine = restored ?? new StateMachine(store ?? new BTree(), genesis.Slots, genesis.Mode, genesis.Ring, genesis.Level);
+        machine.KeepEvents(options.EventBytes);
         registers ??= new RegisterRecovery();
-        recovered = CommittedThrough(recovered, registers.Milestones);
-        _epochs = new EpochDriver(options, ProposeEpochStep, ProposeMode);
-        _registersAtStart = recovered.Registers;
-        _registers = new RegisterHost(self, incarnation, options.Registers, boot, registers);
+        recovered = ReplicaRegisters.CommittedThrough(recovered, registers.Milestones);
         var raft = options.Raft with { FirstLevel = genesis.Level };
         Raft = new Raft.Raft(self, incarnation, genesis.Voters, raft, recovered, seed, clock.Now) { HoldsMembers = true };
-        _registers.Restore(_machine, Raft, clock);
+        _context = new ReplicaContext(options, self, genesis.Group, Raft, machine, clock.Now);
+        _registerHost = new RegisterHost(self, incarnation, options.Registers, boot, registers);
+        _registerHost.Restore(machine, Raft, clock);
+
+        var claim = new MemoryClaim(options.WorkingMemory);
+        Modes = new SyncModes(_context);
+        Room = new RoomRules(_context, _registerHost);
+        Admission = new Admission.Admission(_context, _registerHost, Modes, Room, claim, IsEpochOpening);
+        Registers = new ReplicaRegisters(_context, _registerHost, Admission.Router, recovered.Registers);
+        var moveHost = new MoveHost(options.Moves, genesis.Shard, genesis.Group);
+        Moves = new ReplicaMoves(_context, moveHost, Registers.Driver, Modes, Room, Admission.Path.Locks);
+        Backups = new ReplicaBackups(_context, Registers.Driver, Admission.Path.Locks);
+        Saves = new ReplicaSaves(_context);
+        _committed = new CommittedEntries(self);
+        _cache = new CacheKeeper(_context, claim, Admission.Path.Scripts, _committed);
+        _applier = new LogApplier(_context, _committed, Admission.Path.Proposals, _cache, Saves, Registers);
+        _inSync = new InSyncDriver(_context, Modes.Gate, Admission.Path.Proposals, Moves);
+        _timeEntries = new TimeEntries(_context, Admission.Reads);
+        _overdue = new OverdueTransactions(_context, Modes);
 
         // A replica that joins has no configuration before the log's first one, but applies the entries before it as all others do.
-        _machine.Level = Math.Max(genesis.Level, Raft.ConfigurationAt(LastApplied).Level);
-        Raft.NoteChecksum(_machine.Checksum);
+        Machine.Level = Math.Max(genesis.Level, Raft.ConfigurationAt(LastApplied).Level);
+        Raft.NoteChecksum(Machine.Checksum);
     }
 
     /// <summary>The Raft group, to read its state.</summary>
     public Raft.Raft Raft { get; }
 
+    /// <summary>Takes the requests of clients.</summary>
+    public Admission.Admission Admission { get; }
+
+    /// <summary>Which writes are refused for lack of memory or disk.</summary>
+    public RoomRules Room { get; }
+
+    /// <summary>Moves of slots, and the other steps of the shard itself.</summary>
+    public ReplicaMoves Moves { get; }
+
+    /// <summary>The members in sync, in the modes sync and chain.</summary>
+    public SyncModes Modes { get; }
+
+    /// <summary>The modes quorum and async, and switches of the mode.</summary>
+    public ReplicaRegisters Registers { get; }
+
+    /// <summary>Checkpoints and snapshots.</summary>
+    public ReplicaSaves Saves { get; }
+
+    /// <summary>Views of the state for backups.</summary>
+    public ReplicaBackups Backups { get; }
+
     /// <summary>The last entry that the state machine has applied.</summary>
-    public LogIndex LastApplied => _machine.LastApplied;
+    public LogIndex LastApplied => Machine.LastApplied;
 
     /// <summary>The term of that entry; 0 before the first.</summary>
-    public Term LastTerm => _machine.LastTerm;
+    public Term LastTerm => Machine.LastTerm;
 
     /// <summary>The newest events. Another object after a snapshot was installed.</summary>
-    public EventLog Events => _machine.Events!;
+    public EventLog Events => Machine.Events!;
 
     /// <summary>The log time: the highest stamp applied, in milliseconds since the Unix epoch.</summary>
-    public long LogTimeMs => _machine.LogTimeMs;
+    public long LogTimeMs => Machine.LogTimeMs;
 
-    /// <summary>The records, to count them. They may include expired ones; read through <see cref="Get"/> and <see cref="Scan"/>.</summary>
-    public IRecordView Records => _machine.Records;
+    /// <summary>The records, to count them. They may include expired ones; read through the <see cref="Admission"/>.</summary>
+    public IRecordView Records => Machine.Records;
 
-    /// <summary>Commands and reads without an answer; at most <see cref="ReplicaOptions.MaxWaiting"/>.</summary>
-    public int Waiting => _scripts.Count
-        + _writes.Count + _heavy.Count + _reads.Count + _held.Count + _fetching.Count + _unsupported.Count + _registers.Calls
-        + _locks.Count;
+    /// <summary>The number of the <see cref="Records"/> without the hidden ones.</summary>
+    public long Keys => Records.Count - Machine.Store.Counts.Hidden.Keys;
 
-    /// <summary>When <see cref="Tick"/> and <see cref="Flush"/> have work, if nothing else happens before.</summary>
-    public Instant NextDeadline
+    /// <summary>How many of the <see cref="Records"/> have an expiry.</summary>
+    public long ExpiringKeys => Machine.ExpiringKeys;
+
+    /// <summary>Those of the <see cref="Records"/> that belong to Redis databases.</summary>
+    public RecordCount InDatabases => Machine.Level < FormatLevel.RedisDatabases ? default : Machine.Store.Counts.Databases.Total;
+
+    /// <summary>The cache in front of the records on disk; null if all are in memory. Another one after a snapshot was installed.</summary>
+    public CachedStore? Cache => Machine.Store.Cache?.Store;
+
+    /// <summary>
+    /// The shard's slots, moves and state, as applied here. Only for the replica's thread, and valid until the next flush.
+    /// </summary>
+    public Ownership Ownership => Machine.Ownership;
+
+    /// <summary>The last renewal of versions, as applied here.</summary>
+    public Renewal Renewal => Machine.Renewal;
+
+    /// <summary>
+    /// A recovery began that is not applied here yet. Until then neither watches nor stale reads see the records, because the last
+    /// entries before it are doubtful (<see cref="Renewal"/>, 7).
+    /// </summary>
+    public bool AwaitsRecovery => _context.AwaitsRecovery;
+
+    /// <summary>The shard's parts and decisions, as applied here. Only for the replica's thread.</summary>
+    public TransactionTable Transactions => Machine.Transactions;
+
+    /// <summary>
+    /// A part of the entry after <see cref="LastApplied"/> is applied, so the records are not those of any index. The flush that ends
+    /// this entry begins no other. So whatever needs a whole entry gets its turn, however long the backlog is.
+    /// </summary>
+    public bool IsPaused => Machine.IsPaused;
+
+    /// <inheritdoc cref="LogApplier.IsBehind"/>
+    public bool IsBehind => _applier.IsBehind;
+
+    /// <summary>A new write would have to wait for the disk, or for memory.</summary>
+    public bool IsHeldUp => Saves.HoldsWrites || _context.Run.Pause == Pause.ForRecords || _cache.IsHalted;
+
+    /// <inheritdoc cref="CacheKeeper.OversizedEntryBytes"/>
+    public long? OversizedEntryBytes => _cache.OversizedEntryBytes;
+
+    /// <summary>The work that the replicas of one loop share; null if this replica shares none.</summary>
+    public ApplyTurns? Turns
     {
-        get
+        get;
+        set
         {
-            if (IsBehind || _evictsMore || MayProposeMore || (_reads.More && MayRead) || _registersGoOn || _unsupported.IsDue(LastApplied))
-            {
-                return _now;
-            }
-
-            var waiting = Instant.Min(
-                Instant.Min(Instant.Min(_writes.EarliestDeadline, _heavy.EarliestDeadline), _reads.EarliestDeadline),
-                Instant.Min(Instant.Min(_held.EarliestDeadline, _fetching.EarliestDeadline), _unsupported.EarliestDeadline));
-            waiting = Instant.Min(Instant.Min(waiting, _locks.NextDeadline), Instant.Min(_waiters.NextDeadline, _scripts.EarliestDeadline));
-            var doubt = _held.Count > 0 && _inSync.DoubtEndsAt > _now ? _inSync.DoubtEndsAt : Instant.Never;
-            var own = Instant.Min(
-                Instant.Min(Instant.Min(doubt, _expiryDeadline), Instant.Min(_committed.RetryAt, _claim.NextDeadline)),
-                _machine.MayTakeImage ? Instant.Min(_snapshots.RetryAt, _checkpoints.NextAt) : Instant.Never);
-            var registers = Instant.Min(_registers.NextDeadline, _epochs.NextDeadline);
-            return Instant.Min(Instant.Min(Instant.Min(Raft.NextDeadline, _moves.NextDeadline), registers), Instant.Min(waiting, own));
+            field = value;
+            Admission.Reads.Reader.LongReads = value?.LongReads ?? new();
         }
     }
+
+    /// <summary>Whether the disk is full (<see cref="Raft.Raft.HasNoRoom"/>, <see cref="RegisterReplica.HasNoRoom"/>).</summary>
+    public bool HasNoRoom
+    {
+        get => Raft.HasNoRoom;
+        set => Raft.HasNoRoom = _registerHost.Registers.HasNoRoom = value;
+    }
+
+    /// <summary>When <see cref="Tick"/> and <see cref="Flush"/> have work, if nothing else happens before.</summary>
+    public Instant NextDeadline => IsBehind || _cache.EvictsMore || Registers.IsDue
+        ? _context.Now
+        : Instant.Earliest(
+            Raft.NextDeadline, Admission.NextDeadline, Moves.NextDeadline, Registers.NextDeadline, Saves.NextDeadline,
+            _timeEntries.NextDeadline, _cache.NextDeadline, _committed.RetryAt);
+
+    /// <summary>Its place among the replicas that are behind, lowest first; 0 for none. Only for <see cref="ApplyTurns"/>.</summary>
+    internal long Turn { get; set; }
+
+    private StateMachine Machine => _context.Machine;
+
+    /// <summary>The shard's Redis databases that have records: the numbered ones and the largest others, 64 at most.</summary>
+    public IReadOnlyList<DatabaseSize> Databases() =>
+        Machine.Level < FormatLevel.RedisDatabases ? [] : Machine.Store.Counts.Databases.Shown(Ownership.Slots.Slots);
+
+    /// <inheritdoc cref="OverdueTransactions.Find"/>
+    public (Part[] Parts, Decision[] Decisions) Overdue(Instant now) => _overdue.Find(now);
 
     /// <summary>
     /// A hash of the applied state: equal on replicas with equal <see cref="LastApplied"/>, unless one <see cref="IsPaused"/>. Takes
     /// time linear in the data.
     /// </summary>
     /// <param name="records">A view of all records, if some are on disk.</param>
-    public ulong StateDigest(IRecordView? records = null) => _machine.StateDigest(records);
-
-    /// <summary>Whether the disk is full (<see cref="Raft.Raft.HasNoRoom"/>, <see cref="Registers.RegisterReplica.HasNoRoom"/>).</summary>
-    public bool HasNoRoom
-    {
-        get => Raft.HasNoRoom;
-        set => Raft.HasNoRoom = _registers.Registers.HasNoRoom = value;
-    }
+    public ulong StateDigest(IRecordView? records = null) => Machine.StateDigest(records);
 
     /// <summary>Time has passed.</summary>
     public void Tick(ClockReading clock)
     {
         Raft.Tick(clock.Now);
-        _registers.Tick(clock);
+        _registerHost.Tick(clock);
     }
 
     /// <summary>Receives a message of this group.</summary>
     public void Receive(NodeId from, Incarnation incarnation, Message message, ClockReading clock)
     {
-        HeardOf(from, incarnation, clock);
+        Registers.HeardOf(from, incarnation, clock);
         Raft.Receive(from, incarnation, message, clock.Now);
     }
 
@@ -195,7 +251,7 @@ public sealed partial class Replica
     public void EntriesFetched(NodeId to, IReadOnlyList<Entry> entries, ClockReading clock)
     {
         ArgumentNullException.ThrowIfNull(entries);
-        if (to == _self)
+        if (to == _context.Self)
         {
             _committed.Fetched(entries, clock.Now);
         }
@@ -205,49 +261,28 @@ public sealed partial class Replica
         }
     }
 
+    /// <summary>One of <see cref="ReplicaOutput.Reads"/> has succeeded.</summary>
+    public void RecordsFetched(RecordRead read)
+    {
+        ArgumentNullException.ThrowIfNull(read);
+        if (read.Cache.Store == Cache)
+        {
+            read.Cache.Fill(read);
+            _context.HasFetched = true;
+        }
+    }
+
+    /// <inheritdoc cref="TimeEntries.ProposeTime"/>
+    public void ProposeTime(ClockReading clock) => _timeEntries.ProposeTime(clock);
+
+    /// <inheritdoc cref="CacheKeeper.ReleaseMemory"/>
+    public void ReleaseMemory() => _cache.ReleaseMemory();
+
     /// <summary>The process of a peer is gone (<see cref="Raft.Raft.PeerGone"/>).</summary>
     public void PeerGone(NodeId peer, ClockReading clock) => Raft.PeerGone(peer, clock.Now);
 
     /// <summary>Hands over leadership; without a target, to any voter (<see cref="Raft.Raft.TransferLeadership"/>).</summary>
     public bool TransferLeadership(NodeId target, ClockReading clock) => Raft.TransferLeadership(target, clock.Now);
-
-    /// <summary>Saves the state at the next flush, whatever the length of the log: as a checkpoint, or else as a snapshot.</summary>
-    public void AskForSnapshot() => _snapshots.Asked = _checkpoints.Asked = true;
-
-    /// <summary>Another replica writes a snapshot to the same disk. This one waits, unless its snapshot was asked for.</summary>
-    public bool OthersWriteSnapshots
-    {
-        get => _snapshots.OthersWrite;
-        set => _snapshots.OthersWrite = value;
-    }
-
-    /// <summary>The node's log needs the room of this replica's oldest entries. Takes a snapshot, unless the last one suffices.</summary>
-    /// <param name="through">Entries up to here must go.</param>
-    /// <param name="older">Up to here, a snapshot replaces entries for followers too. Not below <paramref name="through"/>.</param>
-    /// <param name="clock">The time.</param>
-    /// <returns>False if no snapshot can hold all these entries yet, because some are not applied.</returns>
-    public bool LetGo(LogIndex through, LogIndex older, ClockReading clock)
-    {
-        Raft.LetGo(older, clock.Now);
-        var held = Raft.SavedIndex;
-        if (held < through && held < _machine.LastApplied)
-        {
-            AskForSnapshot();
-        }
-
-        return through <= LogIndex.Max(held, _machine.LastApplied);
-    }
-
-    /// <summary><see cref="ReplicaOutput.Image"/> is in a durable file. Null if the write failed; a later snapshot replaces it.</summary>
-    public void SnapshotTaken(SnapshotMeta? snapshot, ClockReading clock)
-    {
-        _snapshots.Ended(snapshot is not null, clock.Now);
-        Raft.SnapshotUnderWay = null;
-        if (snapshot is not null)
-        {
-            Raft.SnapshotTaken(snapshot, clock.Now);
-        }
-    }
 
     /// <summary>See <see cref="Raft.Raft.SnapshotRead"/>.</summary>
     public void SnapshotRead(NodeId to, ulong id, long offset, ReadOnlyMemory<byte> data, uint crc, ClockReading clock) =>
@@ -270,33 +305,32 @@ public sealed partial class Replica
             throw new ArgumentException($"The snapshot is of {snapshot}, and the state of {state.LastApplied}.", nameof(state));
         }
 
-        if (state.LastApplied > _machine.LastApplied)
+        if (state.LastApplied > Machine.LastApplied)
         {
-            state.Level = Math.Max(_machine.Level, configuration.Level);
-            (_machine, _hasFetched) = (state, true);
-            _machine.KeepEvents(_options.EventBytes);
-            _logClock.Saw(state.LogTimeMs, clock.Now);
-            _snapshots.Installed();
+            state.Level = Math.Max(Machine.Level, configuration.Level);
+            state.KeepEvents(_context.Options.EventBytes);
+            _context.Install(state, clock.Now);
+            Saves.NoteInstalled();
             Raft.NoteChecksum(state.Checksum);
         }
 
         Raft.SnapshotInstalled(snapshot, configuration, clock.Now);
-        if (ReferenceEquals(state, _machine))
+        if (ReferenceEquals(state, Machine))
         {
-            _registers.Restore(_machine, Raft, clock);
+            _registerHost.Restore(Machine, Raft, clock);
         }
     }
 
     /// <summary>See <see cref="Raft.Raft.AddMember"/>.</summary>
     public ChangeOutcome AddMember(NodeId id, Incarnation incarnation, string address, ClockReading clock) =>
-        WishIfHeld(Raft.AddMember(id, incarnation, address, clock.Now));
+        Registers.WishIfHeld(Raft.AddMember(id, incarnation, address, clock.Now));
 
     /// <summary>See <see cref="Raft.Raft.RemoveMember"/>.</summary>
-    public ChangeOutcome RemoveMember(NodeId id, ClockReading clock) => WishIfHeld(Raft.RemoveMember(id, clock.Now));
+    public ChangeOutcome RemoveMember(NodeId id, ClockReading clock) => Registers.WishIfHeld(Raft.RemoveMember(id, clock.Now));
 
     /// <summary>See <see cref="Raft.Raft.RaiseLevel"/>.</summary>
     public ChangeOutcome RaiseLevel(int level, Func<NodeId, bool> readers, ClockReading clock) =>
-        WishIfHeld(Raft.RaiseLevel(level, readers, clock.Now));
+        Registers.WishIfHeld(Raft.RaiseLevel(level, readers, clock.Now));
 
     /// <summary>
     /// Proposes gathered writes, applies committed entries, answers reads, and returns all effects. Call it once after
@@ -304,50 +338,48 @@ public sealed partial class Replica
     /// </summary>
     public ReplicaOutput Flush(ClockReading clock)
     {
-        _now = clock.Now;
-        RetryAfterFetch(clock);
-        DecideUnsupported(clock);
-        AdvanceWaiters(clock);
-        RouteHeldCalls(clock);
-        ProposeWrites(clock);
-        _reads.Request(Raft, _now);
-        _unsupported.Request(Raft, _now);
-        FollowChain();
+        _context.Now = clock.Now;
+        _cache.BeginFlush(Saves.AwaitsCheckpoint);
+        if (_context.HasFetched)
+        {
+            Moves.Fetched();
+            _registerHost.Step(new RegisterInput.Fetched(), clock);
+            Admission.Fetched(clock);
+        }
+
+        Admission.Advance(IsBehind, Saves.HoldsWrites, clock);
+        _inSync.FollowChain();
         CarryOut(Raft.TakeEffects());
-        Apply(clock);
-        NoteEndedParts();
-        KeepInSync();
-        if (DriveEpochs(clock) | AddTimeEntry(clock) | DriveMoves(clock))
+
+        var work = _applier.Apply(hasTurn: Turns?.MayApply(this) ?? true, clock);
+        Turns?.Applied(this, work);
+        Admission.NoteEndedParts();
+
+        Drive(clock);
+        Registers.TakeEffects(clock);
+        Saves.Save();
+        Admission.Serve(clock);
+        _cache.EndFlush();
+        return _context.TakeOutput();
+    }
+
+    // The entries that a leader proposes by itself.
+    private void Drive(ClockReading clock)
+    {
+        _inSync.KeepInSync();
+        var hasProposed = Registers.Drive(clock);
+
+        // Heartbeats show which members are in sync. Requests to the registers need no log.
+        Raft.StaysAwake = Admission.NeedsRaft || Ownership.HasMoves || Ownership.NeedsAllInSync || Registers.Driver.IsBusy;
+        hasProposed |= _timeEntries.Drive(clock);
+        hasProposed |= Moves.Drive(clock);
+        if (hasProposed)
         {
             CarryOut(Raft.TakeEffects());
         }
-
-        TakeRegisterEffects(clock);
-
-        if (_machine.MayTakeImage)
-        {
-            Save();
-        }
-
-        // Deadlines come last, so that every request is answered if it can be.
-        if (MayRead)
-        {
-            _reads.Serve(_machine, Raft, _logClock.Stamp(clock), clock.Now, _output);
-        }
-
-        _writes.Expire(_now, _output);
-        _reads.Expire(_now, _output);
-        _held.Expire(_now, _output);
-        _fetching.Expire(_now, _output);
-        _unsupported.Expire(_now, _output);
-        _waiters.Serve(_machine, ServesWaiters, _hasFetched, _output.Replies, _now);
-        _locks.NoteAnswers(_output.Replies);
-        TendCache();
-
-        (_output, _lastOutput) = (_lastOutput, _output);
-        _output.Clear();
-        return _lastOutput;
     }
+
+    private bool IsEpochOpening() => Registers.Driver.IsOpening;
 
     private void CarryOut(IReadOnlyList<Effect> effects)
     {
@@ -356,19 +388,15 @@ public sealed partial class Replica
             switch (effects[i])
             {
                 case Effect.Commit:
-                    break; // Apply reads the commit index itself.
+                    break; // The applier reads the commit index itself.
                 case Effect.ReadReady ready:
-                    _reads.Ready(ready.Id, ready.Index);
-                    _unsupported.Answered(ready.Id, ready.Index);
-                    _waiters.Newcomers.Answered(ready.Id, ready.Index);
+                    Admission.TakeReadIndex(ready.Id, ready.Index);
                     break;
                 case Effect.ReadFailed failed:
-                    _reads.Failed(failed.Id, _output);
-                    _unsupported.Answered(failed.Id, null);
-                    _waiters.Newcomers.Answered(failed.Id, null);
+                    Admission.TakeReadIndex(failed.Id, null);
                     break;
                 default:
-                    _output.Effects.Add(effects[i]);
+                    _context.Output.Effects.Add(effects[i]);
                     break;
             }
         }

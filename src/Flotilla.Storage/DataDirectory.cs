@@ -1,7 +1,7 @@
 using System.Text;
 using Flotilla.Machines.Disk;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Shards;
 using Flotilla.Storage.Checkpoints;
 using Flotilla.Storage.Identity;

@@ -1,7 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Registers;
-using Flotilla.Shards;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
@@ -93,7 +92,7 @@ internal sealed class FakeVoters : IFakeReplicas
             case Fate.AnswerLost:
                 var result = Execute(in command);
                 return target.Location == Location.Here && result is { Code: ResultCode.Ok }
-                    ? lost with { Result = NamedAnswer.Unclear(new RegisterName(result.Version, 0)) }
+                    ? lost with { Result = CommandResult.Of(new Reason.Unclear(new RegisterName(result.Version, 0))) }
                     : lost;
             default:
                 return new Outcome(Execute(in command), null, default, null);
@@ -131,7 +130,7 @@ internal sealed class FakeVoters : IFakeReplicas
         };
         if (command.WriteIdentity is WriteIdentity.NameWanted)
         {
-            return NamedAnswer.Named(name);
+            return CommandResult.OfDrawn(name);
         }
 
         if (name.Version.ModeEpoch != _modeEpoch)

@@ -1,5 +1,5 @@
 using System.Text;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 
 namespace Flotilla.Calls.Tests;

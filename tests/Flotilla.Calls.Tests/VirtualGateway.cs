@@ -1,7 +1,7 @@
 using System.Text;
 using Flotilla.Calls.Sessions;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 
 namespace Flotilla.Calls.Tests;

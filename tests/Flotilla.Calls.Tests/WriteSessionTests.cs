@@ -1,6 +1,6 @@
 using Flotilla.Calls.Sessions;
-using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 
 namespace Flotilla.Calls.Tests;

@@ -1,6 +1,5 @@
 using Flotilla.Calls.Sessions;
-using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 using static Flotilla.Calls.Tests.VirtualGateway;
 

@@ -1,6 +1,5 @@
 using System.Globalization;
-using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 using static Flotilla.Calls.Tests.VirtualGateway;
 

@@ -1,7 +1,6 @@
-using Flotilla.Contracts;
 using Flotilla.Node.Earlier;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;

@@ -1,5 +1,6 @@
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Simulation.WholeNodes.Transactions;
 using Flotilla.Topology;
 using static Flotilla.Simulation.WholeNodes.GatewayText;

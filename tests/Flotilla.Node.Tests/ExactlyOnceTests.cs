@@ -1,6 +1,6 @@
 using System.Globalization;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using static Flotilla.Simulation.WholeNodes.GatewayText;
 

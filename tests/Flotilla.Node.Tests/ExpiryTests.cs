@@ -1,8 +1,8 @@
 using System.Text.Json.Nodes;
 using Flotilla.Contracts.Protos;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards;
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Rpc;

@@ -1,6 +1,6 @@
 using System.Net;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 

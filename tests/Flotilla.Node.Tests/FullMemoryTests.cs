@@ -1,7 +1,7 @@
 using System.Net;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node.Tests;

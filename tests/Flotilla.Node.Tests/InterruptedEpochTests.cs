@@ -1,5 +1,5 @@
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Drivers.Epochs;
 using Flotilla.Shards.Image;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;

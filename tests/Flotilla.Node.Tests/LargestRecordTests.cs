@@ -1,6 +1,6 @@
 using System.Net;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 

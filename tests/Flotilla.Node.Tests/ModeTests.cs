@@ -2,7 +2,7 @@ using Flotilla.Calls;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;

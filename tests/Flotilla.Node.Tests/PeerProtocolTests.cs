@@ -1,6 +1,6 @@
 using Flotilla.Contracts.Protos;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Rpc;

@@ -2,7 +2,7 @@ using System.Net;
 using Flotilla.Contracts.Http;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 using Flotilla.Topology.Descriptors;
 

@@ -1,8 +1,8 @@
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards;
-using Flotilla.Shards.Watching;
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Testing;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;

@@ -1,6 +1,5 @@
-using Flotilla.Contracts;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;

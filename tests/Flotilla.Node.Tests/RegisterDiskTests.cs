@@ -1,5 +1,5 @@
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Drivers.Epochs;
 using Flotilla.Storage;
 using Flotilla.Testing;
 using Flotilla.Topology.Descriptors;

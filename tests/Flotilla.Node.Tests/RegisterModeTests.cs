@@ -1,7 +1,6 @@
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Registers;
-using Flotilla.Shards;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 using static Flotilla.Simulation.WholeNodes.GatewayText;
@@ -173,7 +172,7 @@ public sealed class RegisterModeTests
         var (asked, wanted) = await NextAsync<WriteIdentity.NameWanted>(valueBytes: 0);
         Assert.NotSame(silent, asked);
         var name = new RegisterName(new Data.Version(1, 1, 2, 1), 0);
-        asked.Reply(wanted.Id, NamedAnswer.Named(name));
+        asked.Reply(wanted.Id, CommandResult.OfDrawn(name));
         var (_, first) = await NextAsync<WriteIdentity.ByRegister>(valueBytes: 1);
         var (last, again) = await NextAsync<WriteIdentity.SameWrite>(valueBytes: 1);
         Assert.Equal(name, ((WriteIdentity.ByRegister)first.Command.WriteIdentity!).Name);

@@ -1,6 +1,4 @@
-using Flotilla.Raft;
-using Flotilla.Raft.Identity;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Storage.Identity;
 using Flotilla.Testing;
 using Flotilla.Topology;

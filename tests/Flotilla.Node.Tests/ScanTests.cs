@@ -1,5 +1,5 @@
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using static Flotilla.Node.Tests.Clusters.SlotShares;
 using static Flotilla.Simulation.WholeNodes.GatewayText;

@@ -4,7 +4,7 @@ using System.Reflection;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Raft;
 using Flotilla.Server;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using static Flotilla.Simulation.WholeNodes.GatewayText;
 

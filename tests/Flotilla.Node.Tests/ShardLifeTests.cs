@@ -1,6 +1,5 @@
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 using static Flotilla.Node.Tests.Clusters.SlotShares;

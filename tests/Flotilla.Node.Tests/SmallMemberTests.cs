@@ -2,8 +2,7 @@ using System.Globalization;
 using System.Net;
 using Flotilla.Machines.Real;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards;
-using Flotilla.Testing;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Node.Tests;
 

@@ -1,5 +1,5 @@
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
 using Flotilla.Testing;
 
 namespace Flotilla.Node.Tests;

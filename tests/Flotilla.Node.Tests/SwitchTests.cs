@@ -1,5 +1,5 @@
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Topology.Descriptors.ShardMode;
 

@@ -1,7 +1,7 @@
 using System.Text;
 using Flotilla.Node.Tests.Clusters;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Rpc;

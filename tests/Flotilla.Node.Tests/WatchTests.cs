@@ -1,6 +1,6 @@
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards;
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;

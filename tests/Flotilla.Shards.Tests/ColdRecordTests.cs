@@ -1,9 +1,13 @@
 using Flotilla.Data;
 using Flotilla.Data.Cache;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
-using Flotilla.Registers;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Records;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Redis;
 using Flotilla.Testing.Records;
@@ -67,7 +71,7 @@ public sealed class ColdRecordTests
         var (write, steps) = (fleet.Execute(leader, Command.Delete(B("a"))), fleet.Steps);
         Assert.All(hanging, id => Assert.Equal(ResultCode.NoQuorum, fleet.Result(id).Code));
         Assert.Equal(ResultCode.Indeterminate, fleet.Result(write).Code);
-        Assert.Equal((term, 0), (fleet.Leader.Replica!.Raft.Term, leader.Replica!.Waiting));
+        Assert.Equal((term, 0), (fleet.Leader.Replica!.Raft.Term, leader.Replica!.Admission.Count));
         Assert.InRange(fleet.Steps - steps, 1, 3000);
     }
 
@@ -142,7 +146,8 @@ public sealed class ColdRecordTests
 
     private static void Switch(Fleet fleet, ShardMode mode)
     {
-        fleet.Until(() => fleet.Leader.Replica!.SwitchMode(mode, force: false, fleet.Clock(fleet.Leader)).State == SwitchState.Done);
+        fleet.Until(
+            () => fleet.Leader.Replica!.Registers.SwitchMode(mode, force: false, fleet.Clock(fleet.Leader)).State == SwitchState.Done);
         fleet.Run(500);
     }
 
@@ -213,9 +218,10 @@ public sealed class ColdRecordTests
         public List<CommandResult> Apply(Entry entry)
         {
             List<CommandResult> expected = [], results = [];
-            Warm.Apply(in entry, expected);
+            new EntryRun(Warm).Begin(in entry, expected);
             _records.Serve();
-            for (_cold.Apply(in entry, results, work: 1); _cold.IsPaused; _cold.Resume(work: 1))
+            var run = new EntryRun(_cold);
+            for (run.Begin(in entry, results, work: 1); _cold.IsPaused; run.Resume(work: 1))
             {
                 Reads += _records.Serve();
                 MostCachedBytes = Math.Max(MostCachedBytes, _records.Cache.CachedBytes);

@@ -1,4 +1,6 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
+using Flotilla.Shards.Requests;
 using static Flotilla.Shards.Tests.Harness.Words;
 using Version = Flotilla.Data.Version;
 

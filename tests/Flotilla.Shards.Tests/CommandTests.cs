@@ -1,5 +1,6 @@
 using Flotilla.Data;
 using Flotilla.Raft;
+using Flotilla.Shards.Requests;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;

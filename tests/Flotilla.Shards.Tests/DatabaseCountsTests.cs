@@ -1,4 +1,6 @@
 using Flotilla.Data;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;
 using Version = Flotilla.Data.Version;

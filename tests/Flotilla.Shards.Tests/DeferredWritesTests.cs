@@ -1,5 +1,8 @@
 using Flotilla.Data;
 using Flotilla.Data.Cache;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 using Record = Flotilla.Data.Record;
 using Version = Flotilla.Data.Version;

@@ -1,5 +1,5 @@
 using Flotilla.Raft;
-using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;
 using Version = Flotilla.Data.Version;

@@ -1,5 +1,9 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -89,14 +93,14 @@ public sealed class DivergenceTests
     {
         var fleet = Diverged(ShortLog);
         var odd = fleet.Nodes[2];
-        odd.Replica!.AskForSnapshot();
+        odd.Replica!.Saves.AskForSnapshot();
         fleet.Run(500);
         Fleet.Kill(odd);
         odd.HasDefect = false;
         for (var i = 0; i < 10; i++)
         {
             fleet.Leader.Replica!.ProposeTime(fleet.Clock(fleet.Leader));
-            fleet.Leader.Replica.AskForSnapshot();
+            fleet.Leader.Replica.Saves.AskForSnapshot();
             fleet.Run(200);
         }
 
@@ -163,11 +167,11 @@ public sealed class DivergenceTests
         var fleet = Diverged();
         for (var i = 0; i < 20; i++)
         {
-            _ = fleet.Leader.Replica!.SwitchMode(ShardMode.Async, force: false, fleet.Clock(fleet.Leader));
+            _ = fleet.Leader.Replica!.Registers.SwitchMode(ShardMode.Async, force: false, fleet.Clock(fleet.Leader));
             fleet.Run(100);
         }
 
-        Assert.All(fleet.Nodes, static node => Assert.False(node.Replica!.ServesByRegisters));
+        Assert.All(fleet.Nodes, static node => Assert.False(node.Replica!.Registers.ServesByRegisters));
         Assert.Equal(ResultCode.ReplicaUnavailable, Put(fleet, "later"));
     }
 
@@ -243,7 +247,7 @@ public sealed class DivergenceTests
             Assert.Equal(ResultCode.Ok, Put(fleet, "b"));
             if (i == 3)
             {
-                fleet.Leader.Replica!.AskForSnapshot();
+                fleet.Leader.Replica!.Saves.AskForSnapshot();
                 fleet.Run(500);
             }
         }
@@ -310,7 +314,8 @@ public sealed class DivergenceTests
         foreach (var commands in entries)
         {
             var index = machine.LastApplied.Next;
-            machine.Apply(new Entry(index, new Term(1), EntryKind.Command, CommandCodec.Encode(1000 * (long)index.Value, commands)), null);
+            new EntryRun(machine).Begin(
+                new Entry(index, new Term(1), EntryKind.Command, CommandCodec.Encode(1000 * (long)index.Value, commands)), null);
         }
 
         Assert.Equal(new Checksum(new LogIndex(2), 8850111155315648785), machine.Checksum);

@@ -1,9 +1,12 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology;
-using Flotilla.Topology.Ownership;
 using static Flotilla.Shards.Tests.Harness.Words;
 
 namespace Flotilla.Shards.Tests;

@@ -1,6 +1,8 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Redis;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -95,7 +97,7 @@ public sealed class EntryBudgetTests
     {
         var fleet = Fleet.Led(3);
         fleet.Raise(FormatLevel.EntryLimits);
-        fleet.Leader.Replica!.LimitBatches(10_000, replicas: 1);
+        fleet.Leader.Replica!.Admission.LimitBatches(10_000, replicas: 1);
         var puts = Enumerable.Range(0, 3).Select(static i => Command.Put(B($"{{a}}{i}"), new byte[10_000]));
         var refusal = fleet.Result(ExecuteTogether(fleet, [.. puts, Multi("DEL {a}0 {a}1 {a}2")])[^1]);
         Assert.Equal((ResultCode.Overloaded, 10_000UL), (refusal.Code, refusal.Version.Counter));
@@ -107,7 +109,7 @@ public sealed class EntryBudgetTests
         var ids = commands.ConvertAll(command =>
         {
             var id = fleet.NextId();
-            fleet.Leader.Replica!.Execute(id, in command, Instant.Never, fleet.Clock(fleet.Leader));
+            fleet.Leader.Replica!.Admission.Execute(id, in command, Instant.Never, fleet.Clock(fleet.Leader));
             return id;
         });
         fleet.Step(fleet.Leader);
@@ -120,5 +122,5 @@ public sealed class EntryBudgetTests
         RedisBatch.Of([.. commands.Select(ArgumentsOf)], [], new BatchHead(BatchForm.Transaction, default));
 
     private static string Shown(List<CommandResult> results) =>
-        string.Join(' ', results.Select(static one => one.Code == ResultCode.Overloaded ? $"{Busy.CauseOf(in one)}" : $"{one.Code}"));
+        string.Join(' ', results.Select(static one => one.Reason is Reason.Busy busy ? $"{busy.Cause}" : $"{one.Code}"));
 }

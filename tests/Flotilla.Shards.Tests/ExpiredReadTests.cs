@@ -1,4 +1,6 @@
 using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -112,7 +114,7 @@ public sealed class ExpiredReadTests
         var leader = fleet.Leader;
         (leader.DiskHangs, leader.WallOffsetMs) = (true, 3 * TtlMs);
         Assert.Equal(ResultCode.NoQuorum, fleet.Result(fleet.Get(leader, "brief", deadlineMs: 50)).Code);
-        Assert.Equal(0, leader.Replica!.Waiting);
+        Assert.Equal(0, leader.Replica!.Admission.Count);
     }
 
     [Theory]
@@ -125,7 +127,7 @@ public sealed class ExpiredReadTests
         fleet.Run(3 * TtlMs);
         fleet.Until(() =>
         {
-            _ = leader.Replica!.SwitchMode(ShardMode.Raft, force: false, fleet.Clock(leader));
+            _ = leader.Replica!.Registers.SwitchMode(ShardMode.Raft, force: false, fleet.Clock(leader));
             fleet.Step(leader);
             return leader.Replica.Ownership.Mode == ShardMode.Raft;
         });

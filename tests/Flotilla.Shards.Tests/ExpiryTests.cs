@@ -1,5 +1,6 @@
-using Flotilla.Data;
-using Flotilla.Raft;
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Shards.Tests.Harness;
 using static Flotilla.Shards.Tests.Harness.Words;
 using Version = Flotilla.Data.Version;

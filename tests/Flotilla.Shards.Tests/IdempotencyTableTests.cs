@@ -1,6 +1,6 @@
-using Flotilla.Raft;
-using Flotilla.Shards.ExactlyOnce;
-using Flotilla.Shards.Tests.Harness;
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.ExactlyOnce;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;
 

@@ -1,6 +1,8 @@
 using Flotilla.Data;
 using Flotilla.Raft;
-using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.ExactlyOnce;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;
 using Flotilla.Topology;
@@ -125,7 +127,7 @@ public sealed class IdempotencyTests
 
         // An image contains the expired record too, so that it gives the same answers.
         var restored = new List<CommandResult>();
-        Images.Restored(_log.Machine).Apply(
+        new EntryRun(Images.Restored(_log.Machine)).Begin(
             new Entry(
                 _log.Machine.LastApplied.Next, new Term(1),
                 EntryKind.Command,

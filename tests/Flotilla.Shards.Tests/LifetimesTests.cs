@@ -1,5 +1,8 @@
-using Flotilla.Raft;
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -53,7 +56,7 @@ public sealed class LifetimesTests
         Assert.Equal("1 2 3", string.Join(' ', first.Select(result => Text(result.Value))));
         var copy = Images.Restored(log.Machine);
         log.Apply(2000 + Day);
-        copy.Apply(log.Entries[^1], null);
+        new EntryRun(copy).Begin(log.Entries[^1], null);
         Assert.Equal(log.Machine.StateDigest(), copy.StateDigest());
         Assert.Equal(log.Machine.StateDigest(), Images.Restored(log.Machine).StateDigest());
         Assert.Equal(first.ConvertAll(Shown), log.Apply(2001 + Day, inSession, underKey, until).ConvertAll(Shown));

@@ -1,5 +1,6 @@
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.ExactlyOnce;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -69,5 +70,6 @@ public sealed class LogKeyTests
     }
 
     private static void Switch(Fleet fleet, ShardMode mode) =>
-        fleet.Until(() => fleet.Leader.Replica!.SwitchMode(mode, force: false, fleet.Clock(fleet.Leader)).State == SwitchState.Done);
+        fleet.Until(
+            () => fleet.Leader.Replica!.Registers.SwitchMode(mode, force: false, fleet.Clock(fleet.Leader)).State == SwitchState.Done);
 }

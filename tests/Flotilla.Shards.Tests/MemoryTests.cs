@@ -1,7 +1,9 @@
 using System.Text;
 using Flotilla.Raft;
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.Memory;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Memory;
+using Flotilla.Shards.Requests;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -40,7 +42,7 @@ public sealed class MemoryTests
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Command.Put(B("k"), B("v")))).Code);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Command.Increment(B("n"), 1))).Code);
         var end = leader.Replica!.Raft.Log.LastIndex;
-        leader.Replica.Memory = MemoryLevels.None.After([(N1, 99), (N2, 10), (N3, 96)]);
+        leader.Replica.Room.Memory = MemoryLevels.None.After([(N1, 99), (N2, 10), (N3, 96)]);
         foreach (var growing in new[]
         {
             Command.Put(B("k"), B("w")),
@@ -56,7 +58,7 @@ public sealed class MemoryTests
         Assert.Equal(end, leader.Replica.Raft.Log.LastIndex);
         Assert.Equal("2", Text(fleet.Result(fleet.Execute(leader, Command.Increment(B("n"), 1))).Value));
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Command.Delete(B("k")))).Code);
-        leader.Replica.Memory = MemoryLevels.None;
+        leader.Replica.Room.Memory = MemoryLevels.None;
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Command.Put(B("k"), B("w")))).Code);
     }
 
@@ -64,7 +66,7 @@ public sealed class MemoryTests
     public void A_write_that_comes_in_the_same_step_as_the_vote_that_elects_its_replica_is_refused_too()
     {
         var fleet = new Fleet(3);
-        Array.ForEach(fleet.Nodes, static node => node.Replica!.Memory = MemoryLevels.None.After([(N2, 97)]));
+        Array.ForEach(fleet.Nodes, static node => node.Replica!.Room.Memory = MemoryLevels.None.After([(N2, 97)]));
         var write = default(RequestId);
         fleet.Delivered = (_, to, message) =>
         {
@@ -74,7 +76,7 @@ public sealed class MemoryTests
                 && node.Replica!.Raft.Role == Role.Candidate)
             {
                 write = fleet.NextId();
-                node.Replica.Execute(write, Command.Put(B("k"), B("v")), fleet.Now.PlusMs(5000), fleet.Clock(node));
+                node.Replica.Admission.Execute(write, Command.Put(B("k"), B("v")), fleet.Now.PlusMs(5000), fleet.Clock(node));
             }
         };
         fleet.Until(() => write != default);
@@ -85,7 +87,7 @@ public sealed class MemoryTests
     public void A_node_without_a_vote_keeps_nobody_from_writing()
     {
         var fleet = Fleet.Led(3);
-        fleet.Leader.Replica!.Memory = MemoryLevels.None.After([(new NodeId("n4"), 100)]);
+        fleet.Leader.Replica!.Room.Memory = MemoryLevels.None.After([(new NodeId("n4"), 100)]);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("k"), B("v")))).Code);
     }
 
@@ -93,7 +95,7 @@ public sealed class MemoryTests
     public void An_async_replica_far_above_its_budget_is_given_no_more_values_and_its_epoch_goes_on_until_it_has_memory()
     {
         var fleet = Fleet.Led(3, mode: ShardMode.Async);
-        fleet.Until(() => fleet.Nodes.All(static node => node.Replica!.ServesByRegisters));
+        fleet.Until(() => fleet.Nodes.All(static node => node.Replica!.Registers.ServesByRegisters));
         var away = fleet.Nodes.First(node => node != fleet.Leader);
         Fleet.Isolate(away);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("k"), B("v")))).Code);
@@ -102,20 +104,20 @@ public sealed class MemoryTests
         Fleet.Rejoin(away);
         for (var i = 0; i < 50; i++)
         {
-            fleet.Leader.Replica!.SwitchMode(ShardMode.Raft, force: false, fleet.Clock(fleet.Leader));
+            fleet.Leader.Replica!.Registers.SwitchMode(ShardMode.Raft, force: false, fleet.Clock(fleet.Leader));
             fleet.Step(fleet.Leader);
             fleet.Run(100);
         }
 
-        var held = fleet.Leader.Replica!.SwitchMode(ShardMode.Raft, force: false, fleet.Clock(fleet.Leader));
+        var held = fleet.Leader.Replica!.Registers.SwitchMode(ShardMode.Raft, force: false, fleet.Clock(fleet.Leader));
         Assert.Equal((SwitchState.HeldUp, away.Id), (held.State, Assert.Single(held.Missing)));
         Assert.Equal(ResultCode.NotFound, fleet.Result(fleet.Get(away, "k")).Code);
         Tell(MemoryLevels.None);
         fleet.Until(() =>
-            fleet.Leader.Replica.SwitchMode(ShardMode.Raft, force: false, fleet.Clock(fleet.Leader)).State == SwitchState.Done);
+            fleet.Leader.Replica.Registers.SwitchMode(ShardMode.Raft, force: false, fleet.Clock(fleet.Leader)).State == SwitchState.Done);
         Assert.Equal("v", Text(fleet.Result(fleet.Get(away, "k")).Value));
 
-        void Tell(MemoryLevels levels) => Array.ForEach(fleet.Nodes, node => node.Replica!.Memory = levels);
+        void Tell(MemoryLevels levels) => Array.ForEach(fleet.Nodes, node => node.Replica!.Room.Memory = levels);
     }
 
     [Fact]
@@ -127,7 +129,7 @@ public sealed class MemoryTests
         var keyed = Command.Put(B("a"), B("1")) with { WriteIdentity = new WriteIdentity.ByKey(B("id")) };
         var first = fleet.Result(fleet.Execute(leader, keyed));
         Assert.Equal(ResultCode.Ok, first.Code);
-        leader.Replica!.Memory = MemoryLevels.None.After([(N2, 100)]);
+        leader.Replica!.Room.Memory = MemoryLevels.None.After([(N2, 100)]);
         Assert.Equal(first, fleet.Result(fleet.Execute(leader, keyed)));
         Assert.Equal(
             ResultCode.Overloaded,
@@ -141,7 +143,7 @@ public sealed class MemoryTests
         var retry = Command.Put(B("b"), B("1")) with { WriteIdentity = new WriteIdentity.InSession(session, 2, 1, IsRetry: true) };
         var done = fleet.Result(fleet.Execute(leader, retry));
         Assert.Equal(ResultCode.Ok, done.Code);
-        leader.Replica.Memory = MemoryLevels.None.After([(N2, 110)]);
+        leader.Replica.Room.Memory = MemoryLevels.None.After([(N2, 110)]);
         Assert.Equal(done, fleet.Result(fleet.Execute(leader, retry)));
         Assert.Equal(
             ResultCode.Overloaded,

@@ -1,5 +1,6 @@
 using Flotilla.Raft;
-using Flotilla.Shards.Tests.Harness;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;
 
@@ -37,7 +38,7 @@ public sealed class ReplicaFetchTests
         replica.EntriesFetched(fetch.To, [.. Enumerable.Range(1, 3).Select(i => Put(i, 1, "old"))], Clock);
         replica.Flush(Clock);
         Assert.Equal(new LogIndex(6), replica.LastApplied);
-        replica.Get(new RequestId(1), B("k"), stale: true, Clock.Now.PlusMs(100), Clock);
+        replica.Admission.Get(new RequestId(1), B("k"), stale: true, Clock.Now.PlusMs(100), Clock);
         Assert.Equal("kept", Text(Assert.Single(replica.Flush(Clock).Replies).Result.Value));
     }
 

@@ -1,4 +1,6 @@
 using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 using Flotilla.Shards.Tests.Harness;
 using static Flotilla.Shards.Tests.Harness.Words;
 
@@ -95,7 +97,7 @@ public sealed class ReplicaReadTests
 
         fleet.Run(20);
         Assert.All(ids, id => Assert.Equal(ResultCode.Ok, fleet.Code(id)));
-        Assert.Equal(0, fleet.Leader.Replica!.Waiting);
+        Assert.Equal(0, fleet.Leader.Replica!.Admission.Count);
     }
 
     [Fact]
@@ -145,7 +147,7 @@ public sealed class ReplicaReadTests
         var ids = Enumerable.Range(0, 10).Select(_ => fleet.NextId()).ToArray();
         foreach (var id in ids)
         {
-            leader.Replica!.Get(id, B("a"), stale: true, fleet.Now.PlusMs(5000), fleet.Clock(leader));
+            leader.Replica!.Admission.Get(id, B("a"), stale: true, fleet.Now.PlusMs(5000), fleet.Clock(leader));
         }
 
         Assert.Equal(2, fleet.Step(leader).Replies.Count);

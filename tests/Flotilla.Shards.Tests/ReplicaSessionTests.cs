@@ -1,4 +1,5 @@
-using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 using Flotilla.Shards.Tests.Harness;
 using static Flotilla.Shards.Tests.Harness.Words;
 
@@ -19,10 +20,10 @@ public sealed class ReplicaSessionTests
 
         // The write comes twice in one entry, and again in the next entry while the first is not committed.
         RequestId[] ids = [fleet.NextId(), fleet.NextId(), fleet.NextId()];
-        leader.Replica!.Execute(ids[0], increment, fleet.Now.PlusMs(5000), fleet.Clock(leader));
-        leader.Replica.Execute(ids[1], increment, fleet.Now.PlusMs(5000), fleet.Clock(leader));
+        leader.Replica!.Admission.Execute(ids[0], increment, fleet.Now.PlusMs(5000), fleet.Clock(leader));
+        leader.Replica.Admission.Execute(ids[1], increment, fleet.Now.PlusMs(5000), fleet.Clock(leader));
         fleet.Step(leader);
-        leader.Replica.Execute(ids[2], increment, fleet.Now.PlusMs(5000), fleet.Clock(leader));
+        leader.Replica.Admission.Execute(ids[2], increment, fleet.Now.PlusMs(5000), fleet.Clock(leader));
         fleet.Step(leader);
         Assert.DoesNotContain(ids, fleet.Answers.ContainsKey);
         var results = ids.Select(fleet.Result).ToArray();

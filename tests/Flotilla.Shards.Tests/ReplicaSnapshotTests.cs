@@ -1,4 +1,6 @@
 using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 using Flotilla.Shards.Tests.Harness;
 using static Flotilla.Shards.Tests.Harness.Words;
 
@@ -76,7 +78,7 @@ public sealed class ReplicaSnapshotTests
         fleet.Until(() => node.Replica!.Records.Count == 40);
         var replica = node.Replica!;
         var overtaken = new SnapshotMeta(replica.LastApplied, replica.LastTerm, Id: 7, Bytes: 100);
-        var state = Image.Images.Read(Image.Images.Blocks(replica.TakeBackup()!)).Machine;
+        var state = Image.Images.Read(Image.Images.Blocks(replica.Backups.TakeBackup()!)).Machine;
         Put(fleet, 3);
         fleet.Until(() => replica.LastApplied == fleet.Leader.Replica!.LastApplied);
         replica.SnapshotInstalled(overtaken, state, replica.Raft.Configuration, fleet.Clock(node));
@@ -107,18 +109,18 @@ public sealed class ReplicaSnapshotTests
         Put(fleet, 1);
         for (var i = 0; i < 5; i++)
         {
-            leader.Replica!.AskForSnapshot();
+            leader.Replica!.Saves.AskForSnapshot();
             fleet.Step(leader);
         }
 
         fleet.Run(1000);
         Assert.InRange(leader.SnapshotsTaken, 1, 2);
         var taken = leader.SnapshotsTaken;
-        leader.Replica!.AskForSnapshot();
+        leader.Replica!.Saves.AskForSnapshot();
         fleet.Run(1000);
         Assert.Equal(taken, leader.SnapshotsTaken);
         Put(fleet, 1);
-        leader.Replica.AskForSnapshot();
+        leader.Replica.Saves.AskForSnapshot();
         fleet.Run(1000);
         Assert.Equal(taken + 1, leader.SnapshotsTaken);
         Assert.Equal(leader.Replica.LastApplied, leader.Snapshot!.Index);

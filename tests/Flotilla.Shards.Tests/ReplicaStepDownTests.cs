@@ -1,4 +1,6 @@
 using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 using Flotilla.Shards.Tests.Harness;
 using static Flotilla.Shards.Tests.Harness.Words;
 
@@ -75,7 +77,7 @@ public sealed class ReplicaStepDownTests
         old.Cut = false;
         Assert.Equal("1", Text(fleet.Result(fleet.Get(successor, "n")).Value));
         fleet.Run(500);
-        Assert.Equal(0, old.Replica!.Waiting);
+        Assert.Equal(0, old.Replica!.Admission.Count);
     }
 
     [Fact]
@@ -101,7 +103,7 @@ public sealed class ReplicaStepDownTests
         }
 
         fleet.Run(1000);
-        Assert.All(fleet.Nodes.Where(n => n.Replica is not null), n => Assert.Equal(0, n.Replica!.Waiting));
+        Assert.All(fleet.Nodes.Where(n => n.Replica is not null), n => Assert.Equal(0, n.Replica!.Admission.Count));
         Assert.All(asked, id => Assert.NotNull(fleet.Code(id)));
         Assert.True(fleet.Leader.Replica!.Raft.Term.Value > terms + 20, "the test means to see many terms");
         CountsAgree(fleet, asked);

@@ -1,4 +1,7 @@
 using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Shards.Tests.Harness;
 using static Flotilla.Shards.Tests.Harness.Words;
 
@@ -31,7 +34,7 @@ public sealed class ReplicaTimeTests
         var leader = fleet.Leader;
         for (var i = 0; i < 200; i++)
         {
-            leader.Replica!.Execute(
+            leader.Replica!.Admission.Execute(
                 fleet.NextId(), Command.Put(B($"k{i}"), B("v"), ttlMs: 100 + i), fleet.Now.PlusMs(5000), fleet.Clock(leader));
         }
 
@@ -49,7 +52,7 @@ public sealed class ReplicaTimeTests
         var leader = fleet.Leader;
         for (var i = 0; i < 3 * StateMachine.MaxExpiredPerEntry; i++)
         {
-            leader.Replica!.Execute(
+            leader.Replica!.Admission.Execute(
                 fleet.NextId(), Command.Put(B($"k{i}"), B("v"), ttlMs: 100), fleet.Now.PlusMs(5000), fleet.Clock(leader));
         }
 
@@ -165,7 +168,7 @@ public sealed class ReplicaTimeTests
         var node = fleet.Leader;
         for (var i = 0; i < 300; i++)
         {
-            node.Replica!.Execute(
+            node.Replica!.Admission.Execute(
                 fleet.NextId(),
                 Command.Put(B($"k{i % 90}"), new byte[100], ttlMs: i % 7 == 0 ? 50 + i : 0),
                 fleet.Now.PlusMs(5000),
@@ -191,7 +194,8 @@ public sealed class ReplicaTimeTests
         var leader = fleet.Leader;
         for (var i = 0; i < 40; i++)
         {
-            leader.Replica!.Execute(fleet.NextId(), Command.Put(B($"k{i}"), new byte[200]), fleet.Now.PlusMs(5000), fleet.Clock(leader));
+            leader.Replica!.Admission.Execute(
+                fleet.NextId(), Command.Put(B($"k{i}"), new byte[200]), fleet.Now.PlusMs(5000), fleet.Clock(leader));
         }
 
         fleet.Step(leader);

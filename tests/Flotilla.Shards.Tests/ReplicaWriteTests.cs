@@ -1,4 +1,6 @@
 using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -140,13 +142,13 @@ public sealed class ReplicaWriteTests
         Fleet.Isolate(leader);
         var writes = Enumerable.Range(0, 6).Select(i => fleet.Execute(leader, Command.Put(B($"k{i}"), B("v")), 40)).ToArray();
         var reads = Enumerable.Range(0, 6).Select(_ => fleet.Get(leader, "a", deadlineMs: 40)).ToArray();
-        Assert.Equal(10, leader.Replica!.Waiting);
+        Assert.Equal(10, leader.Replica!.Admission.Count);
         Assert.Equal([null, null, null, null, ResultCode.Overloaded, ResultCode.Overloaded], reads.Select(fleet.Code));
         Assert.Equal(ResultCode.Overloaded, fleet.Code(fleet.Execute(leader, Command.Put(B("x"), B("v")))));
         Assert.Equal(ResultCode.Overloaded, fleet.Pages[fleet.Scan(leader, ScanOf())].Code);
 
         fleet.Run(41);
-        Assert.Equal(0, leader.Replica.Waiting);
+        Assert.Equal(0, leader.Replica.Admission.Count);
         Assert.All(writes, id => Assert.Equal(ResultCode.Indeterminate, fleet.Code(id)));
         Assert.All(reads.Take(4), id => Assert.Equal(ResultCode.NoQuorum, fleet.Code(id)));
         Assert.Null(fleet.Code(fleet.Execute(leader, Command.Put(B("x"), B("v")))));
@@ -173,7 +175,7 @@ public sealed class ReplicaWriteTests
         var leader = fleet.Leader;
         Fleet.Isolate(leader);
         var id = fleet.NextId();
-        leader.Replica!.Execute(id, Command.Put(B("a"), B("1")), Instant.Never, fleet.Clock(leader));
+        leader.Replica!.Admission.Execute(id, Command.Put(B("a"), B("1")), Instant.Never, fleet.Clock(leader));
         fleet.Step(leader);
         fleet.Run(2001);
         Assert.Equal(ResultCode.Indeterminate, fleet.Code(id));
@@ -204,7 +206,7 @@ public sealed class ReplicaWriteTests
     private static RequestId Gather(Fleet fleet, FleetNode node, Command command, double deadlineMs = 5000)
     {
         var id = fleet.NextId();
-        node.Replica!.Execute(id, command, fleet.Now.PlusMs(deadlineMs), fleet.Clock(node));
+        node.Replica!.Admission.Execute(id, command, fleet.Now.PlusMs(deadlineMs), fleet.Clock(node));
         return id;
     }
 }

@@ -1,7 +1,9 @@
 using System.Buffers;
 using Flotilla.Data;
-using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Primitives;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Results;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;

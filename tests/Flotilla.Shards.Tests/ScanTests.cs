@@ -1,4 +1,5 @@
 using Flotilla.Data;
+using Flotilla.Shards.Requests;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;

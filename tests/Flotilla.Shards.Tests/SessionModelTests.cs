@@ -1,4 +1,6 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
+using Flotilla.Shards.Requests;
 using Flotilla.Shards.Tests.Harness;
 using static Flotilla.Shards.Tests.Harness.Words;
 

@@ -1,5 +1,4 @@
 using Flotilla.Linearizability;
-using Flotilla.Shards;
 using Flotilla.Simulation.Workload;
 using Flotilla.Topology.Descriptors;
 
@@ -41,7 +40,7 @@ internal sealed partial class Healing
         : "; " + string.Join("; ", world.Shards
             .Select(s => world.LeaderOf(s.Shard))
             .Where(static r => r is not null)
-            .Select(static r => $"{r!.Name} {r.Replica.Epoch}"));
+            .Select(static r => $"{r!.Name} {r.Replica.Registers.Epoch}"));
 
     // A replica that has not yet received the write returns the old value, so this retries.
     private void ServeInTheEnd(ClientRequest request, string expected)

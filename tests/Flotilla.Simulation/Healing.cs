@@ -1,12 +1,12 @@
 using Flotilla.Linearizability;
 using Flotilla.Raft;
 using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Simulation.Faults;
 using Flotilla.Simulation.Invariants;
 using Flotilla.Simulation.Moves;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Simulation.Workload;
-using Flotilla.Topology;
 
 namespace Flotilla.Simulation;
 
@@ -128,13 +128,13 @@ internal sealed partial class Healing(World world, Workload.Workload workload, O
         var behind = replicas
             .Where(r => r.Replica.LastApplied != last || r.Log.Last != last || r.Replica.Raft.Term != leaders[0].Replica.Raft.Term)
             .ToList();
-        if (leaders[0].Replica.HeldUpBy(leaders[0].Node.Clock.Read().Now) is { IsNone: false } silent)
+        if (leaders[0].Replica.Modes.HeldUpBy(leaders[0].Node.Clock.Read().Now) is { IsNone: false } silent)
         {
             return $"shard {shard.Shard}: {silent} holds up its writes";
         }
 
         // A new leader has not noticed yet that the replica is missing. It accepts writes that then wait for this replica.
-        if (leaders[0].Replica.InSync.FirstOrDefault(member =>
+        if (leaders[0].Replica.Modes.InSync.FirstOrDefault(member =>
             World.ReplicaOn(world.NodeOf(member), shard.Shard) is { } hosted && IsExcused(hosted)) is { IsNone: false } lost)
         {
             return $"shard {shard.Shard}: {lost} has lost its disk and is still in sync";

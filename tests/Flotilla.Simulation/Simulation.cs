@@ -1,5 +1,5 @@
 using Flotilla.Linearizability;
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
 using Flotilla.Simulation.Faults;
 using Flotilla.Simulation.Moves;
 using Flotilla.Simulation.WholeNodes.Runs;

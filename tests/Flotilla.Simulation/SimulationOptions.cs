@@ -1,7 +1,9 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 

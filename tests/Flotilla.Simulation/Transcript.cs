@@ -2,7 +2,8 @@ using System.Globalization;
 using System.Text;
 using Flotilla.Raft;
 using Flotilla.Registers;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Testing;
 
 namespace Flotilla.Simulation;

@@ -1,9 +1,8 @@
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
-using Flotilla.Registers;
 using Flotilla.Shards;
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Hosting.Epochs;
+using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Simulation.Invariants;
 using Flotilla.Simulation.Moves;
 using Flotilla.Simulation.Network;
@@ -345,7 +344,7 @@ public sealed class World
                     Say(hosted, $"<- {sender.Id} {Transcript.Describe(message)}");
                 }
 
-                receiver.Post(hosted, (replica, clock) => replica.Receive(sender.Id, incarnation, message, clock));
+                receiver.Post(hosted, (replica, clock) => replica.Registers.Receive(sender.Id, incarnation, message, clock));
             }
         });
     }
@@ -372,7 +371,7 @@ public sealed class World
             if (receiver.Up && ReplicaOn(receiver, shard) is { } hosted)
             {
                 var told = MoveMessageCodec.Decode(bytes);
-                receiver.Post(hosted, (replica, _) => replica.Receive(told));
+                receiver.Post(hosted, (replica, _) => replica.Moves.Receive(told));
             }
         });
     }

@@ -1,12 +1,11 @@
 using System.Globalization;
 using System.Text;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Shards;
 using Flotilla.Storage.Identity;
 using Flotilla.Testing;
 using Flotilla.Topology;
-using Flotilla.Wire.Log;
 
 namespace Flotilla.Storage.Tests;
 

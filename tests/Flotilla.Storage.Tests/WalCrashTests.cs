@@ -1,4 +1,4 @@
-using Flotilla.Raft;
+using Flotilla.Primitives;
 using Flotilla.Storage.Segments;
 using Flotilla.Testing;
 

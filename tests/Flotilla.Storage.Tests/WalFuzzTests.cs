@@ -1,5 +1,5 @@
 using System.Buffers.Binary;
-using Flotilla.Raft;
+using Flotilla.Primitives;
 using Flotilla.Testing;
 using Flotilla.Wire.Log;
 

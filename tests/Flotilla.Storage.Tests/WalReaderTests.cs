@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using Flotilla.Machines.Disk;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Testing;
 

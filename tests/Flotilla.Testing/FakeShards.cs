@@ -2,7 +2,9 @@ using System.Text;
 using Flotilla.Calls;
 using Flotilla.Data;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 
 namespace Flotilla.Testing;
@@ -165,7 +167,7 @@ public sealed class FakeShards : IFakeReplicas
             };
             var results = new List<CommandResult>();
             var machine = _machines[shard];
-            machine.Apply(
+            new EntryRun(machine).Begin(
                 new Entry(machine.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(_stampMs, [command])), results);
             return results[0];
         }

@@ -1,5 +1,5 @@
 using Flotilla.Machines.Disk;
-using Flotilla.Raft;
+using Flotilla.Primitives;
 
 namespace Flotilla.Testing;
 

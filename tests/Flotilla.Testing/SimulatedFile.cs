@@ -1,4 +1,4 @@
-using Flotilla.Raft;
+using Flotilla.Primitives;
 
 namespace Flotilla.Testing;
 

@@ -23,15 +23,16 @@ public sealed partial class LayeringTests
         ["Client"] = ["Contracts"],
         ["Contracts"] = [],
         ["Calls"] = ["Contracts", "Shards", "Raft", "Registers", "Topology", "Data"],
-        ["Shards"] = ["Scripts", "Raft", "Registers", "Topology", "Data"],
-        ["Scripts"] = [],
-        ["Raft"] = [],
+        ["Shards"] = ["Redis", "Scripts", "Raft", "Registers", "Topology", "Data"],
+        ["Redis"] = ["Topology", "Data"],
+        ["Scripts"] = ["Primitives"],
+        ["Raft"] = ["Primitives"],
         ["Registers"] = ["Topology", "Data"],
-        ["Topology"] = [],
+        ["Topology"] = ["Primitives"],
         ["Data"] = [],
     };
 
-    private static readonly string[] SansIO = ["Calls", "Raft", "Registers", "Topology", "Data", "Shards"];
+    private static readonly string[] SansIO = ["Calls", "Raft", "Registers", "Topology", "Data", "Shards", "Redis", "Primitives"];
 
     private static IEnumerable<(string Name, SourceFile File, XDocument Xml)> SourceProjects() =>
         Repository.Projects.Where(p => p.IsUnder("src")).Select(p =>

@@ -12,6 +12,28 @@ public sealed partial class SourceTests
     /// <summary>Words that mark unfinished work. They are split here, so that this file does not match.</summary>
     private static readonly Regex Unfinished = new($@"\b(TO{""}DO|FIX{""}ME|NotImplemented{""}Exception)\b", RegexOptions.CultureInvariant);
 
+    /// <summary>The classes that are longer than one file may be, with their lines. These numbers may only fall.</summary>
+    private static readonly Dictionary<string, int> LargeClasses = new(StringComparer.Ordinal)
+    {
+        ["Flotilla.Raft.Raft"] = int.MaxValue, // Its files follow the sections of its paper.
+        ["Flotilla.Node.Network.PeerTransport"] = 873,
+        ["Flotilla.Server.Redis.RedisClient"] = 872,
+        ["Flotilla.Client.FlotillaClient"] = 818,
+        ["Flotilla.Node.Replicas.Loops.ShardLoop"] = 807,
+        ["Flotilla.Shards.State.StateMachine"] = 754,
+        ["Flotilla.Storage.Wal"] = 702,
+        ["Flotilla.Server.NodeHost"] = 677,
+        ["Flotilla.Node.Network.Broadcast"] = 646,
+        ["Flotilla.Node.Replicas.Disk.WalWriter"] = 614,
+        ["Flotilla.Node.Network.PeerSession"] = 593,
+        ["Flotilla.Shards.Drivers.Epochs.EpochDriver"] = 563,
+        ["Flotilla.Node.Cluster.Gossip"] = 530,
+        ["Flotilla.Redis.Collections.Collection"] = 529,
+    };
+
+    [GeneratedRegex(@"^\w[a-z ]* partial (?:class|struct|record|record struct) ([A-Z]\w*)", RegexOptions.Multiline)]
+    private static partial Regex PartialType();
+
     [GeneratedRegex(@"^\s*namespace\s+([\w.]+)\s*(;|\{|$)", RegexOptions.Multiline)]
     private static partial Regex Namespace();
 
@@ -23,6 +45,27 @@ public sealed partial class SourceTests
         Findings.None(
             Repository.CSharp.Where(f => f.LineCount > MaxLines).Select(f => $"{f.Path}: {f.LineCount} lines"),
             $"Split these by idea, one main type per file; {MaxLines} lines are the limit for src and tests alike:");
+
+    [Fact]
+    public void No_class_is_longer_than_500_lines_over_all_its_files()
+    {
+        var lines = new Dictionary<string, int>(StringComparer.Ordinal);
+        foreach (var file in Repository.CSharp.Where(static file => file.IsUnder("src")))
+        {
+            // The usings and the namespace do not count.
+            var space = Namespace().Match(file.Text);
+            foreach (Match type in PartialType().Matches(file.Text))
+            {
+                var name = $"{space.Groups[1]}.{type.Groups[1]}";
+                lines[name] = lines.GetValueOrDefault(name) + file.LineCount - file.LineAt(space.Groups[1].Index);
+            }
+        }
+
+        Findings.None(
+            lines.Where(static type => type.Value > LargeClasses.GetValueOrDefault(type.Key, MaxLines))
+                .Select(static type => $"{type.Key}: {type.Value} lines"),
+            "Give some of the fields of these classes to a type of their own:");
+    }
 
     [Fact]
     public void No_line_is_longer_than_140_columns() =>

@@ -1,5 +1,5 @@
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Calls.Sessions;
 

@@ -1,5 +1,6 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 
 namespace Flotilla.Calls.Sessions;

@@ -1,6 +1,6 @@
 using System.Numerics;
-using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 
 namespace Flotilla.Calls.Sessions;

@@ -1,6 +1,6 @@
 using Flotilla.Cli.Rebuild;
-using Flotilla.Shards.Redis;
-using Flotilla.Shards.Redis.Streams;
+using Flotilla.Redis;
+using Flotilla.Redis.Streams;
 
 namespace Flotilla.Cli.Backup;
 

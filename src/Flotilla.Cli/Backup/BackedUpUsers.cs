@@ -3,7 +3,7 @@ using System.Text.Json;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
 using Flotilla.Node.Access;
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
 using Flotilla.Server;
 using Flotilla.Topology.Access;
 

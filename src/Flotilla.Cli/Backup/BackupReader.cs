@@ -1,9 +1,10 @@
 using Flotilla.Cli.Backup.Format;
 using Flotilla.Cli.Load;
 using Flotilla.Data;
-using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Primitives;
+using Flotilla.Redis;
 using Flotilla.Shards.Image;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Requests.Results;
 using Flotilla.Topology;
 using Flotilla.Topology.Access;
 using Flotilla.Wire.Backups;
@@ -23,7 +24,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     /// <summary>Selected records seen so far. Thread-safe.</summary>
     public long Records => Volatile.Read(ref _records);
 
-    /// <summary>The highest mode epoch of the versions seen so far (<see cref="Flotilla.Shards.Renewal"/>).</summary>
+    /// <summary>The highest mode epoch of the versions seen so far (<see cref="Flotilla.Shards.State.Renewal"/>).</summary>
     public uint ModeEpoch { get; private set; } = backup.Contents?.ModeEpoch ?? 0;
 
     /// <summary>Whether a selected record that is no string was seen so far.</summary>
@@ -62,7 +63,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
         {
             throw backup.Named(damage);
         }
-        catch (Shards.MalformedPayloadException)
+        catch (MalformedPayloadException)
         {
             throw backup.Named(new BackupDamagedException("it has a malformed collection", 0));
         }

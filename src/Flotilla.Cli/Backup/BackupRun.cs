@@ -5,7 +5,7 @@ using Flotilla.Cli.Load;
 using Flotilla.Cli.Status;
 using Flotilla.Client;
 using Flotilla.Contracts;
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
 using Flotilla.Wire.Backups;
 
 namespace Flotilla.Cli.Backup;

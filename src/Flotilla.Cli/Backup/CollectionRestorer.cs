@@ -2,9 +2,9 @@ using Flotilla.Cli.Load;
 using Flotilla.Cli.Rebuild;
 using Flotilla.Contracts;
 using Flotilla.Data;
+using Flotilla.Redis;
+using Flotilla.Redis.Collections;
 using Flotilla.Server;
-using Flotilla.Shards.Collections;
-using Flotilla.Shards.Redis;
 
 namespace Flotilla.Cli.Backup;
 

@@ -1,6 +1,6 @@
 using System.Buffers;
 using Flotilla.Contracts;
-using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Shards.Requests.Results;
 using Flotilla.Topology;
 
 namespace Flotilla.Cli.Backup;

@@ -1,7 +1,7 @@
 using System.Runtime.InteropServices;
 using Flotilla.Data;
-using Flotilla.Shards.Collections;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Redis.Collections;
 using Microsoft.Win32.SafeHandles;
 
 namespace Flotilla.Cli.Backup;

@@ -2,8 +2,9 @@ using Flotilla.Cli.Backup.Format;
 using Flotilla.Cli.Load;
 using Flotilla.Cli.Rebuild;
 using Flotilla.Contracts;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Cli.Backup;

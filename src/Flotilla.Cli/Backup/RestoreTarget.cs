@@ -1,8 +1,8 @@
 using System.Text;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards;
+using Flotilla.Primitives;
+using Flotilla.Shards.Hosting;
 
 namespace Flotilla.Cli.Backup;
 

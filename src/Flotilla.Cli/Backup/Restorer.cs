@@ -6,7 +6,7 @@ using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Server;
-using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Shards.Requests.Results;
 
 namespace Flotilla.Cli.Backup;
 

@@ -1,4 +1,4 @@
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 
 namespace Flotilla.Cli.Backup;
 

@@ -1,11 +1,12 @@
 using Flotilla.Contracts;
+using Flotilla.Primitives;
 using Flotilla.Raft.Membership;
-using Flotilla.Shards.ExactlyOnce;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.Requests.Results;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 using Flotilla.Topology.Access;
 using Flotilla.Wire.Backups;
-using Flotilla.Wire.Log;
 
 namespace Flotilla.Cli.Backup;
 
@@ -69,7 +70,7 @@ internal sealed class ShardBlocks(TimeProvider time, ImageRecordHandler? record,
         {
             throw new BackupDamagedException($"block {Blocks} of the shard is malformed: {e.What}", frame.Offset);
         }
-        catch (Shards.MalformedPayloadException)
+        catch (MalformedPayloadException)
         {
             throw new BackupDamagedException($"block {Blocks} of the shard has a malformed collection", frame.Offset);
         }

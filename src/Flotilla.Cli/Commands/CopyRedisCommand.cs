@@ -8,8 +8,8 @@ using Flotilla.Cli.Output;
 using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
 using Flotilla.Contracts.Security;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Shards.Hosting;
 
 namespace Flotilla.Cli.Commands;
 

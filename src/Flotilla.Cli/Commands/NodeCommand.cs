@@ -3,8 +3,8 @@ using Flotilla.Cli.Flags;
 using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Raft;
+using Flotilla.Redis;
 using Flotilla.Shards;
-using Flotilla.Shards.Redis;
 using Flotilla.Storage.Identity;
 
 namespace Flotilla.Cli.Commands;

@@ -2,9 +2,8 @@ using Flotilla.Cli.Flags;
 using Flotilla.Contracts;
 using Flotilla.Machines.Real;
 using Flotilla.Node;
-using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 using Flotilla.Storage;
 using Flotilla.Topology.Descriptors;
 

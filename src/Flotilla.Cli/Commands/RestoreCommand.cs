@@ -9,8 +9,8 @@ using Flotilla.Cli.Load;
 using Flotilla.Cli.Output;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
+using Flotilla.Redis;
 using Flotilla.Server;
-using Flotilla.Shards.Redis;
 using Flotilla.Wire.Backups;
 
 namespace Flotilla.Cli.Commands;

@@ -5,7 +5,7 @@ using Flotilla.Cli.Output;
 using Flotilla.Cli.Status;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
 using Flotilla.Topology;
 
 namespace Flotilla.Cli.Commands;

@@ -4,9 +4,9 @@ using Flotilla.Cli.Flags;
 using Flotilla.Cli.Output;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
+using Flotilla.Redis;
 using Flotilla.Server;
-using Flotilla.Shards.Redis;
 
 namespace Flotilla.Cli.Commands;
 

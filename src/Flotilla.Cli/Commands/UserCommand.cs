@@ -4,8 +4,8 @@ using Flotilla.Cli.Flags;
 using Flotilla.Cli.Output;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
+using Flotilla.Redis;
 using Flotilla.Server;
-using Flotilla.Shards.Redis;
 
 namespace Flotilla.Cli.Commands;
 

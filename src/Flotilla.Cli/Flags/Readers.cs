@@ -1,6 +1,6 @@
 using System.Globalization;
 using Flotilla.Contracts;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 
 namespace Flotilla.Cli.Flags;
 

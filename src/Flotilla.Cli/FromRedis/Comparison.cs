@@ -2,8 +2,8 @@ using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
+using Flotilla.Redis;
 using Flotilla.Server.Requests;
-using Flotilla.Shards.Redis;
 
 namespace Flotilla.Cli.FromRedis;
 

@@ -1,7 +1,7 @@
 using Flotilla.Cli.Load;
 using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 
 namespace Flotilla.Cli.FromRedis;
 

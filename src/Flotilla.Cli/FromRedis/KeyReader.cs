@@ -1,8 +1,8 @@
 using System.Text;
 using Flotilla.Cli.Rebuild;
 using Flotilla.Contracts;
+using Flotilla.Redis;
 using Flotilla.Server.Requests;
-using Flotilla.Shards.Redis;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Cli.FromRedis;

@@ -3,7 +3,7 @@ using System.Text;
 using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
 using Flotilla.Contracts;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Cli.FromRedis;

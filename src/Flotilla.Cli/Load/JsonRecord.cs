@@ -1,7 +1,7 @@
 using System.Text;
 using System.Text.Json;
+using Flotilla.Redis;
 using Flotilla.Server.Requests;
-using Flotilla.Shards.Redis;
 
 namespace Flotilla.Cli.Load;
 

@@ -4,9 +4,8 @@ using System.Text;
 using Flotilla.Cli.Output;
 using Flotilla.Server;
 using Flotilla.Server.Requests;
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 using Flotilla.Topology;
-using Flotilla.Wire.Log;
 
 namespace Flotilla.Cli.Load;
 

@@ -3,7 +3,7 @@ using System.Text;
 using CsvHelper;
 using CsvHelper.Configuration;
 using Flotilla.Server;
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 
 namespace Flotilla.Cli.Load;
 

@@ -1,6 +1,7 @@
 using System.Text;
 using Flotilla.Client;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology;
 using static Flotilla.Server.Requests.ElementPage;
 

@@ -1,4 +1,4 @@
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 using static Flotilla.Server.Requests.ElementPage;
 
 namespace Flotilla.Cli.Rebuild;

@@ -1,7 +1,8 @@
 using Flotilla.Cli.Load;
 using Flotilla.Client;
+using Flotilla.Redis;
 using Flotilla.Server;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Hosting;
 using Flotilla.Wire.Resp;
 using static Flotilla.Server.Requests.ElementPage;
 
@@ -31,7 +32,7 @@ internal sealed class ClusterCollections(SendRedis send, RetryBudget budget)
     private const int MaxAttempts = 10;
 
     /// <summary>The longest key that the cluster takes.</summary>
-    public int MaxKeyBytes { get; init; } = Shards.ReplicaOptions.LongestKeyBytes;
+    public int MaxKeyBytes { get; init; } = ReplicaOptions.LongestKeyBytes;
 
     /// <summary>The collection under a key.</summary>
     public CollectionSource Open(RecordType type, byte[] key, CancellationToken stop) => new(type, key, async command =>

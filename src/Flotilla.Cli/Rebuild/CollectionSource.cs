@@ -1,10 +1,10 @@
 using System.Buffers.Binary;
 using System.Security.Cryptography;
 using System.Text;
+using Flotilla.Redis;
+using Flotilla.Redis.Streams;
 using Flotilla.Server;
 using Flotilla.Server.Requests;
-using Flotilla.Shards.Redis;
-using Flotilla.Shards.Redis.Streams;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Cli.Rebuild;

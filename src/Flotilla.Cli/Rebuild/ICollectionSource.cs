@@ -1,5 +1,5 @@
-using Flotilla.Shards.Redis;
-using Flotilla.Shards.Redis.Streams;
+using Flotilla.Redis;
+using Flotilla.Redis.Streams;
 
 namespace Flotilla.Cli.Rebuild;
 

@@ -1,5 +1,5 @@
 using System.Text;
-using Flotilla.Shards.Redis.Streams;
+using Flotilla.Redis.Streams;
 using static Flotilla.Server.Requests.ElementPage;
 
 namespace Flotilla.Cli.Rebuild;

@@ -1,6 +1,6 @@
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Drivers.Moves;
 using Flotilla.Topology;
 using Flotilla.Topology.Ownership;
 

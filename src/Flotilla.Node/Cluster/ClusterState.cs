@@ -1,11 +1,9 @@
 using System.Collections.Immutable;
-using Flotilla.Contracts.Http;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Topology.Gossip;
-using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Cluster;
 

@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Topology.Descriptors;

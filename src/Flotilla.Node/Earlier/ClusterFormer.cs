@@ -1,9 +1,8 @@
 using Flotilla.Contracts;
-using Flotilla.Node.Access;
 using Flotilla.Node.Network;
 using Flotilla.Node.Operations.Joining;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Shards;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;

@@ -1,7 +1,7 @@
 using Flotilla.Calls;
 using Flotilla.Calls.Sessions;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Node.Gateways;
 

@@ -1,4 +1,4 @@
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Gateways;

@@ -3,12 +3,12 @@ using Flotilla.Calls.Sessions;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Gateways.Transactions;
 using Flotilla.Node.Network;
-using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
-using Flotilla.Shards.Transactions;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Transactions;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 using Microsoft.Extensions.Logging;
@@ -95,7 +95,7 @@ internal sealed class Gateway : IGateway, IDisposable
                 await _runner.FinishAsync(call, step, housekept);
             }
 
-            return Conflict.Is(call.Outcome.Result)
+            return call.Outcome.Result.Reason is Reason.Conflict
                 ? await ReadInLogAsync(command, options, began)
                 : ToAnswer(in command, began, ToldOf(in command, in call.Outcome, options), options);
         }
@@ -236,7 +236,7 @@ internal sealed class Gateway : IGateway, IDisposable
             for (var i = 0; i < calls.Count; i++)
             {
                 var (index, command) = asked[i];
-                answers[index] = Conflict.Is(calls[i].Outcome.Result)
+                answers[index] = calls[i].Outcome.Result.Reason is Reason.Conflict
                     ? await ReadInLogAsync(command, options, start)
                     : ToAnswer(in command, began, ToldOf(in command, in calls[i].Outcome, options), options);
             }

@@ -1,8 +1,8 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Wire.Peers;
 using Microsoft.Extensions.Logging;
 

@@ -2,9 +2,8 @@ using System.Globalization;
 using System.Text;
 using Flotilla.Calls;
 using Flotilla.Registers;
-using Flotilla.Shards;
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.ExactlyOnce;
 
 namespace Flotilla.Node.Gateways;
 
@@ -73,15 +72,15 @@ internal static class IssuedKeys
     {
         switch (command.WriteIdentity)
         {
-            case WriteIdentity.NameWanted when NamedAnswer.NameIn(outcome.Result) is { } name:
+            case WriteIdentity.NameWanted when outcome.Result.DrawnName is { } name:
                 var key = string.Create(
                     CultureInfo.InvariantCulture,
                     $"{Prefix}{name.Version}:{name.ExpiresAtMs}:{NodeClock.Read().WallMs}:{command.Digest():x32}");
                 return outcome with { Result = new CommandResult(ResultCode.Ok, default, Encoding.ASCII.GetBytes(key)) };
-            case WriteIdentity.NameWanted when outcome.Code == ResultCode.InOtherMode:
+            case WriteIdentity.NameWanted when outcome.Result.Reason is Reason.OtherWay log:
                 byte[] drawn =
                 [
-                    .. LogKeys.Draw(outcome.Result.Version),
+                    .. LogKeys.Draw(log.Stretch),
                     .. Encoding.ASCII.GetBytes(
                         string.Create(CultureInfo.InvariantCulture, $";until={NodeClock.Read().WallMs + LogKeyMs}"))
                 ];
@@ -93,9 +92,9 @@ internal static class IssuedKeys
                     Detail = command.WriteIdentity is WriteIdentity.SameWrite ? Settled : Ended,
                 };
             case WriteIdentity.ByKey
-                when !isRetry && outcome is { Code: ResultCode.KeyExpired, Result.Version.IsNone: true } && !command.FitsRegisters:
+                when !isRetry && outcome.Result.Reason is Reason.StretchEnded { Present.IsNone: true } && !command.FitsRegisters:
                 return outcome with { Result = CommandResult.Of(ResultCode.UnsupportedInMode) }; // Registers never support the command.
-            case WriteIdentity.ByKey when outcome is { Code: ResultCode.KeyExpired, Result.Version.Counter: 0 }:
+            case WriteIdentity.ByKey when outcome.Result.Reason is Reason.StretchEnded:
                 return outcome with { Detail = Settled };
             default:
                 return outcome;

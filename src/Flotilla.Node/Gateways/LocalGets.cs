@@ -1,7 +1,7 @@
 using Flotilla.Calls;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Loops;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 

@@ -3,8 +3,9 @@ using Flotilla.Machines.Sockets;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Admission.Reads;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 

@@ -1,8 +1,8 @@
 using Flotilla.Calls;
 using Flotilla.Node.Cluster;
 using Flotilla.Raft;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 

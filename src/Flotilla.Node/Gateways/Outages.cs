@@ -1,6 +1,6 @@
 using Flotilla.Calls;
 using Flotilla.Node.Cluster;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Node.Gateways;
 

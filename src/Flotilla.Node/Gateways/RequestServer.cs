@@ -4,8 +4,7 @@ using Flotilla.Node.Gateways.Watching;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
-using Flotilla.Shards;
-using Flotilla.Topology;
+using Flotilla.Shards.Requests;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Gateways;
@@ -39,7 +38,7 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
             var posted = local.Loop.TrySubmit(local, call, more: true);
             if (posted == Posted.Full)
             {
-                call.Fail(Outcome.OfFullQueue(Busy.TextOf(BusyCause.Queue)));
+                call.Fail(Outcome.OfFullQueue(new Reason.Busy(BusyCause.Queue).Text));
             }
             else if (posted != Posted.Taken)
             {

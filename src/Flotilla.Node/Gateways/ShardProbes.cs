@@ -2,9 +2,10 @@ using Flotilla.Calls;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 

@@ -1,6 +1,6 @@
 using System.Buffers.Binary;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Network;

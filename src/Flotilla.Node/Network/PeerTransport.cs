@@ -3,7 +3,7 @@ using Flotilla.Contracts.Security;
 using Flotilla.Raft;
 using Flotilla.Raft.Identity;
 using Flotilla.Registers;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Hosting.Epochs;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Rpc;
 using Microsoft.Extensions.Logging;

@@ -1,6 +1,6 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Identity;
-using Flotilla.Raft.Membership;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Network;

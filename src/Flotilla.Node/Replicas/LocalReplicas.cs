@@ -8,12 +8,13 @@ using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Node.Replicas.Progress;
 using Flotilla.Node.Replicas.Records;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Identity;
 using Flotilla.Raft.Membership;
 using Flotilla.Raft.Quiet;
-using Flotilla.Shards.Memory;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Hosting.Memory;
+using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Peers.Reports;
@@ -365,7 +366,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         {
             hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, clock) =>
             {
-                if (!replica.LetGo(through, older, clock))
+                if (!replica.Saves.LetGo(through, older, clock))
                 {
                     _wal.Refuse(group);
                 }

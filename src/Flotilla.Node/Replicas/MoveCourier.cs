@@ -1,9 +1,9 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Shards;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 
@@ -104,7 +104,7 @@ internal sealed class MoveCourier(ClusterState cluster, PeerTransport transport,
     {
         if (replicaOf(group) is { } hosted)
         {
-            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) => replica.Receive(message)));
+            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) => replica.Moves.Receive(message)));
         }
     }
 }

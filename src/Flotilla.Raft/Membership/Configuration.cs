@@ -1,3 +1,5 @@
+using Flotilla.Primitives;
+
 namespace Flotilla.Raft.Membership;
 
 /// <summary>The role of a member in its group. Explicit and append-only: the values are on disk and on the wire.</summary>

@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using System.Text;
+using Flotilla.Primitives;
 
 namespace Flotilla.Raft.Membership;
 

@@ -1,7 +1,7 @@
 using System.Runtime.InteropServices;
 using Flotilla.Contracts.Protos;
 using Flotilla.Node;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Wire.Rpc;
 
 namespace Flotilla.Server.Grpc;

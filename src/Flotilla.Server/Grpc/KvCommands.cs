@@ -2,7 +2,7 @@ using System.Buffers.Text;
 using System.Text;
 using Flotilla.Contracts.Protos;
 using Flotilla.Node;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Wire.Rpc;
 using Google.Protobuf;
 using Version = Flotilla.Data.Version;

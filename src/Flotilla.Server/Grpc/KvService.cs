@@ -1,11 +1,9 @@
-using Flotilla.Contracts;
 using Flotilla.Contracts.Protos;
 using Flotilla.Node;
 using Flotilla.Node.Access;
-using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Rpc;
 using Google.Protobuf;
@@ -83,9 +81,9 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
 
     private async ValueTask<RpcReply<GetManyResponse>> GetManyAsync(GetManyRequest request, RpcCall call)
     {
-        if (request.Keys.Count is 0 or > Shards.ScanRequest.MaxKeys)
+        if (request.Keys.Count is 0 or > Shards.Requests.ScanRequest.MaxKeys)
         {
-            return KvStatus.BadRequest($"Give 1 to {Shards.ScanRequest.MaxKeys} keys.");
+            return KvStatus.BadRequest($"Give 1 to {Shards.Requests.ScanRequest.MaxKeys} keys.");
         }
 
         foreach (var key in request.Keys)
@@ -187,7 +185,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
     private async ValueTask<RpcReply<ScanResponse>> ScanAsync(Contracts.Protos.ScanRequest request, RpcCall call)
     {
         var limit = request.Limit == 0 ? RecordRules.DefaultPage : (int)Math.Min(request.Limit, int.MaxValue);
-        var page = new Shards.ScanRequest(request.From.Memory, request.Prefix.Memory, limit, limits.MaxPageBytes);
+        var page = new Shards.Requests.ScanRequest(request.From.Memory, request.Prefix.Memory, limit, limits.MaxPageBytes);
         if (RecordRules.ScanRefusal(page, out var kind) is { } problem)
         {
             return KvStatus.Of(kind, problem);

@@ -2,8 +2,8 @@ using System.Globalization;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Raft;
-using Flotilla.Shards;
-using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.ExactlyOnce;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Rpc;
 
@@ -41,7 +41,7 @@ internal static class KvStatus
     /// <summary>The status of a result.</summary>
     public static RpcStatus Of(in Answer answer)
     {
-        var status = Of(answer.Result.Code, answer.Detail, answer.Result.Version, answer.Leader, answer.LeaderHttp, Guarantees.Of(answer));
+        var status = Of(answer.Result, answer.Detail, answer.Leader, answer.LeaderHttp, Guarantees.Of(answer));
         return AtomicBatch.FailedAt(answer.Result) is not { } index ? status : status with
         {
             Message = $"commands[{index}]: {status.Message}",
@@ -73,14 +73,13 @@ internal static class KvStatus
 
     /// <summary>The status of a scan.</summary>
     public static RpcStatus Of(ScanAnswer answer) =>
-        Of(answer.Code, answer.Detail, default, answer.Leader, answer.LeaderHttp, Guarantees.Of(answer));
+        Of(CommandResult.Of(answer.Code), answer.Detail, answer.Leader, answer.LeaderHttp, Guarantees.Of(answer));
 
-    private static RpcStatus Of(
-        ResultCode result, string? detail, Data.Version version, NodeId leader, string? leaderHttp, Guarantees guarantees)
+    private static RpcStatus Of(in CommandResult result, string? detail, NodeId leader, string? leaderHttp, Guarantees guarantees)
     {
-        var kind = Problems.Of(result, version);
+        var kind = Problems.Of(in result);
         List<KeyValuePair<string, string>> trailers = [new(RpcStatus.CodeTrailer, kind.Code), .. TrailersOf(guarantees)];
-        if (result == ResultCode.VersionMismatch && !version.IsNone)
+        if (result is { Code: ResultCode.VersionMismatch, Version: { IsNone: false } version })
         {
             trailers.Add(new("flotilla-version", version.ToString()));
         }
@@ -90,12 +89,12 @@ internal static class KvStatus
             trailers.Add(NoRetry);
         }
 
-        if (result == ResultCode.KeyExpired && LogKeys.NameOf(version) is { } stretch)
+        if (result.Reason is Reason.StretchEnded ended && LogKeys.NameOf(ended.Present) is { } stretch)
         {
             trailers.Add(new("flotilla-stretch", stretch));
         }
 
-        if (result == ResultCode.NotLeader && !leader.IsNone)
+        if (result.Code == ResultCode.NotLeader && !leader.IsNone)
         {
             trailers.Add(new("flotilla-leader-node", leader.Value));
             if (leaderHttp is not null)
@@ -104,7 +103,7 @@ internal static class KvStatus
             }
         }
 
-        var clock = result == ResultCode.KeyExpired && version.Counter > 0 ? $" It is at {version.Counter} ms since 1970." : "";
+        var clock = result.Reason is Reason.KeyEnded late ? $" It is at {late.LogTimeMs} ms since 1970." : "";
         return new RpcStatus(kind.Rpc, (detail ?? kind.Detail) + clock, trailers);
     }
 

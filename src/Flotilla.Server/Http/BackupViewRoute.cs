@@ -1,7 +1,7 @@
 using System.Globalization;
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Http;
 

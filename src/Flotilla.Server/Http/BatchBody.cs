@@ -1,6 +1,7 @@
 using System.Text.Json;
 using Flotilla.Node;
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Server.Http;

@@ -1,8 +1,9 @@
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Shards;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.State.Records;
 
 namespace Flotilla.Server.Http;
 
@@ -99,7 +100,7 @@ internal static class ClusterDocuments
         shard.Moves is { Count: > 0 } moves ? Map(moves, Move) : null,
         shard.Mode is "quorum" or "async" ? shard.IsOpen : null)
     {
-        FormatLevel = shard.Level > Raft.Membership.FormatLevel.First ? shard.Level : null,
+        FormatLevel = shard.Level > FormatLevel.First ? shard.Level : null,
         Ring = shard.Ring > Topology.Ring.First ? shard.Ring : null,
         Paused = shard.IsPaused ? true : null,
     });

@@ -1,4 +1,4 @@
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Microsoft.AspNetCore.Http;
 using Microsoft.Extensions.Primitives;
 using Version = Flotilla.Data.Version;

@@ -4,9 +4,9 @@ using System.Text.Json;
 using System.Text.Unicode;
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
-using Flotilla.Shards;
-using Flotilla.Shards.Collections;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Redis.Collections;
+using Flotilla.Shards.Requests;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Http;

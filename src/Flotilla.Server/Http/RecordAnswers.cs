@@ -3,7 +3,7 @@ using System.Text.Json;
 using System.Text.Unicode;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Http;
 
@@ -240,7 +240,7 @@ internal static class RecordAnswers
     /// <summary>Answers a request that was refused or has failed.</summary>
     public static Task Failed(HttpExchange exchange, in Answer answer)
     {
-        var kind = Problems.Of(answer.Result.Code, answer.Result.Version);
+        var kind = Problems.Of(answer.Result);
         var document = Problems.Document(kind, answer);
         if (kind == Problems.VersionMismatch && Condition.Refusal(exchange.Headers) is { } why)
         {

@@ -1,7 +1,7 @@
 using System.Buffers;
 using System.IO.Pipelines;
 using Flotilla.Node;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Microsoft.AspNetCore.Http;
 
 namespace Flotilla.Server.Http;

@@ -1,7 +1,6 @@
-using Flotilla.Machines;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Http;
 

@@ -2,9 +2,10 @@ using System.Buffers;
 using System.Text;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
+using Flotilla.Redis;
 using Flotilla.Server.Redis;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Http;

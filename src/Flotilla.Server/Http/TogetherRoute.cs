@@ -1,5 +1,7 @@
 using Flotilla.Node;
-using Flotilla.Shards;
+using Flotilla.Redis;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Http;
 

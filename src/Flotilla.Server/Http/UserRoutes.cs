@@ -4,9 +4,9 @@ using System.Text.Json.Serialization.Metadata;
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
 using Flotilla.Node.Access;
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
+using Flotilla.Redis;
 using Flotilla.Shards;
-using Flotilla.Shards.Redis;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Server.Http;

@@ -5,10 +5,9 @@ using System.Text;
 using System.Text.Json;
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
-using Flotilla.Node.Access;
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Shards;
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.State.Watching;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Http;

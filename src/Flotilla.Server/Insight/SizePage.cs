@@ -1,7 +1,7 @@
 using Flotilla.Contracts.Http;
 using Flotilla.Data;
-using Flotilla.Shards.Collections;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Redis.Collections;
 using Flotilla.Topology;
 
 namespace Flotilla.Server.Insight;

@@ -4,6 +4,7 @@ using Flotilla.Contracts.Security;
 using Flotilla.Node;
 using Flotilla.Raft;
 using Flotilla.Server.Http;
+using Flotilla.Shards.Admission;
 
 namespace Flotilla.Server.Metrics;
 
@@ -130,6 +131,16 @@ internal sealed class ClusterMetrics : IDisposable
             "flotilla_memory_budget_bytes", () => Memory(static memory => memory.Budget), "By",
             "Memory that the node's data may take; at 95 % of it the node takes no more records.");
         Gauge("flotilla_shard_bytes", "By", "Bytes of the keys and values that the replica holds.", r => r.Bytes);
+        _meter.CreateObservableGauge(
+            "flotilla_requests_waiting", WaitingRequests, null, "Requests that wait at the replicas hosted here, by what they wait for.");
+    }
+
+    private IEnumerable<Measurement<int>> WaitingRequests()
+    {
+        var replicas = _gateway.View.Local;
+        return Enum.GetValues<WaitReason>().Select(reason => new Measurement<int>(
+            replicas.Sum(replica => replica.Waiting?[reason] ?? 0),
+            new KeyValuePair<string, object?>("reason", reason.ToString().ToLowerInvariant())));
     }
 
     private void Transactions()

@@ -1,8 +1,7 @@
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
-using Flotilla.Shards.Redis.Blocking;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 
 namespace Flotilla.Server.Redis;
 
@@ -17,7 +16,7 @@ internal enum Unblocking
 
 /// <summary>
 /// A blocking command at its client's node. It asks the shard's leader for a turn, and then runs the command as an ordinary piece, its pop.
-/// <c>Shards/Redis/Blocking/Waiters.cs</c> is the other side.
+/// <c>Shards/Admission/Blocking/Waiters.cs</c> is the other side.
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -172,7 +171,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         var (options, valueBytes) = (client.Options with { TimeoutMs = RequestMs }, client.Server.Options.MaxValueBytes);
         var room = RequestMemory.Small + (LongReplies.TryReserve(client, valueBytes) ? valueBytes : 0);
         var answer = await client.Served.Gateway.ExecuteAsync(PopWith(room), options);
-        if (!NotRun.Is(answer.Result))
+        if (answer.Result.ReasonOfBatch is not Reason.NotRun)
         {
             return answer;
         }

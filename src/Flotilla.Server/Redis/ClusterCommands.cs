@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Text;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 using Flotilla.Topology;
 using Flotilla.Wire.Resp;
 

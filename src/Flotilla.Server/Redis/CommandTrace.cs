@@ -1,8 +1,8 @@
 using System.Text;
 using Flotilla.Contracts.Http;
+using Flotilla.Redis;
 using Flotilla.Scripts;
 using Flotilla.Server.Insight;
-using Flotilla.Shards.Redis;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;

@@ -1,7 +1,7 @@
 using System.Text;
 using Flotilla.Node;
 using Flotilla.Node.Access;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;

@@ -1,6 +1,7 @@
 using Flotilla.Node;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
@@ -42,24 +43,24 @@ internal static class DataRequests
         while (true)
         {
             var answer = await client.Served.Gateway.ExecuteAsync(batch, client.Options);
-            if (batch.Kind != CommandKind.RedisBatch || !NotRun.Is(answer.Result))
+            if (batch.Kind != CommandKind.RedisBatch || answer.Result.ReasonOfBatch is not Reason.NotRun notRun)
             {
                 return answer;
             }
 
             if (Machine.Current.GetElapsedTime(began) >= RetryTime)
             {
-                return RefusalAfter(in answer, in batch);
+                return RefusalAfter(in answer, notRun.Cause, in batch);
             }
         }
     }
 
-    private static Answer RefusalAfter(in Answer notRun, in Command batch)
+    private static Answer RefusalAfter(in Answer notRun, NotRunCause cause, in Command batch)
     {
-        var cause = NotRun.CauseOf(notRun.Result);
         if (cause == NotRunCause.Script || (cause == NotRunCause.Unknown && RedisBatch.Decode(in batch).Head.HasScripts))
         {
-            return notRun with { Result = Busy.Of(BusyCause.OutdatedScript), Detail = Busy.TextOf(BusyCause.OutdatedScript) };
+            var outdated = new Reason.Busy(BusyCause.OutdatedScript);
+            return notRun with { Result = CommandResult.Of(outdated), Detail = outdated.Text };
         }
 
         return NoMemory;

@@ -1,7 +1,6 @@
 using Flotilla.Node;
 using Flotilla.Node.Access;
-using Flotilla.Server.Requests;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;

@@ -3,9 +3,10 @@ using System.Security.Cryptography;
 using System.Text;
 using Flotilla.Node;
 using Flotilla.Node.Operations.Meters;
-using Flotilla.Shards;
+using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 using Flotilla.Wire.Resp;
+
 using Field = (string Name, object? Value);
 
 namespace Flotilla.Server.Redis;

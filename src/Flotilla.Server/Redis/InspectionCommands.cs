@@ -1,5 +1,5 @@
 using System.Text;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;

@@ -1,7 +1,7 @@
 using System.Text;
 using Flotilla.Scripts;
-using Flotilla.Shards;
-using Flotilla.Shards.Scripting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Scripting;
 
 namespace Flotilla.Server.Redis;
 

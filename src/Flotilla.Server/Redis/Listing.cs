@@ -1,7 +1,7 @@
 using Flotilla.Data;
 using Flotilla.Node;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 
 namespace Flotilla.Server.Redis;

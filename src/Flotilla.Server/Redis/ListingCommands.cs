@@ -1,7 +1,8 @@
 using System.Text;
 using Flotilla.Data;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;

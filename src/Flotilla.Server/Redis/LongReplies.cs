@@ -1,5 +1,5 @@
-using Flotilla.Node.Replicas.Memory;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;

@@ -1,5 +1,5 @@
 using Flotilla.Node;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Redis;
 

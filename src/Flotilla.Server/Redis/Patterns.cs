@@ -1,5 +1,5 @@
-using Flotilla.Raft.Membership;
-using Flotilla.Shards.Redis;
+using Flotilla.Primitives;
+using Flotilla.Redis;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;

@@ -1,7 +1,7 @@
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;

@@ -1,9 +1,10 @@
 using System.Runtime.InteropServices;
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
+using Flotilla.Redis;
 using Flotilla.Scripts;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology;
 using Flotilla.Wire.Resp;
 

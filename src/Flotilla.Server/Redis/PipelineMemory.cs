@@ -1,4 +1,6 @@
 using Flotilla.Node.Replicas.Memory;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 
 namespace Flotilla.Server.Redis;
 
@@ -35,7 +37,7 @@ internal sealed class PipelineMemory(RedisClient client)
     /// <summary>Waits for the memory for the longest reply to a write. False if that takes too long.</summary>
     public async ValueTask<bool> TryFitLongestAsync()
     {
-        const int longest = Shards.Redis.RedisBatch.MaxReplyBytes;
+        const int longest = RedisBatch.MaxReplyBytes;
         if (!await LongReplies.TryReserveForWriteAsync(client, longest))
         {
             return false;
@@ -66,7 +68,7 @@ internal sealed class PipelineMemory(RedisClient client)
     {
         if (Returns(in command))
         {
-            var hasReply = command is { IsAnswered: true, Code: not Shards.ResultCode.Overloaded };
+            var hasReply = command is { IsAnswered: true, Code: not ResultCode.Overloaded };
             _longest = Math.Max(_longest ?? 0, hasReply ? command.Reply.Length : client.Server.Options.MaxValueBytes);
         }
     }

@@ -1,9 +1,8 @@
-using Flotilla.Machines;
 using Flotilla.Node;
-using Flotilla.Raft.Membership;
-using Flotilla.Server.Requests;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Resp;
 

@@ -1,8 +1,8 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using System.Text;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;

@@ -1,6 +1,6 @@
+using Flotilla.Redis;
 using Flotilla.Scripts;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Wire.Resp;
 

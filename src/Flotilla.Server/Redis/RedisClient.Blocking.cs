@@ -1,4 +1,4 @@
-using Flotilla.Shards.Redis.Blocking;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;

@@ -1,5 +1,6 @@
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology;
 using Flotilla.Wire.Resp;
 

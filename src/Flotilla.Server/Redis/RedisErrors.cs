@@ -1,7 +1,7 @@
 using System.Text;
 using Flotilla.Node;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Resp;
 
@@ -66,13 +66,13 @@ internal static class RedisErrors
         + "nothing was written";
 
     /// <summary>For the answer to a request.</summary>
-    public static string Of(in Answer answer) => Busy.CauseOf(answer.Result) is not BusyCause.None and var cause
-        ? $"TRYAGAIN {answer.Detail ?? Busy.TextOf(cause)}"
+    public static string Of(in Answer answer) => answer.Result.Reason is Reason.Busy busy
+        ? $"TRYAGAIN {answer.Detail ?? busy.Text}"
         : Of(answer.Result.Code, answer.Detail);
 
     /// <summary>For the answer to a scan. Only this node refuses one for lack of memory.</summary>
     public static string Of(ScanAnswer page) => page is { Code: ResultCode.Overloaded, Detail: not NoMemory }
-        ? $"TRYAGAIN {page.Detail ?? Busy.TextOf(BusyCause.Queue)}"
+        ? $"TRYAGAIN {page.Detail ?? new Reason.Busy(BusyCause.Queue).Text}"
         : Of(page.Code, page.Detail);
 
     /// <summary>For a result.</summary>

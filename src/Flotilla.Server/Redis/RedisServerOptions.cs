@@ -2,8 +2,8 @@ using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
 using Flotilla.Machines.Sockets;
 using Flotilla.Node.Access;
+using Flotilla.Redis;
 using Flotilla.Scripts;
-using Flotilla.Shards.Redis;
 
 namespace Flotilla.Server.Redis;
 

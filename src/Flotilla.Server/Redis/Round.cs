@@ -1,9 +1,10 @@
 using System.Runtime.InteropServices;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology;
 
 namespace Flotilla.Server.Redis;
@@ -196,7 +197,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
     {
         var (code, mayBePlain) = (answer.Result.Code, client.Database is null && PlainRequests.Knows(command.Data));
         var isUnfit = code is ResultCode.TooLarge or ResultCode.BadRequest or ResultCode.Forbidden
-            || answer.Result is { Code: ResultCode.Overloaded, Version.Counter: > 0 };
+            || answer.Result.Reason is Reason.TooManyRecords;
         if (piece.Several is not null && (isUnfit || MayPassAlone(in command, answer.Result)))
         {
             command.Way = Way.Alone;
@@ -216,7 +217,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
 
     // Only the leader can tell whether a script or an increment needs more room.
     private static bool MayPassAlone(in QueuedCommand command, in CommandResult refusal) =>
-        refusal.Code == ResultCode.Overloaded && Busy.CauseOf(in refusal) == BusyCause.None
+        refusal.Code == ResultCode.Overloaded && refusal.Reason is not Reason.Busy
         && command.Data.Flags.HasFlag(DataFlags.Grows) && !Growth.IsPossible(command.Data, command.Arguments(), exists: static _ => true);
 
     // A shard that refuses to grow may still delete, and one that refuses all writes may still read.

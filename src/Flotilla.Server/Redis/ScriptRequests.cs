@@ -1,9 +1,9 @@
 using System.Text;
 using Flotilla.Node;
 using Flotilla.Node.Access;
+using Flotilla.Redis;
 using Flotilla.Scripts;
-using Flotilla.Shards.Redis;
-using Flotilla.Shards.Scripting;
+using Flotilla.Shards.Requests.Scripting;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;

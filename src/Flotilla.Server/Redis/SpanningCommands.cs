@@ -1,6 +1,7 @@
 using Flotilla.Node;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Server.Redis;
@@ -26,8 +27,7 @@ internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory
 
     /// <summary>Whether a command can be one. Only the shards can rule that out by mode or level: this node's view may be old.</summary>
     public static bool Fits(RedisClient client, in QueuedCommand command) =>
-        (command.Data.Joining != Joining.None || command.Data.Name is "msetnx" or "rename" or "renamenx" or "copy")
-        && command.Keys <= ScanRequest.MaxKeys && client.SpansSlots && client.HasUsualSizes(in command);
+        command.Data.MaySpanSlots && command.Keys <= ScanRequest.MaxKeys && client.SpansSlots && client.HasUsualSizes(in command);
 
     /// <summary>False if the round has enough keys.</summary>
     public bool TryAdd(int index, in QueuedCommand command)

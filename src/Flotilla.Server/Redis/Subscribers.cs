@@ -1,7 +1,7 @@
 using System.Text;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Redis;

@@ -1,11 +1,11 @@
 using System.Collections;
 using System.Globalization;
-using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
+using Flotilla.Redis;
 using Flotilla.Scripts;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology;
 using Flotilla.Wire.Resp;
 using Version = Flotilla.Data.Version;
@@ -363,7 +363,7 @@ internal sealed class Transaction
         var answer = !writes || await LongReplies.TryReserveForWriteAsync(client, valueBytes)
             ? await client.Served.Gateway.ExecuteAsync(RedisBatch.Of(commands, watched, firstHead), client.Options)
             : DataRequests.NoMemory;
-        if (NotRun.Is(answer.Result))
+        if (answer.Result.ReasonOfBatch is Reason.NotRun)
         {
             // Its replies are longer than expected, or the leader does not know a script.
             foreach (var (i, first) in data.Index().DistinctBy(static one => one.Item.Script))

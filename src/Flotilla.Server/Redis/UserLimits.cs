@@ -1,6 +1,6 @@
 using Flotilla.Node;
 using Flotilla.Node.Access;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;

@@ -1,6 +1,6 @@
 using Flotilla.Node;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Requests;
 

@@ -1,5 +1,5 @@
 using Flotilla.Node;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Server.Requests;

@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Text;
-using Flotilla.Shards.Redis;
+using Flotilla.Primitives;
+using Flotilla.Redis;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Requests;
@@ -86,7 +87,6 @@ internal sealed record ElementPage(List<ReadOnlyMemory<byte>[]> Elements, string
     {
         var score = reply.Kind == RespReplyKind.Double ? reply.Double
             : double.Parse(reply.Text.Replace("inf", "Infinity", StringComparison.Ordinal), CultureInfo.InvariantCulture);
-        var text = new byte[RespDouble.MaxBytes];
-        return text.AsMemory(0, RespDouble.Write(score == 0 ? 0 : score, text));
+        return Encoding.ASCII.GetBytes(DoubleText.Of(score == 0 ? 0 : score));
     }
 }

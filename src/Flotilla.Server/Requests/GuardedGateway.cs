@@ -2,10 +2,11 @@ using System.Collections.Frozen;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Node.Gateways;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
-using Flotilla.Shards.Redis.Blocking;
-using Flotilla.Shards.Scripting;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Scripting;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Requests;
@@ -33,8 +34,7 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
     {
         try
         {
-            Note(in command, options.Trace);
-            return Check(in command, options.Caller) is { } refusal ? new(refusal) : gateway.ExecuteAsync(command, options);
+            return Inspect(in command, options) is { } refusal ? new(refusal) : gateway.ExecuteAsync(command, options);
         }
         catch (Exception e)
         {
@@ -47,8 +47,7 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
     {
         try
         {
-            options.Trace?.Note(key, isWrite: false);
-            return Check(Command.Get(key), options.Caller) is { } refusal ? new(refusal) : gateway.GetAsync(key, options);
+            return Inspect(Command.Get(key), options) is { } refusal ? new(refusal) : gateway.GetAsync(key, options);
         }
         catch (Exception e)
         {
@@ -61,12 +60,17 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
     {
         try
         {
-            for (var i = 0; options.Trace is not null && i < commands.Count; i++)
+            if (gate is not null)
             {
-                Note(commands[i], options.Trace);
+                return await ExecuteAllowedAsync(commands, options);
             }
 
-            return await (gate is null ? gateway.ExecuteManyAsync(commands, options) : ExecuteAllowedAsync(commands, options));
+            for (var i = 0; options.Trace is not null && i < commands.Count; i++)
+            {
+                _ = Inspect(commands[i], options); // Without a gate it refuses nothing.
+            }
+
+            return await gateway.ExecuteManyAsync(commands, options);
         }
         catch (Exception e)
         {
@@ -111,26 +115,8 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
         return hasKeys || StoredScripts.Owns(command) ? null : gate.CheckAnyKey(caller, command.Name);
     }
 
-    private static void Note(in Command command, IRequestTrace? trace)
-    {
-        if (trace is null || command.Kind != CommandKind.Atomic)
-        {
-            trace?.Note(command.Key, isWrite: !command.IsRead && command.Kind != CommandKind.Check);
-            return;
-        }
-
-        try
-        {
-            foreach (var part in AtomicBatch.CommandsOf(in command))
-            {
-                Note(in part, trace);
-            }
-        }
-        catch (MalformedPayloadException)
-        {
-            // The gateway refuses it.
-        }
-    }
+    private static void Note(in Command command, IRequestTrace? trace) =>
+        trace?.Note(command.Key, isWrite: !command.IsRead && command.Kind != CommandKind.Check);
 
     private async ValueTask<ScanAnswer> ReadAsync(
         IReadOnlyList<ReadOnlyMemory<byte>> prefixes, string what, CallOptions options, Func<ValueTask<ScanAnswer>> read)
@@ -160,7 +146,7 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
         for (var i = 0; i < commands.Count; i++)
         {
             var command = commands[i];
-            if (Check(in command, options.Caller) is { } refusal)
+            if (Inspect(in command, options) is { } refusal)
             {
                 answers[i] = refusal;
             }
@@ -191,44 +177,68 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
     private static Answer Refused(GateRefusal refusal) =>
         new(CommandResult.Of(CodeOf(refusal)), default, default, null, refusal.Detail);
 
-    private Answer? Check(in Command command, Caller? caller)
+    // Notes the keys of a command in its trace, and checks the rights for them. It parses the command only if one of both needs that.
+    private Answer? Inspect(in Command command, CallOptions options)
     {
-        if (gate is null)
+        var tracesParts = command.Kind == CommandKind.Atomic && options.Trace is not null;
+        if (!tracesParts)
+        {
+            Note(in command, options.Trace);
+        }
+
+        if (gate is null && !tracesParts)
         {
             return null;
         }
 
-        // A client decides how long its body takes, and its rights may have ended meanwhile.
-        caller = caller is null ? null : gate.Renew(caller);
         try
         {
-            switch (command.Kind)
+            var parsed = ParsedCommand.Of(in command);
+            for (var i = 0; tracesParts && i < parsed.Atomic!.Count; i++)
             {
-                case CommandKind.Atomic:
-                    return AtomicBatch.CommandsOf(in command)
-                        .Select(part => Check(in part, caller)).FirstOrDefault(static refusal => refusal is not null);
-                case CommandKind.RedisBatch or CommandKind.RedisRead:
-                    return CheckRedisBatch(gate, RedisBatch.Decode(in command), caller);
-                case CommandKind.RedisWait:
-                    return WaitMessage.Decode(command.Value) is { Step: not WaitStep.Leave } wait
-                        ? CheckRedisBatch(gate, RedisBatch.Decode(command with { Value = wait.Batch }), caller)
-                        : null;
+                Note(parsed.Atomic[i], options.Trace);
             }
+
+            // A client decides how long its body takes, and its rights may have ended meanwhile.
+            return gate is null ? null : Check(gate, in parsed, options.Caller is { } caller ? gate.Renew(caller) : null);
         }
         catch (MalformedPayloadException)
         {
-            return new Answer(CommandResult.Of(ResultCode.BadRequest), default, default, null, null);
+            // Without a gate the replica refuses it.
+            return gate is null ? null : new Answer(CommandResult.Of(ResultCode.BadRequest), default, default, null, null);
         }
-
-        // Idempotency keys of a backup belong to all keys of a slot.
-        return command.Kind == CommandKind.LearnKeys
-            ? gate.Check(caller, isWrite: true, [], "restore idempotency keys") is { } reason ? Refused(reason) : null
-            : gate.Check(
-                caller, isWrite: command.Kind is not (CommandKind.Get or CommandKind.Check), command.Key.Span,
-                Names[command.Kind]) is { } refused ? Refused(refused) : null;
     }
 
-    private static Answer? CheckRedisBatch(Gate gate, in DecodedBatch batch, Caller? caller)
+    private static Answer? Check(Gate gate, in ParsedCommand parsed, Caller? caller)
+    {
+        if (parsed.Redis is { } batch)
+        {
+            return CheckRedisBatch(gate, batch, caller);
+        }
+
+        if (parsed.Kind == CommandKind.RedisWait)
+        {
+            return WaitMessage.Decode(parsed.Command.Value) is { Step: not WaitStep.Leave } wait
+                ? CheckRedisBatch(gate, RedisBatch.Decode(parsed.Command with { Value = wait.Batch }), caller)
+                : null;
+        }
+
+        return parsed.Atomic is { } parts ? CheckAtomic(gate, parts, caller) : CheckPlain(gate, parsed.Command, caller);
+    }
+
+    private static Answer? CheckAtomic(Gate gate, List<Command> parts, Caller? caller) =>
+        parts.Select(part => CheckPlain(gate, in part, caller)).FirstOrDefault(static refusal => refusal is not null);
+
+    private static Answer? CheckPlain(Gate gate, in Command command, Caller? caller)
+    {
+        // Idempotency keys of a backup belong to all keys of a slot.
+        var refusal = command.Kind == CommandKind.LearnKeys
+            ? gate.Check(caller, isWrite: true, [], "restore idempotency keys")
+            : gate.Check(caller, command.Kind is not (CommandKind.Get or CommandKind.Check), command.Key.Span, Names[command.Kind]);
+        return refusal is { } refused ? Refused(refused) : null;
+    }
+
+    private static Answer? CheckRedisBatch(Gate gate, DecodedBatch batch, Caller? caller)
     {
         foreach (var (key, _) in batch.Watched)
         {

@@ -2,7 +2,7 @@ using System.Buffers;
 using System.Buffers.Text;
 using System.Globalization;
 using System.Text;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Requests;
 

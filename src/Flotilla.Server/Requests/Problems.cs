@@ -1,8 +1,8 @@
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
 using Flotilla.Node.Access;
-using Flotilla.Shards;
-using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.ExactlyOnce;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Rpc;
 
@@ -219,9 +219,8 @@ internal static class Problems
         _ => Internal,
     };
 
-    /// <summary>The problem for a result with a version, in which a shard names the limit of memory that a request exceeds.</summary>
-    public static ProblemKind Of(ResultCode code, Data.Version version) =>
-        code == ResultCode.Overloaded && version.Counter > 0 ? OverMemory : Of(code);
+    /// <summary>The problem for a result, whose reason may say more than its code.</summary>
+    public static ProblemKind Of(in CommandResult result) => result.Reason is Reason.TooManyRecords ? OverMemory : Of(result.Code);
 
     /// <summary>The problem for a refusal of the gate.</summary>
     public static ProblemKind Of(GateCode code) => code switch
@@ -284,10 +283,11 @@ internal static class Problems
             document = document with { Forgotten = true };
         }
 
-        return kind != KeyExpired ? document : answer.Result.Version switch
+        return kind != KeyExpired ? document : answer.Result.Reason switch
         {
-            { Counter: > 0 and var logTimeMs } => document with { LogTimeMs = (long)logTimeMs },
-            var stretch => document with { Stretch = LogKeys.NameOf(stretch) },
+            Reason.KeyEnded ended => document with { LogTimeMs = ended.LogTimeMs },
+            Reason.StretchEnded ended => document with { Stretch = LogKeys.NameOf(ended.Present) },
+            _ => document,
         };
     }
 }

@@ -1,4 +1,5 @@
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Requests;
 
@@ -29,7 +30,7 @@ internal static class RecordRules
         return length == 0 ? "The key is empty." : KeyLengthRefusal(length, longest);
     }
 
-    /// <summary>What is wrong with a value; null if nothing is. The replicas check it again (<c>Replica.Calls.cs</c>).</summary>
+    /// <summary>What is wrong with a value; null if nothing is. The replicas check it again (<c>RequestRules.cs</c>).</summary>
     /// <param name="length">Its bytes.</param>
     /// <param name="maxValueBytes">The longest value here.</param>
     public static string? ValueRefusal(long length, int maxValueBytes) => length > maxValueBytes ? ValueOver(maxValueBytes) : null;

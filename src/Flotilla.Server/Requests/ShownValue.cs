@@ -4,8 +4,8 @@ using System.Text.Encodings.Web;
 using System.Text.Json;
 using System.Text.RegularExpressions;
 using System.Text.Unicode;
-using Flotilla.Shards.Collections;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Redis.Collections;
 
 namespace Flotilla.Server.Requests;
 

@@ -1,10 +1,11 @@
 using System.Buffers;
 using Flotilla.Data;
 using Flotilla.Data.Cache;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Shards.Moves;
-using Flotilla.Shards.Watching;
-using Flotilla.Topology;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Watching;
 
 namespace Flotilla.Shards.Image;
 
@@ -127,5 +128,5 @@ public sealed class Head
 /// <param name="Index">The entry.</param>
 /// <param name="Term">Its term.</param>
 /// <param name="Changes">The changed records and indexes.</param>
-/// <param name="Head">Null below <see cref="Raft.Membership.FormatLevel.RecordsOnDisk"/>, where the store ends with the process.</param>
+/// <param name="Head">Null below <see cref="FormatLevel.RecordsOnDisk"/>, where the store ends with the process.</param>
 public sealed record StateCheckpoint(LogIndex Index, Term Term, StoreCheckpoint Changes, Head? Head);

@@ -1,3 +1,6 @@
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
+
 namespace Flotilla.Shards.Image;
 
 /// <summary>
@@ -40,7 +43,7 @@ internal static class ImageFormat
     /// The newest format. All formats from 1 on are read. Format 1 has idempotency keys in clear text, format 2 nothing of
     /// moves, format 3 nothing of modes, format 4 nothing of register epochs, format 5 no voters that were skipped at the end of one.
     /// </summary>
-    public const byte Version = 7;
+    public const byte Version = StateImage.Format;
 
     /// <summary>The format of images without a checksum: backups, and snapshots below the format level that brings it.</summary>
     public const byte WithoutChecksum = 6;
@@ -83,33 +86,4 @@ internal enum BlockKind : byte
 
     /// <summary>Parts and decisions, in any number of blocks after the ownership. Since format level 8.</summary>
     Transactions = 10,
-}
-
-/// <summary>
-/// A block does not belong to an image, or is not the next one of this image. Nothing read from the image may be used.
-/// The bytes come from a newer or a broken program, or were damaged without a checksum error.
-/// </summary>
-public sealed class MalformedImageException : Exception, IMalformed
-{
-    /// <summary>Creates the exception for the block with this number, from 0.</summary>
-    public MalformedImageException(string what, long block, int offset)
-        : base(
-            $"Block {block} of a state image is malformed at byte {offset}: {what}. "
-            + "The image cannot be used; rebuild the replica from its peers.")
-    {
-        What = what;
-        Block = block;
-        Offset = offset;
-    }
-
-    /// <summary>What is wrong.</summary>
-    public string What { get; }
-
-    /// <summary>The number of the block, from 0; below 0 if unknown.</summary>
-    public long Block { get; }
-
-    /// <summary>The position in the block, in bytes.</summary>
-    public int Offset { get; }
-
-    static Exception IMalformed.At(string what, int offset) => new MalformedImageException(what, -1, offset);
 }

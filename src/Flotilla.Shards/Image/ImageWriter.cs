@@ -1,5 +1,7 @@
 using System.Buffers;
 using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Image;
 

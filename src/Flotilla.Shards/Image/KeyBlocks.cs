@@ -1,5 +1,9 @@
 using System.Buffers.Binary;
-using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Results;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.ExactlyOnce;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Image;
@@ -134,7 +138,7 @@ internal sealed class KeyBlocksReader(KeyHandler handler, byte format, long logT
         var hasNumber = value.Length > DigestBytesOfFormat1 + 1;
         reader.Require(
             value.Length > DigestBytesOfFormat1
-                && (!hasNumber || StateMachine.TryParseInteger(value[(DigestBytesOfFormat1 + 1)..], out number)),
+                && (!hasNumber || IntegerText.TryParse(value[(DigestBytesOfFormat1 + 1)..], out number)),
             "an idempotency key cannot have been recorded");
         var slot = new Slot(BinaryPrimitives.ReadUInt16BigEndian(key));
         lane = KeyLane.For(Math.Max(1, dueMs - logTimeMs));

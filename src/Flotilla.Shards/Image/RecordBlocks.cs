@@ -1,4 +1,6 @@
 using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Image;

@@ -1,5 +1,6 @@
 using Flotilla.Data;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 

@@ -1,6 +1,10 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Shards.ExactlyOnce;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Results;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.ExactlyOnce;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Image;

@@ -1,7 +1,7 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Registers;
-using Flotilla.Shards;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Hosting.Epochs;
 
 namespace Flotilla.Storage.Checkpoints;
 

@@ -3,12 +3,11 @@ using System.Globalization;
 using System.Text;
 using System.Text.Json;
 using Flotilla.Machines.Disk;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Shards;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
-using Flotilla.Wire.Log;
 
 namespace Flotilla.Storage.Identity;
 

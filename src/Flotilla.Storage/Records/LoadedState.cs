@@ -1,8 +1,8 @@
 using Flotilla.Data.Cache;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
-using Flotilla.Shards;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.State;
 using Flotilla.Storage.Snapshots;
 
 namespace Flotilla.Storage.Records;

@@ -3,6 +3,7 @@ using System.Buffers.Binary;
 using Flotilla.Data;
 using Flotilla.Data.Cache;
 using Flotilla.Machines.Disk;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Version = Flotilla.Data.Version;
 

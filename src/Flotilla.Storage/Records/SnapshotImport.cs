@@ -1,5 +1,6 @@
 using Flotilla.Data.Cache;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.State;
 using Flotilla.Storage.Snapshots;
 
 namespace Flotilla.Storage.Records;

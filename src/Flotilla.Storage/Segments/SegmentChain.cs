@@ -1,5 +1,4 @@
-using Flotilla.Machines.Disk;
-using Flotilla.Raft;
+using Flotilla.Primitives;
 using Flotilla.Wire.Log;
 
 namespace Flotilla.Storage.Segments;

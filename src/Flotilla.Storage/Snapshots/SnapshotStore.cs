@@ -1,4 +1,5 @@
 using Flotilla.Machines.Disk;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Storage.Blocks;
 

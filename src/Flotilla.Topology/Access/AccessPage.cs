@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Topology.Gossip;
 using Flotilla.Topology.Sealing;
 

@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using Flotilla.Primitives;
 using Flotilla.Topology.Access;
 using Flotilla.Topology.Sealing;
 

@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Topology.Sealing;
 
 namespace Flotilla.Topology.Descriptors;

@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Topology.Sealing;
 

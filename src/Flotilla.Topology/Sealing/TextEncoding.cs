@@ -1,4 +1,5 @@
 using System.Text;
+using Flotilla.Primitives;
 
 namespace Flotilla.Topology.Sealing;
 

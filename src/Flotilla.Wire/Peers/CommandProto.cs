@@ -1,7 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Registers;
-using Flotilla.Shards;
-using Google.Protobuf;
+using Flotilla.Shards.Requests;
 using Proto = Flotilla.Wire.Protos;
 using Version = Flotilla.Data.Version;
 

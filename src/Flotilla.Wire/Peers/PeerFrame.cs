@@ -1,8 +1,6 @@
-using Flotilla.Data;
 using Flotilla.Raft;
 using Flotilla.Raft.Identity;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers.Reports;
@@ -247,7 +245,7 @@ public readonly record struct PeerEnvelope(GroupId Group, Message Message);
 
 /// <summary>An encoded message between two voters of a register epoch, and their group.</summary>
 /// <param name="Group">The group.</param>
-/// <param name="Message">Encoded by Shards/Epochs/RegisterMessageCodec.cs.</param>
+/// <param name="Message">Encoded by Shards/Hosting/Epochs/RegisterMessageCodec.cs.</param>
 public readonly record struct RegisterEnvelope(GroupId Group, ReadOnlyMemory<byte> Message)
 {
     /// <summary>The approximate size in a frame, in bytes.</summary>
@@ -256,7 +254,7 @@ public readonly record struct RegisterEnvelope(GroupId Group, ReadOnlyMemory<byt
 
 /// <summary>An encoded message about a move of slots, and its destination.</summary>
 /// <param name="Group">The group whose leader the message is for.</param>
-/// <param name="Message">Encoded by Shards/Moves/MoveMessageCodec.cs.</param>
+/// <param name="Message">Encoded by Shards/Hosting/Moves/MoveMessageCodec.cs.</param>
 /// <param name="PassOn">The receiver forwards the message to that leader. The forwarded copy has this unset, so there is only one
 /// hop.</param>
 public readonly record struct MoveEnvelope(GroupId Group, ReadOnlyMemory<byte> Message, bool PassOn = false);

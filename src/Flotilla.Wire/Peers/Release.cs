@@ -1,5 +1,5 @@
 using System.Reflection;
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
 
 namespace Flotilla.Wire.Peers;
 

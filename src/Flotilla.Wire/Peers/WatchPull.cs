@@ -1,5 +1,5 @@
 using Flotilla.Raft;
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.State.Watching;
 
 namespace Flotilla.Wire.Peers;
 

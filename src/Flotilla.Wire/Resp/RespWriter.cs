@@ -1,6 +1,7 @@
 using System.Buffers.Text;
 using System.Numerics;
 using System.Text;
+using Flotilla.Primitives;
 
 namespace Flotilla.Wire.Resp;
 
@@ -93,11 +94,7 @@ public sealed class RespWriter : IDisposable
     public void WritePushHeader(int items) => WriteHeader(Version == 2 ? '*' : '>', items);
 
     /// <summary>Writes a floating-point number. In version 2 it is a bulk string.</summary>
-    public void WriteDouble(double value)
-    {
-        Span<byte> text = stackalloc byte[RespDouble.MaxBytes];
-        WriteText(',', text[..RespDouble.Write(value, text)]);
-    }
+    public void WriteDouble(double value) => WriteText(',', Encoding.ASCII.GetBytes(DoubleText.Of(value)));
 
     /// <summary>Writes a truth value. In version 2 it is 1 or 0.</summary>
     public void WriteBoolean(bool value) =>

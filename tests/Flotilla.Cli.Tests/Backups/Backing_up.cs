@@ -2,10 +2,9 @@ using System.Collections.Concurrent;
 using System.Text;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
-using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Cli.Tests.Backups;
 

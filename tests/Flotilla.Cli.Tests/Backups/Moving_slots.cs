@@ -3,7 +3,7 @@ using System.Globalization;
 using Flotilla.Cli.Backup;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Contracts.Http;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Simulation.WholeNodes;
 using Flotilla.Testing.Machines;
 using Flotilla.Topology;

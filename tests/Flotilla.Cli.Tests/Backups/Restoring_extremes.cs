@@ -2,7 +2,7 @@ using System.Text;
 using System.Text.RegularExpressions;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 
 namespace Flotilla.Cli.Tests.Backups;
 

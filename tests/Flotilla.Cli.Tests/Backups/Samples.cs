@@ -6,8 +6,10 @@ using Flotilla.Cli.Backup.Stores;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Data;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Apply;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 using Flotilla.Wire.Backups;
 
@@ -55,7 +57,8 @@ internal static class Samples
     public static StateImage ImageOf(long logTimeMs, SlotSet slots, params Command[] commands)
     {
         var machine = new StateMachine(new BTree(), [.. slots.Slots()]);
-        machine.Apply(new Entry(new LogIndex(1), new Term(1), EntryKind.Command, CommandCodec.Encode(logTimeMs, commands)), null);
+        new EntryRun(machine).Begin(
+            new Entry(new LogIndex(1), new Term(1), EntryKind.Command, CommandCodec.Encode(logTimeMs, commands)), null);
         return machine.TakeImage(default);
     }
 

@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Contracts.Http;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing.Machines;
 using Flotilla.Topology;
 

@@ -2,7 +2,7 @@ using System.Text;
 using System.Text.Json;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 
 namespace Flotilla.Cli.Tests.Commands;
 

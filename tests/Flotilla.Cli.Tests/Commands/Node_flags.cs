@@ -2,6 +2,7 @@ using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Contracts;
 using Flotilla.Raft;
 using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Cli.Tests.Commands;

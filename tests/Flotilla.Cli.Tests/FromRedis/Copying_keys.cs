@@ -1,6 +1,6 @@
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 
 namespace Flotilla.Cli.Tests.FromRedis;
 

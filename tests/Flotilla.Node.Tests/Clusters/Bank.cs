@@ -1,8 +1,8 @@
 using System.Globalization;
 using System.Net.Http.Json;
 using Flotilla.Contracts.Http;
-using Flotilla.Shards;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Wire.Backups;
 using static Flotilla.Simulation.WholeNodes.GatewayText;

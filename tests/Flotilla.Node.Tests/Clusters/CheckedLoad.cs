@@ -1,5 +1,5 @@
 using Flotilla.Linearizability;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using static Flotilla.Simulation.WholeNodes.GatewayText;
 
 namespace Flotilla.Node.Tests.Clusters;

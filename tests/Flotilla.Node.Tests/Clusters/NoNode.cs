@@ -2,8 +2,8 @@ using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
-using Flotilla.Shards.Moves;
-using Flotilla.Shards.Memory;
+using Flotilla.Shards.Hosting.Memory;
+using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Topology;
 
 namespace Flotilla.Node.Tests.Clusters;

@@ -1,4 +1,4 @@
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 using static Flotilla.Simulation.WholeNodes.GatewayText;

@@ -1,4 +1,4 @@
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.State.Watching;
 using static Flotilla.Simulation.WholeNodes.GatewayText;
 using Version = Flotilla.Data.Version;
 

@@ -1,7 +1,7 @@
 using System.Text;
 using Flotilla.Node.Network;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Tests.Parts;

@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using System.Globalization;
 using Flotilla.Calls;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 using static Flotilla.Simulation.WholeNodes.GatewayText;
 

@@ -2,6 +2,7 @@ using Flotilla.Data.Cache;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
 using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 using Flotilla.Topology;
 
 namespace Flotilla.Node.Tests.Parts;

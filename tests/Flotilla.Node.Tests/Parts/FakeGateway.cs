@@ -2,7 +2,7 @@ using Flotilla.Calls;
 using Flotilla.Calls.Sessions;
 using Flotilla.Node.Gateways;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 
 namespace Flotilla.Node.Tests.Parts;

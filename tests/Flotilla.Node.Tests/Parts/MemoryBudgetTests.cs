@@ -1,5 +1,6 @@
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Node.Tests.Parts;
 

@@ -1,7 +1,7 @@
 using Flotilla.Node.Gateways;
 using Flotilla.Node.Operations.Meters;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 using Microsoft.Extensions.Logging.Abstractions;

@@ -3,7 +3,7 @@ using Flotilla.Calls;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Gateways;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;

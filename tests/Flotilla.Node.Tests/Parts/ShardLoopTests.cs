@@ -1,7 +1,7 @@
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Node.Tests.Parts;
 

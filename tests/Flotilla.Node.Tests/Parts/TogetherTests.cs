@@ -1,5 +1,5 @@
 using System.Globalization;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 using static Flotilla.Simulation.WholeNodes.GatewayText;
 

@@ -3,9 +3,9 @@ using Flotilla.Node.Gateways.Watching;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Raft;
-using Flotilla.Shards;
-using Flotilla.Shards.Moves;
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
@@ -30,7 +30,7 @@ public sealed class WatchModeTests
         Assert.Equal(PullCode.Ok, end.Code);
         var waiting = AskAsync(route, loop, Events(end.Reached), waitMs: 60_000);
         Assert.True(loop.Loop.Inbox.Post(LoopInput.ForAct(
-            loop.Hosted, static (replica, _) => replica.Propose(new ShardLogEntry.SetMode(ShardMode.Quorum)))));
+            loop.Hosted, static (replica, _) => replica.Moves.Propose(new ShardLogEntry.SetMode(ShardMode.Quorum)))));
 
         // A watcher that waits at the end of the events learns of the switch at once, and so does a later one.
         Assert.Equal(PullCode.InRegisters, (await waiting.Within(TimeSpan.FromMilliseconds(10))).Code);

@@ -1,8 +1,8 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Gateways.Watching;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 using Microsoft.Extensions.Logging.Abstractions;

@@ -1,8 +1,7 @@
-using Flotilla.Data;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Gateways.Watching;
 using Flotilla.Raft;
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 using Microsoft.Extensions.Logging.Abstractions;

@@ -1,6 +1,6 @@
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 using Flotilla.Topology;
 

@@ -1,7 +1,5 @@
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards.Memory;
-using Flotilla.Testing;
+using Flotilla.Shards.Hosting.Memory;
 using static Flotilla.Node.Tests.Redis.OneRedisTests;
 
 namespace Flotilla.Node.Tests.Redis;

@@ -3,7 +3,7 @@ using System.Globalization;
 using Flotilla.Contracts;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Server.Redis;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;

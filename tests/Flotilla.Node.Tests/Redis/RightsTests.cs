@@ -1,6 +1,6 @@
 using Flotilla.Node.Access;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 using Flotilla.Testing;
 
 namespace Flotilla.Node.Tests.Redis;

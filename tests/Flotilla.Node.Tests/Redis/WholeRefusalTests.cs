@@ -1,5 +1,4 @@
-using Flotilla.Node.Tests.Clusters;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 using static Flotilla.Node.Tests.Redis.OneRedisTests;
 

@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Raft.Membership;
 
 namespace Flotilla.Raft.Tests.Membership;

@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Raft.Quorum;
 
 namespace Flotilla.Raft.Tests.Quorum;

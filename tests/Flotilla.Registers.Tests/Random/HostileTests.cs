@@ -1,5 +1,5 @@
 using Flotilla.Data;
-using Flotilla.Raft;
+using Flotilla.Primitives;
 using Flotilla.Registers.Overlays;
 using Flotilla.Registers.Tests.Harness;
 using Flotilla.Topology;

@@ -1,5 +1,5 @@
 using Flotilla.Linearizability;
-using Flotilla.Raft;
+using Flotilla.Primitives;
 using Flotilla.Registers.Epochs;
 using Flotilla.Registers.Tests.Harness;
 

@@ -2,7 +2,7 @@ using System.Collections.Concurrent;
 using System.Text;
 using Flotilla.Node;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;

@@ -1,9 +1,8 @@
 using System.Text;
 using Flotilla.Contracts.Protos;
 using Flotilla.Node;
-using Flotilla.Server.Grpc;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Wire.Rpc;
 using static Flotilla.Server.Tests.Grpc.KvFixture;
 

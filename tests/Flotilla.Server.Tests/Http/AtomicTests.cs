@@ -1,7 +1,7 @@
 using System.Text;
 using System.Text.Json;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Server.Tests.Http;

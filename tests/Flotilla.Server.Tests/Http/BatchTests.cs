@@ -5,7 +5,7 @@ using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Server.Tests.Http;

@@ -1,6 +1,6 @@
+using Flotilla.Redis;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Tests.Http;
 

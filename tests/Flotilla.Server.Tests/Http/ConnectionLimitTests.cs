@@ -1,7 +1,7 @@
 using System.Net.Sockets;
 using System.Text;
 using Flotilla.Node;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Tests.Http;
 

@@ -5,7 +5,7 @@ using Flotilla.Node;
 using Flotilla.Server.Http;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Tests.Http;
 

@@ -2,7 +2,8 @@ using System.Text;
 using System.Text.Json;
 using Flotilla.Node;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing.Machines;
 using Flotilla.Topology;
 

@@ -6,7 +6,8 @@ using Flotilla.Node.Replicas.Memory;
 using Flotilla.Server.Http;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 
 namespace Flotilla.Server.Tests.Http;

@@ -1,8 +1,8 @@
 using System.Text;
 using Flotilla.Node;
+using Flotilla.Redis;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Requests;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Server.Tests.Http;

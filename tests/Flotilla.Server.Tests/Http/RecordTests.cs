@@ -1,7 +1,7 @@
 using System.Text;
 using Flotilla.Node;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Tests.Http;
 

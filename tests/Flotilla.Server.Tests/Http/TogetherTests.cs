@@ -1,6 +1,7 @@
 using Flotilla.Node;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Server.Tests.Http;

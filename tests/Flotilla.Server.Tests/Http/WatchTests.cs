@@ -9,7 +9,7 @@ using Flotilla.Server.Http;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Server.Tests.Requests;
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Testing;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;

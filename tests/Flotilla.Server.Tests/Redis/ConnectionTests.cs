@@ -6,7 +6,7 @@ using Flotilla.Node.Replicas.Memory;
 using Flotilla.Server.Redis;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 using Microsoft.Extensions.Logging.Abstractions;
 

@@ -2,8 +2,7 @@ using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Server.Tests.Http;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 using Flotilla.Testing.Machines;
 using Microsoft.Extensions.Logging.Abstractions;
@@ -100,7 +99,7 @@ public sealed class FailureTests : RedisTest
     public async Task A_request_that_got_no_turn_is_told_why_and_not_that_room_is_lacking(BusyCause cause, string words)
     {
         var client = await StartAsync();
-        Store.OnExecute = (_, _) => new(FakeGateway.Answered(ResultCode.Overloaded, null) with { Result = Busy.Of(cause) });
+        Store.OnExecute = (_, _) => new(FakeGateway.Answered(ResultCode.Overloaded, null) with { Result = CommandResult.Of(cause) });
         Assert.Matches($"^-TRYAGAIN .*{words}", await client.AskAsync("SET", "a", "1"));
     }
 

@@ -1,7 +1,7 @@
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 
 namespace Flotilla.Server.Tests.Redis;
 

@@ -5,7 +5,7 @@ using Flotilla.Node.Replicas.Memory;
 using Flotilla.Server.Redis;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Shards;
+using Flotilla.Shards.State.Records;
 using Flotilla.Testing;
 using Flotilla.Topology;
 using Microsoft.Extensions.Logging.Abstractions;

@@ -4,7 +4,7 @@ using Flotilla.Node;
 using Flotilla.Server.Redis;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 using Microsoft.Extensions.Logging.Abstractions;
 

@@ -1,9 +1,9 @@
 using System.Text;
 using Flotilla.Node.Access;
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 
 namespace Flotilla.Server.Tests.Redis;

@@ -1,11 +1,11 @@
 using Flotilla.Node;
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
 using Flotilla.Server.Redis;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
-using Flotilla.Shards.Scripting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Scripting;
 using Flotilla.Testing;
 
 namespace Flotilla.Server.Tests.Redis;

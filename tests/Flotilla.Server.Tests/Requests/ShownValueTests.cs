@@ -2,12 +2,16 @@ using System.Text;
 using System.Text.Json;
 using Flotilla.Contracts.Protos;
 using Flotilla.Node.Replicas.Memory;
+using Flotilla.Primitives;
+using Flotilla.Redis;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Server.Tests.Grpc;
 using Flotilla.Server.Tests.Http;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.State;
 using Flotilla.Wire.Rpc;
 using ScanRequest = Flotilla.Contracts.Protos.ScanRequest;
 
@@ -157,10 +161,10 @@ public sealed class ShownValueTests
     // The value that a Redis command leaves under the key k.
     private static byte[] StoredBy(string command)
     {
-        var machine = new StateMachine(new Data.BTree(), [Topology.Slot.Of("k"u8)], level: Raft.Membership.FormatLevel.Newest);
+        var machine = new StateMachine(new Data.BTree(), [Topology.Slot.Of("k"u8)], level: FormatLevel.Newest);
         var words = Array.ConvertAll(command.Split(' '), static word => (ReadOnlyMemory<byte>)Encoding.UTF8.GetBytes(word));
         var batch = RedisBatch.Of([words], [], new BatchHead(BatchForm.Piece, default)) with { MaxValueBytes = 1 << 20 };
-        machine.Apply(new Raft.Entry(new(1), new(1), Raft.EntryKind.Command, CommandCodec.Encode(1, [batch])), results: null);
+        new EntryRun(machine).Begin(new Raft.Entry(new(1), new(1), Raft.EntryKind.Command, CommandCodec.Encode(1, [batch])), results: null);
         Assert.True(machine.Records.TryGet("k"u8, out var record));
         return record.Value.ToArray();
     }

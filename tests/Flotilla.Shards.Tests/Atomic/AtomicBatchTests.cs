@@ -1,6 +1,7 @@
 using Flotilla.Raft;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Shards.Tests.Harness;
-using Flotilla.Shards.Watching;
 using static Flotilla.Shards.Tests.Harness.Words;
 using Version = Flotilla.Data.Version;
 

@@ -1,4 +1,4 @@
-using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Shards.Requests;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;
 using Flotilla.Topology;

@@ -1,5 +1,6 @@
-using Flotilla.Raft.Membership;
-using Flotilla.Shards.Memory;
+using Flotilla.Primitives;
+using Flotilla.Shards.Hosting.Memory;
+using Flotilla.Shards.Requests;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -85,7 +86,7 @@ public sealed class ReplicaAtomicTests
     public void Register_modes_refuse_them_before_anything_is_written(ShardMode mode)
     {
         var fleet = Fleet.Led(3, mode: mode);
-        fleet.Until(() => fleet.Nodes.All(static n => n.Replica!.ServesByRegisters));
+        fleet.Until(() => fleet.Nodes.All(static n => n.Replica!.Registers.ServesByRegisters));
         foreach (var batch in new[] { Transfer, Command.Atomic([Command.Put(B("{a}1"), B("v"))]) })
         {
             Assert.Equal(ResultCode.UnsupportedInMode, fleet.Result(fleet.Execute(fleet.Nodes[0], batch)).Code);
@@ -111,7 +112,7 @@ public sealed class ReplicaAtomicTests
         var fleet = Raised();
         var leader = fleet.Leader;
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Transfer.Under("id"))).Code);
-        leader.Replica!.Memory = MemoryLevels.None.After([(fleet.Nodes[0].Id, 99)]);
+        leader.Replica!.Room.Memory = MemoryLevels.None.After([(fleet.Nodes[0].Id, 99)]);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Transfer)).Code);
         var growing = Command.Atomic([Command.Delete(B("{a}1")), Command.Increment(B("{a}3"), 1)]);
         Assert.Equal(ResultCode.Overloaded, fleet.Result(fleet.Execute(leader, growing)).Code);

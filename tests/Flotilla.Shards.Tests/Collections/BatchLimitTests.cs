@@ -1,4 +1,6 @@
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Admission.Reads;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Redis;
 
@@ -41,11 +43,11 @@ public sealed class BatchLimitTests
         cold.Run($"RPUSH k {string.Join(' ', Enumerable.Repeat(Batches.Long(1000), 500))}");
         var piece = Of(BatchForm.Piece, ["LPOS k b"]);
         var read = new RedisRead(RedisBatch.Decode(in piece), Topology.Slot.Of(piece.Key.Span)) { LacksTurn = true };
-        cold.Until(() => read.Run(cold.Cold, cold.NowMs, ref budget, out _) == 0 || ++tries == 100);
+        cold.Until(() => read.Run(cold.Cold, cold.NowMs, ref budget, out _).State == ReadState.Answered || ++tries == 100);
         Assert.Equal(0, read.Answered);
         Assert.InRange(cold.Cold.Store.Cache!.CachedBytes, 0, 4096);
         read.LacksTurn = false;
-        cold.Until(() => read.Run(cold.Cold, cold.NowMs, ref budget, out _) == 0);
+        cold.Until(() => read.Run(cold.Cold, cold.NowMs, ref budget, out _).State == ReadState.Answered);
     }
 
     private Command Of(BatchForm form, IEnumerable<string> commands) =>

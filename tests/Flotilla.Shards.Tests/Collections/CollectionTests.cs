@@ -1,6 +1,8 @@
 using Flotilla.Data;
-using Flotilla.Shards.Collections;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Redis.Collections;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.State.Records;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology;
 

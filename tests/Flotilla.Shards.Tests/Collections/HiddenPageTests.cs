@@ -1,10 +1,16 @@
 using Flotilla.Data;
-using Flotilla.Shards.Moves;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Shards.Admission;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Records;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;
 using Flotilla.Shards.Tests.Redis;
-using Flotilla.Shards.Watching;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Tests.Collections;
@@ -128,7 +134,8 @@ public sealed class HiddenPageTests
         Assert.Empty(_replicas.Warm.Scan(Words.ScanOf() with { Keys = [page] }).Records);
         Assert.Empty(_replicas.Warm.Scan(Words.ScanOf() with { Prefix = page }).Records);
         Assert.Equal(HiddenKeys.Refusal, CommandRules.Refusal(Command.Delete(page)));
-        Assert.Equal(ResultCode.BadRequest, AtomicBatch.Refusal(Command.Atomic([Command.Delete(Key), Command.Delete(page)]), options));
-        Assert.Equal(ResultCode.BadRequest, RedisBatch.Refusal(RedisBatch.Of([[Words.B("DEL"), Key, page]], []), options, out _));
+        var atomic = Command.Atomic([Command.Delete(Key), Command.Delete(page)]);
+        Assert.Equal(ResultCode.BadRequest, RequestRules.Refusal(atomic, options, out _));
+        Assert.Equal(ResultCode.BadRequest, RequestRules.Refusal(RedisBatch.Of([[Words.B("DEL"), Key, page]], []), options, out _));
     }
 }

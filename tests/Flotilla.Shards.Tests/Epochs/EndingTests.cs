@@ -1,12 +1,12 @@
 using Flotilla.Raft;
 using Flotilla.Registers;
 using Flotilla.Registers.Epochs;
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;
-using Flotilla.Shards.Watching;
-using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Shards.Tests.Harness.EpochWords;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -253,7 +253,7 @@ public sealed class EndingTests
 
         // Both machines continue in the same way.
         _log.Step(new EpochStep.Merge(_log.Machine.Epochs.State.Epoch, [_log.Value("k", "v", 3)], IsLast: true));
-        closing.Apply(_log.Entries[^1], null);
+        new EntryRun(closing).Begin(_log.Entries[^1], null);
         Assert.Equal(
             (_log.Machine.StateDigest(), ShardMode.Sync, EpochChange.Ended),
             (closing.StateDigest(), closing.Ownership.Mode, closing.LastEpochChange));

@@ -1,10 +1,14 @@
 using Flotilla.Data;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Registers;
 using Flotilla.Registers.Epochs;
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Epochs;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;
 using Flotilla.Testing;
@@ -206,7 +210,7 @@ public sealed class EpochHistoryTests
             while (machine.LastApplied < _log.Machine.LastApplied)
             {
                 var at = (int)machine.LastApplied.Value;
-                machine.Apply(_log.Entries[at], results);
+                new EntryRun(machine).Begin(_log.Entries[at], results);
                 var expected = _outcomes[at];
                 Assert.Equal((expected.NextExpiryMs, expected.Change), (machine.NextExpiryMs, machine.LastEpochChange));
                 Assert.Equal(

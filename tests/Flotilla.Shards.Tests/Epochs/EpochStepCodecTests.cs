@@ -1,9 +1,13 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Registers;
 using Flotilla.Registers.Epochs;
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.Moves;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Epochs;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Records;
 using Flotilla.Topology.Descriptors;
 using Version = Flotilla.Data.Version;
 
@@ -97,7 +101,7 @@ public sealed class EpochStepCodecTests
         foreach (var state in States())
         {
             var bytes = EpochStateCodec.Encode(state, Configuration, isJoint: true);
-            var (decoded, configuration, isJoint) = EpochStateCodec.Decode(bytes, new LogIndex(300));
+            var (decoded, configuration, isJoint) = EpochStateCodec.Decode(bytes, new LogIndex(300), ImageFormat.Version);
             Assert.Equal((Configuration, true), (configuration, isJoint));
             Assert.Equal(bytes, EpochStateCodec.Encode(decoded, configuration, isJoint));
         }
@@ -115,12 +119,14 @@ public sealed class EpochStepCodecTests
         {
             for (var length = 0; length < bytes.Length; length++)
             {
-                Assert.Throws<MalformedImageException>(() => EpochStateCodec.Decode(bytes.AsMemory(0, length), new LogIndex(300)));
+                Assert.Throws<MalformedImageException>(() =>
+                    EpochStateCodec.Decode(bytes.AsMemory(0, length), new LogIndex(300), ImageFormat.Version));
             }
 
-            Assert.Throws<MalformedImageException>(() => EpochStateCodec.Decode((byte[])[.. bytes, 0], new LogIndex(300)));
+            Assert.Throws<MalformedImageException>(() =>
+                EpochStateCodec.Decode((byte[])[.. bytes, 0], new LogIndex(300), ImageFormat.Version));
             // The state names entries that are still to come.
-            Assert.Throws<MalformedImageException>(() => EpochStateCodec.Decode(bytes, new LogIndex(199)));
+            Assert.Throws<MalformedImageException>(() => EpochStateCodec.Decode(bytes, new LogIndex(199), ImageFormat.Version));
         }
 
         EpochStep[] wrong =
@@ -150,7 +156,8 @@ public sealed class EpochStepCodecTests
         Assert.All(
             none,
             state => Assert.Throws<MalformedImageException>(() =>
-                EpochStateCodec.Decode(EpochStateCodec.Encode(state, Configuration, isJoint: false), new LogIndex(300))));
+                EpochStateCodec.Decode(
+                    EpochStateCodec.Encode(state, Configuration, isJoint: false), new LogIndex(300), ImageFormat.Version)));
     }
 
     [Fact]
@@ -176,7 +183,7 @@ public sealed class EpochStepCodecTests
             bytes = Changed(states[random.Below(states.Length)], ref random);
             try
             {
-                var (state, configuration, isJoint) = EpochStateCodec.Decode(bytes, new LogIndex(1000));
+                var (state, configuration, isJoint) = EpochStateCodec.Decode(bytes, new LogIndex(1000), ImageFormat.Version);
                 Assert.Equal(bytes, EpochStateCodec.Encode(state, configuration, isJoint));
                 images++;
             }

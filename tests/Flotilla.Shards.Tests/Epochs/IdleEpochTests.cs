@@ -1,4 +1,5 @@
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Requests;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -66,16 +67,16 @@ public sealed class IdleEpochTests
         }
 
         _ = Asks(fleet, leader);
-        fleet.Until(() => leader.Replica!.Epoch.Phase == EpochPhase.Merging, maxMs: 100);
+        fleet.Until(() => leader.Replica!.Registers.Epoch.Phase == EpochPhase.Merging, maxMs: 100);
         Fleet.Isolate(far);
         var before = fleet.Steps;
-        fleet.Until(() => leader.Replica!.Epoch.Phase != EpochPhase.Merging, maxMs: 3000);
+        fleet.Until(() => leader.Replica!.Registers.Epoch.Phase != EpochPhase.Merging, maxMs: 3000);
         Assert.InRange(fleet.Steps - before, 1, 400);
     }
 
     private static bool Asks(Fleet fleet, FleetNode leader)
     {
-        var outcome = leader.Replica!.SwitchMode(ShardMode.Raft, force: false, fleet.Clock(leader));
+        var outcome = leader.Replica!.Registers.SwitchMode(ShardMode.Raft, force: false, fleet.Clock(leader));
         fleet.Step(leader);
         return outcome.State == SwitchState.Done;
     }
@@ -83,7 +84,7 @@ public sealed class IdleEpochTests
     private static Fleet Quiet(ShardMode mode)
     {
         var fleet = Fleet.Led(3, mode: mode, isQuiet: true);
-        fleet.Until(() => fleet.Nodes.All(n => n.Replica is { Epoch.Phase: EpochPhase.Open, Raft.IsQuiet: true }));
+        fleet.Until(() => fleet.Nodes.All(n => n.Replica is { Registers.Epoch.Phase: EpochPhase.Open, Raft.IsQuiet: true }));
         fleet.Run(2000);
         return fleet;
     }

@@ -1,10 +1,13 @@
 using Flotilla.Data;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Registers;
 using Flotilla.Registers.Epochs;
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -103,7 +106,7 @@ public sealed class OpeningTests
         var slots = SlotEpochs.Of(SlotSet.Of(AllSlots[..2]), SlotEpoch.First);
         var id = new MoveId(There, new LogIndex(3));
         Assert.True(log.Step(
-            0, new ShardLogEntry.Receive(id, new Shards.Moves.MoveAttempt(new Term(1), 1), new ShardId(2), slots, [slots.Slots])));
+            0, new ShardLogEntry.Receive(id, new MoveAttempt(new Term(1), 1), new ShardId(2), slots, [slots.Slots])));
         Assert.Equal(EpochChange.None, log.Step(Open(RegisterKind.Async)));
         Assert.True(log.Step(0, new ShardLogEntry.Abort(id)));
         Assert.Equal(EpochChange.None, log.Step(Open(RegisterKind.Async)));
@@ -148,7 +151,7 @@ public sealed class OpeningTests
     public void A_members_entry_that_is_no_configuration_is_refused()
     {
         Assert.Throws<MalformedPayloadException>(() =>
-            _log.Machine.Apply(new Entry(new LogIndex(1), new Term(1), EntryKind.Configuration, B("x")), null));
+            new EntryRun(_log.Machine).Begin(new Entry(new LogIndex(1), new Term(1), EntryKind.Configuration, B("x")), null));
         Assert.Equal(LogIndex.Zero, _log.Machine.LastApplied);
     }
 

@@ -1,8 +1,12 @@
 using System.Globalization;
 using Flotilla.Linearizability;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Registers;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -56,7 +60,7 @@ internal sealed class RandomEpochs
         Fleet = Fleet.Led(3, options, _wanted, spares: 1);
         Fleet.Flushed = (node, _) =>
         {
-            var view = node.Replica!.Epoch;
+            var view = node.Replica!.Registers.Epoch;
             Switches += view.Epoch != RegisterEpoch.None && _epochs.Add(view.Epoch.Value) ? 1 : 0;
         };
         for (var i = 0; i < 5; i++)
@@ -116,8 +120,8 @@ internal sealed class RandomEpochs
         Assert.True(
             IsSettled(),
             "It did not end: "
-                + $"{string.Join("; ", Fleet.Nodes.Select(n => $"{n.Id} {n.Replica!.Raft.Role} {n.Replica.Epoch} "
-                    + $"applied {n.Replica.LastApplied} waiting {n.Replica.Waiting} members {n.Replica.Raft.Configuration}"))}; "
+                + $"{string.Join("; ", Fleet.Nodes.Select(n => $"{n.Id} {n.Replica!.Raft.Role} {n.Replica.Registers.Epoch} "
+                    + $"applied {n.Replica.LastApplied} waiting {n.Replica.Admission.Count} members {n.Replica.Raft.Configuration}"))}; "
                 + $"{_clients.Count(static c => !c.IsIdle)} clients and {_counts.Count} counts wait; {this}");
         var leader = Fleet.Leader;
         foreach (var key in Keys)
@@ -131,13 +135,13 @@ internal sealed class RandomEpochs
 
         Fleet.Until(() => Members().All(n => n.Replica!.LastApplied == leader.Replica!.LastApplied));
         Assert.Single(Members().Select(n => n.Replica!.StateDigest()).Distinct());
-        Assert.All(Fleet.Nodes, n => Assert.Equal(0, n.Replica!.Waiting));
+        Assert.All(Fleet.Nodes, n => Assert.Equal(0, n.Replica!.Admission.Count));
     }
 
     private bool IsSettled() =>
         _clients.TrueForAll(static c => c.IsIdle) && _counts.Count == 0
         && Fleet.Nodes.Count(static n => n.Replica is { Raft.AcceptsProposals: true }) == 1
-        && Members().All(static n => n.Replica is { } replica && replica.Epoch is { Mode: ShardMode.Raft, Epoch.Value: 0 });
+        && Members().All(static n => n.Replica is { } replica && replica.Registers.Epoch is { Mode: ShardMode.Raft, Epoch.Value: 0 });
 
     // The members that the present leader knows. A removed node need not reach any state.
     private IEnumerable<FleetNode> Members()
@@ -158,7 +162,8 @@ internal sealed class RandomEpochs
             && Fleet.Nodes.Where(static n => n.Replica is { Raft.AcceptsProposals: true })
                 .MaxBy(static n => n.Replica!.Raft.Term.Value) is { } leader)
         {
-            var isDone = leader.Replica!.SwitchMode(_wanted, _ends && _random.Chance(0.5), Fleet.Clock(leader)).State == SwitchState.Done;
+            var isDone = leader.Replica!.Registers.SwitchMode(_wanted, _ends
+                && _random.Chance(0.5), Fleet.Clock(leader)).State == SwitchState.Done;
             Told(isDone && StateMachine.KindOf(_wanted) is null);
             if (isDone && !_ends && _random.Chance(0.05))
             {
@@ -238,13 +243,13 @@ internal sealed class RandomEpochs
                 Mend(node);
                 break;
             case < 63 when node is { Replica: { } replica, Registers.Asked.Count: 0 }:
-                node.Registers.Keep(replica.TakeRegisterCheckpoint());
+                node.Registers.Keep(replica.Registers.TakeRegisterCheckpoint());
                 break;
             case < 66 when node.Replica is { } replica:
-                replica.AskForSnapshot();
+                replica.Saves.AskForSnapshot();
                 break;
             case < 70 when node.Replica is { } replica:
-                replica.WishForLog();
+                replica.Registers.WishForLog();
                 break;
             case < 73 when node.Replica is { } replica:
                 replica.TransferLeadership(default, Fleet.Clock(node));
@@ -370,7 +375,7 @@ internal sealed class RandomEpochs
                 return;
             }
 
-            var attempt = NamedAnswer.Of(in result) ?? asked.Name;
+            var attempt = (result.Reason as Reason.Unclear)?.Name ?? asked.Name;
             var isUnclear = result.Code == ResultCode.Indeterminate
                 || (asked.Name is not null && result.Code is not (ResultCode.Ok or ResultCode.InOtherMode));
             if (isUnclear
@@ -381,7 +386,7 @@ internal sealed class RandomEpochs
                 var node = Fleet.Nodes[world._random.Below(Fleet.Nodes.Length)];
                 if (node.Replica is not null
                     && attempt is not null
-                    && (result.Code != ResultCode.Indeterminate || NamedAnswer.Of(in result) is not null))
+                    && (result.Code != ResultCode.Indeterminate || result.Reason is Reason.Unclear))
                 {
                     Ask(node, asked.Key, asked.Write.Value, 20 + world._random.Below(400), asked.StartUs, attempt, asked.Tries + 1);
                     return;

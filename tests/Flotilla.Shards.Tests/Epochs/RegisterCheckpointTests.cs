@@ -1,7 +1,8 @@
 using Flotilla.Data;
+using Flotilla.Primitives;
 using Flotilla.Registers;
 using Flotilla.Registers.Overlays;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Hosting.Epochs;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Tests.Epochs;

@@ -1,7 +1,8 @@
-using Flotilla.Raft;
+using Flotilla.Primitives;
 using Flotilla.Registers;
 using Flotilla.Registers.Overlays;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Hosting.Epochs;
+using Flotilla.Shards.Requests;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Tests.Epochs;
@@ -166,8 +167,8 @@ public sealed class RegisterCodecTests
                 messages,
                 static message =>
                     Assert.Throws<MalformedPayloadException>(() => RegisterMessageCodec.Decode(RegisterMessageCodec.Encode(message))));
-            Assert.Null(NamedAnswer.NameIn(NamedAnswer.Named(new RegisterName(beyond.Version, 0))));
-            Assert.Null(NamedAnswer.Of(NamedAnswer.Unclear(new RegisterName(beyond.Version, 0))));
+            Assert.Null(CommandResult.OfDrawn(new RegisterName(beyond.Version, 0)).DrawnName);
+            Assert.Null((CommandResult.Of(new Reason.Unclear(new RegisterName(beyond.Version, 0))).Reason as Reason.Unclear)?.Name);
         }
 
         var highest = Value with { Stamp = new Stamp(Plain.Version with { Counter = HybridClock.End - 1 }, Expired: false) };

@@ -2,7 +2,9 @@ using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Registers;
 using Flotilla.Registers.Epochs;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Epochs;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -45,12 +47,12 @@ public sealed class ReplacedDirectoryTests
             N1, new Incarnation(101), new AppendEntries(new Term(1), LogIndex.Zero, Term.Zero, entries, new LogIndex(3), 1, self), clock);
         _ = replica.Flush(clock);
         Assert.Equal(new LogIndex(3), replica.LastApplied);
-        Assert.Equal(new RegisterEpoch(3), replica.Epoch.Epoch);
+        Assert.Equal(new RegisterEpoch(3), replica.Registers.Epoch.Epoch);
 
-        replica.Get(new RequestId(1), B("k"), stale: false, clock.Now.PlusMs(5000), clock);
+        replica.Admission.Get(new RequestId(1), B("k"), stale: false, clock.Now.PlusMs(5000), clock);
         var output = replica.Flush(clock);
         Assert.Equal(answer, output.Replies.Select(static r => (ResultCode?)r.Result.Code).SingleOrDefault());
-        Assert.Equal(answer is null ? 1 : 0, replica.Waiting);
+        Assert.Equal(answer is null ? 1 : 0, replica.Admission.Count);
     }
 
     private static Member Voter(string node, ulong incarnation) => new(new NodeId(node), Suffrage.Voter, new Incarnation(incarnation), "");

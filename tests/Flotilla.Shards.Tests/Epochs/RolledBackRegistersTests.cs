@@ -1,5 +1,7 @@
 using Flotilla.Raft.Identity;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -113,7 +115,7 @@ public sealed class RolledBackRegistersTests
         fleet.Start(restarted);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(restarted, Command.Put(B("k"), B("v")))).Code);
         restarted.Replica!.Raft.NotePresence(leader.Id, Presence.Present, fleet.Now);
-        Assert.True(restarted.Replica.ServesByRegisters);
+        Assert.True(restarted.Replica.Registers.ServesByRegisters);
     }
 
     private static void WriteAndRollBack(Fleet fleet, FleetNode witness, FleetNode victim, RegisterDiskOf image)
@@ -127,7 +129,7 @@ public sealed class RolledBackRegistersTests
     private static (Fleet Fleet, FleetNode Leader, FleetNode One, FleetNode Other) Open(ShardMode mode)
     {
         var fleet = Fleet.Led(3, mode: mode);
-        fleet.Until(() => fleet.Nodes.All(static n => n.Replica is { Epoch.Phase: EpochPhase.Open }));
+        fleet.Until(() => fleet.Nodes.All(static n => n.Replica is { Registers.Epoch.Phase: EpochPhase.Open }));
         fleet.Run(2000);
         var followers = Array.FindAll(fleet.Nodes, n => n != fleet.Leader);
         return (fleet, fleet.Leader, followers[0], followers[1]);

@@ -2,8 +2,9 @@ using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Registers;
 using Flotilla.Registers.Epochs;
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Epochs;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Topology.Descriptors;
 using Version = Flotilla.Data.Version;
 

@@ -2,8 +2,10 @@ using Flotilla.Data;
 using Flotilla.Raft;
 using Flotilla.Raft.Quiet;
 using Flotilla.Registers;
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Epochs;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 
@@ -130,7 +132,7 @@ internal sealed class Fleet
     public RequestId Execute(FleetNode node, Command command, double deadlineMs = 5000)
     {
         var id = NextId();
-        node.Replica!.Execute(id, command, Now.PlusMs(deadlineMs), Clock(node));
+        node.Replica!.Admission.Execute(id, command, Now.PlusMs(deadlineMs), Clock(node));
         Step(node);
         return id;
     }
@@ -138,7 +140,7 @@ internal sealed class Fleet
     public RequestId Get(FleetNode node, string key, bool stale = false, double deadlineMs = 5000)
     {
         var id = NextId();
-        node.Replica!.Get(id, Words.B(key), stale, Now.PlusMs(deadlineMs), Clock(node));
+        node.Replica!.Admission.Get(id, Words.B(key), stale, Now.PlusMs(deadlineMs), Clock(node));
         Step(node);
         return id;
     }
@@ -146,7 +148,7 @@ internal sealed class Fleet
     public RequestId Scan(FleetNode node, ScanRequest request, bool stale = false)
     {
         var id = NextId();
-        node.Replica!.Scan(id, in request, stale, Now.PlusMs(5000), Clock(node));
+        node.Replica!.Admission.Scan(id, in request, stale, Now.PlusMs(5000), Clock(node));
         Step(node);
         return id;
     }
@@ -340,7 +342,7 @@ internal sealed class Fleet
             return;
         }
 
-        node.Replica.RegistersPersisted(node.Registers.Store(), Clock(node));
+        node.Replica.Registers.RegistersPersisted(node.Registers.Store(), Clock(node));
         foreach (var send in node.Registers.Held.Where(s => s.After.Value <= node.Registers.Durable).ToArray())
         {
             node.Registers.Held.Remove(send);
@@ -362,7 +364,7 @@ internal sealed class Fleet
                 && to.Incarnation == send.ToIncarnation)
             {
                 RegistersDelivered(from.Id, to.Id, send.Message);
-                replica.Receive(from.Id, sender, send.Message, Clock(to));
+                replica.Registers.Receive(from.Id, sender, send.Message, Clock(to));
                 Step(to);
             }
         });
@@ -393,7 +395,7 @@ internal sealed class Fleet
                 node.Snapshot = file.Meta;
             }
 
-            replica.SnapshotTaken(fails ? null : file.Meta, clock);
+            replica.Saves.SnapshotTaken(fails ? null : file.Meta, clock);
         });
     }
 

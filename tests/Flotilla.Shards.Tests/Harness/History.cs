@@ -1,5 +1,7 @@
-using Flotilla.Data;
+using Flotilla.Primitives;
 using Flotilla.Raft;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Tests.Harness;

@@ -1,7 +1,10 @@
 using System.Text;
 using Flotilla.Data;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Tests.Harness;
@@ -66,7 +69,7 @@ internal sealed class LogOf(IRecordStore store, IReadOnlyList<Slot> slots, int l
 
     public void Apply(in Entry entry, List<CommandResult>? results)
     {
-        Machine.Apply(in entry, results);
+        new EntryRun(Machine).Begin(in entry, results);
         Entries.Add(entry);
     }
 

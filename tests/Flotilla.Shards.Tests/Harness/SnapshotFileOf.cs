@@ -2,6 +2,7 @@ using System.Buffers;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Tests.Harness;
 

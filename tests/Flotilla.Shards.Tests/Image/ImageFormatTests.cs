@@ -1,8 +1,11 @@
 using System.Buffers.Binary;
 using Flotilla.Data;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Shards.Apply;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -95,7 +98,7 @@ public sealed class ImageFormatTests
         var machine = Images.Read(blocks).Machine;
         Assert.Equal(3, machine.IdempotencyKeyCount);
         var again = new List<CommandResult>();
-        machine.Apply(
+        new EntryRun(machine).Begin(
             new Entry(
                 new LogIndex(2), new Term(1), EntryKind.Command,
                 CommandCodec.Encode(2000, [.. commands.Select((c, i) => c.Under($"id-{i}")), Command.Put(B("n"), B("y")).Under("id-1")])),
@@ -107,7 +110,7 @@ public sealed class ImageFormatTests
                 (ResultCode.NotFound, default, ""),
                 (ResultCode.KeyReused, default, "")],
             again.Select(r => (r.Code, r.Version, Text(r.Value))));
-        machine.Apply(new Entry(new LogIndex(3), new Term(1), EntryKind.Command, CommandCodec.Encode(3_601_000, [])), again);
+        new EntryRun(machine).Begin(new Entry(new LogIndex(3), new Term(1), EntryKind.Command, CommandCodec.Encode(3_601_000, [])), again);
         Assert.Equal(0, machine.IdempotencyKeyCount);
     }
 

@@ -1,7 +1,9 @@
 using Flotilla.Data;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards.Image;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Testing;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -101,7 +103,7 @@ public sealed class ImageHistoryTests
     private static void Step(StateMachine machine, Entry entry, List<CommandResult> expected, ulong digest, long nextExpiryMs)
     {
         var results = new List<CommandResult>();
-        machine.Apply(in entry, results);
+        new EntryRun(machine).Begin(in entry, results);
         Assert.Equal(expected.Select(Printed).ToArray(), results.Select(Printed).ToArray());
         Assert.Equal(digest, machine.StateDigest());
         Assert.Equal(nextExpiryMs, machine.NextExpiryMs);

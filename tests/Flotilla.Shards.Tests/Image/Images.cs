@@ -1,6 +1,7 @@
 using System.Buffers;
 using Flotilla.Data;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Tests.Image;
 

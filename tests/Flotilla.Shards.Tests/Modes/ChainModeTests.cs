@@ -1,6 +1,8 @@
 using Flotilla.Raft;
-using Flotilla.Shards.Moves;
-using Flotilla.Shards.Modes;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Modes;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -39,7 +41,7 @@ public sealed class ChainModeTests
             Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B($"k{i}"), B("v")))).Code);
         }
 
-        var chain = fleet.Leader.Replica!.Chain;
+        var chain = fleet.Leader.Replica!.Modes.Chain;
         Assert.Equal(5, chain.Count);
         Assert.Equal(chain.Zip(chain.Skip(1)).Order(), carried.Keys.Order());
         Assert.All(carried.Values, count => Assert.Equal(20, count));
@@ -65,7 +67,7 @@ public sealed class ChainModeTests
     public void A_relay_that_is_cut_off_from_the_next_delays_a_write_and_fails_none()
     {
         var fleet = InChain(4, Strict);
-        var chain = fleet.Leader.Replica!.Chain;
+        var chain = fleet.Leader.Replica!.Modes.Chain;
         fleet.CutLinks.Add((chain[1], chain[2]));
         fleet.CutLinks.Add((chain[2], chain[1]));
         var carried = Carried(fleet);
@@ -100,27 +102,27 @@ public sealed class ChainModeTests
     public void A_dead_link_of_the_chain_refuses_writes_by_name_and_the_chain_closes_around_it_after_heal_after(int place)
     {
         var fleet = InChain(4, new ReplicaOptions { HealAfterMs = 2000 });
-        var chain = fleet.Leader.Replica!.Chain;
+        var chain = fleet.Leader.Replica!.Modes.Chain;
         var dead = fleet.Nodes.Single(node => node.Id == chain[place]);
         Fleet.Kill(dead);
         fleet.Run(150);
         var logs = fleet.Nodes.Where(node => node != dead).Select(node => node.Replica!.Raft.Log.LastIndex).ToArray();
         var refused = fleet.Execute(fleet.Leader, Command.Put(B("k"), B("1")));
         Assert.Equal((ResultCode.ReplicaUnavailable, dead.Id.Value), (fleet.Code(refused), Text(fleet.Answers[refused].Value)));
-        Assert.Equal(chain[place - 1], fleet.Leader.Replica!.LinkTo(dead.Id));
+        Assert.Equal(chain[place - 1], fleet.Leader.Replica!.Modes.LinkTo(dead.Id));
         Assert.Equal(logs, fleet.Nodes.Where(node => node != dead).Select(node => node.Replica!.Raft.Log.LastIndex));
 
-        fleet.Until(() => fleet.Leader.Replica!.Chain.Count == 3);
-        Assert.Equal(chain.Where(id => id != dead.Id), fleet.Leader.Replica!.Chain);
+        fleet.Until(() => fleet.Leader.Replica!.Modes.Chain.Count == 3);
+        Assert.Equal(chain.Where(id => id != dead.Id), fleet.Leader.Replica!.Modes.Chain);
         fleet.Run(2000);
         var carried = Carried(fleet);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("k"), B("2")))).Code);
-        Assert.Equal(fleet.Leader.Replica!.Chain.Zip(fleet.Leader.Replica!.Chain.Skip(1)).Order(), carried.Keys.Order());
+        Assert.Equal(fleet.Leader.Replica!.Modes.Chain.Zip(fleet.Leader.Replica!.Modes.Chain.Skip(1)).Order(), carried.Keys.Order());
 
         // After its return the leader feeds the replica until it is in the set again. Then the replica takes its place in the chain.
         fleet.Start(dead);
-        fleet.Until(() => fleet.Leader.Replica!.Chain.Count == 4);
-        Assert.Equal(chain, fleet.Leader.Replica!.Chain);
+        fleet.Until(() => fleet.Leader.Replica!.Modes.Chain.Count == 4);
+        Assert.Equal(chain, fleet.Leader.Replica!.Modes.Chain);
         fleet.Run(2000);
         carried.Clear();
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("k"), B("3")))).Code);
@@ -136,7 +138,7 @@ public sealed class ChainModeTests
         var fleet = InChain(5, Strict);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("k"), B("old")))).Code);
         var head = fleet.Leader;
-        var chain = head.Replica!.Chain;
+        var chain = head.Replica!.Modes.Chain;
         var tail = Tail(fleet);
 
         // The old head and the old tail reach only each other.
@@ -154,7 +156,7 @@ public sealed class ChainModeTests
         var next = fleet.Nodes.Single(node => node != head && node.Replica!.Raft.AcceptsProposals);
 
         // Back in mode raft, the majority continues. Writes to the old head never take effect.
-        Assert.True(next.Replica!.Propose(new ShardLogEntry.SetMode(ShardMode.Raft)));
+        Assert.True(next.Replica!.Moves.Propose(new ShardLogEntry.SetMode(ShardMode.Raft)));
         fleet.Step(next);
         fleet.Until(() => next.Replica!.Ownership.Mode == ShardMode.Raft);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(next, Command.Put(B("k"), B("new")))).Code);
@@ -211,13 +213,13 @@ public sealed class ChainModeTests
         fleet.Step(before);
         fleet.Until(() => successor.Replica!.Raft.AcceptsProposals);
         fleet.Until(() => successor.Replica!.LastApplied >= successor.Replica!.Raft.CommitIndex);
-        Assert.Equal(ChainOrder.Of(successor.Id, fleet.Genesis.Voters), successor.Replica!.Chain);
-        Assert.Empty(before.Replica!.Chain);
+        Assert.Equal(ChainOrder.Of(successor.Id, fleet.Genesis.Voters), successor.Replica!.Modes.Chain);
+        Assert.Empty(before.Replica!.Modes.Chain);
         Assert.Empty(before.Replica!.Raft.Chain);
         fleet.Run(200);
         var carried = Carried(fleet);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(successor, Command.Put(B("k"), B("v")))).Code);
-        Assert.Equal(successor.Replica!.Chain.Zip(successor.Replica!.Chain.Skip(1)).Order(), carried.Keys.Order());
+        Assert.Equal(successor.Replica!.Modes.Chain.Zip(successor.Replica!.Modes.Chain.Skip(1)).Order(), carried.Keys.Order());
     }
 
     [Fact]
@@ -239,25 +241,25 @@ public sealed class ChainModeTests
     {
         var raft = new RaftOptions { LogTailBytes = 0 };
         var fleet = InChain(3, new ReplicaOptions { HealAfterMs = 1000, Raft = raft });
-        var away = fleet.Nodes.Single(node => node.Id == fleet.Leader.Replica!.Chain[1]);
+        var away = fleet.Nodes.Single(node => node.Id == fleet.Leader.Replica!.Modes.Chain[1]);
         Fleet.Kill(away);
-        fleet.Until(() => fleet.Leader.Replica!.InSync.Count == 2);
+        fleet.Until(() => fleet.Leader.Replica!.Modes.InSync.Count == 2);
         for (var i = 0; i < 50; i++)
         {
             Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B($"k{i}"), B("v")))).Code);
         }
 
         var leader = fleet.Leader;
-        leader.Replica!.AskForSnapshot();
+        leader.Replica!.Saves.AskForSnapshot();
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Command.Put(B("k"), B("v")))).Code);
         fleet.Until(() => leader.Base.Index > LogIndex.Zero);
         fleet.Start(away);
-        fleet.Until(() => fleet.Leader.Replica!.InSync.Count == 3);
+        fleet.Until(() => fleet.Leader.Replica!.Modes.InSync.Count == 3);
         Assert.True(away.SnapshotsInstalled > 0);
         fleet.Run(2000);
         var carried = Carried(fleet);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("k"), B("w")))).Code);
-        Assert.Equal(fleet.Leader.Replica!.Chain.Zip(fleet.Leader.Replica!.Chain.Skip(1)).Order(), carried.Keys.Order());
+        Assert.Equal(fleet.Leader.Replica!.Modes.Chain.Zip(fleet.Leader.Replica!.Modes.Chain.Skip(1)).Order(), carried.Keys.Order());
     }
 
     [Fact]
@@ -274,7 +276,7 @@ public sealed class ChainModeTests
     private static Func<Entry, bool> Holds(string text) =>
         entry => entry.Kind == EntryKind.Command && entry.Payload.Span.IndexOf(B(text).AsSpan()) >= 0;
 
-    private static FleetNode Tail(Fleet fleet) => fleet.Nodes.Single(node => node.Id == fleet.Leader.Replica!.Chain[^1]);
+    private static FleetNode Tail(Fleet fleet) => fleet.Nodes.Single(node => node.Id == fleet.Leader.Replica!.Modes.Chain[^1]);
 
     /// <summary>Counts the messages with entries over each link from now on.</summary>
     private static Dictionary<(NodeId, NodeId), int> Carried(Fleet fleet)

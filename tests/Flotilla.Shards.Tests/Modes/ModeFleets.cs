@@ -1,4 +1,5 @@
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology.Descriptors;
 
@@ -20,7 +21,7 @@ internal static class ModeFleets
     public static void Switch(Fleet fleet, ShardMode mode)
     {
         var leader = fleet.Leader;
-        Assert.True(leader.Replica!.Propose(new ShardLogEntry.SetMode(mode)));
+        Assert.True(leader.Replica!.Moves.Propose(new ShardLogEntry.SetMode(mode)));
         fleet.Step(leader);
         fleet.Until(() => leader.Replica!.Ownership.Mode == mode);
     }

@@ -1,5 +1,7 @@
 using Flotilla.Raft;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -42,7 +44,7 @@ public sealed class SyncModeTests
         var logs = fleet.Nodes.Select(n => n.Replica!.Raft.Log.LastIndex).ToArray();
         var write = fleet.Execute(fleet.Leader, Command.Put(B("k"), B("v")));
         Assert.Equal((ResultCode.ReplicaUnavailable, far.Id.Value), (fleet.Code(write), Text(fleet.Answers[write].Value)));
-        Assert.Equal(far.Id, fleet.Leader.Replica!.HeldUpBy(fleet.Now));
+        Assert.Equal(far.Id, fleet.Leader.Replica!.Modes.HeldUpBy(fleet.Now));
 
         // Without heal-after, the shard waits for the member for ever.
         fleet.Run(60_000);
@@ -80,13 +82,13 @@ public sealed class SyncModeTests
         Assert.Equal(ResultCode.ReplicaUnavailable, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("k"), B("1")))).Code);
         fleet.Run(400);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("k"), B("2")))).Code);
-        Assert.Equal(2, fleet.Leader.Replica!.InSync.Count);
-        Assert.DoesNotContain(far.Id, fleet.Leader.Replica!.InSync);
+        Assert.Equal(2, fleet.Leader.Replica!.Modes.InSync.Count);
+        Assert.DoesNotContain(far.Id, fleet.Leader.Replica!.Modes.InSync);
         Assert.Equal(3, fleet.Leader.Replica!.Raft.Configuration.Voters.Count);
 
         // After its return the member first catches up, and then enters the set.
         Fleet.Rejoin(far);
-        fleet.Until(() => fleet.Leader.Replica!.InSync.Count == 3);
+        fleet.Until(() => fleet.Leader.Replica!.Modes.InSync.Count == 3);
         Assert.True(far.Replica!.Raft.Log.LastIndex >= fleet.Leader.Replica!.Raft.CommitIndex);
         Fleet.Isolate(far);
         var write = fleet.Execute(fleet.Leader, Command.Put(B("k"), B("3")), deadlineMs: 500);
@@ -106,13 +108,13 @@ public sealed class SyncModeTests
 
         fleet.Run(6000);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Command.Put(B("k"), B("1")))).Code);
-        Assert.Equal(3, leader.Replica!.InSync.Count);
+        Assert.Equal(3, leader.Replica!.Modes.InSync.Count);
 
         // Another member answers heartbeats, but its disk hangs. It counts as unreachable too, and then too few members would remain.
         fleet.Nodes.Last(n => n != leader).DiskHangs = true;
         _ = fleet.Execute(leader, Command.Put(B("k"), B("2")), deadlineMs: 100);
         fleet.Run(10_000);
-        Assert.Equal(3, fleet.Nodes.Single(n => n.Id == leader.Id).Replica!.InSync.Count);
+        Assert.Equal(3, fleet.Nodes.Single(n => n.Id == leader.Id).Replica!.Modes.InSync.Count);
     }
 
     [Fact]
@@ -128,7 +130,7 @@ public sealed class SyncModeTests
         Assert.Equal(ResultCode.ReplicaUnavailable, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("k"), B("2")))).Code);
         fleet.Run(2500);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("k"), B("3")))).Code);
-        Assert.DoesNotContain(hung.Id, fleet.Leader.Replica!.InSync);
+        Assert.DoesNotContain(hung.Id, fleet.Leader.Replica!.Modes.InSync);
     }
 
     [Fact]
@@ -148,8 +150,8 @@ public sealed class SyncModeTests
         fleet.Until(() => fleet.Nodes.Any(n => n.Replica is { Raft.AcceptsProposals: true }));
         var next = fleet.Leader;
         fleet.Until(() => next.Replica!.LastApplied >= next.Replica!.Raft.CommitIndex);
-        Assert.DoesNotContain(far.Id, next.Replica!.InSync);
-        Assert.Contains(dead.Id, next.Replica!.InSync);
+        Assert.DoesNotContain(far.Id, next.Replica!.Modes.InSync);
+        Assert.Contains(dead.Id, next.Replica!.Modes.InSync);
 
         // The dead node stays in the set until it has been silent for long enough. Until then no write is acknowledged, not even a retry.
         var retry = fleet.Execute(next, Command.Increment(B("n"), 1).In(session, 1, isRetry: true), deadlineMs: 500);
@@ -198,7 +200,7 @@ public sealed class SyncModeTests
         var next = fleet.Leader;
         var increment = fleet.Execute(next, Command.Increment(B("n"), 1));
         var put = fleet.Execute(next, Command.Put(B("k"), B("v")));
-        Assert.True(next.Replica!.Propose(new ShardLogEntry.SetMode(ShardMode.Quorum)));
+        Assert.True(next.Replica!.Moves.Propose(new ShardLogEntry.SetMode(ShardMode.Quorum)));
         fleet.Step(next);
         Assert.Equal((ResultCode.UnsupportedInMode, ResultCode.Ok), (fleet.Result(increment).Code, fleet.Result(put).Code));
         Assert.Equal(ResultCode.NotFound, fleet.Result(fleet.Get(next, "n")).Code);
@@ -245,7 +247,7 @@ public sealed class SyncModeTests
         Fleet.Isolate(far);
         fleet.Run(3000);
         var leader = fleet.Leader;
-        leader.Replica!.AskForSnapshot();
+        leader.Replica!.Saves.AskForSnapshot();
         fleet.Execute(leader, Command.Put(B("k"), B("v")));
         fleet.Until(() => leader.Snapshot is not null);
         Fleet.Kill(leader);
@@ -261,7 +263,7 @@ public sealed class SyncModeTests
         fleet.Run(1000);
         ModeFleets.Switch(fleet, ShardMode.Raft);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("k"), B("v")))).Code);
-        Assert.Empty(fleet.Leader.Replica!.InSync);
+        Assert.Empty(fleet.Leader.Replica!.Modes.InSync);
     }
 
     [Fact]
@@ -270,18 +272,18 @@ public sealed class SyncModeTests
         var fleet = InSync(3, Options);
         Fleet.Isolate(fleet.Nodes.First(n => n != fleet.Leader));
         fleet.Run(3000);
-        Assert.Equal(2, fleet.Leader.Replica!.InSync.Count);
+        Assert.Equal(2, fleet.Leader.Replica!.Modes.InSync.Count);
 
         // One flush puts both writes into the log, so they are applied together.
         var leader = fleet.Leader;
         var id = fleet.NextId();
-        leader.Replica!.Execute(id, Command.Put(B("k"), B("v")), fleet.Now.PlusMs(5000), fleet.Clock(leader));
-        leader.Replica!.Propose(new ShardLogEntry.SetMode(ShardMode.Raft));
+        leader.Replica!.Admission.Execute(id, Command.Put(B("k"), B("v")), fleet.Now.PlusMs(5000), fleet.Clock(leader));
+        leader.Replica!.Moves.Propose(new ShardLogEntry.SetMode(ShardMode.Raft));
         fleet.Step(leader);
         Assert.Equal(ResultCode.Ok, fleet.Result(id).Code);
         fleet.Until(() => leader.Replica!.Ownership.Mode == ShardMode.Raft);
         ModeFleets.Switch(fleet, ShardMode.Sync);
-        Assert.Equal(3, leader.Replica!.InSync.Count);
+        Assert.Equal(3, leader.Replica!.Modes.InSync.Count);
     }
 
     [Fact]
@@ -300,7 +302,7 @@ public sealed class SyncModeTests
     {
         var fleet = ModeFleets.In(ShardMode.Sync, nodes, options ?? Options);
         fleet.Run(100); // By then the leader knows that all members answer.
-        Assert.Equal(nodes, fleet.Leader.Replica!.InSync.Count);
+        Assert.Equal(nodes, fleet.Leader.Replica!.Modes.InSync.Count);
         return fleet;
     }
 }

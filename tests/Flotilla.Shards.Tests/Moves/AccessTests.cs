@@ -1,5 +1,6 @@
-using Flotilla.Raft.Membership;
-using Flotilla.Shards.Moves;
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;
 using Flotilla.Topology;
@@ -148,23 +149,23 @@ public sealed class AccessTests
     public void A_leader_proposes_it_in_every_mode_but_not_before_the_level(ShardMode mode)
     {
         var fleet = Fleet.Led(3, mode: mode);
-        Assert.False(fleet.Leader.Replica!.Propose(new ShardLogEntry.SetAccess(1, B("one"))));
+        Assert.False(fleet.Leader.Replica!.Moves.Propose(new ShardLogEntry.SetAccess(1, B("one"))));
         fleet.Raise(FormatLevel.Access);
         if (mode != ShardMode.Raft)
         {
-            fleet.Until(() => Array.TrueForAll(fleet.Nodes, static node => node.Replica!.EpochVoters.Count > 0));
+            fleet.Until(() => Array.TrueForAll(fleet.Nodes, static node => node.Replica!.Registers.EpochVoters.Count > 0));
         }
 
-        var epoch = fleet.Leader.Replica.Epoch.Epoch;
+        var epoch = fleet.Leader.Replica.Registers.Epoch.Epoch;
         for (var version = 1UL; version <= 3; version++)
         {
-            Assert.True(fleet.Leader.Replica.Propose(new ShardLogEntry.SetAccess(version, B($"{version}"))));
+            Assert.True(fleet.Leader.Replica.Moves.Propose(new ShardLogEntry.SetAccess(version, B($"{version}"))));
             fleet.Step(fleet.Leader);
             fleet.Until(() => Array.TrueForAll(fleet.Nodes, node => node.Replica!.Ownership.AccessVersion == version));
         }
 
-        Assert.Equal(epoch, fleet.Leader.Replica.Epoch.Epoch);
-        Assert.False(fleet.Nodes.First(node => node != fleet.Leader).Replica!.Propose(new ShardLogEntry.SetAccess(4, B("4"))));
+        Assert.Equal(epoch, fleet.Leader.Replica.Registers.Epoch.Epoch);
+        Assert.False(fleet.Nodes.First(node => node != fleet.Leader).Replica!.Moves.Propose(new ShardLogEntry.SetAccess(4, B("4"))));
     }
 
     private static ReadOnlyMemory<byte> Pages(params (int Number, ulong Version, string Content)[] pages) =>

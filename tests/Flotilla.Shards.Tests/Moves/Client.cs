@@ -1,5 +1,6 @@
 using System.Globalization;
 using Flotilla.Raft;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;
 
@@ -208,7 +209,7 @@ internal sealed class Client(int number, World world)
         {
             case ResultCode.NotOwner:
                 write.IsInDoubt = wasInDoubt || !isLast;
-                Elsewhere(Shards.Moves.MovedHint.Of(in result)?.Shard);
+                Elsewhere((result.Reason as Reason.Moved)?.Shard);
                 break;
             case ResultCode.SlotMoving:
                 write.IsInDoubt = wasInDoubt || !isLast;

@@ -1,6 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Drivers.Moves;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Topology.Gossip;

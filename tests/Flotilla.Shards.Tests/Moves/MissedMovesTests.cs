@@ -1,8 +1,12 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
-using Flotilla.Shards.ExactlyOnce;
-using Flotilla.Shards.Moves;
-using Flotilla.Shards.Tests.Harness;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Topology.Gossip;
@@ -103,14 +107,14 @@ public sealed class MissedMovesTests
         }
     }
 
-    private void Recover() => _survivor.Apply(
+    private void Recover() => new EntryRun(_survivor).Begin(
         new Entry(
             _survivor.LastApplied.Next, Recovered, EntryKind.Configuration,
             ConfigurationCodec.Encode(Configuration.Genesis([new NodeId("n1")], FormatLevel.Recovery)
                 .Recovering(new NodeId("n1"), _survivor.LastApplied))),
         null);
 
-    private void Apply(ShardLogEntry step) => _survivor.Apply(
+    private void Apply(ShardLogEntry step) => new EntryRun(_survivor).Begin(
         new Entry(_survivor.LastApplied.Next, Recovered, EntryKind.Command, ShardLogCodec.Encode(NowMs, step)), null);
 
     private static ResultCode Do(Shard shard, Command command)

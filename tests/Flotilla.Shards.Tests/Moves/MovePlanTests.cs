@@ -1,5 +1,8 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Tests.Moves;

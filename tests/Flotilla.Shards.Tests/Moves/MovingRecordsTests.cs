@@ -1,6 +1,8 @@
 using Flotilla.Data;
-using Flotilla.Shards.ExactlyOnce;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.State.ExactlyOnce;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;
 using Version = Flotilla.Data.Version;

@@ -1,5 +1,6 @@
 using Flotilla.Raft;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.State.Moves;
 
 namespace Flotilla.Shards.Tests.Moves;
 

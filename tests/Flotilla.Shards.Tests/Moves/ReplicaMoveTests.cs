@@ -1,7 +1,10 @@
-using Flotilla.Raft;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards.Moves;
-using Flotilla.Shards.Memory;
+using Flotilla.Primitives;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Memory;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -58,7 +61,7 @@ public sealed class ReplicaMoveTests
         Assert.Equal(8192, _source.Leader.Replica!.Ownership.Slots.Count);
         var moved = keys.Where(k => slots.Contains(Slot.Of(B(k)))).ToArray();
         Assert.All(moved, k => Assert.Equal(ResultCode.Ok, _target.Result(_target.Get(_target.Leader, k)).Code));
-        Assert.All(moved, k => Assert.Equal(2, MovedHint.Of(_source.Result(_source.Get(_source.Leader, k)))?.Shard.Value));
+        Assert.All(moved, k => Assert.Equal(2, (_source.Result(_source.Get(_source.Leader, k)).Reason as Reason.Moved)?.Shard.Value));
         Assert.Equal(moved.Length, _target.Leader.Replica.Records.Count);
         Assert.Equal(keys.Length - moved.Length, _source.Leader.Replica.Records.Count);
         Assert.All((Fleet[])[_source, _target], f => Assert.Single(f.Nodes.Select(n => n.Replica!.StateDigest()).Distinct()));
@@ -104,13 +107,13 @@ public sealed class ReplicaMoveTests
         Together(100);
         Begin(SlotSet.All);
         Until(() => _target.Leader.Replica!.Records.Count > 0);
-        _target.Leader.Replica!.Memory = MemoryLevels.None.After([(_target.Nodes[0].Id, 97)]);
+        _target.Leader.Replica!.Room.Memory = MemoryLevels.None.After([(_target.Nodes[0].Id, 97)]);
         Until(() => _source.Leader.Replica!.Ownership.IsSettled);
         Begin(SlotSet.All);
         Together(3000);
         Assert.Equal((0, 0), (_target.Leader.Replica.Ownership.Slots.Count, _target.Leader.Replica.Records.Count));
         Assert.Equal(ResultCode.Ok, _source.Result(_source.Get(_source.Leader, "key-7")).Code);
-        _target.Leader.Replica.Memory = MemoryLevels.None;
+        _target.Leader.Replica.Room.Memory = MemoryLevels.None;
         Until(() =>
         {
             if (_source.Leader.Replica!.Ownership.IsSettled && _source.Leader.Replica.Ownership.Slots.Count > 0)
@@ -151,7 +154,7 @@ public sealed class ReplicaMoveTests
     [Trait("Hazard", "46")]
     public void In_sync_and_chain_a_source_keeps_its_copies_until_every_in_sync_member_of_the_target_holds_them(ShardMode mode)
     {
-        Assert.True(_target.Leader.Replica!.Propose(new ShardLogEntry.SetMode(mode)));
+        Assert.True(_target.Leader.Replica!.Moves.Propose(new ShardLogEntry.SetMode(mode)));
         Until(() => _target.Nodes.All(n => n.Replica!.Ownership.Mode == mode));
         for (var i = 0; i < 100; i++)
         {
@@ -198,8 +201,8 @@ public sealed class ReplicaMoveTests
         var applied = _source.Leader.Replica!.LastApplied;
         var refused = _source.Result(_source.Execute(_source.Leader, Command.Put(B("{a}x"), B("w"))));
         Assert.Equal(ResultCode.SlotMoving, refused.Code);
-        Assert.Equal(2, MovedHint.Ahead(in refused)?.Shard.Value);
-        Assert.Null(MovedHint.Of(in refused)); // The target may never get the slot.
+        Assert.Equal(2, (refused.Reason as Reason.Moving)?.Shard.Value);
+        Assert.IsNotType<Reason.Moved>(refused.Reason); // The target may never get the slot.
         Assert.Equal(applied, _source.Leader.Replica.LastApplied); // The refusal made no log entry.
         Assert.Equal(ResultCode.SlotMoving, _source.Result(_source.Get(_source.Leader, "{a}x")).Code);
         Assert.Equal(ResultCode.Ok, _source.Result(_source.Get(_source.Leader, "{a}x", stale: true)).Code);
@@ -210,7 +213,7 @@ public sealed class ReplicaMoveTests
         var stale = Page(_source.Scan(_source.Leader, ScanOf(), stale: true));
         Assert.Equal("{a}x {b}x", Keys(stale));
         Assert.Equal(Slot.Count, stale.Slots.Count);
-        Assert.Equal(MoveStage.Deciding, Assert.Single(_source.Leader.Replica!.MoveStatus()).Stage);
+        Assert.Equal(MoveStage.Deciding, Assert.Single(_source.Leader.Replica!.Moves.MoveStatus()).Stage);
         Together(4000);
         _isCut = false;
         Until(() => _source.Leader.Replica!.Ownership.Frozen.IsEmpty); // The source aborts, as the slots were frozen for too long.
@@ -223,7 +226,7 @@ public sealed class ReplicaMoveTests
         var before = _source.NowMicroseconds;
         Assert.True(_source.Leader.Replica!.NextDeadline > _source.Now);
         Assert.Equal(before, _source.NowMicroseconds);
-        Assert.False(_source.Nodes.First(n => n != _source.Leader).Replica!.Propose(new ShardLogEntry.SetState(ShardState.Leaving)));
+        Assert.False(_source.Nodes.First(n => n != _source.Leader).Replica!.Moves.Propose(new ShardLogEntry.SetState(ShardState.Leaving)));
     }
 
     private static bool HasLeader(Fleet fleet) => fleet.Nodes.Count(n => n.Replica is { Raft.AcceptsProposals: true }) == 1;
@@ -236,7 +239,7 @@ public sealed class ReplicaMoveTests
 
     private void Begin(SlotSet slots)
     {
-        Assert.True(_source.Leader.Replica!.Propose(new ShardLogEntry.Begin(
+        Assert.True(_source.Leader.Replica!.Moves.Propose(new ShardLogEntry.Begin(
             _source.Genesis.Group, _target.Genesis.Shard, _target.Genesis.Group, SlotEpochs.Of(slots, SlotEpoch.First))));
         _source.Step(_source.Leader);
     }
@@ -247,7 +250,7 @@ public sealed class ReplicaMoveTests
         {
             Assert.True(
                 ms < 20_000,
-                $"It did not come true: {string.Join("; ", _source.Nodes.SelectMany(n => n.Replica?.MoveStatus() ?? []))}");
+                $"It did not come true: {string.Join("; ", _source.Nodes.SelectMany(n => n.Replica?.Moves.MoveStatus() ?? []))}");
             Together(1);
         }
     }
@@ -262,7 +265,7 @@ public sealed class ReplicaMoveTests
                 var (to, message) = _messages.Dequeue();
                 foreach (var node in to.Nodes.Where(x => !_isCut && x.Replica is { Raft.AcceptsProposals: true }))
                 {
-                    node.Replica!.Receive(message);
+                    node.Replica!.Moves.Receive(message);
                     to.Step(node);
                 }
             }
@@ -272,7 +275,7 @@ public sealed class ReplicaMoveTests
                 fleet.Run(1);
                 foreach (var node in fleet.Nodes.Where(x => x.Replica is { Raft.AcceptsProposals: true }))
                 {
-                    node.Replica!.AllowMoveBytes(100_000);
+                    node.Replica!.Moves.AllowMoveBytes(100_000);
                     fleet.Step(node);
                 }
             }

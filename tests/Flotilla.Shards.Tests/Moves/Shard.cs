@@ -1,6 +1,11 @@
 using Flotilla.Data;
 using Flotilla.Raft;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.Tests.Image;
 using Flotilla.Topology;
 
@@ -110,7 +115,7 @@ internal sealed class Shard
 
         foreach (var entry in _log.Skip((int)_follower.LastApplied.Value).Take(entries))
         {
-            _follower.Apply(in entry, null);
+            new EntryRun(_follower).Begin(in entry, null);
         }
 
         if (_follower.LastApplied == Machine.LastApplied)
@@ -132,6 +137,6 @@ internal sealed class Shard
     private void Append(Entry entry, List<CommandResult>? results)
     {
         _log.Add(entry);
-        Machine.Apply(in entry, results);
+        new EntryRun(Machine).Begin(in entry, results);
     }
 }

@@ -1,5 +1,8 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 

@@ -1,8 +1,12 @@
 using System.Text;
 using Flotilla.Data;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Records;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Testing.Records;
 using Flotilla.Topology;
@@ -20,11 +24,13 @@ internal sealed class LogPlayer
     private const int EvictingPauses = 4;
 
     private readonly CachedRecords? _disk;
+    private readonly EntryRun _run;
 
     public LogPlayer(int level, bool isCold)
     {
         _disk = isCold ? new CachedRecords(maxBytes: 4096) : null;
         Machine = new StateMachine(_disk is null ? new BTree() : _disk.Cache, Words.AllSlots, level: level);
+        _run = new EntryRun(Machine);
     }
 
     public StateMachine Machine { get; }
@@ -37,16 +43,16 @@ internal sealed class LogPlayer
     {
         var steps = _disk is null ? StepsOf(payload) : 0;
         int? work = _disk is null ? null : 1;
-        Machine.Apply(new Entry(Machine.LastApplied.Next, new Term(1), EntryKind.Command, payload), Results, work);
+        _run.Begin(new Entry(Machine.LastApplied.Next, new Term(1), EntryKind.Command, payload), Results, work);
         for (var pauses = 0; Machine.IsPaused; pauses++)
         {
             Assert.True(pauses < MostPauses, "The entry gets no further.");
-            if (Machine.Pause == Pause.ForRecords || pauses < EvictingPauses)
+            if (_run.Pause == Pause.ForRecords || pauses < EvictingPauses)
             {
                 _disk?.Serve();
             }
 
-            Machine.Resume(work);
+            _run.Resume(work);
         }
 
         _disk?.Serve();

@@ -1,6 +1,8 @@
 using System.IO.Compression;
-using Flotilla.Shards.Redis;
-using Flotilla.Shards.Transactions;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Transactions;
 using Flotilla.Testing;
 
 namespace Flotilla.Shards.Tests.Pinned;

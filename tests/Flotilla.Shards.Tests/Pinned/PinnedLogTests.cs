@@ -1,7 +1,8 @@
 using System.Text;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards.Redis;
-using Flotilla.Shards.Scripting;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Scripting;
 
 namespace Flotilla.Shards.Tests.Pinned;
 

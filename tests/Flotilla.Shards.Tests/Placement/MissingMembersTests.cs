@@ -1,6 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
-using Flotilla.Shards.Placement;
+using Flotilla.Shards.Drivers.Placement;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Tests.Placement;

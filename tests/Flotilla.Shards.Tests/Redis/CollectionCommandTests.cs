@@ -1,5 +1,6 @@
 using System.Text.RegularExpressions;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests.Batches;
 using static Flotilla.Shards.Tests.Harness.Words;
 
 namespace Flotilla.Shards.Tests.Redis;

@@ -1,4 +1,4 @@
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 using static Flotilla.Shards.Tests.Harness.Words;
 using static Flotilla.Shards.Tests.Redis.Batches;
 using Record = Flotilla.Data.Record;

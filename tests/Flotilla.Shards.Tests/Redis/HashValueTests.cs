@@ -1,5 +1,5 @@
-using Flotilla.Raft;
-using Flotilla.Shards.Redis;
+using Flotilla.Primitives;
+using Flotilla.Redis;
 using static Flotilla.Shards.Tests.Harness.Words;
 
 namespace Flotilla.Shards.Tests.Redis;

@@ -1,7 +1,10 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Shards.Tests.Harness;
-using Flotilla.Shards.Watching;
 using static Flotilla.Shards.Tests.Harness.Words;
 using static Flotilla.Shards.Tests.Redis.Batches;
 
@@ -27,7 +30,8 @@ public sealed class PausedApplyTests
             5, Command.Put(B("k"), B("v")), batch.In(session, 1), batch.In(session, 1), batch.Under("id"), batch);
 
         var (machine, results, seen) = (paused.Machine, new List<CommandResult>(), new List<string>());
-        for (machine.Apply(whole.Entries[^1], results, work: 1); machine.IsPaused; machine.Resume(work: 1))
+        var run = new EntryRun(machine);
+        for (run.Begin(whole.Entries[^1], results, work: 1); machine.IsPaused; run.Resume(work: 1))
         {
             seen.Add(paused.Get("{a}1"));
             Assert.Equal(("v", seen[^1]), (paused.Get("k"), paused.Get("{a}2")));
@@ -85,7 +89,7 @@ public sealed class PausedApplyTests
     {
         var fleet = Filled(1, Options with { MaxWaiting = 20 });
         Assert.Equal(ResultCode.Overloaded, fleet.Code(Gather(fleet, Enumerable.Repeat(Batch("APPEND {a}text x"), 40))[^1]));
-        Assert.InRange(fleet.Leader.Replica!.Waiting, 10, 11);
+        Assert.InRange(fleet.Leader.Replica!.Admission.Count, 10, 11);
     }
 
     [Fact]
@@ -109,8 +113,8 @@ public sealed class PausedApplyTests
         Gather(fleet, Enumerable.Repeat(Transaction(20), 30));
         fleet.Until(() => node.Replica!.IsPaused);
         var paused = node.Replica!.LastApplied.Next;
-        node.Replica.AskForSnapshot();
-        Assert.Null(node.Replica.TakeBackup());
+        node.Replica.Saves.AskForSnapshot();
+        Assert.Null(node.Replica.Backups.TakeBackup());
         fleet.Until(() => node.SnapshotsTaken > 0);
         Assert.Equal(paused, node.Replica.LastApplied);
 
@@ -139,7 +143,7 @@ public sealed class PausedApplyTests
         fleet.Execute(fleet.Leader, Transaction(50));
         fleet.Until(() => follower.Replica!.IsPaused);
         var (id, later) = (fleet.NextId(), fleet.Clock(follower) with { Now = fleet.Now.PlusMs(300) });
-        follower.Replica!.Get(id, B("{a}text"), stale: false, later.Now.PlusMs(1000), later);
+        follower.Replica!.Admission.Get(id, B("{a}text"), stale: false, later.Now.PlusMs(1000), later);
         Assert.Equal(ResultCode.NotLeader, fleet.Result(id).Code);
     }
 
@@ -184,7 +188,7 @@ public sealed class PausedApplyTests
         foreach (var command in commands)
         {
             ids.Add(fleet.NextId());
-            leader.Replica!.Execute(ids[^1], command, fleet.Now.PlusMs(deadlineMs), fleet.Clock(leader));
+            leader.Replica!.Admission.Execute(ids[^1], command, fleet.Now.PlusMs(deadlineMs), fleet.Clock(leader));
         }
 
         fleet.Step(leader);

@@ -1,9 +1,11 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;
-using Flotilla.Shards.Watching;
 using static Flotilla.Shards.Tests.Harness.Words;
 using static Flotilla.Shards.Tests.Redis.Batches;
 
@@ -46,7 +48,8 @@ public sealed class PieceTests
         var pop = Piece("GETDEL k", "INCR k").In(_log.Open(0), 1);
         _log.Apply(0, pop, Piece("INCR k").In(_log.Open(0), 1));
         var (restored, results) = (Images.Restored(_log.Machine), new List<CommandResult>());
-        restored.Apply(new Entry(restored.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(0, [pop])), results);
+        new EntryRun(restored).Begin(
+            new Entry(restored.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(0, [pop])), results);
         Assert.Equal($"\"{Long(bytes)}\" :1", Shown(results[0]));
         Assert.Single(_log.Machine.TakeImage(default, forBackup: true).Sessions);
     }
@@ -98,7 +101,7 @@ public sealed class PieceTests
     private static CommandResult Read(Fleet fleet, FleetNode node, params string[] commands)
     {
         var id = fleet.NextId();
-        node.Replica!.Read(id, Piece(commands), fleet.Now.PlusMs(5000), fleet.Clock(node));
+        node.Replica!.Admission.Read(id, Piece(commands), fleet.Now.PlusMs(5000), fleet.Clock(node));
         _ = fleet.Step(node);
         return fleet.Result(id);
     }

@@ -1,13 +1,15 @@
-using Flotilla.Shards.Redis;
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Redis;
 using Record = Flotilla.Data.Record;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Tests.Redis;
 
 /// <summary>Records in a dictionary, at a time that the test sets.</summary>
-internal sealed class PlainRecords : IDataRecords
+internal sealed class PlainRecords : IWritableRecords
 {
-    private readonly SortedDictionary<ReadOnlyMemory<byte>, Record> _records = new(StateMachine.ByKey);
+    private readonly SortedDictionary<ReadOnlyMemory<byte>, Record> _records = new(BytewiseOrder.Instance);
     private ulong _writes;
     private ReadOnlyMemory<byte>[]? _declared;
 
@@ -38,7 +40,7 @@ internal sealed class PlainRecords : IDataRecords
     }
 
     public bool TryFind(ReadOnlyMemory<byte> key, out Record record) =>
-        _records.TryGetValue(Declared(key), out record) && !StateMachine.IsExpired(record.ExpiresAtMs, NowMs);
+        _records.TryGetValue(Declared(key), out record) && !LogTime.IsExpired(record.ExpiresAtMs, NowMs);
 
     public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs) =>
         _records[Declared(key)] = new Record(key, value, new Version(1, 0, ++_writes, 0), expiresAtMs);
@@ -52,6 +54,17 @@ internal sealed class PlainRecords : IDataRecords
         {
             Put(key, value, expiresAtMs);
         }
+    }
+
+    public List<ReadOnlyMemory<byte>> AllKeys() => throw new NotSupportedException("These records are no database.");
+
+    public void PutHidden(byte[] key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes) =>
+        throw new NotSupportedException("These records have no pages.");
+
+    public byte[] NewId(ReadOnlyMemory<byte> key) => throw new NotSupportedException("These records have no pages.");
+
+    public void Undo()
+    {
     }
 
     // A replica fetches only the keys that a command declares.

@@ -1,7 +1,8 @@
 using System.Text;
-using Flotilla.Raft;
-using Flotilla.Shards.Redis;
-using static Flotilla.Shards.Tests.Harness.Words;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using static Flotilla.Shards.Tests.Redis.Batches;
 using Version = Flotilla.Data.Version;
 
@@ -98,7 +99,7 @@ public sealed class RedisBatchCodecTests
     {
         try
         {
-            RedisBatchCodec.Check(batch);
+            _ = RedisBatchCodec.Decode(batch);
             return false;
         }
         catch (MalformedPayloadException)

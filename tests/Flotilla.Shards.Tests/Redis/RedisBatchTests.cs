@@ -1,8 +1,11 @@
 using Flotilla.Raft;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;
-using Flotilla.Shards.Watching;
 using static Flotilla.Shards.Tests.Harness.Words;
 using static Flotilla.Shards.Tests.Redis.Batches;
 using Version = Flotilla.Data.Version;
@@ -103,7 +106,8 @@ public sealed class RedisBatchTests
         foreach (var machine in new[] { _log.Machine, Images.Restored(_log.Machine) })
         {
             var results = new List<CommandResult>();
-            machine.Apply(new Entry(machine.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(0, [batch])), results);
+            new EntryRun(machine).Begin(
+                new Entry(machine.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(0, [batch])), results);
             var again = results[0];
             Assert.Equal((ResultCode.Ok, first.Version), (again.Code, again.Version));
             Assert.Equal("-\"ERR The command was executed, but its reply was too long to keep\" \"short\" :1", Replies(in again));

@@ -1,6 +1,7 @@
-using Flotilla.Raft.Membership;
-using Flotilla.Shards.Memory;
-using Flotilla.Shards.Redis;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Shards.Hosting.Memory;
+using Flotilla.Shards.Requests;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -79,7 +80,7 @@ public sealed class ReplicaRedisBatchTests
     public void Register_modes_refuse_them_before_anything_is_written(ShardMode mode)
     {
         var fleet = Fleet.Led(3, mode: mode);
-        fleet.Until(() => fleet.Nodes.All(static n => n.Replica!.ServesByRegisters));
+        fleet.Until(() => fleet.Nodes.All(static n => n.Replica!.Registers.ServesByRegisters));
         Assert.Equal(ResultCode.UnsupportedInMode, fleet.Result(fleet.Execute(fleet.Nodes[0], Batch("SET k v"))).Code);
         Assert.Equal(ResultCode.NotFound, fleet.Result(fleet.Get(fleet.Nodes[0], "k")).Code);
     }
@@ -92,7 +93,7 @@ public sealed class ReplicaRedisBatchTests
         var leader = fleet.Leader;
         var known = Batch("INCR {a}1", "HSET {a}h f v g w").Under("id");
         Assert.Equal(":1 :2", Replies(fleet.Result(fleet.Execute(leader, known))));
-        leader.Replica!.Memory = MemoryLevels.None.After([(fleet.Nodes[0].Id, 99)]);
+        leader.Replica!.Room.Memory = MemoryLevels.None.After([(fleet.Nodes[0].Id, 99)]);
         Assert.Equal(ResultCode.Overloaded, fleet.Result(fleet.Execute(leader, Batch("DEL {a}1", "APPEND {a}1 x"))).Code);
         Assert.Equal(":1 :1 :1", Replies(fleet.Result(fleet.Execute(leader, Batch("HDEL {a}h f", "EXPIRE {a}h 10", "DEL {a}1")))));
         Assert.Equal(":1 :2", Replies(fleet.Result(fleet.Execute(leader, known))));

@@ -1,7 +1,11 @@
 using Flotilla.Data;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Admission.Reads;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.State;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Testing.Records;
 
@@ -13,11 +17,13 @@ internal sealed class TwoReplicas
     private const int MostTries = 10_000;
 
     private readonly CachedRecords _disk;
+    private readonly EntryRun _coldRun;
 
     public TwoReplicas(long cacheBytes = 4096)
     {
         _disk = new CachedRecords(cacheBytes);
         Cold = new StateMachine(_disk.Cache, Words.AllSlots, level: FormatLevel.Newest);
+        _coldRun = new EntryRun(Cold);
     }
 
     public StateMachine Warm { get; } = new(new BTree(), Words.AllSlots, level: FormatLevel.Newest);
@@ -63,13 +69,13 @@ internal sealed class TwoReplicas
         var limited = Array.ConvertAll(commands, one => one with { MaxValueBytes = MaxValueBytes });
         var entry = new Entry(Warm.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(NowMs, limited, Limits));
         var (warm, cold) = (new List<CommandResult>(), new List<CommandResult>());
-        Warm.Apply(in entry, warm);
-        Cold.Apply(in entry, cold, work: 1);
+        new EntryRun(Warm).Begin(in entry, warm);
+        _coldRun.Begin(in entry, cold, work: 1);
         Until(() =>
         {
             if (Cold.IsPaused)
             {
-                Cold.Resume(work: 1);
+                _coldRun.Resume(work: 1);
             }
 
             return !Cold.IsPaused;
@@ -106,12 +112,12 @@ internal sealed class TwoReplicas
     private CommandResult Read(Command piece)
     {
         var (batch, slot) = (RedisBatch.Decode(in piece), Topology.Slot.Of(piece.Key.Span));
-        var (read, picks, budget, cold) = (new RedisRead(in batch, slot), Warm.ReadPicks, int.MaxValue, default(CommandResult));
-        Assert.Equal(0, new RedisRead(in batch, slot).Run(Warm, NowMs, ref budget, out var warm));
+        var (read, picks, budget, cold) = (new RedisRead(batch, slot), Warm.ReadPicks, int.MaxValue, default(CommandResult));
+        Assert.Equal(ReadState.Answered, new RedisRead(batch, slot).Run(Warm, NowMs, ref budget, out var warm).State);
         Until(() =>
         {
             (Cold.ReadPicks, budget) = (picks, int.MaxValue);
-            return read.Run(Cold, NowMs, ref budget, out cold) == 0;
+            return read.Run(Cold, NowMs, ref budget, out cold).State == ReadState.Answered;
         });
         Assert.Equal(Words.Printed(warm), Words.Printed(cold));
         return warm;

@@ -1,6 +1,9 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Admission.Writes;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -32,7 +35,8 @@ public sealed class WholeTransactionTests
         Assert.Equal(0, _log.Machine.Records.Count);
 
         var (restored, results) = (Images.Restored(_log.Machine), new List<CommandResult>());
-        restored.Apply(new Entry(restored.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(0, [batch])), results);
+        new EntryRun(restored).Begin(
+            new Entry(restored.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(0, [batch])), results);
         Assert.Equal(Printed(refused), Printed(results[0]));
     }
 

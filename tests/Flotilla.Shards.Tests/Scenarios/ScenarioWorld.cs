@@ -1,6 +1,10 @@
 using System.Globalization;
 using Flotilla.Raft;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.Tests.Moves;
 using Flotilla.Testing;
 using Flotilla.Topology;
@@ -154,8 +158,8 @@ internal sealed class ScenarioWorld : StoryWorld
     }
 
     private static string Result(CommandResult result) =>
-        MovedHint.Of(in result) is { } hint ? $"NotOwner, went to {hint.Shard} as {hint.Epoch}"
-        : MovedHint.Ahead(in result) is { } ahead ? $"SlotMoving, on the way to {ahead.Shard} as {ahead.Epoch}"
+        result.Reason is Reason.Moved hint ? $"NotOwner, went to {hint.Shard} as {hint.Epoch}"
+        : result.Reason is Reason.Moving ahead ? $"SlotMoving, on the way to {ahead.Shard} as {ahead.Epoch}"
         : $"{result.Code}{(result.Value.IsEmpty ? "" : " " + Text(result.Value))}{(result.Version.IsNone ? "" : $" @{result.Version}")}";
 
     private void Begin(Shard source, Shard target, string tags)

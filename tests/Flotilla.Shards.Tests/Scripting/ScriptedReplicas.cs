@@ -1,7 +1,10 @@
 using System.Text;
 using Flotilla.Scripts;
-using Flotilla.Shards.Redis;
-using Flotilla.Shards.Scripting;
+using Flotilla.Shards.Admission.Scripting;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Scripting;
 using Flotilla.Shards.Tests.Redis;
 
 namespace Flotilla.Shards.Tests.Scripting;
@@ -42,7 +45,8 @@ internal sealed class ScriptedReplicas(ScriptEngine? engine = null)
         var round = new ScriptRound(Replicas.Cold, _options, static nowMs => nowMs * 1000) { Limits = Replicas.Limits };
         return Array.ConvertAll(scripts, script =>
         {
-            using var steps = round.Run(Eval(script, Replicas.Head) with { MaxValueBytes = 1 << 20 }, Replicas.NowMs).GetEnumerator();
+            var eval = ParsedCommand.Of(Eval(script, Replicas.Head) with { MaxValueBytes = 1 << 20 });
+            using var steps = round.Run(eval, Replicas.NowMs).GetEnumerator();
             Replicas.Until(() => !steps.MoveNext());
             return round.Result;
         });

@@ -1,7 +1,10 @@
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
 using Flotilla.Scripts;
-using Flotilla.Shards.Redis;
-using Flotilla.Shards.Scripting;
+using Flotilla.Shards.Admission.Scripting;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Scripting;
 using Flotilla.Shards.Tests.Harness;
 using static Flotilla.Shards.Tests.Harness.Words;
 using static Flotilla.Shards.Tests.Scripting.ScriptedReplicas;

@@ -1,12 +1,14 @@
 using System.Buffers;
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
 using Flotilla.Registers;
+using Flotilla.Shards.Apply;
 using Flotilla.Shards.Image;
-using Flotilla.Shards.Moves;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Transactions;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Redis;
-using Flotilla.Shards.Transactions;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Shards.Tests.Harness.Words;
@@ -24,7 +26,7 @@ public sealed class StepTests
     {
         var prepared = Run(Prepare(1, Count("a", "b")));
         Assert.Equal((ResultCode.Locked, "NotFound"), (Run(Command.Put(B("b"), B("9"))).Code, _log.Get("b")));
-        Assert.True(Conflict.Is(Run(Decide(2, Count("c", "b")))));
+        Assert.IsType<Reason.Conflict>(Run(Decide(2, Count("c", "b"))).Reason);
         _log.Apply(0, Commit(1, prepared), Prepare(1, Count("a", "b")), Commit(1, prepared));
         Assert.Equal(("1", "1", true), (_log.Get("a"), _log.Get("b"), _log.Machine.Transactions.IsEmpty));
         Assert.Equal(_log.Machine.Get(B("b")).Version, AtomicBatch.ResultsOf(TransactionStep.PreparedIn(prepared).Result)[1].Version);
@@ -35,11 +37,14 @@ public sealed class StepTests
     {
         Assert.False(SaysCommitted(Run(Abort(1))));
         Assert.Equal(ResultCode.Ok, Run(Decide(2, Count("a"))).Code);
-        Assert.All(_log.Apply(0, Decide(1, Count("a")), Decide(2, Count("a"))), static result => Assert.True(Conflict.Is(result)));
+        Assert.All(
+            _log.Apply(0, Decide(1, Count("a")), Decide(2, Count("a"))), static result => Assert.IsType<Reason.Conflict>(result.Reason));
         Run(Forget(2, Here));
         Assert.True(SaysCommitted(Run(Abort(2))));
         _log.Apply(0, Forget(1, default), Forget(2, There));
-        Assert.All(_log.Apply(0, Decide(1, Count("a")), Decide(2, Count("a"))), static result => Assert.Equal(Conflict.Of(3), result));
+        Assert.All(
+            _log.Apply(0, Decide(1, Count("a")), Decide(2, Count("a"))),
+            static result => Assert.Equal(new Reason.Conflict(Floor: 3), result.Reason));
         Assert.Equal(("1", true), (_log.Get("a"), _log.Machine.Transactions.IsEmpty));
     }
 
@@ -48,7 +53,7 @@ public sealed class StepTests
     {
         var inSession = Decide(2, Count("a")).In(_log.Open(0), 1);
         _log.Apply(0, Prepare(1, Count("a")), inSession, Decide(3, Count("a")).Under("key"), Drop(1));
-        Assert.True(Conflict.Is(Run(inSession)));
+        Assert.IsType<Reason.Conflict>(Run(inSession).Reason);
         Assert.Equal(Attempt(4).Mark, Run(Decide(4, Count("a")).Under("key")).Version);
         Assert.Equal(Attempt(4).Mark, Run(Decide(5, Count("a")).Under("key")).Version);
         Assert.Equal("1", _log.Get("a"));
@@ -64,7 +69,7 @@ public sealed class StepTests
         Assert.False(_log.Step(0, freeze));
         Run(Drop(1));
         Assert.True(_log.Step(0, freeze));
-        Assert.True(Conflict.Is(Run(Prepare(2, Count("a", "b")))));
+        Assert.IsType<Reason.Conflict>(Run(Prepare(2, Count("a", "b"))).Reason);
     }
 
     [Fact]
@@ -114,7 +119,7 @@ public sealed class StepTests
 
         reader.Machine.Level = FormatLevel.Newest;
         var (results, restored) = (_log.Apply(1, large, Count("b"), Commit(1, prepared), Abort(3)), new List<CommandResult>());
-        reader.Machine.Apply(_log.Entries[^1], restored);
+        new EntryRun(reader.Machine).Begin(_log.Entries[^1], restored);
         Assert.Equal(results.Select(Printed), restored.Select(Printed), StringComparer.Ordinal);
         Assert.Equal((Printed(first), _log.Machine.StateDigest()), (Printed(restored[0]), reader.Machine.StateDigest()));
         Assert.Equal(others.Select(Printed), AtomicBatch.ResultsOf(first)[1..].Select(Printed), StringComparer.Ordinal);

@@ -1,5 +1,6 @@
 using Flotilla.Raft;
-using Flotilla.Shards.Transactions;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Transactions;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;
 

@@ -1,6 +1,9 @@
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
+using Flotilla.Shards.Admission;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Transactions;
 using Flotilla.Shards.Tests.Harness;
-using Flotilla.Shards.Transactions;
 using static Flotilla.Shards.Tests.Harness.Words;
 using static Flotilla.Shards.Tests.Transactions.StepWords;
 
@@ -25,12 +28,34 @@ public sealed class WaitingTests
     }
 
     [Fact]
+    public void Waiting_requests_are_counted_by_their_reason()
+    {
+        var admission = _fleet.Leader.Replica!.Admission;
+        var prepared = Run(Prepare(1, Count("a")));
+        var write = Send(Count("a"));
+        _fleet.Get(_fleet.Leader, "a");
+        _fleet.Run(50);
+        Send(Count("b"));
+        Send(Count("c"));
+        _fleet.Get(_fleet.Leader, "d");
+        Assert.Equal("Lock 2, Proposal 1, Commit 1, Read 1", Counts());
+        Assert.Equal(5, admission.Count);
+
+        Run(Commit(1, prepared));
+        Assert.Equal(ResultCode.Ok, _fleet.Result(write).Code);
+        Assert.Equal("", Counts());
+
+        string Counts() => string.Join(", ", Enum.GetValues<WaitReason>()
+            .Where(reason => admission.CountOf(reason) > 0).Select(reason => $"{reason} {admission.CountOf(reason)}"));
+    }
+
+    [Fact]
     public void A_step_waits_only_for_younger_ones()
     {
         Run(Prepare(5, Count("a")));
-        Assert.True(Conflict.Is(Run(Prepare(6, Count("a")))));
+        Assert.IsType<Reason.Conflict>(Run(Prepare(6, Count("a"))).Reason);
         var (older, oldest) = (Send(Prepare(4, Count("a"))), Send(Decide(3, Count("a"))));
-        Assert.True(Conflict.Is(_fleet.Result(older)));
+        Assert.IsType<Reason.Conflict>(_fleet.Result(older).Reason);
         Run(Drop(5));
         Assert.Equal(ResultCode.Ok, _fleet.Result(oldest).Code);
     }
@@ -48,12 +73,12 @@ public sealed class WaitingTests
         // Both go into one entry.
         foreach (var step in new[] { Commit(1, prepared), Prepare(2, Count("a")) })
         {
-            _fleet.Leader.Replica!.Execute(_fleet.NextId(), step, _fleet.Now.PlusMs(1000), _fleet.Clock(_fleet.Leader));
+            _fleet.Leader.Replica!.Admission.Execute(_fleet.NextId(), step, _fleet.Now.PlusMs(1000), _fleet.Clock(_fleet.Leader));
         }
 
         _fleet.Step(_fleet.Leader);
         Assert.Equal(("1", "a"), (Text(_fleet.Result(get).Value), Keys(_fleet.Pages[scan])));
-        Assert.Equal(Conflict.Of().Code, _fleet.Pages[together].Code);
+        Assert.Equal(ResultCode.VersionMismatch, _fleet.Pages[together].Code);
     }
 
     [Fact]
@@ -68,7 +93,7 @@ public sealed class WaitingTests
     [Fact]
     public void Steps_for_another_group_and_malformed_ones_have_no_effect()
     {
-        Assert.True(Conflict.Is(Run(Decide(1, Count("a"), anchor: There))));
+        Assert.IsType<Reason.Conflict>(Run(Decide(1, Count("a"), anchor: There)).Reason);
         Assert.Equal(ResultCode.NotLeader, Run(new Settlement.Abort(There.Group, Here.Group, [Attempt(1)]).ToCommand()).Code);
         foreach (var step in new[] { Prepare(1, Count("a")), Abort(1) })
         {

@@ -1,9 +1,13 @@
 using Flotilla.Raft;
-using Flotilla.Shards.Moves;
-using Flotilla.Shards.Tests.Moves;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.Tests.Moves;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;
 
@@ -216,7 +220,7 @@ public sealed class EventLogTests
         for (var i = 0; i < 5; i++)
         {
             log.Apply(1080 + (i * 10), Command.Put(B($"c{i}"), B("1")), Command.Delete(B("b")));
-            restored.Apply(log.Entries[^1], null);
+            new EntryRun(restored).Begin(log.Entries[^1], null);
         }
 
         Assert.Equal(ReadAll(log.Machine, from), ReadAll(restored, from));

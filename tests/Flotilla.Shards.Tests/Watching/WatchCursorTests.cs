@@ -1,6 +1,6 @@
 using System.Buffers.Text;
 using Flotilla.Raft;
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Tests.Watching;

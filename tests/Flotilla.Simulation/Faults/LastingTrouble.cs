@@ -1,6 +1,6 @@
 using Flotilla.Linearizability;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Simulation.Workload;
 using Flotilla.Topology;

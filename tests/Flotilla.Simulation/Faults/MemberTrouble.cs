@@ -1,7 +1,7 @@
 using Flotilla.Linearizability;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Simulation.Workload;
 using Flotilla.Topology;

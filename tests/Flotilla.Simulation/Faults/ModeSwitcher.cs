@@ -1,5 +1,5 @@
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 
@@ -89,7 +89,7 @@ public sealed class ModeSwitcher
         {
             var mode = _chance.Pick(_modes);
             _world.Count($"switch to {mode}");
-            leader.Node.Post(leader, (replica, _) => replica.Propose(new ShardLogEntry.SetMode(mode)));
+            leader.Node.Post(leader, (replica, _) => replica.Moves.Propose(new ShardLogEntry.SetMode(mode)));
         }
     }
 
@@ -116,7 +116,7 @@ public sealed class ModeSwitcher
                 }
 
                 _world.MayLose |= wish.Force;
-                var outcome = replica.SwitchMode(wish.Mode, wish.Force, clock);
+                var outcome = replica.Registers.SwitchMode(wish.Mode, wish.Force, clock);
                 if (outcome.State == SwitchState.Done)
                 {
                     Done(shard, wish);

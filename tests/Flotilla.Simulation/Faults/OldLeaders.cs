@@ -33,7 +33,7 @@ internal sealed class OldLeaders(World world, Workload.Workload workload, Chance
             return; // The shard was created later.
         }
 
-        var chain = leader.Replica.Chain;
+        var chain = leader.Replica.Modes.Chain;
         var isTail = chain.Count > 1 && chance.Hit(0.4);
         var old = isTail ? world.NodeOf(chain[^1]) : leader.Node;
         world.Count(isTail ? "old tail" : "old leader");

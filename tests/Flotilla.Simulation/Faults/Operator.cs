@@ -1,6 +1,7 @@
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Topology;
 

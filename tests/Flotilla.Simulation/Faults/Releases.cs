@@ -1,5 +1,5 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Simulation.Invariants;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Topology;

@@ -1,5 +1,4 @@
-using Flotilla.Raft;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.State.Moves;
 
 namespace Flotilla.Simulation.Faults;
 
@@ -57,7 +56,7 @@ internal static class Restore
 
             foreach (var leader in leaders.OfType<Nodes.HostedReplica>().Where(leader => leader.Replica.Renewal.Id != id))
             {
-                leader.Node.Post(leader, (replica, _) => replica.Propose(new ShardLogEntry.Renew(0, id)));
+                leader.Node.Post(leader, (replica, _) => replica.Moves.Propose(new ShardLogEntry.Renew(0, id)));
             }
 
             world.Scheduler.After(AskEveryUs, Ask);

@@ -1,5 +1,6 @@
 using Flotilla.Registers.Epochs;
 using Flotilla.Shards;
+using Flotilla.Shards.State;
 using Flotilla.Simulation.Nodes;
 
 namespace Flotilla.Simulation.Faults;
@@ -90,7 +91,7 @@ public sealed class SwitchStrikes
             default:
                 foreach (var replica in replicas)
                 {
-                    replica.Node.Post(replica, (r, _) => r.AskForSnapshot());
+                    replica.Node.Post(replica, (r, _) => r.Saves.AskForSnapshot());
                 }
 
                 break;

@@ -1,6 +1,8 @@
 using Flotilla.Registers;
 using Flotilla.Registers.Epochs;
 using Flotilla.Shards;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Simulation.Workload;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;

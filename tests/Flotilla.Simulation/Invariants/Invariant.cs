@@ -1,6 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Registers;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Hosting.Epochs;
 using Flotilla.Simulation.Nodes;
 
 namespace Flotilla.Simulation.Invariants;

@@ -2,8 +2,10 @@ using Flotilla.Data;
 using Flotilla.Raft;
 using Flotilla.Registers.Epochs;
 using Flotilla.Shards;
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Epochs;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -112,20 +114,20 @@ public sealed class LogMeaning : Invariant
         if (entry.Kind == EntryKind.Command && EpochStepCodec.IsStep(entry.Payload.Span))
         {
             var epochs = machine.Epochs.State;
-            machine.Apply(in entry, null);
+            new EntryRun(machine).Begin(in entry, null);
             EpochApplied?.Invoke(shard.Genesis, epochs, machine);
             return;
         }
 
         if (entry.Kind != EntryKind.Command || !ShardLogCodec.IsStep(entry.Payload.Span))
         {
-            machine.Apply(in entry, null);
+            new EntryRun(machine).Begin(in entry, null);
             return;
         }
 
         var step = ShardLogCodec.Decode(entry.Payload).Step;
         var before = shard.Sign();
-        machine.Apply(in entry, null);
+        new EntryRun(machine).Begin(in entry, null);
         var took = shard.Sign() != before;
         foreach (var watcher in _watchers)
         {

@@ -1,5 +1,6 @@
 using Flotilla.Raft;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;

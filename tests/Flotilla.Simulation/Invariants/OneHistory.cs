@@ -1,6 +1,6 @@
 using System.Text;
 using Flotilla.Data;
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;

@@ -1,7 +1,8 @@
 using Flotilla.Data;
 using Flotilla.Registers;
 using Flotilla.Shards;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.State;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Topology.Descriptors;
 
@@ -24,7 +25,7 @@ internal static class OverlaysConverge
                 : null;
         }
 
-        var views = replicas.Select(static r => (Hosted: r, r.Replica.Epoch)).ToList();
+        var views = replicas.Select(static r => (Hosted: r, r.Replica.Registers.Epoch)).ToList();
         if (views.Find(v =>
             v.Epoch.Phase != EpochPhase.Open
             || v.Epoch.Kind != kind
@@ -38,7 +39,7 @@ internal static class OverlaysConverge
             return null;
         }
 
-        var overlays = replicas.Select(static r => (r.Name, Items: Text(r.Replica.TakeRegisterCheckpoint().Items))).ToList();
+        var overlays = replicas.Select(static r => (r.Name, Items: Text(r.Replica.Registers.TakeRegisterCheckpoint().Items))).ToList();
         return overlays.Find(o => o.Items != overlays[0].Items) is { Name: { } other } unlike
             ? $"shard {shard.Shard}: {overlays[0].Name} holds {overlays[0].Items}, and {other} {unlike.Items}"
             : null;

@@ -1,8 +1,8 @@
 using System.Text;
 using Flotilla.Data;
-using Flotilla.Raft;
 using Flotilla.Shards;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 

@@ -1,7 +1,7 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Shards;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Topology.Access;
 using Flotilla.Topology.Descriptors;
@@ -54,7 +54,7 @@ public sealed class AccessChanges(World world, Chance chance)
             if (missing.Length > 0)
             {
                 world.Count("users copied");
-                _ = replica.Propose(Step(replica, [.. missing.Take((int)chance.Between(1, missing.Length))]));
+                _ = replica.Moves.Propose(Step(replica, [.. missing.Take((int)chance.Between(1, missing.Length))]));
                 return;
             }
         }
@@ -70,11 +70,11 @@ public sealed class AccessChanges(World world, Chance chance)
 
         if (present.Version > 0 && chance.Hit(0.2))
         {
-            _ = replica.Propose(new ShardLogEntry.SetAccess(present.Version - (ulong)chance.Below(2), present.Write()));
+            _ = replica.Moves.Propose(new ShardLogEntry.SetAccess(present.Version - (ulong)chance.Below(2), present.Write()));
         }
-        else if (replica.Propose(Step(replica, [.. Numbers(replica).Select(Next)])))
+        else if (replica.Moves.Propose(Step(replica, [.. Numbers(replica).Select(Next)])))
         {
-            world.Count(replica.EpochVoters.Count > 0 ? "users changed in an epoch" : "users changed");
+            world.Count(replica.Registers.EpochVoters.Count > 0 ? "users changed in an epoch" : "users changed");
         }
 
         AccessPage Next(int number) => AccessPage.Of(

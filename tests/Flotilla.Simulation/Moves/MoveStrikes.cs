@@ -1,5 +1,5 @@
 using Flotilla.Shards;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Topology;
 
@@ -135,7 +135,7 @@ public sealed class MoveStrikes
                     .Select(n => World.ReplicaOn(n, victim.Genesis.Shard))
                     .OfType<HostedReplica>())
                 {
-                    replica.Node.Post(replica, (r, _) => r.AskForSnapshot());
+                    replica.Node.Post(replica, (r, _) => r.Saves.AskForSnapshot());
                 }
 
                 break;

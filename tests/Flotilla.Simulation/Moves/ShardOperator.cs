@@ -1,7 +1,6 @@
-using Flotilla.Raft;
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
 using Flotilla.Shards;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Simulation.Faults;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Topology;
@@ -148,7 +147,7 @@ public sealed class ShardOperator
         {
             leader.Node.Post(leader, (replica, clock) =>
             {
-                if (replica.Propose(new ShardLogEntry.SetRing(Ring.Newest, IsPaused: false)))
+                if (replica.Moves.Propose(new ShardLogEntry.SetRing(Ring.Newest, IsPaused: false)))
                 {
                     _world.Count("ring upgraded");
                 }
@@ -214,5 +213,5 @@ public sealed class ShardOperator
     private HostedReplica? LeaderOf(ShardGenesis shard) => _world.LeaderOf(shard.Shard);
 
     private static void Propose(HostedReplica leader, ShardLogEntry step) =>
-        leader.Node.Post(leader, (replica, _) => replica.Propose(step));
+        leader.Node.Post(leader, (replica, _) => replica.Moves.Propose(step));
 }

@@ -1,7 +1,7 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -72,7 +72,7 @@ public sealed class SimulatedSteward
             && !(r.Replica.Ownership.Leaving.IsEmpty && r.Replica.Ownership.ToPurge.IsEmpty)))
         {
             isMoving = true;
-            _node.Post(hosted, (replica, _) => replica.AllowMoveBytes(_world.IsHealing ? 1 << 20 : _bytesPerPace));
+            _node.Post(hosted, (replica, _) => replica.Moves.AllowMoveBytes(_world.IsHealing ? 1 << 20 : _bytesPerPace));
         }
 
         return isMoving;
@@ -143,7 +143,7 @@ public sealed class SimulatedSteward
         {
             foreach (var step in Steps(hosted, key, view))
             {
-                if (!replica.Propose(step) && step is ShardLogEntry.SetRing)
+                if (!replica.Moves.Propose(step) && step is ShardLogEntry.SetRing)
                 {
                     // The product also raises all shards to one format level.
                     _ = replica.RaiseLevel(FormatLevel.Ring, static _ => true, clock);
@@ -152,7 +152,7 @@ public sealed class SimulatedSteward
 
             foreach (var group in gone)
             {
-                replica.TargetIsGone(group);
+                replica.Moves.TargetIsGone(group);
             }
         });
     }
@@ -194,7 +194,7 @@ public sealed class SimulatedSteward
         foreach (var hosted in _node.Replicas)
         {
             var meant = ShardLife.MeantFor(hosted.Genesis.Shard, view);
-            _node.Post(hosted, (replica, _) => replica.MeantSlots = meant);
+            _node.Post(hosted, (replica, _) => replica.Moves.MeantSlots = meant);
         }
     }
 }

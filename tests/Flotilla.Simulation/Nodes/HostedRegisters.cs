@@ -1,5 +1,5 @@
 using Flotilla.Registers;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Hosting.Epochs;
 
 namespace Flotilla.Simulation.Nodes;
 

@@ -2,6 +2,8 @@ using Flotilla.Data;
 using Flotilla.Raft;
 using Flotilla.Raft.Identity;
 using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Simulation.Nodes;
 

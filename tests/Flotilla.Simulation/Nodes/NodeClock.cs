@@ -1,5 +1,5 @@
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 using Flotilla.Testing;
 
 namespace Flotilla.Simulation.Nodes;

@@ -104,7 +104,7 @@ public sealed partial class SimulatedNode
         {
             _world.Count("log let go");
             var older = _wal.LastInOlderHalf(pin.Group);
-            Post(hosted, (replica, clock) => replica.LetGo(pin.Through, older, clock));
+            Post(hosted, (replica, clock) => replica.Saves.LetGo(pin.Through, older, clock));
         }
     }
 

@@ -1,5 +1,5 @@
 using Flotilla.Raft;
-using Flotilla.Shards.Memory;
+using Flotilla.Shards.Hosting.Memory;
 
 namespace Flotilla.Simulation.Nodes;
 

@@ -1,6 +1,7 @@
 using Flotilla.Raft;
 using Flotilla.Raft.Quiet;
 using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 
 namespace Flotilla.Simulation.Nodes;
 
@@ -69,7 +70,7 @@ public sealed partial class SimulatedNode
 
     private void BeforeStep(HostedReplica hosted)
     {
-        hosted.Replica.Memory = Memory;
+        hosted.Replica.Room.Memory = Memory;
         hosted.Replica.Raft.Lateness = _allLate;
         if (_quiet?.LastHeard(hosted) is { } at)
         {

@@ -1,6 +1,6 @@
 using Flotilla.Registers;
-using Flotilla.Shards;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Epochs;
 using Flotilla.Storage.Checkpoints;
 
 namespace Flotilla.Simulation.Nodes;
@@ -40,7 +40,7 @@ public sealed partial class SimulatedNode
         if (hosted.Registers.WantsCheckpoint(_world.Options.CheckpointBytes))
         {
             hosted.Registers.CheckpointUnderWay = true;
-            _checkpointsToTake.Add((hosted, hosted.Replica.TakeRegisterCheckpoint()));
+            _checkpointsToTake.Add((hosted, hosted.Replica.Registers.TakeRegisterCheckpoint()));
         }
 
         foreach (var send in output.RegisterSends)
@@ -101,7 +101,7 @@ public sealed partial class SimulatedNode
                 _world.Send(hosted, send);
             }
 
-            Post(hosted, (replica, clock) => replica.RegistersPersisted(number, clock));
+            Post(hosted, (replica, clock) => replica.Registers.RegistersPersisted(number, clock));
         }
 
         foreach (var (hosted, checkpoint) in done.Checkpoints.Where(static c => !c.Replica.IsGone))
@@ -176,7 +176,7 @@ public sealed partial class SimulatedNode
             {
                 foreach (var hosted in other.Replicas)
                 {
-                    other.Post(hosted, (replica, clock) => replica.HeardOf(Id, incarnation, clock));
+                    other.Post(hosted, (replica, clock) => replica.Registers.HeardOf(Id, incarnation, clock));
                 }
             });
         }

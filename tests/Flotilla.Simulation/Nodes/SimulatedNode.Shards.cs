@@ -1,5 +1,6 @@
 using Flotilla.Registers;
 using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 using Flotilla.Simulation.Moves;
 using Flotilla.Storage.Checkpoints;
 using Flotilla.Storage.Records;

@@ -1,8 +1,8 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Identity;
-using Flotilla.Raft.Membership;
 using Flotilla.Shards;
-using Flotilla.Simulation.Invariants;
+using Flotilla.Shards.Hosting;
 using Flotilla.Storage;
 using Flotilla.Storage.Checkpoints;
 using Flotilla.Storage.Snapshots;

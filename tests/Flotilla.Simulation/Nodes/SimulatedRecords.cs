@@ -2,7 +2,8 @@ using System.Buffers;
 using Flotilla.Data;
 using Flotilla.Data.Cache;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Drivers.Saving;
+using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Image;
 using Flotilla.Storage.Records;
 using Flotilla.Testing.Records;
@@ -42,7 +43,8 @@ public sealed class SimulatedRecords(World world, SimulatedNode node, Chance cha
 
         foreach (var read in output.Reads)
         {
-            world.Count(hosted.Replica.IsPaused ? "read for apply" : hosted.Replica.ServesByRegisters ? "read for registers" : "read");
+            world.Count(
+                hosted.Replica.IsPaused ? "read for apply" : hosted.Replica.Registers.ServesByRegisters ? "read for registers" : "read");
             Later(hosted, () => Read(hosted, read));
         }
 
@@ -51,9 +53,10 @@ public sealed class SimulatedRecords(World world, SimulatedNode node, Chance cha
             _writing.Add((hosted, checkpoint));
             Later(hosted, () => Write(hosted, checkpoint));
         }
-        else if (hosted.Replica is { WritesCheckpoint: false, Lag: CheckpointLag.None, Cache.UnwrittenBytes: > 0 } && chance.Hit(0.05))
+        else if (hosted.Replica is { Saves.WritesCheckpoint: false, Saves.Lag: CheckpointLag.None, Cache.UnwrittenBytes: > 0 }
+            && chance.Hit(0.05))
         {
-            node.Post(hosted, (replica, _) => replica.Lag = (CheckpointLag)chance.Below(4));
+            node.Post(hosted, (replica, _) => replica.Saves.Lag = (CheckpointLag)chance.Below(4));
         }
     }
 
@@ -62,7 +65,7 @@ public sealed class SimulatedRecords(World world, SimulatedNode node, Chance cha
     {
         foreach (var hosted in node.Replicas.Where(_ => chance.Hit(0.5)))
         {
-            if ((_writing.Find(one => one.Hosted == hosted).Checkpoint ?? hosted.Replica.TakeLastCheckpoint()) is { } checkpoint)
+            if ((_writing.Find(one => one.Hosted == hosted).Checkpoint ?? hosted.Replica.Saves.TakeLastCheckpoint()) is { } checkpoint)
             {
                 world.Count("torn checkpoint of records");
                 node.Disk.PowerOffAfter(chance.Below(7));
@@ -100,8 +103,8 @@ public sealed class SimulatedRecords(World world, SimulatedNode node, Chance cha
         world.Count(isWritten ? "checkpoint of records" : "failed checkpoint of records");
         Later(hosted, () => node.Post(hosted, (replica, clock) =>
         {
-            replica.CheckpointTaken(isWritten ? checkpoint : null, clock);
-            replica.Lag = CheckpointLag.None;
+            replica.Saves.CheckpointTaken(isWritten ? checkpoint : null, clock);
+            replica.Saves.Lag = CheckpointLag.None;
         }));
     }
 

@@ -1,13 +1,12 @@
 using System.Buffers;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
-using Flotilla.Shards;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.State;
 using Flotilla.Storage.Records;
 using Flotilla.Storage.Snapshots;
 using Flotilla.Testing;
 using Flotilla.Topology;
-using Flotilla.Wire.Log;
 
 namespace Flotilla.Simulation.Nodes;
 
@@ -61,7 +60,7 @@ internal sealed class SimulatedSnapshots(World world, SimulatedNode node, Snapsh
                 world.Say(hosted, $"could not write a snapshot: {e.Message}");
             }
 
-            node.Post(hosted, (replica, clock) => replica.SnapshotTaken(taken, clock));
+            node.Post(hosted, (replica, clock) => replica.Saves.SnapshotTaken(taken, clock));
         });
     }
 

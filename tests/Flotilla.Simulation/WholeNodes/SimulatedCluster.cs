@@ -6,6 +6,7 @@ using Flotilla.Node;
 using Flotilla.Raft;
 using Flotilla.Server;
 using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Storage;
 using Flotilla.Testing;
 using Flotilla.Testing.Machines;

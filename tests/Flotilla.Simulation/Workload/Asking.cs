@@ -1,5 +1,6 @@
 using Flotilla.Calls;
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Topology;
 
@@ -71,7 +72,7 @@ internal sealed class Asking(World world, Workload workload, Chance chance)
             });
             node.Post(
                 hosted,
-                (replica, clock) => replica.Scan(new RequestId(id), request, stale: false, clock.Now.PlusMs(DeadlineMs), clock));
+                (replica, clock) => replica.Admission.Scan(new RequestId(id), request, stale: false, clock.Now.PlusMs(DeadlineMs), clock));
             world.Scheduler.After(LongestUs, () => GiveUp(question, () => answer(null)));
         });
     }
@@ -151,11 +152,11 @@ internal sealed class Asking(World world, Workload workload, Chance chance)
             var deadline = clock.Now.PlusMs(DeadlineMs);
             if (ask.IsWrite)
             {
-                replica.Execute(new RequestId(id), ask.Command, deadline, clock);
+                replica.Admission.Execute(new RequestId(id), ask.Command, deadline, clock);
             }
             else
             {
-                replica.Get(new RequestId(id), ask.Command.Key, ask.Stale, deadline, clock);
+                replica.Admission.Get(new RequestId(id), ask.Command.Key, ask.Stale, deadline, clock);
             }
         });
         world.Scheduler.After(LongestUs, () => GiveUp(question, () => answer(null)));

@@ -1,5 +1,5 @@
 using Flotilla.Linearizability;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Simulation.Workload;

@@ -1,13 +1,10 @@
 using Flotilla.Calls;
 using Flotilla.Calls.Sessions;
-using Flotilla.Contracts.Calls;
 using Flotilla.Linearizability;
 using Flotilla.Raft;
-using Flotilla.Shards;
-using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Shards.Requests;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Topology;
-using Naming = Flotilla.Simulation.Workload.Naming;
 using Outcome = Flotilla.Calls.Outcome;
 
 namespace Flotilla.Simulation.Workload;

@@ -1,6 +1,6 @@
 using System.Globalization;
 using Flotilla.Linearizability;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 using Version = Flotilla.Data.Version;
 

@@ -53,7 +53,7 @@ internal sealed class KnownCluster(World world, Workload workload, Chance chance
         var near = world.Nodes[number % world.Nodes.Count];
         if (near.Up && World.ReplicaOn(near, shard) is { } hosted)
         {
-            _epochVoters[shard] = hosted.Replica.EpochVoters;
+            _epochVoters[shard] = hosted.Replica.Registers.EpochVoters;
         }
 
         return _epochVoters.GetValueOrDefault(shard) ?? [];

@@ -1,12 +1,11 @@
 using System.Globalization;
-using Flotilla.Calls;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Calls;
 using Flotilla.Contracts.Http;
 using Flotilla.Linearizability;
-using Flotilla.Shards;
-using Flotilla.Shards.ExactlyOnce;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.ExactlyOnce;
 using Flotilla.Simulation.Nodes;
 using Outcome = Flotilla.Calls.Outcome;
 

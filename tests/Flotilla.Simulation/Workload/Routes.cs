@@ -1,7 +1,5 @@
 using Flotilla.Raft;
-using Flotilla.Shards;
-using Flotilla.Shards.Moves;
-using Flotilla.Simulation.Nodes;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Ownership;
 
@@ -13,7 +11,7 @@ namespace Flotilla.Simulation.Workload;
 /// </summary>
 internal sealed class Routes(World world, Chance chance, int home)
 {
-    private readonly Dictionary<ushort, MovedHint> _hints = [];
+    private readonly Dictionary<ushort, Reason.Moved> _hints = [];
     private OwnershipView? _view;
     private long _nextLookUs;
 
@@ -69,7 +67,7 @@ internal sealed class Routes(World world, Chance chance, int home)
     /// <summary>
     /// A shard has answered that a slot has moved. Sometimes the gateway ignores this, and uses its old route until its view is newer.
     /// </summary>
-    public void Learn(ReadOnlySpan<byte> key, MovedHint hint)
+    public void Learn(ReadOnlySpan<byte> key, Reason.Moved hint)
     {
         var slot = Slot.Of(key).Value;
         if (chance.Hit(0.7) && (!_hints.TryGetValue(slot, out var known) || hint.Epoch > known.Epoch))

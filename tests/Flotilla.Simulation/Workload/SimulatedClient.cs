@@ -1,5 +1,5 @@
 using Flotilla.Linearizability;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Simulation.Nodes;
 using Version = Flotilla.Data.Version;
 

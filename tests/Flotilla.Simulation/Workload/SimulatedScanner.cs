@@ -1,6 +1,6 @@
 using Flotilla.Calls;
 using Flotilla.Data;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 
 namespace Flotilla.Simulation.Workload;

@@ -1,7 +1,7 @@
 using Flotilla.Linearizability;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Simulation.Workload;

@@ -1,6 +1,6 @@
 using Flotilla.Calls;
 using Flotilla.Contracts.Calls;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Simulation.Workload;
 

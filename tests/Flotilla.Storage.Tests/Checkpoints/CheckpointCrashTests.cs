@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Storage.Checkpoints;
 using Flotilla.Testing;

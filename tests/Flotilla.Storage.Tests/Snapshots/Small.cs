@@ -1,8 +1,8 @@
 using Flotilla.Machines.Disk;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Storage.Snapshots;
 using Flotilla.Topology;
-using Flotilla.Wire.Log;
 
 namespace Flotilla.Storage.Tests.Snapshots;
 

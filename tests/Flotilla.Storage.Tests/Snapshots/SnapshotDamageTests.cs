@@ -1,10 +1,10 @@
 using System.Buffers.Binary;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Storage.Blocks;
 using Flotilla.Storage.Snapshots;
 using Flotilla.Testing;
 using Flotilla.Topology;
-using Flotilla.Wire.Log;
 
 namespace Flotilla.Storage.Tests.Snapshots;
 

@@ -1,8 +1,8 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Storage.Snapshots;
 using Flotilla.Testing;
 using Flotilla.Topology;
-using Flotilla.Wire.Log;
 
 namespace Flotilla.Storage.Tests.Snapshots;
 

@@ -4,7 +4,7 @@ using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
 using Flotilla.Machines.Connections;
 using Flotilla.Node;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Simulation.WholeNodes;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;

@@ -4,6 +4,7 @@ using Flotilla.Node;
 using Flotilla.Raft;
 using Flotilla.Server;
 using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 using Flotilla.Storage;
 using Microsoft.Extensions.Logging.Abstractions;
 

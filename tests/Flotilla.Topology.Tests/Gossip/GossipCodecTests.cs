@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using Flotilla.Primitives;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Topology.Gossip;
 using Flotilla.Topology.Sealing;

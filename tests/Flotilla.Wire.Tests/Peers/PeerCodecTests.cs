@@ -1,7 +1,7 @@
 using System.Buffers;
-using Flotilla.Data;
 using Flotilla.Raft;
 using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Wire.Peers;
 using Google.Protobuf;
 using Proto = Flotilla.Wire.Protos;

@@ -1,9 +1,8 @@
-using Flotilla.Data;
 using Flotilla.Raft;
 using Flotilla.Raft.Identity;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
@@ -172,7 +171,7 @@ internal sealed class RandomFrames(int seed)
         var (id, shard, hops, timeoutMs) = (Number(), new ShardId(_random.Next(1, 1 << 20)), _random.Next(16), _random.Next(1, 600_000));
         return _random.Next(5) switch
         {
-            0 => CallRequest.Write(id, shard, hops, timeoutMs, Command()),
+            0 => CallRequest.Write(id, shard, hops, timeoutMs, AnyCommand()),
             1 => CallRequest.Get(id, shard, hops, timeoutMs, Bytes(1, 40), Chance(50)),
             3 when Chance(20) => CallRequest.ChangeOf(
                 id, shard, timeoutMs, new ShardChange(ChangeKind.SetMode, default, Mode: (ShardMode)_random.Next(1, 6))),
@@ -295,11 +294,11 @@ internal sealed class RandomFrames(int seed)
         };
     }
 
-    private Command Command() => _random.Next(8) switch
+    private Command AnyCommand() => _random.Next(8) switch
     {
-        0 => Shards.Command.OpenSession(),
-        1 => Shards.Command.CloseSession(Session()),
-        2 => (Chance(50) ? Shards.Command.Put(Bytes(1, 40), Bytes(0, 300)) : Shards.Command.Delete(Bytes(1, 40))) with
+        0 => Command.OpenSession(),
+        1 => Command.CloseSession(Session()),
+        2 => (Chance(50) ? Command.Put(Bytes(1, 40), Bytes(0, 300)) : Command.Delete(Bytes(1, 40))) with
         {
             WriteIdentity = Named(),
         },
@@ -342,19 +341,19 @@ internal sealed class RandomFrames(int seed)
 
     private Command Write() => _random.Next(16) switch
     {
-        0 or 1 => Shards.Command.Atomic([.. Many(5, Single), Shards.Command.Check(Bytes(1, 40), Version())]),
+        0 or 1 => Command.Atomic([.. Many(5, Single), Command.Check(Bytes(1, 40), Version())]),
         2 => RedisBatch.Of([["append"u8.ToArray(), Bytes(1, 40), Bytes(0, 200)]], [(Bytes(1, 40), Version())]),
         _ => Single(),
     };
 
     private Command Single() => _random.Next(6) switch
     {
-        0 => Shards.Command.Put(Bytes(1, 40), Bytes(0, 200), _random.NextInt64(long.MaxValue)),
-        1 => Shards.Command.Delete(Bytes(1, 40)),
-        2 => Shards.Command.CompareAndSwap(Bytes(1, 40), Version(), Bytes(0, 200)),
-        3 => Shards.Command.PutIfAbsent(Bytes(1, 40), Bytes(0, 200)),
-        4 => Shards.Command.Increment(Bytes(1, 40), Chance(20) ? long.MinValue : _random.NextInt64(-1000, 1000)),
-        _ => Shards.Command.CompareAndDelete(Bytes(1, 40), Version()),
+        0 => Command.Put(Bytes(1, 40), Bytes(0, 200), _random.NextInt64(long.MaxValue)),
+        1 => Command.Delete(Bytes(1, 40)),
+        2 => Command.CompareAndSwap(Bytes(1, 40), Version(), Bytes(0, 200)),
+        3 => Command.PutIfAbsent(Bytes(1, 40), Bytes(0, 200)),
+        4 => Command.Increment(Bytes(1, 40), Chance(20) ? long.MinValue : _random.NextInt64(-1000, 1000)),
+        _ => Command.CompareAndDelete(Bytes(1, 40), Version()),
     };
 
     private ReadOnlyMemory<byte>[] Keys() =>

@@ -1,5 +1,6 @@
 using System.Numerics;
 using System.Text;
+using Flotilla.Primitives;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Wire.Tests.Resp;
@@ -124,7 +125,7 @@ public sealed class RespReplyTests
                 return "_";
             case 5:
                 writer.WriteDouble(number / 8.0);
-                return isOld ? $"${Printed(number / 8.0)}" : $",{number / 8.0}";
+                return isOld ? $"${DoubleText.Of(number / 8.0)}" : $",{number / 8.0}";
             case 6:
                 writer.WriteBoolean(count > 1);
                 return $"{(isOld ? ':' : '#')}{(count > 1 ? 1 : 0)}";
@@ -152,12 +153,6 @@ public sealed class RespReplyTests
 
     private static string WriteItems(RespWriter writer, Random random, int depth, int count) =>
         $"[{string.Join(' ', Enumerable.Range(0, count).Select(_ => WriteRandom(writer, random, depth + 1)))}]";
-
-    private static string Printed(double value)
-    {
-        var text = new byte[RespDouble.MaxBytes];
-        return Encoding.ASCII.GetString(text, 0, RespDouble.Write(value, text));
-    }
 
     private static string Read(byte[] bytes, Func<int, int> piece)
     {

@@ -1,5 +1,6 @@
 using System.Numerics;
 using System.Text;
+using Flotilla.Primitives;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Wire.Tests.Resp;
@@ -73,13 +74,12 @@ public sealed class RespWriterTests
     public void Doubles_read_back_as_the_same_number()
     {
         var random = new Random(31);
-        var text = new byte[RespDouble.MaxBytes];
         for (var i = 0; i < 100_000; i++)
         {
             // Half of them have usual sizes.
             var value = BitConverter.Int64BitsToDouble(random.NextInt64(long.MinValue, long.MaxValue));
             value = i % 2 == 0 ? value : Math.Round(random.NextDouble() * 1000, i % 15) * Math.Pow(10, random.Next(-12, 25));
-            var printed = Encoding.ASCII.GetString(text, 0, RespDouble.Write(value, text));
+            var printed = DoubleText.Of(value);
             Assert.True(double.IsFinite(value) ? double.Parse(printed) == value : printed is "nan", printed);
         }
     }

@@ -1,6 +1,6 @@
 using System.Buffers.Binary;
 using System.IO.Compression;
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 using Flotilla.Wire.Backups;
 
 namespace Flotilla.Cli.Backup.Format;

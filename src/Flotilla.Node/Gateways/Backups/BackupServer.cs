@@ -2,7 +2,7 @@ using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 
 namespace Flotilla.Node.Gateways.Backups;
@@ -45,7 +45,8 @@ internal sealed class BackupServer(ClusterState cluster, RecordWriter records, K
 
             // A transaction is acknowledged before its parts are applied.
             LogIndex? read = null;
-            if (awaitsTransactions && await reader.AwaitAsync(replica => replica.PartRefusal(read ??= replica.LastApplied)) is { } open)
+            if (awaitsTransactions
+                && await reader.AwaitAsync(replica => replica.Backups.PartRefusal(read ??= replica.LastApplied)) is { } open)
             {
                 return Refused(ResultCode.NoQuorum, open);
             }

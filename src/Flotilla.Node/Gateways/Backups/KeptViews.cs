@@ -2,7 +2,8 @@ using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Drivers.Saving;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 
@@ -46,7 +47,7 @@ internal sealed class KeptViews(ClusterState cluster, RecordWriter records, View
         var reader = new ReplicaReader(route, local, NodeClock.Now.PlusMs(StepMs));
         if (step != ChangeKind.ViewCheck)
         {
-            _ = local.PostBetweenEntries(replica => replica.HoldForBackup(id, NodeClock.Now.PlusMs(RoundMs)));
+            _ = local.PostBetweenEntries(replica => replica.Backups.HoldForBackup(id, NodeClock.Now.PlusMs(RoundMs)));
         }
 
         var refusal = await (step switch
@@ -65,7 +66,7 @@ internal sealed class KeptViews(ClusterState cluster, RecordWriter records, View
         {
             foreach (var kept in _kept.Where(kept => kept.Id == id))
             {
-                _ = kept.Local.PostBetweenEntries(replica => replica.HoldForBackup(id, until: default));
+                _ = kept.Local.PostBetweenEntries(replica => replica.Backups.HoldForBackup(id, until: default));
                 kept.Until = news == ChangeKind.ViewDrop ? default : NodeClock.Now.PlusMs(LifeMs);
             }
 
@@ -125,7 +126,7 @@ internal sealed class KeptViews(ClusterState cluster, RecordWriter records, View
     {
         LogIndex? begun = null;
         return (await reader.CatchUpAsync())?.Detail
-            ?? await reader.AwaitAsync(replica => replica.MarkRefusal(begun ??= replica.LastApplied));
+            ?? await reader.AwaitAsync(replica => replica.Backups.MarkRefusal(begun ??= replica.LastApplied));
     }
 
     // Hold ends with a mark too, but transactions that drain at other shards may still change it.
@@ -134,8 +135,8 @@ internal sealed class KeptViews(ClusterState cluster, RecordWriter records, View
         BackupMark? mark = null;
         var refusal = (await reader.CatchUpAsync())?.Detail ?? await reader.AwaitAsync(replica =>
         {
-            mark = replica.Mark;
-            return replica.DrainRefusal();
+            mark = replica.Backups.Mark;
+            return replica.Backups.DrainRefusal();
         });
         kept.Mark = refusal is null ? mark : null;
         return refusal;
@@ -148,7 +149,7 @@ internal sealed class KeptViews(ClusterState cluster, RecordWriter records, View
             return failure.Detail;
         }
 
-        var state = await reader.TakeAsync(records, replica => replica.Mark is { } mark && mark == kept.Mark);
+        var state = await reader.TakeAsync(records, replica => replica.Backups.Mark is { } mark && mark == kept.Mark);
         lock (_gate)
         {
             if (state is not null && kept.State is null && _kept.Contains(kept))

@@ -5,7 +5,8 @@ using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
 using Flotilla.Shards;
-using Flotilla.Shards.Image;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 
 namespace Flotilla.Node.Gateways.Backups;
@@ -69,7 +70,7 @@ internal sealed class ReplicaReader(ShardRoute route, HostedReplica local, Insta
     /// <summary>Takes the state if a condition holds for it. Null also while a register epoch runs, and if time runs out.</summary>
     public Task<OpenImage?> TakeAsync(RecordWriter records, Func<Replica, bool> condition) => RunAsync(
         async replica =>
-            condition(replica) && replica.TakeBackup() is { } image ? new OpenImage(image, await records.OpenAsync(image)) : null,
+            condition(replica) && replica.Backups.TakeBackup() is { } image ? new OpenImage(image, await records.OpenAsync(image)) : null,
         otherwise: null);
 
     /// <summary>Takes the applied records, which lack the writes of a running register epoch. Null if time runs out.</summary>

@@ -1,7 +1,8 @@
 using Flotilla.Node.Cluster;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards;
+using Flotilla.Shards.Drivers.Saving;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 

@@ -1,7 +1,7 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Gateways.Backups;

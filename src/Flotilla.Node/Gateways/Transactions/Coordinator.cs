@@ -1,11 +1,11 @@
 using Flotilla.Calls;
 using Flotilla.Calls.Sessions;
-using Flotilla.Machines;
 using Flotilla.Node.Cluster;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards;
-using Flotilla.Shards.Transactions;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Transactions;
 using Flotilla.Topology;
 
 namespace Flotilla.Node.Gateways.Transactions;
@@ -201,14 +201,14 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
                 : Settler.FinishAsync(holder, [(attempt.Id, LogIndex.Zero)]);
         }
 
-        if (!Conflict.Is(in result))
+        if (result.Reason is not Reason.Conflict conflict)
         {
             return call.Outcome with { Result = division.Join(result.Code == ResultCode.Ok ? result with { Version = default } : result) };
         }
 
         // A session stores the conflict, which ends all doubt. Under an idempotency key an earlier copy may still be decided.
         run.IsInDoubt |= call.IsInDoubt && run.Request.WriteIdentity is not null;
-        if ((long)Conflict.FloorIn(in result) is var floor && floor > CountMs)
+        if ((long)conflict.Floor is var floor && floor > CountMs)
         {
             Volatile.Write(ref _aheadMs, floor - Machine.Current.NowMs);
         }
@@ -259,7 +259,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             };
 
             // A Prepare waits only for the patience of its attempt, and the request may have more time.
-            var hasWaited = Busy.CauseOf(Obstacle.Result) is BusyCause.Scripts or BusyCause.LargeWrites or BusyCause.Checkpoint;
+            var hasWaited = Obstacle.Result.Reason is Reason.Busy(BusyCause.Scripts or BusyCause.LargeWrites or BusyCause.Checkpoint);
             return IsInDoubt || hasWaited || Obstacle.Code is ResultCode.NoQuorum or ResultCode.SlotMoving ? null : Obstacle;
         }
     }

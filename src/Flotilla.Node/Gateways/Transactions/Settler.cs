@@ -1,7 +1,7 @@
 using Flotilla.Calls;
 using Flotilla.Raft;
-using Flotilla.Shards;
-using Flotilla.Shards.Transactions;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Transactions;
 
 namespace Flotilla.Node.Gateways.Transactions;
 

@@ -2,7 +2,7 @@ using Flotilla.Calls;
 using Flotilla.Data;
 using Flotilla.Node.Cluster;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 

@@ -3,8 +3,9 @@ using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
-using Flotilla.Shards.Moves;
-using Flotilla.Shards.Transactions;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.Requests.Transactions;
+using Flotilla.Shards.State.Transactions;
 
 namespace Flotilla.Node.Gateways.Transactions;
 

@@ -2,8 +2,8 @@ using Flotilla.Calls;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
-using Flotilla.Shards;
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Gateways.Watching;

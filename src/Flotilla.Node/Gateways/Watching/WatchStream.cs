@@ -1,9 +1,9 @@
 using System.Threading.Channels;
 using Flotilla.Contracts;
 using Flotilla.Node.Cluster;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 using Microsoft.Extensions.Logging;

@@ -1,7 +1,7 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 using Microsoft.Extensions.Logging;

@@ -1,9 +1,10 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Loops;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Shards;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Topology.Access;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
@@ -59,7 +60,7 @@ internal static class AccessChange
         var next = AccessPages.VersionAfter(change.AccessVersion, change.Access);
         if (present == change.AccessVersion)
         {
-            return replica.Propose(new ShardLogEntry.SetAccess(next, change.Access))
+            return replica.Moves.Propose(new ShardLogEntry.SetAccess(next, change.Access))
                 ? (Reply(ChangeCode.UnderWay, present), "it is being written")
                 : (NotReady, "its leader is new, or handing over: try again");
         }
@@ -146,7 +147,7 @@ internal static class AccessChange
             return (NotReady, "its format level is being raised: try again");
         }
 
-        _ = gossip.IsComparedOrAlone && replica.Propose(new ShardLogEntry.SetAccess(
+        _ = gossip.IsComparedOrAlone && replica.Moves.Propose(new ShardLogEntry.SetAccess(
             replica.Ownership.Access.With(missing).Version,
             replica.Raft.Level < FormatLevel.ManyUsers ? missing[0].Content : AccessPages.Write(missing)));
         return (NotReady, $"it takes over version {known.State.Version} of the users: try again");

@@ -10,14 +10,16 @@ using Flotilla.Raft.Membership;
 using Flotilla.Raft.Quorum;
 using Flotilla.Registers;
 using Flotilla.Shards;
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
-using Flotilla.Topology.Ownership;
 using Flotilla.Wire.Peers;
+
 using Act = System.Func<
-    Flotilla.Shards.Replica, Flotilla.Shards.ClockReading, (Flotilla.Wire.Peers.ChangeReply Reply, string? Detail)>;
+    Flotilla.Shards.Replica, Flotilla.Shards.Hosting.ClockReading, (Flotilla.Wire.Peers.ChangeReply Reply, string? Detail)>;
 
 namespace Flotilla.Node.Operations.Changes;
 
@@ -236,7 +238,8 @@ internal sealed class ChangeServer(
                     "it is the last active shard, and its slots would have nowhere to go: add another first");
             default:
                 // The caller asks until the shard is leaving: a new leader may drop the entry, and in a register epoch there is none yet.
-                var why = !replica.Propose(new ShardLogEntry.SetState(ShardState.Leaving)) ? "its leader is new, or handing over: try again"
+                var why =
+                    !replica.Moves.Propose(new ShardLogEntry.SetState(ShardState.Leaving)) ? "its leader is new, or handing over: try again"
                     : ownership.Mode is ShardMode.Quorum or ShardMode.Async
                         ? "its mode must be interrupted first, which in async needs every replica"
                     : "the removal is not committed yet: try again";
@@ -246,7 +249,7 @@ internal sealed class ChangeServer(
 
     private static (ChangeReply Reply, string? Detail) Renew(Replica replica, LogIndex epoch)
     {
-        replica.RenewEpoch(new RegisterEpoch(epoch.Value));
+        replica.Registers.RenewEpoch(new RegisterEpoch(epoch.Value));
         return (new ChangeReply(ChangeCode.UnderWay), null);
     }
 
@@ -397,7 +400,7 @@ internal sealed class ChangeServer(
                     + "stop. Start what is down, or remove that first");
         }
 
-        var inSync = replica.InSync;
+        var inSync = replica.Modes.InSync;
         if (inSync.Count > 0 && raft.Configuration.IsVoter(id) && left.Count(inSync.Contains) < Majority.Of(left.Length))
         {
             return (
@@ -459,7 +462,7 @@ internal sealed class ChangeServer(
 
         if (upTo == LogIndex.Zero)
         {
-            replica.AskForSnapshot();
+            replica.Saves.AskForSnapshot();
         }
 
         return (new ChangeReply(ChangeCode.UnderWay, Index: wanted), $"a snapshot of everything up to entry {wanted} is being written");
@@ -472,7 +475,7 @@ internal sealed class ChangeServer(
             $"another change of its members is under way ({replica.Raft.Configuration}), and they go one at a time: try again when it "
                 + "is done"),
         ChangeOutcome.NotReady => (new ChangeReply(ChangeCode.NotReady), "its leader is new, or handing over: try again"),
-        ChangeOutcome.HeldBack when replica.Epoch is { Kind: RegisterKind.Async, Missing: { Count: > 0 } missing } => (
+        ChangeOutcome.HeldBack when replica.Registers.Epoch is { Kind: RegisterKind.Async, Missing: { Count: > 0 } missing } => (
             new ChangeReply(ChangeCode.UnderWay),
             $"it is in mode async, and {string.Join(", ", missing)} does not answer: "
             + "start it, or give up the writes that only it holds with flotilla mode raft --force"),

@@ -1,6 +1,6 @@
 using Flotilla.Node.Cluster;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Topology.Access;
 using Flotilla.Wire.Peers;
 

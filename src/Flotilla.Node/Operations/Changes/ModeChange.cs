@@ -1,8 +1,8 @@
-using Flotilla.Contracts;
 using Flotilla.Node.Cluster;
 using Flotilla.Raft;
 using Flotilla.Shards;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Hosting;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 
@@ -15,7 +15,7 @@ internal static class ModeChange
     public static (ChangeReply Reply, string? Detail) Ask(Replica replica, ShardMode mode, bool force, ClockReading clock)
     {
         var name = ClusterState.NameOf(mode);
-        var (state, phase, missing) = replica.SwitchMode(mode, force, clock);
+        var (state, phase, missing) = replica.Registers.SwitchMode(mode, force, clock);
         var who = string.Join(", ", missing);
         if (state == SwitchState.Done && WriteRefusal(replica, name, clock.Now) is { } why)
         {
@@ -27,10 +27,10 @@ internal static class ModeChange
             SwitchState.Done => (new ChangeReply(ChangeCode.Done), mode switch
             {
                 ShardMode.Raft or ShardMode.Quorum or ShardMode.Async => $"its mode is {name}",
-                ShardMode.Chain => $"its mode is {name}: {string.Join(" → ", replica.Chain)}",
-                _ => $"its mode is {name}; in sync: {string.Join(", ", replica.InSync)}",
+                ShardMode.Chain => $"its mode is {name}: {string.Join(" → ", replica.Modes.Chain)}",
+                _ => $"its mode is {name}; in sync: {string.Join(", ", replica.Modes.InSync)}",
             } + (missing.Count > 0 ? $"; {who} could not be read when async was left, and what was written there alone is lost" : "")),
-            SwitchState.HeldUp when missing.Any(replica.Memory.Overfull.Contains) => (
+            SwitchState.HeldUp when missing.Any(replica.Room.Memory.Overfull.Contains) => (
                 new ChangeReply(ChangeCode.UnderWay),
                 $"waiting for {who}, which has no memory for what was written elsewhere while it was cut off; "
                 + "until then it stays in async. Delete records, or start that node with more memory (--memory)"),
@@ -51,14 +51,14 @@ internal static class ModeChange
     /// </summary>
     private static string? WriteRefusal(Replica replica, string mode, Instant now)
     {
-        if (replica.InSync.Count > 0 && replica.Raft.IsQuiet)
+        if (replica.Modes.InSync.Count > 0 && replica.Raft.IsQuiet)
         {
             replica.Raft.BeginRound(now);
         }
 
-        return replica.HeldUpBy(now) is { IsNone: false } silent
+        return replica.Modes.HeldUpBy(now) is { IsNone: false } silent
             ? $"its mode is {mode}, and writes are refused: {silent} does not answer, and must have every write. "
                 + "They go on once it answers, or is taken out of the in-sync set (--heal-after)"
-            : replica.IsInDoubt(now) ? $"its mode is {mode}, and its leader asks whether all replicas answer" : null;
+            : replica.Modes.IsInDoubt(now) ? $"its mode is {mode}, and its leader asks whether all replicas answer" : null;
     }
 }

@@ -1,10 +1,11 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
+using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Raft.Quorum;
 using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Operations.Changes;

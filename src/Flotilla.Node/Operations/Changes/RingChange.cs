@@ -1,6 +1,6 @@
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
 using Flotilla.Shards;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Topology.Ownership;
 using Flotilla.Wire.Peers;
@@ -40,7 +40,7 @@ internal static class RingChange
         var isPaused = change.IsPaused ?? ownership.IsPaused;
         if ((version, isPaused) != (ownership.RingVersion, ownership.IsPaused))
         {
-            return replica.Propose(new ShardLogEntry.SetRing(version, isPaused))
+            return replica.Moves.Propose(new ShardLogEntry.SetRing(version, isPaused))
                 ? (new ChangeReply(ChangeCode.UnderWay), "it is told")
                 : (new ChangeReply(ChangeCode.NotReady), "its leader is new, or handing over: try again");
         }

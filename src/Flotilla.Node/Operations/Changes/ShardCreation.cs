@@ -3,7 +3,7 @@ using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Raft;
-using Flotilla.Shards.Placement;
+using Flotilla.Shards.Drivers.Placement;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;

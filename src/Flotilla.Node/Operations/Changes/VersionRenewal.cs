@@ -1,6 +1,7 @@
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
 using Flotilla.Shards;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Operations.Changes;
@@ -17,7 +18,7 @@ internal static class VersionRenewal
         }
 
         return replica.Renewal.Id == change.Index.Value ? (new ChangeReply(ChangeCode.Done), "its versions are new")
-            : replica.Propose(new ShardLogEntry.Renew(change.Above, change.Index.Value))
+            : replica.Moves.Propose(new ShardLogEntry.Renew(change.Above, change.Index.Value))
                 ? (new ChangeReply(ChangeCode.UnderWay), "it is about to begin new versions")
                 : (new ChangeReply(ChangeCode.NotReady), "its leader is new, or handing over: try again");
     }

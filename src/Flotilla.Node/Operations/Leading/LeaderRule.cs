@@ -1,5 +1,5 @@
 using Flotilla.Raft;
-using Flotilla.Shards.Placement;
+using Flotilla.Shards.Drivers.Placement;
 using Flotilla.Topology;
 using Flotilla.Topology.Gossip;
 

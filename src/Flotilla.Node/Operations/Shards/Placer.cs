@@ -4,8 +4,8 @@ using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
-using Flotilla.Shards.Memory;
-using Flotilla.Shards.Placement;
+using Flotilla.Shards.Drivers.Placement;
+using Flotilla.Shards.Hosting.Memory;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Operations.Shards;

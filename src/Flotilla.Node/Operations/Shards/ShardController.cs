@@ -3,9 +3,9 @@ using Flotilla.Node.Replicas;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Shards;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Topology.Ownership;
@@ -71,7 +71,7 @@ internal sealed class ShardController(
             NodeClock.Now) / moving.Length;
         foreach (var hosted in moving)
         {
-            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) => replica.AllowMoveBytes(bytes)));
+            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) => replica.Moves.AllowMoveBytes(bytes)));
         }
 
         return true;
@@ -117,7 +117,7 @@ internal sealed class ShardController(
                 ? SurplusShards.Steps(replica.Ownership)
                 : Steps(replica, hosted, key, view, mayActivate))
             {
-                if (replica.Propose(step) && step is ShardLogEntry.SetState(var state))
+                if (replica.Moves.Propose(step) && step is ShardLogEntry.SetState(var state))
                 {
                     if (isSurplus)
                     {
@@ -131,9 +131,9 @@ internal sealed class ShardController(
 
             foreach (var step in isOverruled
                 ? MissedMoves.Yield(replica.Ownership, view)
-                : MissedMoves.Unfreeze(replica.Ownership, view, replica.MoveStatus(), IsCurrent))
+                : MissedMoves.Unfreeze(replica.Ownership, view, replica.Moves.MoveStatus(), IsCurrent))
             {
-                if (replica.Propose(step) && step is ShardLogEntry.Yield { OwnerShard: var owner, Slots: var left })
+                if (replica.Moves.Propose(step) && step is ShardLogEntry.Yield { OwnerShard: var owner, Slots: var left })
                 {
                     log.GivesUpSlots(key.Shard, left.Count, owner);
                 }
@@ -141,7 +141,7 @@ internal sealed class ShardController(
 
             foreach (var group in gone)
             {
-                replica.TargetIsGone(group);
+                replica.Moves.TargetIsGone(group);
             }
         }));
         return false;
@@ -172,7 +172,7 @@ internal sealed class ShardController(
             view,
             mayActivate,
             shard => GroupOf(shard, view),
-            Limits with { Room = RoomAt, BytesOf = slot => Math.Max(1, replica.BytesOf(slot) + overlayPerSlot) });
+            Limits with { Room = RoomAt, BytesOf = slot => Math.Max(1, replica.Moves.BytesOf(slot) + overlayPerSlot) });
         hosted.News.NoteHome(view.Ring, steps.Count == 0 && ShardLife.IsHome(replica.Ownership, key, view));
         return steps;
     }
@@ -223,7 +223,7 @@ internal sealed class ShardController(
         foreach (var hosted in all)
         {
             var meant = ShardLife.MeantFor(hosted.Genesis.Shard, view);
-            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) => replica.MeantSlots = meant));
+            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) => replica.Moves.MeantSlots = meant));
         }
     }
 }

@@ -6,14 +6,14 @@ using Flotilla.Node.Replicas.Progress;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
 using Flotilla.Registers;
+using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.State;
 using Flotilla.Storage.Checkpoints;
 using Flotilla.Storage.Records;
 using Flotilla.Storage.Snapshots;
 using Flotilla.Topology;
-using Flotilla.Wire.Log;
 using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Node.Replicas.Disk;
 
@@ -128,7 +128,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
                 NodeClock.Now);
         }
 
-        Tell(hosted, (replica, clock) => replica.SnapshotTaken(taken, clock));
+        Tell(hosted, (replica, clock) => replica.Saves.SnapshotTaken(taken, clock));
     });
 
     /// <summary>
@@ -345,7 +345,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         hosted.Loop.Inbox.Post(LoopInput.ForRun(() => Records.Writer.Abandon(unused))); // Also if the replica is gone.
     }
 
-    private static void Tell(HostedReplica hosted, Action<Shards.Replica, Shards.ClockReading> what) =>
+    private static void Tell(HostedReplica hosted, Action<Shards.Replica, ClockReading> what) =>
         hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, what));
 
     private void Failed(Exception e) => _fatal(e as NodeFailedException ?? new NodeFailedException(

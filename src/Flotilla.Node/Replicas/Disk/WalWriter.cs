@@ -4,7 +4,7 @@ using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Progress;
 using Flotilla.Raft;
 using Flotilla.Registers;
-using Flotilla.Shards.Epochs;
+using Flotilla.Shards.Hosting.Epochs;
 using Flotilla.Storage;
 
 namespace Flotilla.Node.Replicas.Disk;

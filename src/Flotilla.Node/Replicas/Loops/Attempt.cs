@@ -2,8 +2,8 @@ using Flotilla.Calls;
 using Flotilla.Machines.Sockets;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
-using Flotilla.Shards;
-using Flotilla.Shards.Redis;
+using Flotilla.Shards.Admission.Reads;
+using Flotilla.Shards.Requests;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Replicas.Loops;

@@ -1,4 +1,4 @@
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Replicas.Loops;

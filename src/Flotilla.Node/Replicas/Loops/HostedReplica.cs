@@ -5,10 +5,12 @@ using Flotilla.Node.Replicas.Progress;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
-using Flotilla.Raft.Quorum;
 using Flotilla.Shards;
-using Flotilla.Shards.Epochs;
-using Flotilla.Topology;
+using Flotilla.Shards.Admission;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Records;
 using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node.Replicas.Loops;
@@ -189,12 +191,12 @@ internal sealed partial class HostedReplica : ILocalReplica
 
     private void NoteRefusals(Instant now)
     {
-        var silent = Replica.HeldUpBy(now);
+        var silent = Replica.Modes.HeldUpBy(now);
         if (!silent.IsNone)
         {
             (_refusing ??= new Refusing(now)).Note(silent, now);
         }
-        else if (_refusing is { } refusing && !Replica.IsInDoubt(now))
+        else if (_refusing is { } refusing && !Replica.Modes.IsInDoubt(now))
         {
             _refusing = null;
             var ended = refusing.End(now);
@@ -217,7 +219,9 @@ internal sealed partial class HostedReplica : ILocalReplica
             (_keysOfDatabases, _databases) = (Replica.InDatabases.Keys, Replica.Databases());
         }
 
-        if (important || now.MsSince(_published) >= 50)
+        // A quiet replica may not be stepped again for long.
+        var showsEndedWaits = _view.Waiting is not null && Replica.Raft.IsQuiet && Replica.Admission.Count == 0;
+        if (important || showsEndedWaits || now.MsSince(_published) >= 50)
         {
             _published = now;
             NoteRefusals(now);
@@ -278,8 +282,11 @@ internal sealed partial class HostedReplica : ILocalReplica
             DatabaseKeys = Replica.InDatabases.Keys,
             Databases = Replica.Databases(),
             Transactions = _transactions.Look(Replica, _published),
-            SendsLargeSlot = Replica.SendsLargeSlot,
-            Epoch = Replica.Epoch is { Phase: not EpochPhase.Closed } epoch ? epoch : null,
+            Waiting = Replica.Admission.Count == 0
+                ? null
+                : Enum.GetValues<WaitReason>().ToDictionary(static reason => reason, Replica.Admission.CountOf),
+            SendsLargeSlot = Replica.Moves.SendsLargeSlot,
+            Epoch = Replica.Registers.Epoch is { Phase: not EpochPhase.Closed } epoch ? epoch : null,
         };
     }
 

@@ -1,8 +1,8 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Raft;
-using Flotilla.Shards.Moves;
-using Flotilla.Shards.Memory;
+using Flotilla.Shards.Hosting.Memory;
+using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Topology;
 
 namespace Flotilla.Node.Replicas.Loops;
@@ -28,16 +28,16 @@ internal interface ILoopHost
     /// <summary>The living nodes without memory for more records.</summary>
     MemoryLevels Memory { get; }
 
-    /// <summary>See <see cref="Shards.Replica.LimitBatches"/>.</summary>
+    /// <summary>See <see cref="Shards.Admission.Admission.LimitBatches"/>.</summary>
     long MaxBatchBytes { get; }
 
     /// <summary>How many replicas share this node's memory; 1 at least.</summary>
     int ReplicaCount { get; }
 
-    /// <inheritdoc cref="Shards.Replica.IsDiskVeryLow"/>
+    /// <inheritdoc cref="Shards.Admission.RoomRules.IsDiskVeryLow"/>
     bool IsDiskVeryLow { get; }
 
-    /// <summary>See <see cref="Shards.Replica.MaxIdempotencyBytes"/>.</summary>
+    /// <summary>See <see cref="Shards.Admission.Admission.MaxIdempotencyBytes"/>.</summary>
     long? MaxIdempotencyBytes { get; }
 
     /// <summary>Whether another voter of a shard is alive, and reports no trouble.</summary>

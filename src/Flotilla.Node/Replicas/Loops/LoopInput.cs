@@ -1,6 +1,7 @@
 using Flotilla.Raft;
 using Flotilla.Registers;
 using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Replicas.Loops;

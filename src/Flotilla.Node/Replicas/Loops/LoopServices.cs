@@ -1,10 +1,5 @@
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Records;
-using Flotilla.Raft;
-using Flotilla.Registers;
-using Flotilla.Shards.Memory;
-using Flotilla.Shards.Moves;
-using Flotilla.Topology;
 
 namespace Flotilla.Node.Replicas.Loops;
 

@@ -1,7 +1,8 @@
 using System.Collections.Immutable;
 using Flotilla.Raft;
 using Flotilla.Shards;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node.Replicas.Loops;
@@ -93,7 +94,7 @@ internal sealed class MoveBook
             return [];
         }
 
-        var driven = replica.MoveStatus().ToDictionary(static p => p.Id.Begin);
+        var driven = replica.Moves.MoveStatus().ToDictionary(static p => p.Id.Begin);
         return
         [
             .. ownership.Outgoing.Take(DescriptorCodec.MaxMoves).Select(move =>
@@ -104,7 +105,7 @@ internal sealed class MoveBook
                     PhaseOf(move.Phase, known.Stage),
                     move.Slots.Count,
                     (ulong)known.RecordsSent,
-                    (ulong)replica.RecordsIn(move.Slots.Slots),
+                    (ulong)replica.Moves.RecordsIn(move.Slots.Slots),
                     (ulong)known.BytesSent,
                     BeganMs(new MoveId(ownership.Group, move.Begin)));
             }),

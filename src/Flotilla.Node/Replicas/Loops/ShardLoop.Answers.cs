@@ -1,8 +1,7 @@
-using System.Text;
 using Flotilla.Calls;
 using Flotilla.Node.Cluster;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Node.Replicas.Loops;
 
@@ -16,7 +15,7 @@ internal sealed partial class ShardLoop
         var stall = _services.Host.StalledBecause;
         foreach (var (id, result) in output.Replies)
         {
-            var answer = outcome with { Result = result, Detail = Words(hosted, in result) };
+            var answer = outcome with { Result = result, Detail = result.Reason is { } reason ? Explain(hosted, reason) : null };
             hosted.Calls.Remove(id)?.Complete(stall is null ? answer : DuringStall(in answer, stall));
         }
 
@@ -31,7 +30,7 @@ internal sealed partial class ShardLoop
     {
         ResultCode.Indeterminate => answer with { Detail = $"the write may still take effect, but {stall}" },
         ResultCode.NoQuorum => answer with { Detail = stall },
-        ResultCode.Overloaded when answer.Result is { Value.IsEmpty: true, Version.Counter: 0 } =>
+        ResultCode.Overloaded when answer.Result.Reason is Reason.Busy or Reason.NoRoomHere =>
             answer with { Result = CommandResult.Of(ResultCode.NoQuorum), Detail = stall },
         _ => answer,
     };
@@ -48,53 +47,31 @@ internal sealed partial class ShardLoop
         }
     }
 
-    /// <summary>The text for a refusal whose result names nodes.</summary>
-    private static string? Words(HostedReplica hosted, in CommandResult result)
+    /// <summary>What clients are told of a reason; null if its code says enough.</summary>
+    private static string? Explain(HostedReplica hosted, Reason reason) => reason switch
     {
-        if (result is { Code: ResultCode.ReplicaUnavailable, Value.IsEmpty: true })
-        {
-            return $"the replicas of shard {hosted.Genesis.Shard} differ, so it takes no writes. Nothing was written. "
-                + "flotilla status names them, and says what to do";
-        }
+        Reason.ReplicasDiffer => $"the replicas of shard {hosted.Genesis.Shard} differ, so it takes no writes. Nothing was written. "
+            + "flotilla status names them, and says what to do",
+        Reason.TooManyRecords limit =>
+            $"the records that this batch names have more than {limit.MaxBytes >> 20} MiB, and must all be in memory at once. "
+            + "Nothing was written. Name fewer, or start the nodes with more memory (--memory)",
+        Reason.Busy busy => busy.Text,
+        Reason.NoRoomHere => hosted.Replica.Room.DiskRefusal,
+        Reason.FullMemory full => $"the memory of {full.Nodes} is full, and shard {hosted.Genesis.Shard} has a replica there. "
+            + "Nothing was written. Delete records, or start the node with more memory (--memory); writes go on by themselves",
+        Reason.FullDisks full => $"full disks keep shard {hosted.Genesis.Shard} from taking a write: those of {full.Nodes}. "
+            + "Nothing was written. Free space there; it goes on by itself",
+        Reason.SilentMember silent => ExplainSilence(hosted, silent.Node),
+        _ => null,
+    };
 
-        if (result is { Code: ResultCode.Overloaded, Version.Counter: > 0 and var limit })
-        {
-            return $"the records that this batch names have more than {limit >> 20} MiB, and must all be in memory at once. "
-                + "Nothing was written. Name fewer, or start the nodes with more memory (--memory)";
-        }
-
-        if (Busy.CauseOf(in result) is not BusyCause.None and var cause)
-        {
-            return Busy.TextOf(cause);
-        }
-
-        if (result is { Code: ResultCode.Overloaded, Value.IsEmpty: true })
-        {
-            return hosted.Replica.DiskRefusal;
-        }
-
-        if (result.Code is not (ResultCode.NoRoom or ResultCode.ReplicaUnavailable or ResultCode.Overloaded) || result.Value.IsEmpty)
-        {
-            return null;
-        }
-
-        var (nodes, shard) = (Encoding.ASCII.GetString(result.Value.Span), hosted.Genesis.Shard);
-        if (result.Code == ResultCode.Overloaded)
-        {
-            return $"the memory of {nodes} is full, and shard {shard} has a replica there. "
-                + "Nothing was written. Delete records, or start the node with more memory (--memory); writes go on by themselves";
-        }
-
-        if (result.Code == ResultCode.NoRoom)
-        {
-            return $"full disks keep shard {shard} from taking a write: those of {nodes}. "
-                + "Nothing was written. Free space there; it goes on by itself";
-        }
-
-        var link = hosted.Replica.LinkTo(new NodeId(nodes));
-        var broken = link.IsNone ? "" : $": the chain is broken at {link} → {nodes}";
+    private static string ExplainSilence(HostedReplica hosted, NodeId node)
+    {
+        var shard = hosted.Genesis.Shard;
+        var link = hosted.Replica.Modes.LinkTo(node);
+        var broken = link.IsNone ? "" : $": the chain is broken at {link} → {node}";
         var mode = ClusterState.NameOf(hosted.Replica.Ownership.Mode);
-        return $"node {nodes} does not answer{broken}, and in mode {mode} shard {shard} must have every write on it. Nothing was written. "
+        return $"node {node} does not answer{broken}, and in mode {mode} shard {shard} must have every write on it. Nothing was written. "
             + "Start it, wait until it is taken out of the in-sync set (--heal-after), or switch to mode raft";
     }
 }

@@ -1,6 +1,8 @@
 using Flotilla.Raft;
 using Flotilla.Registers;
 using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Replicas.Loops;
@@ -56,13 +58,13 @@ internal sealed partial class ShardLoop
                     replica.Receive(input.Peer, new Incarnation(input.Number), (Message)input.Payload!, clock);
                     break;
                 case LoopInputKind.RegisterMessage:
-                    replica.Receive(input.Peer, new Incarnation(input.Number), (RegisterMessage)input.Payload!, clock);
+                    replica.Registers.Receive(input.Peer, new Incarnation(input.Number), (RegisterMessage)input.Payload!, clock);
                     break;
                 case LoopInputKind.Persisted:
                     replica.Persisted(new PersistSequence(input.Number), clock);
                     break;
                 case LoopInputKind.RegistersPersisted:
-                    replica.RegistersPersisted(new PersistNumber(input.Number), clock);
+                    replica.Registers.RegistersPersisted(new PersistNumber(input.Number), clock);
                     break;
                 case LoopInputKind.Fetched:
                     replica.EntriesFetched(input.Peer, (IReadOnlyList<Entry>)input.Payload!, clock);
@@ -135,7 +137,7 @@ internal sealed partial class ShardLoop
 
     private void Begin(HostedReplica target, Attempt call, ClockReading clock)
     {
-        if (target.Replica.ServesByRegisters ? FailsInRegisters(target, call) : FailsInLog(target, call, clock))
+        if (target.Replica.Registers.ServesByRegisters ? FailsInRegisters(target, call) : FailsInLog(target, call, clock))
         {
             return;
         }
@@ -146,26 +148,26 @@ internal sealed partial class ShardLoop
         switch (call.Kind)
         {
             case CallKind.Command:
-                target.Replica.LimitBatches(_services.Host.MaxBatchBytes, _services.Host.ReplicaCount);
-                target.Replica.MaxIdempotencyBytes = _services.Host.MaxIdempotencyBytes;
-                target.Replica.DiskRefusal = _services.Host.NoWritesBecause;
-                target.Replica.IsDiskVeryLow = _services.Host.IsDiskVeryLow;
-                target.Replica.Execute(id, ask.Command, call.Deadline, clock);
+                target.Replica.Admission.LimitBatches(_services.Host.MaxBatchBytes, _services.Host.ReplicaCount);
+                target.Replica.Admission.MaxIdempotencyBytes = _services.Host.MaxIdempotencyBytes;
+                target.Replica.Room.DiskRefusal = _services.Host.NoWritesBecause;
+                target.Replica.Room.IsDiskVeryLow = _services.Host.IsDiskVeryLow;
+                target.Replica.Admission.Execute(id, ask.Command, call.Deadline, clock);
                 break;
             case CallKind.Get when call.Commands is { } commands:
-                target.Replica.Read(id, commands, call.Deadline, clock);
+                target.Replica.Admission.Read(id, commands, call.Deadline, clock);
                 break;
             case CallKind.Get when ask.Command.Kind == CommandKind.RedisRead:
-                target.Replica.Read(id, ask.Command, call.Deadline, clock);
+                target.Replica.Admission.Read(id, ask.Command, call.Deadline, clock);
                 break;
             case CallKind.Get when ask.Command.Kind == CommandKind.RedisWait:
-                target.Replica.Wait(id, ask.Command, call.Deadline, clock);
+                target.Replica.Admission.Wait(id, ask.Command, call.Deadline, clock);
                 break;
             case CallKind.Get:
-                target.Replica.Get(id, ask.Command.Key, ask.Stale, call.Deadline, clock);
+                target.Replica.Admission.Get(id, ask.Command.Key, ask.Stale, call.Deadline, clock);
                 break;
             default:
-                target.Replica.Scan(id, ask.Page!.Value, ask.Stale, call.Deadline, clock);
+                target.Replica.Admission.Scan(id, ask.Page!.Value, ask.Stale, call.Deadline, clock);
                 break;
         }
     }
@@ -182,11 +184,11 @@ internal sealed partial class ShardLoop
         }
 
         if (call.Kind == CallKind.Command && _services.Host.NoWritesBecause is { } refusal
-            && (_services.Host.IsFull || target.Replica.MayGrow(call.Ask.Command)))
+            && (_services.Host.IsFull || target.Replica.Room.MayGrow(call.Ask.Command)))
         {
             // Nothing was written. If other nodes have room, this node no longer leads, and the gateway finds the new leader.
             // It also repeats an increment whose counter must come from the disk first.
-            var lacksRoom = _services.Host.IsFull || target.Replica.MayGrowWhateverIsOnDisk(call.Ask.Command);
+            var lacksRoom = _services.Host.IsFull || target.Replica.Room.MayGrowWhateverIsOnDisk(call.Ask.Command);
             var atLeader = stall is null && lacksRoom ? ResultCode.Overloaded : ResultCode.NoQuorum;
             call.Fail(target.Replica.Raft.Role == Role.Leader ? atLeader : ResultCode.NotLeader, refusal);
             return true;

@@ -1,6 +1,7 @@
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.Drivers.Saving;
+using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Image;
 
 namespace Flotilla.Node.Replicas.Loops;
@@ -26,7 +27,7 @@ internal sealed partial class ShardLoop
 
         foreach (var hosted in _touched)
         {
-            (hosted.Replica.Lag, hosted.Replica.Cache!.MaxBytes) = (_unwritten.LagOf(hosted), hosted.Cache.MaxBytes);
+            (hosted.Replica.Saves.Lag, hosted.Replica.Cache!.MaxBytes) = (_unwritten.LagOf(hosted), hosted.Cache.MaxBytes);
         }
     }
 

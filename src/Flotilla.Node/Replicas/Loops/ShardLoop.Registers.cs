@@ -1,7 +1,7 @@
 using Flotilla.Node.Network;
-using Flotilla.Raft;
 using Flotilla.Registers;
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 
@@ -18,7 +18,7 @@ internal sealed partial class ShardLoop
         if (output.RegisterPersist is { } persist)
         {
             _job.Add(hosted, persist);
-            hosted.OnDisk.Registers.OverlayBytes = hosted.Replica.OverlayBytes;
+            hosted.OnDisk.Registers.OverlayBytes = hosted.Replica.Registers.OverlayBytes;
 
             // After an epoch only a few milestones remain. A checkpoint of them replaces all of its records in the log.
             if (persist.Records.Any(static record => record is RegisterRecord.Milestone { Kind: MilestoneKind.Ended }))
@@ -29,7 +29,7 @@ internal sealed partial class ShardLoop
 
         if (hosted.TryBeginCheckpoint())
         {
-            _job.Checkpoints.Add((hosted, hosted.Replica.TakeRegisterCheckpoint()));
+            _job.Checkpoints.Add((hosted, hosted.Replica.Registers.TakeRegisterCheckpoint()));
         }
 
         foreach (var send in output.RegisterSends)
@@ -94,7 +94,7 @@ internal sealed partial class ShardLoop
 
         foreach (var hosted in _replicas)
         {
-            hosted.Replica.HeardOf(process.Node, process.Incarnation, clock);
+            hosted.Replica.Registers.HeardOf(process.Node, process.Incarnation, clock);
         }
     }
 }

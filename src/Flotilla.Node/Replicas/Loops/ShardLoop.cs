@@ -5,8 +5,9 @@ using Flotilla.Node.Replicas.Memory;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
 using Flotilla.Shards;
-using Flotilla.Shards.Memory;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Memory;
+using Flotilla.Shards.Hosting.Moves;
 
 namespace Flotilla.Node.Replicas.Loops;
 
@@ -212,7 +213,7 @@ internal sealed partial class ShardLoop : ILoopWork
             Touch(hosted);
             hosted.Replica.Raft.Reluctant = isReluctant;
             hosted.Replica.HasNoRoom = isFull;
-            hosted.Replica.Memory = memory;
+            hosted.Replica.Room.Memory = memory;
             hosted.Replica.Raft.Lateness = lateness;
         }
 
@@ -249,7 +250,7 @@ internal sealed partial class ShardLoop : ILoopWork
         _turns.Begin(_touched, static hosted => hosted.Replica);
         foreach (var hosted in _touched)
         {
-            hosted.Replica.OthersWriteSnapshots = _services.Snapshots.IsWriting;
+            hosted.Replica.Saves.OthersWriteSnapshots = _services.Snapshots.IsWriting;
             var leaseReads = hosted.Replica.Raft.LeaseReads;
             var output = hosted.Flush(clock);
             if (hosted.Replica.Raft.LeaseReads > leaseReads)

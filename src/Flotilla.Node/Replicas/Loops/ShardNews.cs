@@ -2,6 +2,7 @@ using Flotilla.Node.Cluster;
 using Flotilla.Raft;
 using Flotilla.Raft.Quorum;
 using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 
@@ -70,7 +71,7 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
         var told = new Told(
             leads, leads ? raft.Term : default, _toldCommitted, ownership.State, ownership.Slots,
             MoveBook.SignOf(ownership), ownership.Mode,
-            ownership.OutOfSync.Count == 0 ? "" : string.Join(',', ownership.OutOfSync), replica.EpochVoters,
+            ownership.OutOfSync.Count == 0 ? "" : string.Join(',', ownership.OutOfSync), replica.Registers.EpochVoters,
             (ownership.RingVersion, ownership.IsPaused), ownership.AccessVersion);
         if (told == _told && !(leads && _tellBeyond is { } index && replica.LastApplied > index))
         {
@@ -87,7 +88,8 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
             IsUrgent = isUrgent,
 
             // Registers take writes without a leader.
-            TakenOver = begins ? new TakenOver(ledUntil <= LongAgo || replica.ServesByRegisters ? null : now.MsSince(ledUntil)) : null,
+            TakenOver = begins ? new TakenOver(ledUntil <= LongAgo
+                || replica.Registers.ServesByRegisters ? null : now.MsSince(ledUntil)) : null,
         };
     }
 
@@ -128,8 +130,8 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
             RingVersion = ownership.RingVersion,
             IsPaused = ownership.IsPaused,
             Access = ownership.Access,
-            InSync = ownership.Mode is ShardMode.Sync or ShardMode.Chain ? replica.InSync : null,
-            EpochVoters = [.. replica.EpochVoters.Select(static voter => voter.Value)],
+            InSync = ownership.Mode is ShardMode.Sync or ShardMode.Chain ? replica.Modes.InSync : null,
+            EpochVoters = [.. replica.Registers.EpochVoters.Select(static voter => voter.Value)],
         };
     }
 

@@ -1,6 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Shards;
-using Flotilla.Shards.Transactions;
+using Flotilla.Shards.State.Transactions;
 
 namespace Flotilla.Node.Replicas.Loops;
 
@@ -20,8 +20,10 @@ internal sealed class TransactionMeter
         _committed += _seen.Led && _seen.Table == table ? table.Commits - _seen.Commits : 0;
         _seen = (table, table.Commits, replica.Raft.Role == Role.Leader);
         _oldest = oldest is null || oldest.Index == _oldest.Index ? _oldest : (oldest.Index, now);
-        return _committed + replica.Conflicts + table.Commits + table.Ended + table.Parts.Count == 0
+        return _committed + replica.Admission.Conflicts + table.Commits + table.Ended + table.Parts.Count == 0
             ? null
-            : new(_committed, replica.Conflicts, table.Parts.Count, oldest is null ? null : (_oldest.Since, oldest.Attempt.Anchor.Shard));
+            : new(
+                _committed, replica.Admission.Conflicts, table.Parts.Count,
+                oldest is null ? null : (_oldest.Since, oldest.Attempt.Anchor.Shard));
     }
 }

@@ -1,6 +1,6 @@
 using Flotilla.Machines.Real;
 using Flotilla.Node.Replicas.Loops;
-using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
 
 namespace Flotilla.Node.Replicas.Memory;
 

@@ -2,7 +2,7 @@ using Flotilla.Data;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
-using Flotilla.Shards.Memory;
+using Flotilla.Shards.Hosting.Memory;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Replicas.Memory;
@@ -132,7 +132,8 @@ internal sealed class MemoryWatch : PeriodicTask
     public static long BytesOf(ReplicaView replica) => RecordMemory.Of(replica.Bytes, replica.Keys) + OverlayOf(replica);
 
     /// <summary>The approximate bytes of a replica's overlay in a register epoch.</summary>
-    public static long OverlayOf(ReplicaView replica) => replica.Epoch is { } epoch ? RecordMemory.Of(epoch.Bytes, epoch.Keys) : 0;
+    public static long OverlayOf(ReplicaView replica) =>
+        replica.Epoch is { } epoch ? RecordMemory.Of(epoch.Bytes, epoch.Keys) : 0;
 
     private static long HeldBy(HostedReplica hosted) => hosted.Cache.CachedBytes + hosted.Cache.UnwrittenBytes + OverlayOf(hosted.View);
 

@@ -1,4 +1,4 @@
-using Flotilla.Shards.Memory;
+using Flotilla.Shards.Hosting.Memory;
 
 namespace Flotilla.Node.Replicas.Memory;
 

@@ -1,5 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Shards;
+using Flotilla.Shards.Drivers.Saving;
 
 namespace Flotilla.Node.Replicas.Records;
 
@@ -24,7 +25,7 @@ internal sealed class CacheGauge
     /// <inheritdoc cref="Data.Cache.CachedStore.UnwrittenBytes"/>
     public long UnwrittenBytes { get => Volatile.Read(ref field); private set; }
 
-    /// <inheritdoc cref="Replica.HasCheckpoints"/>
+    /// <inheritdoc cref="ReplicaSaves.HasCheckpoints"/>
     public bool HasCheckpoints { get => Volatile.Read(ref field); private set; }
 
     /// <summary>About how many bytes a checkpoint would write.</summary>
@@ -33,7 +34,7 @@ internal sealed class CacheGauge
     /// <summary>Writes have been waiting for checkpoints for several seconds.</summary>
     public bool LagsLong => NodeClock.Now.Microseconds > Volatile.Read(ref _lagsLongAtUs);
 
-    /// <inheritdoc cref="Replica.Lookups"/>
+    /// <summary>The reads so far that found all in memory, and those that waited for the disk.</summary>
     public (long Hits, long Misses) Lookups { get; private set; }
 
     /// <summary>On the loop, after a flush.</summary>
@@ -41,10 +42,11 @@ internal sealed class CacheGauge
     {
         var cache = replica.Cache!;
         (CachedBytes, WholeBytes, UnwrittenBytes) = (cache.CachedBytes, cache.WholeBytes, cache.UnwrittenBytes);
-        HasCheckpoints = replica.HasCheckpoints;
-        Lookups = replica.Lookups;
-        CheckpointBytes = UnwrittenBytes + replica.HeadBytes;
-        var lagsLongAt = replica.Lag >= CheckpointLag.HoldsWrites ? Instant.Min(new(_lagsLongAtUs), now.PlusMs(LongLagMs)) : Instant.Never;
+        HasCheckpoints = replica.Saves.HasCheckpoints;
+        Lookups = replica.Admission.Lookups;
+        CheckpointBytes = UnwrittenBytes + replica.Saves.HeadBytes;
+        var lagsLongAt =
+            replica.Saves.Lag >= CheckpointLag.HoldsWrites ? Instant.Min(new(_lagsLongAtUs), now.PlusMs(LongLagMs)) : Instant.Never;
         Volatile.Write(ref _lagsLongAtUs, lagsLongAt.Microseconds);
     }
 }

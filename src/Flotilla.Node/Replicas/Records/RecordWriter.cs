@@ -1,11 +1,11 @@
 using System.Buffers;
 using Flotilla.Data.Cache;
-using Flotilla.Machines;
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Progress;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.State;
 using Flotilla.Storage.Records;
 
 namespace Flotilla.Node.Replicas.Records;
@@ -51,7 +51,8 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
         NodeMetrics.CheckpointSeconds.Record(Machine.Current.GetElapsedTime(start).TotalSeconds);
         foreach (var (hosted, taken) in batch)
         {
-            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, clock) => replica.CheckpointTaken(isWritten ? taken : null, clock)));
+            hosted.Loop.Inbox.Post(
+                LoopInput.ForAct(hosted, (replica, clock) => replica.Saves.CheckpointTaken(isWritten ? taken : null, clock)));
         }
     });
 
@@ -60,7 +61,7 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     {
         try
         {
-            var batch = replicas.Select(static hosted => (hosted, Checkpoint: hosted.Replica.TakeLastCheckpoint()!));
+            var batch = replicas.Select(static hosted => (hosted, Checkpoint: hosted.Replica.Saves.TakeLastCheckpoint()!));
             _ = TryCommit([.. batch.Where(static one => one.Checkpoint is not null)]);
         }
         catch (IOException e)

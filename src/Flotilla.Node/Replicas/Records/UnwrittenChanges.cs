@@ -1,5 +1,5 @@
 using Flotilla.Node.Replicas.Loops;
-using Flotilla.Shards;
+using Flotilla.Shards.Drivers.Saving;
 
 namespace Flotilla.Node.Replicas.Records;
 
@@ -26,7 +26,7 @@ internal sealed class UnwrittenChanges(long maxDueBytes)
     {
         var (replica, old) = (hosted.Replica, _noted.GetValueOrDefault(hosted));
         var (bytes, head, writes) = _noted[hosted] =
-            hosted.IsGone ? default : (replica.Cache!.UnwrittenBytes, replica.HeadBytes, replica.WritesCheckpoint ? 1 : 0);
+            hosted.IsGone ? default : (replica.Cache!.UnwrittenBytes, replica.Saves.HeadBytes, replica.Saves.WritesCheckpoint ? 1 : 0);
         _sum = (_sum.Bytes + bytes - old.Bytes, _sum.HeadBytes + head - old.HeadBytes, _sum.Writes + writes - old.Writes);
         _ = hosted.IsGone && _noted.Remove(hosted);
     }

@@ -1,6 +1,7 @@
 using Flotilla.Contracts.Http;
 using Flotilla.Raft;
 using Flotilla.Shards;
+using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 
 namespace Flotilla.Wire.Peers.Reports;

@@ -1,6 +1,6 @@
 using Flotilla.Contracts.Http;
 using Flotilla.Raft;
-using Flotilla.Shards;
+using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Proto = Flotilla.Wire.Protos;

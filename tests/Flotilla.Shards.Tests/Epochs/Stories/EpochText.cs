@@ -2,8 +2,10 @@ using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Registers;
 using Flotilla.Registers.Epochs;
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Epochs;
+using Flotilla.Shards.State.Moves;
 using static Flotilla.Shards.Tests.Harness.Words;
 
 namespace Flotilla.Shards.Tests.Epochs.Stories;
@@ -54,7 +56,7 @@ internal static class EpochText
     }
 
     public static string Of(CommandResult result) =>
-        $"{result.Code}{(NamedAnswer.Of(in result) is not null ? " as" : result.Value.IsEmpty ? "" : $" {Text(result.Value)}")}{(
+        $"{result.Code}{(result.Reason is Reason.Unclear ? " as" : result.Value.IsEmpty ? "" : $" {Text(result.Value)}")}{(
             result.Version.IsNone ? "" : $" @{Of(result.Version)}")}";
 
     public static string Of(ScanPage page) =>

@@ -2,8 +2,12 @@ using System.Globalization;
 using System.Text;
 using Flotilla.Raft;
 using Flotilla.Registers;
-using Flotilla.Shards.Epochs;
-using Flotilla.Shards.Moves;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Records;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -65,7 +69,7 @@ internal sealed class EpochWorld
                 _fleet.Until(() => words[0] == "led"
                     ? Leads() is not null
                     : Of(words[0]).Replica is { } r
-                        && EpochText.Of(r.Epoch).Contains(string.Join(' ', words[1..]), StringComparison.Ordinal));
+                        && EpochText.Of(r.Registers.Epoch).Contains(string.Join(' ', words[1..]), StringComparison.Ordinal));
                 break;
             case "ask" or "switch":
                 Switch(verb == "switch", Mode(words[0]), words.Contains("force"));
@@ -83,28 +87,28 @@ internal sealed class EpochWorld
                 break;
             case "begin":
                 var slot = Slot.Of(B(words[0]));
-                Print($"asked {_fleet.Leader.Replica!.Propose(new ShardLogEntry.Begin(
+                Print($"asked {_fleet.Leader.Replica!.Moves.Propose(new ShardLogEntry.Begin(
                     _fleet.Genesis.Group, new ShardId(2), new GroupId(99),
                     SlotEpochs.Of(SlotSet.Of([slot]), _fleet.Leader.Replica!.Ownership.Slots[slot])))}");
                 _fleet.Step(_fleet.Leader);
                 break;
             case "gone":
-                _fleet.Leader.Replica!.TargetIsGone(new GroupId(99));
+                _fleet.Leader.Replica!.Moves.TargetIsGone(new GroupId(99));
                 _fleet.Step(_fleet.Leader);
                 break;
             case "wish":
-                _fleet.Leader.Replica!.WishForLog();
+                _fleet.Leader.Replica!.Registers.WishForLog();
                 _fleet.Step(_fleet.Leader);
                 break;
             case "renew":
-                _fleet.Leader.Replica!.RenewEpoch(new RegisterEpoch(ulong.Parse(words[0], CultureInfo.InvariantCulture)));
+                _fleet.Leader.Replica!.Registers.RenewEpoch(new RegisterEpoch(ulong.Parse(words[0], CultureInfo.InvariantCulture)));
                 _fleet.Step(_fleet.Leader);
                 break;
             case "full" or "room":
                 Of(words[0]).Replica!.HasNoRoom = verb == "full";
                 break;
             case "backup":
-                Print(Of(words[0]).Replica!.TakeBackup() is { } image ? $"as of {image.LastApplied}" : "not now");
+                Print(Of(words[0]).Replica!.Backups.TakeBackup() is { } image ? $"as of {image.LastApplied}" : "not now");
                 _fleet.Step(Of(words[0]));
                 break;
             case "show":
@@ -178,7 +182,7 @@ internal sealed class EpochWorld
     private Command Again(string name)
     {
         var (id, command) = _asked[name];
-        return command with { WriteIdentity = new WriteIdentity.SameWrite(NamedAnswer.Of(_fleet.Answers[id])!.Value) };
+        return command with { WriteIdentity = new WriteIdentity.SameWrite(((Reason.Unclear)_fleet.Answers[id].Reason!).Name) };
     }
 
     // Asks the present leader until the switch is done, as a server does.
@@ -189,7 +193,7 @@ internal sealed class EpochWorld
         {
             if (Leads() is { } leader)
             {
-                var outcome = leader.Replica!.SwitchMode(mode, force, _fleet.Clock(leader));
+                var outcome = leader.Replica!.Registers.SwitchMode(mode, force, _fleet.Clock(leader));
                 _fleet.Step(leader);
                 if (told is null || outcome.State != told.State || !outcome.Missing.SequenceEqual(told.Missing))
                 {
@@ -237,10 +241,10 @@ internal sealed class EpochWorld
                 node.DiskHangs = verb == "hang";
                 break;
             case "checkpoint":
-                node.Registers.Keep(node.Replica!.TakeRegisterCheckpoint());
+                node.Registers.Keep(node.Replica!.Registers.TakeRegisterCheckpoint());
                 break;
             default:
-                node.Replica!.AskForSnapshot();
+                node.Replica!.Saves.AskForSnapshot();
                 _fleet.Step(node);
                 break;
         }
@@ -269,7 +273,7 @@ internal sealed class EpochWorld
             }
         }
 
-        var phase = EpochText.Of(node.Replica.Epoch with { Keys = 0, Missing = [] });
+        var phase = EpochText.Of(node.Replica.Registers.Epoch with { Keys = 0, Missing = [] });
         if (_phases.GetValueOrDefault(node.Id) != phase)
         {
             _phases[node.Id] = phase;
@@ -309,7 +313,7 @@ internal sealed class EpochWorld
             records.Add($"{Text(record.Key)}={Text(record.Value)}");
         }
 
-        Print($"{node.Id} {EpochText.Lower(replica.Raft.Role)} {EpochText.Of(replica.Epoch)} "
-            + $"applied={replica.LastApplied} [{string.Join(' ', records)}] waiting={replica.Waiting}");
+        Print($"{node.Id} {EpochText.Lower(replica.Raft.Role)} {EpochText.Of(replica.Registers.Epoch)} "
+            + $"applied={replica.LastApplied} [{string.Join(' ', records)}] waiting={replica.Admission.Count}");
     }
 }

@@ -1,5 +1,5 @@
-using Flotilla.Raft;
-using Flotilla.Shards.Redis;
+using Flotilla.Primitives;
+using Flotilla.Redis;
 using Flotilla.Shards.Tests.Redis;
 using Flotilla.Shards.Tests.Redis.Comparison;
 using Flotilla.Testing;

@@ -1,3 +1,5 @@
+using Flotilla.Shards.Requests;
+
 namespace Flotilla.Shards.Tests.Pinned.Recording;
 
 /// <summary>Logs whose commands are just within the limits, and just beyond.</summary>

@@ -1,6 +1,10 @@
-using Flotilla.Raft.Membership;
-using Flotilla.Shards.Redis;
-using Flotilla.Shards.Scripting;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Shards.Admission.Scripting;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.State;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Redis;
 
@@ -98,7 +102,7 @@ internal sealed class Recorder(int level)
     public Command Traced(Command batch)
     {
         var round = new ScriptRound(Machine, _options, static nowMs => nowMs * 1000) { Limits = Limits ?? EntryLimits.Unnamed };
-        Assert.DoesNotContain(Pause.ForRecords, round.Run(Limited(batch), NowMs));
+        Assert.DoesNotContain(Pause.ForRecords, round.Run(ParsedCommand.Of(Limited(batch)), NowMs));
         return round.Result;
     }
 

@@ -1,4 +1,4 @@
-using Flotilla.Raft.Membership;
+using Flotilla.Primitives;
 
 namespace Flotilla.Shards.Tests.Pinned.Recording;
 

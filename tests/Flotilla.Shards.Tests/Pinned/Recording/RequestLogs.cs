@@ -1,10 +1,11 @@
 using Flotilla.Raft;
 using Flotilla.Scripts;
-using Flotilla.Shards.Redis;
-using Flotilla.Shards.Scripting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Scripting;
+using Flotilla.Shards.Requests.Transactions;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Redis;
-using Flotilla.Shards.Transactions;
 using static Flotilla.Shards.Tests.Harness.Words;
 using static Flotilla.Shards.Tests.Transactions.StepWords;
 

@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Text;
-using Flotilla.Raft;
+using Flotilla.Primitives;
 using Flotilla.Testing;
 
 namespace Flotilla.Shards.Tests.Redis.Comparison;

@@ -1,4 +1,4 @@
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Testing.Servers;
 

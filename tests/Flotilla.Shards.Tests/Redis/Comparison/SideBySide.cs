@@ -2,7 +2,7 @@ using System.Globalization;
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
-using Flotilla.Shards.Redis;
+using Flotilla.Redis;
 
 namespace Flotilla.Shards.Tests.Redis.Comparison;
 

@@ -2,7 +2,7 @@ using System.Text.Json.Nodes;
 using Flotilla.Contracts;
 using Flotilla.Linearizability;
 using Flotilla.Machines;
-using Flotilla.Shards.Watching;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Simulation.WholeNodes.Runs;
 using Flotilla.Testing.Machines;
 

@@ -1,4 +1,5 @@
 using Flotilla.Shards;
+using Flotilla.Shards.Drivers.Saving;
 using Flotilla.Simulation.WholeNodes.Runs;
 using Flotilla.Testing.Machines;
 
@@ -75,7 +76,7 @@ internal sealed class ByteBounds(WholeRun run)
 
         public bool HasApplied => replica.LastApplied != _applied;
 
-        public bool IsHeldUp => replica.Lag >= CheckpointLag.HoldsWrites;
+        public bool IsHeldUp => replica.Saves.Lag >= CheckpointLag.HoldsWrites;
 
         public long HeldBytes => replica.Cache!.UnwrittenBytes + Math.Max(0, replica.Cache.CachedBytes - replica.Cache.MaxBytes);
 

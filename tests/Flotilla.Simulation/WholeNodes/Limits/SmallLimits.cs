@@ -1,5 +1,5 @@
 using Flotilla.Node;
-using Flotilla.Shards;
+using Flotilla.Shards.Requests;
 using Flotilla.Simulation.WholeNodes.Runs;
 
 namespace Flotilla.Simulation.WholeNodes.Limits;

@@ -3,6 +3,7 @@ using Flotilla.Contracts;
 using Flotilla.Linearizability;
 using Flotilla.Machines;
 using Flotilla.Node;
+using Flotilla.Primitives;
 using Flotilla.Simulation.WholeNodes.Clients;
 using Flotilla.Simulation.WholeNodes.Limits;
 using Flotilla.Simulation.WholeNodes.Transactions;
@@ -227,7 +228,7 @@ public sealed class WholeRun
         _ = BeginAsync(Supervisor.RunAsync());
         if (Settings.HasSmallNodes)
         {
-            await AwaitLevelAsync(Raft.Membership.FormatLevel.Newest);
+            await AwaitLevelAsync(FormatLevel.Newest);
         }
     }
 
@@ -238,7 +239,7 @@ public sealed class WholeRun
 
     private async Task ServeTransactionsAsync()
     {
-        await AwaitLevelAsync(Raft.Membership.FormatLevel.Transactions);
+        await AwaitLevelAsync(FormatLevel.Transactions);
         var (bank, appenders, groups) = (new Bank(this), new Appenders(this), await KeyGroups.LoadAsync(this));
         Task[] clients =
         [

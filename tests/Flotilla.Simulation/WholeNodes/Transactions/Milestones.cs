@@ -1,5 +1,6 @@
 using Flotilla.Shards;
-using Flotilla.Shards.Transactions;
+using Flotilla.Shards.Requests.Transactions;
+using Flotilla.Shards.State.Transactions;
 using Flotilla.Testing.Machines;
 
 namespace Flotilla.Simulation.WholeNodes.Transactions;

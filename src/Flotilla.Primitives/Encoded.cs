@@ -1,0 +1,47 @@
+using System.Numerics;
+
+namespace Flotilla.Primitives;
+
+/// <summary>
+/// The encoding of the elements that the formats of logs, images, messages and gossip share. <c>varint</c> is unsigned LEB128 of at
+/// most 64 bits in its shortest form, <c>bytes</c> a varint length and that many bytes. Writers take a span with enough room and the
+/// position to write at, and return the position after what they wrote.
+/// </summary>
+public static class Encoded
+{
+    /// <summary>Bytes of the longest varint.</summary>
+    public const int MaxVarintBytes = 10;
+
+    /// <summary>The length of a number as a varint.</summary>
+    public static int VarintSize(ulong value) => (70 - BitOperations.LeadingZeroCount(value | 1)) / 7;
+
+    /// <summary>The room for so many bytes and their length.</summary>
+    public static int BytesSize(int length) => checked(VarintSize((uint)length) + length);
+
+    /// <summary>Writes a varint, and returns the position after it.</summary>
+    public static int WriteVarint(Span<byte> to, int at, ulong value)
+    {
+        while (value >= 0x80)
+        {
+            to[at++] = (byte)(value | 0x80);
+            value >>= 7;
+        }
+
+        to[at] = (byte)value;
+        return at + 1;
+    }
+
+    /// <summary>Writes a length and the bytes, and returns the position after them.</summary>
+    public static int WriteBytes(Span<byte> to, int at, ReadOnlySpan<byte> bytes)
+    {
+        at = WriteVarint(to, at, (uint)bytes.Length);
+        bytes.CopyTo(to[at..]);
+        return at + bytes.Length;
+    }
+
+    /// <summary>Maps a signed number so that one near zero has a short varint.</summary>
+    public static ulong ZigZag(long value) => (ulong)((value << 1) ^ (value >> 63));
+
+    /// <summary>Undoes <see cref="ZigZag"/>.</summary>
+    public static long UnZigZag(ulong value) => (long)(value >> 1) ^ -(long)(value & 1);
+}

@@ -1,0 +1,104 @@
+using System.Buffers.Binary;
+
+namespace Flotilla.Primitives;
+
+/// <summary>The exception that a format throws for malformed bytes.</summary>
+public interface IMalformed
+{
+    /// <summary>The exception for <paramref name="what"/> at an offset.</summary>
+    static abstract Exception At(string what, int offset);
+}
+
+/// <summary>Reads what <see cref="Encoded"/> wrote, and accepts nothing else. So each value has exactly one encoding.</summary>
+/// <typeparam name="TMalformed">The format's exception.</typeparam>
+public ref struct EncodedReader<TMalformed>(ReadOnlyMemory<byte> bytes)
+    where TMalformed : IMalformed
+{
+    private readonly ReadOnlyMemory<byte> _memory = bytes;
+    private readonly ReadOnlySpan<byte> _span = bytes.Span;
+
+    /// <summary>The position, in bytes.</summary>
+    public int At { get; private set; }
+
+    /// <summary>The number of unread bytes.</summary>
+    public readonly int Remaining => _span.Length - At;
+
+    /// <summary>Reads one byte.</summary>
+    public byte Byte() => Remaining > 0 ? _span[At++] : throw Truncated();
+
+    /// <summary>Reads two bytes, little-endian.</summary>
+    public ushort UInt16() => BinaryPrimitives.ReadUInt16LittleEndian(Take(sizeof(ushort)).Span);
+
+    /// <summary>Reads eight bytes with a sign, little-endian.</summary>
+    public long Int64() => unchecked((long)UInt64());
+
+    /// <summary>Reads eight bytes, little-endian.</summary>
+    public ulong UInt64()
+    {
+        if (Remaining < sizeof(ulong))
+        {
+            throw Truncated();
+        }
+
+        At += sizeof(ulong);
+        return BinaryPrimitives.ReadUInt64LittleEndian(_span[(At - sizeof(ulong))..]);
+    }
+
+    /// <summary>Reads what <see cref="EncodedWriter.UInt128"/> wrote.</summary>
+    public UInt128 UInt128() => BinaryPrimitives.ReadUInt128LittleEndian(Take(16).Span);
+
+    /// <summary>Reads a varint, which must not exceed <paramref name="max"/>.</summary>
+    public ulong Varint(ulong max)
+    {
+        var at = At;
+        ulong value = 0;
+        for (var shift = 0; ; shift += 7)
+        {
+            var b = Byte();
+            if ((shift == 63 && b > 1) || (b == 0 && shift > 0))
+            {
+                throw TMalformed.At("a number is too long", at);
+            }
+
+            value |= (ulong)(b & 0x7F) << shift;
+            if (b < 0x80)
+            {
+                return value <= max ? value : throw TMalformed.At($"the number {value} is too large", at);
+            }
+        }
+    }
+
+    /// <summary>Reads a varint, which must be within these bounds.</summary>
+    public int Int32(int min, int max)
+    {
+        var at = At;
+        var value = (int)Varint((uint)max);
+        return value >= min ? value : throw TMalformed.At($"the number {value} is too small", at);
+    }
+
+    /// <summary>A length and that many bytes, as a slice of the input.</summary>
+    public ReadOnlyMemory<byte> Bytes() => Take((int)Varint(int.MaxValue));
+
+    /// <summary>This many bytes, as a slice of the input.</summary>
+    public ReadOnlyMemory<byte> Take(int length)
+    {
+        if (length > Remaining)
+        {
+            throw Truncated();
+        }
+
+        At += length;
+        return _memory.Slice(At - length, length);
+    }
+
+    /// <summary>Throws unless <paramref name="holds"/>.</summary>
+    public readonly void Require(bool holds, string otherwise)
+    {
+        if (!holds)
+        {
+            throw TMalformed.At(otherwise, At);
+        }
+    }
+
+    private readonly Exception Truncated() => TMalformed.At("it ends too early", At);
+}

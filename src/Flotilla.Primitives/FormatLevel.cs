@@ -1,0 +1,94 @@
+namespace Flotilla.Primitives;
+
+/// <summary>
+/// The format levels that this release reads (docs/operate/upgrade.md). A group's configuration names the level of its log. A format
+/// that earlier releases cannot read gets a new level, and is written only once the group has reached it
+/// (<c>Configuration.Level</c>). Until then nodes of both releases can run in one cluster.
+/// </summary>
+public static class FormatLevel
+{
+    /// <summary>All formats from before there were levels. Logs, snapshots and processes that name no level have this one.</summary>
+    public const int First = 1;
+
+    /// <summary>The lowest level that this release reads.</summary>
+    public const int Oldest = First;
+
+    /// <summary>
+    /// From this level on, a log may name the version of the ring. Clusters that start with a newer ring than the first start at
+    /// this level or above.
+    /// </summary>
+    public const int Ring = 3;
+
+    /// <summary>
+    /// From this level on, a log may hold atomic batches and their results, and one call between nodes may carry several
+    /// commands. Slots with results of atomic batches move only to a shard at this level or above.
+    /// </summary>
+    public const int Batches = 4;
+
+    /// <summary>From this level on, a log may hold the document of users and rights.</summary>
+    public const int Access = 5;
+
+    /// <summary>From this level on, idempotency keys and sessions outlive an outage at every replica, snapshots included.</summary>
+    public const int Outages = 6;
+
+    /// <summary>From this level on, a log may hold the step that begins new versions after a restore or a recovery.</summary>
+    public const int Renewal = 6;
+
+    /// <summary>
+    /// From this level on, users may be thousands, their tokens may end by themselves, and certificates may be revoked.
+    /// </summary>
+    public const int ManyUsers = 6;
+
+    /// <summary>
+    /// From this level on, a recovery says which entries were certainly committed (<c>Configuration.Confirmed</c>).
+    /// </summary>
+    public const int Recovery = 7;
+
+    /// <summary>From this level on, a log may hold Redis commands, and records may be hashes.</summary>
+    public const int RedisCommands = 7;
+
+    /// <summary>From this level on, replicas keep a checksum of what they applied, snapshots included, and compare it.</summary>
+    public const int Checksums = 8;
+
+    /// <summary>From this level on, a Redis transaction that exceeds a limit fails as a whole.</summary>
+    public const int WholeTransactions = 8;
+
+    /// <summary>Releases that read this level count the subscribers of a published message, and hold it until all nodes have it.</summary>
+    public const int OrderedMessages = 8;
+
+    /// <summary>From this level on, the cursor of a watch says in which groups its positions lie.</summary>
+    public const int CursorGroups = 8;
+
+    /// <summary>From this level on, a log may hold writes that keep a record's expiry, or change only that.</summary>
+    public const int Expiries = 8;
+
+    /// <summary>From this level on, a restarted voter waits for the end of a lease, so leaders may serve reads by one.</summary>
+    public const int Leases = 8;
+
+    /// <summary>From this level on, checkpoints replace a replica's snapshot file, and its records may exceed the memory.</summary>
+    public const int RecordsOnDisk = 8;
+
+    /// <summary>From this level on, replicas run pieces of Redis pipelines, keep their replies whole, and have Redis databases.</summary>
+    public const int RedisDatabases = 8;
+
+    /// <summary>From this level on, records may be lists, sets, sorted sets, streams, and hashes with pages.</summary>
+    public const int Collections = 8;
+
+    /// <summary>From this level on, logs and images may contain transactions over several slots.</summary>
+    public const int Transactions = 8;
+
+    /// <summary>From this level on, users may be limited to backups, or to some Redis channels.</summary>
+    public const int LimitedUsers = 8;
+
+    /// <summary>
+    /// From this level on, an entry carries its limits and a budget, a limit refuses the whole transaction or script, and the result of
+    /// commands that were not run has a cause.
+    /// </summary>
+    public const int EntryLimits = 9;
+
+    /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
+    public const int Newest = EntryLimits;
+
+    /// <summary>The limit of the encoding.</summary>
+    public const int Max = byte.MaxValue;
+}

@@ -1,0 +1,123 @@
+using System.Text;
+using Flotilla.Primitives;
+
+namespace Flotilla.Redis.Bitmaps;
+
+/// <summary>BITFIELD and BITFIELD_RO: integers of any width in a string.</summary>
+internal static class BitFieldCommand
+{
+    private const string NoType = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";
+
+    public static void Run(DataRun call, bool mayWrite)
+    {
+        if (ReadOperations(call) is not { } operations)
+        {
+            return;
+        }
+
+        var writtenBits = operations.Where(static one => one.Verb != "GET").Max(static one => (long?)one.Offset + one.Width);
+        if (!(mayWrite || writtenBits is null || call.Fail("ERR BITFIELD_RO only supports the GET subcommand"))
+            || !call.TryFindText(1, out var text))
+        {
+            return;
+        }
+
+        if (writtenBits is not { } bits)
+        {
+            Write(call, operations.ConvertAll(one => (long?)one.Read(BitmapCommands.BytesOf(text))));
+        }
+        else if (BitmapCommands.TryCopy(call, text, bits, out var changed)
+            && operations.ConvertAll(one => one.Apply(changed)) is var results
+            && BitmapCommands.TrySave(call, text, changed))
+        {
+            Write(call, results);
+        }
+    }
+
+    public static bool IsWritingVerb(ReadOnlyMemory<byte> word) =>
+        Ascii.EqualsIgnoreCase(word.Span, "SET"u8) || Ascii.EqualsIgnoreCase(word.Span, "INCRBY"u8);
+
+    private static void Write(DataRun call, List<long?> results)
+    {
+        call.Reply.Array(results.Count);
+        foreach (var result in results)
+        {
+            if (result is { } number)
+            {
+                call.Reply.Number(number);
+            }
+            else
+            {
+                call.Reply.Null();
+            }
+        }
+    }
+
+    private static List<Operation>? ReadOperations(DataRun call)
+    {
+        var (operations, overflow, isValid) = (new List<Operation>(), "WRAP", true);
+        for (var at = 2; isValid && at < call.Count; at++)
+        {
+            var (verb, offset, number) = (call.Option(at), 0L, 0L);
+            switch (verb, call.Count - at - 1)
+            {
+                case ("OVERFLOW", >= 1):
+                    overflow = call.Option(++at);
+                    isValid = overflow is "WRAP" or "SAT" or "FAIL" || call.Fail("ERR Invalid OVERFLOW type specified");
+                    break;
+                case ("GET", >= 2) or ("SET" or "INCRBY", >= 3):
+                    isValid = TryType(call, call[++at].Span, out var isSigned, out var width)
+                        && TryOffset(call, call[++at], (int)width, out offset)
+                        && (verb == "GET" || call.TryInteger(call[++at], out number));
+                    operations.Add(new Operation(verb, isSigned, (int)width, offset, number, overflow));
+                    break;
+                default:
+                    isValid = call.Fail(DataErrors.Syntax);
+                    break;
+            }
+        }
+
+        return isValid ? operations : null;
+    }
+
+    private static bool TryType(DataRun call, ReadOnlySpan<byte> text, out bool isSigned, out long width)
+    {
+        (isSigned, width) = (text is [(byte)'i', ..], 0);
+        var isType = text is [(byte)'i' or (byte)'u', .. var digits] && IntegerText.TryParse(digits, out width);
+        return (isType && width > 0 && width <= (isSigned ? 64 : 63)) || call.Fail(NoType);
+    }
+
+    private static bool TryOffset(DataRun call, ReadOnlyMemory<byte> text, int width, out long offset) => text.Span is [(byte)'#', ..]
+        ? BitmapCommands.TryOffset(call, text[1..], width, out offset)
+        : BitmapCommands.TryOffset(call, text, unit: 1, out offset);
+
+    private readonly record struct Operation(string Verb, bool IsSigned, int Width, long Offset, long Number, string Overflow)
+    {
+        public long Read(ReadOnlySpan<byte> bytes)
+        {
+            var bits = (long)Bits.Read(bytes, Offset, Width);
+            return IsSigned ? bits << (64 - Width) >> (64 - Width) : bits;
+        }
+
+        /// <summary>Returns its reply: null if it fails for an overflow.</summary>
+        public long? Apply(Span<byte> bytes)
+        {
+            var old = Read(bytes);
+            if (Verb == "GET")
+            {
+                return old;
+            }
+
+            var wanted = Verb == "INCRBY" ? (Int128)old + Number : IsSigned ? (Int128)Number : (ulong)Number;
+            var least = IsSigned ? -(Int128.One << (Width - 1)) : 0;
+            var nearest = Int128.Clamp(wanted, least, least + (Int128.One << Width) - 1);
+            if (nearest != wanted && Overflow == "FAIL")
+            {
+                return null;
+            }
+
+            Bits.Write(bytes, Offset, Width, (ulong)(Overflow == "SAT" ? nearest : wanted));
+            return Verb == "SET" ? old : Read(bytes);
+        }
+    }
+}

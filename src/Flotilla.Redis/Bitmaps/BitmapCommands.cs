@@ -1,0 +1,162 @@
+using System.Numerics;
+using System.Runtime.InteropServices;
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Redis.Elements;
+
+namespace Flotilla.Redis.Bitmaps;
+
+/// <summary>Commands for the bits of strings.</summary>
+internal static class BitmapCommands
+{
+    private const string NoOffset = "ERR bit offset is not an integer or out of range";
+
+    public static void Get(DataRun call)
+    {
+        if (TryOffset(call, call[2], unit: 1, out var offset) && call.TryFindText(1, out var text))
+        {
+            call.Reply.Number((long)Bits.Read(BytesOf(text), offset));
+        }
+    }
+
+    public static void Set(DataRun call)
+    {
+        if (TryOffset(call, call[2], unit: 1, out var offset)
+            && (call[3].Span is [(byte)'0' or (byte)'1'] || call.Fail("ERR bit is not an integer or out of range"))
+            && call.TryFindText(1, out var text)
+            && TryCopy(call, text, offset + 1, out var changed))
+        {
+            var old = Bits.Read(changed, offset);
+            Bits.Write(changed, offset, 1, call[3].Span[0] == '1' ? 1UL : 0);
+            if (TrySave(call, text, changed))
+            {
+                call.Reply.Number((long)old);
+            }
+        }
+    }
+
+    public static void Count(DataRun call)
+    {
+        var (first, last, inBits) = (0L, -1L, false);
+        if (!call.TryFindText(1, out var text)
+            || !(text is null || call.Count == 2 || ((call.Count is 4 or 5 || call.Fail(DataErrors.Syntax))
+                && call.TryInteger(call[2], out first) && call.TryInteger(call[3], out last))))
+        {
+            return;
+        }
+
+        if (text is null || (first < 0 && last < first))
+        {
+            call.Reply.Number(0);
+        }
+        else if (call.Count < 5 || call.TryEither(4, ("BYTE", "BIT"), out inBits))
+        {
+            var (from, to) = RangeOf(first, last, BytesOf(text).Length, inBits);
+            call.Reply.Number(Bits.Count(BytesOf(text), from, to));
+        }
+    }
+
+    public static void Position(DataRun call)
+    {
+        if (!call.TryInteger(call[2], out var bit)
+            || !(bit is 0 or 1 || call.Fail("ERR The bit argument must be 1 or 0."))
+            || !call.TryFindText(1, out var text))
+        {
+            return;
+        }
+
+        var (first, last, inBits) = (0L, -1L, false);
+        if (text is null)
+        {
+            call.Reply.Number(bit == 1 ? -1 : 0);
+        }
+        else if ((call.Count <= 6 || call.Fail(DataErrors.Syntax))
+            && (call.Count < 4 || call.TryInteger(call[3], out first))
+            && (call.Count < 6 || call.TryEither(5, ("BYTE", "BIT"), out inBits))
+            && (call.Count < 5 || call.TryInteger(call[4], out last)))
+        {
+            // A range without an end includes the zeros behind the string.
+            var (from, to) = RangeOf(first, last, BytesOf(text).Length, inBits);
+            call.Reply.Number(Bits.Find(BytesOf(text), from, to, bit == 1) ?? (bit == 0 && call.Count < 5 && from < to ? to : -1));
+        }
+    }
+
+    public static void Combine(DataRun call)
+    {
+        var (operation, sources) = (call.Option(1), new List<ReadOnlyMemory<byte>>());
+        var isValid = (operation is "AND" or "OR" or "XOR" or "NOT" || call.Fail(DataErrors.Syntax))
+            && (operation != "NOT" || call.Count == 4 || call.Fail("ERR BITOP NOT must be called with a single source key."));
+        for (var at = 3; isValid && at < call.Count; at++)
+        {
+            isValid = call.TryFindText(at, out var text);
+            sources.Add(text?.Value ?? default);
+        }
+
+        if (!isValid)
+        {
+            return;
+        }
+
+        var length = sources.Max(static source => source.Length);
+        call.Spend((long)length * sources.Count / Members.BytesOfStep);
+        if (length == 0)
+        {
+            call.Writable.Remove(call[2]);
+            call.Reply.Number(0);
+        }
+        else if (call.TryPut(call[2], Combine(operation, sources, length), 0))
+        {
+            call.Reply.Number(length);
+        }
+    }
+
+    /// <summary>Reads an offset that counts units of so many bits.</summary>
+    public static bool TryOffset(DataRun call, ReadOnlyMemory<byte> text, int unit, out long offset)
+    {
+        var isValid = IntegerText.TryParse(text.Span, out var units) && units >= 0 && units <= uint.MaxValue / unit;
+        offset = isValid ? units * unit : 0;
+        return isValid || call.Fail(NoOffset);
+    }
+
+    public static ReadOnlySpan<byte> BytesOf(Record? text) => text is { } there ? there.Value.Span : [];
+
+    /// <summary>A copy of a string that has at least so many bits.</summary>
+    public static bool TryCopy(DataRun call, Record? text, long bits, out byte[] copy)
+    {
+        var old = BytesOf(text);
+        var length = Math.Max(old.Length, (bits + 7) / 8);
+        copy = [];
+        return call.TryFit(length, old.Length) && old.TryCopyTo(copy = new byte[length]);
+    }
+
+    /// <summary>Writes the copy if it has changed.</summary>
+    public static bool TrySave(DataRun call, Record? text, byte[] copy) =>
+        BytesOf(text).SequenceEqual(copy) || call.TryPut(call[1], copy, text?.ExpiresAtMs ?? 0, BytesOf(text).Length);
+
+    // In bits. Unlike in a list, an end before the start of the string means its first unit.
+    private static IndexRange RangeOf(long first, long last, int bytes, bool inBits)
+    {
+        var (length, unit) = inBits ? (8L * bytes, 1) : (bytes, 8);
+        var (from, to) = IndexRange.Of(first, Math.Max(last, -length), length);
+        return new IndexRange(from * unit, to * unit);
+    }
+
+    // NOT is XOR with ones.
+    private static byte[] Combine(string operation, List<ReadOnlyMemory<byte>> sources, int length)
+    {
+        var result = new Vector<byte>[(length / Vector<byte>.Count) + 1];
+        var (padded, isAnd, isOr) = (new Vector<byte>[result.Length], operation == "AND", operation == "OR");
+        Array.Fill(result, operation is "AND" or "NOT" ? Vector<byte>.AllBitsSet : Vector<byte>.Zero);
+        foreach (var source in sources)
+        {
+            Array.Clear(padded);
+            source.Span.CopyTo(MemoryMarshal.AsBytes(padded.AsSpan()));
+            for (var i = 0; i < result.Length; i++)
+            {
+                result[i] = isAnd ? result[i] & padded[i] : isOr ? result[i] | padded[i] : result[i] ^ padded[i];
+            }
+        }
+
+        return MemoryMarshal.AsBytes(result.AsSpan())[..length].ToArray();
+    }
+}

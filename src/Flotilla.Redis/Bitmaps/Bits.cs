@@ -1,0 +1,67 @@
+using System.Numerics;
+using System.Runtime.InteropServices;
+
+namespace Flotilla.Redis.Bitmaps;
+
+/// <summary>The bits of a string. Bit 0 is the highest of the first byte, and all behind the end are 0.</summary>
+internal static class Bits
+{
+    /// <summary>Up to 64 bits as a number.</summary>
+    public static ulong Read(ReadOnlySpan<byte> bytes, long offset, int width = 1)
+    {
+        var number = 0UL;
+        for (var at = offset; at < offset + width; at++)
+        {
+            number = (number << 1) | (at / 8 < bytes.Length && (bytes[(int)(at / 8)] & MaskOf(at)) != 0 ? 1UL : 0);
+        }
+
+        return number;
+    }
+
+    /// <summary>Writes the lowest bits of a number.</summary>
+    public static void Write(Span<byte> bytes, long offset, int width, ulong number)
+    {
+        for (var at = offset + width - 1; at >= offset; (at, number) = (at - 1, number >> 1))
+        {
+            ref var one = ref bytes[(int)(at / 8)];
+            one = (byte)((number & 1) == 1 ? one | MaskOf(at) : one & ~MaskOf(at));
+        }
+    }
+
+    /// <summary>The ones from a bit up to, but without, another.</summary>
+    public static long Count(ReadOnlySpan<byte> bytes, long from, long to)
+    {
+        var count = 0L;
+        foreach (var word in MemoryMarshal.Cast<byte, ulong>(bytes)[(int)(from / 64)..(int)(to / 64)])
+        {
+            count += BitOperations.PopCount(word);
+        }
+
+        return count - CountInWordBefore(bytes, from) + CountInWordBefore(bytes, to);
+    }
+
+    /// <summary>The first bit with a value in such a range; null if there is none.</summary>
+    public static long? Find(ReadOnlySpan<byte> bytes, long from, long to, bool isOne)
+    {
+        for (var at = from; at < to; at++)
+        {
+            if (at % 8 == 0)
+            {
+                var skipped = bytes[(int)(at / 8)..].IndexOfAnyExcept(isOne ? byte.MinValue : byte.MaxValue);
+                at = skipped < 0 ? to : at + (8L * skipped);
+            }
+
+            if (at < to && Read(bytes, at) == (isOne ? 1UL : 0))
+            {
+                return at;
+            }
+        }
+
+        return null;
+    }
+
+    private static int CountInWordBefore(ReadOnlySpan<byte> bytes, long at) =>
+        BitOperations.PopCount(Read(bytes, at / 64 * 64, (int)(at % 64)));
+
+    private static int MaskOf(long offset) => 0x80 >> (int)(offset % 8);
+}

@@ -1,0 +1,51 @@
+namespace Flotilla.Redis.Collections;
+
+/// <summary>
+/// Pages that no collection has any more, with all below them. Deleting a million elements only writes such a record. It expires at once,
+/// and each time it does, some pages go. So it needs no mechanism of its own to be replicated, moved, paced and resumed.
+/// </summary>
+/// <remarks><code>garbage = (height:u8  link) …</code></remarks>
+internal sealed class Garbage
+{
+    private const int ItemBytes = 1 + Link.Size;
+
+    public List<(int Height, Link Link)> Pages { get; } = [];
+
+    /// <summary>The record for the pages of a value that is deleted or overwritten; null if it has none.</summary>
+    public static (byte[] Key, byte[] Value)? Of(ReadOnlyMemory<byte> value)
+    {
+        if (Root.Read(value) is not { Height: > 0 } root)
+        {
+            return null;
+        }
+
+        var garbage = new Garbage();
+        garbage.AddChildren(new Page(0, root.Height, root.Top));
+        return (Root.KeyOf(HiddenKind.Garbage, root.Id.Span, root.NextPage), garbage.Encode());
+    }
+
+    public void Add(int height, Link link) => Pages.Add((height, link));
+
+    public byte[] Encode()
+    {
+        var value = new byte[Pages.Count * ItemBytes];
+        foreach (var (i, (height, link)) in Pages.Index())
+        {
+            value[i * ItemBytes] = (byte)height;
+            link.Write(value.AsSpan((i * ItemBytes) + 1));
+        }
+
+        return value;
+    }
+
+    /// <summary>Adds the pages that <see cref="Encode"/> has written.</summary>
+    public void AddEncoded(ReadOnlySpan<byte> value)
+    {
+        for (var rest = value; !rest.IsEmpty; rest = rest[ItemBytes..])
+        {
+            Add(rest[0], Link.Read(rest[1..]));
+        }
+    }
+
+    public void AddChildren(Page page) => page.Cells().ForEach(cell => Add(page.Height - 1, page.LinkOf(cell)));
+}

@@ -1,0 +1,205 @@
+using System.Buffers.Binary;
+using System.Runtime.CompilerServices;
+using Flotilla.Primitives;
+
+namespace Flotilla.Redis.Collections;
+
+/// <summary>An element of a collection. Its memory stays valid until the command ends.</summary>
+internal readonly record struct Element(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value);
+
+/// <summary>What an inner page knows of a child.</summary>
+/// <param name="Number">The child's number.</param>
+/// <param name="Count">The elements below it.</param>
+/// <param name="Bytes">The size of the leaves that hold them.</param>
+internal readonly record struct Link(long Number, long Count, long Bytes)
+{
+    public const int Size = 3 * FieldBytes;
+
+    private const int FieldBytes = 6;
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static Link Read(ReadOnlySpan<byte> from) => new(Field(from), Field(from[FieldBytes..]), Field(from[(2 * FieldBytes)..]));
+
+    public void Write(Span<byte> to)
+    {
+        foreach (var field in (ReadOnlySpan<long>)[Number, Count, Bytes])
+        {
+            BinaryPrimitives.WriteUInt32LittleEndian(to, (uint)field);
+            BinaryPrimitives.WriteUInt16LittleEndian(to[sizeof(uint)..], (ushort)(field >> 32));
+            to = to[FieldBytes..];
+        }
+    }
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static long Field(ReadOnlySpan<byte> from) =>
+        BinaryPrimitives.ReadUInt32LittleEndian(from) | ((long)BinaryPrimitives.ReadUInt16LittleEndian(from[sizeof(uint)..]) << 32);
+}
+
+/// <summary>Where an element or a link lies in its page.</summary>
+internal readonly record struct Cell(int Start, int KeyAt, int ValueAt, int End)
+{
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static Cell At(ReadOnlySpan<byte> page, int start)
+    {
+        var at = start;
+        var (keyBytes, valueBytes) = (Length(page, ref at), Length(page, ref at));
+        return new Cell(start, at, at + keyBytes, at + keyBytes + valueBytes);
+    }
+
+    /// <summary>The place between two cells.</summary>
+    public static Cell Gap(int at) => new(at, at, at, at);
+
+    public static byte[] Encode(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    {
+        var cell = new byte[Encoded.BytesSize(key.Length) + Encoded.BytesSize(value.Length)];
+        var at = Encoded.WriteVarint(cell, Encoded.WriteVarint(cell, 0, (uint)key.Length), (uint)value.Length);
+        key.CopyTo(cell.AsSpan(at));
+        value.CopyTo(cell.AsSpan(at + key.Length));
+        return cell;
+    }
+
+    public static byte[] Encode(ReadOnlySpan<byte> key, Link link)
+    {
+        Span<byte> value = stackalloc byte[Link.Size];
+        link.Write(value);
+        return Encode(key, value);
+    }
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static int Length(ReadOnlySpan<byte> page, ref int at)
+    {
+        var length = page[at] & 0x7F;
+        for (var shift = 7; page[at++] >= 0x80; shift += 7)
+        {
+            length |= (page[at] & 0x7F) << shift;
+        }
+
+        return length;
+    }
+}
+
+/// <summary>A node of a <see cref="Collection"/>. It is searched in its encoded form, and copied when it changes.</summary>
+/// <remarks>
+/// <code>
+/// page = (keyBytes:varint  valueBytes:varint  key  value) …
+/// link = number:u48  count:u48  bytes:u48                       the value in an inner page
+/// </code>
+/// The key of a link is above all keys of the children before it, and not above any of its own. That of the first link means nothing.
+/// </remarks>
+internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes)
+{
+    /// <summary>A longer page is split. Each write copies a few pages, so they are short. Part of the format.</summary>
+    public const int FullBytes = 1024;
+
+    private byte[]? _own;
+
+    public long Number => number;
+
+    /// <summary>0 for a leaf.</summary>
+    public int Height => height;
+
+    /// <summary>Empty once the page is removed.</summary>
+    public ReadOnlyMemory<byte> Bytes { get; private set; } = bytes;
+
+    /// <summary>The key of its record; null for a new page.</summary>
+    public byte[]? Key { get; init; }
+
+    /// <summary>Its length before the command; 0 for a new page.</summary>
+    public int StoredBytes { get; } = bytes.Length;
+
+    public bool IsChanged => _own is not null;
+
+    public List<Cell> Cells()
+    {
+        var page = Bytes.Span;
+        var cells = new List<Cell>(page.IsEmpty ? 0 : (Math.Min(page.Length, 2 * FullBytes) / Cell.At(page, 0).End) + 1);
+        for (var at = 0; at < page.Length; at = cells[^1].End)
+        {
+            cells.Add(Cell.At(page, at));
+        }
+
+        return cells;
+    }
+
+    public Element ElementOf(Cell cell) => new(Bytes[cell.KeyAt..cell.ValueAt], Bytes[cell.ValueAt..cell.End]);
+
+    public ReadOnlySpan<byte> KeyOf(Cell cell) => Bytes.Span[cell.KeyAt..cell.ValueAt];
+
+    public Link LinkOf(Cell cell) => Link.Read(Bytes.Span[cell.ValueAt..]);
+
+    /// <summary>The link that leads to this page.</summary>
+    public Link ToLink() => Cells() is var cells && height == 0
+        ? new Link(number, cells.Count, Bytes.Length)
+        : new Link(number, cells.Sum(cell => LinkOf(cell).Count), cells.Sum(cell => LinkOf(cell).Bytes));
+
+    /// <summary>The link below which a key belongs, or its element, or the gap for that. Adds the elements before it to a rank.</summary>
+    public Cell Find(ReadOnlySpan<byte> key, ref long rank)
+    {
+        var page = Bytes.Span;
+        var found = height == 0 ? Cell.Gap(0) : Cell.At(page, 0);
+        while (found.End < page.Length)
+        {
+            var next = Cell.At(page, found.End);
+            var order = Compare(page[next.KeyAt..next.ValueAt], key);
+            if (order > 0 || (order == 0 && height == 0))
+            {
+                return order > 0 ? found : next;
+            }
+
+            rank += height == 0 ? 1 : Link.Read(page[found.ValueAt..]).Count;
+            found = height == 0 ? Cell.Gap(next.End) : next;
+        }
+
+        return found;
+    }
+
+    /// <summary>The link below which an index lies, or its element, or the gap at the end. Subtracts the elements before it.</summary>
+    public Cell Find(ref long index)
+    {
+        var page = Bytes.Span;
+        for (var at = 0; at < page.Length;)
+        {
+            var cell = Cell.At(page, at);
+            var count = height == 0 ? 1 : Link.Read(page[cell.ValueAt..]).Count;
+            if (index < count || (height > 0 && cell.End == page.Length))
+            {
+                return cell;
+            }
+
+            (index, at) = (index - count, cell.End);
+        }
+
+        return Cell.Gap(page.Length);
+    }
+
+    public void Replace(int start, int end, ReadOnlySpan<byte> cells) =>
+        Bytes = _own = [.. Bytes.Span[..start], .. cells, .. Bytes.Span[end..]];
+
+    public void Clear() => Bytes = _own = [];
+
+    /// <summary>Adds to the numbers of a link.</summary>
+    public void Add(Cell cell, long count, long leafBytes)
+    {
+        if (count != 0 || leafBytes != 0)
+        {
+            var link = LinkOf(cell);
+            Bytes = _own ??= Bytes.ToArray();
+            new Link(link.Number, link.Count + count, link.Bytes + leafBytes).Write(_own.AsSpan(cell.ValueAt));
+        }
+    }
+
+    // Most keys differ early, and then a call would cost more than the comparison.
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static int Compare(ReadOnlySpan<byte> a, ReadOnlySpan<byte> b)
+    {
+        for (var i = 0; i < sizeof(long) && i < a.Length && i < b.Length; i++)
+        {
+            if (a[i] != b[i])
+            {
+                return a[i] - b[i];
+            }
+        }
+
+        return a.SequenceCompareTo(b);
+    }
+}

@@ -1,0 +1,75 @@
+using System.Buffers.Binary;
+using Flotilla.Primitives;
+
+namespace Flotilla.Redis.Collections;
+
+/// <summary>The value of a record that is a collection: all of a small one, and the top page of a large one.</summary>
+/// <remarks>
+/// <code>
+/// root = mark:16 × u8 (RecordTypes)   type:u8   0:u8   head:bytes   id:bytes   nextPage:varint
+///        count:varint   bytes:varint   height:varint   page
+/// </code>
+/// The zero tells a large hash from a <see cref="HashValue"/>.
+/// </remarks>
+/// <param name="Type">Its type.</param>
+/// <param name="Head">What the type keeps beside its elements. That of a stream begins with its length, as 8 bytes, big-endian.</param>
+/// <param name="Id">A hash tag and a unique name, with which the keys of its pages begin; empty if it never had any.</param>
+/// <param name="NextPage">No page has had this number, or a higher one.</param>
+/// <param name="Count">The number of elements. A member of a sorted set has two.</param>
+/// <param name="Bytes">Their size.</param>
+/// <param name="Height">That of the top page; 0 if it has all elements.</param>
+/// <param name="Top">The top page.</param>
+public readonly record struct Root(
+    RecordType Type,
+    ReadOnlyMemory<byte> Head,
+    ReadOnlyMemory<byte> Id,
+    long NextPage,
+    long Count,
+    long Bytes,
+    int Height,
+    ReadOnlyMemory<byte> Top)
+{
+    private const int FieldsAt = 18;
+
+    /// <summary>The number of items, members, fields or entries.</summary>
+    public long Length =>
+        Type == RecordType.Stream ? BinaryPrimitives.ReadInt64BigEndian(Head.Span) : Type == RecordType.SortedSet ? Count / 2 : Count;
+
+    /// <summary>Reads the value of a record. The parts are slices of it. Null for a string, and for a hash that is one value.</summary>
+    public static Root? Read(ReadOnlyMemory<byte> value)
+    {
+        if (RecordTypes.Of(value.Span) is not (>= RecordType.Hash and <= RecordType.Stream and var type)
+            || value.Length <= FieldsAt || value.Span[FieldsAt - 1] != 0)
+        {
+            return null;
+        }
+
+        var from = new EncodedReader<MalformedPayloadException>(value[FieldsAt..]);
+        var (head, id) = (from.Bytes(), from.Bytes());
+        var (next, count, bytes) = ((long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue));
+        return new Root(type, head, id, next, count, bytes, from.Int32(0, byte.MaxValue), from.Take(from.Remaining));
+    }
+
+    /// <summary>The key of a page, or of garbage.</summary>
+    internal static byte[] KeyOf(HiddenKind kind, ReadOnlySpan<byte> id, long number)
+    {
+        Span<byte> name = stackalloc byte[id.Length + sizeof(long)];
+        id.CopyTo(name);
+        BinaryPrimitives.WriteInt64BigEndian(name[id.Length..], number);
+        return HiddenKeys.Of(kind, name);
+    }
+
+    internal byte[] Encode()
+    {
+        Span<byte> fields = stackalloc byte[2 + Head.Length + Id.Length + (6 * Encoded.MaxVarintBytes)];
+        (fields[0], fields[1]) = ((byte)Type, 0);
+        var at = Encoded.WriteBytes(fields, Encoded.WriteBytes(fields, 2, Head.Span), Id.Span);
+        foreach (var number in (ReadOnlySpan<long>)[NextPage, Count, Bytes, Height])
+        {
+            at = Encoded.WriteVarint(fields, at, (ulong)number);
+        }
+
+        // With more than three parts, the compiler would gather them in a list first.
+        return [.. RecordTypes.Mark, .. fields[..at], .. Top.Span];
+    }
+}

@@ -1,0 +1,52 @@
+using System.Buffers;
+using System.Collections.Frozen;
+using System.Text;
+
+namespace Flotilla.Redis;
+
+/// <summary>Which arguments a Redis command takes, and which of them are keys. The name is argument 0.</summary>
+/// <param name="Name">The name in small letters.</param>
+/// <param name="Arity">The number of arguments. A negative one is the least number.</param>
+public abstract record CommandSpec(string Name, int Arity)
+{
+    /// <summary>The index of the first key; 0 for none.</summary>
+    public int FirstKey { get; init; }
+
+    /// <summary>The index of the last key. A negative one counts from the end: -1 is the last argument.</summary>
+    public int LastKey { get; init; }
+
+    /// <summary>The distance from one key to the next.</summary>
+    public int KeyStep { get; init; }
+
+    /// <summary>Whether the command can have this number of arguments.</summary>
+    public bool Accepts(int count) => Arity < 0 ? count >= -Arity : count == Arity;
+
+    /// <summary>Finds the keys if other arguments say where they are. It must bear any arguments of an accepted number.</summary>
+    public Func<IReadOnlyList<ReadOnlyMemory<byte>>, KeyPositions>? FindKeys { get; init; }
+
+    /// <summary>Where the keys are among the arguments.</summary>
+    public KeyPositions KeysAmong<TArguments>(TArguments arguments)
+        where TArguments : IReadOnlyList<ReadOnlyMemory<byte>> => FindKeys is null ? KeysAmong(arguments.Count) : FindKeys(arguments);
+
+    /// <summary>The same for a command without <see cref="FindKeys"/>.</summary>
+    public KeyPositions KeysAmong(int count) =>
+        FirstKey == 0 ? default : new(FirstKey, LastKey < 0 ? count + LastKey : Math.Min(LastKey, count - 1), KeyStep);
+}
+
+/// <summary>Finds Redis commands by name.</summary>
+public sealed class CommandTable<T>(IEnumerable<T> commands)
+    where T : CommandSpec
+{
+    private const int LongestName = 32;
+
+    private readonly FrozenDictionary<string, T>.AlternateLookup<ReadOnlySpan<char>> _byName =
+        commands.ToFrozenDictionary(static command => command.Name, StringComparer.Ordinal).GetAlternateLookup<ReadOnlySpan<char>>();
+
+    /// <summary>The command with this name, in any case; null for none.</summary>
+    public T? Find(ReadOnlySpan<byte> name)
+    {
+        Span<char> small = stackalloc char[LongestName];
+        return Ascii.ToLower(name, small, out var length) == OperationStatus.Done && _byName.TryGetValue(small[..length], out var found)
+            ? found : null;
+    }
+}

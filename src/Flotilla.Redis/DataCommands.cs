@@ -1,0 +1,110 @@
+using Flotilla.Primitives;
+using Flotilla.Redis.Hashes;
+using Flotilla.Redis.Keys;
+using Flotilla.Redis.Strings;
+using static Flotilla.Redis.DataFlags;
+
+namespace Flotilla.Redis;
+
+/// <summary>The table of all commands, as Redis 7.0 describes them.</summary>
+/// <remarks>
+/// Logs contain commands that write. All replicas must do the same with them, also while a cluster is upgraded. So a new command,
+/// or one that does something else than in the last release, needs a format level (docs/internals/format-levels.md).
+/// </remarks>
+internal static partial class DataCommands
+{
+    private static readonly (int First, int Last, int Step) NoKeys = (0, 0, 0);
+    private static readonly (int First, int Last, int Step) OneKey = (1, 1, 1);
+    private static readonly (int First, int Last, int Step) TwoKeys = (1, 2, 1);
+    private static readonly (int First, int Last, int Step) AllKeys = (1, -1, 1);
+    private static readonly (int First, int Last, int Step) KeysWithValues = (1, -1, 2);
+
+    public static IReadOnlyList<DataCommand> All { get; } =
+    [
+        .. In(ScriptingGroup, Evals, FormatLevel.Collections),
+        .. In("string", Strings),
+        .. In("keyspace", Keys),
+        .. In("hash", Hashes),
+        .. In("stream", Streams, FormatLevel.Collections),
+        .. In("list", ListRows, FormatLevel.Collections),
+        .. In("set", SetRows, FormatLevel.Collections),
+        .. In("sortedset", SortedSetRows, FormatLevel.Collections),
+        .. In("bitmap", BitmapRows, FormatLevel.Collections),
+        .. In("keyspace", ToolRows, FormatLevel.Collections),
+    ];
+
+    private static DataCommand[] Strings =>
+    [
+        new("get", 2, Fast | Returns, OneKey, StringCommands.Get),
+        new("set", -3, Write | Grows | Overwrites, OneKey, StringWrites.Set) { ReturnsWith = "get" },
+        new("setex", 4, Write | Grows | Overwrites, OneKey, StringWrites.SetWithExpiry),
+        new("psetex", 4, Write | Grows | Overwrites, OneKey, StringWrites.SetWithExpiry),
+        new("setnx", 3, Write | Grows | Fast | Overwrites, OneKey, StringWrites.SetIfAbsent),
+        new("getset", 3, Write | Grows | Fast | Returns | Overwrites, OneKey, StringWrites.GetSet),
+        new("getdel", 2, Write | Fast | Returns | Overwrites, OneKey, StringCommands.GetDelete),
+        new("getex", -2, Write | Fast | Returns, OneKey, StringWrites.GetWithExpiry),
+        new("append", 3, Write | Grows | Fast, OneKey, StringCommands.Append),
+        new("strlen", 2, Fast, OneKey, StringCommands.Length),
+        new("getrange", 4, Returns, OneKey, StringCommands.GetRange),
+        new("substr", 4, Returns, OneKey, StringCommands.GetRange),
+        new("setrange", 4, Write | Grows, OneKey, StringCommands.SetRange),
+        new("incr", 2, Write | Grows | Fast | Overwrites, OneKey, static call => NumberCommands.Add(call, 1)),
+        new("decr", 2, Write | Grows | Fast | Overwrites, OneKey, static call => NumberCommands.Add(call, -1)),
+        new("incrby", 3, Write | Grows | Fast | Overwrites, OneKey, NumberCommands.Add),
+        new("decrby", 3, Write | Grows | Fast | Overwrites, OneKey, NumberCommands.Subtract),
+        new("incrbyfloat", 3, Write | Grows | Fast | Overwrites, OneKey, NumberCommands.AddFraction),
+        new("mget", -2, Fast | Returns, AllKeys, StringCommands.GetMany) { Joining = Joining.Values },
+        new("mset", -3, Write | Grows | Overwrites, KeysWithValues, StringCommands.SetMany) { Joining = Joining.Ok },
+        new("msetnx", -3, Write | Grows | Overwrites | Spans, KeysWithValues, StringCommands.SetManyIfAbsent),
+        new("lcs", -3, Returns, TwoKeys, CommonSubsequence.Run) { Level = FormatLevel.Collections },
+    ];
+
+    private static DataCommand[] Keys =>
+    [
+        new("del", -2, Write | Overwrites, AllKeys, KeyCommands.Delete) { Joining = Joining.Sum },
+        new("unlink", -2, Write | Fast | Overwrites, AllKeys, KeyCommands.Delete) { Joining = Joining.Sum },
+        new("exists", -2, Fast, AllKeys, KeyCommands.Exists) { Joining = Joining.Sum },
+        new("touch", -2, Fast, AllKeys, KeyCommands.Exists) { Joining = Joining.Sum },
+        new("type", 2, Fast, OneKey, KeyCommands.Type),
+        new("rename", 3, Write | Spans, TwoKeys, KeyCommands.Rename),
+        new("renamenx", 3, Write | Fast | Spans, TwoKeys, KeyCommands.RenameIfAbsent),
+        StoresAt(2, new("copy", -3, Write | Grows | Copies | Spans, TwoKeys, KeyCommands.Copy)),
+        new("expire", -3, Write | Fast, OneKey, static call => ExpiryCommands.Expire(call, isAbsolute: false, unitMs: 1000)),
+        new("pexpire", -3, Write | Fast, OneKey, static call => ExpiryCommands.Expire(call, isAbsolute: false, unitMs: 1)),
+        new("expireat", -3, Write | Fast, OneKey, static call => ExpiryCommands.Expire(call, isAbsolute: true, unitMs: 1000)),
+        new("pexpireat", -3, Write | Fast, OneKey, static call => ExpiryCommands.Expire(call, isAbsolute: true, unitMs: 1)),
+        new("ttl", 2, Fast, OneKey, static call => ExpiryCommands.Tell(call, isAbsolute: false, unitMs: 1000)),
+        new("pttl", 2, Fast, OneKey, static call => ExpiryCommands.Tell(call, isAbsolute: false, unitMs: 1)),
+        new("expiretime", 2, Fast, OneKey, static call => ExpiryCommands.Tell(call, isAbsolute: true, unitMs: 1000)),
+        new("pexpiretime", 2, Fast, OneKey, static call => ExpiryCommands.Tell(call, isAbsolute: true, unitMs: 1)),
+        new("persist", 2, Write | Fast, OneKey, ExpiryCommands.Persist),
+        new("keys", 2, Returns, NoKeys, DatabaseCommands.Keys) { Level = FormatLevel.RedisDatabases },
+        new("dbsize", 1, Fast, NoKeys, DatabaseCommands.Count) { Level = FormatLevel.RedisDatabases },
+        new("flushdb", -1, Write, NoKeys, DatabaseCommands.Flush) { Level = FormatLevel.RedisDatabases },
+    ];
+
+    private static DataCommand[] Hashes =>
+    [
+        new("hset", -4, Write | Grows | Fast, OneKey, HashCommands.Set),
+        new("hmset", -4, Write | Grows | Fast, OneKey, HashCommands.SetMany),
+        new("hsetnx", 4, Write | Grows | Fast, OneKey, HashCommands.SetIfAbsent),
+        new("hget", 3, Fast | Returns, OneKey, HashCommands.Get),
+        new("hmget", -3, Fast | Returns, OneKey, HashCommands.GetMany),
+        new("hgetall", 2, Returns, OneKey, HashCommands.GetAll),
+        new("hkeys", 2, Returns, OneKey, HashCommands.Keys),
+        new("hvals", 2, Returns, OneKey, HashCommands.Values),
+        new("hlen", 2, Fast, OneKey, HashCommands.Count),
+        new("hexists", 3, Fast, OneKey, HashCommands.Exists),
+        new("hstrlen", 3, Fast, OneKey, HashCommands.Length),
+        new("hdel", -3, Write | Fast, OneKey, HashCommands.Delete),
+        new("hincrby", 4, Write | Grows | Fast, OneKey, HashCommands.Add),
+        new("hincrbyfloat", 4, Write | Grows | Fast, OneKey, HashCommands.AddFraction),
+        new("hscan", -3, Returns, OneKey, HashCommands.Scan) { MatchFrom = 3 },
+        new("hrandfield", -2, Returns, OneKey, HashCommands.Pick) { Level = FormatLevel.Collections },
+    ];
+
+    private static DataCommand StoresAt(int at, DataCommand row) => row with { FindDestination = _ => at };
+
+    private static IEnumerable<DataCommand> In(string group, DataCommand[] rows, int level = FormatLevel.RedisCommands) =>
+        rows.Select(row => row with { Group = group, Level = Math.Max(level, row.Level) });
+}

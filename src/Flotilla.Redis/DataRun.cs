@@ -1,0 +1,222 @@
+using System.Text;
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Redis.Collections;
+
+namespace Flotilla.Redis;
+
+/// <summary>The interpreter. It runs one command at a time, and gives it its arguments, the records, and room for its reply.</summary>
+/// <remarks>Every other method that begins with <c>Try</c> has written the error as the reply if it returns false.</remarks>
+internal sealed class DataRun(IDataRecords records)
+{
+    /// <summary>The usual <see cref="CommandLimits.Steps"/>. Part of the format.</summary>
+    public const int MaxSteps = 1 << 20;
+
+    /// <summary>The usual <see cref="CommandLimits.Bytes"/>. Part of the format.</summary>
+    public const int MaxBytes = 16 << 20;
+
+    /// <summary>The longest value of a record, whatever a node's settings are. Part of the format.</summary>
+    public const int LongestValueBytes = 4 << 20;
+
+    /// <summary>The most bytes of all replies of a batch. Part of the format.</summary>
+    public const int MaxReplyBytes = 2 * LongestValueBytes;
+
+    /// <summary>See <see cref="NeedsMuch"/>.</summary>
+    public const int MuchBytes = 64 << 10;
+
+    private const string TooMuch =
+        "ERR a command may handle 16 MiB of elements, pass a million, or look up 130000; nothing was written. Work on a part at a time";
+
+    private const string TooLong = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
+    private const int LongestWord = 16;
+    private const int LongestStringOfRedis = 512 << 20;
+
+    private readonly Dictionary<ReadOnlyMemory<byte>, Collection> _opened = new(SameBytes.Instance);
+    private long _writtenBytes;
+    private DataCommand _command = null!;
+    private ArraySegment<ReadOnlyMemory<byte>> _arguments;
+
+    public ReplyWriter Reply { get; } = new();
+
+    public IDataRecords Records => records;
+
+    /// <summary>The records, for a command that writes or lists them.</summary>
+    public IWritableRecords Writable => (IWritableRecords)records;
+
+    /// <summary>The number of arguments, with the command's name.</summary>
+    public int Count => _arguments.Count;
+
+    /// <summary>An argument. The name is argument 0.</summary>
+    public ReadOnlyMemory<byte> this[int at] => _arguments[at];
+
+    /// <summary>The limits of the present command.</summary>
+    public CommandLimits Limits { get; private set; }
+
+    /// <summary>Why the last command has failed where Redis would have run it; null if it has not. Its reply says the same.</summary>
+    public string? Exceeded { get; private set; }
+
+    /// <summary>The steps of the last command.</summary>
+    public long Steps { get; private set; }
+
+    /// <summary>The bytes of the pages that it has read.</summary>
+    public long ReadBytes { get; private set; }
+
+    /// <summary>The bytes of the pages that it has looked for ahead. Replicas differ in this.</summary>
+    public long WantedBytes { get; set; }
+
+    /// <summary>It keeps so much in memory while it waits for the disk that such commands must take turns.</summary>
+    public bool NeedsMuch => ReadBytes + WantedBytes > MuchBytes;
+
+    /// <summary>Runs a command.</summary>
+    public RunOutcome Run(DataCommand command, ArraySegment<ReadOnlyMemory<byte>> arguments, int maxReplyBytes)
+    {
+        (_command, _arguments, Steps, ReadBytes, WantedBytes, _writtenBytes) = (command, arguments, 0, 0, 0, 0);
+        Limits = records.Limits;
+        Exceeded = null;
+        Reply.Begin(maxReplyBytes);
+        try
+        {
+            command.Run(this);
+            foreach (var (_, collection) in _opened)
+            {
+                collection.Save();
+            }
+        }
+        catch (CommandInterruptedException interrupted)
+        {
+            (records as IWritableRecords)?.Undo();
+            Reply.Begin(maxReplyBytes);
+            if (interrupted.Error is null)
+            {
+                return RunOutcome.NotFetched;
+            }
+
+            _ = FailAtLimit(interrupted.Error);
+        }
+        finally
+        {
+            _opened.Clear();
+        }
+
+        return Reply.IsTooLong ? RunOutcome.TooLong : RunOutcome.Done;
+    }
+
+    /// <summary>Counts work, at about 100 ns a step. Beyond its limit the command ends with an error and no effect.</summary>
+    public void Spend(long steps) => Require((Steps += Math.Min(steps, Limits.Steps + 1L)) <= Limits.Steps);
+
+    public void SpendRead(int bytes) => Require((ReadBytes += bytes) <= Limits.Bytes);
+
+    public void SpendWritten(int bytes) => Require((_writtenBytes += bytes) <= Limits.Bytes);
+
+    /// <summary>Opens the collection under an argument; an empty one if there is none. Its changes are saved after the command.</summary>
+    public bool TryOpen(int at, RecordType type, out Collection collection) =>
+        (collection = Open(_arguments[at], type)!) is not null || Fail(DataErrors.WrongType);
+
+    /// <summary>The same for any key, without an error. Null if the record has another type, or is a hash in one value.</summary>
+    public Collection? Open(ReadOnlyMemory<byte> key, RecordType type)
+    {
+        if (_opened.TryGetValue(key, out var opened) && (opened.Existed || opened.Type == type))
+        {
+            return opened.Type == type ? opened : null;
+        }
+
+        var isThere = records.TryFind(key, out var record);
+        return (isThere ? Root.Read(record.Value) : new Root { Type = type }) is { } root && root.Type == type
+            ? _opened[key] = new Collection(this, key, root, isThere ? record.ExpiresAtMs : 0) { Existed = isThere }
+            : null;
+    }
+
+    /// <summary>Replaces any record by an empty collection. One that was opened there can still be read, and is not saved.</summary>
+    public Collection Create(int at, RecordType type, long expiresAtMs = 0)
+    {
+        Writable.Remove(_arguments[at]);
+        return _opened[_arguments[at]] = new Collection(this, _arguments[at], new Root { Type = type }, expiresAtMs);
+    }
+
+    /// <summary>An argument as an option in capital letters. Longer ones than all options are cut.</summary>
+    public string Option(int at) =>
+        Encoding.Latin1.GetString(_arguments[at].Span[..Math.Min(_arguments[at].Length, LongestWord)]).ToUpperInvariant();
+
+    /// <summary>Fails with an error that Redis has too. A transaction or script goes on.</summary>
+    public bool Fail(string error)
+    {
+        Reply.Error(error);
+        return false;
+    }
+
+    /// <summary>Fails with an <c>ERR</c> that Redis does not have. That refuses the whole transaction or script.</summary>
+    public bool FailAtLimit(string error)
+    {
+        Exceeded = error["ERR ".Length..].Replace("; nothing was written", "", StringComparison.Ordinal);
+        return Fail(error);
+    }
+
+    /// <summary>The error of a command without enough arguments, or with some left over.</summary>
+    public bool FailForCount() => Fail(DataErrors.WrongCount(_command.Name));
+
+    public bool FailForExpiry() => Fail($"ERR invalid expire time in '{_command.Name}' command");
+
+    /// <summary>Reads a number as Redis does: without spaces, a plus sign and leading zeros.</summary>
+    public bool TryInteger(ReadOnlyMemory<byte> text, out long number, string otherwise = DataErrors.NotInteger) =>
+        IntegerText.TryParse(text.Span, out number) || Fail(otherwise);
+
+    /// <summary>Finds the record under an argument; null if there is none. It must be of a type.</summary>
+    public bool TryFind(int at, RecordType type, out Record? record)
+    {
+        record = records.TryFind(_arguments[at], out var found) ? found : null;
+        return record is null || RecordTypes.Of(found.Value.Span) == type || Fail(DataErrors.WrongType);
+    }
+
+    /// <summary>Finds a string; null if there is none.</summary>
+    public bool TryFindText(int at, out Record? text) => TryFind(at, RecordType.String, out text);
+
+    /// <summary>Whether a value of this length may replace one of another length.</summary>
+    public bool TryFit(long bytes, long replaced = 0)
+    {
+        if (bytes <= Writable.MaxValueBytes || bytes <= replaced)
+        {
+            return true;
+        }
+
+        return bytes > LongestStringOfRedis ? Fail(TooLong) : FailAtLimit(TooLong);
+    }
+
+    /// <summary>Whether a string may be written. It must not look like a value of another type.</summary>
+    public bool TryAccept(ReadOnlyMemory<byte> text, int replaced = 0) =>
+        RecordTypes.Of(text.Span) == RecordType.String
+            ? TryFit(text.Length, replaced)
+            : FailAtLimit("ERR a string must not begin with the bytes that mark a hash");
+
+    /// <summary>Writes a record. One whose time is over is removed instead.</summary>
+    public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs)
+    {
+        if (LogTime.IsExpired(expiresAtMs, records.NowMs))
+        {
+            Writable.Remove(key);
+        }
+        else
+        {
+            Writable.Put(key, value, expiresAtMs);
+        }
+    }
+
+    /// <summary>Writes a string if that is allowed.</summary>
+    public bool TryPut(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> text, long expiresAtMs, int replaced = 0)
+    {
+        if (!TryAccept(text, replaced))
+        {
+            return false;
+        }
+
+        Put(key, text, expiresAtMs);
+        return true;
+    }
+
+    private static void Require(bool isWithinLimit)
+    {
+        if (!isWithinLimit)
+        {
+            throw new CommandInterruptedException(TooMuch);
+        }
+    }
+}

@@ -1,0 +1,65 @@
+using System.Buffers;
+using System.Globalization;
+using System.Text;
+using Flotilla.Primitives;
+
+namespace Flotilla.Redis.Elements;
+
+/// <summary>Floating-point numbers as Redis 7.2 reads and writes them.</summary>
+internal static class Doubles
+{
+    public const string Invalid = "ERR value is not a valid float";
+
+    private const NumberStyles Style = NumberStyles.AllowDecimalPoint | NumberStyles.AllowExponent;
+
+    private static readonly SearchValues<byte> Characters = SearchValues.Create("0123456789.eE+-"u8);
+
+    /// <summary>Reads a score. It may be infinite, but must not be rounded to infinity or to zero.</summary>
+    public static bool TryParse(ReadOnlySpan<byte> text, out double number) => TryRead(text, out number, out var isInRange) && isInRange;
+
+    /// <summary>Reads the end of a range. It may also be empty, or begin with spaces.</summary>
+    public static bool TryParseLoosely(ReadOnlySpan<byte> text, out double number, out bool isInRange) =>
+        TryRead(text.IsEmpty ? "0"u8 : text.TrimStart(" \t\n\v\f\r"u8), out number, out isInRange);
+
+    /// <summary>The fewest digits that mean this number.</summary>
+    public static byte[] TextOf(double number) => Encoding.ASCII.GetBytes(DoubleText.Of(number));
+
+    public static void Score(this ReplyWriter reply, double? score)
+    {
+        if (score is { } there)
+        {
+            reply.Double(TextOf(there));
+        }
+        else
+        {
+            reply.Null();
+        }
+    }
+
+    private static bool TryRead(ReadOnlySpan<byte> text, out double number, out bool isInRange)
+    {
+        var size = text is [(byte)'-' or (byte)'+', .. var rest] ? rest : text;
+        (number, isInRange) = (0, true);
+        if (!size.ContainsAnyExcept(Characters) && double.TryParse(size, Style, CultureInfo.InvariantCulture, out number))
+        {
+            var digits = size.IndexOfAny("eE"u8) is >= 0 and var exponent ? size[..exponent] : size;
+            isInRange = double.IsFinite(number) && (number != 0 || !digits.ContainsAnyInRange((byte)'1', (byte)'9'));
+        }
+        else if (Ascii.EqualsIgnoreCase(size, "inf"u8) || Ascii.EqualsIgnoreCase(size, "infinity"u8))
+        {
+            number = double.PositiveInfinity;
+        }
+        else if (size is [(byte)'0', (byte)'x' or (byte)'X', .., not 0]
+            && ulong.TryParse(size[2..], NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var integer))
+        {
+            number = integer;
+        }
+        else
+        {
+            return false;
+        }
+
+        number = text[0] == '-' ? -number : number;
+        return true;
+    }
+}

@@ -1,0 +1,32 @@
+namespace Flotilla.Redis.Elements;
+
+/// <summary>Parts of replies that commands of several types have.</summary>
+internal static class ReplyShapes
+{
+    /// <summary>Begins an array of members, or of members with their values. Only in RESP3 is each pair an array.</summary>
+    public static void Rows(this ReplyWriter reply, long count, bool arePairs) =>
+        reply.Array(arePairs && reply.IsResp2 ? 2 * count : count);
+
+    /// <summary>One of these members. Its value follows if it is a pair.</summary>
+    public static void Row(this ReplyWriter reply, ReadOnlyMemory<byte> member, bool isPair)
+    {
+        if (isPair && !reply.IsResp2)
+        {
+            reply.Array(2);
+        }
+
+        reply.Bytes(member.Span);
+    }
+
+    public static void BytesOrNull(this ReplyWriter reply, ReadOnlyMemory<byte>? bytes)
+    {
+        if (bytes is { } there)
+        {
+            reply.Bytes(there.Span);
+        }
+        else
+        {
+            reply.Null();
+        }
+    }
+}

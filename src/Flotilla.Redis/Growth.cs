@@ -1,0 +1,36 @@
+using System.Text;
+
+namespace Flotilla.Redis;
+
+/// <summary>Which Redis commands a shard without room refuses. Only a leader asks, so this is no part of any format.</summary>
+public static class Growth
+{
+    /// <summary>Whether a command may need more room for records. A script is judged by its commands while it runs.</summary>
+    /// <param name="command">The command.</param>
+    /// <param name="arguments">All arguments, with the name.</param>
+    /// <param name="exists">Whether a key certainly has a record.</param>
+    public static bool IsPossible(DataCommand command, ReadOnlyMemory<byte>[] arguments, Func<ReadOnlyMemory<byte>, bool> exists)
+    {
+        ArgumentNullException.ThrowIfNull(command);
+        ArgumentNullException.ThrowIfNull(arguments);
+        ArgumentNullException.ThrowIfNull(exists);
+
+        // The group also has the commands of StoredScripts. Libraries load a script before they can release a lock with it.
+        if (!command.Flags.HasFlag(DataFlags.Grows) || command.Group == DataCommands.ScriptingGroup)
+        {
+            return false;
+        }
+
+        return command.Name switch
+        {
+            "lmove" or "blmove" or "rpoplpush" or "brpoplpush" or "xsetid" => false,
+            "incr" or "decr" or "incrby" or "decrby" => !exists(arguments[1]),
+            "xgroup" => Is(arguments[1], "create") || Is(arguments[1], "createconsumer"),
+            "sort" => command.KeysAmong(arguments).Count > 1,
+            "bitfield" => arguments.Skip(2).Any(static word => Is(word, "set") || Is(word, "incrby")),
+            _ => true,
+        };
+    }
+
+    private static bool Is(ReadOnlyMemory<byte> argument, string word) => Ascii.EqualsIgnoreCase(argument.Span, word);
+}

@@ -1,0 +1,243 @@
+using System.Runtime.CompilerServices;
+using Flotilla.Primitives;
+
+namespace Flotilla.Redis;
+
+/// <summary>A field of a hash with its value.</summary>
+public readonly record struct HashField(ReadOnlyMemory<byte> Name, ReadOnlyMemory<byte> Value);
+
+/// <summary>The value of a record that is a hash: fields in the order in which they were added.</summary>
+/// <remarks>
+/// <code>
+/// hash   = mark:16 × u8 (RecordTypes)   type:u8 = 1   fields:varint (1 or more)   fields × (name:bytes  value:bytes)
+/// </code>
+/// <para>Names are distinct, and nothing follows the last field.</para>
+/// <para>The first searches and changes work on these bytes. That is fast for one field, and slow for many. So the fields are then
+/// listed, with an index (<see cref="FieldList"/>).</para>
+/// </remarks>
+public sealed class HashValue
+{
+    private const int FewSearches = 4;
+    private const int FewBytes = 256;
+    private const int SearchedNameBytes = 32;
+
+    private ReadOnlyMemory<byte> _bytes; // All fields, encoded. Not used once there is a list.
+    private byte[]? _changed; // The whole value that these bytes are the end of, once a field has changed.
+    private FieldList? _list;
+    private int _count;
+    private int _searches;
+
+    private HashValue(ReadOnlyMemory<byte> bytes, int count) => (_bytes, _count) = (bytes, count);
+
+    /// <summary>The number of fields.</summary>
+    public int Count => _list?.Count ?? _count;
+
+    /// <summary>The fields in their order.</summary>
+    public IEnumerable<HashField> Fields => _list?.Fields ?? EncodedFields();
+
+    /// <summary>The length of <see cref="Encode()"/>.</summary>
+    internal long EncodedBytes => HeadBytes(Count) + (_list?.Bytes ?? _bytes.Length);
+
+    /// <summary>Reads the value of a record. Its fields are slices of it. Null if it is no hash.</summary>
+    public static HashValue? Read(ReadOnlyMemory<byte> value)
+    {
+        if (ReadHead(value) is not { } hash)
+        {
+            return null;
+        }
+
+        var bytes = hash._bytes.Span;
+        var end = 0;
+        for (var left = hash.Count; left > 0; left--)
+        {
+            if (!TryLocate(bytes, end, out var offsets))
+            {
+                return null;
+            }
+
+            end = offsets.End;
+        }
+
+        return end == bytes.Length ? hash : null;
+    }
+
+    /// <summary>The value of a record that is a hash with these fields, of which there must be at least one.</summary>
+    public static byte[] Encode(IEnumerable<HashField> fields) => new HashValue(default, 0) { _list = new FieldList(fields) }.Encode();
+
+    /// <summary>The value of a field; null if there is none.</summary>
+    public ReadOnlyMemory<byte>? Find(ReadOnlyMemory<byte> name)
+    {
+        if (ListAfterFewSearches() is { } list)
+        {
+            return list.Find(name);
+        }
+
+        return TryFind(name.Span, out var offsets) ? _bytes[offsets.Value..offsets.End] : default(ReadOnlyMemory<byte>?);
+    }
+
+    /// <summary>As <see cref="Read"/>, without a pass over all fields. Those of a record were checked when it was written.</summary>
+    internal static HashValue? ReadHead(ReadOnlyMemory<byte> value)
+    {
+        var at = RecordTypes.Mark.Length + 1;
+        return RecordTypes.Of(value.Span) == RecordType.Hash && TryLength(value.Span, ref at, out var count) && count > 0
+            ? new HashValue(value[at..], count)
+            : null;
+    }
+
+    /// <summary>A hash without fields, which no record may have.</summary>
+    internal static HashValue Empty() => new(default, 0);
+
+    /// <summary>Whether a value is sound: a string, or a hash whose names are distinct.</summary>
+    internal static bool IsSound(ReadOnlyMemory<byte> value) =>
+        RecordTypes.Of(value.Span) == RecordType.String || (Read(value) is { } hash && new FieldList(hash.Fields).Count == hash.Count);
+
+    /// <summary>Changes or adds a field. True if it was added.</summary>
+    internal bool Set(ReadOnlyMemory<byte> name, ReadOnlyMemory<byte> value)
+    {
+        if (ListAfterFewSearches() is { } list)
+        {
+            return list.Set(name, value);
+        }
+
+        var isThere = TryFind(name.Span, out var offsets);
+        var at = isThere ? offsets.Start : _bytes.Length;
+        var changed = new byte[checked(Encoded.BytesSize(name.Length) + Encoded.BytesSize(value.Length))];
+        Encoded.WriteBytes(changed, Encoded.WriteBytes(changed, 0, name.Span), value.Span);
+        _count += isThere ? 0 : 1;
+        Replace(at, isThere ? offsets.End : at, changed);
+        return !isThere;
+    }
+
+    /// <summary>Removes a field. False if there is none.</summary>
+    internal bool Remove(ReadOnlyMemory<byte> name)
+    {
+        if (ListAfterFewSearches() is { } list)
+        {
+            return list.Remove(name);
+        }
+
+        var isThere = TryFind(name.Span, out var offsets);
+        if (isThere)
+        {
+            _count--;
+            Replace(offsets.Start, offsets.End, []);
+        }
+
+        return isThere;
+    }
+
+    /// <summary>The value for a record.</summary>
+    internal byte[] Encode()
+    {
+        if (_list is null && _changed is not null)
+        {
+            return _changed;
+        }
+
+        var value = Allocate(EncodedBytes, out var at);
+        if (_list is null)
+        {
+            _bytes.CopyTo(value.AsMemory(at));
+            return value;
+        }
+
+        foreach (var (name, content) in _list.Fields)
+        {
+            at = Encoded.WriteBytes(value, Encoded.WriteBytes(value, at, name.Span), content.Span);
+        }
+
+        return value;
+    }
+
+    private static int HeadBytes(int count) => RecordTypes.Mark.Length + 1 + Encoded.VarintSize((uint)count);
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static bool TryLocate(ReadOnlySpan<byte> bytes, int start, out FieldOffsets offsets)
+    {
+        offsets = default;
+        var name = start;
+        if (!TryLength(bytes, ref name, out var nameBytes))
+        {
+            return false;
+        }
+
+        var value = name + nameBytes;
+        if (!TryLength(bytes, ref value, out var valueBytes))
+        {
+            return false;
+        }
+
+        offsets = new FieldOffsets(start, name, nameBytes, value, value + valueBytes);
+        return true;
+    }
+
+    // A number, after which at least as many bytes follow.
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static bool TryLength(ReadOnlySpan<byte> bytes, ref int at, out int length)
+    {
+        length = 0;
+        for (var shift = 0; shift < 28 && at < bytes.Length; shift += 7)
+        {
+            var next = bytes[at++];
+            length |= (next & 0x7F) << shift;
+            if (next < 0x80)
+            {
+                return length <= bytes.Length - at;
+            }
+        }
+
+        return false;
+    }
+
+    private IEnumerable<HashField> EncodedFields()
+    {
+        for (var at = 0; TryLocate(_bytes.Span, at, out var offsets); at = offsets.End)
+        {
+            yield return new HashField(_bytes.Slice(offsets.Name, offsets.NameBytes), _bytes[offsets.Value..offsets.End]);
+        }
+    }
+
+    // A search of the plain bytes is far quicker than a pass over the fields. It rules out most new names, and most comparisons.
+    private bool TryFind(ReadOnlySpan<byte> name, out FieldOffsets offsets)
+    {
+        var bytes = _bytes.Span;
+        var first = bytes.IndexOf(name[Math.Max(0, name.Length - SearchedNameBytes)..]);
+        for (var at = 0; first >= 0 && TryLocate(bytes, at, out var field); at = field.End)
+        {
+            if (field.Value > first && bytes.Slice(field.Name, field.NameBytes).SequenceEqual(name))
+            {
+                offsets = field;
+                return true;
+            }
+        }
+
+        offsets = default;
+        return false;
+    }
+
+    private void Replace(int start, int end, ReadOnlySpan<byte> by)
+    {
+        _changed = Allocate((long)HeadBytes(Count) + _bytes.Length - (end - start) + by.Length, out var head);
+        var fields = _changed.AsMemory(head);
+        _bytes[..start].CopyTo(fields);
+        by.CopyTo(fields.Span[start..]);
+        _bytes[end..].CopyTo(fields[(start + by.Length)..]);
+        _bytes = fields;
+    }
+
+    // A value with its head. The fields belong behind it.
+    private byte[] Allocate(long bytes, out int head)
+    {
+        var value = GC.AllocateUninitializedArray<byte>(checked((int)bytes));
+        RecordTypes.Mark.CopyTo(value);
+        value[RecordTypes.Mark.Length] = (byte)RecordType.Hash;
+        head = Encoded.WriteVarint(value, RecordTypes.Mark.Length + 1, (uint)Count);
+        return value;
+    }
+
+    private FieldList? ListAfterFewSearches() =>
+        _list ??= ++_searches > FewSearches && _bytes.Length > FewBytes ? new FieldList(EncodedFields(), _count) : null;
+
+    // Where a field is in the bytes. Its value ends where the field does.
+    private readonly record struct FieldOffsets(int Start, int Name, int NameBytes, int Value, int End);
+}

@@ -1,0 +1,117 @@
+using Flotilla.Data;
+using Flotilla.Redis.Collections;
+using Flotilla.Redis.Elements;
+
+namespace Flotilla.Redis.Hashes;
+
+/// <summary>
+/// A hash during one command. It is a <see cref="HashValue"/> while that fits into a value, since other protocols show it as JSON. Beyond
+/// that it is a <see cref="Collection"/> (<see cref="Members"/>), until a quarter of a value would be free again.
+/// </summary>
+internal readonly struct Hash(DataRun call, HashValue? small, Collection? large, long expiresAtMs)
+{
+    private readonly long _storedBytes = small?.EncodedBytes ?? 0;
+
+    /// <summary>Null if it is one value.</summary>
+    public Collection? Large => large;
+
+    public long Count => small?.Count ?? large!.Count;
+
+    public IEnumerable<HashField> Fields => small?.Fields ?? large!.Read(0, large.Count).Select(FieldOf);
+
+    /// <summary>Opens the hash under the first argument; an empty one if there is none.</summary>
+    public static bool TryOpen(DataRun call, out Hash hash)
+    {
+        hash = default;
+        if (!call.TryFind(1, RecordType.Hash, out var record))
+        {
+            return false;
+        }
+
+        var found = record is { } there ? Of(call, call[1], in there) : new Hash(call, HashValue.Empty(), null, 0);
+        hash = found.GetValueOrDefault();
+        return found is not null || call.FailAtLimit("ERR the record begins like a hash, but is none");
+    }
+
+    /// <summary>The hash in a record; null if it has none.</summary>
+    public static Hash? Of(DataRun call, ReadOnlyMemory<byte> key, in Record record)
+    {
+        var hasCollections = call.Records.HasCollections;
+        var value = hasCollections ? HashValue.ReadHead(record.Value) : HashValue.Read(record.Value);
+        var collection = value is null && hasCollections ? call.Open(key, RecordType.Hash) : null;
+        return value is null && collection is null ? null : new Hash(call, value, collection, record.ExpiresAtMs);
+    }
+
+    public static HashField FieldOf(Element element) => new(Members.NameOf(element.Key), element.Value);
+
+    /// <summary>Requests the pages together for the fields that the arguments behind the key name.</summary>
+    public void Expect(int step)
+    {
+        if (large is not null && call.Count > 2 + step)
+        {
+            _ = Members.Expect(call, large, 2, step);
+        }
+    }
+
+    /// <summary>The value of a field; null if there is none.</summary>
+    public ReadOnlyMemory<byte>? Find(ReadOnlyMemory<byte> name) =>
+        large is null ? small!.Find(name) : large.TryGet(Members.KeyOf(name), out var value) ? value : default(ReadOnlyMemory<byte>?);
+
+    /// <summary>Changes or adds a field. True if it was added.</summary>
+    public bool Set(ReadOnlyMemory<byte> name, ReadOnlyMemory<byte> value) =>
+        small?.Set(name, value) ?? large!.Set(Members.KeyOf(name), value.Span);
+
+    /// <summary>Removes a field. False if there is none.</summary>
+    public bool Remove(ReadOnlyMemory<byte> name) => small?.Remove(name) ?? large!.Remove(Members.KeyOf(name));
+
+    /// <summary>See <see cref="Picks.Of"/>.</summary>
+    public List<HashField> Pick(long count)
+    {
+        if (large is not null)
+        {
+            return Picks.Of(call, large, count).ConvertAll(FieldOf);
+        }
+
+        var all = Fields.ToList();
+        return count >= all.Count || all.Count == 0 ? all : Picks.Indexes(call, all.Count, count).ConvertAll(index => all[(int)index]);
+    }
+
+    /// <summary>Writes the changes under the first argument, in the form that suits the new size.</summary>
+    public bool TrySave()
+    {
+        if (small is null)
+        {
+            ShrinkIfSmall(large!);
+        }
+        else if (small.Count == 0)
+        {
+            call.Writable.Remove(call[1]);
+        }
+        else if (call.Records.HasCollections && small.EncodedBytes > Math.Max(call.Writable.MaxValueBytes, _storedBytes))
+        {
+            // The sorting costs no steps. A value of very short fields would have too many, and could never grow.
+            var elements = Fields.Select(static field => new Element(Members.KeyOf(field.Name), field.Value)).ToList();
+            call.Create(1, RecordType.Hash, expiresAtMs).Append(Members.Sort(elements));
+        }
+        else if (call.TryFit(small.EncodedBytes, _storedBytes))
+        {
+            call.Writable.Put(call[1], small.Encode(), expiresAtMs);
+        }
+        else
+        {
+            return false;
+        }
+
+        return true;
+    }
+
+    private void ShrinkIfSmall(Collection collection)
+    {
+        if (Count > 0 && collection.Bytes - (Count * sizeof(uint)) <= call.Writable.MaxValueBytes / 4 * 3)
+        {
+            var value = HashValue.Encode(Fields);
+            _ = call.Create(1, RecordType.Hash); // Drops the pages and their changes.
+            call.Writable.Put(call[1], value, expiresAtMs);
+        }
+    }
+}

@@ -1,0 +1,66 @@
+using Flotilla.Data;
+using Flotilla.Topology;
+
+namespace Flotilla.Redis;
+
+/// <summary>What a hidden record is. The numbers are on disk, so they are append-only.</summary>
+public enum HiddenKind : byte
+{
+    /// <summary>A page of a large collection.</summary>
+    Page = 0,
+
+    /// <summary>Pages that wait to be removed: <see cref="Garbage"/>.</summary>
+    Garbage = 1,
+
+    /// <summary>The scripts that clients have loaded.</summary>
+    Scripts = 2,
+}
+
+/// <summary>
+/// The keys in the <see cref="HiddenRange"/>. Each has a hash tag, so its record moves with a slot, and is part of snapshots and backups.
+/// </summary>
+/// <remarks><code>key = mark:16 × u8   kind:u8   '{' tag '}'   name</code></remarks>
+public static class HiddenKeys
+{
+    /// <summary>Why a client may not name one.</summary>
+    public const string Refusal = "a key must not begin with the 16 bytes that mark the store's own records";
+
+    private static readonly ushort[] Tags = FindTags();
+
+    /// <summary>What a key begins with.</summary>
+    public static byte[] Of(HiddenKind kind, ReadOnlySpan<byte> tagAndName) => [.. HiddenRange.Mark, (byte)kind, .. tagAndName];
+
+    /// <summary>Whether a key is a hidden one of this kind.</summary>
+    public static bool Is(HiddenKind kind, ReadOnlySpan<byte> key) =>
+        HiddenRange.Contains(key) && key[HiddenRange.Mark.Length..].StartsWith((byte)kind);
+
+    /// <summary>A hidden key from its tag on.</summary>
+    public static ReadOnlySpan<byte> TagAndNameOf(ReadOnlySpan<byte> key) => key[Math.Min(key.Length, HiddenRange.Mark.Length + 1)..];
+
+    /// <summary>A short tag with its braces, for the slot of a key. In a database it is the prefix, so its size includes them.</summary>
+    public static byte[] TagOf(ReadOnlySpan<byte> key) =>
+        RedisDatabase.PrefixLength(key) is > 0 and var length ? key[..length].ToArray() : TagOf(Slot.Of(key));
+
+    /// <summary>A short tag with its braces.</summary>
+    public static byte[] TagOf(Slot slot) => [(byte)'{', (byte)(Tags[slot.Value] >> 8), (byte)Tags[slot.Value], (byte)'}'];
+
+    /// <summary>The length of a hidden key up to the end of its tag; 0 for other keys.</summary>
+    internal static int PrefixLength(ReadOnlySpan<byte> key) =>
+        HiddenRange.Contains(key) && TagAndNameOf(key) is [(byte)'{', not (byte)'}', ..] ? key.IndexOf((byte)'}') + 1 : 0;
+
+    // Four pairs of bytes hash to each slot.
+    private static ushort[] FindTags()
+    {
+        var tags = new ushort[Slot.Count];
+        for (var pair = 0; pair <= ushort.MaxValue; pair++)
+        {
+            ReadOnlySpan<byte> tag = [(byte)(pair >> 8), (byte)pair];
+            if (!tag.Contains((byte)'}'))
+            {
+                tags[Slot.Of(tag).Value] = (ushort)pair;
+            }
+        }
+
+        return tags;
+    }
+}

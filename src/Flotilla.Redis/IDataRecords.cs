@@ -1,0 +1,44 @@
+using Flotilla.Data;
+using Flotilla.Primitives;
+
+namespace Flotilla.Redis;
+
+/// <summary>The records that a Redis command reads, under the keys that its client uses.</summary>
+internal interface IDataRecords
+{
+    /// <summary>The time in milliseconds since the Unix epoch. In a log it is the log time.</summary>
+    long NowMs { get; }
+
+    /// <summary>They are those of a <see cref="RedisDatabase"/>.</summary>
+    bool IsDatabase => false;
+
+    /// <summary>The format level of the log. A corrected reply or effect must depend on it.</summary>
+    int Level => FormatLevel.Newest;
+
+    /// <summary>The limits of a command. In a log they are those of its entry.</summary>
+    CommandLimits Limits => new(DataRun.MaxSteps, DataRun.MaxBytes);
+
+    /// <summary>The format level allows collections.</summary>
+    bool HasCollections => Level >= FormatLevel.Collections;
+
+    /// <summary>No record must come from the disk. Replicas differ in this, so no result may depend on it.</summary>
+    bool IsInMemory => true;
+
+    /// <summary>Whether a command may use a key that is not among its arguments: it is valid, and of the same slot.</summary>
+    bool MayUse(ReadOnlyMemory<byte> key) => false;
+
+    /// <summary>A number that varies random picks. In a log it is the same at all replicas.</summary>
+    ulong NextChance() => 0;
+
+    /// <summary>Requests records from the disk. Their sizes are unknown, so they may be evicted before they are used.</summary>
+    void Prefetch(IEnumerable<byte[]> keys)
+    {
+    }
+
+    /// <summary>Reads a page by its whole key. False if it must come from the disk.</summary>
+    bool TryFetchPage(byte[] key, out ReadOnlyMemory<byte> page) => throw new CommandInterruptedException(
+        "ERR this hash is too large for one reply, and in mode quorum or async for any: use HSCAN in another mode");
+
+    /// <summary>Finds a record that has not expired. Its memory is valid until the command ends.</summary>
+    bool TryFind(ReadOnlyMemory<byte> key, out Record record);
+}

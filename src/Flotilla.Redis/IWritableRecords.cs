@@ -1,0 +1,31 @@
+using Flotilla.Redis.Collections;
+
+namespace Flotilla.Redis;
+
+/// <summary>The records for commands that write or list a database. Only those in a log or a script get them.</summary>
+internal interface IWritableRecords : IDataRecords
+{
+    /// <summary>The longest value that a command may write.</summary>
+    int MaxValueBytes { get; }
+
+    /// <summary>The keys of all records of the database, in order.</summary>
+    List<ReadOnlyMemory<byte>> AllKeys();
+
+    /// <summary>Writes a record. Its memory must never change.</summary>
+    void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs);
+
+    /// <summary>Removes a record, if it is there.</summary>
+    void Remove(ReadOnlyMemory<byte> key);
+
+    /// <summary>Writes a record, or removes it for an empty value. The pages of the old record stay.</summary>
+    void PutRoot(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs);
+
+    /// <summary>Writes a hidden record by its whole key, or removes it for an empty value. It replaces so many bytes; 0 if new.</summary>
+    void PutHidden(byte[] key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes);
+
+    /// <summary>A new <see cref="Root.Id"/> for the collection under a key.</summary>
+    byte[] NewId(ReadOnlyMemory<byte> key);
+
+    /// <summary>Takes back the changes of the present command.</summary>
+    void Undo();
+}

@@ -1,0 +1,40 @@
+namespace Flotilla.Redis.Keys;
+
+/// <summary>Commands for all records of a <see cref="RedisDatabase"/>, within a transaction.</summary>
+internal static class DatabaseCommands
+{
+    /// <summary>A match can take the product of both lengths, on the loop of every replica.</summary>
+    private const long MaxMatchSteps = 16 << 20;
+
+    public static void Count(DataRun call) => call.Reply.Number(call.Writable.AllKeys().Count);
+
+    public static void Keys(DataRun call)
+    {
+        if (TryMatch(call, call[1], out var keys))
+        {
+            call.Reply.Array(keys.Count);
+            keys.ForEach(key => call.Reply.Bytes(key.Span));
+        }
+    }
+
+    public static bool TryMatch(DataRun call, ReadOnlyMemory<byte> pattern, out List<ReadOnlyMemory<byte>> keys)
+    {
+        keys = call.Writable.AllKeys();
+        if (keys.Sum(static key => key.Length + 1L) * (pattern.Length - Glob.PrefixOf(pattern).Length) > MaxMatchSteps)
+        {
+            return call.FailAtLimit("ERR this pattern would take too long inside a transaction");
+        }
+
+        keys.RemoveAll(key => !Glob.Matches(pattern.Span, key.Span));
+        return true;
+    }
+
+    public static void Flush(DataRun call)
+    {
+        if (call.Count == 1 || (call.Count == 2 && call.Option(1) is "SYNC" or "ASYNC") || call.Fail(DataErrors.Syntax))
+        {
+            call.Writable.AllKeys().ForEach(call.Writable.Remove);
+            call.Reply.Ok();
+        }
+    }
+}

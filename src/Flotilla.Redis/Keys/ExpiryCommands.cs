@@ -1,0 +1,115 @@
+using System.Text;
+
+namespace Flotilla.Redis.Keys;
+
+/// <summary>Commands for the time at which a record expires.</summary>
+internal static class ExpiryCommands
+{
+    [Flags]
+    private enum Condition
+    {
+        None = 0,
+        HasNone = 1,
+        HasOne = 2,
+        IsLater = 4,
+        IsEarlier = 8,
+    }
+
+    /// <summary>Sets the expiry. A time that is over deletes the record.</summary>
+    public static void Expire(DataRun call, bool isAbsolute, int unitMs)
+    {
+        if (!TryCondition(call, out var condition) || !call.TryInteger(call[2], out var time))
+        {
+            return;
+        }
+
+        var fromMs = isAbsolute ? 0 : call.Records.NowMs;
+        if (time > long.MaxValue / unitMs || time < long.MinValue / unitMs || time * unitMs > long.MaxValue - fromMs)
+        {
+            _ = call.FailForExpiry();
+            return;
+        }
+
+        var expiresAtMs = fromMs + (time * unitMs);
+        if (!call.Records.TryFind(call[1], out var record) || !Holds(condition, record.ExpiresAtMs, expiresAtMs))
+        {
+            call.Reply.Number(0);
+            return;
+        }
+
+        if (expiresAtMs <= call.Records.NowMs)
+        {
+            call.Writable.Remove(call[1]);
+        }
+        else
+        {
+            call.Writable.Put(call[1], record.KeepValue(), expiresAtMs);
+        }
+
+        call.Reply.Number(1);
+    }
+
+    /// <summary>Tells the expiry, or the time until then; -1 for a record without one, and -2 for no record.</summary>
+    public static void Tell(DataRun call, bool isAbsolute, int unitMs)
+    {
+        if (!call.Records.TryFind(call[1], out var record))
+        {
+            call.Reply.Number(-2);
+            return;
+        }
+
+        if (record.ExpiresAtMs == 0)
+        {
+            call.Reply.Number(-1);
+            return;
+        }
+
+        var timeMs = isAbsolute ? record.ExpiresAtMs : Math.Max(0, record.ExpiresAtMs - call.Records.NowMs);
+        call.Reply.Number((timeMs / unitMs) + (timeMs % unitMs >= 500 ? 1 : 0)); // rounded, without overflow
+    }
+
+    public static void Persist(DataRun call)
+    {
+        var expires = call.Records.TryFind(call[1], out var record) && record.ExpiresAtMs != 0;
+        if (expires)
+        {
+            call.Writable.Put(call[1], record.KeepValue(), 0);
+        }
+
+        call.Reply.Number(expires);
+    }
+
+    private static bool TryCondition(DataRun call, out Condition condition)
+    {
+        condition = Condition.None;
+        for (var at = 3; at < call.Count; at++)
+        {
+            var option = call.Option(at) switch
+            {
+                "NX" => Condition.HasNone,
+                "XX" => Condition.HasOne,
+                "GT" => Condition.IsLater,
+                "LT" => Condition.IsEarlier,
+                _ => Condition.None,
+            };
+            if (option == Condition.None)
+            {
+                return call.Fail($"ERR Unsupported option {Encoding.Latin1.GetString(call[at].Span)}");
+            }
+
+            condition |= option;
+        }
+
+        return condition.HasFlag(Condition.HasNone) && condition != Condition.HasNone
+                ? call.Fail("ERR NX and XX, GT or LT options at the same time are not compatible")
+            : !condition.HasFlag(Condition.IsLater | Condition.IsEarlier)
+                || call.Fail("ERR GT and LT options at the same time are not compatible");
+    }
+
+    // A record without expiry counts as one that expires after every other.
+    private static bool Holds(Condition condition, long oldMs, long newMs) =>
+        (!condition.HasFlag(Condition.HasNone) || oldMs == 0)
+        && (!condition.HasFlag(Condition.HasOne) || oldMs != 0)
+        && (!condition.HasFlag(Condition.IsLater) || (oldMs != 0 && newMs > oldMs))
+        && (!condition.HasFlag(Condition.IsEarlier) || oldMs == 0 || newMs < oldMs);
+}

@@ -1,0 +1,90 @@
+using System.Text;
+using Flotilla.Primitives;
+using Flotilla.Redis.Collections;
+using Flotilla.Redis.Elements;
+using Flotilla.Redis.Sets;
+
+namespace Flotilla.Redis.Keys;
+
+/// <summary>OBJECT and MEMORY USAGE, with which tools describe a key.</summary>
+internal static class ObjectCommands
+{
+    private const string NoFrequency = "ERR An LFU maxmemory policy is not selected, access frequency not tracked. "
+        + "Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
+
+    // The default settings of Redis.
+    private const int LongestEmbedded = 44;
+    private const int LongestPacked = 64;
+    private const int MostPackedFields = 512;
+    private const int PackedListBytes = 8 << 10;
+
+    public static void Describe(DataRun call)
+    {
+        var question = call.Option(1);
+        if (!(question is "ENCODING" or "REFCOUNT" or "IDLETIME" or "FREQ" || FailForSubcommand(call))
+            || !(call.Count == 3 || call.FailForCount()))
+        {
+            return;
+        }
+
+        switch (call.Records.TryFind(call[2], out var record) ? question : null)
+        {
+            case null:
+                call.Reply.Null();
+                break;
+            case "ENCODING":
+                call.Reply.Bytes(Encoding.ASCII.GetBytes(EncodingOf(call, record.Value)));
+                break;
+            case "FREQ":
+                call.Reply.Error(NoFrequency);
+                break;
+            default:
+                call.Reply.Number(question == "REFCOUNT" ? 1 : 0); // No value is shared, and no read leaves its time.
+                break;
+        }
+    }
+
+    /// <summary>The size is known without samples.</summary>
+    public static void Measure(DataRun call)
+    {
+        var isValid = (call.Option(1) == "USAGE" || FailForSubcommand(call)) && (call.Count >= 3 || call.FailForCount());
+        for (var at = 3; isValid && at < call.Count; at += 2)
+        {
+            isValid = ((at + 1 < call.Count && call.Option(at) == "SAMPLES") || call.Fail(DataErrors.Syntax))
+                && call.TryInteger(call[at + 1], out var samples)
+                && (samples >= 0 || call.Fail(DataErrors.Syntax));
+        }
+
+        if (isValid && call.Records.TryFind(call[2], out var record))
+        {
+            call.Reply.Number(record.Key.Length + record.Value.Length + (Root.Read(record.Value) is { Height: > 0 } root ? root.Bytes : 0));
+        }
+        else if (isValid)
+        {
+            call.Reply.Null();
+        }
+    }
+
+    private static bool FailForSubcommand(DataRun call) =>
+        call.Fail($"ERR unknown subcommand '{call.Option(1)}'. Try {call.Option(0)} HELP.");
+
+    // Tools know only the names of Redis. This is the one that it would give the same content.
+    private static string EncodingOf(DataRun call, ReadOnlyMemory<byte> value) => RecordTypes.Of(value.Span) switch
+    {
+        RecordType.String => IntegerText.TryParse(value.Span, out _) ? "int" : value.Length <= LongestEmbedded ? "embstr" : "raw",
+        RecordType.Hash when HashValue.ReadHead(value) is { Count: <= MostPackedFields } hash
+            && hash.Fields.All(static field => Math.Max(field.Name.Length, field.Value.Length) <= LongestPacked) => "listpack",
+        var type => call.Open(call[2], type) switch
+        {
+            { Type: RecordType.Stream } => "stream",
+            { Type: RecordType.List } list => list.Bytes <= PackedListBytes ? "listpack" : "quicklist",
+            { Type: RecordType.SortedSet } set => IsPacked(set) ? "listpack" : "skiplist",
+            { Type: RecordType.Set } set when SetCommands.HasFewIntegers(set) => "intset",
+            { Type: RecordType.Set } set when IsPacked(set) => "listpack",
+            _ => "hashtable",
+        },
+    };
+
+    private static bool IsPacked(Collection set) =>
+        MemberScan.IsSmall(set) && set.Read(0, Members.CountOf(set)).All(static one => Members.NameOf(one.Key).Length <= LongestPacked);
+}

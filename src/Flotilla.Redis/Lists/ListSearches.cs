@@ -1,0 +1,104 @@
+using Flotilla.Redis.Collections;
+using Flotilla.Redis.Elements;
+
+namespace Flotilla.Redis.Lists;
+
+/// <summary>Commands that search a list for an item. They read it from one end until they have found enough.</summary>
+internal static class ListSearches
+{
+    private const string ZeroRank = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... "
+        + "or use negative to start from the end of the list";
+
+    public static void Insert(DataRun call)
+    {
+        if (!call.TryEither(2, ("BEFORE", "AFTER"), out var isAfter) || !call.TryOpen(1, RecordType.List, out var list))
+        {
+            return;
+        }
+
+        if (Find(list, call[3], rank: 1, count: 1) is [var index])
+        {
+            list.Insert(isAfter ? index + 1 : index, call[4].Span);
+            call.Reply.Number(list.Count);
+        }
+        else
+        {
+            call.Reply.Number(list.Existed ? -1 : 0);
+        }
+    }
+
+    public static void Remove(DataRun call)
+    {
+        if (!call.TrySigned(2, out var count) || !call.TryOpen(1, RecordType.List, out var list))
+        {
+            return;
+        }
+
+        // Neighbors go together, and the last ones first, so that the other indexes stay valid.
+        var found = Find(list, call[3], rank: count < 0 ? -1 : 1, Math.Abs(count));
+        found.Sort();
+        for (var (first, last) = (found.Count - 1, found.Count - 1); first >= 0; first--)
+        {
+            if (first == 0 || found[first - 1] != found[first] - 1)
+            {
+                list.RemoveRange(found[first], found[last] + 1);
+                last = first - 1;
+            }
+        }
+
+        call.Reply.Number(found.Count);
+    }
+
+    public static void Position(DataRun call)
+    {
+        var (rank, count, within, isValid) = (1L, -1L, 0L, true);
+        for (var at = 3; isValid && at < call.Count; at += 2)
+        {
+            isValid = (at + 1 < call.Count ? call.Option(at) : "") switch
+            {
+                "RANK" => call.TrySigned(at + 1, out rank) && (rank != 0 || call.Fail(ZeroRank)),
+                "COUNT" => call.TryAtLeast(at + 1, 0, out count, "ERR COUNT can't be negative"),
+                "MAXLEN" => call.TryAtLeast(at + 1, 0, out within, "ERR MAXLEN can't be negative"),
+                _ => call.Fail(DataErrors.Syntax),
+            };
+        }
+
+        if (!isValid || !call.TryOpen(1, RecordType.List, out var list))
+        {
+            return;
+        }
+
+        var found = Find(list, call[2], rank, count < 0 ? 1 : count, within);
+        if (count >= 0)
+        {
+            call.Reply.Array(found.Count);
+        }
+        else if (found.Count == 0)
+        {
+            call.Reply.Null();
+        }
+
+        found.ForEach(call.Reply.Number);
+    }
+
+    // The numbers mean what the options of LPOS do: a negative rank searches from the end, and 0 is no limit.
+    private static List<long> Find(Collection list, ReadOnlyMemory<byte> item, long rank, long count, long within = 0)
+    {
+        var (found, passed, matches) = (new List<long>(), 0L, 0L);
+        var range = new IndexRange(0, list.Count).Part(0, within == 0 ? list.Count : within, fromEnd: rank < 0);
+        foreach (var (_, value) in list.Read(range.From, range.To, backwards: rank < 0))
+        {
+            passed++;
+            if (value.Span.SequenceEqual(item.Span) && ++matches >= Math.Abs(rank))
+            {
+                found.Add(rank < 0 ? list.Count - passed : passed - 1);
+                if (found.Count == count)
+                {
+                    break;
+                }
+            }
+        }
+
+        return found;
+    }
+}

@@ -1,0 +1,59 @@
+using Flotilla.Redis.Collections;
+
+namespace Flotilla.Redis;
+
+/// <summary>What the value of a record is. The numbers are on disk, so they are append-only.</summary>
+public enum RecordType : byte
+{
+    /// <summary>Bytes of a client.</summary>
+    String = 0,
+
+    /// <summary>Fields with values: a <see cref="HashValue"/>, or a <see cref="Root"/> as the next ones.</summary>
+    Hash = 1,
+
+    /// <summary>Items in the order that clients give them.</summary>
+    List = 2,
+
+    /// <summary>Distinct members.</summary>
+    Set = 3,
+
+    /// <summary>Distinct members with scores.</summary>
+    SortedSet = 4,
+
+    /// <summary>Entries with rising ids, and the groups that consume them.</summary>
+    Stream = 5,
+}
+
+/// <summary>Tells the types of values apart.</summary>
+/// <remarks>
+/// A value that is no string begins with <see cref="Mark"/> and the type's number. Only a Redis command makes such
+/// values. Other commands may only copy them, as a restore does: see <see cref="RefusalOf"/>.
+/// </remarks>
+public static class RecordTypes
+{
+    /// <summary>16 random bytes, with which no string begins.</summary>
+    internal static ReadOnlySpan<byte> Mark =>
+        [0xFD, 0x5D, 0xF8, 0x0C, 0xB4, 0x73, 0x35, 0x92, 0xA7, 0x1E, 0x0B, 0xB9, 0x17, 0x51, 0x67, 0x57];
+
+    /// <summary>Why a command other than a batch may not write a value; null if it may.</summary>
+    public static string? RefusalOf(ReadOnlyMemory<byte> value) =>
+        HashValue.IsSound(value) ? null : "a value must not begin with the 16 bytes that mark a hash, unless it is a copy of one";
+
+    /// <summary>The name that Redis has for a type.</summary>
+    public static string NameOf(RecordType type) => type switch
+    {
+        RecordType.String => "string",
+        RecordType.Hash => "hash",
+        RecordType.List => "list",
+        RecordType.Set => "set",
+        RecordType.SortedSet => "zset",
+        RecordType.Stream => "stream",
+        _ => "unknown",
+    };
+
+    /// <summary>The type of a value. A type of a later release has no name here.</summary>
+    public static RecordType Of(ReadOnlySpan<byte> value) =>
+        !value.StartsWith(Mark) ? RecordType.String
+        : value.Length > Mark.Length && value[Mark.Length] != 0 ? (RecordType)value[Mark.Length]
+        : (RecordType)byte.MaxValue;
+}

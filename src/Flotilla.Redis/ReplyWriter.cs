@@ -1,0 +1,154 @@
+using System.Buffers.Text;
+using System.Text;
+using Flotilla.Primitives;
+
+namespace Flotilla.Redis;
+
+/// <summary>Writes replies as RESP3, and collects those that are kept for the result of their batch.</summary>
+internal sealed class ReplyWriter
+{
+    /// <summary>The most bytes around a reply: its length, and the records found.</summary>
+    public const int FrameBytes = 8;
+
+    /// <summary>The buffer doubles up to this size, which holds the longest replies and their frames.</summary>
+    private const int MaxDoubledBytes = DataRun.MaxReplyBytes + (128 << 10);
+
+    private byte[] _bytes = new byte[32];
+    private int _end; // of the kept replies; the last one follows after one byte
+    private int _maxBytes;
+
+    /// <summary>
+    /// The reader speaks RESP2. It turns nulls, maps, sets and doubles into its own types. But some replies have another shape for it.
+    /// </summary>
+    public bool IsResp2 { get; set; }
+
+    /// <summary>Whether the rest of the last reply was dropped.</summary>
+    public bool IsTooLong { get; private set; }
+
+    /// <summary>The bytes of the last reply.</summary>
+    public int Length { get; private set; }
+
+    /// <summary>The bytes of the kept replies, without their frames.</summary>
+    public int KeptBytes { get; private set; }
+
+    /// <summary>The memory that it takes.</summary>
+    public int Capacity => _bytes.Length;
+
+    /// <summary>The last reply, until it is kept.</summary>
+    public ReadOnlyMemory<byte> Last => _bytes.AsMemory(_end + 1, Length);
+
+    /// <summary>The kept replies; valid until <see cref="Clear"/>.</summary>
+    public ReadOnlyMemory<byte> Kept => _bytes.AsMemory(0, _end);
+
+    /// <summary>Begins a reply. Forgets the last one, unless it was kept.</summary>
+    public void Begin(int maxBytes) => (_maxBytes, Length, IsTooLong) = (maxBytes, 0, false);
+
+    /// <summary>Keeps the last reply, or an empty one if it was too long.</summary>
+    /// <param name="found">In a piece: how many records the command has found.</param>
+    public void Keep(int? found = null)
+    {
+        var length = IsTooLong ? 0 : Length;
+        Reserve(length);
+        if (Encoded.VarintSize((uint)length) is > 1 and var head)
+        {
+            Last.CopyTo(_bytes.AsMemory(_end + head));
+        }
+
+        _end = Encoded.WriteVarint(_bytes, _end, (uint)length) + length;
+        _end = found is { } count ? Encoded.WriteVarint(_bytes, _end, (uint)count) : _end;
+        KeptBytes += length;
+    }
+
+    public void Clear() => (_end, KeptBytes) = (0, 0);
+
+    /// <summary>A reply that is encoded already.</summary>
+    public void Whole(ReadOnlySpan<byte> reply) => Append(reply);
+
+    public void Ok() => Append("+OK\r\n"u8);
+
+    public void Null() => Append("_\r\n"u8);
+
+    public void NullArray() => Append(IsResp2 ? "*-1\r\n"u8 : "_\r\n"u8);
+
+    /// <summary>A floating-point number, by its text.</summary>
+    public void Double(ReadOnlySpan<byte> text)
+    {
+        Append(","u8);
+        Append(text);
+        Append("\r\n"u8);
+    }
+
+    /// <summary>Begins a set; its members follow.</summary>
+    public void Set(long count) => Head((byte)'~', count);
+
+    /// <summary>A short word without line breaks.</summary>
+    public void Status(ReadOnlySpan<byte> word)
+    {
+        Append("+"u8);
+        Append(word);
+        Append("\r\n"u8);
+    }
+
+    /// <summary>An error, with its code as the first word.</summary>
+    public void Error(string text) =>
+        Append(Encoding.Latin1.GetBytes($"-{text.Replace('\r', ' ').Replace('\n', ' ')}\r\n"));
+
+    public void Number(long number) => Head((byte)':', number);
+
+    public void Number(bool isOne) => Number(isOne ? 1 : 0);
+
+    public void Bytes(ReadOnlySpan<byte> bytes)
+    {
+        Head((byte)'$', bytes.Length);
+        Append(bytes);
+        Append("\r\n"u8);
+    }
+
+    /// <summary>The value of a record, or null for none.</summary>
+    public void ValueOf(in Data.Record? record)
+    {
+        if (record is { } there)
+        {
+            Bytes(there.Value.Span);
+        }
+        else
+        {
+            Null();
+        }
+    }
+
+    /// <summary>Begins an array; its elements follow.</summary>
+    public void Array(long count) => Head((byte)'*', count);
+
+    /// <summary>Begins a map; this many keys follow, each with its value.</summary>
+    public void Map(long count) => Head((byte)'%', count);
+
+    private void Head(byte type, long number)
+    {
+        Span<byte> line = stackalloc byte[24];
+        line[0] = type;
+        Utf8Formatter.TryFormat(number, line[1..], out var digits);
+        "\r\n"u8.CopyTo(line[(1 + digits)..]);
+        Append(line[..(digits + 3)]);
+    }
+
+    private void Append(ReadOnlySpan<byte> bytes)
+    {
+        IsTooLong |= bytes.Length > _maxBytes - Length;
+        if (!IsTooLong)
+        {
+            Reserve(Length + bytes.Length);
+            bytes.CopyTo(_bytes.AsSpan(_end + 1 + Length));
+            Length += bytes.Length;
+        }
+    }
+
+    private void Reserve(int replyBytes)
+    {
+        if (_end + replyBytes + FrameBytes is var needed && needed > _bytes.Length)
+        {
+            // With room for a line's end, so that a long value does not double it.
+            System.Array.Resize(ref _bytes, Math.Max(needed + 2, Math.Min(2 * _bytes.Length, MaxDoubledBytes)));
+        }
+    }
+}

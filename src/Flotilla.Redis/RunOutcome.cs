@@ -1,0 +1,24 @@
+namespace Flotilla.Redis;
+
+/// <summary>How the run of one command has ended.</summary>
+internal enum RunOutcome
+{
+    /// <summary>It has a reply, which may be an error.</summary>
+    Done,
+
+    /// <summary>It has run, but its reply is longer than allowed.</summary>
+    TooLong,
+
+    /// <summary>It has changed nothing, and must run again once its records have come from the disk.</summary>
+    NotFetched,
+}
+
+/// <summary>
+/// Ends a command without an effect. It is an exception, so that commands read as if all were in memory. That costs about as much as the
+/// read from the disk.
+/// </summary>
+/// <param name="error">The reply, for <see cref="DataRun.FailAtLimit"/>; null for <see cref="RunOutcome.NotFetched"/>.</param>
+internal sealed class CommandInterruptedException(string? error) : Exception(error)
+{
+    public string? Error { get; } = error;
+}

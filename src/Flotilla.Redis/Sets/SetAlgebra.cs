@@ -1,0 +1,142 @@
+using System.Runtime.InteropServices;
+using Flotilla.Data;
+using Flotilla.Redis.Collections;
+using Flotilla.Redis.Elements;
+using Flotilla.Redis.SortedSets;
+
+namespace Flotilla.Redis.Sets;
+
+/// <summary>How sets are combined.</summary>
+internal enum SetOperation
+{
+    Union,
+    Intersection,
+    Difference,
+}
+
+/// <summary>A member of a combination, by its key (<see cref="Members"/>).</summary>
+internal readonly record struct Combined(ReadOnlyMemory<byte> Key, double Score);
+
+/// <summary>Combines sets and sorted sets. The members of a set have the score 1.</summary>
+internal sealed class SetAlgebra(DataRun call, Collection[] sets)
+{
+    /// <summary>The factor for the scores of each set.</summary>
+    public double[] Weights { get; } = Array.ConvertAll(sets, static _ => 1.0);
+
+    /// <summary>Makes one score of the score so far and the next.</summary>
+    public Func<double, double, double> Aggregate { get; set; } = Sum;
+
+    // The smallest set bounds the work of an intersection. Redis adds scores in this order too, which decides how sums are rounded.
+    private int[] BySize => field ??= [.. Enumerable.Range(0, sets.Length).OrderBy(set => Members.CountOf(sets[set]))];
+
+    public static double Sum(double a, double b) => OrZero(a + b);
+
+    public List<Combined> Combine(SetOperation operation) => operation switch
+    {
+        SetOperation.Union => Unite(),
+        SetOperation.Intersection => Intersect(0, long.MaxValue),
+        _ => Enumerable.Range(1, sets.Length - 1).Aggregate(Read(0), (left, set) => Filter(left, set, keepsCommon: false)),
+    };
+
+    /// <summary>The size of the intersection, up to a limit unless that is 0. It looks at growing parts, and stops at the limit.</summary>
+    public long CountCommon(long limit)
+    {
+        var (length, count) = (Members.CountOf(sets[BySize[0]]), 0L);
+        limit = limit == 0 ? length : Math.Min(limit, length);
+        for (var (from, to) = (0L, limit); from < length && count < limit; (from, to) = (to, 2 * to))
+        {
+            count += Intersect(from, to).Count;
+        }
+
+        return Math.Min(count, limit);
+    }
+
+    private static double OrZero(double score) => double.IsNaN(score) ? 0 : score;
+
+    private List<Combined> Unite()
+    {
+        var (all, indexes) = (new List<Combined>(), new Dictionary<ReadOnlyMemory<byte>, int>(SameBytes.Instance));
+        foreach (var member in BySize.SelectMany(set => Read(set)))
+        {
+            call.Spend(1);
+            ref var index = ref CollectionsMarshal.GetValueRefOrAddDefault(indexes, member.Key, out var isKnown);
+            if (isKnown)
+            {
+                all[index] = member with { Score = Aggregate(all[index].Score, member.Score) };
+            }
+            else
+            {
+                index = all.Count;
+                all.Add(member);
+            }
+        }
+
+        return all;
+    }
+
+    private List<Combined> Intersect(long from, long to) =>
+        BySize.Skip(1).Aggregate(Read(BySize[0], from, to), (left, set) => Filter(left, set, keepsCommon: true));
+
+    private List<Combined> Read(int set, long from = 0, long to = long.MaxValue)
+    {
+        var members = new List<Combined>();
+        foreach (var (key, value) in sets[set].Read(from, Math.Min(to, Members.CountOf(sets[set]))))
+        {
+            call.Spend(key.Length / Members.BytesOfStep);
+            members.Add(new Combined(key, OrZero(ScoreOf(set, value))));
+        }
+
+        return members;
+    }
+
+    // The members are in the order of their keys, as those of the set are. So one pass over both is enough.
+    private List<Combined> Filter(List<Combined> members, int set, bool keepsCommon)
+    {
+        if (members.Count == 0)
+        {
+            return members;
+        }
+
+        call.Spend(members.Sum(static member => 1L + (member.Key.Length / Members.BytesOfStep)));
+        var (kept, others, at) = (new List<Combined>(), Candidates(members, sets[set]), 0);
+        foreach (var member in members)
+        {
+            while (at < others.Count && others[at].Key.Span.SequenceCompareTo(member.Key.Span) < 0)
+            {
+                at++;
+            }
+
+            if ((at < others.Count && others[at].Key.Span.SequenceEqual(member.Key.Span)) == keepsCommon)
+            {
+                kept.Add(keepsCommon ? member with { Score = Aggregate(member.Score, ScoreOf(set, others[at].Value)) } : member);
+            }
+        }
+
+        return kept;
+    }
+
+    // Elements of a set, among them all that it has of these members. It reads their range or searches each, whichever is cheaper.
+    private List<Element> Candidates(List<Combined> members, Collection set)
+    {
+        var (from, to) = (set.RankOf(members[0].Key.Span), set.RankOf(members[^1].Key.Span) + 1);
+        if (to - from <= (long)members.Count * Collection.StepsOfSearch)
+        {
+            return [.. set.Read(from, to)];
+        }
+
+        Members.RequireSearches(call, members.Count);
+        set.Expect(members.ConvertAll(static member => member.Key.ToArray()));
+        var found = new List<Element>();
+        foreach (var (key, _) in members)
+        {
+            if (set.TryGet(key.Span, out var value))
+            {
+                found.Add(new Element(key, value));
+            }
+        }
+
+        return found;
+    }
+
+    private double ScoreOf(int set, ReadOnlyMemory<byte> value) => Weights[set] * (value.IsEmpty ? 1 : ScoredSet.ScoreIn(value.Span));
+}

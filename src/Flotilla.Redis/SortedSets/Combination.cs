@@ -1,0 +1,101 @@
+using Flotilla.Redis.Elements;
+using Flotilla.Redis.Sets;
+
+namespace Flotilla.Redis.SortedSets;
+
+/// <summary>One call of ZUNION, ZINTER or ZDIFF, of their forms that store, or of ZINTERCARD.</summary>
+internal sealed class Combination(DataRun call, SetOperation operation)
+{
+    private bool _withScores;
+    private long _limit;
+
+    private enum Result
+    {
+        Listed,
+        Stored,
+        Counted,
+    }
+
+    public void Get()
+    {
+        if (Open(Result.Listed) is { } algebra)
+        {
+            var members = MembersOf(algebra);
+            call.Spend(members.Count * Members.StepsOfSorting);
+            members.Sort(Scored.Order);
+            SortedSetCommands.Write(call, members, _withScores);
+        }
+    }
+
+    public void Store()
+    {
+        if (Open(Result.Stored) is { } algebra)
+        {
+            ScoredSet.Store(call, MembersOf(algebra));
+        }
+    }
+
+    public void Count()
+    {
+        if (Open(Result.Counted) is { } algebra)
+        {
+            call.Reply.Number(algebra.CountCommon(_limit));
+        }
+    }
+
+    // Unlike Math.Min and Math.Max, these pass over the NaN that a weight of 0 makes of an infinite score.
+    private static Func<double, double, double>? AggregateOf(string word) => word switch
+    {
+        "SUM" => SetAlgebra.Sum,
+        "MIN" => static (score, next) => next < score ? next : score,
+        "MAX" => static (score, next) => next > score ? next : score,
+        _ => null,
+    };
+
+    private List<Scored> MembersOf(SetAlgebra algebra) =>
+        algebra.Combine(operation).ConvertAll(static member => new Scored(Members.NameOf(member.Key), member.Score));
+
+    private SetAlgebra? Open(Result result)
+    {
+        var first = result == Result.Stored ? 3 : 2;
+        return call.TryInteger(call[first - 1], out var keys)
+            && (keys > 0 || call.Fail($"ERR at least 1 input key is needed for '{DataCommand.Find(call[0].Span)!.Name}' command"))
+            && (keys <= call.Count - first || call.Fail(DataErrors.Syntax))
+            && call.TryOpenSets(first, (int)keys, maybeSorted: true, out var sets)
+            && new SetAlgebra(call, sets) is var algebra
+            && TryOptions(algebra, result, first + sets.Length)
+                ? algebra
+                : null;
+    }
+
+    private bool TryOptions(SetAlgebra algebra, Result result, int at)
+    {
+        var (weighs, isValid) = (operation != SetOperation.Difference && result != Result.Counted, true);
+        for (; isValid && at < call.Count; at++)
+        {
+            switch (call.Option(at))
+            {
+                case "WEIGHTS" when weighs && at + algebra.Weights.Length < call.Count:
+                    for (var i = 0; isValid && i < algebra.Weights.Length; i++)
+                    {
+                        isValid = Doubles.TryParse(call[++at].Span, out algebra.Weights[i]) || call.Fail("ERR weight value is not a float");
+                    }
+
+                    break;
+                case "AGGREGATE" when weighs && at + 1 < call.Count && AggregateOf(call.Option(at + 1)) is { } aggregate:
+                    (algebra.Aggregate, at) = (aggregate, at + 1);
+                    break;
+                case "WITHSCORES" when result == Result.Listed:
+                    _withScores = true;
+                    break;
+                case "LIMIT" when result == Result.Counted && at + 1 < call.Count:
+                    isValid = call.TryAtLeast(++at, 0, out _limit, Arguments.NegativeLimit);
+                    break;
+                default:
+                    return call.Fail(DataErrors.Syntax);
+            }
+        }
+
+        return isValid;
+    }
+}

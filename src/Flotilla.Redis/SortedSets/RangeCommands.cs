@@ -1,0 +1,88 @@
+namespace Flotilla.Redis.SortedSets;
+
+/// <summary>Commands for a range of a sorted set.</summary>
+internal static class RangeCommands
+{
+    private const string LimitByRank = "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX";
+    private const string ScoresByName = "ERR syntax error, WITHSCORES not supported in combination with BYLEX";
+
+    public static void Count(DataRun call, RangeKind kind)
+    {
+        if (RangeBounds.Open(call, 1, kind) is var (_, ranks))
+        {
+            call.Reply.Number(ranks.Count);
+        }
+    }
+
+    public static void Remove(DataRun call, RangeKind kind)
+    {
+        if (RangeBounds.Open(call, 1, kind) is var (set, ranks))
+        {
+            set.Remove(ranks);
+            call.Reply.Number(ranks.Count);
+        }
+    }
+
+    /// <summary>ZRANGE, and its earlier forms whose names say the kind and the direction.</summary>
+    public static void Get(DataRun call, RangeKind? kind = null, bool? backwards = null)
+    {
+        if (ReadQuery(call, 1, kind, backwards) is { } query && Find(call, 1, query) is { } members)
+        {
+            SortedSetCommands.Write(call, members, query.WithScores);
+        }
+    }
+
+    public static void Store(DataRun call)
+    {
+        if (ReadQuery(call, 2, kind: null, backwards: null) is { } query && Find(call, 2, query) is { } members)
+        {
+            ScoredSet.Store(call, members);
+        }
+    }
+
+    private static List<Scored>? Find(DataRun call, int keyAt, Query query)
+    {
+        if (!(query is not { Kind: RangeKind.Rank, Count: not -1 } || call.Fail(LimitByRank))
+            || !(query is not { Kind: RangeKind.Name, WithScores: true } || call.Fail(ScoresByName))
+            || RangeBounds.Open(call, keyAt, query.Kind, query.Backwards) is not var (set, ranks))
+        {
+            return null;
+        }
+
+        var skipped = query.Kind == RangeKind.Rank ? 0 : query.Offset;
+        return skipped < 0 ? [] : set.Read(ranks.Part(skipped, query.Count, query.Backwards), query.Backwards);
+    }
+
+    private static Query? ReadQuery(DataRun call, int keyAt, RangeKind? kind, bool? backwards)
+    {
+        var (withScores, offset, count, isValid) = (false, 0L, -1L, true);
+        for (var at = keyAt + 3; isValid && at < call.Count; at++)
+        {
+            switch (call.Option(at))
+            {
+                case "WITHSCORES" when keyAt == 1:
+                    withScores = true;
+                    break;
+                case "LIMIT" when at + 2 < call.Count:
+                    isValid = call.TryInteger(call[++at], out offset) && call.TryInteger(call[++at], out count);
+                    break;
+                case "REV" when backwards is null:
+                    backwards = true;
+                    break;
+                case "BYSCORE" when kind is null:
+                    kind = RangeKind.Score;
+                    break;
+                case "BYLEX" when kind is null:
+                    kind = RangeKind.Name;
+                    break;
+                default:
+                    isValid = call.Fail(DataErrors.Syntax);
+                    break;
+            }
+        }
+
+        return isValid ? new Query(kind ?? RangeKind.Rank, backwards ?? false, withScores, offset, count) : null;
+    }
+
+    private readonly record struct Query(RangeKind Kind, bool Backwards, bool WithScores, long Offset, long Count);
+}

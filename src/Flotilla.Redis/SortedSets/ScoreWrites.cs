@@ -1,0 +1,135 @@
+using Flotilla.Data;
+using Flotilla.Redis.Elements;
+
+namespace Flotilla.Redis.SortedSets;
+
+/// <summary>ZADD and ZINCRBY.</summary>
+internal static class ScoreWrites
+{
+    [Flags]
+    private enum Options
+    {
+        None = 0,
+        IfAbsent = 1,
+        IfPresent = 2,
+        IfGreater = 4,
+        IfLess = 8,
+        CountsChanges = 16,
+        Increments = 32,
+    }
+
+    public static void Add(DataRun call) => Run(call, Options.None);
+
+    public static void Increment(DataRun call) => Run(call, Options.Increments);
+
+    private static void Run(DataRun call, Options options)
+    {
+        var first = 2;
+        for (; first < call.Count && OptionOf(call.Option(first)) is not Options.None and var option; first++)
+        {
+            options |= option;
+        }
+
+        if (!(RefusalOf(options, call.Count - first) is not { } refusal || call.Fail(refusal))
+            || !TryMembers(call, first, out var members)
+            || !ScoredSet.TryOpen(call, 1, out var set))
+        {
+            return;
+        }
+
+        var keys = Members.Expect(call, set.Elements, first + 1, step: 2);
+        if (options.HasFlag(Options.Increments))
+        {
+            Increment(call, set, options, keys[0], members[0].Score);
+        }
+        else
+        {
+            call.Reply.Number(Add(set, options, keys, members));
+        }
+    }
+
+    private static int Add(ScoredSet set, Options options, byte[][] keys, Scored[] members)
+    {
+        var stored = Array.ConvertAll(keys, key => set.ScoreOf(key)); // The runtime is slow to make a delegate of a struct's method.
+        Dictionary<ReadOnlyMemory<byte>, double>? written = null; // A member may be named twice.
+        if (keys.Length > 1)
+        {
+            written = new(SameBytes.Instance);
+            set.Expect(members.Concat(members.Zip(stored, static (one, old) => one with { Score = old ?? one.Score })));
+        }
+
+        var count = 0;
+        for (var i = 0; i < keys.Length; i++)
+        {
+            var (member, score) = members[i];
+            var old = written is not null && written.TryGetValue(member, out var latest) ? latest : stored[i];
+            if (score != old && Allows(options, old, score))
+            {
+                set.Set(keys[i], old, score);
+                written?[member] = score;
+                count += old is null || options.HasFlag(Options.CountsChanges) ? 1 : 0;
+            }
+        }
+
+        return count;
+    }
+
+    private static void Increment(DataRun call, ScoredSet set, Options options, byte[] key, double amount)
+    {
+        var old = set.ScoreOf(key);
+        var score = (old + amount) ?? amount;
+        if (!Allows(options, old, score))
+        {
+            call.Reply.Null();
+        }
+        else if (!double.IsNaN(score) || call.Fail("ERR resulting score is not a number (NaN)"))
+        {
+            if (score != old)
+            {
+                set.Set(key, old, score);
+            }
+
+            call.Reply.Score(score);
+        }
+    }
+
+    private static bool Allows(Options options, double? old, double score) =>
+        !options.HasFlag(old is null ? Options.IfPresent : Options.IfAbsent)
+        && !(options.HasFlag(Options.IfGreater) && score <= old)
+        && !(options.HasFlag(Options.IfLess) && score >= old);
+
+    private static Options OptionOf(string word) => word switch
+    {
+        "NX" => Options.IfAbsent,
+        "XX" => Options.IfPresent,
+        "GT" => Options.IfGreater,
+        "LT" => Options.IfLess,
+        "CH" => Options.CountsChanges,
+        "INCR" => Options.Increments,
+        _ => Options.None,
+    };
+
+    private static string? RefusalOf(Options options, int arguments) =>
+        arguments == 0 || arguments % 2 != 0 ? DataErrors.Syntax
+        : options.HasFlag(Options.IfAbsent | Options.IfPresent) ? "ERR XX and NX options at the same time are not compatible"
+        : int.PopCount((int)(options & (Options.IfAbsent | Options.IfGreater | Options.IfLess))) > 1
+            ? "ERR GT, LT, and/or NX options at the same time are not compatible"
+        : options.HasFlag(Options.Increments) && arguments > 2 ? "ERR INCR option supports a single increment-element pair"
+        : null;
+
+    private static bool TryMembers(DataRun call, int first, out Scored[] members)
+    {
+        members = new Scored[(call.Count - first) / 2];
+        for (var at = first; at < call.Count; at += 2)
+        {
+            if (!Doubles.TryParse(call[at].Span, out var score))
+            {
+                return call.Fail(Doubles.Invalid);
+            }
+
+            members[(at - first) / 2] = new Scored(call[at + 1], score);
+        }
+
+        return true;
+    }
+}

@@ -1,0 +1,78 @@
+using Flotilla.Redis.Hashes;
+
+namespace Flotilla.Redis.Sorting;
+
+/// <summary>What follows BY or GET: <c>weight:*</c> names a string for each item, <c>user:*->age</c> a field, <c>#</c> the item.</summary>
+internal sealed class KeyPattern(ReadOnlyMemory<byte> text)
+{
+    private const string OtherSlot = "ERR BY and GET of SORT must name valid keys in the slot of the sorted key: "
+        + "give them its hash tag, or select another database than 0";
+
+    private const int StepsOfLookup = 16;
+    private const int RequestedAhead = 256;
+
+    private readonly int _star = text.Span.IndexOf((byte)'*');
+
+    public bool NamesKeys => _star >= 0;
+
+    /// <summary>What all its keys begin with.</summary>
+    public ReadOnlyMemory<byte> Prefix => text[.._star];
+
+    /// <summary>The value for each item, or null.</summary>
+    public ReadOnlyMemory<byte>?[] ValuesOf(DataRun call, List<ReadOnlyMemory<byte>> items)
+    {
+        if (!NamesKeys)
+        {
+            call.Spend(items.Count);
+            return text.Span is [(byte)'#'] ? [.. items] : new ReadOnlyMemory<byte>?[items.Count];
+        }
+
+        var rest = text[(_star + 1)..];
+        var (suffix, field) = rest.Span.IndexOf("->"u8) is >= 0 and var arrow && arrow + 2 < rest.Length
+            ? (rest[..arrow], rest[(arrow + 2)..])
+            : (rest, default);
+        var keys = new List<byte[]>();
+        foreach (var item in items)
+        {
+            call.Spend(StepsOfLookup);
+            call.SpendRead(text.Length + item.Length);
+            byte[] key = [.. Prefix.Span, .. item.Span, .. suffix.Span];
+            keys.Add(call.Records.MayUse(key) ? key : throw new CommandInterruptedException(OtherSlot));
+        }
+
+        return FindAll(call, keys, field);
+    }
+
+    // Behind a record that is on disk it requests the next ones. Otherwise the command would run again for each.
+    private static ReadOnlyMemory<byte>?[] FindAll(DataRun call, List<byte[]> keys, ReadOnlyMemory<byte> field)
+    {
+        var values = new ReadOnlyMemory<byte>?[keys.Count];
+        for (var i = 0; i < keys.Count; i++)
+        {
+            try
+            {
+                values[i] = Find(call, keys[i], field);
+            }
+            catch (CommandInterruptedException interrupted) when (interrupted.Error is null)
+            {
+                call.Records.Prefetch(keys.Skip(i).Take(RequestedAhead));
+                throw;
+            }
+        }
+
+        return values;
+    }
+
+    private static ReadOnlyMemory<byte>? Find(DataRun call, byte[] key, ReadOnlyMemory<byte> field)
+    {
+        if (!call.Records.TryFind(key, out var record))
+        {
+            return null;
+        }
+
+        call.SpendRead(record.Value.Length);
+        return !field.IsEmpty ? Hash.Of(call, key, in record)?.Find(field)
+            : RecordTypes.Of(record.Value.Span) == RecordType.String ? record.Value
+            : default(ReadOnlyMemory<byte>?);
+    }
+}

@@ -1,0 +1,76 @@
+using System.Text;
+using Flotilla.Primitives;
+
+namespace Flotilla.Redis.Sorting;
+
+/// <summary>The options of SORT. The node of the client reads them too, to route the command and to check rights.</summary>
+internal sealed class SortOptions
+{
+    private const int LongestOption = 5;
+
+    private readonly long _offset;
+    private readonly long _count = -1;
+
+    public SortOptions(IReadOnlyList<ReadOnlyMemory<byte>> arguments)
+    {
+        for (var at = 2; Refusal is null && at < arguments.Count; at++)
+        {
+            var word = arguments[at].Length > LongestOption ? "" : Encoding.Latin1.GetString(arguments[at].Span).ToUpperInvariant();
+            switch (word, arguments.Count - at - 1)
+            {
+                case ("ASC" or "DESC", _):
+                    IsDescending = word == "DESC";
+                    break;
+                case ("ALPHA", _):
+                    IsByText = true;
+                    break;
+                case ("LIMIT", >= 2):
+                    Refusal = IntegerText.TryParse(arguments[++at].Span, out _offset)
+                        && IntegerText.TryParse(arguments[++at].Span, out _count) ? null : DataErrors.NotInteger;
+                    break;
+                case ("STORE", >= 1) when Ascii.EqualsIgnoreCase(arguments[0].Span, "sort"u8):
+                    StoreAt = ++at;
+                    break;
+                case ("BY", >= 1):
+                    By = new KeyPattern(arguments[++at]);
+                    KeepsOrder |= !By.NamesKeys;
+                    break;
+                case ("GET", >= 1):
+                    Gets.Add(new KeyPattern(arguments[++at]));
+                    break;
+                default:
+                    Refusal = DataErrors.Syntax;
+                    break;
+            }
+        }
+    }
+
+    public string? Refusal { get; }
+
+    public bool IsDescending { get; }
+
+    public bool IsByText { get; }
+
+    public bool KeepsOrder { get; }
+
+    public long Offset => Math.Max(0, _offset);
+
+    /// <summary>Negative for all.</summary>
+    public long Count => _count;
+
+    /// <summary>The index of the destination; 0 for none.</summary>
+    public int StoreAt { get; }
+
+    public KeyPattern? By { get; }
+
+    public List<KeyPattern> Gets { get; } = [];
+
+    public static KeyPositions KeysAmong(IReadOnlyList<ReadOnlyMemory<byte>> arguments) =>
+        new SortOptions(arguments).StoreAt is > 0 and var at ? new(1, at, Step: at - 1) : new(1, 1);
+
+    public static IEnumerable<ReadOnlyMemory<byte>> PrefixesAmong(IReadOnlyList<ReadOnlyMemory<byte>> arguments)
+    {
+        var options = new SortOptions(arguments);
+        return options.Gets.Append(options.By).Where(static one => one is { NamesKeys: true }).Select(static one => one!.Prefix);
+    }
+}

@@ -1,0 +1,125 @@
+namespace Flotilla.Redis.Streams;
+
+/// <summary><c>XCLAIM</c> and <c>XAUTOCLAIM</c>: a consumer takes over pending entries.</summary>
+internal sealed class ClaimCommands(DataRun call)
+{
+    private const int DefaultCount = 100;
+    private const int LooksPerClaim = 10;
+
+    private readonly List<(StreamId Id, ReadOnlyMemory<byte> Fields)> _claimed = [];
+    private readonly List<StreamId> _deleted = [];
+    private readonly long _nowMs = call.Records.NowMs;
+    private long _leastIdleMs;
+    private long _deliveredMs = -1;
+    private long _deliveries = -1;
+    private bool _isForced;
+    private bool _wantsOnlyIds;
+
+    public static void Claim(DataRun call) => new ClaimCommands(call).ClaimNamed();
+
+    public static void ClaimIdle(DataRun call) => new ClaimCommands(call).ClaimRange();
+
+    private void ClaimNamed()
+    {
+        var ids = call.IdsFrom(5);
+        if (!call.TryOpenGroup(out var group) || !TryLeastIdle() || !TryOptions(5 + ids.Count, out var lastId))
+        {
+            return;
+        }
+
+        if (lastId > group.LastId)
+        {
+            group.MoveTo(lastId, group.EntriesRead);
+        }
+
+        _ = Claim(group, ids, ids.Count);
+        ReplyClaimed();
+    }
+
+    private void ClaimRange()
+    {
+        if (!TryLeastIdle() || !call.TryBound(5, isEnd: false, out var first) || !TryCount(out var most)
+            || !call.TryOpenGroup(out var group))
+        {
+            return;
+        }
+
+        var looks = (int)Math.Min(most * LooksPerClaim, DataRun.MaxSteps);
+        var ids = group.Pending.Between(first, StreamId.Max, looks + 1).Select(static pending => pending.Id).ToList();
+        var passed = Claim(group, [.. ids.Take(looks)], most);
+        call.Reply.Array(3);
+        call.Reply.Id(ids.ElementAtOrDefault(passed));
+        ReplyClaimed();
+        call.ReplyEach(_deleted, call.Reply.Id);
+    }
+
+    // Goes through ids until so many are claimed or found to be deleted. Returns how many it has passed.
+    private int Claim(ConsumerGroup group, List<StreamId> ids, long most)
+    {
+        group.Pending.Expect(ids);
+        group.Stream.Entries.Expect(ids);
+        var (consumer, passed) = (group.ConsumerOf(call[3]), 0);
+        for (; passed < ids.Count && _claimed.Count + _deleted.Count < most; passed++)
+        {
+            var (id, pending) = (ids[passed], group.FindPending(ids[passed]));
+            if (!group.Stream.Entries.TryGet(id, out var fields))
+            {
+                _ = group.Acknowledge(id);
+                _deleted.Add(id);
+            }
+            else if (pending is { } there ? there.IdleMs(_nowMs) >= _leastIdleMs : _isForced)
+            {
+                var deliveries = _deliveries >= 0 ? _deliveries : (pending?.Deliveries ?? 1) + (_wantsOnlyIds ? 0 : 1);
+                group.Deliver(id, consumer, _deliveredMs < 0 ? _nowMs : Math.Min(_deliveredMs, _nowMs), deliveries);
+                _claimed.Add((id, fields));
+            }
+        }
+
+        group.See(consumer, _nowMs, isActive: _claimed.Count > 0);
+        return passed;
+    }
+
+    private void ReplyClaimed() => call.ReplyEach(_claimed, _wantsOnlyIds ? entry => call.Reply.Id(entry.Id) : call.ReplyEntry);
+
+    private bool TryLeastIdle() => call.TryInteger(call[4], out _leastIdleMs, $"ERR Invalid min-idle-time argument for {call.Option(0)}");
+
+    private bool TryOptions(int from, out StreamId lastId)
+    {
+        (lastId, var isValid) = (StreamId.Zero, true);
+        for (var at = from; isValid && at < call.Count; at++)
+        {
+            var (option, hasValue) = (call.Option(at), at + 1 < call.Count);
+            var invalid = $"ERR Invalid {option} option argument for XCLAIM";
+            isValid = option switch
+            {
+                "FORCE" => _isForced = true,
+                "JUSTID" => _wantsOnlyIds = true,
+                "IDLE" or "TIME" when hasValue => call.TryInteger(call[++at], out _deliveredMs, invalid),
+                "RETRYCOUNT" when hasValue => call.TryInteger(call[++at], out _deliveries, invalid),
+                "LASTID" when hasValue => call.TryId(call[++at], out lastId),
+                _ => call.Fail($"ERR Unrecognized XCLAIM option '{call.Quote(at)}'"),
+            };
+            _deliveredMs = option == "IDLE" ? _nowMs - _deliveredMs : _deliveredMs;
+        }
+
+        return isValid;
+    }
+
+    private bool TryCount(out long count)
+    {
+        const string invalid = "ERR COUNT must be > 0";
+        (count, var isValid) = (DefaultCount, true);
+        for (var at = 6; isValid && at < call.Count; at++)
+        {
+            isValid = call.Option(at) switch
+            {
+                "JUSTID" => _wantsOnlyIds = true,
+                "COUNT" when at + 1 < call.Count => call.TryInteger(call[++at], out count, invalid)
+                    && (count is > 0 and <= long.MaxValue / StreamId.Size || call.Fail(invalid)),
+                _ => call.Fail(DataErrors.Syntax),
+            };
+        }
+
+        return isValid;
+    }
+}

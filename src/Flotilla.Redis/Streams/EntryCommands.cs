@@ -1,0 +1,161 @@
+using Flotilla.Primitives;
+
+namespace Flotilla.Redis.Streams;
+
+/// <summary>The commands that add, remove and list the entries of one stream.</summary>
+internal static class EntryCommands
+{
+    public static void Add(DataRun call)
+    {
+        var options = new TrimOptions();
+        if (!options.TryRead(call, isAdd: true) || !TryAllowedIds(call, options.End, out var lowest, out var highest)
+            || !options.TryCombine(call, isAdd: true) || !TryFields(call, options.End + 1, out var fields)
+            || !(highest > StreamId.Zero || call.Fail("ERR The ID specified in XADD must be greater than 0-0"))
+            || !call.TryOpenStream(1, out var stream))
+        {
+            return;
+        }
+
+        var last = stream.Head.LastId;
+        if (options.NeedsStream && !stream.Exists)
+        {
+            call.Reply.Null();
+        }
+        else if (last >= highest)
+        {
+            call.Fail(last == StreamId.Max
+                ? "ERR The stream has exhausted the last possible ID, unable to add more items"
+                : "ERR The ID specified in XADD is equal or smaller than the target stream top item");
+        }
+        else
+        {
+            var id = lowest > last ? lowest : last.Next;
+            stream.Append(id, fields.Span);
+            options.Trim(stream);
+            call.Reply.Id(id);
+        }
+    }
+
+    public static void Trim(DataRun call)
+    {
+        var options = new TrimOptions();
+        if (options.TryRead(call, isAdd: false) && options.TryCombine(call, isAdd: false) && call.TryOpenStream(1, out var stream))
+        {
+            call.Reply.Number(options.Trim(stream));
+        }
+    }
+
+    public static void Delete(DataRun call)
+    {
+        List<StreamId> ids = [];
+        if (call.TryOpenStream(1, out var stream) && (!stream.Exists || call.TryIds(2, out ids)))
+        {
+            stream.Entries.Expect(ids);
+            call.Reply.Number(ids.Count(stream.Delete));
+        }
+    }
+
+    public static void Length(DataRun call)
+    {
+        if (call.TryOpenStream(1, out var stream))
+        {
+            call.Reply.Number(stream.Length);
+        }
+    }
+
+    public static void Range(DataRun call, bool backwards)
+    {
+        var (last, most) = (StreamId.Max, long.MaxValue);
+        var isValid = call.TryBound(backwards ? 3 : 2, isEnd: false, out var first)
+            && call.TryBound(backwards ? 2 : 3, isEnd: true, out last);
+        for (var at = 4; isValid && at < call.Count; at += 2)
+        {
+            isValid = call.Option(at) == "COUNT" && at + 1 < call.Count
+                ? call.TryInteger(call[at + 1], out most)
+                : call.Fail(DataErrors.Syntax);
+        }
+
+        if (!isValid || !call.TryOpenStream(1, out var stream))
+        {
+            return;
+        }
+
+        if (most <= 0 && stream.Exists)
+        {
+            call.Reply.NullArray();
+        }
+        else
+        {
+            call.ReplyEach([.. stream.Entries.Between(first, last, Math.Max(0, most), backwards)], call.ReplyEntry);
+        }
+    }
+
+    public static void SetId(DataRun call)
+    {
+        const string smaller = "ERR The ID specified in XSETID is smaller than";
+        var (added, deleted, isValid) = (-1L, StreamId.Zero, call.TryId(call[2], out var id));
+        for (var at = 3; isValid && at < call.Count; at += 2)
+        {
+            isValid = (at + 1 < call.Count ? call.Option(at) : null) switch
+            {
+                "ENTRIESADDED" => call.TryInteger(call[at + 1], out added)
+                    && (added >= 0 || call.Fail("ERR entries_added must be positive")),
+                "MAXDELETEDID" => call.TryId(call[at + 1], out deleted)
+                    && (id >= deleted || call.Fail($"{smaller} the provided max_deleted_entry_id")),
+                _ => call.Fail(DataErrors.Syntax),
+            };
+        }
+
+        if (!isValid || !call.TryOpenStream(1, out var stream))
+        {
+            return;
+        }
+
+        var head = stream.Head;
+        var refusal = !stream.Exists ? StreamCalls.NoSuchKey
+            : id < head.MaxDeletedId ? $"{smaller} current max_deleted_entry_id"
+            : id < stream.TopId ? $"{smaller} the target stream top item"
+            : added >= 0 && added < head.Length ? "ERR The entries_added specified in XSETID is smaller than the target stream length"
+            : null;
+        if (refusal is null || call.Fail(refusal))
+        {
+            deleted = deleted == StreamId.Zero ? head.MaxDeletedId : deleted;
+            stream.Head = head with { LastId = id, Added = added < 0 ? head.Added : added, MaxDeletedId = deleted };
+            call.Reply.Ok();
+        }
+    }
+
+    // "*" allows any id from now on, "5-*" any of that millisecond, and "5-1" only itself.
+    private static bool TryAllowedIds(DataRun call, int at, out StreamId lowest, out StreamId highest)
+    {
+        (lowest, highest) = (new StreamId((ulong)call.Records.NowMs, 0), StreamId.Max);
+        if (at == call.Count || call[at].Span is [(byte)'*'])
+        {
+            return true;
+        }
+
+        var isOpen = call[at].Span is [.. var ms, (byte)'-', (byte)'*'] && !ms.Contains((byte)'-');
+        var isValid = call.TryId(isOpen ? call[at][..^2] : call[at], out lowest);
+        highest = isOpen ? new StreamId(lowest.Ms, ulong.MaxValue) : lowest;
+        return isValid;
+    }
+
+    private static bool TryFields(DataRun call, int from, out ReadOnlyMemory<byte> fields)
+    {
+        fields = default;
+        if (call.Count - from is var count && (count < 2 || count % 2 != 0))
+        {
+            return call.FailForCount();
+        }
+
+        var writer = new EncodedWriter();
+        writer.Varint((ulong)count);
+        for (var at = from; at < call.Count; at++)
+        {
+            writer.Bytes(call[at].Span);
+        }
+
+        fields = writer.Written;
+        return true;
+    }
+}

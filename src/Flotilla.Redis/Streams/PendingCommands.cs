@@ -1,0 +1,87 @@
+using System.Globalization;
+using System.Text;
+
+namespace Flotilla.Redis.Streams;
+
+/// <summary><c>XACK</c> and <c>XPENDING</c>.</summary>
+internal static class PendingCommands
+{
+    public static void Acknowledge(DataRun call)
+    {
+        if (!call.TryOpenStream(1, out var stream))
+        {
+            return;
+        }
+
+        if (stream.FindGroup(call[2]) is not { } group)
+        {
+            call.Reply.Number(0);
+        }
+        else if (call.TryIds(3, out var ids))
+        {
+            group.Pending.Expect(ids);
+            call.Reply.Number(ids.Count(group.Acknowledge));
+        }
+    }
+
+    public static void List(DataRun call)
+    {
+        if (call.Count > 3)
+        {
+            ListRange(call);
+        }
+        else if (call.TryOpenGroup(out var group))
+        {
+            Summarize(call, group);
+        }
+    }
+
+    private static void Summarize(DataRun call, ConsumerGroup group)
+    {
+        var (reply, count) = (call.Reply, group.Pending.Count);
+        reply.Array(4);
+        reply.Number(count);
+        if (count == 0)
+        {
+            reply.Null();
+            reply.Null();
+            reply.NullArray();
+            return;
+        }
+
+        reply.Id(group.Pending.Between(StreamId.Zero, StreamId.Max, 1).First().Id);
+        reply.Id(group.Pending.Between(StreamId.Zero, StreamId.Max, 1, backwards: true).First().Id);
+        var consumers = group.AllConsumers().ConvertAll(consumer => (consumer.Name, Count: group.PendingCountOf(consumer)));
+        call.ReplyEach(consumers.FindAll(static consumer => consumer.Count > 0), consumer =>
+        {
+            reply.Array(2);
+            reply.Bytes(consumer.Name.Span);
+            reply.Bytes(Encoding.ASCII.GetBytes(consumer.Count.ToString(CultureInfo.InvariantCulture)));
+        });
+    }
+
+    private static void ListRange(DataRun call)
+    {
+        var (at, leastIdleMs, nowMs) = (call.Option(3) == "IDLE" ? 5 : 3, 0L, call.Records.NowMs);
+        var hasRange = (call.Count is >= 6 and <= 9 || call.Fail(DataErrors.Syntax))
+            && (at == 3 || call.TryInteger(call[4], out leastIdleMs))
+            && (at + 2 < call.Count || call.Fail(DataErrors.Syntax));
+        if (!hasRange || !call.TryInteger(call[at + 2], out var count) || !call.TryBound(at, isEnd: false, out var first)
+            || !call.TryBound(at + 1, isEnd: true, out var last) || !call.TryOpenGroup(out var group))
+        {
+            return;
+        }
+
+        var owner = at + 3 < call.Count ? group.FindConsumer(call[at + 3]) : null;
+        var most = owner is null && at + 3 < call.Count ? 0 : (int)Math.Clamp(count, 0, int.MaxValue);
+        var range = group.PendingBetween(first, last, leastIdleMs > 0 ? long.MaxValue : most, owner);
+        call.ReplyEach([.. range.Where(pending => pending.IdleMs(nowMs) >= leastIdleMs).Take(most)], pending =>
+        {
+            call.Reply.Array(4);
+            call.Reply.Id(pending.Id);
+            call.Reply.Bytes(pending.OwnerName.Span);
+            call.Reply.Number(pending.IdleMs(nowMs));
+            call.Reply.Number(pending.Deliveries);
+        });
+    }
+}

@@ -1,0 +1,150 @@
+using Entries = System.Collections.Generic.List<(Flotilla.Redis.Streams.StreamId Id, System.ReadOnlyMemory<byte> Fields)>;
+
+namespace Flotilla.Redis.Streams;
+
+/// <summary><c>XREAD</c> and <c>XREADGROUP</c>, without waiting.</summary>
+/// <remarks>
+/// A reader that is far behind gets a part of its entries, as with <c>COUNT</c>. An error for too long a reply would stop it for good.
+/// </remarks>
+internal sealed class ReadCommands(DataRun call, ReadOptions options)
+{
+    private const int MostEntries = 10_000;
+    private const int MostBytes = 1 << 20;
+
+    private long Most => Math.Min(options.Count, Math.Max(1, MostEntries / options.Keys.Count));
+
+    public static void Read(DataRun call)
+    {
+        var options = new ReadOptions([.. Enumerable.Range(0, call.Count).Select(at => call[at])]);
+        if (options.Error is null || call.Fail(options.Error))
+        {
+            new ReadCommands(call, options).Run();
+        }
+    }
+
+    private void Run()
+    {
+        var sources = new List<(int At, StreamValue Stream, StreamId After)>();
+        for (var at = options.Keys.First; at <= options.Keys.Last; at++)
+        {
+            if (!call.TryOpenStream(at, out var stream) || !TryPosition(at, stream, out var after))
+            {
+                return;
+            }
+
+            sources.Add((at, stream, after));
+        }
+
+        var found = new List<(int At, Entries Entries)>();
+        foreach (var (at, stream, after) in sources)
+        {
+            var group = options.GroupAt == 0 ? null : stream.FindGroup(call[options.GroupAt]);
+            var isHistory = group is not null && after != StreamId.Max;
+            var entries = group is null ? EntriesAfter(stream, after) : isHistory ? DeliverAgain(group, after) : DeliverNew(group);
+            if (entries.Count > 0 || isHistory)
+            {
+                found.Add((at, entries));
+            }
+        }
+
+        Reply(found);
+    }
+
+    // For a group, the highest id stands for its new entries.
+    private bool TryPosition(int keyAt, StreamValue stream, out StreamId after)
+    {
+        after = StreamId.Max;
+        var (text, ofGroup) = (call[keyAt + options.Keys.Count], options.GroupAt > 0);
+        if (ofGroup && stream.FindGroup(call[options.GroupAt]) is null)
+        {
+            return call.Fail($"{call.NoGroup(keyAt, options.GroupAt)} in XREADGROUP with GROUP option");
+        }
+
+        switch (text.Span)
+        {
+            case [(byte)'>']:
+                return ofGroup
+                    || call.Fail("ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.");
+            case [(byte)'$']:
+                return !ofGroup || call.Fail(
+                    "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying "
+                    + "a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.");
+            case [(byte)'+'] when !ofGroup:
+                after = stream.TopId.Previous;
+                return true;
+            default:
+                return call.TryId(text, out after);
+        }
+    }
+
+    private Entries EntriesAfter(StreamValue stream, StreamId after) =>
+        after >= stream.Head.LastId ? [] : Fitting(stream.Entries.Between(after.Next, StreamId.Max, Most));
+
+    private Entries Fitting(IEnumerable<(StreamId Id, ReadOnlyMemory<byte> Fields)> entries)
+    {
+        var room = MostBytes / options.Keys.Count;
+        return [.. entries.TakeWhile((entry, index) => (room -= entry.Fields.Length) >= 0 || index == 0)];
+    }
+
+    private Entries DeliverNew(ConsumerGroup group)
+    {
+        var (consumer, entries) = (group.ConsumerOf(call[options.GroupAt + 1]), EntriesAfter(group.Stream, group.LastId));
+        var ids = entries.ConvertAll(static entry => entry.Id);
+        if (ids.Count > 0)
+        {
+            group.Pass(ids);
+        }
+
+        if (!options.NeedsNoAck)
+        {
+            group.Pending.Expect(ids);
+            ids.ForEach(id => group.Deliver(id, consumer, call.Records.NowMs, deliveries: 1));
+        }
+
+        group.See(consumer, call.Records.NowMs, isActive: ids.Count > 0 && !options.NeedsNoAck);
+        return entries;
+    }
+
+    private Entries DeliverAgain(ConsumerGroup group, StreamId after)
+    {
+        var (consumer, stored) = (group.ConsumerOf(call[options.GroupAt + 1]), group.Stream.Entries);
+        var pending = group.PendingBetween(after.Next, StreamId.Max, Most, consumer).ToList();
+        stored.Expect(pending.ConvertAll(static one => one.Id));
+        var entries = Fitting(pending.Select(one => (one.Id, stored.TryGet(one.Id, out var fields) ? fields : default)));
+        foreach (var (one, _) in pending.Zip(entries).Where(static pair => !pair.Second.Fields.IsEmpty))
+        {
+            group.Deliver(one.Id, consumer, call.Records.NowMs, one.Deliveries + 1);
+        }
+
+        group.See(consumer, call.Records.NowMs, isActive: false);
+        return entries;
+    }
+
+    private void Reply(List<(int At, Entries Entries)> found)
+    {
+        var reply = call.Reply;
+        if (found.Count == 0)
+        {
+            reply.NullArray();
+        }
+        else if (reply.IsResp2)
+        {
+            reply.Array(found.Count);
+        }
+        else
+        {
+            reply.Map(found.Count);
+        }
+
+        foreach (var (at, entries) in found)
+        {
+            if (reply.IsResp2)
+            {
+                reply.Array(2);
+            }
+
+            reply.Bytes(call[at].Span);
+            call.ReplyEach(entries, call.ReplyEntry);
+        }
+    }
+}

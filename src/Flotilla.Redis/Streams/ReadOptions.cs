@@ -1,0 +1,89 @@
+using System.Text;
+using Flotilla.Primitives;
+
+namespace Flotilla.Redis.Streams;
+
+/// <summary>The arguments of <c>XREAD</c> and <c>XREADGROUP</c>.</summary>
+internal sealed class ReadOptions
+{
+    private const long LongestBlockMs = long.MaxValue - (1L << 42); // Redis adds the time of its clock.
+
+    private readonly IReadOnlyList<ReadOnlyMemory<byte>> _arguments;
+
+    public ReadOptions(IReadOnlyList<ReadOnlyMemory<byte>> arguments)
+    {
+        _arguments = arguments;
+        var ofGroup = Is(0, "XREADGROUP"u8);
+        for (var at = 1; Error is null && Keys.Count == 0; at++)
+        {
+            Error = Read(ref at, ofGroup);
+        }
+
+        Error ??= ofGroup && GroupAt == 0 ? "ERR Missing GROUP option for XREADGROUP" : null;
+    }
+
+    /// <summary>Null if they are valid.</summary>
+    public string? Error { get; }
+
+    /// <summary>The keys. As many ids follow them.</summary>
+    public KeyPositions Keys { get; private set; }
+
+    /// <summary>The index of the group, which the consumer follows; 0 for none.</summary>
+    public int GroupAt { get; private set; }
+
+    /// <summary>The most entries of each stream.</summary>
+    public long Count { get; private set; } = long.MaxValue;
+
+    /// <summary>How long to wait; 0 for ever, null for not at all.</summary>
+    public long? BlockMs { get; private set; }
+
+    /// <summary>The entries do not become pending.</summary>
+    public bool NeedsNoAck { get; private set; }
+
+    public static KeyPositions KeysAmong(IReadOnlyList<ReadOnlyMemory<byte>> arguments) => new ReadOptions(arguments).Keys;
+
+    private static string OnlyOfGroup(string option) =>
+        $"ERR The {option} option is only supported by XREADGROUP. You called XREAD instead.";
+
+    private bool Is(int at, ReadOnlySpan<byte> word, int values = 0) =>
+        at + values < _arguments.Count && Ascii.EqualsIgnoreCase(_arguments[at].Span, word);
+
+    private long? NumberAt(int at) => IntegerText.TryParse(_arguments[at].Span, out var number) ? number : null;
+
+    // Reads one option, and returns its error.
+    private string? Read(ref int at, bool ofGroup)
+    {
+        if (Is(at, "STREAMS"u8, values: 1))
+        {
+            var (keys, rest) = Math.DivRem(_arguments.Count - at - 1, 2);
+            var (name, id) = ofGroup ? ("xreadgroup", ">") : ("xread", "$");
+            Keys = rest == 0 ? new(at + 1, at + keys) : default;
+            return rest == 0 ? null : $"ERR Unbalanced '{name}' list of streams: for each stream key an ID or '{id}' must be specified.";
+        }
+
+        if (Is(at, "BLOCK"u8, values: 1))
+        {
+            BlockMs = NumberAt(++at);
+            return BlockMs is null ? "ERR timeout is not an integer or out of range"
+                : BlockMs < 0 ? "ERR timeout is negative"
+                : BlockMs > LongestBlockMs ? "ERR timeout is out of range"
+                : null;
+        }
+
+        if (Is(at, "COUNT"u8, values: 1))
+        {
+            var count = NumberAt(++at);
+            Count = count > 0 ? count.Value : long.MaxValue;
+            return count is null ? DataErrors.NotInteger : null;
+        }
+
+        if (Is(at, "GROUP"u8, values: 2))
+        {
+            (GroupAt, at) = (at + 1, at + 2);
+            return ofGroup ? null : OnlyOfGroup("GROUP");
+        }
+
+        NeedsNoAck = Is(at, "NOACK"u8);
+        return !NeedsNoAck ? DataErrors.Syntax : ofGroup ? null : OnlyOfGroup("NOACK");
+    }
+}

@@ -1,0 +1,76 @@
+using Flotilla.Primitives;
+using Flotilla.Redis.Collections;
+
+namespace Flotilla.Redis.Streams;
+
+/// <summary>The elements of a stream whose keys have one prefix, followed by an id or a name. Its last byte is not 255.</summary>
+internal readonly struct Section(DataRun call, Collection elements, byte[] prefix)
+{
+    private const int NameBytesPerStep = 128;
+
+    public long Count => End - Start;
+
+    /// <summary>All elements, with their keys after the prefix.</summary>
+    public IEnumerable<Element> All
+    {
+        get
+        {
+            var skipped = prefix.Length;
+            return elements.Read(Start, End).Select(element => element with { Key = element.Key[skipped..] });
+        }
+    }
+
+    private long Start => elements.RankOf(prefix);
+
+    private long End => elements.RankOf([.. prefix.AsSpan(..^1), (byte)(prefix[^1] + 1)]);
+
+    /// <summary>The part of it whose keys go on with a number.</summary>
+    public Section this[long number]
+    {
+        get
+        {
+            Span<byte> digits = stackalloc byte[Encoded.MaxVarintBytes];
+            return new(call, elements, [.. prefix, .. digits[..Encoded.WriteVarint(digits, 0, (ulong)number)]]);
+        }
+    }
+
+    public byte[] KeyOf(StreamId id) => id.After(prefix);
+
+    public bool TryGet(StreamId id, out ReadOnlyMemory<byte> value) => elements.TryGet(KeyOf(id), out value);
+
+    public bool TryGet(ReadOnlyMemory<byte> name, out ReadOnlyMemory<byte> value) => elements.TryGet(KeyOf(name), out value);
+
+    public void Set(StreamId id, ReadOnlySpan<byte> value) => elements.Set(KeyOf(id), value);
+
+    public void Set(ReadOnlyMemory<byte> name, ReadOnlySpan<byte> value) => elements.Set(KeyOf(name), value);
+
+    public bool Remove(StreamId id) => elements.Remove(KeyOf(id));
+
+    public void Remove(ReadOnlyMemory<byte> name) => elements.Remove(KeyOf(name));
+
+    public void Clear() => elements.RemoveRange(Start, End);
+
+    /// <summary>Names the ids that the command will look for, so that their pages come from the disk together.</summary>
+    public void Expect(List<StreamId> ids)
+    {
+        if (ids.Count > 1 && !call.Records.IsInMemory)
+        {
+            elements.Expect(ids.ConvertAll(KeyOf));
+        }
+    }
+
+    /// <summary>Up to so many elements between two ids, which are included.</summary>
+    public IEnumerable<(StreamId Id, ReadOnlyMemory<byte> Value)> Between(StreamId first, StreamId last, long most, bool backwards = false)
+    {
+        var (from, to) = (elements.RankOf(KeyOf(first)), last == StreamId.Max ? End : elements.RankOf(KeyOf(last.Next)));
+        var count = Math.Clamp(to - from, 0, most);
+        return (backwards ? elements.Read(to - count, to, backwards) : elements.Read(from, from + count))
+            .Select(static element => (StreamId.AtEndOf(element.Key), element.Value));
+    }
+
+    private byte[] KeyOf(ReadOnlyMemory<byte> name)
+    {
+        call.Spend(name.Length / NameBytesPerStep);
+        return [.. prefix, .. name.Span];
+    }
+}

@@ -1,0 +1,98 @@
+using Flotilla.Redis.Collections;
+
+namespace Flotilla.Redis.Streams;
+
+/// <summary>A stream during one command. One collection holds all its parts. The entries come last, so a new one is appended.</summary>
+/// <remarks>
+/// <code>
+/// key                          value
+/// 0 name                       a group:     number:varint  entriesRead:i64  lastId
+/// 1 group 0 name               a consumer:  number:varint  seenMs:i64  activeMs:i64
+/// 1 group 1 id                 pending:     consumer:varint  deliveredMs:varint  deliveries:i64  consumer's name
+/// 1 group 2 consumer id        nothing; the index of a consumer's pending entries
+/// 2 id                         an entry:    count:varint  count × bytes
+/// </code>
+/// In keys, groups and consumers are their numbers, as varints.
+/// </remarks>
+internal sealed class StreamValue(DataRun call, Collection elements)
+{
+    /// <summary>Stands for a number of entries that deletions have made unknown.</summary>
+    public const long Unknown = -1;
+
+    public static readonly byte[] GroupsPrefix = [0];
+    public static readonly byte[] GroupPartsPrefix = [1];
+    public static readonly byte[] EntriesPrefix = [2];
+
+    public bool Exists => !elements.Head.IsEmpty;
+
+    public StreamHead Head
+    {
+        get => StreamHead.Decode(elements.Head.Span);
+        set => elements.Head = value.Encode();
+    }
+
+    public long Length => Head.Length;
+
+    public Section Groups => new(call, elements, GroupsPrefix);
+
+    public Section GroupParts => new(call, elements, GroupPartsPrefix);
+
+    public Section Entries => new(call, elements, EntriesPrefix);
+
+    /// <summary>The id of the first entry; zero without entries.</summary>
+    public StreamId FirstId => Length == 0 ? default : StreamId.AtEndOf(elements[FirstIndex].Key);
+
+    /// <summary>The id of the last entry; zero without entries.</summary>
+    public StreamId TopId => Length == 0 ? default : StreamId.AtEndOf(elements[elements.Count - 1].Key);
+
+    private long FirstIndex => elements.Count - Length;
+
+    public void Append(StreamId id, ReadOnlySpan<byte> fields)
+    {
+        var head = Head;
+        elements.Insert(elements.Count, fields, Entries.KeyOf(id));
+        Head = head with { Length = head.Length + 1, Added = head.Added + 1, LastId = id };
+    }
+
+    public bool Delete(StreamId id)
+    {
+        if (!Entries.Remove(id))
+        {
+            return false;
+        }
+
+        Head = Head with { Length = Length - 1, MaxDeletedId = id > Head.MaxDeletedId ? id : Head.MaxDeletedId };
+        return true;
+    }
+
+    public void RemoveFirst(long count)
+    {
+        if (count > 0)
+        {
+            elements.RemoveRange(FirstIndex, FirstIndex + count);
+            Head = Head with { Length = Length - count };
+        }
+    }
+
+    public long CountBelow(StreamId id) => elements.RankOf(Entries.KeyOf(id)) - FirstIndex;
+
+    public long NewNumber() => (Head = Head with { LastNumber = Head.LastNumber + 1 }).LastNumber;
+
+    public ConsumerGroup? FindGroup(ReadOnlyMemory<byte> name) =>
+        Groups.TryGet(name, out var value) ? ConsumerGroup.Decode(this, name, value) : null;
+
+    /// <summary>Whether an entry may have been deleted between the others, at or after an id.</summary>
+    public bool HasGapFrom(StreamId id) =>
+        Head is { Length: > 0, MaxDeletedId: var deleted } && deleted != StreamId.Zero && id <= deleted && FirstId <= deleted;
+
+    /// <summary>How many entries were ever added up to an id. It is <see cref="Unknown"/> wherever Redis does not know it.</summary>
+    public long AddedUpTo(StreamId id)
+    {
+        var head = Head;
+        return head.Added == 0 ? 0
+            : id > head.LastId ? Unknown
+            : id == head.LastId || head.Length == 0 ? head.Added
+            : id > FirstId || HasGapFrom(StreamId.Zero) ? Unknown
+            : head.Added - head.Length + (id == FirstId ? 1 : 0);
+    }
+}

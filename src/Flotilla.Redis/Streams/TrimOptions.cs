@@ -1,0 +1,89 @@
+namespace Flotilla.Redis.Streams;
+
+/// <summary>The options of <c>XTRIM</c> and <c>XADD</c>.</summary>
+internal sealed class TrimOptions
+{
+    /// <summary>With <c>~</c>, entries go in blocks of so many, as small ones do in Redis. So most additions trim nothing.</summary>
+    public const int BlockEntries = 100;
+
+    private const int DefaultLimit = 100 * BlockEntries;
+
+    private long? _maxLength;
+    private StreamId? _minId;
+    private long? _limit;
+    private bool _isApproximate;
+
+    /// <summary>The index of the first argument that is no option.</summary>
+    public int End { get; private set; } = 2;
+
+    /// <summary><c>NOMKSTREAM</c> is among them.</summary>
+    public bool NeedsStream { get; private set; }
+
+    private bool HasThreshold => _maxLength is not null || _minId is not null;
+
+    public bool TryRead(DataRun call, bool isAdd)
+    {
+        for (var isValid = true; isValid; End++)
+        {
+            switch (End < call.Count ? call.Option(End) : null)
+            {
+                case ("MAXLEN" or "MINID") and var option when End + 1 < call.Count:
+                    isValid = TryThreshold(call, option);
+                    break;
+                case "LIMIT" when End + 1 < call.Count:
+                    isValid = TryCount(call, "LIMIT", out _limit);
+                    break;
+                case "NOMKSTREAM" when isAdd:
+                    NeedsStream = true;
+                    break;
+                default:
+                    return isAdd || End == call.Count || call.Fail(DataErrors.Syntax);
+            }
+        }
+
+        return false;
+    }
+
+    /// <summary>Whether the options go together.</summary>
+    public bool TryCombine(DataRun call, bool isAdd) =>
+        _limit > 0 && !HasThreshold ? call.Fail("ERR syntax error, LIMIT cannot be used without specifying a trimming strategy")
+        : !isAdd && !HasThreshold ? call.Fail("ERR syntax error, XTRIM must be called with a trimming strategy")
+        : _limit is null || _isApproximate || call.Fail("ERR syntax error, LIMIT cannot be used without the special ~ option");
+
+    /// <summary>Removes the oldest entries, and returns their number.</summary>
+    public long Trim(StreamValue stream)
+    {
+        var count = _minId is { } id ? stream.CountBelow(id) : Math.Max(0, stream.Length - (_maxLength ?? long.MaxValue));
+        if (_isApproximate)
+        {
+            count = _limit == 0 ? count : Math.Min(count, _limit ?? DefaultLimit);
+            count -= count == stream.Length ? 0 : count % BlockEntries;
+        }
+
+        stream.RemoveFirst(count);
+        return count;
+    }
+
+    private bool TryThreshold(DataRun call, string option)
+    {
+        if (HasThreshold)
+        {
+            return call.Fail("ERR syntax error, MAXLEN and MINID options at the same time are not compatible");
+        }
+
+        if (End + 2 < call.Count && call[End + 1].Span is [(byte)'~' or (byte)'='])
+        {
+            _isApproximate = call[++End].Span[0] == '~';
+        }
+
+        return option == "MAXLEN"
+            ? TryCount(call, option, out _maxLength)
+            : (_minId = StreamId.Parse(call[++End].Span)) is not null || call.Fail(StreamCalls.InvalidId);
+    }
+
+    private bool TryCount(DataRun call, string option, out long? count)
+    {
+        count = call.TryInteger(call[++End], out var number) ? number : null;
+        return count is not null && (count >= 0 || call.Fail($"ERR The {option} argument must be >= 0."));
+    }
+}

@@ -1,0 +1,73 @@
+using System.Globalization;
+using System.Text;
+
+namespace Flotilla.Redis.Strings;
+
+/// <summary>Commands that add to a number.</summary>
+internal static class NumberCommands
+{
+    public static void Add(DataRun call)
+    {
+        if (call.TryInteger(call[2], out var amount))
+        {
+            Add(call, amount);
+        }
+    }
+
+    public static void Subtract(DataRun call)
+    {
+        if (call.TryInteger(call[2], out var amount) && (amount != long.MinValue || call.Fail("ERR decrement would overflow")))
+        {
+            Add(call, -amount);
+        }
+    }
+
+    public static void Add(DataRun call, long amount)
+    {
+        if (call.TryFindText(1, out var text)
+            && TrySum(call, text?.Value, amount, out var sum)
+            && call.TryPut(call[1], TextOf(sum), text?.ExpiresAtMs ?? 0))
+        {
+            call.Reply.Number(sum);
+        }
+    }
+
+    public static void AddFraction(DataRun call)
+    {
+        if (!call.TryFindText(1, out var text))
+        {
+            return;
+        }
+
+        var number = Fraction.Zero;
+        if ((text is { } there && !Fraction.TryParse(there.Value.Span, out number)) || !Fraction.TryParse(call[2].Span, out var amount))
+        {
+            _ = call.Fail("ERR value is not a valid float");
+        }
+        else if (Fraction.TrySum(call, number, amount, out var sum) && call.TryPut(call[1], sum, text?.ExpiresAtMs ?? 0))
+        {
+            call.Reply.Bytes(sum);
+        }
+    }
+
+    /// <summary>Adds to a number in decimal; none counts as 0.</summary>
+    public static bool TrySum(
+        DataRun call, ReadOnlyMemory<byte>? text, long amount, out long sum, string otherwise = DataErrors.NotInteger)
+    {
+        sum = amount;
+        if (text is not { } digits)
+        {
+            return true;
+        }
+
+        if (!call.TryInteger(digits, out var number, otherwise))
+        {
+            return false;
+        }
+
+        sum = unchecked(number + amount);
+        return ((number ^ sum) & (amount ^ sum)) >= 0 || call.Fail(DataErrors.Overflow);
+    }
+
+    public static byte[] TextOf(long number) => Encoding.ASCII.GetBytes(number.ToString(CultureInfo.InvariantCulture));
+}

@@ -1,0 +1,413 @@
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Shards.Admission.Blocking;
+using Flotilla.Shards.Admission.Reads;
+using Flotilla.Shards.Admission.Writes;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Epochs;
+using Flotilla.Shards.Hosting.Memory;
+using Flotilla.Shards.Hosting.Modes;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Transactions;
+using Flotilla.Shards.State.Transactions;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Admission;
+
+/// <summary>The entrance of all requests to a replica. It owns each until it is answered, and knows why it waits.</summary>
+/// <remarks>
+/// <para>A request is checked by the <see cref="RequestRules"/>. The <see cref="ModeRouter"/> then sends it to the registers, or a write
+/// along the <see cref="WritePath"/>, or a read to the <see cref="WaitingReads"/>. <see cref="WaitReason"/> lists all waits.</para>
+/// <list type="number">
+/// <item>Each request is in one place until it is answered. While anything holds it back, that is <see cref="HeldRequests"/>. Afterwards it
+/// is under way in <see cref="Proposals"/>, <see cref="WaitingReads"/> or <see cref="RegisterHost"/>.</item>
+/// <item>It changes its place only if it certainly had no effect. A proposed write stays until its outcome is known or its deadline
+/// passes.</item>
+/// <item>Blocked Redis clients wait for elements, and not for the replica. They are <see cref="Waiters"/>, with their own limit.</item>
+/// </list>
+/// </remarks>
+public sealed class Admission : ReplicaPart
+{
+    /// <summary>A follower that is behind for longer sends linearizable reads to the leader. Milliseconds.</summary>
+    private const double LongBehindMs = 250;
+
+    private readonly RegisterHost _registers;
+    private readonly HeldRequests _held;
+    private readonly ReadBarrier _barrier;
+    private readonly WaitingReads _reads;
+    private readonly Waiters _waiters;
+    private ReplicaOptions? _forSmallestMember;
+    private (TransactionTable? Table, long Ended) _seenParts;
+
+    internal Admission(
+        ReplicaContext context, RegisterHost registers, SyncModes modes, RoomRules room, MemoryClaim claim, Func<bool> isEpochOpening)
+        : base(context)
+    {
+        _registers = registers;
+        _held = new HeldRequests(context);
+        _barrier = new ReadBarrier(context);
+        _reads = new WaitingReads(context, _barrier);
+        _waiters = new Waiters(Options, _barrier, (id, result) => Output.Replies.Add((id, result)));
+        Path = new WritePath(context, _held, modes, room, claim);
+        Router = new ModeRouter(context, _held, _barrier, Path, _reads, registers, modes, room, isEpochOpening);
+    }
+
+    /// <summary>Requests without an answer, up to <see cref="ReplicaOptions.MaxWaiting"/>. Blocked clients have their own limit.</summary>
+    public int Count => _held.Count + Path.Proposals.Count + _reads.Count + _registers.Calls;
+
+    /// <summary>What a smaller member can spare for idempotency keys, in bytes; null if none is smaller. The node sets this.</summary>
+    public long? MaxIdempotencyBytes
+    {
+        get;
+        set
+        {
+            if (value != field)
+            {
+                field = value;
+                _forSmallestMember = value is { } bytes ? Options.WithIdempotencyBytes(bytes) : null;
+            }
+        }
+    }
+
+    /// <summary>The reads so far that found all in memory, and those that waited for the disk.</summary>
+    public (long Hits, long Misses) Lookups => _reads.Lookups;
+
+    /// <summary>The steps that this replica has refused for a locked key, as the leader.</summary>
+    public long Conflicts => Path.Locks.Conflicts;
+
+    internal ModeRouter Router { get; }
+
+    internal WritePath Path { get; }
+
+    internal WaitingReads Reads => _reads;
+
+    /// <summary>Requests wait for something that a quiet Raft group would not do.</summary>
+    internal bool NeedsRaft => Path.Proposals.Count + _reads.Count > 0
+        || _held.CountOf(WaitReason.Mode) + _held.CountOf(WaitReason.Confirmation) + _held.CountOf(WaitReason.Heavy) > 0;
+
+    /// <summary>When a request needs a flush at the latest.</summary>
+    internal Instant NextDeadline => _reads.More && !Context.AwaitsRecovery
+        ? Now
+        : Instant.Earliest(_held.EarliestDeadline, Router.NextRelease, Path.NextDeadline, _reads.EarliestDeadline, _waiters.NextDeadline);
+
+    private bool ServesWaiters => Leads && Router.Way == CallWay.Log && !Context.AwaitsRecovery;
+
+    /// <summary>
+    /// Executes a write. Exactly one entry of <see cref="ReplicaOutput.Replies"/> answers it, by
+    /// <paramref name="deadline"/> at the latest.
+    /// </summary>
+    /// <param name="id">Identifies the request in the answer.</param>
+    /// <param name="command">The command. Its memory must not change until the answer.</param>
+    /// <param name="deadline">When to stop waiting; nothing waits longer than <see cref="ReplicaOptions.MaxWaitMs"/>.</param>
+    /// <param name="clock">The time.</param>
+    public void Execute(RequestId id, in Command command, Instant deadline, ClockReading clock)
+    {
+        var proposed = RequestRules.UnderTerms(in command, _forSmallestMember ?? Options);
+        deadline = Cap(deadline, clock.Now);
+        if (command is { Kind: CommandKind.RedisBatch, Delta: not 0 })
+        {
+            ExecuteInTurn(id, in command, deadline, clock);
+        }
+        else if (CommandRules.Refusal(in proposed) is not null)
+        {
+            Output.Refuse(id, ResultCode.BadRequest);
+        }
+        else if (RequestRules.Refusal(in proposed, Options, out var parsed) is { } code)
+        {
+            Output.Refuse(id, code);
+        }
+        else if (parsed.Settlement is { } settlement)
+        {
+            Settle(id, in proposed, settlement, deadline);
+        }
+        else if (Count >= Options.MaxWaiting)
+        {
+            Output.Replies.Add((id, CommandResult.Of(BusyCause.Queue)));
+        }
+        else
+        {
+            Router.RouteWrite(id, ForThisShard(in parsed), deadline, clock);
+        }
+    }
+
+    /// <summary>
+    /// Reads a record, linearizably or, with <paramref name="stale"/>, from the state applied here. Answered like a write.
+    /// </summary>
+    /// <remarks>While a register epoch runs, the mode decides instead: linearizable in quorum, from this replica in async.</remarks>
+    /// <param name="id">Identifies the request in the answer.</param>
+    /// <param name="key">The key. Its memory must not change until the answer.</param>
+    /// <param name="stale">Whether the state applied here is enough, however old.</param>
+    /// <param name="deadline">When to stop waiting.</param>
+    /// <param name="clock">The time.</param>
+    public void Get(RequestId id, ReadOnlyMemory<byte> key, bool stale, Instant deadline, ClockReading clock)
+    {
+        deadline = Cap(deadline, clock.Now);
+        if (RefusalOfGet(key.Span) is { } invalid)
+        {
+            Output.Replies.Add((id, invalid));
+        }
+        else if (Router.Way is var way && way != CallWay.Log)
+        {
+            Router.Route(RegisterCall.Get(id, key, stale, deadline), way, clock);
+        }
+        else if (LeavesToOthers(stale, clock.Now))
+        {
+            Output.Refuse(id, ResultCode.NotLeader);
+        }
+        else if (Path.KeyRefusal(key.Span, stale) is { } refusal)
+        {
+            Output.Replies.Add((id, refusal));
+        }
+        else
+        {
+            _reads.Gather(new PendingRead(id, deadline, key, null), stale);
+        }
+    }
+
+    /// <summary>
+    /// Reads a page of a scan, in the same way. The request's memory must not change until the answer. Registers cannot
+    /// read several keys together: <see cref="ResultCode.UnsupportedInMode"/>.
+    /// </summary>
+    public void Scan(RequestId id, in ScanRequest request, bool stale, Instant deadline, ClockReading clock)
+    {
+        deadline = Cap(deadline, clock.Now);
+        if (Count >= Options.MaxWaiting)
+        {
+            Output.Pages.Add((id, new ScanPage(ResultCode.Overloaded, [], false)));
+        }
+        else if (Router.Way is var way && way != CallWay.Log)
+        {
+            Router.Route(RegisterCall.Page(id, in request, stale, deadline), way, clock);
+        }
+        else if (LeavesToOthers(stale, clock.Now))
+        {
+            Output.Pages.Add((id, new ScanPage(ResultCode.NotLeader, [], false)));
+        }
+        else
+        {
+            _reads.Gather(new PendingRead(id, deadline, default, request), stale);
+        }
+    }
+
+    /// <summary>Runs a <see cref="CommandKind.RedisRead"/>. Answered like a write.</summary>
+    public void Read(RequestId id, in Command command, Instant deadline, ClockReading clock)
+    {
+        if (RequestRules.Refusal(in command, Options, out var batch) is { } code)
+        {
+            Output.Refuse(id, code);
+        }
+        else
+        {
+            Read(id, new RedisRead(batch.Redis!, batch.Slot), deadline, clock);
+        }
+    }
+
+    /// <summary>Runs Redis reads of this process. They belong to the replica until the answer, whose value is their memory.</summary>
+    public void Read(RequestId id, RedisRead commands, Instant deadline, ClockReading clock)
+    {
+        if (Count >= Options.MaxWaiting)
+        {
+            Output.Replies.Add((id, CommandResult.Of(BusyCause.Queue)));
+            return;
+        }
+
+        if (RefusalOfRedisRead(clock.Now) is { } code)
+        {
+            Output.Refuse(id, code);
+        }
+        else
+        {
+            _reads.Gather(new PendingRead(id, Cap(deadline, clock.Now), default, null) { Commands = commands }, stale: false);
+        }
+    }
+
+    /// <summary>Takes a <see cref="CommandKind.RedisWait"/>. Answered like a write.</summary>
+    public void Wait(RequestId id, in Command request, Instant deadline, ClockReading clock)
+    {
+        if (RefusalOfWait(Slot.Of(request.Key.Span)) is { } refusal)
+        {
+            Output.Replies.Add((id, refusal));
+        }
+        else if (_waiters.Ask(id, in request, Cap(deadline, clock.Now), clock) is { } code)
+        {
+            Output.Refuse(id, code);
+        }
+    }
+
+    /// <summary>Fits batches and entries to the memory of the smallest member. The node calls this.</summary>
+    /// <param name="maxBytes">
+    /// The most bytes of the records that one batch names. A larger one gets <see cref="Reason.TooManyRecords"/>.
+    /// </param>
+    /// <param name="replicas">How many replicas share a node's memory.</param>
+    public void LimitBatches(long maxBytes, int replicas) => Path.Heavy.LimitBatches(maxBytes, replicas);
+
+    /// <summary>How many requests wait for a reason. The numbers of all reasons add up to <see cref="Count"/>.</summary>
+    public int CountOf(WaitReason reason) => reason switch
+    {
+        WaitReason.Proposal => Path.Proposals.Count - Path.Proposals.ProposedCount,
+        WaitReason.Commit => Path.Proposals.ProposedCount,
+        WaitReason.Registers => _registers.Calls,
+        _ => _held.CountOf(reason) + _reads.CountOf(reason),
+    };
+
+    /// <summary>Records have come from the disk, so the requests that lacked one try again.</summary>
+    internal void Fetched(ClockReading clock)
+    {
+        _reads.Fetched();
+        Path.Scripts.Fetched();
+        Router.RouteFetched(clock);
+    }
+
+    /// <summary>Before entries are applied: releases the requests whose turn it is, proposes writes, and asks for read indexes.</summary>
+    /// <param name="isBehind">See <see cref="Proposals.IsBehind"/>.</param>
+    /// <param name="awaitsDisk">See <see cref="Proposals.AwaitsDisk"/>.</param>
+    /// <param name="clock">The time.</param>
+    internal void Advance(bool isBehind, bool awaitsDisk, ClockReading clock)
+    {
+        Router.DecideUnsupported(clock);
+        AdvanceWaiters(clock);
+        Router.RouteHeldCalls(clock);
+        Path.Propose(isBehind, awaitsDisk, clock);
+        _reads.Request();
+        Router.RequestConfirmation();
+    }
+
+    /// <summary>Raft has answered a request for a read index; with null if it gives none.</summary>
+    internal void TakeReadIndex(ulong id, LogIndex? index)
+    {
+        _barrier.Answer(id, index);
+        if (index is null)
+        {
+            _reads.RefuseFailed();
+        }
+    }
+
+    /// <summary>Wakes the requests that wait for a transaction, if a part has ended. Reads wait for it as they do for the disk.</summary>
+    internal void NoteEndedParts()
+    {
+        var parts = (Machine.Transactions, Machine.Transactions.Ended);
+        if (_seenParts != parts)
+        {
+            _seenParts = parts;
+            Context.HasFetched = true;
+            _reads.Fetched();
+            Path.Locks.Stir();
+        }
+    }
+
+    /// <summary>After entries are applied: answers reads and blocked clients.</summary>
+    internal void Serve(ClockReading clock)
+    {
+        if (!Context.AwaitsRecovery)
+        {
+            _reads.Serve(Context.LogClock.Stamp(clock));
+        }
+
+        // These deadlines come last, so that every request is answered if it can be.
+        Path.Proposals.Expire(Now, Output);
+        _reads.Expire();
+        Router.RefuseLate();
+        _waiters.Serve(Machine, ServesWaiters, Context.HasFetched, Output.Replies, Now);
+        Path.Locks.NoteAnswers(Output.Replies);
+    }
+
+    // The ticket stays out of the log.
+    private void ExecuteInTurn(RequestId id, in Command withTicket, Instant deadline, ClockReading clock)
+    {
+        var pop = withTicket with { Delta = 0 };
+        if (!_waiters.TryHoldPop(withTicket.Delta, id, in pop, deadline))
+        {
+            Execute(id, in pop, deadline, clock);
+        }
+    }
+
+    private void AdvanceWaiters(ClockReading clock)
+    {
+        _waiters.Newcomers.Request();
+        foreach (var (id, pop, deadline) in _waiters.ReleasePops())
+        {
+            Execute(id, in pop, deadline, clock);
+        }
+    }
+
+    // A Decide follows its slot to other shards, where its result may be. But only its anchor may decide it.
+    private ParsedCommand ForThisShard(in ParsedCommand command) => command.Step is { } step && step.Group != Context.Group
+        ? ParsedCommand.Of((step with { Kind = StepKind.Recall }).ToCommand())
+        : command;
+
+    // A settlement passes the limit of waiting requests, since these may all wait for it.
+    private void Settle(RequestId id, in Command command, Settlement settlement, Instant deadline)
+    {
+        if (settlement.Group != Context.Group)
+        {
+            Output.Refuse(id, ResultCode.NotLeader);
+            return;
+        }
+
+        if (Count >= 2L * Options.MaxWaiting)
+        {
+            Output.Replies.Add((id, CommandResult.Of(BusyCause.Queue)));
+            return;
+        }
+
+        if (settlement is Settlement.Finish finish)
+        {
+            Path.Locks.NoteFinish(id, finish);
+        }
+
+        Path.Proposals.Gather(id, in command, deadline);
+    }
+
+    private CommandResult? RefusalOfGet(ReadOnlySpan<byte> key)
+    {
+        if (key.Length > ReplicaOptions.LongestKeyBytes)
+        {
+            return CommandResult.Of(ResultCode.TooLarge);
+        }
+
+        if (Count >= Options.MaxWaiting)
+        {
+            return CommandResult.Of(BusyCause.Queue);
+        }
+
+        return key.IsEmpty || HiddenRange.Contains(key) ? CommandResult.Of(ResultCode.BadRequest) : null;
+    }
+
+    private ResultCode? RefusalOfRedisRead(Instant now)
+    {
+        var way = Router.Way;
+        if (way == CallWay.Registers)
+        {
+            return ResultCode.UnsupportedInMode;
+        }
+
+        if (Raft.Level < FormatLevel.RedisDatabases)
+        {
+            return Leads ? ResultCode.NeedsUpgrade : ResultCode.NotLeader;
+        }
+
+        return way != CallWay.Log || LeavesToOthers(stale: false, now) ? ResultCode.NotLeader : null;
+    }
+
+    private CommandResult? RefusalOfWait(Slot slot)
+    {
+        if (!ServesWaiters)
+        {
+            return CommandResult.Of(Router.Way == CallWay.Registers ? ResultCode.UnsupportedInMode : ResultCode.NotLeader);
+        }
+
+        if (Machine.SlotRefusal(slot, stale: false) is { } away)
+        {
+            return away;
+        }
+
+        return Raft.Level < FormatLevel.Collections ? CommandResult.Of(ResultCode.NeedsUpgrade) : null;
+    }
+
+    // Whether the log's state here can't answer a read soon.
+    private bool LeavesToOthers(bool stale, Instant now) =>
+        !stale && Context.BehindSince < now && !Leads && now.MsSince(Context.BehindSince) > LongBehindMs;
+
+    private Instant Cap(Instant deadline, Instant now) => Instant.Min(deadline, now.PlusMs(Options.MaxWaitMs));
+}

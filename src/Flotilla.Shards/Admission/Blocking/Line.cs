@@ -1,0 +1,88 @@
+using Flotilla.Redis;
+using Flotilla.Redis.Streams;
+using Flotilla.Shards.Admission.Reads;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.State;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Admission.Blocking;
+
+/// <summary>The waiters for the elements of one key, or of one group of a stream, and what the applied state has for them.</summary>
+internal sealed class Line(ReadOnlyMemory<byte> key, RecordType type, ReadOnlyMemory<byte>? group)
+{
+    private RedisRead? _look; // While it waits for the disk.
+    private long _supply;
+
+    public ReadOnlyMemory<byte> Key => key;
+
+    public SortedSet<Waiter> Waiters { get; } = new(Waiter.ByPlace);
+
+    /// <summary>The key has not changed since the last look.</summary>
+    public bool IsKnown { get; set; }
+
+    /// <summary>The elements that waiters may take in their present turns.</summary>
+    public long Promised { get; set; }
+
+    /// <summary>The elements beyond those.</summary>
+    public long Free => IsKnown ? _supply - Promised : 0;
+
+    public bool HasOtherType { get; private set; }
+
+    /// <summary>See <see cref="StreamValue.TopId"/>.</summary>
+    public StreamId TopId { get; private set; }
+
+    /// <summary>See <see cref="StreamHead.LastId"/>.</summary>
+    public StreamId LastId { get; private set; }
+
+    public bool IsFor(Waiter waiter) => waiter.Command.Type == type
+        && (group is { } name ? waiter.Group?.Span.SequenceEqual(name.Span) == true : waiter.Group is null);
+
+    /// <summary>The first waiters without a turn, as many as the free elements can serve.</summary>
+    public IEnumerable<Waiter> Next()
+    {
+        var free = Free;
+        foreach (var waiter in free > 0 ? Waiters.Where(static waiter => waiter.Turn is null) : [])
+        {
+            yield return waiter;
+            if ((free -= waiter.Command.Demand) <= 0)
+            {
+                break;
+            }
+        }
+    }
+
+    /// <summary>Reads the key. False if a record must come from the disk or is locked, or the slot is not served now.</summary>
+    public bool TryLook(StateMachine machine, ref int budget)
+    {
+        if (_look is null)
+        {
+            _look = new RedisRead { Head = new BatchHead(BatchForm.Piece, default), FirstLook = machine.LastApplied };
+            _look.Add(new DataCommand("look", 2, DataFlags.None, (1, 1, 1), Look), Slot.Of(key.Span), 2)[1] = key;
+        }
+
+        IsKnown = _look.Run(machine, machine.LogTimeMs, ref budget, out var result).State == ReadState.Answered
+            && result.Code == ResultCode.Ok;
+        _look = IsKnown ? null : _look;
+        return IsKnown;
+    }
+
+    private void Look(DataRun call)
+    {
+        var elements = call.Open(key, type);
+        var stream = type == RecordType.Stream && elements is not null ? new StreamValue(call, elements) : null;
+        (HasOtherType, TopId, LastId) = (elements is null, stream?.TopId ?? default, stream?.Head.LastId ?? default);
+        if (group is not { } name)
+        {
+            _supply = stream?.Length ?? ((elements?.Count ?? 0) / (type == RecordType.SortedSet ? 2 : 1));
+        }
+        else if (stream?.FindGroup(name) is { LastId: var delivered })
+        {
+            _supply = delivered >= TopId ? 0 : stream.Length - stream.CountBelow(delivered.Next);
+        }
+        else
+        {
+            _supply = long.MaxValue; // The group is gone, so all its waiters get an error.
+        }
+    }
+}

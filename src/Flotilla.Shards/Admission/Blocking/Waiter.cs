@@ -1,0 +1,98 @@
+using Flotilla.Raft;
+using Flotilla.Redis;
+using Flotilla.Redis.Streams;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Admission.Blocking;
+
+/// <summary>A blocked client, as the leader knows it.</summary>
+internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch batch, BlockingCommand command)
+{
+    public static Comparer<Waiter> ByPlace { get; } =
+        Comparer<Waiter>.Create(static (a, b) => (a.Place, a.Ticket).CompareTo((b.Place, b.Ticket)));
+
+    public static Comparer<Waiter> ByDeadline { get; } = Comparer<Waiter>.Create(static (a, b) =>
+        a.Deadline == b.Deadline ? a.Ticket.CompareTo(b.Ticket) : a.Deadline < b.Deadline ? -1 : 1);
+
+    public long Ticket => ticket;
+
+    public long Place => place;
+
+    public Slot Slot => slot;
+
+    public BlockingCommand Command => command;
+
+    /// <summary>The process that its client is connected to.</summary>
+    public int Process => (int)(ticket >> 32);
+
+    /// <summary>Its approximate memory.</summary>
+    public required int Bytes { get; init; }
+
+    /// <summary>It has asked to enter, and has no answer yet.</summary>
+    public bool IsNew { get; set; }
+
+    /// <summary>The line of each of its keys.</summary>
+    public List<Line> Lines { get; } = [];
+
+    /// <summary>Its request without an answer.</summary>
+    public RequestId? Request { get; set; }
+
+    /// <summary>When that request is answered. Without one: when the waiter counts as silent.</summary>
+    public Instant Deadline { get; set; }
+
+    /// <summary>The lines whose elements are kept for it during its turn; null at other times.</summary>
+    public List<Line>? Turn { get; set; }
+
+    /// <summary>Its pop, from its arrival to its answer.</summary>
+    public (RequestId Id, Command Command, Instant Deadline)? Pop { get; set; }
+
+    public ReadOnlyMemory<byte>? Group => command.GroupAt == 0 ? default(ReadOnlyMemory<byte>?) : Arguments[command.GroupAt];
+
+    private ReadOnlyMemory<byte>[] Arguments => batch.Commands[0].Arguments;
+
+    public ReadOnlyMemory<byte> KeyOf(int number) => RedisDatabase.KeyOf(batch.Head.Prefix, Arguments[command.Keys[number]]);
+
+    /// <summary>The lines that it would take from now; null if it must wait.</summary>
+    public List<Line>? FindTurn()
+    {
+        if (command.GroupAt > 0)
+        {
+            return IsNew || Lines.Exists(static line => line.Free > 0) ? Lines : null;
+        }
+
+        foreach (var (number, line) in Lines.Index())
+        {
+            // As in Redis, a key of another type is an error at first, and ignored later.
+            if ((IsNew && line.HasOtherType) || (line.Free > 0 && (command.Demand > 0 || line.TopId > LastReadOf(number))))
+            {
+                return [line];
+            }
+        }
+
+        return null;
+    }
+
+    /// <summary>Replaces <c>$</c> and <c>+</c> of an <c>XREAD</c> by the last ids. Returns its new batch; nothing for a pop.</summary>
+    public byte[] FixIds()
+    {
+        if (command.Demand > 0)
+        {
+            return [];
+        }
+
+        foreach (var (number, line) in Lines.Index())
+        {
+            IdOf(number) = (StreamId.Parse(IdOf(number).Span) ?? line.LastId).ToText();
+        }
+
+        return RedisBatchCodec.Encode(batch.Head, [Arguments], []);
+    }
+
+    private ref ReadOnlyMemory<byte> IdOf(int number) => ref Arguments[command.Keys.Last + 1 + number];
+
+    private StreamId LastReadOf(int number) =>
+        StreamId.Parse(IdOf(number).Span) ?? (IdOf(number).Span is [(byte)'+'] ? StreamId.Zero : StreamId.Max);
+}

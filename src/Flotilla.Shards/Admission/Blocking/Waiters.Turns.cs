@@ -1,0 +1,135 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+
+namespace Flotilla.Shards.Admission.Blocking;
+
+/// <content>A turn, from the wake-up to the answer of its pop.</content>
+internal sealed partial class Waiters
+{
+    private readonly Dictionary<RequestId, Waiter> _popping = [];
+    private List<Waiter> _turns = []; // in their order, until their pops are released
+    private bool _mayRelease;
+
+    /// <summary>Takes the pop of a waiter, until <see cref="ReleasePops"/>. False if it has no turn here.</summary>
+    public bool TryHoldPop(long ticket, RequestId id, in Command pop, Instant deadline)
+    {
+        if (_byTicket.GetValueOrDefault(ticket) is not { Turn: not null, Pop: null } waiter)
+        {
+            return false;
+        }
+
+        (waiter.Pop, _mayRelease) = ((id, pop, deadline), true);
+        _byDeadline.Remove(waiter);
+        return true;
+    }
+
+    /// <summary>The pops to execute now, in order: those before which no pop of their lines is missing.</summary>
+    public IReadOnlyList<(RequestId Id, Command Command, Instant Deadline)> ReleasePops()
+    {
+        if (!_mayRelease)
+        {
+            return [];
+        }
+
+        var (turns, heldUp, pops) = (_turns, new HashSet<Line>(), new List<(RequestId, Command, Instant)>());
+        (_turns, _mayRelease) = ([], false);
+        foreach (var waiter in turns)
+        {
+            if (waiter.Pop is { } pop && (waiter.Turn is null || !heldUp.Overlaps(waiter.Lines)))
+            {
+                _popping[pop.Id] = waiter;
+                pops.Add(pop);
+            }
+            else if (waiter.Turn is not null)
+            {
+                _turns.Add(waiter);
+                heldUp.UnionWith(waiter.Lines);
+            }
+        }
+
+        return pops;
+    }
+
+    // A waiter that is next in two lines takes from one. That leaves the element of the other for a further pass.
+    private void GiveTurns(List<Line> changed)
+    {
+        for (var hasGiven = true; hasGiven;)
+        {
+            hasGiven = false;
+            foreach (var waiter in changed.SelectMany(static line => line.Next()).Order(Waiter.ByPlace))
+            {
+                hasGiven |= TryGiveTurn(waiter);
+            }
+        }
+
+        foreach (var waiter in _arrived.Order(Waiter.ByPlace))
+        {
+            if (!TryGiveTurn(waiter) && waiter.IsNew)
+            {
+                Newcomers.Add(waiter);
+            }
+        }
+
+        _arrived.Clear();
+    }
+
+    private bool TryGiveTurn(Waiter waiter)
+    {
+        if (waiter.Turn is not null || !IsHere(waiter) || waiter.FindTurn() is not { } lines)
+        {
+            return false;
+        }
+
+        Tell(waiter, WaitStep.Turn);
+        if (waiter.Command.Demand == 0)
+        {
+            Dismiss([waiter], AskAgain); // XREAD takes nothing from the others, and may run at any replica.
+        }
+        else
+        {
+            waiter.Turn = lines;
+            lines.ForEach(line => line.Promised += waiter.Command.Demand);
+            _turns.Add(waiter);
+        }
+
+        return true;
+    }
+
+    private void EndPops(List<(RequestId Id, CommandResult Result)> replies)
+    {
+        for (var i = 0; i < replies.Count && _popping.Count > 0; i++)
+        {
+            if (!_popping.Remove(replies[i].Id, out var waiter) || !IsHere(waiter))
+            {
+                continue;
+            }
+
+            var value = replies[i].Result is { Code: ResultCode.Ok } result ? result.Value : default;
+            if (RedisBatch.TryTakeReply(ref value, out var popped, out _) && !BlockingCommand.IsNothing(popped))
+            {
+                Dismiss([waiter], AskAgain);
+            }
+            else
+            {
+                EndTurn(waiter);
+                waiter.Pop = null;
+                SetDeadline(waiter, _now.PlusMs(SilenceMs));
+                _arrived.Add(waiter);
+            }
+        }
+    }
+
+    private void EndTurn(Waiter waiter)
+    {
+        foreach (var line in waiter.Turn ?? [])
+        {
+            line.Promised -= waiter.Command.Demand;
+            _lines.Forget(line);
+            _mayRelease |= _turns.Count > 0;
+        }
+
+        waiter.Turn = null;
+    }
+}

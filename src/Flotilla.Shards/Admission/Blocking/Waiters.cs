@@ -1,0 +1,256 @@
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Shards.Admission.Reads;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.State;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Admission.Blocking;
+
+/// <summary>The blocked clients of a shard, in its leader's memory. It tells each one when to pop (docs/internals/redis.md).</summary>
+/// <remarks>
+/// <list type="number">
+/// <item><b>Only pops take elements.</b> A pop is an ordinary named write of the client's own node. So an element goes to one client,
+/// whatever is lost, repeated or stale here. A needless turn costs a pop that finds nothing, and the waiter keeps its place.</item>
+/// <item><b>No wake-up is lost.</b> A turn follows from the applied state, not from an event. A waiter is examined when it arrives, and a
+/// line whenever its key changes or one of its turns ends. A leader that can't serve a waiter says so, and the waiter arrives anew.</item>
+/// <item><b>Turns go by place.</b> Places rise with the leader's clock, and waiters bring them to the next leader. The elements for a turn
+/// are promised until its pop is answered, so no later waiter is woken for them.</item>
+/// <item><b>Pops enter the log in the order of their turns</b>, if they share a line. An early pop is held for that. So many waiters
+/// share one commit, and the first still gets the first element.</item>
+/// <item><b>Silence is brief.</b> A waiter without a request or a pop here is dropped after <see cref="SilenceMs"/>. If it had a turn, so
+/// are the others of its process in its lines. Those that live ask again with their places.</item>
+/// <item><b>"No element" is linearizable.</b> A new waiter is told so only after a read index. That also fixes its <c>$</c>.</item>
+/// </list>
+/// </remarks>
+internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrier, Action<RequestId, CommandResult> reply)
+{
+    public const int SilenceMs = 500;
+
+    private const int MaxBytes = 32 << 20;
+    private const int WaiterBytes = 512;
+    private const int KeyBytes = 256;
+    private const int PlacesPerMs = 1000;
+
+    private readonly Dictionary<long, Waiter> _byTicket = [];
+    private readonly SortedSet<Waiter> _byDeadline = new(Waiter.ByDeadline);
+    private readonly List<Waiter> _arrived = [];
+    private readonly Lines _lines = new();
+    private long _lastPlace;
+    private long _bytes;
+    private Instant _now;
+    private (SlotEpochs? Owned, SlotSet? Frozen) _slots;
+
+    /// <summary>New waiters that have found no element, until the applied state is known to be newer than they are.</summary>
+    public BarrierQueue<Waiter> Newcomers { get; } = new(barrier);
+
+    /// <summary>When a flush has work, if nothing else happens before.</summary>
+    public Instant NextDeadline => _lines.IsDue || Newcomers.MustRequest || _mayRelease ? _now : _byDeadline.Min?.Deadline ?? Instant.Never;
+
+    /// <summary>Takes a <see cref="CommandKind.RedisWait"/>. Returns why it is refused; null if it gets another answer.</summary>
+    public ResultCode? Ask(RequestId id, in Command request, Instant deadline, ClockReading clock)
+    {
+        _now = clock.Now;
+        if (MessageOf(in request) is not { } message)
+        {
+            return ResultCode.BadRequest;
+        }
+
+        var waiter = _byTicket.GetValueOrDefault(request.Delta);
+        if (message.Step == WaitStep.Leave)
+        {
+            Dismiss(waiter is null ? [] : [waiter], message.ToResult());
+            reply(id, message.ToResult());
+        }
+        else if (waiter is { Turn: not null })
+        {
+            reply(id, new WaitMessage(WaitStep.Turn, waiter.Place).ToResult());
+        }
+        else if (waiter is null && Admit(in request, in message, clock.WallMs, out waiter) is { } refusal)
+        {
+            return refusal;
+        }
+        else
+        {
+            Answer(waiter!, AskAgain); // Its node has given up on an earlier request.
+            (waiter!.Request, waiter.IsNew) = (id, message.Step == WaitStep.Enter);
+            SetDeadline(waiter, deadline);
+            _arrived.Add(waiter);
+        }
+
+        return null;
+    }
+
+    /// <summary>Gives turns, and answers requests. Call it at the end of each flush.</summary>
+    /// <param name="machine">The applied state.</param>
+    /// <param name="leads">This replica leads, and its log serves.</param>
+    /// <param name="hasFetched">Records have come from the disk.</param>
+    /// <param name="replies">All answers of this flush.</param>
+    /// <param name="now">The time.</param>
+    public void Serve(StateMachine machine, bool leads, bool hasFetched, List<(RequestId, CommandResult)> replies, Instant now)
+    {
+        _now = now;
+        machine.Store.Listener = _lines;
+        EndPops(replies);
+        if (!leads && _byTicket.Count > 0)
+        {
+            Dismiss([.. _byTicket.Values], AskAgain);
+        }
+
+        if (FollowMoves(machine) || hasFetched)
+        {
+            _lines.Retry();
+        }
+
+        Expire();
+        if (_lines.IsDue || _arrived.Count > 0)
+        {
+            GiveTurns(_lines.Look(machine, options.ReadBytesPerFlush));
+        }
+
+        if (Newcomers.HasAnswer)
+        {
+            AnswerNewcomers();
+        }
+    }
+
+    private void AnswerNewcomers()
+    {
+        // Those that are no longer new have an answer by now.
+        _ = Newcomers.Take(static waiter => !waiter.IsNew);
+        foreach (var waiter in Newcomers.Take(one => Newcomers.HasFailed || one.Lines.TrueForAll(static line => line.IsKnown)))
+        {
+            if (Newcomers.HasFailed)
+            {
+                Dismiss([waiter], AskAgain);
+            }
+            else if (waiter.IsNew && !TryGiveTurn(waiter))
+            {
+                Tell(waiter, WaitStep.Stay, waiter.FixIds());
+            }
+        }
+    }
+
+    private static CommandResult AskAgain => CommandResult.Of(ResultCode.NotLeader);
+
+    private static WaitMessage? MessageOf(in Command request)
+    {
+        try
+        {
+            return WaitMessage.Decode(request.Value);
+        }
+        catch (MalformedPayloadException)
+        {
+            return null;
+        }
+    }
+
+    private ResultCode? Admit(in Command request, in WaitMessage message, long wallMs, out Waiter? waiter)
+    {
+        waiter = null;
+        var pop = request with { Kind = CommandKind.RedisBatch, Value = message.Batch.ToArray() };
+        if (RequestRules.Refusal(in pop, options, out var parsed) is { } refusal)
+        {
+            return refusal;
+        }
+
+        var batch = parsed.Redis!;
+        if (batch.Commands is not [var (data, arguments)] || BlockingCommand.Of(data, arguments, wallMs) is not { } command)
+        {
+            return ResultCode.BadRequest;
+        }
+
+        var bytes = WaiterBytes + (2 * pop.Value.Length) + (command.Keys.Count * KeyBytes);
+        if (_bytes + bytes > MaxBytes)
+        {
+            return ResultCode.Overloaded;
+        }
+
+        var place = message.Place > 0 ? message.Place : Math.Max(_lastPlace + 1, wallMs * PlacesPerMs);
+        _byTicket[request.Delta] = waiter = new Waiter(request.Delta, place, Slot.Of(request.Key.Span), batch, command) { Bytes = bytes };
+        (_lastPlace, _bytes) = (Math.Max(_lastPlace, place), _bytes + bytes);
+        _lines.Join(waiter);
+        return null;
+    }
+
+    // True if slots may have frozen, thawed or left.
+    private bool FollowMoves(StateMachine machine)
+    {
+        if (ReferenceEquals(_slots.Owned, machine.Ownership.Slots) && ReferenceEquals(_slots.Frozen, machine.Ownership.Frozen))
+        {
+            return false;
+        }
+
+        _slots = (machine.Ownership.Slots, machine.Ownership.Frozen);
+        foreach (var ofSlot in _byTicket.Values.ToLookup(static waiter => waiter.Slot))
+        {
+            if (machine.SlotRefusal(ofSlot.Key, stale: false) is { } away)
+            {
+                Dismiss([.. ofSlot], away);
+            }
+        }
+
+        return true;
+    }
+
+    private void Expire()
+    {
+        while (_byDeadline.Min is { } waiter && waiter.Deadline <= _now)
+        {
+            if (waiter is { Request: not null, IsNew: false })
+            {
+                Tell(waiter, WaitStep.Stay);
+            }
+            else
+            {
+                Dismiss(waiter.Turn is null ? [waiter] : SilentWith(waiter), AskAgain);
+            }
+        }
+    }
+
+    private static Waiter[] SilentWith(Waiter waiter) =>
+        [.. waiter.Lines.Distinct().SelectMany(static line => line.Waiters).Where(one => one.Process == waiter.Process && one.Pop is null)];
+
+    private void Tell(Waiter waiter, WaitStep step, byte[]? batch = null)
+    {
+        Answer(waiter, new WaitMessage(step, waiter.Place, batch).ToResult());
+        SetDeadline(waiter, _now.PlusMs(SilenceMs));
+    }
+
+    private void Answer(Waiter waiter, in CommandResult result)
+    {
+        if (waiter.Request is { } id)
+        {
+            reply(id, result);
+        }
+
+        (waiter.Request, waiter.IsNew) = (null, false);
+    }
+
+    private void SetDeadline(Waiter waiter, Instant deadline)
+    {
+        _byDeadline.Remove(waiter);
+        waiter.Deadline = deadline;
+        _byDeadline.Add(waiter);
+    }
+
+    private bool IsHere(Waiter waiter) => _byTicket.GetValueOrDefault(waiter.Ticket) == waiter;
+
+    private void Dismiss(ReadOnlySpan<Waiter> waiters, in CommandResult result)
+    {
+        foreach (var waiter in waiters)
+        {
+            if (IsHere(waiter))
+            {
+                Answer(waiter, in result);
+                EndTurn(waiter);
+                _lines.Leave(waiter);
+                _byDeadline.Remove(waiter);
+                _byTicket.Remove(waiter.Ticket);
+                _bytes -= waiter.Bytes;
+            }
+        }
+    }
+}

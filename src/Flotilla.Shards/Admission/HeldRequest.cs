@@ -1,0 +1,76 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Admission.Writes;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Epochs;
+using Flotilla.Shards.Requests;
+
+namespace Flotilla.Shards.Admission;
+
+/// <summary>A request that is held back, and has had no effect here.</summary>
+/// <param name="deadline">When it is refused.</param>
+internal abstract class HeldRequest(Instant deadline)
+{
+    public Instant Deadline => deadline;
+
+    public WaitReason WaitsFor { get; set; }
+
+    /// <summary>Its place among the <see cref="HeldRequests"/>; null once it has left them.</summary>
+    public LinkedListNode<HeldRequest>? Place { get; set; }
+
+    /// <summary>False once it was passed on or refused. A queue that still has it must then forget it.</summary>
+    public bool IsHeld => Place is not null;
+
+    /// <summary>Its answer when its deadline has passed.</summary>
+    public virtual CommandResult LateRefusal => WaitsFor switch
+    {
+        WaitReason.Scripts => CommandResult.Of(BusyCause.Scripts),
+        WaitReason.Lock => CommandResult.Of(ResultCode.Locked),
+        WaitReason.Heavy => CommandResult.Of(BusyCause.LargeWrites),
+        _ => CommandResult.Of(ResultCode.NoQuorum),
+    };
+
+    public abstract void Answer(CommandResult result, ReplicaOutput output);
+}
+
+/// <summary>A write that an <see cref="IWriteStage"/> holds back.</summary>
+internal class HeldWrite(PendingWrite write, Instant deadline) : HeldRequest(deadline)
+{
+    /// <summary>
+    /// Parsed arguments may take eight times their bytes, and only these are counted against a node's memory. So a longer command waits
+    /// as bytes, and is parsed again in its turn.
+    /// </summary>
+    private const int MaxParsedBytes = 512;
+
+    private ParsedCommand? _parsed = write.Parsed.Command.Value.Length <= MaxParsedBytes ? write.Parsed : null;
+
+    public RequestId Id { get; } = write.Id;
+
+    /// <summary>When its sender stops waiting. A stage may end the wait earlier.</summary>
+    public Instant ClientDeadline { get; } = write.Deadline;
+
+    public Command Command { get; private set; } = write.Parsed.Command;
+
+    /// <summary>The command with its parts. A stage may replace it, for example a script by its trace.</summary>
+    public ParsedCommand Parsed
+    {
+        get => _parsed ??= ParsedCommand.Of(Command);
+        set
+        {
+            _parsed = value;
+            Command = value.Command;
+        }
+    }
+
+    public override void Answer(CommandResult result, ReplicaOutput output) => output.Replies.Add((Id, result));
+}
+
+/// <summary>A request that the <see cref="ModeRouter"/> holds back.</summary>
+internal sealed class HeldCall(RegisterCall call) : HeldRequest(call.Deadline)
+{
+    public RegisterCall Call => call;
+
+    /// <summary>The retry of a write with an unclear answer stays unclear.</summary>
+    public override CommandResult LateRefusal => call.Retry is { } name ? CommandResult.Of(new Reason.Unclear(name)) : base.LateRefusal;
+
+    public override void Answer(CommandResult result, ReplicaOutput output) => output.Answer(call, result);
+}

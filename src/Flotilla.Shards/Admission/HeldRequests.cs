@@ -1,0 +1,105 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+
+namespace Flotilla.Shards.Admission;
+
+/// <summary>All requests that a replica holds back, each with its reason and its deadline. Those of one reason keep their order.</summary>
+/// <remarks>
+/// Adding and removing are O(1). The requests of a reason are examined only when the earliest of their deadlines is reached.
+/// </remarks>
+internal sealed class HeldRequests(ReplicaContext context)
+{
+    private static readonly int Reasons = Enum.GetValues<WaitReason>().Length;
+
+    private readonly LinkedList<HeldRequest>[] _byReason =
+        [.. Enumerable.Range(0, Reasons).Select(static _ => new LinkedList<HeldRequest>())];
+
+    private readonly Instant[] _earliestByReason = [.. Enumerable.Repeat(Instant.Never, Reasons)];
+
+    public int Count { get; private set; }
+
+    /// <summary>A time not after the earliest deadline.</summary>
+    public Instant EarliestDeadline => Count == 0 ? Instant.Never : Instant.Earliest(_earliestByReason);
+
+    public int CountOf(WaitReason reason) => _byReason[(int)reason].Count;
+
+    public void Add(HeldRequest request, WaitReason reason)
+    {
+        request.WaitsFor = reason;
+        request.Place = _byReason[(int)reason].AddLast(request);
+        Count++;
+        _earliestByReason[(int)reason] = Instant.Min(_earliestByReason[(int)reason], request.Deadline);
+    }
+
+    /// <summary>Removes a request that goes on. It throws for one that has left, which would otherwise get two answers.</summary>
+    public void Remove(HeldRequest request)
+    {
+        _byReason[(int)request.WaitsFor].Remove(request.Place ?? throw new InvalidOperationException("The request is not held."));
+        request.Place = null;
+        Count--;
+        if (CountOf(request.WaitsFor) == 0)
+        {
+            _earliestByReason[(int)request.WaitsFor] = Instant.Never;
+        }
+    }
+
+    /// <summary>Removes and returns all requests with one reason, oldest first.</summary>
+    public HeldRequest[] TakeAll(WaitReason reason)
+    {
+        if (CountOf(reason) == 0)
+        {
+            return [];
+        }
+
+        var taken = _byReason[(int)reason].ToArray();
+        Array.ForEach(taken, Remove);
+        return taken;
+    }
+
+    public void Refuse(HeldRequest request, CommandResult refusal)
+    {
+        Remove(request);
+        request.Answer(refusal, context.Output);
+    }
+
+    /// <summary>
+    /// Refuses the requests with one reason whose deadline has passed. False if there was none. Call it after they had their chance in
+    /// this flush.
+    /// </summary>
+    public bool RefuseLate(WaitReason reason)
+    {
+        if (context.Now < _earliestByReason[(int)reason])
+        {
+            return false;
+        }
+
+        var all = TakeAll(reason);
+        foreach (var request in all)
+        {
+            if (request.Deadline <= context.Now)
+            {
+                request.Answer(request.LateRefusal, context.Output);
+            }
+            else
+            {
+                Add(request, reason);
+            }
+        }
+
+        return CountOf(reason) < all.Length;
+    }
+
+    /// <summary>Removes from a queue the requests that are no longer held.</summary>
+    public static void ForgetRefused<T>(Queue<T> queue)
+        where T : HeldRequest
+    {
+        for (var left = queue.Count; left > 0; left--)
+        {
+            if (queue.Dequeue() is { IsHeld: true } request)
+            {
+                queue.Enqueue(request);
+            }
+        }
+    }
+}

@@ -1,0 +1,436 @@
+using Flotilla.Raft;
+using Flotilla.Registers;
+using Flotilla.Shards.Admission.Reads;
+using Flotilla.Shards.Admission.Writes;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Epochs;
+using Flotilla.Shards.Hosting.Modes;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.ExactlyOnce;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Records;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Admission;
+
+/// <summary>
+/// <para>Sends requests to the log, or to the registers while a register epoch runs (docs/internals/registers.md).</para>
+/// <para>The applied state decides which. It may be old, but that does no harm:</para>
+/// <list type="number">
+/// <item>A request may go to the registers of an epoch that is over elsewhere. In quorum it finds no majority there. In
+/// async it still belongs to the epoch, whose end reads every voter.</item>
+/// <item>A write may go into the log while an epoch runs. Then it has no effect when it is applied
+/// (<see cref="ResultCode.InOtherMode"/>).</item>
+/// <item>A linearizable read of the log's state waits for a read index. If an epoch runs by then, the read goes to the
+/// registers instead. So the frozen state below an overlay answers no such read.</item>
+/// </list>
+/// </summary>
+internal sealed class ModeRouter(
+    ReplicaContext context, HeldRequests held, ReadBarrier barrier, WritePath writes, WaitingReads reads, RegisterHost registers,
+    SyncModes modes, RoomRules room, Func<bool> isEpochOpening)
+    : ReplicaPart(context)
+{
+    private readonly BarrierQueue<HeldCall> _unsupported = new(barrier);
+    private readonly List<PendingRead> _diverted = [];
+
+    public CallWay Way =>
+        registers.IsCatchingUp(LastApplied) ? CallWay.Held
+        : !Machine.Epochs.State.IsRunning ? CallWay.Log
+        : Raft.IsRolledBack ? CallWay.Elsewhere
+        : registers.IsOpen ? (Raft.IsListening ? CallWay.Held : CallWay.Registers)
+        : registers.HasPartIn(Machine.Epochs.State) ? CallWay.Held
+        : CallWay.Elsewhere;
+
+    /// <summary>When a held request may go on, if nothing else happens before.</summary>
+    public Instant NextRelease
+    {
+        get
+        {
+            if (_unsupported.MustRequest || _unsupported.HasAnswer)
+            {
+                return Now;
+            }
+
+            return HasHeld && modes.Gate.DoubtEndsAt > Now ? modes.Gate.DoubtEndsAt : Instant.Never;
+        }
+    }
+
+    private bool HasHeld => held.CountOf(WaitReason.Mode) > 0;
+
+    // A write behind an Open in the log would have no effect, and its client would have to retry.
+    private CallWay WayOfWrites => Way is var way && way == CallWay.Log && isEpochOpening() ? CallWay.Held : way;
+
+    // A follower with a full disk may not receive the entries that held requests wait for.
+    private CallWay WayOfHeld =>
+        WayOfWrites is var way && way == CallWay.Held && Raft.HasNoRoom && !Leads ? CallWay.Elsewhere : way;
+
+    /// <summary>Sends a valid write on its way.</summary>
+    public void RouteWrite(RequestId id, in ParsedCommand parsed, Instant deadline, ClockReading clock)
+    {
+        if (parsed.Command.NamesKey && WaitsForMembers(clock.Now))
+        {
+            Hold(RegisterCall.Write(id, parsed.Command, deadline), WaitReason.Mode);
+        }
+        else
+        {
+            Begin(id, in parsed, deadline, WayOfWrites, clock);
+        }
+    }
+
+    /// <summary>Sends a request that owns its memory on its way.</summary>
+    public void Route(RegisterCall call, CallWay way, ClockReading clock)
+    {
+        switch (way)
+        {
+            case var _ when call.Retry is { } name && name.Version.ModeEpoch < Machine.Epochs.State.ModeEpoch:
+                SettleLate(call, name.Version);
+                break;
+            case CallWay.Held:
+                Hold(call, WaitReason.Mode);
+                break;
+            case CallWay.Elsewhere:
+                Output.Answer(call, CommandResult.Of(ResultCode.NotLeader));
+                break;
+            case CallWay.Registers when call.Scan is { Keys: not null }:
+                Hold(call, WaitReason.Confirmation);
+                break;
+            case CallWay.Registers when call.Scan is { Limit: < 1 or > ScanPages.MaxLimit }:
+                Output.Answer(call, CommandResult.Of(ResultCode.BadRequest));
+                break;
+            case CallWay.Registers when call.Name is { } name && !IsOfThisEpoch(name.Version, call.Command.Key.Span):
+                // The name is from an epoch that is over. The write needs a new one.
+                Output.Answer(call, CommandResult.Of(ResultCode.InOtherMode));
+                break;
+            case CallWay.Registers when call is { IsWrite: false, Scan: null } && !registers.Fetch(call.Command.Key.Span):
+                Hold(call, WaitReason.Disk);
+                break;
+            case CallWay.Registers when room.RefusalForMemory(call.Command) is { } full:
+                Output.Answer(call, full);
+                break;
+            case CallWay.Registers:
+                registers.Begin(call, clock);
+                break;
+            default:
+                Log(call, clock);
+                break;
+        }
+    }
+
+    public bool MayRouteHeld(Instant now) =>
+        HasHeld && WayOfHeld is var way && way != CallWay.Held && !(way == CallWay.Log && modes.IsInDoubt(now));
+
+    /// <summary>Sends held requests on their way, once it is known.</summary>
+    public void RouteHeldCalls(ClockReading clock)
+    {
+        if (!MayRouteHeld(clock.Now))
+        {
+            return;
+        }
+
+        var way = WayOfHeld;
+        foreach (var call in TakeAll(WaitReason.Mode))
+        {
+            if (call is { IsWrite: true, IsForRegisters: false })
+            {
+                // The mode may have changed meanwhile, and may not support the write or its name.
+                Begin(call.Id, ParsedCommand.Of(call.Command), call.Deadline, way, clock);
+            }
+            else
+            {
+                Route(call, way, clock);
+            }
+        }
+    }
+
+    /// <summary>
+    /// The last merge entry was applied. This answers retries that arrived after the Seal. The merged state, tombstones
+    /// included, says of every write of the epoch whether it took effect.
+    /// </summary>
+    public void SettleHeldRetries()
+    {
+        foreach (var call in TakeAll(WaitReason.Mode))
+        {
+            if (call.Retry is { } name && Machine.IsOfLastEpoch(name.Version) && Machine.Store.Fetch(call.Command.Key.Span))
+            {
+                Answer(call,
+                    Machine.Epochs.VersionOf(call.Command.Key.Span).CompareTo(name.Version) >= 0
+                        ? new RegisterAnswer.Written(name.Version)
+                        : new RegisterAnswer.NotOpen());
+            }
+            else
+            {
+                Hold(call, WaitReason.Mode);
+            }
+        }
+    }
+
+    /// <summary>
+    /// Refuses requests that registers do not support, if the epoch still runs. Otherwise they go into the log. An
+    /// async replica that finds no leader refuses by itself, as it also serves by itself. While it is not sealed, its
+    /// epoch can only have ended by a forced switch without it.
+    /// </summary>
+    public void DecideUnsupported(ClockReading clock)
+    {
+        if (!_unsupported.HasAnswer)
+        {
+            return;
+        }
+
+        foreach (var waiting in _unsupported.Take(static _ => true))
+        {
+            held.Remove(waiting);
+            var call = waiting.Call;
+            if (RefusalAfterConfirmation(call) is { } told)
+            {
+                Output.Answer(call, told);
+            }
+            else
+            {
+                Route(call, WayOfWrites, clock);
+            }
+        }
+    }
+
+    /// <summary>Asks for the read index that <see cref="DecideUnsupported"/> needs. The applied state may be of an ended epoch.</summary>
+    public void RequestConfirmation() => _unsupported.Request();
+
+    /// <summary>Refuses the requests that it has held until their deadline.</summary>
+    public void RefuseLate()
+    {
+        held.RefuseLate(WaitReason.Mode);
+        held.RefuseLate(WaitReason.Disk);
+        if (held.RefuseLate(WaitReason.Confirmation))
+        {
+            _unsupported.Forget(static call => !call.IsHeld);
+        }
+    }
+
+    /// <summary>An epoch runs, so reads that wait for the log's state go to the registers instead.</summary>
+    public void DivertReads(ClockReading clock)
+    {
+        if (!Machine.Epochs.State.IsRunning || !reads.HasLinearizable)
+        {
+            return;
+        }
+
+        reads.Divert(_diverted);
+        foreach (ref readonly var read in System.Runtime.InteropServices.CollectionsMarshal.AsSpan(_diverted))
+        {
+            if (read.Commands is not null)
+            {
+                Output.Refuse(read.Id, ResultCode.UnsupportedInMode);
+                continue;
+            }
+
+            var call = read.Scan is { } request
+                ? RegisterCall.Page(read.Id, in request, stale: false, read.Deadline)
+                : RegisterCall.Get(read.Id, read.Key, stale: false, read.Deadline);
+            Route(call, Way, clock);
+        }
+
+        _diverted.Clear();
+    }
+
+    /// <summary>Records have come from the disk, so the requests that lacked one are routed again.</summary>
+    public void RouteFetched(ClockReading clock)
+    {
+        foreach (var call in TakeAll(WaitReason.Disk))
+        {
+            Route(call, Way, clock);
+        }
+    }
+
+    /// <summary>Passes on the answer of the registers to a request.</summary>
+    public void Answer(RegisterCall call, RegisterAnswer answer)
+    {
+        switch (answer)
+        {
+            case RegisterAnswer.NotOpen when call.Retry is not null:
+                // Definite: no attempt under this name took effect or will. Several attempts may be under way, and each
+                // would become a write of its own here. So the gateway starts anew, once.
+                Output.Answer(call, CommandResult.Of(ResultCode.InOtherMode));
+                break;
+            case RegisterAnswer.NotOpen:
+                Hold(call, WaitReason.Mode); // The request certainly had no effect. It waits for the next open way.
+                break;
+            case RegisterAnswer.Written written:
+                Output.Answer(call,
+                    call.Command.Kind == CommandKind.Delete
+                        ? CommandResult.Of(ResultCode.Ok)
+                        : new CommandResult(ResultCode.Ok, written.Version, default));
+                break;
+            case RegisterAnswer.Named named:
+                Output.Answer(call, CommandResult.OfDrawn(named.Name));
+                break;
+            case RegisterAnswer.Found { Item: var item }:
+                Output.Answer(call, new CommandResult(ResultCode.Ok, item.Stamp.Version, item.Value) { ExpiresAtMs = item.ExpiresAtMs });
+                break;
+            case RegisterAnswer.Page page:
+                var records = page.Items.Select(static item => new Data.Record(item.Key, item.Value, item.Stamp.Version, item.ExpiresAtMs));
+                Output.Pages.Add((call.Id, new ScanPage(ResultCode.Ok, [.. records], page.More) { Slots = Ownership.Slots.Slots }));
+                break;
+            case RegisterAnswer.NotOwner:
+                Output.Answer(call, Machine.SlotRefusal(Slot.Of(call.Command.Key.Span), stale: false)
+                    ?? CommandResult.Of(ResultCode.NotOwner));
+                break;
+            case RegisterAnswer.NoRoom { Full: var full }:
+                var nodes = string.Join(" and ", full.Select(voter => registers.Voters[voter.Number]));
+                Output.Answer(call, CommandResult.Of(new Reason.FullDisks(nodes)));
+                break;
+            case RegisterAnswer.Overloaded { IsBusy: true }:
+                Output.Answer(call, CommandResult.Of(BusyCause.Queue));
+                break;
+            case RegisterAnswer.Indeterminate unclear:
+                Output.Answer(call, CommandResult.Of(new Reason.Unclear(unclear.Name)));
+                break;
+            default:
+                Output.Answer(call, CommandResult.Of(answer switch
+                {
+                    RegisterAnswer.Absent => ResultCode.NotFound,
+                    RegisterAnswer.NoQuorum => ResultCode.NoQuorum,
+                    RegisterAnswer.Overloaded => ResultCode.Overloaded,
+                    _ => throw new InvalidOperationException($"{answer.GetType().Name} is no answer."),
+                }));
+                break;
+        }
+    }
+
+    private void Hold(RegisterCall call, WaitReason reason)
+    {
+        var waiting = new HeldCall(call);
+        held.Add(waiting, reason);
+        if (reason == WaitReason.Confirmation)
+        {
+            _unsupported.Add(waiting);
+        }
+    }
+
+    private IEnumerable<RegisterCall> TakeAll(WaitReason reason) => held.TakeAll(reason).Select(static one => ((HeldCall)one).Call);
+
+    private CommandResult? RefusalAfterConfirmation(RegisterCall call)
+    {
+        var servesAlone = registers.IsOpen && Machine.Epochs.State.Kind == RegisterKind.Async;
+        if (_unsupported.HasFailed && !servesAlone)
+        {
+            return CommandResult.Of(ResultCode.NotLeader);
+        }
+
+        if (call.Scan is null)
+        {
+            return RefusalInMode(call.Command);
+        }
+
+        return Way == CallWay.Registers ? CommandResult.Of(ResultCode.UnsupportedInMode) : null;
+    }
+
+    private void Begin(RequestId id, in ParsedCommand parsed, Instant deadline, CallWay way, ClockReading clock)
+    {
+        var proposed = parsed.Command;
+        if (RefusalInMode(in proposed) is { } refusal)
+        {
+            // This state may be of an epoch that has ended. So before this refusal the replica must ask the leader. The
+            // same holds for the refusal of an expired key if registers do not support the command (IssuedKeys).
+            if (refusal.Code == ResultCode.UnsupportedInMode
+                || (refusal.Reason is Reason.StretchEnded { Present.IsNone: true } && !proposed.FitsRegisters))
+            {
+                Hold(RegisterCall.Write(id, in proposed, deadline), WaitReason.Confirmation);
+            }
+            else
+            {
+                Output.Replies.Add((id, refusal));
+            }
+        }
+        else if (proposed.WriteIdentity is not (WriteIdentity.ByRegister or WriteIdentity.NameWanted or WriteIdentity.SameWrite)
+            && (way == CallWay.Log || proposed.WriteIdentity is not null))
+        {
+            writes.Enter(new PendingWrite(id, parsed, deadline), clock);
+        }
+        else
+        {
+            Route(RegisterCall.Write(id, in proposed, deadline), way, clock);
+        }
+    }
+
+    // The epoch of this retry is over, and its merge is applied here.
+    private void SettleLate(RegisterCall call, Data.Version attempt)
+    {
+        if (!Machine.Store.Fetch(call.Command.Key.Span))
+        {
+            Hold(call, WaitReason.Disk);
+        }
+        else if (Machine.WasDone(attempt, call.Command.Key.Span) is { } wasDone)
+        {
+            Answer(call, wasDone ? new RegisterAnswer.Written(attempt) : new RegisterAnswer.NotOpen());
+        }
+        else
+        {
+            Output.Answer(call, CommandResult.Of(ResultCode.SessionExpired));
+        }
+    }
+
+    // The registers check the same, and would return such a request again and again. They answer for slots that the shard does not own.
+    private bool IsOfThisEpoch(Data.Version name, ReadOnlySpan<byte> key) =>
+        registers.Registers.Terms is { } terms && name.ModeEpoch == terms.ModeEpoch
+            && terms.Slots[Slot.Of(key)] is var slot
+            && (slot.IsNone || name.SlotEpoch == slot.Value);
+
+    private void Log(RegisterCall call, ClockReading clock)
+    {
+        if (call.Scan is not null || !call.IsWrite)
+        {
+            reads.Gather(new PendingRead(call.Id, call.Deadline, call.Command.Key, call.Scan), call.Stale);
+        }
+        else if (call.Retry is { } name)
+        {
+            Output.Answer(call, CommandResult.Of(new Reason.Unclear(name))); // The write's epoch has not begun here.
+        }
+        else if (call.IsForRegisters)
+        {
+            // The write must not enter the log from here. Its gateway retries it under a name for the log, so that it happens once.
+            Output.Answer(call, CommandResult.Of(new Reason.OtherWay(Machine.StretchOf(Slot.Of(call.Command.Key.Span)))));
+        }
+        else
+        {
+            writes.Enter(new PendingWrite(call.Id, ParsedCommand.Of(call.Command), call.Deadline), clock);
+        }
+    }
+
+    // In sync and chain, requests wait until the leader knows which members answer. Later requests queue behind them.
+    private bool WaitsForMembers(Instant now) =>
+        Way == CallWay.Log && Leads && Ownership.NeedsAllInSync && (HasHeld || modes.IsInDoubt(now));
+
+    /// <summary>Refuses commands that the mode does not support.</summary>
+    /// <remarks>
+    /// <para>Between two epochs only the leader refuses. The state applied here may be old, so
+    /// <see cref="DecideUnsupported"/> first checks that it is current.</para>
+    /// <para>A retry in a session gets no definite refusal, since an earlier attempt may have been executed. The log
+    /// finds its result, if there is one. While an epoch runs, the log's state is frozen, and a look into it is enough
+    /// (<see cref="StateMachine.WhileEpochRuns"/>).</para>
+    /// </remarks>
+    private CommandResult? RefusalInMode(in Command command)
+    {
+        var runs = Machine.Epochs.State.IsRunning || registers.IsCatchingUp(LastApplied);
+        if (command.WriteIdentity is WriteIdentity.SameWrite
+            || (!runs && (StateMachine.KindOf(Ownership.Mode) is null || !Leads)))
+        {
+            return null;
+        }
+
+        if (runs && command.WriteIdentity is WriteIdentity.InSession or WriteIdentity.ByKey
+            && Machine.WhileEpochRuns(in command) is { Code: not ResultCode.InOtherMode } known)
+        {
+            return known;
+        }
+
+        var isKeyCarried = command.WriteIdentity is not WriteIdentity.ByKey { Key: var key } || (!runs && LogKeys.TryRead(key.Span, out _));
+        var isCarried = (command.FitsRegisters || !command.NamesKey) && isKeyCarried;
+        if (!isCarried && command.WriteIdentity is not WriteIdentity.InSession { IsRetry: true })
+        {
+            return CommandResult.Of(ResultCode.UnsupportedInMode);
+        }
+
+        var isNamedForLog = command.WriteIdentity is not (null or WriteIdentity.ByRegister or WriteIdentity.NameWanted);
+        return runs && isNamedForLog ? CommandResult.Of(ResultCode.InOtherMode) : null;
+    }
+}

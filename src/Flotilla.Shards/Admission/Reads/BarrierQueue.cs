@@ -1,0 +1,48 @@
+namespace Flotilla.Shards.Admission.Reads;
+
+/// <summary>
+/// Requests that can be decided only by a state that is newer than they are. One read index is asked for at a time, and those that arrive
+/// meanwhile share the next one.
+/// </summary>
+internal sealed class BarrierQueue<T>(ReadBarrier barrier)
+{
+    private readonly ReadBarrier.Ticket _ticket = new();
+    private readonly List<T> _asked = [];
+    private readonly List<T> _next = [];
+
+    /// <summary><see cref="Request"/> has work.</summary>
+    public bool MustRequest => _asked.Count == 0 && _next.Count > 0;
+
+    /// <summary>The read index of the oldest requests is applied, or has failed.</summary>
+    public bool HasAnswer => _asked.Count > 0 && (HasFailed || barrier.IsPassed(_ticket));
+
+    /// <inheritdoc cref="ReadBarrier.Ticket.HasFailed"/>
+    public bool HasFailed => _ticket.HasFailed;
+
+    public void Add(T request) => _next.Add(request);
+
+    /// <summary>Asks for a read index for the requests that have arrived, once all earlier ones are gone.</summary>
+    public void Request()
+    {
+        if (MustRequest)
+        {
+            _asked.AddRange(_next);
+            _next.Clear();
+            barrier.Request(_ticket);
+        }
+    }
+
+    /// <summary>Removes and returns some of the requests for which it <see cref="HasAnswer"/>.</summary>
+    public List<T> Take(Predicate<T> isTaken)
+    {
+        var taken = _asked.FindAll(isTaken);
+        _asked.RemoveAll(isTaken);
+        return taken;
+    }
+
+    public void Forget(Predicate<T> isGone)
+    {
+        _asked.RemoveAll(isGone);
+        _next.RemoveAll(isGone);
+    }
+}

@@ -1,0 +1,254 @@
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Redis;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Records;
+using Flotilla.Shards.State.Transactions;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Admission.Reads;
+
+/// <summary>
+/// Redis commands that only read, at a replica after a read index. Each reads one state, and none an earlier state than the one before. So
+/// they may wait in between, for the disk or for their turn. The result is that of a <see cref="BatchForm.Piece"/>. It ends before a slot
+/// that is not served here, or a reply without room. It can be used again after <see cref="Clear"/>, and then allocates nothing.
+/// </summary>
+public sealed class RedisRead : IDataRecords
+{
+    private const int ArgumentBytes = 16;
+    private const int CommandWork = 64;
+
+    private static readonly byte[] TooMuch = "its reply, or its records on the disk, would have more than 8 MiB"u8.ToArray();
+
+    private readonly List<(DataCommand Command, Slot Slot, int First, int Count)> _commands = [];
+    private readonly DataRun _call;
+    private List<ReadOnlyMemory<byte>>? _needed; // by the present command, if some records are on disk
+    private ReadOnlyMemory<byte>[] _arguments = new ReadOnlyMemory<byte>[4];
+    private int _argumentCount;
+    private byte[] _key = [];
+    private StateMachine? _machine;
+    private long _nowMs;
+    private bool _hasMetLock;
+    private int _prefetched; // commands
+    private (int Found, long Bytes, long DueMs) _seen; // by the present command
+
+    /// <summary>Creates it without commands.</summary>
+    public RedisRead() => _call = new DataRun(this);
+
+    internal RedisRead(DecodedBatch batch, Slot slot)
+        : this()
+    {
+        Head = batch.Head;
+        foreach (var (command, arguments) in batch.Commands)
+        {
+            arguments.CopyTo(Add(command, slot, arguments.Length));
+        }
+    }
+
+    /// <summary>The database, and the room for replies.</summary>
+    public BatchHead Head { get; set; }
+
+    /// <summary>The number of commands.</summary>
+    public int Count => _commands.Count;
+
+    /// <summary>The number of those with a reply.</summary>
+    public int Answered { get; private set; }
+
+    /// <summary>The approximate memory that it keeps for its next use.</summary>
+    public int Bytes => _call.Reply.Capacity + _key.Length + (2 * _arguments.Length * ArgumentBytes);
+
+    /// <summary>Its next command needs the <see cref="LongReadTurn"/>.</summary>
+    internal bool IsLong { get; private set; }
+
+    /// <summary>Another read has that turn.</summary>
+    internal bool LacksTurn { get; set; }
+
+    /// <summary>Parts of later entries are no conflict. Only for a single key: see <see cref="Part.HoldsUp"/>.</summary>
+    internal LogIndex FirstLook { get; init; } = new(ulong.MaxValue);
+
+    long IDataRecords.NowMs => _nowMs;
+
+    bool IDataRecords.IsDatabase => !Head.Prefix.IsEmpty;
+
+    bool IDataRecords.IsInMemory => IsInMemory;
+
+    private bool IsInMemory => _machine!.Store.Cache is not { IsWhole: false };
+
+    /// <summary>Adds a valid command whose keys have one slot. Returns where to put its arguments, with the name.</summary>
+    public Span<ReadOnlyMemory<byte>> Add(DataCommand command, Slot slot, int arguments)
+    {
+        _commands.Add((command, slot, _argumentCount, arguments));
+        if ((_argumentCount += arguments) > _arguments.Length)
+        {
+            Array.Resize(ref _arguments, Math.Max(_argumentCount, 2 * _arguments.Length));
+        }
+
+        return _arguments.AsSpan(_argumentCount - arguments, arguments);
+    }
+
+    /// <summary>Forgets commands and replies.</summary>
+    public void Clear()
+    {
+        _arguments.AsSpan(0, _argumentCount).Clear();
+        _commands.Clear();
+        _call.Reply.Clear();
+        (_argumentCount, Answered, _prefetched, _machine, _needed, IsLong) = (0, 0, 0, null, null, false);
+    }
+
+    /// <summary>Continues. The result is set once the read is <see cref="ReadState.Answered"/>.</summary>
+    internal ReadOutcome Run(StateMachine machine, long atMs, ref int budget, out CommandResult result)
+    {
+        (_machine, _nowMs, _hasMetLock, result) = (machine, Math.Max(machine.LogTimeMs, atMs), false, default);
+        CommandResult? refusal = null;
+        for (; Answered < Count && (refusal = machine.SlotRefusal(_commands[Answered].Slot, stale: false)) is null; Answered++)
+        {
+            var (command, _, first, count) = _commands[Answered];
+            if (budget <= 0)
+            {
+                return new(ReadState.AwaitsTurn);
+            }
+
+            var records = IsLong && LacksTurn ? RangeFetch.WaitsForDisk : Fetch(machine.Store);
+            if (records == RangeFetch.WaitsForDisk)
+            {
+                return new(ReadState.AwaitsDisk);
+            }
+
+            var fits = records == RangeFetch.Ready;
+            (_seen, _needed, _call.Reply.IsResp2) = (default, null, Head.IsResp2);
+            var room = Head.ReplyBytes - _call.Reply.KeptBytes;
+            var outcome = fits ? _call.Run(command, new(_arguments, first, count), room) : RunOutcome.TooLong;
+            budget -= (int)Math.Min(budget, _seen.Bytes + _call.ReadBytes + (_call.Steps * Work.OfStep) + (count * CommandWork));
+            if (outcome == RunOutcome.NotFetched)
+            {
+                _needed!.AddRange(KeysOf(Answered));
+                IsLong = _call.NeedsMuch;
+                _needed = IsLong && LacksTurn ? null : _needed;
+                _ = machine.Store.Fetch(_needed ?? []);
+                return new(ReadState.AwaitsDisk);
+            }
+
+            (_needed, IsLong) = (null, false);
+            if (_hasMetLock)
+            {
+                refusal = CommandResult.Of(new Reason.Conflict()); // The gateway sends it through the log, where it waits in line.
+                break;
+            }
+
+            if (_seen.DueMs > 0)
+            {
+                return new(ReadState.Late, _seen.DueMs);
+            }
+
+            if (outcome == RunOutcome.TooLong)
+            {
+                refusal = fits && Head.ReplyBytes < RedisBatch.MaxReplyBytes ? null : new(ResultCode.BadRequest, default, TooMuch);
+                break;
+            }
+
+            _call.Reply.Keep(_seen.Found);
+        }
+
+        result = (Answered == 0 ? refusal : null) ?? new(ResultCode.Ok, MissingKeys.MomentOf(machine, _commands[0].Slot), _call.Reply.Kept);
+        return new(ReadState.Answered);
+    }
+
+    bool IDataRecords.MayUse(ReadOnlyMemory<byte> key) => RedisBatch.MayUse(KeyOf(key.Span), _commands[Answered].Slot);
+
+    void IDataRecords.Prefetch(IEnumerable<byte[]> keys) =>
+        _machine!.Store.Prefetch(keys.Select(key => RedisDatabase.KeyOf(Head.Prefix, key)));
+
+    ulong IDataRecords.NextChance() => StableHash.Mix(++_machine!.ReadPicks);
+
+    bool IDataRecords.TryFetchPage(byte[] key, out ReadOnlyMemory<byte> page)
+    {
+        page = !Fetch(key) ? default : _machine!.Store.TryGet(key, out var record) ? record.Value : throw DataErrors.LostPage();
+        return !page.IsEmpty;
+    }
+
+    bool IDataRecords.TryFind(ReadOnlyMemory<byte> key, out Record record)
+    {
+        if (!IsInMemory && !Fetch(RedisDatabase.KeyOf(Head.Prefix, key)))
+        {
+            throw new CommandInterruptedException(error: null);
+        }
+
+        _hasMetLock |= _machine!.HoldsUp(Head.Prefix.IsEmpty ? key : Head.Prefix, FirstLook);
+        if (!_machine.Store.TryGet(KeyOf(key.Span), out record) || LogTime.IsExpired(record.ExpiresAtMs, _machine.LogTimeMs))
+        {
+            return false;
+        }
+
+        var dueMs = LogTime.IsExpired(record.ExpiresAtMs, _nowMs) ? record.ExpiresAtMs : 0;
+        _seen = (_seen.Found + 1, _seen.Bytes + record.Value.Length, Math.Max(_seen.DueMs, dueMs));
+        return true;
+    }
+
+    private bool Fetch(ReadOnlyMemory<byte> key)
+    {
+        (IsInMemory ? null : _needed ??= [])?.Add(key);
+        return _machine!.Store.Knows(key.Span) && _machine.Store.Fetch(key.Span); // Run requests the others, if it may.
+    }
+
+    // Brings the records of the next command into memory, if they fit there together.
+    private RangeFetch Fetch(ChecksummedStore store)
+    {
+        if (IsInMemory)
+        {
+            return RangeFetch.Ready;
+        }
+
+        if (_needed is not null)
+        {
+            return store.Fetch(_needed) ? RangeFetch.Ready : RangeFetch.WaitsForDisk;
+        }
+
+        var (command, _, first, count) = _commands[Answered];
+        var (known, bytes) = (0, 0L);
+        for (var keys = command.KeysAmong(new ArraySegment<ReadOnlyMemory<byte>>(_arguments, first, count)); known < keys.Count; known++)
+        {
+            var key = KeyOf(_arguments[first + keys[known]].Span);
+            if (!store.Fetch(key))
+            {
+                return bytes > RedisBatch.MaxReplyBytes ? RangeFetch.TooLarge : Request(store, known);
+            }
+
+            bytes += known + 1 < keys.Count && store.TryGet(key, out var record) ? record.Value.Length : 0;
+        }
+
+        return RangeFetch.Ready;
+    }
+
+    private RangeFetch Request(ChecksummedStore store, int known)
+    {
+        const int together = ChecksummedStore.FetchedTogether;
+        _ = store.Fetch(KeysOf(Answered).Take(known + 1));
+        (var from, _prefetched) = (Math.Max(_prefetched, Answered + 1), Math.Min(Count, Answered + together));
+        store.Prefetch(KeysOf(Answered).Skip(known).Concat(Enumerable.Range(from, _prefetched - from).SelectMany(KeysOf)).Take(together));
+        return RangeFetch.WaitsForDisk;
+    }
+
+    private IEnumerable<ReadOnlyMemory<byte>> KeysOf(int index)
+    {
+        var (command, _, first, count) = _commands[index];
+        return command.KeysOf(_arguments[first..(first + count)]).Select(key => RedisDatabase.KeyOf(Head.Prefix, key));
+    }
+
+    // Valid until the next call.
+    private ReadOnlySpan<byte> KeyOf(ReadOnlySpan<byte> key)
+    {
+        if (Head.Prefix is not { IsEmpty: false } prefix)
+        {
+            return key;
+        }
+
+        _key = _key.Length < prefix.Length + key.Length ? new byte[prefix.Length + key.Length] : _key;
+        prefix.CopyTo(_key);
+        key.CopyTo(_key.AsSpan(prefix.Length));
+        return _key.AsSpan(0, prefix.Length + key.Length);
+    }
+}

@@ -1,0 +1,121 @@
+using Flotilla.Primitives;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Records;
+
+namespace Flotilla.Shards.Admission.Reads;
+
+/// <summary>Tries reads on the applied state, within the budget of one flush. It answers those that need not wait.</summary>
+internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
+{
+    private const int ReplyOverheadBytes = 128;
+
+    private int _budget;
+
+    /// <summary>Which read may keep much in memory.</summary>
+    public LongReadTurn LongReads { get; set; } = new();
+
+    /// <summary>This flush may read more.</summary>
+    public bool HasBudget => _budget > 0;
+
+    public void BeginFlush() => _budget = Options.ReadBytesPerFlush;
+
+    /// <summary>Tries a read.</summary>
+    /// <param name="read">The read.</param>
+    /// <param name="stale">Whether the state applied here is enough.</param>
+    /// <param name="atMs">The read must show no record that has expired by then.</param>
+    /// <param name="empty">What a scan need not read again. A scan that waits for the disk extends it.</param>
+    public ReadOutcome Try(in PendingRead read, bool stale, long atMs, ref EmptyRange? empty)
+    {
+        var outcome = read switch
+        {
+            { Scan: { } request } => TryScan(in read, in request, ref empty, stale, atMs),
+            { Commands: { } commands } => TryRun(in read, commands, atMs),
+            _ => TryGet(in read, stale, atMs),
+        };
+        _budget -= ReplyOverheadBytes;
+        return outcome;
+    }
+
+    private ReadOutcome TryGet(in PendingRead read, bool stale, long atMs)
+    {
+        if (!stale && Machine.HoldsUp(read.Key, read.FirstLook ?? LastApplied))
+        {
+            return new(ReadState.Locked);
+        }
+
+        if (!Machine.Store.Fetch(read.Key.Span))
+        {
+            return new(ReadState.AwaitsDisk);
+        }
+
+        var result = Machine.Get(read.Key, stale, out var expiresAtMs);
+        var isDue = LogTime.IsExpired(expiresAtMs, atMs);
+        _budget -= result.Value.Length;
+        if (isDue && !stale)
+        {
+            return new(ReadState.Late, expiresAtMs);
+        }
+
+        Output.Replies.Add((read.Id, isDue ? CommandResult.Of(ResultCode.NotFound) : result));
+        return new(ReadState.Answered);
+    }
+
+    private ReadOutcome TryRun(in PendingRead read, RedisRead commands, long atMs)
+    {
+        commands.LacksTurn = LongReads.IsTakenByOther(commands, Now);
+        var outcome = commands.Run(Machine, atMs, ref _budget, out var result);
+        if (!commands.LacksTurn)
+        {
+            LongReads.Ran(commands, read.Deadline, waits: outcome.State == ReadState.AwaitsDisk);
+        }
+
+        if (outcome.State == ReadState.Answered)
+        {
+            Output.Replies.Add((read.Id, result));
+        }
+
+        return outcome;
+    }
+
+    private ReadOutcome TryScan(in PendingRead read, in ScanRequest request, ref EmptyRange? empty, bool stale, long atMs)
+    {
+        // A page is dear, so it is not read again whenever any part ends.
+        if (read.Obstacle is { } attempt && Machine.Transactions.PartOf(attempt.Id) is { } same)
+        {
+            return new(ReadState.Locked, Obstacle: same.Attempt);
+        }
+
+        if (Machine.TryScan(in request, stale, stale ? atMs : 0, ref empty) is not { } page)
+        {
+            return new(ReadState.AwaitsDisk);
+        }
+
+        if (!stale && Machine.Transactions.HasParts)
+        {
+            if (Machine.ObstacleOf(request, page, read.FirstLook ?? LastApplied) is { } part)
+            {
+                return new(ReadState.Locked, Obstacle: part.Attempt);
+            }
+
+            // Keys that are read together can't each take place before another part. For a page, this code means a conflict.
+            var isTorn = request.Keys?.Count > 1 && Machine.ObstacleOf(request, page, LastApplied.Next) is not null;
+            page = isTorn ? new ScanPage(ResultCode.VersionMismatch, [], More: false) : page;
+        }
+
+        var dueMs = request.Counts && !stale && Machine.NextExpiryMs <= atMs && Machine.LogTimeMs < atMs ? atMs : 0;
+        foreach (var record in page.Records)
+        {
+            _budget -= record.Key.Length + record.Value.Length + ReplyOverheadBytes;
+            dueMs = LogTime.IsExpired(record.ExpiresAtMs, atMs) ? Math.Max(dueMs, record.ExpiresAtMs) : dueMs;
+        }
+
+        if (dueMs > 0)
+        {
+            return new(ReadState.Late, dueMs);
+        }
+
+        Output.Pages.Add((read.Id, page));
+        return new(ReadState.Answered);
+    }
+}

@@ -1,0 +1,334 @@
+using System.Runtime.InteropServices;
+using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Topology.Sealing;
+
+namespace Flotilla.Shards.Admission.Reads;
+
+/// <summary>
+/// The reads of one replica that have no answer yet. Linearizable reads wait for a read index; all that arrived before
+/// a flush share one (dissertation, section 6.4). Stale reads only wait for their turn. Every read is answered exactly
+/// once, at its deadline at the latest. All refusals are definite, since a refused read has read nothing. A read that lacks a record waits
+/// for the disk, and others overtake it.
+/// </summary>
+/// <remarks>
+/// <para>No read shows a record that has expired by this replica's clock, however far the log time lags after an outage, an election,
+/// a pause or a register epoch.</para>
+/// <list type="number">
+/// <item>A linearizable read calls a record missing only by the log time. So no later read shows it again, whatever the clocks say
+/// (hazard 8). If it meets a record that has expired only by the clock, the read is <em>late</em>. Other reads never wait for this.</item>
+/// <item>At the leader a late read waits until the log time has reached that expiry. The leader enters the time at once. If its log has
+/// no room, it refuses the read.</item>
+/// <item>A follower sends a late read to the leader. So a follower's fast clock neither hides a record nor stops its reads.</item>
+/// <item>A read keeps the time of its first try. So it ends, even if records expire all the time.</item>
+/// <item>A stale read leaves such records out, as a Redis replica does.</item>
+/// </list>
+/// </remarks>
+internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) : ReplicaPart(context)
+{
+    // The most concurrent requests for a read index. Later reads share the next one, so under load the batches grow and
+    // not the number of rounds.
+    private const int MaxRequested = 16;
+
+    private readonly List<Batch> _requested = []; // in the order of the requests
+    private readonly Stack<Batch> _pool = new();
+    private readonly Batch _fetchingStale = new();
+    private Batch _fetching = new();
+    private Batch _gathered = new();
+    private Batch _stale = new();
+    private Batch _late = new();
+    private long _lateUntilMs;
+    private bool _isDeferred;
+    private bool _hasFetched;
+
+    public StateReader Reader { get; } = new(context);
+
+    /// <summary>Reads without an answer.</summary>
+    public int Count { get; private set; }
+
+    /// <summary>The answered reads that found all in memory, and those that waited for the disk.</summary>
+    public (long Hits, long Misses) Lookups { get; private set; }
+
+    /// <summary>A time not after the earliest deadline of the waiting reads.</summary>
+    public Instant EarliestDeadline { get; private set; } = Instant.Never;
+
+    /// <summary>
+    /// Whether the next flush has work even without new input: postponed reads, or a read index to request now that there is room.
+    /// </summary>
+    public bool More => _isDeferred || (_gathered.Reads.Count > 0 && _requested.Count < MaxRequested);
+
+    /// <summary>The earliest log time that a late read waits for; <see cref="long.MaxValue"/> if none does.</summary>
+    public long AwaitedTimeMs => _late.Reads.Count > 0 ? _lateUntilMs : long.MaxValue;
+
+    /// <summary>Adds a read.</summary>
+    public void Gather(in PendingRead read, bool stale)
+    {
+        (stale ? _stale : _gathered).Reads.Add(read);
+        Count++;
+        EarliestDeadline = Instant.Min(EarliestDeadline, read.Deadline);
+    }
+
+    /// <summary>Whether linearizable reads wait.</summary>
+    public bool HasLinearizable => _gathered.Reads.Count > 0 || _requested.Count > 0 || _late.Reads.Count > 0 || _fetching.Reads.Count > 0;
+
+    /// <summary>
+    /// Returns and removes all linearizable reads, because the log's state is incomplete while an epoch runs. Raft's
+    /// later answers about them are ignored.
+    /// </summary>
+    public void Divert(List<PendingRead> into)
+    {
+        Divert(_gathered, into);
+        _gathered.Clear();
+        Divert(_late, into);
+        _late.Clear();
+        Divert(_fetching, into);
+        _fetching.Clear();
+        foreach (var batch in _requested)
+        {
+            Divert(batch, into);
+            Recycle(batch);
+        }
+
+        _requested.Clear();
+    }
+
+    private void Divert(Batch batch, List<PendingRead> into)
+    {
+        into.AddRange(batch.Open);
+        Count -= batch.Open.Length;
+    }
+
+    /// <summary>
+    /// Requests a read index for the gathered linearizable reads. It is requested after they arrived, which makes them linearizable.
+    /// </summary>
+    public void Request()
+    {
+        if (_gathered.Reads.Count == 0 || _requested.Count >= MaxRequested)
+        {
+            return;
+        }
+
+        var batch = _gathered;
+        _gathered = _pool.TryPop(out var pooled) ? pooled : new Batch();
+        _requested.Add(batch);
+        barrier.Request(batch.Ticket);
+    }
+
+    /// <summary>Refuses the reads for which Raft has just failed to give a read index. Their gateways may retry.</summary>
+    public void RefuseFailed()
+    {
+        if (_requested.Find(static one => one.Ticket.HasFailed) is { } batch)
+        {
+            foreach (ref readonly var read in batch.Open)
+            {
+                Refuse(in read, ResultCode.NotLeader);
+            }
+
+            _requested.Remove(batch);
+            Recycle(batch);
+        }
+    }
+
+    /// <summary>How many reads wait for a reason.</summary>
+    public int CountOf(WaitReason reason) => reason switch
+    {
+        WaitReason.Read => Count - _fetching.Reads.Count - _fetchingStale.Reads.Count - _late.Reads.Count,
+        WaitReason.Lock => _fetching.Reads.Count(static read => read.FirstLook is not null),
+        WaitReason.Disk => _fetching.Reads.Count(static read => read.FirstLook is null) + _fetchingStale.Reads.Count,
+        WaitReason.Expiry => _late.Reads.Count,
+        _ => 0,
+    };
+
+    /// <summary>Records have come from the disk, so the reads that lacked one are tried again.</summary>
+    public void Fetched()
+    {
+        _stale.Reads.InsertRange(_stale.Next, _fetchingStale.Reads);
+        _fetchingStale.Clear();
+        _hasFetched = true;
+    }
+
+    /// <summary>Answers reads from the applied state, up to the limit of one flush.</summary>
+    /// <param name="nowMs">The stamp that this replica would give an entry now.</param>
+    public void Serve(long nowMs)
+    {
+        if (_late.Reads.Count > 0 && (Machine.LogTimeMs >= _lateUntilMs || nowMs < _lateUntilMs || RefusalOfLate() is not null))
+        {
+            Repeat(ref _late);
+        }
+
+        if (_hasFetched && _fetching.Reads.Count > 0)
+        {
+            Repeat(ref _fetching);
+        }
+
+        _hasFetched = false;
+        Reader.BeginFlush();
+        var late = _late.Reads.Count;
+        if (_stale.Reads.Count > 0 && Serve(_stale, nowMs))
+        {
+            _stale.Clear();
+        }
+
+        var kept = 0;
+        for (var i = 0; i < _requested.Count; i++)
+        {
+            var batch = _requested[i];
+            if (barrier.IsPassed(batch.Ticket) && Serve(batch, nowMs))
+            {
+                Recycle(batch);
+            }
+            else
+            {
+                _requested[kept++] = batch;
+            }
+        }
+
+        _requested.RemoveRange(kept, _requested.Count - kept);
+        if (Count == 0)
+        {
+            Machine.Store.EmptyRanges.Clear();
+        }
+
+        _isDeferred = (!Reader.HasBudget && Count > 0) || _late.Reads.Count > late;
+    }
+
+    /// <summary>Answers reads whose deadline has passed.</summary>
+    public void Expire()
+    {
+        if (Now < EarliestDeadline)
+        {
+            return;
+        }
+
+        EarliestDeadline = Instant.Never;
+        Expire(_stale);
+        Expire(_gathered);
+        Expire(_late);
+        Expire(_fetching);
+        _hasFetched |= _fetching.Reads.Exists(static read => read.Commands is { IsLong: true, LacksTurn: true });
+        _isDeferred |= _hasFetched;
+        Expire(_fetchingStale);
+        for (var i = _requested.Count - 1; i >= 0; i--)
+        {
+            var batch = _requested[i];
+            Expire(batch);
+            if (batch.Open.IsEmpty)
+            {
+                _requested.RemoveAt(i);
+                Recycle(batch);
+            }
+        }
+    }
+
+    private ResultCode? RefusalOfLate() => !Leads ? ResultCode.NotLeader : Raft.HasRoomToCommit ? null : ResultCode.Overloaded;
+
+    private void Repeat(ref Batch batch)
+    {
+        batch.Ticket.Index = LogIndex.Zero; // Theirs is applied.
+        _requested.Insert(0, batch);
+        batch = _pool.TryPop(out var pooled) ? pooled : new Batch();
+    }
+
+    // True if no read is left in the batch.
+    private bool Serve(Batch batch, long nowMs)
+    {
+        var stale = batch == _stale;
+        for (; batch.Next < batch.Reads.Count && Reader.HasBudget; batch.Next++)
+        {
+            ref readonly var read = ref batch.Open[0];
+            var atMs = Math.Min(read.FirstTryMs, nowMs);
+            var empty = read.Empty;
+            var outcome = Reader.Try(in read, stale, atMs, ref empty);
+            if (read.Commands is { IsLong: true, LacksTurn: true })
+            {
+                EarliestDeadline = Instant.Min(EarliestDeadline, Now.PlusMs(LongReadTurn.RetryMs));
+            }
+
+            switch (outcome.State)
+            {
+                case ReadState.AwaitsTurn:
+                    return false;
+                case ReadState.Answered:
+                    Count--;
+                    Lookups = read.HasMissed ? (Lookups.Hits, Lookups.Misses + 1) : (Lookups.Hits + 1, Lookups.Misses);
+                    break;
+                case ReadState.AwaitsDisk:
+                    (stale ? _fetchingStale : _fetching).Reads.Add(read with { HasMissed = true, Empty = empty });
+                    break;
+                case ReadState.Locked:
+                    _fetching.Reads.Add(read with { FirstLook = read.FirstLook ?? LastApplied, Obstacle = outcome.Obstacle });
+                    break;
+                case ReadState.Late when RefusalOfLate() is { } code:
+                    Refuse(in read, code);
+                    break;
+                case ReadState.Late:
+                    _lateUntilMs = Math.Min(AwaitedTimeMs, outcome.UntilMs);
+                    _late.Reads.Add(read with { FirstTryMs = atMs });
+                    break;
+            }
+        }
+
+        return batch.Next == batch.Reads.Count;
+    }
+
+    private void Expire(Batch batch)
+    {
+        var kept = 0;
+        var open = batch.Open;
+        for (var i = 0; i < open.Length; i++)
+        {
+            if (open[i].Deadline <= Now)
+            {
+                Refuse(in open[i], open[i].FirstLook is null ? ResultCode.NoQuorum : ResultCode.Locked);
+                continue;
+            }
+
+            EarliestDeadline = Instant.Min(EarliestDeadline, open[i].Deadline);
+            open[kept++] = open[i];
+        }
+
+        batch.Reads.RemoveRange(batch.Next + kept, open.Length - kept);
+    }
+
+    private void Refuse(in PendingRead read, ResultCode code)
+    {
+        Count--;
+        if (read.Scan is null)
+        {
+            Output.Replies.Add((read.Id, CommandResult.Of(code)));
+        }
+        else
+        {
+            Output.Pages.Add((read.Id, new ScanPage(code, [], false)));
+        }
+    }
+
+    private void Recycle(Batch batch)
+    {
+        barrier.Cancel(batch.Ticket);
+        batch.Clear();
+        if (_pool.Count < MaxRequested)
+        {
+            _pool.Push(batch);
+        }
+    }
+
+    private sealed class Batch
+    {
+        public ReadBarrier.Ticket Ticket { get; } = new();
+
+        public List<PendingRead> Reads { get; } = [];
+
+        /// <summary>The first read without an answer.</summary>
+        public int Next { get; set; }
+
+        public Span<PendingRead> Open => CollectionsMarshal.AsSpan(Reads)[Next..];
+
+        public void Clear()
+        {
+            Next = 0;
+            Reads.Clear();
+        }
+    }
+}

@@ -1,0 +1,169 @@
+using System.Runtime.InteropServices;
+using Flotilla.Redis;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Transactions;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Admission;
+
+/// <summary>The sizes and shapes of commands that a replica accepts. They depend on its settings, but not on its state.</summary>
+internal static class RequestRules
+{
+    /// <summary>Parses a command. Returns why the replica refuses it; null if it does not.</summary>
+    public static ResultCode? Refusal(in Command command, ReplicaOptions options, out ParsedCommand parsed)
+    {
+        if (IsOversizedBatch(in command))
+        {
+            parsed = default;
+            return ResultCode.TooLarge;
+        }
+
+        if (!ParsedCommand.TryParse(in command, out parsed))
+        {
+            return ResultCode.BadRequest;
+        }
+
+        if (parsed.Step is { } step)
+        {
+            return RefusalOfStep(in parsed, step, options);
+        }
+
+        return parsed.IsBatch ? RefusalOfBatch(in parsed, options) : RefusalOfPlain(in command, options);
+    }
+
+    /// <summary>
+    /// The command with the terms of the replica that proposes it. A client can only shorten the life of its idempotency key.
+    /// </summary>
+    public static Command UnderTerms(in Command command, ReplicaOptions options)
+    {
+        var limited = command.Kind is CommandKind.RedisBatch or CommandKind.Transact
+            ? command with { MaxValueBytes = options.MaxValueBytes }
+            : command;
+        return UnderLife(in limited, options);
+    }
+
+    private static Command UnderLife(in Command command, ReplicaOptions options) => command.WriteIdentity switch
+    {
+        WriteIdentity.Opening => command with { WriteIdentity = new WriteIdentity.Opening(options.Sessions) },
+        WriteIdentity.ByKey { Terms.LifeMs: > 0 } byKey when byKey.Terms.LifeMs < options.IdempotencyKeys.LifeMs =>
+            command with { WriteIdentity = byKey with { Terms = options.IdempotencyKeys with { LifeMs = byKey.Terms.LifeMs } } },
+        WriteIdentity.ByKey byKey => command with { WriteIdentity = byKey with { Terms = options.IdempotencyKeys } },
+        _ => command,
+    };
+
+    private static bool IsOversizedBatch(in Command command) => command.Kind switch
+    {
+        CommandKind.Atomic => command.Value.Length > AtomicBatch.MaxEncodedBytes,
+        CommandKind.RedisBatch or CommandKind.RedisRead => command.Value.Length > RedisBatch.MaxBytes,
+        _ => false,
+    };
+
+    private static bool IsOversizedRecord(in Command command, ReplicaOptions options) =>
+        command.Key.Length > ReplicaOptions.LongestKeyFor(command.Kind, options.MaxKeyBytes)
+        || command.Value.Length > options.MaxValueBytes;
+
+    private static ResultCode? RefusalOfPlain(in Command command, ReplicaOptions options)
+    {
+        if (command.Kind == CommandKind.Settle)
+        {
+            return null;
+        }
+
+        if (RecordTypes.RefusalOf(command.Value) is not null)
+        {
+            return ResultCode.BadRequest;
+        }
+
+        return command.Kind != CommandKind.LearnKeys && IsOversizedRecord(in command, options) ? ResultCode.TooLarge : null;
+    }
+
+    // Only the share of a step may have keys of several slots.
+    private static ResultCode? RefusalOfStep(in ParsedCommand command, TransactionStep step, ReplicaOptions options)
+    {
+        var refusal = IsOversizedBatch(step.Share) ? ResultCode.TooLarge : RefusalOfBatch(in command, options);
+        if (refusal is not (null or ResultCode.CrossShard))
+        {
+            return refusal;
+        }
+
+        if (command.Redis is { } batch)
+        {
+            return RedisDivision.Allows(batch) ? null : ResultCode.BadRequest;
+        }
+
+        var ownResults = step.Results.Count(static result => result is null);
+        var fitsShare = step.Results.Count <= AtomicBatch.MaxCommands && ownResults == command.Atomic!.Count;
+        return step.Results.Count == 0 || fitsShare ? null : ResultCode.BadRequest;
+    }
+
+    private static ResultCode? RefusalOfBatch(in ParsedCommand batch, ReplicaOptions options) =>
+        batch.Redis is { } redis ? RefusalOfRedis(batch.Command, redis, options) : RefusalOfAtomic(batch.Atomic!, batch.Slot, options);
+
+    private static ResultCode? RefusalOfAtomic(List<Command> commands, Slot slot, ReplicaOptions options)
+    {
+        var bytes = 0L;
+        var isOfOneSlot = true;
+        foreach (ref readonly var command in CollectionsMarshal.AsSpan(commands))
+        {
+            if (IsOversizedRecord(in command, options))
+            {
+                return ResultCode.TooLarge;
+            }
+
+            if (RecordTypes.RefusalOf(command.Value) is not null || Data.HiddenRange.Contains(command.Key.Span))
+            {
+                return ResultCode.BadRequest;
+            }
+
+            bytes += command.Key.Length + command.Value.Length;
+            isOfOneSlot &= Slot.Of(command.Key.Span) == slot;
+        }
+
+        return commands.Count > AtomicBatch.MaxCommands || bytes > AtomicBatch.MaxBytes ? ResultCode.TooLarge
+            : isOfOneSlot ? null
+            : ResultCode.CrossShard;
+    }
+
+    private static ResultCode? RefusalOfRedis(in Command batch, DecodedBatch decoded, ReplicaOptions options)
+    {
+        var (form, prefix, _, _) = decoded.Head;
+        if ((form != BatchForm.Earlier && batch.WriteIdentity is WriteIdentity.ByKey)
+            || (!prefix.IsEmpty && decoded.Commands.Count(static one => one.Command.IsOfDatabase) > RedisBatch.MaxOfDatabase)
+            || decoded.Commands.Any(static one => one.Command.Name == DataCommands.TraceName)
+            || (batch.IsRead && (form != BatchForm.Piece || decoded.Commands.Any(static one => one.Command.IsLogged))))
+        {
+            return ResultCode.BadRequest;
+        }
+
+        var slot = Slot.Of(batch.Key.Span);
+        var isOfOneSlot = batch.Key.Span.StartsWith(prefix.Span);
+        foreach (var (key, _) in decoded.Watched)
+        {
+            isOfOneSlot &= Slot.Of(key.Span) == slot;
+        }
+
+        foreach (var (command, arguments) in decoded.Commands)
+        {
+            var longestKey = command.MayAdd ? options.MaxKeyBytes : ReplicaOptions.LongestKeyBytes;
+            for (var (keys, at) = (command.KeysAmong(arguments), 0); at < arguments.Length; at++)
+            {
+                var isKey = keys.Contains(at);
+                if (isKey && prefix.IsEmpty && Data.HiddenRange.Contains(arguments[at].Span))
+                {
+                    return ResultCode.BadRequest;
+                }
+
+                if (arguments[at].Length > (isKey ? longestKey - prefix.Length : options.MaxValueBytes))
+                {
+                    return ResultCode.TooLarge;
+                }
+
+                isOfOneSlot &= !isKey || !prefix.IsEmpty || Slot.Of(arguments[at].Span) == slot;
+            }
+        }
+
+        return isOfOneSlot ? null : ResultCode.CrossShard;
+    }
+}

@@ -1,0 +1,107 @@
+using Flotilla.Raft;
+using Flotilla.Scripts;
+using Flotilla.Shards.Admission.Scripting;
+using Flotilla.Shards.Admission.Writes;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Epochs;
+using Flotilla.Shards.Hosting.Memory;
+using Flotilla.Shards.Requests;
+
+namespace Flotilla.Shards.Admission;
+
+/// <summary>
+/// <para>Which writes a shard refuses for lack of room. For a low disk the node asks <see cref="MayGrow(in Command)"/> before it hands a
+/// write to the replica (<c>ShardLoop.Inputs.cs</c>). For memory the <see cref="WritePath"/> asks right before it proposes.</para>
+/// <para>Full memory (docs/operate/plan.md): of overlays, or of records before an upgrade is finished. All voters hold the same, so the
+/// shard refuses more as soon as one voter is full.</para> <list type="number">
+/// <item>Only the replica that decides on a write refuses it: the leader before it proposes, or the coordinator before it stores. Every
+/// replica takes what is in the log or comes from a coordinator, whatever its memory. So replicas never differ in what they apply.</item>
+/// <item>Only commands that may add records are refused. Deletes, increments of existing counters, expiry, elections,
+/// membership changes and snapshots continue. So a full cluster can be emptied.</item>
+/// <item>Retries are accepted, because their clients must learn the outcome. There are only as many as writes were
+/// under way when the memory ran full. But clients may call any write a retry. So while a voter is far above its
+/// budget, retries wait too, and their outcome stays unknown unless it is stored.</item>
+/// <item>Moves bring records. No move to this shard begins while a voter is full. One under way waits or is cancelled,
+/// unless its slots are frozen: then only little is left to copy.</item>
+/// <item>Async replicas that were partitioned may each be within their budget, and together exceed it. So a replica far above its
+/// budget gets no more values from the others, and the leader merges no epoch of it unasked, until there is memory again.</item>
+/// </list>
+/// </summary>
+public sealed class RoomRules : ReplicaPart
+{
+    private readonly RegisterHost _registers;
+
+    internal RoomRules(ReplicaContext context, RegisterHost registers)
+        : base(context)
+    {
+        _registers = registers;
+    }
+
+    /// <summary>The live nodes that have no memory for more records. The node sets this on every change.</summary>
+    public MemoryLevels Memory
+    {
+        get;
+        set
+        {
+            field = value;
+            _registers.Overfull = value.Overfull;
+        }
+    } = MemoryLevels.None;
+
+    /// <summary>Why this node's disk takes no more records, for clients; null while it does. The node sets this.</summary>
+    public string? DiskRefusal { get; set; }
+
+    /// <summary>This node's disk is so low that what is left must stay for deletes. The node sets this.</summary>
+    public bool IsDiskVeryLow { get; set; }
+
+    /// <summary>All voters have memory and disk for the records that a move would bring.</summary>
+    internal bool HasRoomForMoves => !VotersAmong(Memory.Full).Any() && !VotersAmong(Memory.LowOnDisk).Any();
+
+    /// <summary>Whether a write may need more room for records. A counter that is not in memory counts as new.</summary>
+    public bool MayGrow(in Command command) => MayGrow(in command, coldCountersExist: false);
+
+    /// <summary>Whether a write may need more room even if its counters are found on disk. Requests them from there.</summary>
+    public bool MayGrowWhateverIsOnDisk(in Command command) => MayGrow(in command, coldCountersExist: true);
+
+    /// <summary>What scripts must know of a lack of room; null if there is room for all scripts.</summary>
+    internal RoomShortage? ShortageForScripts()
+    {
+        var refusal = DiskRefusal is null ? RefusalBy(Memory.Full) : CommandResult.Of(new Reason.NoRoomHere());
+        return refusal is null ? null : new RoomShortage(refusal.Value, IsSevere: IsDiskVeryLow || VotersAmong(Memory.Overfull).Any());
+    }
+
+    /// <summary>Overloaded, with the names of the full voters; null if the command may be executed.</summary>
+    internal CommandResult? RefusalForMemory(in Command command)
+    {
+        if (Memory.Full.Count == 0 || !MayGrow(in command))
+        {
+            return null;
+        }
+
+        var isInDoubt = command.WriteIdentity is WriteIdentity.InSession { IsRetry: true }
+            or WriteIdentity.ByKey { IsRetry: true }
+            or WriteIdentity.SameWrite;
+        return RefusalBy(isInDoubt ? Memory.Overfull : Memory.Full);
+    }
+
+    private CommandResult? RefusalBy(IReadOnlyList<NodeId> fullNodes)
+    {
+        var full = string.Join(" and ", VotersAmong(fullNodes));
+        return full.Length == 0 ? null : CommandResult.Of(new Reason.FullMemory(full));
+    }
+
+    private bool MayGrow(in Command command, bool coldCountersExist)
+    {
+        // The node asks before the replica has checked the command, which then refuses a malformed one.
+        return ParsedCommand.TryParse(in command, out var parsed) && parsed.MayGrow(Exists)
+            && !Machine.TryRecall(in command, outlived: false, out _);
+
+        bool Exists(ReadOnlyMemory<byte> key) =>
+            Machine.Store.Fetch(key.Span) ? Machine.Store.TryGet(key.Span, out _) : coldCountersExist;
+    }
+
+    private IEnumerable<NodeId> VotersAmong(IReadOnlyList<NodeId> nodes) => nodes.Count == 0 ? [] : nodes.Where(IsVoter);
+
+    private bool IsVoter(NodeId node) =>
+        Raft.Configuration.IsVoter(node) || (Machine.Epochs.State.IsRunning && _registers.Voters.Contains(node));
+}

@@ -1,0 +1,325 @@
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Shards.Admission.Writes;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Memory;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Scripting;
+using Flotilla.Shards.State;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Admission.Scripting;
+
+/// <summary>
+/// The writes that wait at the leader because of scripts: one line for each slot. Safety rests on <see cref="ScriptTrace"/> alone. The
+/// lines only see to it that scripts read what their traces will find, so that they need not run again.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>While a slot has a line, all its writes join it. Those without scripts keep their order. The step of a transaction waits for
+/// the lines of all its slots (<see cref="SpanningWrites"/>).</item>
+/// <item>A <see cref="ScriptRound"/> begins when all earlier writes to the slot are applied. At its end its batches go into the log
+/// together, and behind them all writes without scripts. So these wait for one round at most.</item>
+/// <item>A flush gives the lines a few milliseconds, in turns. So no script holds up the loop, or another slot.</item>
+/// <item>A library call may take longer. Then all scripts of the node rest for as long, or such turns could add up to an election.</item>
+/// </list>
+/// </remarks>
+internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRules room, MemoryClaim claim)
+    : ReplicaPart(context), IWriteStage
+{
+    private const double MsPerFlush = 2;
+    private const double LongTurnMs = 25;
+
+    /// <summary>A round waits so long for the transactions in its slot, which would spoil its traces. They may be stuck.</summary>
+    private const double LockWaitMs = 250;
+
+    /// <summary>Each takes memory while it pauses.</summary>
+    private const int MaxRounds = 16;
+
+    /// <summary>Once the rounds hold so many bytes together, they finish one by one.</summary>
+    private const int MaxRunningBytes = 8 << 20;
+
+    private readonly Dictionary<Slot, Line> _lines = [];
+    private readonly Queue<Line> _turns = new();
+    private readonly SpanningWrites _spanning = new();
+    private readonly List<Line> _running = []; // Those with a round, oldest first.
+    private Line? _needsMuch; // Only its round may keep many pages in memory.
+    private Instant _restEnd = Instant.Never;
+    private Instant _lockWaitEnd = Instant.Never;
+    private long _stampMs;
+    private long _lastMicroseconds;
+
+    public WaitReason WaitsFor => WaitReason.Scripts;
+
+    /// <summary>Scripts run or wait.</summary>
+    public bool HasScripts => _lines.Count > 0;
+
+    /// <summary>A round has begun, and not ended.</summary>
+    public bool IsRunning => _running.Count > 0;
+
+    /// <summary>The memory of these rounds.</summary>
+    public long RunningBytes => IsRunning ? _running.Sum(static line => line.Round!.HeldBytes) : 0;
+
+    public Instant NextRelease => HasScripts && !Rests && _turns.Any(MayRun) ? Now : Instant.Min(_restEnd, _lockWaitEnd);
+
+    private bool Rests => _restEnd != Instant.Never;
+
+    public Verdict Admit(in PendingWrite write)
+    {
+        var command = write.Parsed;
+        var isScript = command is { Step: null, Redis.Head.HasScripts: true } && Raft.Level >= FormatLevel.Collections;
+        if (!isScript && (!HasScripts || !command.Command.NamesKey))
+        {
+            return Verdict.Pass;
+        }
+
+        var slots = command.Slots();
+        if (!isScript && !Array.Exists(slots, _lines.ContainsKey))
+        {
+            return Verdict.Pass;
+        }
+
+        if (path.CountIn(this) > Options.MaxWaiting / 2)
+        {
+            return Verdict.QueueFull;
+        }
+
+        var held = new HeldWrite(write, write.Deadline);
+        if (command.Step is not null)
+        {
+            _spanning.Add(held, slots, slots.Where(_lines.ContainsKey));
+        }
+        else
+        {
+            var line = LineOf(slots[0]);
+            (isScript ? line.Scripts : line.Others).Enqueue(held);
+        }
+
+        return new Verdict.Wait(held);
+    }
+
+    /// <summary>A write that has passed goes into a later entry, so the next rounds of its slots must wait for that.</summary>
+    public void AwaitAgain(in ParsedCommand postponed)
+    {
+        foreach (var slot in postponed.Slots())
+        {
+            _lines.GetValueOrDefault(slot)?.Awaited = null;
+        }
+    }
+
+    /// <summary>Records have come from the disk.</summary>
+    public void Fetched()
+    {
+        foreach (var line in _turns)
+        {
+            line.AwaitsRecords = false;
+        }
+    }
+
+    /// <summary>Runs scripts, and passes on the rounds that end.</summary>
+    public void Release(ClockReading clock)
+    {
+        Proposed();
+        _restEnd = Instant.Never;
+        if (!HasScripts)
+        {
+            return;
+        }
+
+        var engine = Options.Scripts;
+        var beganMs = engine.ClockMs();
+        if (engine.RestsUntilMs > beganMs)
+        {
+            _restEnd = Now.PlusMs(engine.RestsUntilMs - beganMs + 1);
+            return;
+        }
+
+        _stampMs = Math.Max(Context.LogClock.Stamp(clock), Machine.LogTimeMs);
+        var usedMs = 0.0;
+        for (var left = _turns.Count; left > 0 && usedMs < MsPerFlush; left--)
+        {
+            var line = _turns.Dequeue();
+            if (MayRun(line) && !Continue(line, ref usedMs))
+            {
+                EndRound(line);
+            }
+
+            Requeue(line);
+        }
+
+        if (usedMs > LongTurnMs)
+        {
+            var endedMs = engine.ClockMs();
+            engine.RestsUntilMs = endedMs + Math.Min(usedMs, endedMs - beganMs);
+        }
+    }
+
+    public void ForgetRefused()
+    {
+        _spanning.ForgetRefused();
+        for (var left = _turns.Count; left > 0; left--)
+        {
+            var line = _turns.Dequeue();
+            var endsRound = !line.Scripts.Peek().IsHeld;
+            HeldRequests.ForgetRefused(line.Traced);
+            HeldRequests.ForgetRefused(line.Scripts);
+            HeldRequests.ForgetRefused(line.Others);
+            if (endsRound)
+            {
+                EndRound(line);
+            }
+
+            Requeue(line);
+        }
+    }
+
+    /// <summary>Notes for which entry each line must wait. Call it after writes were proposed.</summary>
+    public void Proposed()
+    {
+        _lockWaitEnd = Instant.Never;
+        foreach (var line in _turns)
+        {
+            if (line.Awaited is not null || _spanning.HoldsUp(line.Slot))
+            {
+                continue;
+            }
+
+            if (path.IsLocked(line.Slot) && Now < (line.LockWaitEnd ??= Now.PlusMs(LockWaitMs)))
+            {
+                _lockWaitEnd = Instant.Min(_lockWaitEnd, line.LockWaitEnd.Value);
+                continue;
+            }
+
+            line.Awaited = path.HasUnproposed(line.Slot) ? null : Raft.Log.LastIndex;
+        }
+    }
+
+    private Line LineOf(Slot slot)
+    {
+        if (!_lines.TryGetValue(slot, out var line))
+        {
+            line = _lines[slot] = new Line(slot);
+            _turns.Enqueue(line);
+        }
+
+        return line;
+    }
+
+    private bool MayRun(Line line) => !claim.Waits
+        && (line.Round is null ? line.Awaited <= LastApplied && _running.Count < MaxRounds && !claim.IsOverdue : !line.AwaitsRecords)
+        && (RunningBytes <= MaxRunningBytes || line == (_needsMuch ?? _running[0]));
+
+    // False if the round has ended.
+    private bool Continue(Line line, ref double usedMs)
+    {
+        if (line.Round is null)
+        {
+            line.Round = new ScriptRound(Machine, Options, MicrosecondsAt)
+            {
+                MayNeedMuch = () => (_needsMuch ??= line) == line,
+                Limits = path.Proposals.Limits ?? EntryLimits.Unnamed,
+                Shortage = room.ShortageForScripts(),
+            };
+            line.Steps = StepsOf(line, line.Round);
+            _running.Add(line);
+        }
+
+        var beforeMs = usedMs - line.Round.UsedMs;
+        var goesOn = true;
+        while (goesOn && usedMs < MsPerFlush && !line.AwaitsRecords)
+        {
+            goesOn = line.Steps!.MoveNext();
+            usedMs = beforeMs + line.Round.UsedMs;
+            line.AwaitsRecords = line.Steps.Current == Pause.ForRecords;
+        }
+
+        return goesOn;
+    }
+
+    private IEnumerator<Pause> StepsOf(Line line, ScriptRound round)
+    {
+        while (!round.IsOver && line.Scripts.TryPeek(out var next))
+        {
+            foreach (var pause in round.Run(next.Parsed, _stampMs))
+            {
+                yield return pause;
+            }
+
+            line.Scripts.Dequeue();
+            if (round.Refusal is { } refusal)
+            {
+                path.Refuse(next, refusal);
+            }
+            else
+            {
+                next.Parsed = ParsedCommand.Of(round.Result);
+                line.Traced.Enqueue(next);
+            }
+        }
+    }
+
+    // Scripts use TIME as a unique name, so those of one millisecond get different microseconds.
+    private long MicrosecondsAt(long nowMs) => _lastMicroseconds = Math.Clamp(_lastMicroseconds + 1, nowMs * 1000, (nowMs * 1000) + 999);
+
+    private void EndRound(Line line)
+    {
+        if (_needsMuch == line)
+        {
+            _needsMuch = null;
+            Fetched();
+        }
+
+        line.ForgetRound();
+        _running.Remove(line);
+        _spanning.TakeAfterRound(line.Slot).ForEach(line.Others.Enqueue);
+        while (line.Traced.TryDequeue(out var next) || line.Others.TryDequeue(out next))
+        {
+            path.Pass(this, next);
+        }
+    }
+
+    private void Requeue(Line line)
+    {
+        if (line.Scripts.Count > 0)
+        {
+            _turns.Enqueue(line);
+        }
+        else
+        {
+            _lines.Remove(line.Slot);
+        }
+    }
+
+    private sealed class Line(Slot slot)
+    {
+        public Slot Slot => slot;
+
+        /// <summary>Never empty between two flushes. During a round the first one is running.</summary>
+        public Queue<HeldWrite> Scripts { get; } = new();
+
+        public Queue<HeldWrite> Traced { get; } = new();
+
+        public Queue<HeldWrite> Others { get; } = new();
+
+        /// <summary>The last entry that may write to the slot; null while earlier writes are not proposed yet.</summary>
+        public LogIndex? Awaited { get; set; }
+
+        public Instant? LockWaitEnd { get; set; }
+
+        public ScriptRound? Round { get; set; }
+
+        public IEnumerator<Pause>? Steps { get; set; }
+
+        public bool AwaitsRecords { get; set; }
+
+        public void ForgetRound()
+        {
+            Round?.Abandon();
+            Round = null;
+            Steps = null;
+            Awaited = null;
+            LockWaitEnd = null;
+            AwaitsRecords = false;
+        }
+    }
+}

@@ -1,0 +1,230 @@
+using System.Text;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Scripts;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Scripting;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Records;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.Admission.Scripting;
+
+/// <summary>
+/// Runs batches of one slot at the leader, and replaces their scripts by traces. Each sees the changes of those before it. These are
+/// dropped in the end: only the log changes records.
+/// </summary>
+internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, Func<long, long> microsecondsAt)
+{
+    private const double LongestMs = 10;
+    private const double WorkPerMs = 40_000;
+
+    /// <summary>Room for the error of a script, should it be stopped.</summary>
+    private const int ErrorBytes = 1024;
+
+    /// <summary>The changes of earlier scripts count towards a script's limit, so they may take only this part of it.</summary>
+    private const int SharedPart = 64;
+
+    private readonly ChangeSet _changes = new(machine.Store);
+    private ScriptRun? _run;
+    private ScriptTrace? _trace; // of the last script; null if it has not run
+    private bool _isSpoilt; // The log will not make all the changes.
+    private bool _namesTooMuch; // The records of the last command don't fit into memory together.
+    private ulong _batches;
+    private int _loggedBytes;
+
+    /// <summary>Asks whether it may keep many pages in memory while it waits for the disk.</summary>
+    public Func<bool> MayNeedMuch { get; init; } = static () => true;
+
+    /// <summary>The limits of the entries that its batches will be in.</summary>
+    public EntryLimits Limits { get; init; } = EntryLimits.Default;
+
+    /// <summary>The shard's lack of room for more records; null while it has room.</summary>
+    public RoomShortage? Shortage { get; init; }
+
+    /// <summary>The time that it has taken, without its pauses.</summary>
+    public double UsedMs { get; private set; }
+
+    /// <summary>The memory of its changes and its script, as far as the engine does not bound it.</summary>
+    public long HeldBytes => _changes.Bytes + (_run?.UnsharedBytes ?? 0);
+
+    /// <summary>Later scripts wait for the next round.</summary>
+    public bool IsOver =>
+        _isSpoilt || _namesTooMuch || UsedMs > LongestMs || Math.Max(_loggedBytes, _changes.Bytes) > options.MaxEntryBytes
+        || _changes.Bytes > Limits.BatchBytes / SharedPart;
+
+    /// <summary>What goes into the log for the last batch.</summary>
+    public Command Result { get; private set; }
+
+    /// <summary>The answer for the last batch if it stays out of the log; otherwise null.</summary>
+    public CommandResult? Refusal { get; private set; }
+
+    /// <summary>Runs a batch. It offers a pause after each turn of a script and each other command.</summary>
+    public IEnumerable<Pause> Run(ParsedCommand parsed, long nowMs)
+    {
+        var command = parsed.Command;
+        var batch = parsed.Redis!;
+        var slot = parsed.Slot;
+        Result = command;
+        Refusal = null;
+        if (machine.SlotRefusal(slot, stale: false) is not null || machine.TryRecall(in command, outlived: false, out _))
+        {
+            yield break; // The log has the answer.
+        }
+
+        var records = new Workspace(machine.Store, _changes)
+        {
+            Prefix = batch.Head.Prefix,
+            Slot = slot,
+            NowMs = nowMs,
+            MaxValueBytes = command.MaxValueBytes,
+            Level = machine.Level,
+            Limits = Limits,
+            CountsGrowth = Shortage is not null,
+            Version = new Version(0, 0, ulong.MaxValue, ++_batches),
+        };
+        var (logged, bytes) = (batch.Commands.Select(static one => one.Arguments).ToArray(), command.Value.Length);
+        var meetsLimit = false;
+        for (var i = 0; i < logged.Length && !_isSpoilt; i++)
+        {
+            var call = new ScriptCall(batch.Commands[i].Command, logged[i], batch.Head.IsResp2);
+            if (call.Command.IsScript && batch.Head.Form == BatchForm.Piece && i > 0 && IsOver)
+            {
+                break;
+            }
+
+            records.BeginCommand(i);
+            var others = bytes - call.Arguments.Sum(static argument => argument.Length);
+            foreach (var pause in call.Command.IsScript ? RunScript(call, batch.Head, records, others) : RunCommand(call, records))
+            {
+                yield return pause;
+            }
+
+            if (Refusal is not null)
+            {
+                _isSpoilt = i > 0 || records.WrittenBytes > 0 || records.GrownBytes != 0;
+                yield break;
+            }
+
+            meetsLimit |= records.Exceeded is not null;
+            if (call.Command.IsScript && _trace is not null)
+            {
+                logged[i] = _trace.ToCommand();
+                bytes = others + ScriptTrace.FrameBytes + _trace.Reply.Length + _trace.Calls.Length;
+            }
+        }
+
+        _isSpoilt |= batch.Watched.Count > 0 || meetsLimit || bytes > RedisBatch.MaxBytes;
+        _loggedBytes += bytes;
+        if (bytes <= RedisBatch.MaxBytes)
+        {
+            Result = command with { Value = RedisBatchCodec.Encode(batch.Head with { Rights = default }, logged, batch.Watched) };
+        }
+        else
+        {
+            Refusal = CommandResult.Of(ResultCode.TooLarge);
+        }
+    }
+
+    /// <summary>Frees the memory of a script that is under way.</summary>
+    public void Abandon() => _run?.Stop("nobody waits for it");
+
+    private IEnumerable<Pause> RunCommand(ScriptCall call, Workspace records)
+    {
+        while (call.Command.IsWrite && _changes.Bytes <= Limits.BatchBytes && records.Steps <= Limits.BatchSteps
+            && !_namesTooMuch && !records.TryRun(call))
+        {
+            foreach (var pause in Fetch(records))
+            {
+                yield return pause;
+            }
+        }
+
+        UsedMs += records.LastWork / WorkPerMs;
+        yield return Pause.ForOthers;
+    }
+
+    private IEnumerable<Pause> RunScript(ScriptCall call, BatchHead head, Workspace records, int otherBytes)
+    {
+        var (engine, arguments, error) = (options.Scripts, call.Arguments, "");
+        var script = call.Command.Name.StartsWith("evalsha", StringComparison.Ordinal)
+            ? engine.Find(Encoding.Latin1.GetString(arguments[1].Span).ToLowerInvariant())
+            : Compile(arguments[1].Span, out error);
+        if (script is null)
+        {
+            // If the script is only unknown, the client's node sends it again with its text.
+            _isSpoilt = error.Length == 0;
+            _trace = _isSpoilt ? null : new(records.NowMs, IsStopped: false, 0, ScriptRun.ErrorOf(error), default);
+            yield break;
+        }
+
+        var host = new ScriptHost(records, _changes, options)
+        {
+            Rights = head.Rights,
+            MayWrite = call.Command.IsWrite && script.Writes != false,
+            Growth = Shortage is null ? null : new ScriptGrowth(records, Shortage, script.AllowsOom),
+            NowMicroseconds = microsecondsAt(records.NowMs),
+            MaxTraceBytes = RedisBatch.MaxBytes - ErrorBytes - otherBytes,
+        };
+        var run = _run = new ScriptRun(engine, script, host, arguments.AsMemory(3), call.Command.KeysAmong(arguments).Count)
+        {
+            IsResp2 = head.IsResp2,
+            Seed = new SplitMix64((ulong)host.NowMicroseconds + ((ulong)records.Slot.Value << 50)).Next(),
+        };
+        for (var beforeMs = UsedMs; _run is not null;)
+        {
+            var state = Continue(run, host, records.NowMs);
+            UsedMs = beforeMs + run.UsedMs;
+            foreach (var pause in state == ScriptState.Waiting ? Fetch(records) : [Pause.ForOthers])
+            {
+                yield return pause;
+            }
+        }
+
+        Refusal = host.Growth is { IsRefused: true } ? Shortage!.Refusal : null;
+        _isSpoilt = _trace!.IsStopped || _trace.Reply.Length > head.ReplyBytes;
+    }
+
+    private Script? Compile(ReadOnlySpan<byte> text, out string error)
+    {
+        var beganMs = options.Scripts.ClockMs();
+        var script = options.Scripts.Compile(text, out error);
+        UsedMs += options.Scripts.ClockMs() - beganMs;
+        return script;
+    }
+
+    private ScriptState Continue(ScriptRun run, ScriptHost host, long nowMs)
+    {
+        var state = _namesTooMuch ? ScriptState.Stopped : run.Continue();
+        _trace = state == ScriptState.Done ? host.End(run.Reply.Span) : null;
+        if ((_namesTooMuch ? "the records of one command exceed the limit of 16 MiB" : host.Exceeded) is { } limit)
+        {
+            run.Stop(limit);
+            state = ScriptState.Stopped;
+        }
+
+        _trace = state == ScriptState.Stopped ? new(nowMs, IsStopped: true, 0, run.Reply, default) : _trace;
+        _run = _trace is null ? run : null;
+        return state;
+    }
+
+    // It pauses once at least, since a command may also wait for a range.
+    private IEnumerable<Pause> Fetch(Workspace records)
+    {
+        var (named, mustPause) = (new NamedRecords(records.Named.Count > 2 ? records.Named : []), true);
+        for (; !named.TryMeasure(machine.Store, DataRun.MaxBytes); mustPause = false)
+        {
+            yield return Pause.ForRecords;
+        }
+
+        _namesTooMuch = named.Bytes > DataRun.MaxBytes;
+        var needsMuch = records.NeedsMuch || named.Bytes > DataRun.MuchBytes;
+        for (; !_namesTooMuch && ((needsMuch && !MayNeedMuch()) || !machine.Store.Fetch(records.Lacking) || mustPause); mustPause = false)
+        {
+            yield return Pause.ForRecords;
+        }
+    }
+}

@@ -1,0 +1,49 @@
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Admission.Scripting;
+
+/// <summary>The steps of transactions that wait for scripts. Their keys may have several slots, and so several lines.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A step waits for one round in each line that it finds at its arrival.</item>
+/// <item>Until the step has passed, no further round begins in any of its slots. So it never writes behind the back of a script.</item>
+/// <item>A round that a step waits for is held up only by older steps. So there is no deadlock, and neither kind starves.</item>
+/// </list>
+/// </remarks>
+internal sealed class SpanningWrites
+{
+    private readonly List<Step> _steps = [];
+
+    public void Add(HeldWrite write, Slot[] slots, IEnumerable<Slot> withLines) => _steps.Add(new Step(write, slots, [.. withLines]));
+
+    /// <summary>Whether the next round of a slot must wait for a step.</summary>
+    public bool HoldsUp(Slot slot)
+    {
+        foreach (var step in _steps)
+        {
+            if (!step.AwaitedRounds.Contains(slot) && step.Slots.Contains(slot))
+            {
+                return true;
+            }
+        }
+
+        return false;
+    }
+
+    /// <summary>A round has ended. Removes and returns the steps that wait for no other, oldest first.</summary>
+    public List<HeldWrite> TakeAfterRound(Slot slot)
+    {
+        foreach (var step in _steps)
+        {
+            step.AwaitedRounds.Remove(slot);
+        }
+
+        var taken = _steps.FindAll(static step => step.AwaitedRounds.Count == 0);
+        _steps.RemoveAll(static step => step.AwaitedRounds.Count == 0);
+        return taken.ConvertAll(static step => step.Write);
+    }
+
+    public void ForgetRefused() => _steps.RemoveAll(static step => !step.Write.IsHeld);
+
+    private sealed record Step(HeldWrite Write, Slot[] Slots, HashSet<Slot> AwaitedRounds);
+}

@@ -1,0 +1,284 @@
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.State.Records;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Admission.Writes;
+
+/// <summary>
+/// Writes that take far more <see cref="Work"/> than their bytes, and wait at the leader for their turn. Every request to a shard
+/// waits for all that is in its log. So these enter the log in short rounds, and other writes overtake them.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>Writes to one slot keep their order: while one waits here, the later ones queue behind it, whatever their work.</item>
+/// <item>A round has one write at least. Once it is full, the next one begins when the whole log up to it is applied.</item>
+/// <item>Below <see cref="FormatLevel.WholeTransactions"/>, a Redis batch that may be cut begins a round. All earlier writes to its slot
+/// are applied then. So its records show whether it will run to its end, and otherwise it is refused.</item>
+/// <item>So does a transaction that watches a missing key (<see cref="MissingKeys"/>).</item>
+/// <item>A batch whose records are on disk waits until their sizes are known. Every replica needs them all in memory at once, so it is
+/// refused if they are too large. In the log it would end the nodes again at each start.</item>
+/// <item>Below <see cref="FormatLevel.EntryLimits"/> an entry has no budget. So it ends after a batch that may copy a collection, however
+/// small that is now.</item>
+/// </list>
+/// </remarks>
+internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : ReplicaPart(context), IWriteStage
+{
+    private const int FlushesPerRound = 8;
+    private const int HeavyPerFlush = 64;
+
+    private readonly Queue<Waiter> _queue = new();
+    private readonly Dictionary<Slot, int> _waitingBySlot = [];
+    private long _maxBatchBytes = long.MaxValue;
+    private int _replicas = 1;
+    private long _roundWork;
+    private bool _awaitsRecords;
+
+    // The work of the writes that did not wait, and are not proposed yet.
+    private long _lightWork;
+
+    // The last entry of the present round. Null while a part of the round is not proposed yet.
+    private LogIndex? _roundEnd = LogIndex.Zero;
+
+    public WaitReason WaitsFor => WaitReason.Heavy;
+
+    public Instant NextRelease =>
+        _queue.Count > 0 && !_awaitsRecords && (_roundWork < MaxRoundWork || _roundEnd <= LastApplied) ? Now : Instant.Never;
+
+    /// <summary>The limits for entries that follow from <see cref="LimitBatches"/>.</summary>
+    public EntryLimits Limits { get; private set; } = context.Options.Limits.For(long.MaxValue, replicas: 1);
+
+    private long MaxRoundWork => (long)FlushesPerRound * Options.ApplyBytesPerFlush;
+
+    private long HeavyWork => Math.Max(1, Options.ApplyBytesPerFlush / HeavyPerFlush);
+
+    // Before that level all records fit into memory.
+    private long MaxNamedBytes => Raft.Level >= FormatLevel.RecordsOnDisk ? _maxBatchBytes : long.MaxValue;
+
+    private bool IsAllApplied => !path.Proposals.HasGathered && LastApplied >= Raft.Log.LastIndex;
+
+    /// <summary>Sets the most bytes of the records that one batch names, for nodes whose memory so many replicas share.</summary>
+    public void LimitBatches(long maxBytes, int replicas)
+    {
+        if (maxBytes != _maxBatchBytes || replicas != _replicas)
+        {
+            _maxBatchBytes = maxBytes;
+            _replicas = replicas;
+            Limits = Options.Limits.For(maxBytes, replicas);
+        }
+    }
+
+    /// <summary>Whether a write to a slot waits here.</summary>
+    public bool Holds(Slot slot) => _waitingBySlot.ContainsKey(slot);
+
+    public Verdict Admit(in PendingWrite write)
+    {
+        var command = write.Parsed;
+        var work = WorkOf(in command);
+        var mayBeCut = Raft.Level == FormatLevel.RedisCommands && command.Redis is { Commands.Count: > 1 } batch
+            && RedisBatchCost.MayBeCut(batch, Machine.Records, Options.MaxValueBytes);
+        var watchesMissing = command.Redis is { Watched.Count: > 0 } && MissingOf(command.Redis).Any();
+        var isHeavy = work >= HeavyWork || (work > 0 && _lightWork >= MaxRoundWork);
+        if (!mayBeCut && !watchesMissing && !isHeavy && IsKnownToFit(in command) && !EndsEntry(in command) && !FollowsWaiter(in command))
+        {
+            _lightWork += work;
+            return Verdict.Pass;
+        }
+
+        // The other half stays free for other requests.
+        if (_queue.Count > Options.MaxWaiting / 2)
+        {
+            return Verdict.QueueFull;
+        }
+
+        var waiter = new Waiter(write) { MayBeCut = mayBeCut, WatchesMissing = watchesMissing };
+        _queue.Enqueue(waiter);
+        foreach (var slot in waiter.Slots)
+        {
+            _waitingBySlot[slot] = _waitingBySlot.GetValueOrDefault(slot) + 1;
+        }
+
+        return new Verdict.Wait(waiter);
+    }
+
+    public void Release(ClockReading clock)
+    {
+        _awaitsRecords = false;
+        if (_roundEnd <= LastApplied)
+        {
+            _roundWork = 0;
+        }
+
+        while (_roundWork < MaxRoundWork && _queue.TryPeek(out var next) && TryPrepare(next))
+        {
+            LeaveSlots(_queue.Dequeue());
+            _roundWork += Math.Max(HeavyWork, Math.Max(WorkOf(next.Parsed), Work.OfRecords(next.NamedBytes, arguments: 6)));
+            if (RefusalOf(next) is { } refusal)
+            {
+                path.Refuse(next, refusal);
+                continue;
+            }
+
+            path.Pass(this, next);
+            if (EndsEntry(next.Parsed))
+            {
+                path.Proposals.EndEntry();
+            }
+        }
+    }
+
+    public void ForgetRefused()
+    {
+        foreach (var refused in _queue.Where(static waiter => !waiter.IsHeld))
+        {
+            LeaveSlots(refused);
+        }
+
+        HeldRequests.ForgetRefused(_queue);
+        _awaitsRecords = false;
+    }
+
+    /// <summary>Notes where the round ends. Call it after writes were proposed.</summary>
+    public void Proposed()
+    {
+        if (!path.Proposals.HasGathered)
+        {
+            _lightWork = 0;
+            _roundEnd ??= Raft.Log.LastIndex;
+        }
+
+        if (!Leads)
+        {
+            _roundEnd = LogIndex.Zero; // The next leader may replace the round.
+        }
+    }
+
+    private static IEnumerable<(ReadOnlyMemory<byte> Key, Data.Version Moment)> MissingOf(DecodedBatch batch) =>
+        batch.Watched.Where(one => MissingKeys.IsMoment(batch.Head, one.Version));
+
+    // False if the first write must wait longer: for records from the disk, or for the end of the round.
+    private bool TryPrepare(Waiter first)
+    {
+        // Its records are measured only now, since earlier writes may have made them longer.
+        first.Named ??= ToMeasure(first.Parsed);
+        if (first.Named is { } named && !named.TryMeasure(Machine.Store, MaxNamedBytes))
+        {
+            _awaitsRecords = true;
+            return false;
+        }
+
+        _roundEnd = null;
+        if ((first.MayBeCut || first.WatchesMissing) && !first.BeginsRound && !IsAllApplied)
+        {
+            first.BeginsRound = true;
+            _roundWork = MaxRoundWork;
+            return false;
+        }
+
+        _awaitsRecords = first.WatchesMissing && first.NamedBytes <= MaxNamedBytes && !TryJudgeMissing(first);
+        return !_awaitsRecords;
+    }
+
+    // Also a spoilt transaction goes into the log, where an earlier attempt may be. False if it has requested records from the disk.
+    private bool TryJudgeMissing(Waiter waiter)
+    {
+        var missing = MissingOf(waiter.Parsed.Redis!);
+        if (!Machine.Store.Fetch(missing.Select(static one => one.Key)))
+        {
+            return false;
+        }
+
+        if (missing.Any(one => Machine.MissingKeys.MayBeWritten(Machine, one.Key, one.Moment)))
+        {
+            var command = waiter.Command;
+            waiter.Parsed = ParsedCommand.Of(command with { Value = RedisBatchCodec.Spoil(command.Value.Span) });
+        }
+
+        return true;
+    }
+
+    private CommandResult? RefusalOf(Waiter waiter)
+    {
+        if (waiter.NamedBytes > MaxNamedBytes)
+        {
+            return CommandResult.Of(new Reason.TooManyRecords(_maxBatchBytes));
+        }
+
+        if (!waiter.MayBeCut || Raft.Level >= FormatLevel.WholeTransactions)
+        {
+            return null;
+        }
+
+        // The records of a slot that is still arriving may be incomplete.
+        if (Machine.SlotRefusal(waiter.Slots[0], stale: false) is { } away)
+        {
+            return away;
+        }
+
+        // A batch that has run only gets its stored result.
+        var isCut = !Machine.TryRecall(waiter.Command, outlived: false, out _)
+            && RedisBatchCost.MayBeCut(waiter.Parsed.Redis!, Machine.Records, unknownBytes: 0);
+        return isCut ? CommandResult.Of(ResultCode.NeedsUpgrade) : null;
+    }
+
+    private long WorkOf(in ParsedCommand command)
+    {
+        if (command.Redis is { } batch)
+        {
+            return RedisBatchCost.WorkOf(batch, Machine.Records);
+        }
+
+        return command.Kind == CommandKind.Expire && Leads ? Work.OfExpire(Machine.Records, command.Command.Key) : 0;
+    }
+
+    private bool FollowsWaiter(in ParsedCommand command) =>
+        _queue.Count > 0 && command.Command.NamesKey && (command.Step is not null || Holds(command.Slot));
+
+    private bool EndsEntry(in ParsedCommand command) =>
+        command.Redis is { } batch && Raft.Level < FormatLevel.EntryLimits && RedisBatchCost.Copies(batch);
+
+    private bool IsKnownToFit(in ParsedCommand command) =>
+        ToMeasure(in command) is not { } named || (named.TryMeasure(Machine.Store, MaxNamedBytes) && named.Bytes <= MaxNamedBytes);
+
+    // Null if the sizes of its records do not matter.
+    private NamedRecords? ToMeasure(in ParsedCommand command)
+    {
+        if (!(command.IsBatch || command.Kind == CommandKind.Expire) || !Leads)
+        {
+            return null;
+        }
+
+        var wholeShardFits = Machine.Store.Cache is not { IsWhole: false } && Machine.Records.Bytes <= Limits.NamedBytes;
+        return wholeShardFits ? null : new NamedRecords(command.Keys());
+    }
+
+    private void LeaveSlots(Waiter waiter)
+    {
+        foreach (var slot in waiter.Slots)
+        {
+            if (--_waitingBySlot[slot] == 0)
+            {
+                _waitingBySlot.Remove(slot);
+            }
+        }
+    }
+
+    private sealed class Waiter(PendingWrite write) : HeldWrite(write, write.Deadline)
+    {
+        public Slot[] Slots { get; } = write.Parsed.Slots();
+
+        public required bool MayBeCut { get; init; }
+
+        public required bool WatchesMissing { get; init; }
+
+        public bool BeginsRound { get; set; }
+
+        public NamedRecords? Named { get; set; }
+
+        public long NamedBytes => Named?.Bytes ?? 0;
+    }
+}

@@ -1,0 +1,47 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+
+namespace Flotilla.Shards.Admission.Writes;
+
+/// <summary>A write on its way into the log. The memory of its command does not change until its answer.</summary>
+internal readonly record struct PendingWrite(RequestId Id, ParsedCommand Parsed, Instant Deadline);
+
+/// <summary>What a stage says about a write that arrives.</summary>
+internal abstract record Verdict
+{
+    /// <summary>The write goes on to the next stage.</summary>
+    public static Verdict Pass { get; } = new Passed();
+
+    /// <summary>The write would have to wait, but too many do.</summary>
+    public static Verdict QueueFull { get; } = new Refuse(CommandResult.Of(BusyCause.Queue));
+
+    /// <summary>The stage has queued the write.</summary>
+    public sealed record Wait(HeldWrite Write) : Verdict;
+
+    /// <summary>The write ends here.</summary>
+    public sealed record Refuse(CommandResult Refusal) : Verdict;
+
+    private sealed record Passed : Verdict;
+}
+
+/// <summary>
+/// One rule on the <see cref="WritePath"/>. It only says which writes pass, wait or are refused. Their deadlines and their answers
+/// are not its concern, and it knows no other stage.
+/// </summary>
+internal interface IWriteStage
+{
+    /// <summary>Why writes wait here. No other stage has the same reason.</summary>
+    WaitReason WaitsFor { get; }
+
+    /// <summary>When <see cref="Release"/> has work, if nothing else happens before.</summary>
+    Instant NextRelease { get; }
+
+    Verdict Admit(in PendingWrite write);
+
+    /// <summary>Ends the waits that are over, by <see cref="WritePath.Pass"/> or <see cref="WritePath.Refuse"/>. Once a flush.</summary>
+    void Release(ClockReading clock);
+
+    /// <summary>Forgets its writes that were refused meanwhile, at their deadline or because this replica no longer leads.</summary>
+    void ForgetRefused();
+}

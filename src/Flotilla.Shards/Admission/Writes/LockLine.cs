@@ -1,0 +1,246 @@
+using Flotilla.Data;
+using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Transactions;
+using Flotilla.Shards.State.Transactions;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Admission.Writes;
+
+/// <summary>
+/// The writes that wait at the leader for locked keys. A log can't wait: it refuses them. So safety does not rest on this line, but order
+/// and progress do.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A key counts as it will be when the log is applied: locked from the moment that its Prepare passes, and free when its Finish
+/// does.</item>
+/// <item>The line is ordered by age. Nobody passes an older write that wants one of its keys.</item>
+/// <item>A step whose attempt may have parts elsewhere waits only for younger parts. If anything older is in its way, it gets a
+/// <see cref="Reason.Conflict"/>, and its transaction begins again, older than before. So there is no deadlock, and the oldest one wins
+/// (wait-die: Rosenkrantz et al., TODS 1978).</item>
+/// </list>
+/// </remarks>
+internal sealed class LockLine(ReplicaContext context, WritePath path) : ReplicaPart(context), IWriteStage
+{
+    /// <summary>A write is refused this long before its deadline, so that its gateway still hears that nothing was written.</summary>
+    private const double AnswerMs = 50;
+
+    /// <summary>A command that needs its whole slot free is repeated within this time.</summary>
+    private const double RepeatMs = 300;
+
+    private readonly List<Waiter> _line = [];
+    private readonly HashSet<ReadOnlyMemory<byte>> _wanted = new(SameBytes.Instance);
+
+    // Steps that have passed, and have no answer yet.
+    private readonly Dictionary<RequestId, Waiter> _prepares = [];
+    private readonly Dictionary<ReadOnlyMemory<byte>, TransactionAttempt> _claims = new(SameBytes.Instance);
+    private readonly HashSet<UInt128> _finishing = [];
+    private readonly Dictionary<RequestId, UInt128[]> _finishes = [];
+
+    private (SlotSet Slots, Instant Until) _draining = (SlotSet.Empty, default);
+    private bool _isStirred;
+
+    public WaitReason WaitsFor => WaitReason.Lock;
+
+    public Instant NextRelease => _line.Count > 0 && _isStirred ? Now : Instant.Never;
+
+    /// <summary>Until then all new parts are refused, for a backup.</summary>
+    public Instant HeldUntil { get; set; }
+
+    /// <summary>A step that makes a part has passed, and has no answer yet.</summary>
+    public bool IsPreparing => _prepares.Count > 0;
+
+    /// <summary>Counts the steps that were refused for a locked key.</summary>
+    public long Conflicts { get; private set; }
+
+    private TransactionTable Table => Machine.Transactions;
+
+    private bool IsIdle => !Table.HasParts && _prepares.Count == 0 && _line.Count == 0;
+
+    /// <summary>Refuses new parts in these slots for a while, so that they can be frozen.</summary>
+    public void Drain(SlotSet slots, Instant until) => _draining = (_draining.Slots.Union(slots), until);
+
+    public Verdict Admit(in PendingWrite write)
+    {
+        var command = write.Parsed;
+        if ((IsIdle && command.Step is not { MakesPart: true }) || !command.Command.NamesKey || command.Step?.Kind == StepKind.Recall)
+        {
+            return Verdict.Pass;
+        }
+
+        if (command is { Step: null, Redis.ReadsByPattern: true } && Holds(command.Slot))
+        {
+            Drain(SlotSet.Of([command.Slot]), Now.PlusMs(RepeatMs));
+        }
+
+        return Admit(new Waiter(write, Now));
+    }
+
+    /// <summary>Whether a key of a slot is locked or waited for.</summary>
+    public bool Holds(Slot slot) => !IsIdle
+        && Table.Parts.Where(part => !_finishing.Contains(part.Attempt.Id)).SelectMany(static part => part.Keys)
+            .Concat(_claims.Keys).Concat(_wanted).Any(key => Slot.Of(key.Span) == slot);
+
+    /// <summary>A Finish goes into the log.</summary>
+    public void NoteFinish(RequestId id, Settlement.Finish finish)
+    {
+        _finishes[id] = [.. finish.Attempts.Select(static one => one.Id).Where(attempt => Table.PartOf(attempt) is not null)];
+        _finishing.UnionWith(_finishes[id]);
+        _isStirred = true;
+    }
+
+    /// <summary>Parts have ended.</summary>
+    public void Stir() => _isStirred = true;
+
+    /// <summary>Call it with all answers of a flush.</summary>
+    public void NoteAnswers(List<(RequestId Id, CommandResult Result)> replies)
+    {
+        for (var i = 0; i < replies.Count && _prepares.Count + _finishes.Count > 0; i++)
+        {
+            if (_prepares.Remove(replies[i].Id, out var prepare))
+            {
+                Array.ForEach(prepare.Locks, key => _claims.Remove(key));
+                _isStirred = true;
+            }
+            else if (_finishes.Remove(replies[i].Id, out var attempts))
+            {
+                _finishing.ExceptWith(attempts);
+            }
+        }
+    }
+
+    public void Release(ClockReading clock)
+    {
+        _draining.Slots = Now < _draining.Until ? _draining.Slots : SlotSet.Empty;
+        HeldUntil = Now < HeldUntil ? HeldUntil : default;
+        if (_line.Count == 0 || !_isStirred)
+        {
+            return;
+        }
+
+        _isStirred = false;
+        foreach (var waiter in TakeLine())
+        {
+            var obstacle = ObstacleOf(waiter);
+            var dies = IsDrained(waiter) || (obstacle == Obstacle.Older && waiter.Step is { IsOneOfSeveral: true })
+                || (waiter.Step is { MakesPart: true } step && Table.PartOf(step.Attempt.Id) is not null);
+
+            // A conflict ends a session's name. So if an earlier copy may have run, only the log can say so.
+            var isRetry = waiter.Command.WriteIdentity is WriteIdentity.InSession { IsRetry: true };
+            if (dies ? isRetry : obstacle == Obstacle.None)
+            {
+                Claim(waiter);
+                path.Pass(this, waiter);
+            }
+            else if (dies)
+            {
+                CountRefusal(waiter);
+                path.Refuse(waiter, CommandResult.Of(new Reason.Conflict()));
+            }
+            else
+            {
+                Insert(_line.Count, waiter);
+            }
+        }
+    }
+
+    public void ForgetRefused()
+    {
+        foreach (var waiter in TakeLine())
+        {
+            if (waiter.IsHeld)
+            {
+                Insert(_line.Count, waiter);
+            }
+            else
+            {
+                CountRefusal(waiter);
+                _isStirred = true;
+            }
+        }
+    }
+
+    private Verdict Admit(Waiter waiter)
+    {
+        if (!IsDrained(waiter) && ObstacleOf(waiter) == Obstacle.None)
+        {
+            Claim(waiter);
+            return Verdict.Pass;
+        }
+
+        if (_line.Count > Options.MaxWaiting / 4)
+        {
+            return Verdict.QueueFull;
+        }
+
+        Insert(_line.FindLastIndex(other => other.BornMs <= waiter.BornMs) + 1, waiter);
+        _isStirred = true;
+        return new Verdict.Wait(waiter);
+    }
+
+    private void Insert(int place, Waiter waiter)
+    {
+        _line.Insert(place, waiter);
+        _wanted.UnionWith(waiter.Locks);
+    }
+
+    private Waiter[] TakeLine()
+    {
+        var waiters = _line.ToArray();
+        _line.Clear();
+        _wanted.Clear();
+        return waiters;
+    }
+
+    private void CountRefusal(Waiter waiter) => Conflicts += Leads && waiter.Step is not null && !IsDrained(waiter) ? 1 : 0;
+
+    private bool IsDrained(Waiter waiter) =>
+        waiter.Step is { MakesPart: true } && (HeldUntil != default
+            || (!_draining.Slots.IsEmpty && Array.Exists(waiter.Locks, key => _draining.Slots.Contains(Slot.Of(key.Span)))));
+
+    private Obstacle ObstacleOf(Waiter waiter)
+    {
+        var obstacle = Obstacle.None;
+        foreach (var key in waiter.Locks)
+        {
+            var holder = _claims.GetValueOrDefault(key)
+                ?? (Table.HolderOf(key)?.Attempt is { } attempt && !_finishing.Contains(attempt.Id) ? attempt : null);
+            if (_wanted.Contains(key) || (waiter.Step is { } step && holder?.Rank.CompareTo(step.Attempt.Rank) <= 0))
+            {
+                return Obstacle.Older;
+            }
+
+            obstacle = holder is null ? obstacle : Obstacle.Younger;
+        }
+
+        return obstacle;
+    }
+
+    private void Claim(Waiter waiter)
+    {
+        if (waiter.Step is { MakesPart: true, Attempt: var attempt })
+        {
+            _prepares[waiter.Id] = waiter;
+            Array.ForEach(waiter.Locks, key => _claims[key] = attempt);
+        }
+    }
+
+    private enum Obstacle
+    {
+        None,
+        Younger,
+        Older,
+    }
+
+    private sealed class Waiter(PendingWrite write, Instant now) : HeldWrite(write, write.Deadline.PlusMs(-AnswerMs))
+    {
+        public TransactionStep? Step { get; } = write.Parsed.Step;
+
+        /// <summary>When the write arrived, or when its transaction made its first attempt.</summary>
+        public double BornMs { get; } = now.MsSince(default) - (write.Parsed.Step?.Attempt.AgeMs ?? 0);
+
+        public ReadOnlyMemory<byte>[] Locks { get; } = [.. write.Parsed.Keys().Select(TransactionTable.LockOf)];
+    }
+}

@@ -1,0 +1,454 @@
+using System.Runtime.InteropServices;
+using Flotilla.Raft;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
+
+namespace Flotilla.Shards.Admission.Writes;
+
+/// <summary>
+/// The writes that have passed the <see cref="WritePath"/>. They are gathered, then proposed many to an entry, then wait for
+/// that entry. Every write is answered exactly once, and the answer is definite unless its deadline passed (hazard 7).
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A write that was not proposed is in no log.</item>
+/// <item>A proposed write is in entry (index, term). By Raft's Log Matching, this pair names one entry for ever. So if
+/// the entry applied at that index has that term, its results are the write's.</item>
+/// <item>The write certainly did not and will not happen if another entry is applied at that index, or an entry of a
+/// higher term at a lower index. Then no log that holds (index, term) can commit it: in the first case by State Machine
+/// Safety, in the second because terms never fall along a log.</item>
+/// <item>Until then the outcome is open, even after this replica lost leadership, since the new leader may hold the
+/// entry and commit it. So only the deadline ends the wait, with "indeterminate".</item>
+/// <item>Every wait ends. A gathered write is proposed or refused in the next flush at which the leader waits for no
+/// disk write and is not behind, or refused at its deadline. A proposed write ends when its index is applied, or at its
+/// deadline. The replica limits deadlines, and its own next deadline is never after the earliest of them.</item>
+/// <item>A write that its entry has postponed (<see cref="EntryBudget"/>) has had no effect, so it counts as not proposed again.</item>
+/// <item>The number of writes is bounded. The replica admits no more than its limit, and forgets entries that nobody waits for.</item>
+/// </list>
+/// </remarks>
+internal sealed class Proposals(ReplicaOptions options)
+{
+    // Limits the decoded batch, which every replica keeps for reuse.
+    private const int MaxCommandsPerEntry = 4096;
+
+    private readonly List<Command> _commands = []; // gathered; parallel to _gathered
+    private readonly List<Waiter> _gathered = [];
+    private readonly Queue<ProposedEntry> _proposed = new(); // by term, then index, as proposed
+    private readonly Stack<ProposedEntry> _pool = new();
+    private readonly Queue<ProposedEntry> _held = new(); // applied, with results; by index
+    private bool _endsEntry;
+    private long _gatheredBytes;
+    private int _open; // waiters in _proposed and _held without an answer
+
+    /// <summary>Writes without an answer.</summary>
+    public int Count => _gathered.Count + _open + Postponed.Count;
+
+    /// <summary>Writes without an answer that are in the log.</summary>
+    public int ProposedCount => _open;
+
+    /// <summary>The writes that their entries have postponed, in their order. The next flush must admit them again.</summary>
+    public Queue<PendingWrite> Postponed { get; } = new();
+
+    /// <summary>The limits for the next entries; null while the format level allows none.</summary>
+    public EntryLimits? Limits { get; set; }
+
+    /// <summary>A time not after the earliest deadline of the waiting writes.</summary>
+    public Instant EarliestDeadline { get; private set; } = Instant.Never;
+
+    /// <summary>Whether writes wait to be proposed.</summary>
+    public bool HasGathered => _gathered.Count > 0;
+
+    /// <summary>
+    /// Committed entries wait to be applied. Then no Redis batches are proposed, since their work may be far above any estimate, and the
+    /// backlog could grow without end.
+    /// </summary>
+    public bool IsBehind { get; set; }
+
+    /// <summary>Too many changes wait for a checkpoint, so nothing is proposed.</summary>
+    public bool AwaitsDisk { get; set; }
+
+    /// <summary>Why the log did not take all writes of the last <see cref="Propose"/>; null if it refused none.</summary>
+    public CommandResult? Refusal { get; private set; }
+
+    /// <summary>Adds a write. Its key and value are read at the next <see cref="Propose"/>.</summary>
+    public void Gather(RequestId id, in Command command, Instant deadline)
+    {
+        _commands.Add(command);
+        _gathered.Add(new Waiter(id, deadline, Answered: false, BeginsEntry: _endsEntry));
+        _endsEntry = false;
+        _gatheredBytes += CommandCodec.SizeOf(in command);
+        EarliestDeadline = Instant.Min(EarliestDeadline, deadline);
+    }
+
+    /// <summary>The next write that is gathered begins another entry.</summary>
+    public void EndEntry() => _endsEntry = true;
+
+    /// <summary>Answers the gathered writes for which <paramref name="refusal"/> returns a result.</summary>
+    public void Refuse(Func<Command, Instant, CommandResult?> refusal, ReplicaOutput output)
+    {
+        var kept = 0;
+        _gatheredBytes = 0;
+        for (var i = 0; i < _gathered.Count; i++)
+        {
+            if (refusal(_commands[i], _gathered[i].Deadline) is { } refused)
+            {
+                output.Replies.Add((_gathered[i].Id, refused));
+                continue;
+            }
+
+            _gatheredBytes += CommandCodec.SizeOf(_commands[i]);
+            _gathered[kept] = _gathered[i];
+            _commands[kept++] = _commands[i];
+        }
+
+        _gathered.RemoveRange(kept, _gathered.Count - kept);
+        _commands.RemoveRange(kept, _commands.Count - kept);
+    }
+
+    /// <summary>Proposes or refuses all gathered writes, unless the disk is still busy with the previous entry.</summary>
+    /// <returns>The last accepted entry; index 0 if there is none.</returns>
+    public LogIndex Propose(Raft.Raft raft, long stampMs, Instant now, ReplicaOutput output)
+    {
+        Refusal = null;
+        var last = LogIndex.Zero;
+        if (_gathered.Count == 0)
+        {
+            return last;
+        }
+
+        if (now >= EarliestDeadline)
+        {
+            RefuseLate(now, output);
+        }
+
+        if (raft.Role == Raft.Role.Leader && (AwaitsDisk || (raft.PersistsUnderWay > 0 && _gatheredBytes < options.MaxEntryBytes)))
+        {
+            return last; // The disk could not begin yet. Until it can, all new writes share one entry.
+        }
+
+        if (raft.Role == Role.Leader && IsBehind
+            && _commands.Exists(static command => command.Kind is CommandKind.RedisBatch or CommandKind.Expire or CommandKind.Transact))
+        {
+            return last;
+        }
+
+        // Don't encode what this replica can't propose.
+        var outcome = raft.Role == Role.Leader ? ProposeOutcome.Accepted : ProposeOutcome.NotLeader;
+        var commands = CollectionsMarshal.AsSpan(_commands);
+        var waiters = CollectionsMarshal.AsSpan(_gathered);
+        while (!commands.IsEmpty && outcome == ProposeOutcome.Accepted)
+        {
+            var count = Fitting(commands, waiters);
+            var payload = CommandCodec.Encode(stampMs, commands[..count], LimitsFor(commands[..count]));
+            outcome = raft.Propose(EntryKind.Command, payload, now, out var index);
+            if (outcome == ProposeOutcome.Accepted)
+            {
+                Await(index, raft.Term, waiters[..count], commands[..count], payload);
+                last = index;
+                commands = commands[count..];
+                waiters = waiters[count..];
+            }
+        }
+
+        // These writes are certainly not in the log. All writes after a refused entry are refused too, so that a
+        // refusal of the first of two writes can't swap them.
+        var refusal = outcome switch
+        {
+            ProposeOutcome.Overloaded => CommandResult.Of(BusyCause.Queue),
+            ProposeOutcome.NoRoom => CommandResult.Of(new Reason.NoRoomHere()),
+            _ => CommandResult.Of(ResultCode.NotLeader),
+        };
+        foreach (ref readonly var waiter in waiters)
+        {
+            output.Replies.Add((waiter.Id, refusal));
+            Refusal = refusal;
+        }
+
+        _commands.Clear();
+        _gathered.Clear();
+        _gatheredBytes = 0;
+        return last;
+    }
+
+    /// <summary>
+    /// Entry (index, term) will be applied next: answers the writes that are thereby lost. True if the entry's own
+    /// writes wait for <see cref="Resolve"/>. Call it again at the end of a pause, in which they may have reached their deadlines.
+    /// </summary>
+    public bool Applying(LogIndex index, Term term, ReplicaOutput output)
+    {
+        // The head is enough. An entry that is applied as proposed is the head here, since all entries before it have a
+        // lower term, or the same term and a lower index. An entry behind an undecided head is answered a little later,
+        // by an entry of a higher term or at its deadline.
+        while (_proposed.TryPeek(out var head) && head.Term <= term)
+        {
+            if (head.Index < index)
+            {
+                // The replica passed this index without seeing its entry.
+                End(_proposed.Dequeue(), ResultCode.Indeterminate, output);
+            }
+            else if (head.Term < term)
+            {
+                End(_proposed.Dequeue(), ResultCode.NotLeader, output);
+            }
+            else
+            {
+                return head.Index == index;
+            }
+        }
+
+        if (_proposed.TryPeek(out var overwritten) && overwritten.Index == index)
+        {
+            // An entry from an older leader took this place (Raft paper, figure 8, in the safe order).
+            End(_proposed.Dequeue(), ResultCode.NotLeader, output);
+        }
+
+        return false;
+    }
+
+    /// <summary>Answers the writes of the entry for which <see cref="Applying"/> returned true.</summary>
+    public void Resolve(List<CommandResult> results, ReplicaOutput output)
+    {
+        var entry = _proposed.Dequeue();
+        entry.Results.AddRange(results);
+        Answer(entry, output);
+    }
+
+    /// <summary>
+    /// Answers the writes of the entry for which <see cref="Applying"/> returned true as indeterminate, because a recovery follows that
+    /// changes the versions in their results (<see cref="Renewal"/>, 7). Who repeats them gets the new ones.
+    /// </summary>
+    public void Doubt(ReplicaOutput output) => End(_proposed.Dequeue(), ResultCode.Indeterminate, output);
+
+    /// <summary>
+    /// Keeps the results of the entry for which <see cref="Applying"/> returned true until <see cref="Release"/>, because
+    /// more than a majority must hold it first. Its deadline remains. Openings and closings of sessions are answered at once.
+    /// </summary>
+    public void Hold(List<CommandResult> results, ReplicaOutput output)
+    {
+        if (!_proposed.Peek().HasWrites)
+        {
+            Resolve(results, output);
+            return;
+        }
+
+        var entry = _proposed.Dequeue();
+        entry.Results.AddRange(results);
+        _held.Enqueue(entry);
+    }
+
+    /// <summary>Whether results are held.</summary>
+    public bool HasHeld => _held.Count > 0;
+
+    /// <summary>Answers the held writes of entries up to this one.</summary>
+    public void Release(LogIndex upTo, ReplicaOutput output)
+    {
+        while (_held.TryPeek(out var head) && head.Index <= upTo)
+        {
+            Answer(_held.Dequeue(), output);
+        }
+    }
+
+    /// <summary>Answers all held writes as indeterminate, because this replica no longer learns which members hold them.</summary>
+    public void GiveUpHeld(ReplicaOutput output)
+    {
+        while (_held.TryDequeue(out var entry))
+        {
+            End(entry, ResultCode.Indeterminate, output);
+        }
+    }
+
+    /// <summary>Answers proposed writes whose deadline has passed, and drops entries that nobody waits for.</summary>
+    public void Expire(Instant now, ReplicaOutput output)
+    {
+        if (now < EarliestDeadline)
+        {
+            return;
+        }
+
+        // Walks over all waiting writes, at most once per deadline reached. Under load this is rare: most writes are
+        // answered long before, and the walk moves EarliestDeadline to that of a write that still waits.
+        EarliestDeadline = Instant.Never;
+        foreach (var waiter in _gathered)
+        {
+            EarliestDeadline = Instant.Min(EarliestDeadline, waiter.Deadline);
+        }
+
+        Expire(_proposed, now, output);
+        Expire(_held, now, output);
+    }
+
+    private void RefuseLate(Instant now, ReplicaOutput output)
+    {
+        var refusal = AwaitsDisk ? CommandResult.Of(BusyCause.Checkpoint)
+            : IsBehind ? CommandResult.Of(BusyCause.LargeWrites)
+            : CommandResult.Of(ResultCode.NoQuorum);
+        Refuse((_, end) => end <= now ? refusal : null, output);
+    }
+
+    private void Expire(Queue<ProposedEntry> entries, Instant now, ReplicaOutput output)
+    {
+        for (var n = entries.Count; n > 0; n--)
+        {
+            var entry = entries.Dequeue();
+            var open = false;
+            foreach (ref var waiter in CollectionsMarshal.AsSpan(entry.Waiters))
+            {
+                if (!waiter.Answered && waiter.Deadline <= now)
+                {
+                    waiter = waiter with { Answered = true };
+                    _open--;
+                    output.Replies.Add((waiter.Id, CommandResult.Of(ResultCode.Indeterminate)));
+                }
+                else if (!waiter.Answered)
+                {
+                    open = true;
+                    EarliestDeadline = Instant.Min(EarliestDeadline, waiter.Deadline);
+                }
+            }
+
+            if (open)
+            {
+                entries.Enqueue(entry);
+            }
+            else
+            {
+                Recycle(entry);
+            }
+        }
+    }
+
+    private void Answer(ProposedEntry entry, ReplicaOutput output)
+    {
+        var waiters = CollectionsMarshal.AsSpan(entry.Waiters);
+        if (waiters.Length != entry.Results.Count)
+        {
+            throw new InvalidOperationException(
+                $"Entry {entry.Index} was proposed with {waiters.Length} commands and applied with {entry.Results.Count}.");
+        }
+
+        List<ParsedCommand>? commands = null;
+        for (var i = 0; i < waiters.Length; i++)
+        {
+            if (waiters[i].Answered)
+            {
+                continue;
+            }
+
+            _open--;
+            if (entry.Results[i].Reason is Reason.Busy(BusyCause.Postponed))
+            {
+                commands ??= entry.ReadCommands();
+                Postponed.Enqueue(new PendingWrite(waiters[i].Id, commands[i], waiters[i].Deadline));
+            }
+            else
+            {
+                output.Replies.Add((waiters[i].Id, entry.Results[i]));
+            }
+        }
+
+        Recycle(entry);
+    }
+
+    private EntryLimits? LimitsFor(ReadOnlySpan<Command> commands)
+    {
+        foreach (ref readonly var command in commands)
+        {
+            if (EntryLimits.ApplyTo(in command))
+            {
+                return Limits;
+            }
+        }
+
+        return null;
+    }
+
+    private int Fitting(ReadOnlySpan<Command> commands, ReadOnlySpan<Waiter> waiters)
+    {
+        var bytes = (long)CommandCodec.MaxHeaderBytes + CommandCodec.SizeOf(in commands[0]);
+        var count = 1;
+        while (count < commands.Length && count < MaxCommandsPerEntry && !IsLong(in commands[count - 1]) && !IsLong(in commands[count]))
+        {
+            bytes += CommandCodec.SizeOf(in commands[count]);
+            if (bytes > options.MaxEntryBytes || waiters[count].BeginsEntry)
+            {
+                break;
+            }
+
+            count++;
+        }
+
+        return count;
+    }
+
+    // Long values have their own entry, so replicas need not copy them out of it (RecordWriter.Detached).
+    private static bool IsLong(in Command command) => command.Value.Length >= Data.Record.LongBytes;
+
+    private void Await(LogIndex index, Term term, ReadOnlySpan<Waiter> waiters, ReadOnlySpan<Command> commands, byte[] payload)
+    {
+        var entry = _pool.TryPop(out var pooled) ? pooled : new ProposedEntry();
+        entry.Index = index;
+        entry.Term = term;
+        entry.Payload = payload;
+        entry.Waiters.AddRange(waiters);
+        entry.HasWrites = false;
+        foreach (ref readonly var command in commands)
+        {
+            entry.HasWrites |= command.NamesKey || command.Kind == CommandKind.Settle;
+        }
+
+        _proposed.Enqueue(entry);
+        _open += waiters.Length;
+    }
+
+    private void End(ProposedEntry entry, ResultCode code, ReplicaOutput output)
+    {
+        foreach (ref readonly var waiter in CollectionsMarshal.AsSpan(entry.Waiters))
+        {
+            if (!waiter.Answered)
+            {
+                output.Replies.Add((waiter.Id, CommandResult.Of(code)));
+                _open--;
+            }
+        }
+
+        Recycle(entry);
+    }
+
+    private void Recycle(ProposedEntry entry)
+    {
+        entry.Waiters.Clear();
+        entry.Results.Clear();
+        entry.Payload = [];
+        if (_pool.Count < 64)
+        {
+            _pool.Push(entry);
+        }
+    }
+
+    private readonly record struct Waiter(RequestId Id, Instant Deadline, bool Answered, bool BeginsEntry);
+
+    private sealed class ProposedEntry
+    {
+        public LogIndex Index { get; set; }
+
+        public Term Term { get; set; }
+
+        public byte[] Payload { get; set; } = [];
+
+        public bool HasWrites { get; set; }
+
+        public List<Waiter> Waiters { get; } = [];
+
+        /// <summary>The results of the commands, once the entry is applied.</summary>
+        public List<CommandResult> Results { get; } = [];
+
+        public List<ParsedCommand> ReadCommands()
+        {
+            var commands = new List<ParsedCommand>();
+            _ = CommandCodec.Parse(Payload, commands, out _);
+            return commands;
+        }
+    }
+}

@@ -1,0 +1,265 @@
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Shards.Admission.Scripting;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Memory;
+using Flotilla.Shards.Hosting.Modes;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Admission.Writes;
+
+/// <summary>
+/// The way of a write into the log: through the stages in their order, and then into the next entry. A new rule that delays or refuses
+/// writes, such as a quota, is one more <see cref="IWriteStage"/> at the head of the list. Behind the scripts nothing else may hold
+/// a write back, since their rounds wait only for locks and heavy writes.
+/// </summary>
+/// <remarks>No write in a stage is in a log, so every refusal here is definite.</remarks>
+internal sealed class WritePath : ReplicaPart
+{
+    private readonly HeldRequests _held;
+    private readonly SyncModes _modes;
+    private readonly RoomRules _room;
+    private readonly IWriteStage[] _stages;
+
+    public WritePath(ReplicaContext context, HeldRequests held, SyncModes modes, RoomRules room, MemoryClaim claim)
+        : base(context)
+    {
+        _held = held;
+        _modes = modes;
+        _room = room;
+        Scripts = new ScriptLines(context, this, room, claim);
+        Locks = new LockLine(context, this);
+        Heavy = new HeavyWrites(context, this);
+        _stages = [Scripts, Locks, Heavy];
+        Proposals = new Proposals(Options);
+    }
+
+    public ScriptLines Scripts { get; }
+
+    public LockLine Locks { get; }
+
+    public HeavyWrites Heavy { get; }
+
+    /// <summary>The writes that have passed all stages.</summary>
+    public Proposals Proposals { get; }
+
+    /// <summary>When <see cref="Propose"/> has work, or a write that has passed all stages reaches its deadline.</summary>
+    public Instant NextDeadline
+    {
+        get
+        {
+            var mayProposeMore = (Proposals.IsBehind && Proposals.HasGathered) || Proposals.Postponed.Count > 0;
+            var next = mayProposeMore ? Now : Proposals.EarliestDeadline;
+            foreach (var stage in _stages)
+            {
+                next = Instant.Min(next, stage.NextRelease);
+            }
+
+            return next;
+        }
+    }
+
+    /// <summary>Takes a valid write that its mode sends to the log.</summary>
+    public void Enter(in PendingWrite write, ClockReading clock)
+    {
+        if (AnswerWithoutLog(write.Parsed.Command, clock.Now) is { } answer)
+        {
+            Output.Replies.Add((write.Id, answer));
+        }
+        else
+        {
+            Admit(in write, firstStage: 0);
+        }
+    }
+
+    /// <summary>A stage lets a write go on that has waited there.</summary>
+    public void Pass(IWriteStage stage, HeldWrite write)
+    {
+        if (write.ClientDeadline <= Now)
+        {
+            Refuse(write, write.LateRefusal);
+            return;
+        }
+
+        _held.Remove(write);
+        Admit(new PendingWrite(write.Id, write.Parsed, write.ClientDeadline), Array.IndexOf(_stages, stage) + 1);
+    }
+
+    /// <summary>A stage refuses a write that has waited there.</summary>
+    public void Refuse(HeldWrite write, CommandResult refusal) => _held.Refuse(write, refusal);
+
+    /// <summary>How many writes wait in a stage.</summary>
+    public int CountIn(IWriteStage stage) => _held.CountOf(stage.WaitsFor);
+
+    /// <summary>Whether a key of a slot is locked or waited for.</summary>
+    public bool IsLocked(Slot slot) => Locks.Holds(slot);
+
+    /// <summary>Whether a write to a slot may have passed the locks, and not be in the log yet.</summary>
+    public bool HasUnproposed(Slot slot) => Proposals.HasGathered || Heavy.Holds(slot);
+
+    /// <summary>Releases the writes whose turn it is, and proposes those that have passed all stages.</summary>
+    public void Propose(bool isBehind, bool awaitsDisk, ClockReading clock)
+    {
+        Proposals.IsBehind = isBehind;
+        Proposals.AwaitsDisk = awaitsDisk;
+        Proposals.Limits = Raft.Level >= FormatLevel.EntryLimits ? Heavy.Limits : null;
+        AdmitPostponed();
+        foreach (var stage in _stages)
+        {
+            if (!Leads)
+            {
+                RefuseAllIn(stage, CommandResult.Of(ResultCode.NotLeader));
+            }
+
+            stage.Release(clock);
+            if (_held.RefuseLate(stage.WaitsFor))
+            {
+                stage.ForgetRefused();
+            }
+        }
+
+        if (Leads)
+        {
+            RefuseUnfit();
+        }
+
+        var stampMs = Context.LogClock.Stamp(clock);
+        var last = Proposals.Propose(Raft, stampMs, Now, Output);
+        if (last != LogIndex.Zero)
+        {
+            Context.NoteProposed(last, stampMs, Now);
+        }
+
+        // Heavy writes must not overtake earlier ones that the log has refused.
+        if (Proposals.Refusal is { } refusal)
+        {
+            RefuseAllIn(Heavy, refusal);
+        }
+
+        Heavy.Proposed();
+        Scripts.Proposed();
+    }
+
+    /// <summary>
+    /// A leader answers at once if a slot is frozen or has moved away, so that such requests fill neither the log nor
+    /// the rounds. If the slot was never here, only the log can answer, because the slot may be arriving. The commands
+    /// that open and close sessions have no key.
+    /// </summary>
+    public CommandResult? KeyRefusal(ReadOnlySpan<byte> key, bool stale) =>
+        !stale && !key.IsEmpty && Leads && Machine.SlotRefusal(Slot.Of(key), stale) is { Reason: not null } away
+            ? away : null;
+
+    private void Admit(in PendingWrite write, int firstStage)
+    {
+        for (var i = firstStage; i < _stages.Length; i++)
+        {
+            switch (_stages[i].Admit(in write))
+            {
+                case Verdict.Wait wait:
+                    _held.Add(wait.Write, _stages[i].WaitsFor);
+                    return;
+                case Verdict.Refuse refuse:
+                    Output.Replies.Add((write.Id, refuse.Refusal));
+                    return;
+            }
+        }
+
+        Proposals.Gather(write.Id, write.Parsed.Command, write.Deadline);
+    }
+
+    // Postponed writes are measured again. They begin an entry, so that newer ones can't spend its budget again.
+    private void AdmitPostponed()
+    {
+        if (Proposals.Postponed.Count > 0)
+        {
+            Proposals.EndEntry();
+        }
+
+        while (Proposals.Postponed.TryDequeue(out var write))
+        {
+            Scripts.AwaitAgain(write.Parsed);
+            Admit(in write, Array.IndexOf(_stages, Heavy));
+        }
+    }
+
+    private void RefuseAllIn(IWriteStage stage, CommandResult refusal)
+    {
+        if (CountIn(stage) == 0)
+        {
+            return;
+        }
+
+        foreach (var write in _held.TakeAll(stage.WaitsFor))
+        {
+            write.Answer(refusal, Output);
+        }
+
+        stage.ForgetRefused();
+    }
+
+    // These may change while a write waits, so they are checked right before it is proposed.
+    private void RefuseUnfit()
+    {
+        if (Raft.ReplicasDiffer)
+        {
+            Proposals.Refuse(static (command, _) => command.NamesKey ? CommandResult.Of(new Reason.ReplicasDiffer()) : null, Output);
+        }
+
+        if (_room.Memory.Full.Count > 0)
+        {
+            Proposals.Refuse((command, _) => _room.RefusalForMemory(in command), Output);
+        }
+
+        if (Raft.Level < FormatLevel.Newest)
+        {
+            Proposals.Refuse((command, _) => command.Level > Raft.Level ? CommandResult.Of(ResultCode.NeedsUpgrade) : null, Output);
+        }
+    }
+
+    private CommandResult? AnswerWithoutLog(in Command command, Instant now)
+    {
+        if ((KeyRefusal(command.Key.Span, stale: false) ?? Recall(in command)) is { } known)
+        {
+            return known;
+        }
+
+        if (command.WriteIdentity is WriteIdentity.ByKey { IsRetry: true, UntilMs: 0 } && Leads && Machine.LastTerm < Raft.Term)
+        {
+            // A new leader may not have applied the first attempt yet. The gateway retries.
+            return CommandResult.Of(ResultCode.NotLeader);
+        }
+
+        if (Machine.RefusalOfEarlierStretch(in command) is { } settled)
+        {
+            return settled; // The log would give the same answer, only later.
+        }
+
+        return command.NamesKey && _modes.HeldUpBy(now) is { IsNone: false } silent
+            ? CommandResult.Of(new Reason.SilentMember(silent))
+            : null;
+    }
+
+    /// <summary>
+    /// The stored result for a retry under an idempotency key; null if the retry must go into the log. In sync and chain, every in-sync
+    /// member must hold the write before its result is returned. If that is not certain, the retry's own log entry waits for them.
+    /// </summary>
+    private CommandResult? Recall(in Command command)
+    {
+        if (command.WriteIdentity is not WriteIdentity.ByKey { IsRetry: true }
+            || !Machine.TryRecall(in command, outlived: true, out var known))
+        {
+            return null;
+        }
+
+        var isHeld = !Ownership.NeedsAllInSync || (!Machine.IsPaused && _modes.HeldByAll >= LastApplied);
+        if (isHeld && Machine.KnowsVersionOf(in command))
+        {
+            return known;
+        }
+
+        // If a jump of log time has ended the key, the log does not know the result (Lifetimes). The gateway retries.
+        return Machine.TryRecall(in command, outlived: false, out _) ? null : CommandResult.Of(ResultCode.NotLeader);
+    }
+}

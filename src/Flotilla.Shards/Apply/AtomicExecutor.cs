@@ -1,0 +1,41 @@
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.Apply;
+
+/// <summary>
+/// Runs an <see cref="AtomicBatch"/>. Its commands are plain ones that read and write undecided changes. If one fails, these are dropped.
+/// </summary>
+internal sealed class AtomicExecutor(EntryContext entry, PlainExecutor plain)
+{
+    public CommandResult Execute(List<Command> commands, in CommandTerms terms, Destination destination)
+    {
+        // The anchor of a transaction joins the results of the other shards with its own. Each result then names its version.
+        var ofOtherShards = destination.Step?.Results ?? [];
+        var spansSlots = destination.Step is not null;
+        var namedVersion = spansSlots ? Version.None : terms.Version;
+        var results = new EncodedWriter(commands.Count);
+        var nextOwn = 0;
+        for (var index = 0; index < Math.Max(ofOtherShards.Count, commands.Count); index++)
+        {
+            var result = ofOtherShards.ElementAtOrDefault(index) ?? ExecuteOne(commands[nextOwn++], in terms, spansSlots);
+            if (result.Code is not (ResultCode.Ok or ResultCode.NotFound))
+            {
+                entry.Changes.Clear();
+                return AtomicBatch.Failed(in result, index);
+            }
+
+            AtomicBatch.Write(results, in result, ref namedVersion);
+        }
+
+        destination.Commit(entry.Changes, terms.Version);
+        return new CommandResult(ResultCode.Ok, terms.Version, results.ToArray());
+    }
+
+    private CommandResult ExecuteOne(in Command command, in CommandTerms ofBatch, bool spansSlots)
+    {
+        var version = spansSlots ? entry.Machine.InSlotOf(command.Key.Span, ofBatch.Version) : ofBatch.Version;
+        return plain.Execute(in command, new CommandTerms(version, ofBatch.NowMs), entry.Changes);
+    }
+}

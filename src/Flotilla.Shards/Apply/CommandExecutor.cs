@@ -1,0 +1,169 @@
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.ExactlyOnce;
+using Flotilla.Shards.State.Records;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Apply;
+
+/// <summary>Executes one command of an entry at most once, and hands it to the executor of its kind.</summary>
+/// <remarks>
+/// <para>The order matters. A command for a slot that is not owned has no effect, and leaves its session unchanged. Then a command that
+/// was executed before gets its stored result, and is not executed again.</para>
+/// <para>A Redis batch that pauses has no result yet. Its command comes here again, and is admitted again, since nothing has
+/// changed.</para>
+/// </remarks>
+internal sealed class CommandExecutor
+{
+    private readonly StateMachine _machine;
+    private readonly EntryContext _entry;
+    private readonly PlainExecutor _plain;
+    private readonly AtomicExecutor _atomic;
+    private readonly RedisExecutor _redis;
+    private readonly TransactionExecutor _transactions;
+
+    public CommandExecutor(StateMachine machine, EntryContext entry)
+    {
+        _machine = machine;
+        _entry = entry;
+        _plain = new PlainExecutor(machine, entry);
+        _atomic = new AtomicExecutor(entry, _plain);
+        _redis = new RedisExecutor(machine, entry);
+        _transactions = new TransactionExecutor(machine, entry, _atomic, _redis);
+    }
+
+    /// <inheritdoc cref="RedisExecutor.Paused"/>
+    public RedisBatchRun? PausedBatch => _redis.Paused;
+
+    /// <summary>Begins or continues the entry's present command. Returns its result; null if it has paused.</summary>
+    /// <param name="parsed">The command. The records that it names are in memory.</param>
+    /// <param name="database">Whether its whole database is in memory too.</param>
+    /// <param name="wantsResult">False if nobody reads the result, which may then be incomplete.</param>
+    public CommandResult? Execute(in ParsedCommand parsed, RangeFetch database, bool wantsResult)
+    {
+        if (parsed.Settlement is { } settlement)
+        {
+            return _transactions.Settle(settlement);
+        }
+
+        if (_machine.Epochs.State.IsRunning)
+        {
+            return _machine.WhileEpochRuns(parsed.Command);
+        }
+
+        var result = ExecuteOnce(in parsed, database, wantsResult);
+        if (wantsResult && result is { } stored && stored.Version.Counter != _entry.Index.Value)
+        {
+            return _machine.Renamed(in stored, parsed.Command);
+        }
+
+        return result;
+    }
+
+    private CommandResult? ExecuteOnce(in ParsedCommand parsed, RangeFetch database, bool wantsResult)
+    {
+        var identity = parsed.Command.WriteIdentity;
+        switch (identity)
+        {
+            case WriteIdentity.Opening opening:
+                var session = new SessionId(_entry.Index, (uint)_machine.Renewal.SubOf((uint)_entry.Position));
+                return _machine.Sessions.Open(session, opening.Terms, _machine.LogTimeMs);
+            case WriteIdentity.Closing closing:
+                return _machine.Sessions.Close(closing.Session, _machine.LogTimeMs);
+        }
+
+        var slot = parsed.Slot;
+        if (_machine.SlotRefusal(slot, stale: false) is { } refusal)
+        {
+            return refusal;
+        }
+
+        if (_machine.Transactions.HasParts && PausedBatch is null && _transactions.MeetsLock(in parsed))
+        {
+            return CommandResult.Of(ResultCode.Locked);
+        }
+
+        var terms = new CommandTerms(_entry.VersionIn(slot), _machine.LogTimeMs) { Database = database };
+        return identity switch
+        {
+            WriteIdentity.InSession once => ExecuteInSession(in parsed, once, slot, terms),
+            WriteIdentity.ByKey once => ExecuteByKey(in parsed, once, slot, in terms),
+            _ => Dispatch(in parsed, terms with { WantsResult = wantsResult }),
+        };
+    }
+
+    private CommandResult? ExecuteInSession(in ParsedCommand parsed, WriteIdentity.InSession once, Slot slot, CommandTerms terms)
+    {
+        if (_machine.MoveRules.SessionKeyOf(once, slot) is not { } session)
+        {
+            return CommandResult.Of(ResultCode.SessionExpired);
+        }
+
+        if (!_machine.Sessions.Admits(session, once, slot, terms.NowMs, out var known))
+        {
+            return known;
+        }
+
+        // A session stores these replies whole, so they must fit there.
+        var hasHead = parsed is { Step: null, Redis.Head.Form: > BatchForm.Earlier };
+        if (hasHead || parsed.Step is not null)
+        {
+            terms = terms with { ReplyRoom = _machine.Sessions.RoomOf(session) };
+        }
+
+        if (Dispatch(in parsed, in terms) is not { } result)
+        {
+            return null;
+        }
+
+        var stored = hasHead ? _redis.UpToLastChange(in result) : Kept(parsed.Kind, in result);
+        _machine.Sessions.Record(session, once, slot, result with { Value = stored });
+        return result;
+    }
+
+    private CommandResult? ExecuteByKey(in ParsedCommand parsed, WriteIdentity.ByKey once, Slot slot, in CommandTerms terms)
+    {
+        if (!_machine.IdempotencyKeys.Admits(once, parsed.Command, slot, terms.NowMs, out var identity, out var known))
+        {
+            return known;
+        }
+
+        if (LogKeys.TryRead(once.Key.Span, out var stretch) && stretch.CompareTo(_machine.StretchOf(slot)) < 0)
+        {
+            return CommandResult.Of(new Reason.StretchEnded(_machine.StretchOf(slot)));
+        }
+
+        if (Dispatch(in parsed, in terms) is not { } result)
+        {
+            return null;
+        }
+
+        // After a conflict the next attempt has the same key.
+        if (result.Reason is not Reason.Conflict)
+        {
+            _machine.IdempotencyKeys.Record(once, identity, slot, result with { Value = Kept(parsed.Kind, in result) }, terms.NowMs);
+        }
+
+        return result;
+    }
+
+    private CommandResult? Dispatch(in ParsedCommand parsed, in CommandTerms terms)
+    {
+        if (!parsed.IsBatch)
+        {
+            return _plain.Execute(parsed.Command, in terms, _machine.Writer);
+        }
+
+        if (parsed.Step is { } step)
+        {
+            return _transactions.Execute(in parsed, step, in terms);
+        }
+
+        var records = new Destination.Records(_entry, new WriteOrigin(terms.NowMs, IsRedis: parsed.Redis is not null), spansSlots: false);
+        return parsed.Atomic is { } commands ? _atomic.Execute(commands, in terms, records) : _redis.Execute(in parsed, in terms, records);
+    }
+
+    private static ReadOnlyMemory<byte> Kept(CommandKind kind, in CommandResult result) =>
+        kind == CommandKind.RedisBatch ? RedisBatch.Kept(in result) : result.Value;
+}

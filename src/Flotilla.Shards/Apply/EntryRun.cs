@@ -1,0 +1,207 @@
+using System.Runtime.InteropServices;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Epochs;
+using Flotilla.Shards.State.Moves;
+
+namespace Flotilla.Shards.Apply;
+
+/// <summary>
+/// Applies entries to a <see cref="StateMachine"/>, and owns the entry under way. It may pause between commands, and wherever it needs a
+/// record from the disk. Not thread-safe.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item><b>Pauses change no result.</b> Nothing but <see cref="Resume"/> changes a paused machine. So replicas may pause at different
+/// places, and have the same state at the end of the entry.</item>
+/// <item><b>Reads may see a paused machine.</b> It shows the effects of some whole commands of the entry, and nothing of a transaction that
+/// has not ended. The entry is committed, so every later linearizable read waits for all of it. A step that pauses has changed only
+/// records that no linearizable read shows meanwhile: expired, staged, purged, merged or renamed ones.</item>
+/// <item><b>Whatever stands for a log index waits for the end of the entry:</b> <see cref="StateMachine.LastApplied"/>, images,
+/// digests, and the events that watchers may read.</item>
+/// </list>
+/// </remarks>
+public sealed class EntryRun
+{
+    private readonly List<ParsedCommand> _commands = [];
+    private readonly EntryContext _context;
+    private readonly RecordFetcher _fetcher;
+    private readonly CommandExecutor _executor;
+    private readonly ShardSteps _steps;
+    private readonly Expiration _expiration;
+    private List<CommandResult>? _results;
+
+    // All that the entry does before its commands. Null once that is done.
+    private IEnumerator<Pause>? _beginning;
+
+    /// <summary>Prepares to apply the entries after a machine's last one.</summary>
+    public EntryRun(StateMachine machine)
+    {
+        _context = new EntryContext(machine);
+        _fetcher = new RecordFetcher(_context, _commands);
+        _executor = new CommandExecutor(machine, _context);
+        _expiration = new Expiration(machine);
+        _steps = new ShardSteps(machine, _expiration);
+    }
+
+    /// <summary>The state that it changes.</summary>
+    public StateMachine Machine => _context.Machine;
+
+    /// <summary>What <see cref="Begin"/> or <see cref="Resume"/> returned last.</summary>
+    public Pause Pause { get; private set; }
+
+    /// <summary>The paused entry.</summary>
+    internal Entry Entry { get; private set; }
+
+    /// <summary>It waits for the records of a command. Unlike a paused step, that leaves slots and moves as they are.</summary>
+    internal bool IsFetchingForCommand => Pause == Pause.ForRecords && _beginning is null;
+
+    /// <summary>The <see cref="Work"/> so far for the paused entry, or else for the last one.</summary>
+    internal long WorkDone => _context.WorkDone;
+
+    /// <summary>The memory for the changes and replies of a batch that has paused.</summary>
+    internal long RunningBytes => _context.Changes.Bytes + (_executor.PausedBatch?.ReplyBytes ?? 0);
+
+    /// <summary>Begins the entry after <see cref="StateMachine.LastApplied"/>, and applies as much of it as it can.</summary>
+    /// <param name="entry">A committed entry.</param>
+    /// <param name="results">Cleared, then filled with the result of each command, in order; null if nobody waits for them.</param>
+    /// <param name="work">It pauses once commands have taken this much <see cref="Work"/>, but runs one at least.</param>
+    /// <returns>Why it has paused; <see cref="Pause.None"/> if the entry is applied.</returns>
+    /// <exception cref="MalformedPayloadException">The payload is malformed; nothing was applied.</exception>
+    public Pause Begin(in Entry entry, List<CommandResult>? results, int? work = null)
+    {
+        Machine.BeginEntry(in entry);
+        results?.Clear();
+        _commands.Clear();
+        _beginning = Decode(in entry).GetEnumerator();
+        _results = results;
+        Entry = entry;
+        _context.BeginEntry(entry.Cost);
+        _fetcher.BeginEntry();
+        return Continue(work);
+    }
+
+    /// <summary>Continues the paused entry, and adds to its results.</summary>
+    /// <param name="work">When to pause again; null for never.</param>
+    /// <returns>Why it has paused; <see cref="Pause.None"/> if the entry is applied.</returns>
+    public Pause Resume(int? work = null) =>
+        Pause != Pause.None ? Continue(work) : throw new InvalidOperationException($"No entry is paused after {Machine.LastApplied}.");
+
+    /// <summary>Whether an entry has commands of clients, and is no step of the shard itself.</summary>
+    internal static bool HasCommands(Entry entry) =>
+        entry.Kind == EntryKind.Command && !EpochStepCodec.IsStep(entry.Payload.Span) && !ShardLogCodec.IsStep(entry.Payload.Span);
+
+    /// <inheritdoc cref="RecordFetcher.PrefetchEntry"/>
+    internal void Prefetch(Entry later) => _fetcher.PrefetchEntry(later);
+
+    // Reads the entry's commands, and returns what it does before them.
+    private IEnumerable<Pause> Decode(in Entry entry)
+    {
+        if (!HasCommands(entry))
+        {
+            return _steps.Apply(in entry);
+        }
+
+        var stampMs = CommandCodec.Parse(entry.Payload, _commands, out var limits);
+        _context.Budget.BeginEntry(limits);
+        return Machine.Epochs.State.IsRunning ? [] : _expiration.AdvanceTo(stampMs, _commands.Count);
+    }
+
+    private Pause Continue(int? work)
+    {
+        Pause = ContinueBeginning();
+        if (Pause == Pause.None)
+        {
+            _context.PauseAfter(work);
+            Pause = RunCommands();
+        }
+
+        if (Pause != Pause.None)
+        {
+            Machine.PauseEntry();
+            return Pause;
+        }
+
+        Machine.EndEntry(Entry);
+
+        // These would keep the payload in memory.
+        Entry = default;
+        _results = null;
+        _commands.Clear();
+        return Pause.None;
+    }
+
+    private Pause ContinueBeginning()
+    {
+        var recordsBefore = Machine.Store.Count;
+        if (_beginning is not null && !_beginning.MoveNext())
+        {
+            _beginning = null;
+        }
+
+        _context.WorkDone += Math.Max(0, recordsBefore - Machine.Store.Count) * Work.OfRemoval;
+        return _beginning?.Current ?? Pause.None;
+    }
+
+    private Pause RunCommands()
+    {
+        // While a register epoch runs, commands touch no records. So they need neither budget nor disk.
+        var isFrozen = Machine.Epochs.State.IsRunning;
+        while (_context.Position < _commands.Count)
+        {
+            ref readonly var command = ref CollectionsMarshal.AsSpan(_commands)[_context.Position];
+            switch (isFrozen ? BudgetVerdict.Runs : _context.Budget.Admit(in command))
+            {
+                case BudgetVerdict.WaitsForDisk:
+                    _fetcher.PrefetchLaterCommands();
+                    return Pause.ForRecords;
+                case BudgetVerdict.Postponed:
+                    EndCommand(CommandResult.Of(BusyCause.Postponed));
+                    continue;
+            }
+
+            if (!isFrozen && !_fetcher.TryFetch(in command, _executor.PausedBatch))
+            {
+                return Pause.ForRecords;
+            }
+
+            var digestedBefore = Machine.Store.DigestedBytes;
+            if (_executor.Execute(in command, _fetcher.Database, wantsResult: _results is not null) is not { } result)
+            {
+                return PauseWithinCommand();
+            }
+
+            _context.WorkDone += Work.OfCommand + Work.OfRecords(Machine.Store.DigestedBytes - digestedBefore, arguments: 1);
+            EndCommand(in result);
+            if (_context.MustPause && _context.Position < _commands.Count)
+            {
+                return Pause.ForOthers;
+            }
+        }
+
+        return Pause.None;
+    }
+
+    private Pause PauseWithinCommand()
+    {
+        switch (_executor.PausedBatch)
+        {
+            case null:
+                return Pause.ForRecords; // A settlement lacks the records of its part.
+            case { IsFetching: true } batch:
+                Machine.Store.Cache!.Keep(batch.Needed);
+                return Pause.ForRecords;
+            default:
+                return Pause.ForOthers;
+        }
+    }
+
+    private void EndCommand(in CommandResult result)
+    {
+        _results?.Add(result);
+        _context.EndCommand();
+        _fetcher.EndCommand();
+    }
+}

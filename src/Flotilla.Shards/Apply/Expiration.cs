@@ -1,0 +1,52 @@
+using Flotilla.Redis;
+using Flotilla.Shards.State;
+
+namespace Flotilla.Shards.Apply;
+
+/// <summary>Advances the log time at the beginning of an entry, and removes what has expired by then.</summary>
+internal sealed class Expiration(StateMachine machine)
+{
+    private bool IsDue => machine.Expiry.MayBeDue(machine.LogTimeMs);
+
+    /// <summary>Takes the stamp of an entry with so many commands.</summary>
+    public IEnumerable<Pause> AdvanceTo(long stampMs, int commands)
+    {
+        // A leader stamps entries with max(last stamp, its clock). The maximum here also covers a new leader that did
+        // not know the last stamp.
+        machine.LogTimeMs = machine.Lifetimes.Advance(machine.LogTimeMs, stampMs);
+        machine.Lifetimes.RemoveExpired(machine.LogTimeMs, commands);
+        return IsDue ? RemoveRecords() : [];
+    }
+
+    private IEnumerable<Pause> RemoveRecords()
+    {
+        var left = StateMachine.MaxExpiredPerEntry;
+        while (left > 0 && IsDue)
+        {
+            var keys = machine.Expiry.Take(machine.LogTimeMs, left);
+            if (keys.Count == 0 && IsDue)
+            {
+                yield return Pause.ForRecords; // The index itself is on disk.
+                continue;
+            }
+
+            left -= keys.Count;
+            var endsWithGarbage = keys is [.., var last] && HiddenKeys.Is(HiddenKind.Garbage, last);
+            foreach (var pause in machine.Store.ForEach(keys.SkipLast(endsWithGarbage ? 1 : 0), static key => key, machine.Writer.Expire))
+            {
+                yield return pause;
+            }
+
+            if (endsWithGarbage)
+            {
+                var garbage = new GarbageRemoval();
+                foreach (var pause in garbage.Collect(keys[^1], left, machine.Store, machine.Expiry, machine.LogTimeMs))
+                {
+                    yield return pause;
+                }
+
+                left -= garbage.Removed;
+            }
+        }
+    }
+}

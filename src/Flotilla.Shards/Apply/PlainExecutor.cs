@@ -1,0 +1,111 @@
+using System.Buffers.Text;
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Records;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.Apply;
+
+/// <summary>The effects of the commands for one key: puts, deletes, increments, and their conditions.</summary>
+internal sealed class PlainExecutor(StateMachine machine, EntryContext entry)
+{
+    private readonly byte[] _number = new byte[20]; // "-9223372036854775808"
+
+    public CommandResult Execute(in Command command, in CommandTerms terms, IWriteTarget target)
+    {
+        // An unconditional put needs no look at the record.
+        if (command is { Kind: CommandKind.Put, KeepsExpiry: false })
+        {
+            var record = new Record(command.Key, command.Value, terms.Version, ExpiryOf(command.TtlMs, terms.NowMs));
+            return Put(in record, machine.Writer.ExpiryOf(command.Key), target);
+        }
+
+        if (command.Kind == CommandKind.LearnKeys)
+        {
+            machine.IdempotencyKeys.LearnRestored(in command, terms.NowMs);
+            return new CommandResult(ResultCode.Ok, terms.Version, default);
+        }
+
+        if (command.Kind == CommandKind.Expire)
+        {
+            entry.WorkDone += Work.OfExpire(machine.Store, command.Key);
+        }
+
+        // An expired record has no version, since readers do not see it either.
+        var exists = target.TryFind(command.Key, terms.NowMs, out var old);
+        var present = exists ? old.Version : Version.None;
+        return Holds(in command, exists, present)
+            ? Change(in command, exists, in old, in terms, target)
+            : new CommandResult(ResultCode.VersionMismatch, present, default);
+    }
+
+    private static bool Holds(in Command command, bool exists, Version present) => command.Kind switch
+    {
+        CommandKind.PutIfAbsent => !exists,
+        CommandKind.CompareAndSwap or CommandKind.CompareAndDelete => exists && present == command.Expected,
+        CommandKind.Check => present == command.Expected,
+        _ => true,
+    };
+
+    private CommandResult Change(in Command command, bool exists, in Record old, in CommandTerms terms, IWriteTarget target)
+    {
+        var keepsExpiry = exists && old.ExpiresAtMs != 0 && (command.KeepsExpiry || command.Kind == CommandKind.Increment);
+        var expiryMs = keepsExpiry ? old.ExpiresAtMs : ExpiryOf(command.TtlMs, terms.NowMs);
+        var next = new Record(command.Key, command.Value, terms.Version, expiryMs);
+        switch (command.Kind)
+        {
+            case CommandKind.Put or CommandKind.PutIfAbsent or CommandKind.CompareAndSwap:
+                return Put(in next, old.ExpiresAtMs, target);
+            case CommandKind.Delete or CommandKind.Expire when !exists:
+                return CommandResult.Of(ResultCode.NotFound);
+            case CommandKind.Delete or CommandKind.CompareAndDelete:
+                target.Remove(command.Key, in old);
+                return CommandResult.Of(ResultCode.Ok);
+            case CommandKind.Expire:
+                return Put(next with { Value = old.KeepValue() }, old.ExpiresAtMs, target);
+            case CommandKind.Increment:
+                if (SumOf(exists ? old.Value.Span : "0"u8, command.Delta) is not { } sum)
+                {
+                    return CommandResult.Of(ResultCode.BadRequest);
+                }
+
+                var text = TextOf(sum, lasts: terms.WantsResult);
+                return Put(next with { Value = text }, old.ExpiresAtMs, target) with { Value = terms.WantsResult ? text : default };
+            case CommandKind.Check:
+                return CommandResult.Of(ResultCode.Ok);
+            default:
+                throw new InvalidOperationException($"The codec let command kind {command.Kind} through.");
+        }
+    }
+
+    private static CommandResult Put(in Record record, long oldExpiryMs, IWriteTarget target)
+    {
+        target.Put(in record, oldExpiryMs);
+        return new CommandResult(ResultCode.Ok, record.Version, default);
+    }
+
+    // Null if the text is no number, or if the sum overflows: then its sign differs from that of both addends.
+    private static long? SumOf(ReadOnlySpan<byte> text, long delta)
+    {
+        if (!IntegerText.TryParse(text, out var number))
+        {
+            return null;
+        }
+
+        var sum = unchecked(number + delta);
+        return ((number ^ sum) & (delta ^ sum)) < 0 ? null : sum;
+    }
+
+    // A text that need not last is valid until the next increment.
+    private ReadOnlyMemory<byte> TextOf(long number, bool lasts)
+    {
+        Utf8Formatter.TryFormat(number, _number, out var length);
+        return lasts ? _number.AsSpan(0, length).ToArray() : _number.AsMemory(0, length);
+    }
+
+    // Counts from the log time. That is the entry's stamp, or higher if a leader with a slower clock wrote a lower
+    // stamp, so a time to live is never shortened. An expiry beyond the largest time never comes.
+    private static long ExpiryOf(long ttlMs, long nowMs) => ttlMs == 0 ? 0 : nowMs + Math.Min(ttlMs, long.MaxValue - nowMs);
+}

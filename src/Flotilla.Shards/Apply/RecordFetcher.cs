@@ -1,0 +1,88 @@
+using Flotilla.Raft;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.State.Records;
+
+namespace Flotilla.Shards.Apply;
+
+/// <summary>
+/// Brings the records of an entry's next command from the disk. A command begins only with all records that it names in memory. While it
+/// waits, those of later commands are read too.
+/// </summary>
+/// <remarks>
+/// The pages of a collection are known only when a Redis command reaches them. If one is on disk, <see cref="DataRun"/> undoes the command,
+/// and its <see cref="RedisBatchRun"/> pauses. This class then fetches what the batch lacks, and the command runs again from its start.
+/// </remarks>
+internal sealed class RecordFetcher(EntryContext entry, List<ParsedCommand> commands)
+{
+    private readonly ChecksummedStore _store = entry.Machine.Store;
+    private int _prefetchedCommands;
+
+    /// <summary>Whether the database of the present command is in memory, if the command lists its keys.</summary>
+    public RangeFetch Database { get; private set; }
+
+    public void BeginEntry() => _prefetchedCommands = 0;
+
+    public void EndCommand() => Database = RangeFetch.NotNeeded;
+
+    /// <summary>Whether the present command can begin, or its paused batch continue. If not, records were requested.</summary>
+    public bool TryFetch(in ParsedCommand command, RedisBatchRun? paused)
+    {
+        if (paused is null && Database != RangeFetch.TooLarge && ListsDatabase(in command))
+        {
+            Database = entry.Changes.FetchRange(command.Redis!.Head.Prefix.Span, entry.Budget.Limits);
+            if (Database == RangeFetch.WaitsForDisk)
+            {
+                return false;
+            }
+        }
+
+        if (_store.Cache is not { IsWhole: false } || TryFetchKeys(in command, paused))
+        {
+            return true;
+        }
+
+        PrefetchLaterCommands();
+        return false;
+    }
+
+    /// <summary>Requests the records of some commands after the present one.</summary>
+    public void PrefetchLaterCommands()
+    {
+        var from = Math.Max(_prefetchedCommands, entry.Position + 1);
+        _prefetchedCommands = entry.Position + ChecksummedStore.FetchedTogether;
+        _store.Prefetch(commands.Take(from.._prefetchedCommands).SelectMany(static command => command.Keys()));
+    }
+
+    /// <summary>Requests the records of a later entry, so that a backlog of short entries does not wait for one read each.</summary>
+    public void PrefetchEntry(Entry later)
+    {
+        if (EntryRun.HasCommands(later))
+        {
+            var parsed = new List<ParsedCommand>();
+            _ = CommandCodec.Parse(later.Payload, parsed, out _);
+            _store.Prefetch(parsed.SelectMany(static command => command.Keys()).Take(ChecksummedStore.FetchedTogether));
+        }
+    }
+
+    private static bool ListsDatabase(in ParsedCommand command) =>
+        command is { Step: null, Redis: { Head.Form: BatchForm.Transaction, HasRange: true } };
+
+    private bool TryFetchKeys(in ParsedCommand command, RedisBatchRun? paused)
+    {
+        if (paused is not null)
+        {
+            paused.NoteEviction();
+            return _store.Fetch(paused.Needed);
+        }
+
+        if (command.IsBatch)
+        {
+            return _store.Fetch(entry.Budget.Keys ?? command.Keys());
+        }
+
+        var key = command.Command.Key;
+        return key.IsEmpty || _store.Fetch(key.Span);
+    }
+}

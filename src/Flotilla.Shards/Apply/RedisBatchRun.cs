@@ -1,0 +1,224 @@
+using System.Text;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Scripting;
+
+namespace Flotilla.Shards.Apply;
+
+/// <summary>
+/// A Redis batch from its first command to its last. Its changes are committed at the end of a transaction, and after each command of a
+/// piece. So watchers see every write of a pipeline, with a version of its own.
+/// </summary>
+/// <param name="entry">The entry under way.</param>
+/// <param name="batch">The commands.</param>
+/// <param name="records">What they work on.</param>
+/// <param name="destination">Where their changes go.</param>
+/// <param name="sessionRoom">The bytes of replies that the batch's session can store.</param>
+internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Workspace records, Destination destination, int sessionRoom)
+{
+    private int _next;
+
+    // Set while the next command is the trace of a script.
+    private ScriptReplay? _replay;
+
+    // The limit that the last command has met.
+    private string? _exceeded;
+
+    // During a pause the cache may evict the records that this batch has changed, so they must be fetched again before its commit.
+    private bool _mayLackRecords;
+
+    /// <summary>The next command lacks records.</summary>
+    public bool IsFetching { get; private set; }
+
+    /// <summary>What must be in memory when it continues. To keep all at each pause would take quadratic time.</summary>
+    public IEnumerable<ReadOnlyMemory<byte>> Needed => NeedsAll ? records.Needed : records.Lacking;
+
+    public int ReplyBytes => records.Reply.KeptBytes;
+
+    /// <summary>The bytes of the result up to the reply of the last change.</summary>
+    public int BytesUpToLastChange { get; private set; }
+
+    private bool IsPiece => batch.Head.Form == BatchForm.Piece;
+
+    // Below this level a batch that exceeds a limit loses its later commands or its long replies.
+    private bool FailsWhole => records.Level >= FormatLevel.WholeTransactions;
+
+    private bool HasChanged => entry.Changes.Count > 0 || destination.Step is not null;
+
+    private int ReplyRoom => Math.Min(batch.Head.ReplyBytes, records.Limits.ReplyBytes) - records.Reply.KeptBytes;
+
+    // The next command may list the database, or its changes are committed after it.
+    private bool NeedsAll => _replay is not { HasEnded: false }
+        && (records.StoredKeys is not null || IsPiece || _next == batch.Commands.Count - 1);
+
+    /// <summary>The batch has paused, and the cache may have evicted its records meanwhile.</summary>
+    public void NoteEviction() => _mayLackRecords = true;
+
+    /// <summary>Runs one command, or one call of a script. Returns the result if the batch has ended.</summary>
+    public CommandResult? RunNext()
+    {
+        if (FailsWhole && LimitOfBatch() is { } limit)
+        {
+            // A refusal would say that the earlier commands of a piece have not run either.
+            return IsPiece && _next > 0 ? Replies() : ExceededLimit.Refusal(limit);
+        }
+
+        _replay ??= ScriptTrace.Of(batch.Commands[_next]) is { } trace ? new ScriptReplay(trace) : null;
+        if (_replay is { HasEnded: false })
+        {
+            IsFetching = !_replay.TryRunNext(records);
+            entry.WorkDone += records.LastWork;
+            return null;
+        }
+
+        if (RefusalOfScript() is { } refusal)
+        {
+            return refusal;
+        }
+
+        if (!TryFetchEvicted())
+        {
+            return null;
+        }
+
+        Execute();
+        if (IsFetching)
+        {
+            return null;
+        }
+
+        return RefusalAfterCommand() ?? EndCommand();
+    }
+
+    private string? LimitOfBatch()
+    {
+        if (entry.Changes.Bytes > records.Limits.BatchBytes)
+        {
+            return ExceededLimit.WritesTooMuch;
+        }
+
+        if (_replay is null && records.Steps > (IsPiece ? records.Limits.CommandSteps : records.Limits.BatchSteps))
+        {
+            return ExceededLimit.WorksTooMuch;
+        }
+
+        return _next >= RedisBatch.MaxCommands && records.WrittenBytes > RedisBatch.MaxCopiedBytes ? ExceededLimit.CopiesTooMuch : null;
+    }
+
+    // A script counts only as a trace whose calls have got the replies that the leader saw.
+    private CommandResult? RefusalOfScript()
+    {
+        if (_replay is { IsConfirmed: false } || batch.Commands[_next].Command.IsScript)
+        {
+            return EndBefore(NotRunCause.Script);
+        }
+
+        if (_replay is { Trace.IsStopped: true } && !IsPiece)
+        {
+            return ExceededLimit.Refusal(Encoding.ASCII.GetString(_replay.Trace.Reply.Span["-ERR ".Length..]).TrimEnd());
+        }
+
+        return null;
+    }
+
+    private bool TryFetchEvicted()
+    {
+        if (!_mayLackRecords || !NeedsAll)
+        {
+            return true;
+        }
+
+        _mayLackRecords = !entry.Machine.Store.Fetch(Needed);
+        IsFetching = _mayLackRecords;
+        return !IsFetching;
+    }
+
+    private void Execute()
+    {
+        if (!FailsWhole && records.WrittenBytes > records.Limits.BatchBytes)
+        {
+            // As earlier releases do. Leaders of this one propose no such batch (RedisBatchCost.MayBeCut).
+            records.Reply.Begin(ReplyRoom);
+            records.Reply.Error("ERR the transaction has written too much, so this command was not executed");
+        }
+        else if (_replay is not null)
+        {
+            records.Reply.Begin(ReplyRoom);
+            records.Reply.Whole(_replay.Trace.Reply.Span);
+            _replay = null;
+        }
+        else
+        {
+            var (command, arguments) = batch.Commands[_next];
+            IsFetching = records.Run(command, arguments, ReplyRoom) == RunOutcome.NotFetched;
+            entry.WorkDone += records.LastWork;
+            entry.Changes.ForgetUndo();
+            _exceeded = records.Exceeded;
+        }
+    }
+
+    private CommandResult? RefusalAfterCommand()
+    {
+        // The other commands may rely on this one, which Redis would have run.
+        if (!IsPiece && records.Level >= FormatLevel.EntryLimits && _exceeded is not null)
+        {
+            return ExceededLimit.Refusal(_exceeded);
+        }
+
+        // One value always fits.
+        if (destination.Step is { MakesPart: true, Share: var share }
+            && entry.Changes.Bytes - share.Value.Length > Math.Max(records.Limits.PartBytes, records.MaxValueBytes))
+        {
+            return ExceededLimit.Refusal(ExceededLimit.PreparesTooMuch);
+        }
+
+        var reply = records.Reply;
+        if (FailsWhole && (reply.IsTooLong || (HasChanged && reply.KeptBytes + reply.Length > sessionRoom)))
+        {
+            var canNeverFit = reply.IsTooLong && batch.Head.ReplyBytes >= records.Limits.ReplyBytes && (!IsPiece || _next == 0);
+            return canNeverFit ? ExceededLimit.Refusal(ExceededLimit.RepliesTooMuch) : EndBefore(NotRunCause.NoRoomForReply);
+        }
+
+        return null;
+    }
+
+    // Keeps the command's reply. Returns the result if the batch ends with it.
+    private CommandResult? EndCommand()
+    {
+        entry.Budget.SpendOnReply(records.Reply.Length);
+        records.Reply.Keep(IsPiece ? records.Found : null);
+        if (HasChanged)
+        {
+            BytesUpToLastChange = records.Reply.Kept.Length;
+        }
+
+        _next++;
+        if (_next == batch.Commands.Count || (IsPiece && (records.WrittenBytes > RedisBatch.MaxBytes || entry.Budget.IsSpent)))
+        {
+            destination.Commit(entry.Changes, records.Version);
+            return Replies();
+        }
+
+        records.BeginCommand(_next);
+        if (IsPiece)
+        {
+            destination.Commit(entry.Changes, records.Version);
+            records.Version = entry.TakeVersionAfter(records.Version);
+        }
+
+        return null;
+    }
+
+    private CommandResult Replies() => new(ResultCode.Ok, records.Version, records.Reply.Kept);
+
+    // A piece keeps the commands that have run. A transaction has not run at all.
+    private CommandResult EndBefore(NotRunCause cause)
+    {
+        var replies = IsPiece ? records.Reply.Kept : default;
+        return replies.IsEmpty && records.Level >= FormatLevel.EntryLimits
+            ? CommandResult.Of(new Reason.NotRun(cause))
+            : new CommandResult(ResultCode.Ok, records.Version, replies);
+    }
+}

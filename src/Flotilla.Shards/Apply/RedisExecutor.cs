@@ -1,0 +1,87 @@
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Scripting;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Records;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.Apply;
+
+/// <summary>Begins a <see cref="RedisBatch"/> unless a watched key has changed, and keeps it while it pauses.</summary>
+internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
+{
+    private int _bytesUpToLastChange;
+
+    /// <summary>The Redis batch that has begun, and not ended; null for none.</summary>
+    public RedisBatchRun? Paused { get; private set; }
+
+    /// <summary>Begins a batch, or continues the paused one. Returns its result; null if it has paused.</summary>
+    public CommandResult? Execute(in ParsedCommand parsed, in CommandTerms terms, Destination destination)
+    {
+        var batch = parsed.Redis!;
+        if (Paused is null && RefusalOf(batch, in terms) is { } refusal)
+        {
+            return refusal;
+        }
+
+        var run = Paused ?? new RedisBatchRun(entry, batch, WorkspaceFor(in parsed, in terms), destination, terms.ReplyRoom);
+        do
+        {
+            if (run.RunNext() is { } result)
+            {
+                Paused = null;
+                _bytesUpToLastChange = run.BytesUpToLastChange;
+                entry.Changes.Clear();
+                return result;
+            }
+        }
+        while (!entry.MustPause && !run.IsFetching);
+
+        Paused = run;
+        return null;
+    }
+
+    /// <summary>
+    /// What a session must store of the result that <see cref="Execute"/> has just returned. A retry takes the commands after the last
+    /// change as not run, which is as good.
+    /// </summary>
+    public ReadOnlyMemory<byte> UpToLastChange(in CommandResult result) =>
+        result.Code == ResultCode.Ok ? result.Value[..Math.Min(_bytesUpToLastChange, result.Value.Length)] : result.Value;
+
+    private CommandResult? RefusalOf(DecodedBatch batch, in CommandTerms terms)
+    {
+        foreach (var (key, expected) in batch.Watched)
+        {
+            var present = machine.Writer.TryFind(key, terms.NowMs, out var record) ? record.Version : Version.None;
+            if (present != (MissingKeys.IsMoment(batch.Head, expected) ? Version.None : expected))
+            {
+                return new CommandResult(ResultCode.VersionMismatch, present, default);
+            }
+        }
+
+        if (batch.Head.Form == BatchForm.Spoilt)
+        {
+            return CommandResult.Of(ResultCode.VersionMismatch);
+        }
+
+        return terms.Database == RangeFetch.TooLarge ? ExceededLimit.Refusal(ExceededLimit.ListsTooMuch) : null;
+    }
+
+    private Workspace WorkspaceFor(in ParsedCommand parsed, in CommandTerms terms)
+    {
+        var head = parsed.Redis!.Head;
+        return new Workspace(machine.Store, entry.Changes)
+        {
+            Prefix = head.Prefix,
+            Slot = parsed.Slot,
+            NowMs = ScriptTrace.TimeOf(parsed.Redis) ?? terms.NowMs,
+            LogTimeMs = terms.NowMs,
+            MaxValueBytes = parsed.Command.MaxValueBytes,
+            Version = terms.Version,
+            Level = machine.Level,
+            Limits = entry.Budget.Limits,
+            StoredKeys = terms.Database == RangeFetch.Ready ? entry.Changes.StoredKeysOf(head.Prefix.Span, entry.Budget.Limits) : null,
+            Reply = { IsResp2 = head.IsResp2 },
+        };
+    }
+}

@@ -1,0 +1,88 @@
+using Flotilla.Raft;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Epochs;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Watching;
+using Flotilla.Topology.Descriptors;
+
+namespace Flotilla.Shards.Apply;
+
+/// <summary>Applies the entries that come from the shard itself: configurations, and the steps of moves, modes and epochs.</summary>
+internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
+{
+    /// <summary>Decodes an entry without commands. It takes effect as the result is enumerated.</summary>
+    public IEnumerable<Pause> Apply(in Entry entry) => entry.Kind switch
+    {
+        EntryKind.Configuration => machine.AdoptConfiguration(in entry),
+        EntryKind.Command when EpochStepCodec.IsStep(entry.Payload.Span) =>
+            machine.StepEpoch(EpochStepCodec.Decode(entry.Payload), entry.Index),
+        EntryKind.Command => Apply(ShardLogCodec.Decode(entry.Payload), entry.Index),
+        _ => [],
+    };
+
+    private IEnumerable<Pause> Apply((long StampMs, ShardLogEntry Step) entry, LogIndex index)
+    {
+        machine.LastStepTook = false;
+        if (entry.Step is ShardLogEntry.SetAccess access)
+        {
+            // Also while an epoch runs (StateMachine.Epochs.cs).
+            machine.LastStepTook = machine.Ownership.SetAccess(access.Version, access.Document);
+            yield break;
+        }
+
+        if (machine.Epochs.State.IsRunning)
+        {
+            yield break;
+        }
+
+        foreach (var pause in expiration.AdvanceTo(entry.StampMs, commands: 0))
+        {
+            yield return pause;
+        }
+
+        var logTimeMs = machine.LogTimeMs;
+        var mode = machine.Ownership.Mode;
+        machine.LastStepTook = entry.Step is ShardLogEntry.Renew renew
+            ? machine.Renew(renew.Above, renew.Id, index)
+            : machine.MoveRules.Apply(entry.Step, index, ref logTimeMs);
+        machine.LogTimeMs = logTimeMs;
+        if (machine.LastStepTook && entry.Step is ShardLogEntry.Accept accept)
+        {
+            machine.AdoptRenewal(accept.Renewal);
+        }
+
+        if (machine.Ownership.Mode != mode && StateMachine.KindOf(mode) is null)
+        {
+            machine.Epochs.ForgetLost(); // A switch from a register mode still needs the names, since it ended the epoch.
+        }
+
+        if (machine.LastStepTook && machine.Events is { } events)
+        {
+            NoteMove(events, entry.Step);
+        }
+
+        foreach (var pause in machine.MoveRules.TakeRest())
+        {
+            yield return pause;
+        }
+    }
+
+    // Records that arrive with a move are no events: watchers saw their writes at the source shard.
+    private void NoteMove(EventLog events, ShardLogEntry step)
+    {
+        switch (step)
+        {
+            case ShardLogEntry.Freeze freeze:
+                events.AddFrozen(freeze.Move);
+                break;
+            case ShardLogEntry.Accept accept:
+                events.AddCame(machine.Ownership.IncomingById[accept.Id].SourceShard, accept.Id);
+                break;
+            case ShardLogEntry.SetState { State: ShardState.Retired }:
+                events.AddEnded(machine.Ownership.HasGiven);
+                break;
+            default:
+                break;
+        }
+    }
+}

@@ -1,0 +1,159 @@
+using Flotilla.Raft;
+using Flotilla.Scripts;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Transactions;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Records;
+using Flotilla.Shards.State.Transactions;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Apply;
+
+/// <summary>
+/// The steps and settlements of transactions (docs/internals/transactions.md). A share runs as any batch does. At a Prepare its changes
+/// become a part, instead of being written.
+/// </summary>
+internal sealed class TransactionExecutor(StateMachine machine, EntryContext entry, AtomicExecutor atomic, RedisExecutor redis)
+{
+    private Destination? _ofPausedStep;
+
+    private TransactionTable Table => machine.Transactions;
+
+    /// <summary>Whether a part holds a key of a command.</summary>
+    public bool MeetsLock(in ParsedCommand command)
+    {
+        if (command.Step is not null)
+        {
+            return false; // Its name may have a result, and otherwise gets a conflict.
+        }
+
+        return command.Redis is { ReadsByPattern: true }
+            ? Table.PartsIn(SlotSet.Of([command.Slot])).Any()
+            : command.Keys().Any(key => Table.HolderOf(key) is not null);
+    }
+
+    /// <summary>Begins or continues a step. Returns its result; null if it has paused.</summary>
+    public CommandResult? Execute(in ParsedCommand parsed, TransactionStep step, in CommandTerms terms)
+    {
+        if (_ofPausedStep is null && !MayBegin(in parsed, step))
+        {
+            return CommandResult.Of(new Reason.Conflict(Table.Floor));
+        }
+
+        var destination = _ofPausedStep ?? DestinationOf(in parsed, step, terms);
+        var ended = parsed.Atomic is { } commands
+            ? atomic.Execute(commands, in terms, destination)
+            : redis.Execute(in parsed, in terms, destination);
+        if (ended is not { } result)
+        {
+            _ofPausedStep = destination;
+            return null;
+        }
+
+        _ofPausedStep = null;
+        if (result.ReasonOfBatch is Reason.NotRun notRun && !NeedsMoreRoom(parsed.Redis!, notRun))
+        {
+            return CommandResult.Of(new Reason.Conflict(Table.Floor)); // Its session has no room for the replies now.
+        }
+
+        if (destination is Destination.Prepared prepared)
+        {
+            Table.Add(prepared.Part);
+            return TransactionStep.Prepared(terms.Version, in result);
+        }
+
+        return Decide(step, in result);
+    }
+
+    /// <summary>
+    /// Returns the result of a settlement; null if it has requested records from the disk. It then begins again, and finds some of its
+    /// parts gone.
+    /// </summary>
+    public CommandResult? Settle(Settlement settlement)
+    {
+        switch (settlement)
+        {
+            case Settlement.Finish finish when !finish.Attempts.All(one => TryFinish(one.Id, one.Committed)):
+                return null;
+            case Settlement.Abort abort:
+                return new CommandResult(ResultCode.Ok, default, Table.Abort(abort, entry.Index).ToCommand().Value);
+            case Settlement.Forget forget:
+                Table.Forget(forget);
+                break;
+        }
+
+        return CommandResult.Of(ResultCode.Ok);
+    }
+
+    // The gateway has offered less than the most room for replies, so another attempt would not help.
+    private static bool NeedsMoreRoom(DecodedBatch share, Reason.NotRun notRun) =>
+        notRun.Cause == NotRunCause.NoRoomForReply && share.Head.ReplyBytes < RedisBatch.MaxReplyBytes;
+
+    private bool MayBegin(in ParsedCommand parsed, TransactionStep step) =>
+        Table.Admits(step, entry.Budget.Limits)
+        && parsed.Keys().All(key => machine.SlotRefusal(Slot.Of(key.Span), stale: false) is null && Table.HolderOf(key) is null);
+
+    private Destination DestinationOf(in ParsedCommand parsed, TransactionStep step, CommandTerms terms)
+    {
+        var isRedis = parsed.Redis is not null;
+        if (!step.MakesPart)
+        {
+            return new Destination.Records(entry, new WriteOrigin(terms.NowMs, isRedis), spansSlots: true) { Step = step };
+        }
+
+        // Only now, before any pause, are all its records in memory.
+        var keys = parsed.Keys();
+        var part = new Part(step.Attempt, entry.Index, terms.NowMs)
+        {
+            Version = terms.Version,
+            DueMs = keys.Select(machine.Writer.ExpiryOf).Where(dueMs => dueMs > terms.NowMs).DefaultIfEmpty(long.MaxValue).Min(),
+            IsPin = step.Kind == StepKind.Pin,
+            IsOfRedis = isRedis,
+            Keys = [.. keys.Skip(1).Select(static key => key.ToArray())],
+        };
+        return new Destination.Prepared(part) { Step = step };
+    }
+
+    private CommandResult Decide(TransactionStep step, in CommandResult result)
+    {
+        var commits = result.Code == ResultCode.Ok && result.ReasonOfBatch is not Reason.NotRun;
+        if (step.Parts.Count > 0)
+        {
+            Table.Add(new Decision(step.Attempt, entry.Index, commits ? step.Parts : []));
+            Table.Commits += commits ? 1 : 0;
+        }
+
+        return commits ? result with { Version = step.Attempt.Mark } : result;
+    }
+
+    private bool TryFinish(UInt128 attempt, LogIndex committed)
+    {
+        if (Table.PartOf(attempt) is not { } part)
+        {
+            return true;
+        }
+
+        var changes = part.Index == committed ? part.Changes : [];
+        if (!machine.Store.Fetch(changes.Where(static change => !change.IsNew).Select(static change => change.Key)))
+        {
+            return false;
+        }
+
+        // The changes replace the records as they were at the time of the Prepare.
+        var records = new Destination.Records(entry, new WriteOrigin(part.LogTimeMs, part.IsOfRedis), spansSlots: true);
+        foreach (var change in changes)
+        {
+            // Only after a recovery does a shard give up slots with parts.
+            if (machine.Ownership.EpochOf(Slot.Of(change.Key.Span)) != 0)
+            {
+                records.Write(change, part.Version);
+                entry.WorkDone += Work.OfCommand + Work.OfRecords(change.Bytes, arguments: 1);
+            }
+        }
+
+        Table.Remove(part);
+        machine.Expiry.Unlocked();
+        return true;
+    }
+}

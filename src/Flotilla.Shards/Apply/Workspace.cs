@@ -1,0 +1,258 @@
+using System.Buffers.Binary;
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Redis.Collections;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Scripting;
+using Flotilla.Shards.State.Records;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.Apply;
+
+/// <summary>The records of one slot for commands that may write: a set of changes over a store, which stays as it is.</summary>
+internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWritableRecords
+{
+    private const int BytesPerStep = 128;
+
+    private static readonly DataCommand TooManyKeys = new("", 1, DataFlags.None, default, static call =>
+        call.FailAtLimit("ERR in a script this command needs a database of at most 10000 keys and 8 MiB"));
+
+    private List<ReadOnlyMemory<byte>>? _needed;
+    private (int Changes, long WrittenBytes, uint Ids, ulong Picks) _before; // the present command
+    private long _grownBefore; // the present command
+    private uint _ids;
+    private ulong _picks;
+    private long _touchedBytes;
+
+    /// <summary>That of the database; empty for the sharded key space.</summary>
+    public required ReadOnlyMemory<byte> Prefix { get; init; }
+
+    public required Slot Slot { get; init; }
+
+    public required long NowMs { get; init; }
+
+    /// <summary>Records that have expired by then are missing. It is after <see cref="NowMs"/> only for scripts.</summary>
+    public long LogTimeMs { get => Math.Max(field, NowMs); init; }
+
+    public required int MaxValueBytes { get; init; }
+
+    /// <summary>What the records get. No other workspace whose changes are decided has the same.</summary>
+    public required Version Version { get; set; }
+
+    public int Level { get; init; } = FormatLevel.Newest;
+
+    public EntryLimits Limits { get; init; } = EntryLimits.Default;
+
+    /// <summary>The keys of all stored records of the database, if a command needs them.</summary>
+    public List<ReadOnlyMemory<byte>>? StoredKeys { get; set; }
+
+    public bool IsDatabase => !Prefix.IsEmpty;
+
+    public bool IsInMemory => store.Cache is not { IsWhole: false };
+
+    public ReplyWriter Reply => Call.Reply;
+
+    /// <summary>What must be in memory together, for the last command to get further, and for the changes to be decided.</summary>
+    public IEnumerable<ReadOnlyMemory<byte>> Needed => changes.StoredKeys.Concat(Lacking).Concat(StoredKeys ?? []);
+
+    /// <summary>The part of it for the last command.</summary>
+    public IEnumerable<ReadOnlyMemory<byte>> Lacking => Named.Concat(_needed ?? []);
+
+    /// <summary>The stored records that it names, if it lacked one. Without them it would run again for each.</summary>
+    public IReadOnlyList<ReadOnlyMemory<byte>> Named { get; private set; } = [];
+
+    /// <summary>The bytes that all commands have written, also if a later one has replaced them.</summary>
+    public long WrittenBytes { get; private set; }
+
+    /// <summary>Whether to count <see cref="GrownBytes"/>, which costs a lookup for each write.</summary>
+    public bool CountsGrowth { get; init; }
+
+    /// <summary>The bytes of keys, values and elements that all commands have added, less those that they have removed.</summary>
+    public long GrownBytes { get; private set; }
+
+    /// <summary>How many records the last command has found.</summary>
+    public int Found { get; private set; }
+
+    /// <summary>Its <see cref="Work"/>.</summary>
+    public long LastWork { get; private set; }
+
+    /// <summary>The steps of all commands, with their bytes of pages. Unlike work, they are the same at all replicas.</summary>
+    public long Steps { get; private set; }
+
+    /// <inheritdoc cref="DataRun.NeedsMuch"/>
+    public bool NeedsMuch => Call.NeedsMuch;
+
+    /// <inheritdoc cref="DataRun.Exceeded"/>
+    public string? Exceeded => Call.Exceeded;
+
+    CommandLimits IDataRecords.Limits => new(Limits.CommandSteps, Limits.CommandBytes);
+
+    private DataRun Call => field ??= new DataRun(this);
+
+    /// <summary>The next command of the batch begins. Its picks must not depend on earlier reads, which a leader does not run.</summary>
+    public void BeginCommand(int index) => _picks = (ulong)index << 32;
+
+    /// <summary>Runs a command. After <see cref="RunOutcome.NotFetched"/>, fetch what is <see cref="Needed"/>.</summary>
+    public RunOutcome Run(DataCommand command, ArraySegment<ReadOnlyMemory<byte>> arguments, int maxReplyBytes)
+    {
+        (_before, Found, LastWork, _touchedBytes) = ((changes.Mark, WrittenBytes, _ids, _picks), 0, 0, 0);
+        _needed?.Clear();
+        _grownBefore = GrownBytes;
+        var outcome = Call.Run(command, arguments, maxReplyBytes);
+        LastWork += Work.OfCommand + Work.OfRecords(_touchedBytes, arguments.Count) + (Call.Steps * Work.OfStep);
+        Steps += outcome == RunOutcome.NotFetched ? 0 : Call.Steps + (Call.ReadBytes / BytesPerStep);
+        Named = outcome == RunOutcome.NotFetched ? [.. command.KeysOf(arguments).Select(KeyOf).Where(key => !changes.Has(key))] : [];
+        return outcome;
+    }
+
+    /// <summary>Runs a command of a script. False if it has requested records from the disk.</summary>
+    public bool TryRun(in ScriptCall call)
+    {
+        var database = call.Command.IsOfDatabase ? changes.FetchRange(Prefix.Span, Limits) : RangeFetch.NotNeeded;
+        if (database == RangeFetch.WaitsForDisk)
+        {
+            // In a small cache, the records of the previous command and the range would evict each other without end.
+            ForgetLacking();
+            return false;
+        }
+
+        var storedKeys = StoredKeys;
+        var wasResp2 = Reply.IsResp2;
+        StoredKeys = database == RangeFetch.Ready ? changes.StoredKeysOf(Prefix.Span, Limits) : null;
+        Reply.IsResp2 = call.IsResp2;
+        var outcome = Run(database == RangeFetch.TooLarge ? TooManyKeys : call.Command, call.Arguments, Limits.ReplyBytes);
+        if (outcome == RunOutcome.TooLong)
+        {
+            UndoAtLimit("ERR a reply may have 8 MiB, so this command was not executed");
+        }
+
+        changes.ForgetUndo();
+        StoredKeys = storedKeys;
+        Reply.IsResp2 = wasResp2;
+        return outcome != RunOutcome.NotFetched;
+    }
+
+    /// <summary>Empties <see cref="Lacking"/>, since the next command waits before it can run.</summary>
+    public void ForgetLacking()
+    {
+        _needed?.Clear();
+        Named = [];
+    }
+
+    public void Undo()
+    {
+        changes.Undo(_before.Changes);
+        (_, WrittenBytes, _ids, _picks) = _before;
+        GrownBytes = _grownBefore;
+    }
+
+    /// <summary>Takes back the last command, and replaces its reply by the error of a limit.</summary>
+    public void UndoAtLimit(string error)
+    {
+        Undo();
+        Reply.Begin(RedisBatch.MaxReplyBytes);
+        _ = Call.FailAtLimit(error);
+    }
+
+    public bool MayUse(ReadOnlyMemory<byte> key) => RedisBatch.MayUse(KeyOf(key).Span, Slot);
+
+    public bool TryFind(ReadOnlyMemory<byte> key, out Record record)
+    {
+        var isThere = changes.TryFind(Fetched(key), LogTimeMs, out record);
+        (Found, _touchedBytes) = isThere ? (Found + 1, _touchedBytes + record.Value.Length) : (Found, _touchedBytes);
+        return isThere;
+    }
+
+    public void Prefetch(IEnumerable<byte[]> keys) => store.Prefetch(keys.Select(key => KeyOf(key)));
+
+    public ulong NextChance() => StableHash.Mix(++_picks);
+
+    public bool TryFetchPage(byte[] key, out ReadOnlyMemory<byte> page)
+    {
+        page = !Fetch(key) ? default : changes.TryFind(key, NowMs, out var record) ? record.Value : throw DataErrors.LostPage();
+        _touchedBytes += page.Length;
+        return !page.IsEmpty;
+    }
+
+    public List<ReadOnlyMemory<byte>> AllKeys()
+    {
+        var keys = changes.KeysOf(Prefix, StoredKeys!, LogTimeMs);
+        LastWork += (changes.Count + keys.Sum(static key => (long)key.Length)) * Work.OfCommand;
+        return keys.ConvertAll(key => key[Prefix.Length..]);
+    }
+
+    public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs)
+    {
+        DropPages(key = Fetched(key), value.Span);
+        Set(key, new Record(key, value, Version, expiresAtMs));
+    }
+
+    public void Remove(ReadOnlyMemory<byte> key)
+    {
+        DropPages(key = Fetched(key), []);
+        Set(key, null);
+    }
+
+    public void PutRoot(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs) =>
+        Set(key = KeyOf(key), value.IsEmpty ? null : new Record(key, value, Version, expiresAtMs));
+
+    public void PutHidden(byte[] key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes) =>
+        Set(key, value.IsEmpty ? null : new Record(key, value, Version, expiresAtMs), isNew: oldBytes == 0, oldBytes);
+
+    // A slot never repeats a version. Two hashes of them would have to be equal within one millisecond.
+    public byte[] NewId(ReadOnlyMemory<byte> key)
+    {
+        var hash = new StableHash(0);
+        hash.Add(_ids++);
+        hash.Add(((ulong)Version.SlotEpoch << 32) | Version.ModeEpoch);
+        hash.Add(Version.Counter);
+        hash.Add(Version.Sub);
+        Span<byte> name = stackalloc byte[2 * sizeof(long)];
+        BinaryPrimitives.WriteUInt128BigEndian(name, new UInt128((ulong)NowMs, hash.Value));
+        return [.. HiddenKeys.TagOf(KeyOf(key).Span), .. name[2..]];
+    }
+
+    private static long SizeOf(Record? record) =>
+        record is { } there ? there.Key.Length + (Root.Read(there.Value)?.Bytes ?? there.Value.Length) : 0;
+
+    private void Set(ReadOnlyMemory<byte> key, in Record? record, bool isNew = false, int pageBytes = 0)
+    {
+        var bytes = record?.Value.Length ?? 0;
+        (WrittenBytes, _touchedBytes) = (WrittenBytes + bytes, _touchedBytes + bytes);
+        if (CountsGrowth && !HiddenRange.Contains(key.Span))
+        {
+            GrownBytes += SizeOf(record) - SizeOf(changes.TryFind(key, LogTimeMs, out var old) ? old : null);
+        }
+
+        changes.Set(key, in record, isNew, pageBytes);
+    }
+
+    // The same value is written when only the expiry changes. The state machine drops the pages of a record that has expired.
+    private void DropPages(ReadOnlyMemory<byte> key, ReadOnlySpan<byte> next)
+    {
+        if ((changes.Count > 0 || store.HasHidden) && changes.TryFind(key, LogTimeMs, out var old)
+            && Garbage.Of(old.Value) is { } garbage && !old.Value.Span.SequenceEqual(next))
+        {
+            PutHidden(garbage.Key, garbage.Value, NowMs + 1, oldBytes: 0);
+        }
+    }
+
+    private ReadOnlyMemory<byte> Fetched(ReadOnlyMemory<byte> key) =>
+        Fetch(key = KeyOf(key)) ? key : throw new CommandInterruptedException(error: null);
+
+    private bool Fetch(ReadOnlyMemory<byte> key)
+    {
+        if (IsInMemory || changes.Has(key))
+        {
+            return true;
+        }
+
+        (_needed ??= []).Add(key);
+        return store.Fetch(key.Span);
+    }
+
+    private ReadOnlyMemory<byte> KeyOf(ReadOnlyMemory<byte> key) => RedisDatabase.KeyOf(Prefix, key);
+}

@@ -1,0 +1,117 @@
+using Flotilla.Raft;
+
+namespace Flotilla.Shards.Drivers;
+
+/// <summary>
+/// Hands out the committed entries of one replica in order. They come from Raft's memory, or else from disk, for
+/// example after a restart. One fetch from disk runs at a time.
+/// </summary>
+internal sealed class CommittedEntries(NodeId self)
+{
+    private const int FetchBytes = 4 << 20;
+    private const int AheadBytes = 16 << 10;
+    private const double RetryMs = 50;
+
+    private readonly Queue<Entry> _fetched = new();
+    private readonly List<Entry> _read = [];
+    private int _next; // in _read
+    private bool _fetching;
+    private LogIndex _aheadThrough;
+
+    /// <summary>When to repeat a fetch that returned nothing; never if there is none to repeat.</summary>
+    public Instant RetryAt { get; private set; } = Instant.Never;
+
+    /// <summary>
+    /// The committed entry at <paramref name="index"/>. False if it must come from disk: then the fetch is among the
+    /// effects, or already running.
+    /// </summary>
+    public bool TryTake(Raft.Raft raft, LogIndex index, int maxBytes, Instant now, List<Effect> effects, out Entry entry)
+    {
+        while (_fetched.TryPeek(out entry) && entry.Index < index)
+        {
+            _fetched.Dequeue();
+        }
+
+        if (_fetched.TryPeek(out entry) && entry.Index == index)
+        {
+            _fetched.Dequeue();
+            return entry.Term == raft.Log.TermAt(index)
+                ? true
+                : throw new InvalidOperationException($"The disk holds {entry}, but the log says {index}/{raft.Log.TermAt(index)}.");
+        }
+
+        // A committed entry is never replaced, so entries that were read ahead stay valid.
+        if (_next == _read.Count)
+        {
+            _read.Clear();
+            _next = 0;
+            if (!raft.Log.TryRead(index, raft.CommitIndex, maxBytes, _read))
+            {
+                Fetch(raft, index, now, effects);
+                return false;
+            }
+        }
+
+        entry = _read[_next++];
+        return entry.Index == index ? true : throw new InvalidOperationException($"Entry {entry} was read where {index} was asked for.");
+    }
+
+    /// <summary>A few committed entries after this one that are in memory. Each is returned once, and many at a time.</summary>
+    public List<Entry> Ahead(Raft.Raft raft, LogIndex index)
+    {
+        var (ahead, bytes) = (new List<Entry>(), 0L);
+        if (_aheadThrough <= index && index < raft.CommitIndex && !raft.Log.TryRead(index.Next, raft.CommitIndex, AheadBytes, ahead))
+        {
+            ahead.AddRange(_fetched.SkipWhile(entry => entry.Index <= index).TakeWhile(entry => (bytes += entry.Cost) <= AheadBytes));
+        }
+
+        _aheadThrough = ahead.Count > 0 ? ahead[^1].Index : _aheadThrough;
+        return ahead.FindAll(static entry => entry.Cost <= AheadBytes);
+    }
+
+    /// <summary>The entries after this one that are in memory, up to about so many bytes. Some may not be committed yet.</summary>
+    public List<Entry> After(Raft.Raft raft, LogIndex index, int maxBytes)
+    {
+        var bytes = 0L;
+        var after = _fetched.SkipWhile(entry => entry.Index <= index).TakeWhile(entry => (bytes += entry.Cost) <= maxBytes).ToList();
+        var last = after.Count > 0 ? after[^1].Index : index;
+        if (bytes < maxBytes && last < raft.Log.LastIndex)
+        {
+            _ = raft.Log.TryRead(last.Next, raft.Log.LastIndex, (int)(maxBytes - bytes), after);
+        }
+
+        return after;
+    }
+
+    /// <summary>A fetch has ended. It returns no entries if the disk could not be read.</summary>
+    public void Fetched(IReadOnlyList<Entry> entries, Instant now)
+    {
+        _fetching = false;
+        RetryAt = entries.Count == 0 ? now.PlusMs(RetryMs) : Instant.Never;
+        foreach (var entry in entries)
+        {
+            _fetched.Enqueue(entry);
+        }
+    }
+
+    /// <summary>Drops the entries that were read ahead. Called when a flush has applied its share.</summary>
+    public void Forget()
+    {
+        _read.Clear();
+        _next = 0;
+    }
+
+    private void Fetch(Raft.Raft raft, LogIndex index, Instant now, List<Effect> effects)
+    {
+        if (_fetching || (RetryAt != Instant.Never && now < RetryAt))
+        {
+            return;
+        }
+
+        _fetching = true;
+        RetryAt = Instant.Never;
+        // Fetch only entries that have left memory. An entry in memory may not be on disk yet, and the disk may still
+        // hold an older entry at its index.
+        effects.Add(new Effect.Fetch(self, index, LogIndex.Min(raft.CommitIndex, raft.Log.FirstInMemory.Previous), FetchBytes));
+    }
+}

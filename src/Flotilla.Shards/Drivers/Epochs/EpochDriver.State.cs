@@ -1,0 +1,90 @@
+using Flotilla.Raft;
+using Flotilla.Registers;
+using Flotilla.Topology.Descriptors;
+
+namespace Flotilla.Shards.Drivers.Epochs;
+
+/// <content>What the driver remembers. Only <see cref="Leading"/> ends with the term.</content>
+internal sealed partial class EpochDriver
+{
+    private static readonly Instant Past = new(long.MinValue / 2);
+
+    private readonly Dictionary<NodeId, (Incarnation Incarnation, Instant First, Instant Last)> _strangers = [];
+    private Leading? _leading; // null while this replica does not lead
+    private RegisterEpoch _renewed; // the epoch to restart
+    private bool _isLogWished; // somebody needs the log, which an epoch forbids
+
+    // When this driver may do again what it has just done or undone. Other leaders do not know these times.
+    private Instant _logUntil = Past;
+    private Instant _openAgainAt;
+    private Instant _sealAgainAt = Past;
+
+    /// <summary>What this replica has begun as the leader of one term.</summary>
+    private sealed class Leading(Term term)
+    {
+        public Term Term => term;
+
+        public Work Work { get; set; } = Work.None;
+
+        /// <summary>The mode that an operator wants.</summary>
+        public (ShardMode Mode, bool Force, Instant Until)? Switch { get; set; }
+
+        /// <summary>The last round of heartbeats; null if none is needed. Rounds go on from before a Seal until the epoch ends.</summary>
+        public Round? Round { get; set; }
+
+        public IReadOnlyList<NodeId> Silent => Round?.Silent ?? [];
+
+        /// <summary>The epoch that the followers were told of.</summary>
+        public (RegisterEpoch Epoch, bool IsSealed) Told { get; set; }
+
+        /// <summary>Waits until a step is applied. False if it was not proposed.</summary>
+        public bool Await(LogIndex? proposed, bool isOpen = false)
+        {
+            Work = proposed is { } step ? new Work.Awaiting(step, isOpen) : Work;
+            return proposed is not null;
+        }
+
+        public void NoteApplied(LogIndex applied) => Work = Work is Work.Awaiting awaiting && awaiting.Step <= applied ? Work.None : Work;
+    }
+
+    /// <summary>A round of heartbeats, which tells who answers, and the voters that did not answer the round before.</summary>
+    private readonly record struct Round(ulong Number, Instant At, IReadOnlyList<NodeId> Silent);
+
+    /// <summary>The one thing that a leader has under way.</summary>
+    private abstract record Work
+    {
+        private Work()
+        {
+        }
+
+        public static Work None { get; } = new Idle();
+
+        /// <summary>The applied state alone decides the next step.</summary>
+        public sealed record Idle : Work;
+
+        /// <summary>A step must be applied before the next decision.</summary>
+        public sealed record Awaiting(LogIndex Step, bool IsOpen) : Work;
+
+        /// <summary>Reads the overlays of a sealed epoch, once.</summary>
+        public sealed record Reading(RegisterEpoch Epoch, Instant ProgressAt) : Work
+        {
+            /// <summary>When a part was last proposed.</summary>
+            public Instant ProgressAt { get; set; } = ProgressAt;
+
+            /// <summary>The voters to read; null before the first request.</summary>
+            public List<Voter>? Readers { get; set; }
+
+            /// <summary>Voters that answered in earlier readings, but did not let themselves be read.</summary>
+            public List<NodeId> Stalled { get; init; } = [];
+
+            /// <summary>In async: the voters that are not read.</summary>
+            public List<NodeId> Lost { get; set; } = [];
+
+            /// <summary>A part that is not in the log yet.</summary>
+            public RegisterEffect.Merged? Part { get; set; }
+        }
+
+        /// <summary>The last part is in the log, and names these voters as lost. It ends the epoch when it is applied.</summary>
+        public sealed record Merged(IReadOnlyList<NodeId> Lost) : Work;
+    }
+}

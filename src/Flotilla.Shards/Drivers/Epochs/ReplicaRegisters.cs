@@ -1,0 +1,256 @@
+using Flotilla.Raft;
+using Flotilla.Registers;
+using Flotilla.Registers.Epochs;
+using Flotilla.Shards.Admission;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Epochs;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Topology.Descriptors;
+
+namespace Flotilla.Shards.Drivers.Epochs;
+
+/// <summary>
+/// <para>The register modes (docs/internals/registers.md). <c>RegisterHost</c> holds the registers and starts and ends epochs as
+/// entries are applied. <c>EpochDriver</c> proposes these entries while this replica leads.</para>
+/// <para><b>Only durable epochs are served.</b> The registers serve an epoch once its milestone is on disk. The milestone follows
+/// its entries in the same log on disk, since an entry is applied in the flush that persists it or a later one. So at a
+/// start the log holds all entries that the milestones stand for, all committed, and the replica applies them without asking
+/// others. That is how an async replica can serve alone.</para>
+/// <para>Membership changes, moves and backups need entries that an epoch forbids. Their callers must repeat the
+/// request, and the epoch ends meanwhile.</para>
+/// </summary>
+public sealed class ReplicaRegisters : ReplicaPart
+{
+    private readonly RegisterHost _host;
+    private readonly ModeRouter _router;
+    private readonly ulong _persistsAtStart; // The log on disk numbers the persists from here.
+    private ClockReading _clock;
+    private EpochPhase _phase;
+    private Instant _phaseSince;
+
+    internal ReplicaRegisters(ReplicaContext context, RegisterHost host, ModeRouter router, ulong persistsAtStart)
+        : base(context)
+    {
+        _host = host;
+        _router = router;
+        _persistsAtStart = persistsAtStart;
+        Driver = new EpochDriver(Options, ProposeEpochStep, ProposeMode);
+    }
+
+    /// <summary>The state of the register epoch here.</summary>
+    public EpochView Epoch
+    {
+        get
+        {
+            var state = Machine.Epochs.State;
+            var overlay = _host.Registers.Overlay;
+            return new EpochView(
+                Ownership.Mode, state.IsRunning ? state.Kind : null, _phase, state.Epoch, _phaseSince,
+                Leads ? Missing : [], overlay.Count, overlay.Bytes);
+        }
+    }
+
+    /// <summary>The voters of the running register epoch, as applied here; empty if none runs.</summary>
+    public IReadOnlyList<NodeId> EpochVoters => Machine.Epochs.State.IsRunning ? _host.Voters : [];
+
+    /// <summary>Bytes of keys and values in the overlay here, which is about the size of a checkpoint.</summary>
+    public long OverlayBytes => _host.Registers.Overlay.Bytes;
+
+    /// <summary>Whether the registers here serve requests now. Then the state of the log does not matter for them.</summary>
+    public bool ServesByRegisters => _router.Way == CallWay.Registers;
+
+    internal EpochDriver Driver { get; }
+
+    /// <summary>The answers of the last flush have effects, so the next one must follow at once.</summary>
+    internal bool IsDue { get; private set; }
+
+    internal Instant NextDeadline => Instant.Min(_host.NextDeadline, Driver.NextDeadline);
+
+    // The voters that the switch waits for; otherwise those whose writes the previous switch may have lost.
+    private IReadOnlyList<NodeId> Missing =>
+        Driver.Missing.Count > 0 || Machine.Epochs.State is { IsSealed: true } or { Lost.Count: 0 }
+            ? Driver.Missing
+            : [.. Machine.Epochs.State.Lost.Select(static voter => new NodeId(voter))];
+
+    /// <summary>Receives a message from another voter of the register epoch.</summary>
+    public void Receive(NodeId from, Incarnation incarnation, RegisterMessage message, ClockReading clock)
+    {
+        ArgumentNullException.ThrowIfNull(message);
+        if (Raft.IsRolledBack || Raft.IsListening)
+        {
+            return; // This replica has lost items that others rely on, or does not know yet whether it has.
+        }
+
+        _host.Receive(from, incarnation, message, Raft, clock);
+    }
+
+    /// <summary>Every <see cref="ReplicaOutput.RegisterPersist"/> up to this one is durable.</summary>
+    public void RegistersPersisted(PersistNumber number, ClockReading clock)
+    {
+        Raft.RegistersPersisted(_persistsAtStart + number.Value);
+        _host.Persisted(number, clock);
+    }
+
+    /// <summary>
+    /// The complete register state for the disk, in O(1). Any thread may read it. Call this after a flush and
+    /// before other input. Then it contains all persists up to its number. These were handed out, but may not be durable yet.
+    /// </summary>
+    public RegisterCheckpoint TakeRegisterCheckpoint() => _host.Registers.TakeCheckpoint();
+
+    /// <summary>
+    /// Switches the shard to another mode: ends the running register epoch, if any, and opens a new one if the mode
+    /// needs it. Repeat the call until it returns done, also at a new leader, since only completed steps are remembered.
+    /// </summary>
+    /// <param name="mode">The new mode.</param>
+    /// <param name="force">When leaving async: continue with a majority if voters do not answer. Writes that only they
+    /// hold are lost.</param>
+    /// <param name="clock">The time.</param>
+    public SwitchOutcome SwitchMode(ShardMode mode, bool force, ClockReading clock)
+    {
+        var state = Leads && Machine.LastTerm == Raft.Term
+            ? Driver.Switch(mode, force, Machine, clock.Now)
+            : SwitchState.NotLeader;
+        return new SwitchOutcome(state, _phase, state switch
+        {
+            SwitchState.NotLeader => [],
+            SwitchState.Done => Missing,
+            _ => Driver.Missing,
+        });
+    }
+
+    /// <summary>
+    /// Requests entries that a register epoch forbids. The leader ends the epoch and opens none for a while. Repeat the call
+    /// until the entries are in the log. In async the epoch ends only while every voter answers. No effect at followers.
+    /// </summary>
+    public void WishForLog() => Driver.WishForLog();
+
+    /// <summary>
+    /// Restarts a register epoch, if it still runs, because its overlay takes too much memory somewhere. In async it
+    /// ends only while every voter answers. Repeat the call until the epoch is over.
+    /// </summary>
+    public void RenewEpoch(RegisterEpoch epoch) => Driver.Renew(epoch);
+
+    /// <summary>
+    /// Notes the data directory under which a node was heard. If a node is heard only under another directory than
+    /// the member's, it has lost its writes. Leaving async then no longer waits for it.
+    /// </summary>
+    public void HeardOf(NodeId node, Incarnation incarnation, ClockReading clock)
+    {
+        if (Leads && Machine.Epochs.State is { IsRunning: true, Kind: RegisterKind.Async })
+        {
+            Driver.Heard(node, incarnation, Raft.IncarnationOf(node), clock.Now);
+        }
+    }
+
+    /// <summary>Raises the commit index of a start. Milestones stand for committed entries, and follow them on disk.</summary>
+    internal static RaftRecovery CommittedThrough(RaftRecovery recovered, EpochMilestones milestones)
+    {
+        var last = LogIndex.Max(recovered.LastIndex, recovered.Snapshot?.Index ?? LogIndex.Zero);
+        if (milestones.Through > last.Value)
+        {
+            throw new ArgumentException(
+                $"The log ends with entry {last}, and the registers' milestones stand for entries up to {milestones.Through}.",
+                nameof(recovered));
+        }
+
+        var commit = LogIndex.Max(recovered.HardState.Commit, new LogIndex(milestones.Through));
+        return recovered with { HardState = recovered.HardState with { Commit = commit } };
+    }
+
+    /// <summary>Ends the epoch if it has held back a change of the configuration.</summary>
+    internal ChangeOutcome WishIfHeld(ChangeOutcome outcome)
+    {
+        if (outcome == ChangeOutcome.HeldBack && Machine.Epochs.State.IsRunning)
+        {
+            Driver.WishForLog();
+        }
+
+        return outcome;
+    }
+
+    /// <summary>An entry was applied, and may have begun or ended an epoch.</summary>
+    internal void NoteEpoch(EpochState before, ClockReading clock)
+    {
+        if (Machine.LastEpochChange == EpochChange.Ended)
+        {
+            _router.SettleHeldRetries();
+        }
+
+        if (Machine.LastEpochChange != EpochChange.None)
+        {
+            _host.Applied(before, Machine, Raft, clock);
+        }
+    }
+
+    /// <summary>Proposes the next step of an epoch. True if it has proposed one.</summary>
+    internal bool Drive(ClockReading clock)
+    {
+        _clock = clock;
+        if (_host.IsOpen && Machine.Epochs.State.Kind == RegisterKind.Async)
+        {
+            Raft.EndCheck(); // This replica serves alone, and must not stop when another node starts.
+        }
+
+        _router.DivertReads(clock);
+        return Driver.Step(Machine, Raft, _host, clock);
+    }
+
+    /// <summary>
+    /// Called once per flush, so that its items go to disk together. Effects of the answers follow in the next flush.
+    /// </summary>
+    internal void TakeEffects(ClockReading clock)
+    {
+        var more = false;
+        foreach (var effect in _host.Registers.TakeEffects())
+        {
+            switch (effect)
+            {
+                case RegisterEffect.Persist persist:
+                    Output.RegisterPersist = persist;
+                    break;
+                case RegisterEffect.Send send:
+                    if (!Raft.IsRolledBack && _host.Address(send, Raft) is { } addressed)
+                    {
+                        Output.RegisterSends.Add(addressed);
+                    }
+
+                    break;
+                case RegisterEffect.Answered answered:
+                    _router.Answer(_host.End(answered.Call), answered.Answer);
+                    break;
+                case RegisterEffect.Merged merged:
+                    Driver.ReceiveMerged(merged);
+                    more |= Driver.HasPart;
+                    break;
+                default:
+                    throw new InvalidOperationException($"Nobody does {effect.GetType().Name}.");
+            }
+        }
+
+        IsDue = more || _router.MayRouteHeld(clock.Now);
+        NotePhase(clock.Now);
+    }
+
+    private void NotePhase(Instant now)
+    {
+        var state = Machine.Epochs.State;
+        var phase = state.IsSealed ? EpochPhase.Merging
+            : !state.IsRunning ? Driver.IsOpening ? EpochPhase.Opening : EpochPhase.Closed
+            : Driver.IsSealing ? EpochPhase.Sealing
+            : _host.IsOpen || !_host.HasPartIn(state) ? EpochPhase.Open : EpochPhase.Opening;
+        if (phase != _phase)
+        {
+            _phase = phase;
+            _phaseSince = now;
+        }
+    }
+
+    private LogIndex? ProposeEpochStep(byte[] payload) =>
+        Raft.Propose(EntryKind.Command, payload, Now, out var index) == ProposeOutcome.Accepted ? index : null;
+
+    private LogIndex? ProposeMode(ShardMode mode)
+    {
+        var stampMs = Context.LogClock.Stamp(_clock);
+        return Context.Propose(ShardLogCodec.Encode(stampMs, new ShardLogEntry.SetMode(mode)), stampMs, Now);
+    }
+}

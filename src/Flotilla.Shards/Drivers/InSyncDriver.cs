@@ -1,0 +1,56 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Admission.Writes;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Modes;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Topology.Descriptors;
+
+namespace Flotilla.Shards.Drivers;
+
+/// <summary>A leader's work in the modes sync and chain: it links the chain, releases answers, and changes the in-sync set.</summary>
+internal sealed class InSyncDriver(ReplicaContext context, InSyncGate gate, Proposals writes, ReplicaMoves moves) : ReplicaPart(context)
+{
+    private readonly List<NodeId> _linked = [];
+
+    /// <summary>Rebuilds the chain only when the set has changed, because each flush calls this.</summary>
+    public void FollowChain()
+    {
+        if (!Leads || Ownership.Mode != ShardMode.Chain)
+        {
+            if (_linked.Count > 0)
+            {
+                _linked.Clear();
+                Raft.Chain = [];
+            }
+
+            return;
+        }
+
+        var members = gate.Members(Raft, Ownership, LastApplied);
+        if (!_linked.SequenceEqual(members))
+        {
+            _linked.Clear();
+            _linked.AddRange(members);
+            Raft.Chain = [.. ChainOrder.Of(Context.Self, members).Skip(1)];
+        }
+    }
+
+    /// <summary>Answers the writes that all members in sync hold, and proposes to take members out or back in.</summary>
+    public void KeepInSync()
+    {
+        if (!Leads)
+        {
+            // This replica no longer knows what the others hold. The next leader does, and answers retries of the write.
+            writes.GiveUpHeld(Output);
+        }
+        else if (writes.HasHeld || Ownership.NeedsAllInSync)
+        {
+            writes.Release(gate.HeldByAll(Raft, Ownership, LastApplied), Output);
+            if (Ownership.NeedsAllInSync && gate.Look(Raft, Ownership, LastApplied, Now) is { } step)
+            {
+                _ = moves.Propose(step);
+            }
+        }
+    }
+}

@@ -1,0 +1,132 @@
+using Flotilla.Raft;
+using Flotilla.Registers.Epochs;
+using Flotilla.Shards.Admission.Writes;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Drivers.Memory;
+using Flotilla.Shards.Drivers.Saving;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
+
+namespace Flotilla.Shards.Drivers;
+
+/// <summary>Applies committed entries, a bounded amount of <see cref="Work"/> in each flush, and answers their writes.</summary>
+internal sealed class LogApplier(
+    ReplicaContext context, CommittedEntries committed, Proposals writes, CacheKeeper cache, ReplicaSaves saves,
+    ReplicaRegisters registers)
+    : ReplicaPart(context)
+{
+    private readonly List<CommandResult> _results = [];
+    private bool _wantsResults;
+    private long _bytesBeforeEntry;
+
+    /// <summary>The last flush has left committed entries that it could have applied.</summary>
+    public bool IsBehind => Context.BehindSince != Instant.Never && Run.Pause != Pause.ForRecords && !saves.AwaitsCheckpoint && HasMemory;
+
+    private EntryRun Run => Context.Run;
+
+    private bool HasMemory => !cache.AwaitsMemory && !cache.IsHalted;
+
+    /// <summary>Continues the paused entry, or else begins the next ones. Returns the work.</summary>
+    /// <param name="hasTurn">False if other replicas have used up the time of the loop.</param>
+    /// <param name="clock">The time.</param>
+    public long Apply(bool hasTurn, ClockReading clock)
+    {
+        var budget = hasTurn && !cache.AwaitsMemory ? Options.ApplyBytesPerFlush : 0;
+        var appliedBefore = LastApplied;
+        var awaitsEntries = false;
+        var work = Machine.IsPaused ? Resume(budget, clock) : BeginEntries(budget, clock, out awaitsEntries);
+        if (Run.IsFetchingForCommand && HasMemory)
+        {
+            committed.Ahead(Raft, LastApplied.Next).ForEach(Run.Prefetch);
+        }
+
+        committed.Forget();
+        Context.BehindSince = HasUnapplied && !awaitsEntries ? Instant.Min(Context.BehindSince, Now) : Instant.Never;
+        if (LastApplied > appliedBefore)
+        {
+            Raft.Applied(LastApplied);
+            Context.LogClock.Saw(Machine.LogTimeMs, Now);
+        }
+
+        return work;
+    }
+
+    private long BeginEntries(int budget, ClockReading clock, out bool awaitsEntries)
+    {
+        var work = 0L;
+        awaitsEntries = false;
+        while (work < budget && !Machine.IsPaused && HasUnapplied && !saves.AwaitsCheckpoint)
+        {
+            if (!committed.TryTake(Raft, LastApplied.Next, (int)(budget - work), Now, Output.Effects, out var entry))
+            {
+                awaitsEntries = true;
+                break;
+            }
+
+            var epochBefore = Machine.Epochs.State;
+            _bytesBeforeEntry = Machine.Records.Bytes;
+            _wantsResults = writes.Applying(entry.Index, entry.Term, Output);
+            var pause = Run.Begin(in entry, _wantsResults ? _results : null, Options.ApplyBytesPerFlush);
+            Conclude(in entry, pause, epochBefore, clock);
+            work += Run.WorkDone;
+        }
+
+        return work;
+    }
+
+    private long Resume(int budget, ClockReading clock)
+    {
+        // Records that have arrived are used at once, before they can be evicted.
+        var mayResume = Run.Pause == Pause.ForRecords ? Context.HasFetched : budget > 0;
+        if (!mayResume || !HasMemory)
+        {
+            return 0;
+        }
+
+        var entry = Run.Entry;
+        var epochBefore = Machine.Epochs.State;
+        var workBefore = Run.WorkDone;
+        var pause = Run.Resume(Options.ApplyBytesPerFlush);
+        _wantsResults = _wantsResults && writes.Applying(entry.Index, entry.Term, Output);
+        Conclude(in entry, pause, epochBefore, clock);
+        return Run.WorkDone - workBefore;
+    }
+
+    private void Conclude(in Entry entry, Pause pause, EpochState epochBefore, ClockReading clock)
+    {
+        if (pause != Pause.None)
+        {
+            cache.NoteEntryPaused();
+            return;
+        }
+
+        cache.NoteEntryEnded();
+        Raft.NoteChecksum(Machine.Checksum);
+        if (_wantsResults)
+        {
+            AnswerWrites();
+        }
+
+        registers.NoteEpoch(epochBefore, clock);
+        saves.NoteApplied(in entry, Run.WorkDone, Machine.Records.Bytes - _bytesBeforeEntry, clock);
+    }
+
+    // Answers the writes of the entry that was just applied, or decides what they wait for.
+    private void AnswerWrites()
+    {
+        if (Context.AwaitsRecovery)
+        {
+            writes.Doubt(Output);
+        }
+        else if (Machine.Ownership.NeedsAllInSync)
+        {
+            writes.Hold(_results, Output);
+        }
+        else
+        {
+            writes.Resolve(_results, Output);
+        }
+    }
+}

@@ -1,0 +1,90 @@
+using Flotilla.Data.Cache;
+using Flotilla.Raft;
+using Flotilla.Shards.Admission.Scripting;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Memory;
+
+namespace Flotilla.Shards.Drivers.Memory;
+
+/// <summary>
+/// Keeps a replica's records within its memory, and asks the disk for those that are missing (docs/internals/storage.md). Whatever lacks
+/// one has changed nothing yet, and tries again in the flush after an answer from the disk. Only then are records evicted. Who gets no
+/// turn in that flush may have to ask again.
+/// </summary>
+internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, ScriptLines scripts, CommittedEntries committed)
+    : ReplicaPart(context)
+{
+    // Watches the memory of the paused entry.
+    private EntryGuard? _guard;
+
+    /// <summary>The cache has more to evict, so the next flush must follow at once.</summary>
+    public bool EvictsMore { get; private set; }
+
+    /// <summary>The paused entry must not continue, since it may not fit into memory.</summary>
+    public bool IsHalted => _guard is { Halts: true };
+
+    /// <summary>Other replicas of the node hold the working memory.</summary>
+    public bool AwaitsMemory => claim.Waits;
+
+    /// <summary>The memory that the next entry needs, if the replica has stopped in it for lack of memory; otherwise null.</summary>
+    public long? OversizedEntryBytes => _guard?.NeededBytes;
+
+    public Instant NextDeadline => claim.NextDeadline;
+
+    private CachedStore? Cache => Machine.Store.Cache?.Store;
+
+    /// <summary>The replica gets no more flushes, so the others must not wait for its <see cref="IWorkingMemory"/>.</summary>
+    public void ReleaseMemory() => claim.Release();
+
+    /// <summary>Renews the claim for working memory. To its commands, the end of a wait is an answer from the disk.</summary>
+    public void BeginFlush(bool awaitsCheckpoint)
+    {
+        if (_guard?.Machine != Machine)
+        {
+            _guard = null;
+        }
+
+        _guard?.Measure(Cache!);
+        var hasCommands = (HasUnapplied && !IsHalted) || scripts.HasScripts;
+        Context.HasFetched |= claim.BeginFlush(Cache, hasCommands, awaitsCheckpoint, Now);
+    }
+
+    public void NoteEntryPaused()
+    {
+        if (Cache is not null)
+        {
+            _guard ??= new EntryGuard(Context.Run, Options.MaxEntryMemoryBytes, bytes => committed.After(Raft, LastApplied.Next, bytes));
+        }
+    }
+
+    public void NoteEntryEnded() => _guard = null;
+
+    /// <summary>Evicts records, and puts the reads that this flush has requested into the output.</summary>
+    public void EndFlush()
+    {
+        Context.HasFetched = false;
+        if (Cache is not { } cache)
+        {
+            EvictsMore = false;
+            return;
+        }
+
+        cache.MaxBytes = Math.Min(cache.MaxBytes, Options.MaxCacheBytes);
+        _guard?.Limit(cache);
+        EvictsMore = !cache.Evict();
+
+        // A halted entry gives up its turn, or the other replicas would wait for ever.
+        _guard?.Check(cache);
+        var runs = Machine.IsPaused && OversizedEntryBytes is null;
+        claim.EndFlush(cache, (runs ? Context.Run.RunningBytes : 0) + scripts.RunningBytes, runs || scripts.IsRunning);
+        if (!claim.Waits)
+        {
+            cache.TakeReads(Output.Reads, warmsUp: !HasUnapplied); // After a start, the log needs the disk first.
+        }
+        else if (cache.Records.KeepsAny)
+        {
+            cache.Records.KeepNone();
+            EvictsMore = !cache.Evict();
+        }
+    }
+}

@@ -1,0 +1,88 @@
+using Flotilla.Data;
+using Flotilla.Raft;
+using Flotilla.Redis.Collections;
+using Flotilla.Shards.Admission.Writes;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Records;
+
+namespace Flotilla.Shards.Drivers.Memory;
+
+/// <summary>
+/// A generous estimate of the memory that an entry takes: its payload, the records that it names, and their copies. It reads these records
+/// one by one, so they need not fit together.
+/// </summary>
+internal sealed class EntryEstimate
+{
+    /// <summary>More than an element takes in a page beside its bytes.</summary>
+    private const int BytesBesideElement = 8;
+
+    private readonly SortedDictionary<ReadOnlyMemory<byte>, int> _mentions = new(BytewiseOrder.Instance); // of keys not measured yet
+    private readonly List<int> _copies = []; // the number of sources of each command that copies records
+    private readonly bool _isStep;
+    private long _bytes;
+    private long _largestBytes; // A source may be a copy that the entry has yet to make, so each counts as the largest record.
+
+    public EntryEstimate(Entry entry)
+    {
+        _bytes = entry.Payload.Length;
+        _isStep = !EntryRun.HasCommands(entry);
+        if (!_isStep)
+        {
+            var commands = new List<ParsedCommand>();
+            _ = CommandCodec.Parse(entry.Payload, commands, out _);
+            commands.ForEach(Add);
+        }
+    }
+
+    /// <summary>The estimate, once <see cref="TryMeasure"/> has returned true.</summary>
+    public long Bytes => _bytes + _copies.Sum(sources => Math.Min(sources * _largestBytes, 2L * EntryLimits.Unnamed.BatchBytes));
+
+    /// <summary>Continues to measure. False if it has requested a record from the disk.</summary>
+    public bool TryMeasure(ChecksummedStore store)
+    {
+        if (_isStep)
+        {
+            _bytes = store.Cache!.WholeBytes; // A step names no keys, and may rewrite every record.
+        }
+
+        while (_mentions.Count > 0)
+        {
+            var (key, mentions) = _mentions.First();
+            if (!store.Fetch(key.Span))
+            {
+                return false;
+            }
+
+            var size = key.Length + (store.TryGet(key.Span, out var record) ? SizeOf(record.Value) : 0);
+            _bytes += RecordMemory.Of(Math.Min(size, mentions * (long)EntryLimits.Unnamed.BatchBytes), 1);
+            _largestBytes = Math.Max(_largestBytes, size);
+            _mentions.Remove(key);
+        }
+
+        return true;
+    }
+
+    private static long SizeOf(ReadOnlyMemory<byte> value) =>
+        Root.Read(value) is { Height: > 0 } root ? root.Bytes + (root.Count * BytesBesideElement) : value.Length;
+
+    private void Add(ParsedCommand command)
+    {
+        foreach (var key in command.Keys().Where(static key => !key.IsEmpty))
+        {
+            _mentions[key] = _mentions.GetValueOrDefault(key) + 1;
+        }
+
+        foreach (var (redis, arguments) in command.Redis?.Expanded ?? [])
+        {
+            if (redis.Copies || redis.Name == "bitop")
+            {
+                _copies.Add(Math.Max(1, redis.KeysOf(arguments).Count() - 1));
+            }
+
+            var padding = RedisBatchCost.OffsetOf(redis, arguments);
+            _bytes += padding;
+            _largestBytes = Math.Max(_largestBytes, padding);
+        }
+    }
+}

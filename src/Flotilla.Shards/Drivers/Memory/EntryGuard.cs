@@ -1,0 +1,73 @@
+using Flotilla.Data.Cache;
+using Flotilla.Raft;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.State;
+
+namespace Flotilla.Shards.Drivers.Memory;
+
+/// <summary>
+/// Stops a replica within an entry before that exhausts the heap, and finds out how much the entry needs. No checkpoint begins within an
+/// entry, so all its changes must fit. Leaders bound their entries, but not those of earlier releases, and a node's memory may have shrunk.
+/// To the state machine this is a pause, so no result changes.
+/// </summary>
+/// <param name="run">The run that has paused in the entry.</param>
+/// <param name="maxBytes">See <see cref="ReplicaOptions.MaxEntryMemoryBytes"/>.</param>
+/// <param name="following">Returns the next entries of the log, up to so many bytes.</param>
+internal sealed class EntryGuard(EntryRun run, long maxBytes, Func<int, List<Entry>> following)
+{
+    /// <summary>A burst of large commands fills several entries. So much of the log is measured too, to save a second restart.</summary>
+    private const int FollowingBytes = 128 << 10;
+
+    private EntryEstimate? _estimate;
+    private List<EntryEstimate>? _following;
+
+    /// <summary>The machine that it guards. A snapshot replaces the machine of a replica.</summary>
+    public StateMachine Machine => run.Machine;
+
+    /// <summary>The entry must not continue: it is being measured, or does not fit.</summary>
+    public bool Halts { get; private set; }
+
+    /// <summary>If the entry does not fit: the bytes that are enough for it, and for each of the next ones. Otherwise null.</summary>
+    public long? NeededBytes { get; private set; }
+
+    /// <summary>Makes the cache give way to the entry's changes. Call it before the cache evicts.</summary>
+    public void Limit(CachedStore cache) => cache.MaxBytes = Math.Clamp((maxBytes / 4 * 3) - cache.UnwrittenBytes, 0, cache.MaxBytes);
+
+    /// <summary>Checks what the entry holds. Call it after the cache has evicted what it can.</summary>
+    public void Check(CachedStore cache)
+    {
+        var keptBytes = cache.Records.KeepsAny ? cache.CachedBytes : 0;
+        Halts |= cache.UnwrittenBytes + run.RunningBytes + keptBytes > maxBytes;
+        Measure(cache);
+    }
+
+    /// <summary>Continues to measure a halted entry. If it fits after all, reads have held the memory, and the halt ends.</summary>
+    public void Measure(CachedStore cache)
+    {
+        if (!Halts || NeededBytes is not null)
+        {
+            return;
+        }
+
+        _estimate ??= new EntryEstimate(run.Entry);
+        if (!_estimate.TryMeasure(Machine.Store))
+        {
+            return;
+        }
+
+        var writtenBytes = cache.UnwrittenBytes + run.RunningBytes;
+        Halts = Math.Max(writtenBytes, _estimate.Bytes) > maxBytes;
+        if (!Halts)
+        {
+            return;
+        }
+
+        _following ??= following(FollowingBytes).FindAll(EntryRun.HasCommands).ConvertAll(static entry => new EntryEstimate(entry));
+        if (_following.TrueForAll(next => next.TryMeasure(Machine.Store)))
+        {
+            // Should an estimate be too low, each restart at least doubles the memory.
+            NeededBytes = Math.Max(2 * writtenBytes, _following.Append(_estimate).Max(static one => one.Bytes));
+        }
+    }
+}

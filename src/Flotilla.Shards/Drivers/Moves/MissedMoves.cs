@@ -1,0 +1,53 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Topology;
+using Flotilla.Topology.Ownership;
+
+namespace Flotilla.Shards.Drivers.Moves;
+
+/// <summary>
+/// Repairs a shard that was recovered from a survivor which was behind, so that it does not know how moves from it went on. Pure
+/// functions. Use them only after their cause has lasted for <see cref="PatienceMs"/>, since for a moment any move looks so.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item><b>Another shard has some of its slots under a higher epoch.</b> Such an epoch begins only when the target of a move from the
+/// present owner accepts. So the slots have left, and all that was written there since counts. The shard gives them up.</item>
+/// <item><b>Slots are frozen, and their target says that the move is over.</b> The lost nodes have told it so, once the move was released
+/// or cancelled. If it was released, somebody has the slots under a higher epoch: see 1. Otherwise they are still here.</item>
+/// </list>
+/// </remarks>
+public static class MissedMoves
+{
+    /// <summary>How long the state must last.</summary>
+    public const double PatienceMs = 10_000;
+
+    /// <summary>Gives up the slots that others have; one step for each of them.</summary>
+    /// <param name="ownership">The applied state.</param>
+    /// <param name="view">The leader's view of which shard owns each slot.</param>
+    public static IEnumerable<ShardLogEntry> Yield(Ownership ownership, OwnershipView view)
+    {
+        ArgumentNullException.ThrowIfNull(ownership);
+        ArgumentNullException.ThrowIfNull(view);
+        return view.Overruled(ownership.Slots).Slots().GroupBy(slot => view.OwnerOf(slot)!.Key).Select(slots => new ShardLogEntry.Yield(
+            slots.Key.Shard, new GroupId(slots.Key.Group), view.Find(slots.Key)!.Slots.Only(SlotSet.Of(slots))));
+    }
+
+    /// <summary>Serves slots again whose move is over.</summary>
+    /// <param name="ownership">The applied state.</param>
+    /// <param name="view">The leader's view of which shard owns each slot. It must include all shards.</param>
+    /// <param name="moves">The moves from here, as the leader sees them.</param>
+    /// <param name="isCurrent">Whether the view has all that a shard's leader knows. Otherwise that shard may have the slots.</param>
+    public static IEnumerable<ShardLogEntry> Unfreeze(
+        Ownership ownership, OwnershipView view, IReadOnlyList<MoveStatus> moves, Func<ShardId, bool> isCurrent)
+    {
+        ArgumentNullException.ThrowIfNull(ownership);
+        ArgumentNullException.ThrowIfNull(view);
+        ArgumentNullException.ThrowIfNull(moves);
+        return moves.Any(static move => move.FrozenMs >= PatienceMs) && view.Overruled(ownership.Slots).IsEmpty
+            ? moves.Where(move => move is { FrozenMs: >= PatienceMs, TargetSays: TargetState.Over } && isCurrent(move.Target))
+                .Select(static move => new ShardLogEntry.Unfreeze(move.Id.Begin))
+            : [];
+    }
+}

@@ -1,0 +1,239 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Topology;
+using Flotilla.Topology.Descriptors;
+
+namespace Flotilla.Shards.Drivers.Moves;
+
+/// <summary>
+/// Drives the moves from and to one shard during one term of its leader. It looks at the applied state and at messages
+/// from other shards' leaders, and returns steps to propose and messages to send. It has no I/O and no important
+/// memory: each term has a new driver, and the driver of a replaced leader does no harm.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item><b>Progress.</b> Each move waits for one thing at a time and repeats its request for it. Repeated messages are
+/// answered from the applied state. A move whose target is silent or unwilling is cancelled if it is not frozen yet. A
+/// frozen move is accepted or aborted as soon as the target's log takes one entry. Moves are independent, so a stuck
+/// one delays no other. Only a source's floor waits for its oldest open move to that target.</item>
+/// <item><b>Bounded memory and time.</b> A move holds the keys that changed during two rounds, and a window of chunks plus one. Each
+/// step examines a limited number of records per move. The node's allowance limits the bytes of all moves.</item>
+/// </list>
+/// <para>Not thread-safe: the shard loop owns the driver, and calls it on the state machine's thread.</para>
+/// </remarks>
+public sealed class MoveDriver
+{
+    private const int PurgedRecordBytes = 128;
+    private const int PurgeLookBytes = 2;
+
+    private readonly MoveOptions _options;
+    private readonly ShardId _shard;
+    private readonly GroupId _group;
+    private readonly Term _term;
+    private readonly SortedList<LogIndex, SourceMove> _moves = [];
+    private readonly HashSet<GroupId> _gone = [];
+    private readonly TargetMoves _target;
+    private readonly List<MoveMessage.Answer> _answers = [];
+    private (ShardLogEntry.Purge Step, Instant At)? _purge;
+    private bool _hasNews;
+
+    /// <summary>Creates the driver for one term of the leader.</summary>
+    /// <param name="options">Times and sizes.</param>
+    /// <param name="shard">This shard.</param>
+    /// <param name="group">This shard's group.</param>
+    /// <param name="term">The term in which this replica leads.</param>
+    public MoveDriver(MoveOptions options, ShardId shard, GroupId group, Term term)
+    {
+        ArgumentNullException.ThrowIfNull(options);
+        _options = options;
+        _shard = shard;
+        _group = group;
+        _term = term;
+        _target = new TargetMoves(options, shard);
+        NextDeadline = Instant.Never;
+    }
+
+    /// <summary>When <see cref="Step"/> has work, unless a message, an applied entry or more allowance comes first.</summary>
+    public Instant NextDeadline { get; private set; }
+
+    /// <summary>
+    /// The slots that the ring assigns to this shard, in its latest view of the cluster. Offers of others are
+    /// postponed. All slots at first.
+    /// </summary>
+    public SlotSet Meant
+    {
+        get => _target.Meant;
+        set => _target.Meant = value;
+    }
+
+    /// <summary>
+    /// Whether this shard's nodes have memory and disk for more records. Otherwise no move to this shard begins, and staging
+    /// waits. Slots that are already frozen still arrive.
+    /// </summary>
+    public bool HasMemory
+    {
+        get => _target.HasMemory;
+        set => _target.HasMemory = value;
+    }
+
+    /// <summary>
+    /// The last entry that all in-sync members hold, in the modes sync and chain; null if a majority is enough. The
+    /// source learns of an Accept only when all these members hold it, because it then deletes its copies.
+    /// </summary>
+    public LogIndex? HeldByAll
+    {
+        get => _target.HeldByAll;
+        set => _target.HeldByAll = value;
+    }
+
+    /// <summary>
+    /// The entry of the next Accept that all in-sync members must hold before the source learns of it; null if none waits.
+    /// </summary>
+    internal LogIndex? Awaited => _target.Awaited;
+
+    /// <summary>Receives a message about a move from the leader of another shard.</summary>
+    public void Receive(MoveMessage message)
+    {
+        ArgumentNullException.ThrowIfNull(message);
+        _hasNews = true;
+        if (message is MoveMessage.Answer answer)
+        {
+            if (answer.Id.Source == _group)
+            {
+                _answers.Add(answer);
+            }
+        }
+        else if (message.Id.Source != _group)
+        {
+            _target.Hear(message);
+        }
+    }
+
+    /// <summary>A group is retired for ever. Moves to it end, and it needs no outcome.</summary>
+    public void TargetIsGone(GroupId group) => _gone.Add(group);
+
+    /// <summary>Continues all moves. Call this at <see cref="NextDeadline"/>, after messages, and after entries were applied.</summary>
+    /// <param name="machine">The applied state. Nothing happens until it includes an entry of this leader's term.</param>
+    /// <param name="now">The monotonic clock.</param>
+    /// <param name="allowance">The bytes of chunks that may be sent now; the last chunk may exceed it. At 0 or below,
+    /// only data of frozen slots is sent, and nothing is purged.</param>
+    /// <param name="output">Receives the steps and messages.</param>
+    public void Step(StateMachine machine, Instant now, long allowance, MoveOutput output)
+    {
+        ArgumentNullException.ThrowIfNull(machine);
+        ArgumentNullException.ThrowIfNull(output);
+        if (machine.LastTerm != _term)
+        {
+            NextDeadline = Instant.Never; // The term's first entry, a no-op, will come.
+            return;
+        }
+
+        _hasNews = false;
+        Meet(machine, now);
+        _target.Step(machine, now, output);
+        var next = Instant.Never;
+        foreach (var outgoing in machine.Ownership.Outgoing)
+        {
+            var move = _moves[outgoing.Begin];
+            if (_gone.Contains(outgoing.Target))
+            {
+                EndWithout(outgoing, now, output);
+                continue;
+            }
+
+            next = Instant.Min(next, move.Step(outgoing, machine, now, ref allowance, output));
+        }
+
+        machine.Store.Moving.Clear();
+        machine.Store.Moving.AddRange(_moves.Values.Select(static move => move.Records).OfType<MovingRecords>());
+        Purge(machine, now, allowance, output);
+        NextDeadline = Instant.Min(next, _purge?.At.PlusMs(_options.RetryMs) ?? Instant.Never);
+    }
+
+    /// <summary>Whether a message has arrived since the last step.</summary>
+    public bool HasNews => _hasNews;
+
+    /// <summary>The moves from this shard, oldest first.</summary>
+    public IReadOnlyList<MoveStatus> Progress(StateMachine machine, Instant now)
+    {
+        ArgumentNullException.ThrowIfNull(machine);
+        return [.. machine.Ownership.Outgoing.Where(m => _moves.ContainsKey(m.Begin)).Select(m => _moves[m.Begin].Progress(m, now))];
+    }
+
+    // Creates and removes the drivers of single moves as the applied state requires, and passes on answers.
+    private void Meet(StateMachine machine, Instant now)
+    {
+        for (var i = _moves.Count - 1; i >= 0; i--)
+        {
+            if (!machine.Ownership.OutgoingByBegin.ContainsKey(_moves.GetKeyAtIndex(i)))
+            {
+                _moves.RemoveAt(i);
+            }
+        }
+
+        foreach (var begin in machine.Ownership.OutgoingByBegin.Keys)
+        {
+            if (!_moves.ContainsKey(begin))
+            {
+                _moves.Add(begin, new SourceMove(_options, _shard, new MoveId(_group, begin), _term, now));
+            }
+        }
+
+        foreach (var answer in _answers)
+        {
+            if (_moves.TryGetValue(answer.Id.Begin, out var move))
+            {
+                move.Hear(answer, now);
+            }
+        }
+
+        _answers.Clear();
+    }
+
+    // A shard that has accepted slots does not retire before the source has closed the move. So a retired one has not accepted these.
+    private void EndWithout(OutgoingMove move, Instant now, MoveOutput output)
+    {
+        ShardLogEntry step = move.Phase switch
+        {
+            OutgoingPhase.Copying => new ShardLogEntry.Cancel(move.Begin),
+            OutgoingPhase.Frozen => new ShardLogEntry.Unfreeze(move.Begin),
+            _ => new ShardLogEntry.Close(move.Begin),
+        };
+        if (_moves[move.Begin].MayPropose(step, now))
+        {
+            output.Steps.Add(step);
+        }
+    }
+
+    // Removing a record costs every replica about as much as staging a small one. It uses the same allowance, so that
+    // clients notice neither.
+    private void Purge(StateMachine machine, Instant now, long allowance, MoveOutput output)
+    {
+        // The data of a retired shard is deleted as a whole.
+        if (machine.Ownership.ToPurge.IsEmpty || machine.Ownership.State == ShardState.Retired)
+        {
+            _purge = null;
+            return;
+        }
+
+        var walk = machine.Ownership.Purge;
+        var isUnderWay = _purge is { } last && now.MsSince(last.At) < _options.RetryMs
+            && last.Step.Walk == (walk.Walking is null ? walk.Walk + 1 : walk.Walk)
+            && last.Step.From.Span.SequenceEqual(walk.Walking is null ? [] : walk.At);
+        if (isUnderWay)
+        {
+            return;
+        }
+
+        _purge = null; // Without an allowance, nothing is due.
+        if (allowance > 0 && walk.Next(machine.Records, _options.PurgeLooks, out var removes) is { } step)
+        {
+            _purge = (step, now);
+            output.Steps.Add(step);
+            var speedup = _options.IsLarge(Slot.Of(step.From.Span), machine.Store) ? _options.LargeSlotSpeedup : 1;
+            output.Spent += (removes * PurgedRecordBytes / speedup) + ((long)_options.PurgeLooks * PurgeLookBytes);
+        }
+    }
+}

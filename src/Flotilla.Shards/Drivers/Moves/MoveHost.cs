@@ -1,0 +1,142 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Drivers.Moves;
+
+/// <summary>
+/// Holds the <see cref="MoveDriver"/> of a replica while it leads, with a new one for each term, and steps it only
+/// when something may have changed. A replica that does not lead drops messages about moves, since they are repeated.
+/// </summary>
+internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group)
+{
+    private readonly MoveOutput _output = new();
+    private readonly List<ShardLogEntry> _asked = [];
+    private MoveDriver? _driver;
+    private Term _term;
+    private SlotSet _meant = SlotSet.All;
+    private LogIndex _seen;
+    private bool _isStirred;
+    private bool _isOpen;
+
+    /// <summary>
+    /// The lowest allowance is minus this. Data that can't wait is subtracted too, but must not delay everything else for long.
+    /// </summary>
+    private const long MostDebt = 256 << 10;
+
+    /// <summary>Bytes of chunks that may be sent. Sent chunks and purges are subtracted.</summary>
+    public long Allowance { get; private set; }
+
+    /// <summary>When <see cref="Step"/> has work, if nothing is received or applied before.</summary>
+    public Instant NextDeadline => _driver is null || !_isOpen ? Instant.Never : _asked.Count > 0 ? default : _driver.NextDeadline;
+
+    /// <summary>See <see cref="MoveDriver.Meant"/>.</summary>
+    public SlotSet Meant
+    {
+        get => _meant;
+        set
+        {
+            _meant = value;
+            if (_driver is not null)
+            {
+                _driver.Meant = value;
+            }
+        }
+    }
+
+    /// <summary>See <see cref="MoveDriver.HasMemory"/>.</summary>
+    public bool HasMemory { get; set; } = true;
+
+    /// <summary>
+    /// Allows more bytes. Unused allowance is kept up to <paramref name="most"/>, or up to <paramref name="bytes"/> if that is more.
+    /// </summary>
+    public void Allow(long bytes, long most)
+    {
+        _isStirred |= Allowance <= 0 && _driver is not null;
+        Allowance = Math.Min(Allowance + bytes, Math.Max(bytes, most));
+    }
+
+    /// <summary>Proposes a step at the next <see cref="Step"/>. False if this replica does not lead.</summary>
+    public bool Ask(ShardLogEntry step)
+    {
+        if (_driver is not null)
+        {
+            _asked.Add(step);
+        }
+
+        return _driver is not null;
+    }
+
+    /// <summary>Records have come from the disk.</summary>
+    public void Stir() => _isStirred = _driver is not null;
+
+    /// <summary>Receives a message about a move.</summary>
+    public void Receive(MoveMessage message) => _driver?.Receive(message);
+
+    /// <summary>See <see cref="MoveDriver.TargetIsGone"/>.</summary>
+    public void TargetIsGone(GroupId target)
+    {
+        _driver?.TargetIsGone(target);
+        _isStirred = _driver is not null;
+    }
+
+    /// <summary>See <see cref="MoveDriver.Progress"/>; empty if this replica does not lead.</summary>
+    public IReadOnlyList<MoveStatus> Progress(StateMachine machine, Instant now) => _driver?.Progress(machine, now) ?? [];
+
+    /// <summary>
+    /// Continues the moves if this replica leads in <paramref name="term"/>. Returns steps to propose.
+    /// </summary>
+    /// <remarks>The driver remains for the whole term, even if the log takes no entries for a while, because it numbers
+    /// its attempts.</remarks>
+    /// <param name="machine">The applied state.</param>
+    /// <param name="term">The term in which this replica leads; null if it does not.</param>
+    /// <param name="isOpen">Whether the log takes proposals.</param>
+    /// <param name="heldByAll">See <see cref="MoveDriver.HeldByAll"/>.</param>
+    /// <param name="now">The monotonic clock.</param>
+    /// <param name="messages">Receives the messages to send.</param>
+    public IReadOnlyList<ShardLogEntry> Step(
+        StateMachine machine, Term? term, bool isOpen, LogIndex? heldByAll, Instant now,
+        List<(ShardId Shard, GroupId Group, MoveMessage Message)> messages)
+    {
+        _output.Clear();
+        _isOpen = isOpen;
+        if (term is null)
+        {
+            _driver = null;
+            _asked.Clear();
+            machine.Store.Moving.Clear();
+            return [];
+        }
+
+        if (_driver is null || _term != term)
+        {
+            _driver = new MoveDriver(options, shard, group, term.Value) { Meant = _meant };
+            _term = term.Value;
+            _isStirred = true;
+        }
+
+        if (!isOpen)
+        {
+            return [];
+        }
+
+        _output.Steps.AddRange(_asked);
+        _asked.Clear();
+        var hasWork = machine.Ownership.HasMoves && machine.LastApplied != _seen;
+        _driver.HeldByAll = heldByAll;
+        _driver.HasMemory = HasMemory;
+        var isHeld = _driver.Awaited is { } awaited && (heldByAll is null || heldByAll >= awaited);
+        if (_isStirred || hasWork || isHeld || _driver.HasNews || _driver.NextDeadline <= now)
+        {
+            _isStirred = machine.LastTerm != term; // Until an entry of the leader's own term is applied.
+            _seen = machine.LastApplied;
+            _driver.Step(machine, now, Allowance, _output);
+            Allowance = Math.Max(Allowance - _output.Spent, -MostDebt);
+            messages.AddRange(_output.Messages);
+        }
+
+        return _output.Steps;
+    }
+}

@@ -1,0 +1,129 @@
+using Flotilla.Raft;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Topology;
+using Flotilla.Topology.Ownership;
+
+namespace Flotilla.Shards.Drivers.Moves;
+
+/// <summary>
+/// Decides which moves a shard's leader should begin and cancel, so that all slots get to where the ring assigns them.
+/// A pure function of the applied state and the leader's view of the cluster. A wrong view only costs time.
+/// </summary>
+public static class MovePlan
+{
+    /// <summary>The steps to propose now. None if all slots are in place or enough moves are under way.</summary>
+    /// <param name="ownership">The applied state.</param>
+    /// <param name="self">This shard.</param>
+    /// <param name="group">This shard's group.</param>
+    /// <param name="ring">The ring of the active shards in this node's view, with or without this shard.</param>
+    /// <param name="groupOf">The group of a shard. Null if the shard does not answer, or has two known groups; then no
+    /// move to it begins.</param>
+    /// <param name="limits">The limits of concurrent moves.</param>
+    public static IReadOnlyList<ShardLogEntry> Next(
+        Ownership ownership, ShardId self, GroupId group, Ring ring, Func<ShardId, GroupId?> groupOf, MoveLimits limits)
+    {
+        ArgumentNullException.ThrowIfNull(ownership);
+        ArgumentNullException.ThrowIfNull(ring);
+        ArgumentNullException.ThrowIfNull(groupOf);
+        ArgumentNullException.ThrowIfNull(limits);
+        var steps = new List<ShardLogEntry>();
+        if (ring.Shards.Count == 0)
+        {
+            return steps; // Without an active shard nothing moves.
+        }
+
+        var open = 0;
+        foreach (var move in ownership.Outgoing)
+        {
+            var isUnderWay = move.Phase is OutgoingPhase.Copying or OutgoingPhase.Frozen;
+            open += isUnderWay ? 1 : 0;
+            if (move.Phase == OutgoingPhase.Copying && !MeantFor(ring, move.TargetShard, move.Slots.Slots))
+            {
+                steps.Add(new ShardLogEntry.Cancel(move.Begin)); // The ring has changed.
+            }
+        }
+
+        var byTarget = new SortedDictionary<ShardId, List<Slot>>();
+        foreach (var slot in ownership.Slots.Slots.Except(ownership.Leaving).Except(limits.Overruled).Slots())
+        {
+            var target = ring.Owner(slot);
+            if (target != self)
+            {
+                if (!byTarget.TryGetValue(target, out var slots))
+                {
+                    byTarget.Add(target, slots = []);
+                }
+
+                slots.Add(slot);
+            }
+        }
+
+        foreach (var (target, slots) in byTarget)
+        {
+            // A target that must still learn that a move is over gets no other move before.
+            var isDeaf = ownership.Outgoing.Any(m => m.TargetShard == target && m.Phase == OutgoingPhase.Cancelled);
+            var busy = ownership.Outgoing.Count(m => m.TargetShard == target && m.Phase is OutgoingPhase.Copying or OutgoingPhase.Frozen);
+            if (open < limits.Moves && busy < limits.MovesPerTarget
+                && !isDeaf && groupOf(target) is { } there && there != group
+                && Fitting(slots, limits.Room(target), limits) is { IsEmpty: false } fitting)
+            {
+                steps.Add(new ShardLogEntry.Begin(group, target, there, ownership.Slots.Only(fitting)));
+                open++;
+            }
+        }
+
+        return steps;
+    }
+
+    // The first slots that fit together. One that is too large even alone stays, and holds up no others.
+    private static SlotSet Fitting(List<Slot> slots, long room, MoveLimits limits)
+    {
+        var (possible, fitting) = (slots.FindAll(slot => limits.BytesOf(slot) <= room), new List<Slot>());
+        foreach (var slot in possible)
+        {
+            if (fitting.Count < limits.SlotsPerMove && limits.BytesOf(slot) is var bytes && bytes <= room)
+            {
+                fitting.Add(slot);
+                room -= bytes;
+            }
+        }
+
+        return fitting.Count >= Math.Min(possible.Count, limits.LeastSlots) ? SlotSet.Of(fitting) : SlotSet.Empty;
+    }
+
+    private static bool MeantFor(Ring ring, ShardId shard, SlotSet slots)
+    {
+        foreach (var slot in slots.Slots())
+        {
+            if (ring.Owner(slot) != shard)
+            {
+                return false;
+            }
+        }
+
+        return true;
+    }
+}
+
+/// <summary>Limits for the moves from a shard.</summary>
+/// <param name="Moves">The most concurrent moves.</param>
+/// <param name="MovesPerTarget">The most concurrent moves to one target.</param>
+/// <param name="SlotsPerMove">The most slots in one move. A move examines every record of the shard once, and freezes
+/// its slots together.</param>
+public sealed record MoveLimits(int Moves = 2, int MovesPerTarget = 1, int SlotsPerMove = 1024)
+{
+    /// <summary>For how many bytes a target has room.</summary>
+    public Func<ShardId, long> Room { get; init; } = static _ => long.MaxValue;
+
+    /// <summary>The bytes that a slot needs there. At least 1, so that a full target gets no slots.</summary>
+    public Func<Slot, long> BytesOf { get; init; } = static _ => 1;
+
+    /// <summary>
+    /// Slots that must not move from here, because another shard has them under a higher epoch (<see cref="OwnershipView.Overruled"/>).
+    /// A third shard would get them with old records, under the same epoch as the owner.
+    /// </summary>
+    public SlotSet Overruled { get; init; } = SlotSet.Empty;
+
+    /// <summary>A move of fewer slots, for lack of memory, is not worth its cost and waits.</summary>
+    public int LeastSlots => Math.Max(1, SlotsPerMove / 16);
+}

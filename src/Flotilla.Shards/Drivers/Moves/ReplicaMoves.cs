@@ -1,0 +1,204 @@
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Scripts;
+using Flotilla.Shards.Admission;
+using Flotilla.Shards.Admission.Writes;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Modes;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Drivers.Moves;
+
+/// <summary>Moves of slots between shards: what the node asks for, receives and sends (docs/internals/sharding.md).</summary>
+public sealed class ReplicaMoves : ReplicaPart
+{
+    private const int MaxHeldMessages = 16;
+
+    private readonly MoveHost _host;
+    private readonly EpochDriver _epochs;
+    private readonly SyncModes _modes;
+    private readonly RoomRules _room;
+    private readonly LockLine _locks;
+    private readonly List<MoveMessage> _heldMessages = [];
+
+    internal ReplicaMoves(ReplicaContext context, MoveHost host, EpochDriver epochs, SyncModes modes, RoomRules room, LockLine locks)
+        : base(context)
+    {
+        _host = host;
+        _epochs = epochs;
+        _modes = modes;
+        _room = room;
+        _locks = locks;
+    }
+
+    /// <summary>The slots that the ring assigns to this shard; it postpones offers of others. All slots until this is set.</summary>
+    public SlotSet MeantSlots
+    {
+        get => _host.Meant;
+        set => _host.Meant = value;
+    }
+
+    /// <summary>A large slot is moving away. Another leader would have to send it again.</summary>
+    public bool SendsLargeSlot =>
+        !Ownership.Leaving.IsEmpty && Ownership.Leaving.Slots().Any(slot => Options.Moves.IsLarge(slot, Machine.Store));
+
+    internal Instant NextDeadline => _host.NextDeadline;
+
+    /// <summary>
+    /// Proposes a step at the next flush. The node may ask for Begin, Cancel, SetState, SetRing, SetAccess, Renew, and
+    /// what <see cref="MissedMoves"/> returns; the replica proposes all others itself.
+    /// </summary>
+    /// <returns>
+    /// False if this replica does not lead, or if its log can't contain the step yet (<see cref="FormatLevel.Ring"/>).
+    /// <see cref="Ownership"/> shows whether the step had an effect; repeat the request if not. While a register epoch
+    /// runs, the request ends the epoch instead. Only SetAccess is proposed during epochs too.
+    /// </returns>
+    public bool Propose(ShardLogEntry step)
+    {
+        if ((step is ShardLogEntry.SetRing && Raft.Level < FormatLevel.Ring)
+            || (step is ShardLogEntry.SetAccess && Raft.Level < FormatLevel.Access)
+            || (step is ShardLogEntry.Renew && Raft.Level < FormatLevel.Renewal)
+            || (step is ShardLogEntry.Yield && Raft.Level < FormatLevel.Recovery))
+        {
+            return false;
+        }
+
+        if (!Machine.Epochs.State.IsRunning || step is ShardLogEntry.SetAccess)
+        {
+            return _host.Ask(step);
+        }
+
+        _epochs.WishForLog();
+        return Leads;
+    }
+
+    /// <summary>
+    /// Receives a message about a move from the leader of another shard. If the message needs a log entry while a
+    /// register epoch runs, the epoch ends. The replica keeps a few such messages until then, because the sender may
+    /// repeat them so rarely that the next epoch runs already.
+    /// </summary>
+    public void Receive(MoveMessage message)
+    {
+        ArgumentNullException.ThrowIfNull(message);
+        if (Machine.Epochs.State.IsRunning && WantsEntry(message))
+        {
+            _epochs.WishForLog();
+            _ = _heldMessages.RemoveAll(held => held.Id == message.Id);
+            if (Leads && _heldMessages.Count < MaxHeldMessages)
+            {
+                _heldMessages.Add(message);
+            }
+        }
+        else
+        {
+            _host.Receive(message);
+        }
+    }
+
+    /// <summary>The room that the records of a slot take, in bytes.</summary>
+    public long BytesOf(Slot slot) => Machine.Store.Counts.BytesOf(slot);
+
+    /// <summary>The number of records in some slots.</summary>
+    public long RecordsIn(SlotSet slots) => Machine.Store.Counts.Of(slots, ScanRequest.Nothing) ?? 0;
+
+    /// <summary>Allows this many more bytes to be sent to other shards, or purged. The rate of these calls throttles moves.</summary>
+    public void AllowMoveBytes(long bytes) => _host.Allow(bytes, Options.MaxMoveAllowance);
+
+    /// <summary>The target's group is retired for ever, so moves to it end.</summary>
+    public void TargetIsGone(GroupId group) => _host.TargetIsGone(group);
+
+    /// <summary>The moves from this shard as its leader sees them; empty if this replica does not lead.</summary>
+    public IReadOnlyList<MoveStatus> MoveStatus() => _host.Progress(Machine, Now);
+
+    /// <summary>Records have come from the disk, for which a move may wait.</summary>
+    internal void Fetched() => _host.Stir();
+
+    /// <summary>Proposes the next steps. Runs after entries are applied, so that they follow at once. True if it proposed one.</summary>
+    internal bool Drive(ClockReading clock)
+    {
+        TakeHeldMessages();
+        _host.HasMemory = _room.HasRoomForMoves && !Raft.ReplicasDiffer;
+
+        // Writes may wait for the disk all the time, and a move must use its own records before they are evicted.
+        var mayStep = Raft.AcceptsProposals && (!Machine.IsPaused || Context.Run.IsFetchingForCommand);
+        var hasProposed = false;
+        foreach (var step in _host.Step(Machine, Leads ? Raft.Term : null, mayStep, _modes.HeldByAll, Now, Output.Moves))
+        {
+            hasProposed |= !MustWait(step) && ProposeNow(step, clock);
+        }
+
+        return hasProposed;
+    }
+
+    // Such a step is dropped, and requested again.
+    private bool MustWait(ShardLogEntry step) => step switch
+    {
+        // It would have no effect.
+        not ShardLogEntry.SetAccess when Machine.Epochs.State.IsRunning => true,
+
+        // It would spoil the view of a backup.
+        ShardLogEntry.Freeze when Now < _locks.HeldUntil => true,
+
+        // The move would keep the leader's data, and delete those of the other side.
+        ShardLogEntry.Begin or ShardLogEntry.Freeze => Raft.ReplicasDiffer,
+
+        // The log can't contain the chunk yet. All shards soon have the same level.
+        ShardLogEntry.Stage stage => Raft.Level < FormatLevel.Newest && Chunk.LevelOf(stage.Items) > Raft.Level,
+        _ => false,
+    };
+
+    private bool ProposeNow(ShardLogEntry step, ClockReading clock)
+    {
+        if (Raft.Level < FormatLevel.Renewal && step is ShardLogEntry.Accept accept)
+        {
+            step = accept with { Renewal = default }; // Versions may repeat, as after all recoveries below that level.
+        }
+
+        if (step is ShardLogEntry.Freeze freeze)
+        {
+            DrainFor(freeze, Now);
+        }
+
+        var stampMs = Context.LogClock.Stamp(clock);
+        return Context.Propose(ShardLogCodec.Encode(stampMs, step), stampMs, Now) is not null;
+    }
+
+    // A Freeze that meets a part has no effect, and is repeated. If a part is stuck, refusing others would not help.
+    private void DrainFor(ShardLogEntry.Freeze freeze, Instant now)
+    {
+        if (Ownership.OutgoingByBegin.GetValueOrDefault(freeze.Move)?.Slots.Slots is { } slots
+            && Machine.Transactions.PartsIn(slots).All(part => Machine.LogTimeMs - part.LogTimeMs < 2 * part.Attempt.PatienceMs))
+        {
+            _locks.Drain(slots, now.PlusMs(2 * Options.Moves.RetryMs));
+        }
+    }
+
+    // No move was under way when the epoch began. So only these messages about new moves need an entry; the applied
+    // state answers all others.
+    private bool WantsEntry(MoveMessage message) =>
+        message.Id.Begin > Ownership.FloorOf(message.Id.Source) && message switch
+        {
+            MoveMessage.Offer offer => offer.Slots.Slots.IsSubsetOf(_host.Meant),
+            MoveMessage.GiveUp or MoveMessage.Over => true,
+            _ => false,
+        };
+
+    private void TakeHeldMessages()
+    {
+        if (_heldMessages.Count == 0 || (Leads && Machine.Epochs.State.IsRunning))
+        {
+            return;
+        }
+
+        foreach (var message in Leads ? _heldMessages : [])
+        {
+            _host.Receive(message);
+        }
+
+        _heldMessages.Clear();
+    }
+}

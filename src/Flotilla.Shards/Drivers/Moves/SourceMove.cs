@@ -1,0 +1,414 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Topology;
+using static Flotilla.Shards.Drivers.Moves.SourceSlots;
+using static Flotilla.Shards.Drivers.Moves.SourceState;
+
+namespace Flotilla.Shards.Drivers.Moves;
+
+/// <summary>
+/// Drives one move at its source during one term of the leader. The next leader needs nothing from it: the two logs
+/// hold all decisions, and each attempt begins by asking what is staged.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>Offer the slots. If an earlier attempt left data, compare it.</item>
+/// <item>Copy the records. Then catch up in rounds: each sends the changes made during the previous one, until one was small.</item>
+/// <item>Get the target's promise to accept, and freeze the slots.</item>
+/// <item>Send the last changes and the sessions, and ask the target to decide.</item>
+/// <item>Cede the slots, or unfreeze them if the target aborted. Tell the target that the move is over.</item>
+/// </list>
+/// A leader that finds the slots frozen takes the same steps, with rounds that find no changes. A move can be cancelled
+/// at any time before Freeze.
+/// </remarks>
+internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, Term term, Instant start)
+{
+    private const int CostOfItem = 128;
+    private const int BytesPerCost = 8;
+
+    private const double SoonestMs = 5;
+
+    private MoveAttempt _attempt = new(term, 1);
+    private SourceState _state = new Offering();
+    private SourceSlots _slots = new Served(default, start);
+    private bool _isStale;
+
+    // The totals of all attempts. The records of the present attempt are added when it ends.
+    private long _bytesSent;
+    private long _recordsSent;
+    private int _rounds;
+
+    // What was last heard, said and proposed, in any state. Requests are repeated only after a pause.
+    private MoveMessage.Answer? _answer;
+    private Instant _lastSaid;
+    private double _retryMs = options.RetryMs;
+    private (ShardLogEntry Step, Instant At)? _proposed;
+
+    /// <summary>The records of the present attempt; null if it sends none.</summary>
+    public MovingRecords? Records => Copy?.Content.Records;
+
+    private Copy? Copy => (_state as Sending)?.Copy;
+
+    /// <summary>Receives an answer from the target's leader.</summary>
+    public void Hear(MoveMessage.Answer answer, Instant now)
+    {
+        _answer = answer;
+        _retryMs = options.RetryMs;
+        _isStale |= answer.Attempt > _attempt;
+        if (answer.Attempt != _attempt || answer.State is not (TargetState.Staging or TargetState.Prepared))
+        {
+            return;
+        }
+
+        if (_state is Offering { Staged: null } && answer.Chunks == 0)
+        {
+            _state = new Offering(answer.Digests);
+        }
+
+        while (Copy is { } copy && copy.Unacknowledged.TryPeek(out var first) && first.Number < answer.Chunks)
+        {
+            copy.Unacknowledged.Dequeue();
+            copy.LastResent = now;
+            _slots = _slots is Frozen frozen && frozen.By == _attempt ? frozen with { AcknowledgedAt = now } : _slots;
+            _lastSaid = copy.Unacknowledged.Count == 0 && _state is Deciding ? default : _lastSaid;
+        }
+    }
+
+    /// <summary>
+    /// Does all that is possible now. Returns when there is work again, unless a message, an applied entry or more allowance comes first.
+    /// </summary>
+    public Instant Step(OutgoingMove move, StateMachine machine, Instant now, ref long allowance, MoveOutput output)
+    {
+        if (_isStale)
+        {
+            return Instant.Never; // A later leader of this shard drives the move. This one will learn it from its own log.
+        }
+
+        if (Records is { } records && !machine.Store.Moving.Contains(records))
+        {
+            throw new InvalidOperationException($"Move {id} has not heard of all changes of this state.");
+        }
+
+        var isThrottled = allowance <= 0 && !MayNotWait(move);
+        if (move.Phase is OutgoingPhase.Released or OutgoingPhase.Cancelled)
+        {
+            End(move, machine, now, output);
+        }
+        else if (!(move.Phase == OutgoingPhase.Frozen ? EndsFrozen(move, now, output) : Cancels(isThrottled, now, output)))
+        {
+            // Continue as long as no step has to wait.
+            var looks = options.LooksPerStep;
+            MoveStage before;
+            do
+            {
+                before = _state.Stage;
+                Advance(move, machine, now, output);
+                Send(move, now, ref allowance, ref looks, output);
+            }
+            while (_state.Stage != before);
+        }
+
+        return NextDeadline(isThrottled, now);
+    }
+
+    /// <summary>The progress of the move, in numbers.</summary>
+    public MoveStatus Progress(OutgoingMove move, Instant now)
+    {
+        var copy = Copy;
+        return new(
+            id, move.TargetShard, move.Slots.Count, _state.Stage, _attempt, copy?.Content.Looked ?? 0, copy?.Content.ToLook ?? 0,
+            _bytesSent, _rounds, copy?.Unacknowledged.Count ?? 0,
+            move.Phase == OutgoingPhase.Frozen && _slots is Frozen frozen ? now.MsSince(frozen.Since) : 0,
+            _answer?.State ?? TargetState.Unknown, _recordsSent + (copy?.Content.Sent ?? 0));
+    }
+
+    /// <summary>False if the step was proposed only a moment ago.</summary>
+    public bool MayPropose(ShardLogEntry step, Instant now)
+    {
+        if (_proposed is { } last && last.Step == step && now.MsSince(last.At) < options.RetryMs)
+        {
+            return false;
+        }
+
+        _proposed = (step, now);
+        return true;
+    }
+
+    private Instant NextDeadline(bool isThrottled, Instant now)
+    {
+        var copy = Copy;
+        if (copy is { Content: { IsDone: false, Waits: false } } && copy.Unacknowledged.Count < options.Window && !isThrottled)
+        {
+            return now;
+        }
+
+        var due = Instant.Min(_lastSaid.PlusMs(_retryMs), _proposed?.At.PlusMs(options.RetryMs) ?? Instant.Never);
+        due = copy is { Unacknowledged.Count: > 0 } ? Instant.Min(due, copy.LastResent.PlusMs(_retryMs))
+            : _state is CatchingUp round ? Instant.Min(due, round.RoundAt.PlusMs(options.RoundMs))
+            : due;
+        var soonest = now.PlusMs(SoonestMs);
+        return due < soonest ? soonest : due;
+    }
+
+    private void EndAttempt(SourceState next)
+    {
+        _recordsSent += Copy?.Content.Sent ?? 0;
+        (_state, _lastSaid) = (next, default);
+    }
+
+    // Cancels a move whose slots are not frozen, if the target is unwilling, or the move makes no progress. True if it does.
+    private bool Cancels(bool isThrottled, Instant now, MoveOutput output)
+    {
+        var cancels = _answer?.State is TargetState.Aborted or TargetState.Over || IsStuck(isThrottled, now);
+        if (cancels)
+        {
+            Propose(new ShardLogEntry.Cancel(id.Begin), now, output);
+        }
+
+        return cancels;
+    }
+
+    private bool IsStuck(bool isThrottled, Instant now)
+    {
+        var waiting = Copy?.Unacknowledged.Count ?? 0;
+        var progress = (_state.Stage, Copy?.Sent ?? 0, waiting, Copy?.Content.Looked ?? 0, _rounds);
+        if (_slots is not Served served || progress != served.Progress || (isThrottled && waiting == 0))
+        {
+            _slots = served = new Served(progress, now);
+        }
+
+        return now.MsSince(served.ProgressAt) >= options.PatienceMs;
+    }
+
+    // Follows the target's decision on frozen slots, or asks it to give up. True if nothing is left to send.
+    private bool EndsFrozen(OutgoingMove move, Instant now, MoveOutput output)
+    {
+        if (_slots is not Frozen frozen)
+        {
+            _slots = frozen = new Frozen(_attempt, now, now);
+        }
+
+        switch (_answer?.State)
+        {
+            case TargetState.Accepted:
+                Propose(new ShardLogEntry.Cede(id.Begin), now, output);
+                return true;
+            case TargetState.Aborted:
+                Propose(new ShardLogEntry.Unfreeze(id.Begin), now, output);
+                return true;
+        }
+
+        // The rest is finite. As long as the target takes some of it, another attempt would only freeze the slots again.
+        if (now.MsSince(frozen.AcknowledgedAt) < options.FrozenMs)
+        {
+            return false;
+        }
+
+        TrySend(move, () => new MoveMessage.GiveUp(id, shard), now, output);
+        return _state is Deciding;
+    }
+
+    private void Advance(OutgoingMove move, StateMachine machine, Instant now, MoveOutput output)
+    {
+        var isFrozen = move.Phase == OutgoingPhase.Frozen;
+        switch (_state)
+        {
+            case Offering { Staged: { } staged }:
+                _state = BeginCopy(staged, move, machine);
+                break;
+            case Offering:
+                TrySend(
+                    move,
+                    () => new MoveMessage.Offer(
+                        id, shard, _attempt, move.Slots, MoveRules.LineagesOf(machine.Ownership, move.Slots.Slots)),
+                    now, output);
+                break;
+            case Comparing({ Content.IsDone: true } copy, var staged):
+                copy.Content.SendDiffering(staged, machine.KeyImage());
+                _state = new Copying(copy);
+                break;
+            case Copying({ Content.IsDone: true } copy):
+                _state = new CatchingUp(copy);
+                break;
+            case Sending { Copy: var copy } and (CatchingUp { Copy.Content.IsDone: true } or Preparing or Freezing) when isFrozen:
+                copy.Content.SendChanges(machine.KeyImage());
+                copy.Content.SendSessions(move.Sessions);
+                _state = new Finishing(copy);
+                break;
+            case CatchingUp { Copy: { Content.IsDone: true, Unacknowledged.Count: 0 } } round:
+                CatchUp(round, machine, now);
+                break;
+            case Preparing(var copy) when _answer is { State: TargetState.Prepared } answer && answer.Attempt == _attempt:
+                _state = new Freezing(copy);
+                Propose(new ShardLogEntry.Freeze(id.Begin), now, output);
+                break;
+            case Preparing:
+                TrySend(move, () => new MoveMessage.Ready(id, shard, _attempt), now, output);
+                break;
+            case Freezing:
+                Propose(new ShardLogEntry.Freeze(id.Begin), now, output);
+                break;
+            case Finishing({ Content.IsDone: true } copy):
+                // Don't wait for acknowledgements of the last chunks. They arrive before this request, which has no effect otherwise.
+                _lastSaid = default;
+                AskToDecide(new Deciding(copy), move, machine.Renewal, now, output);
+                break;
+            case Deciding deciding when isFrozen:
+                AskToDecide(deciding, move, machine.Renewal, now, output);
+                break;
+        }
+    }
+
+    // If an earlier attempt left data, it is compared first.
+    private static Sending BeginCopy(IReadOnlyList<UInt128> staged, OutgoingMove move, StateMachine machine)
+    {
+        var copy = new Copy(machine.Store, move);
+        if (staged.Count == move.Slots.Count && staged.Any(d => d != 0))
+        {
+            copy.Content.Compare();
+            return new Comparing(copy, staged);
+        }
+
+        copy.Content.SendAll(machine.KeyImage());
+        return new Copying(copy);
+    }
+
+    private void CatchUp(CatchingUp round, StateMachine machine, Instant now)
+    {
+        if (round.BytesBefore is { } before && _bytesSent - before <= (long)options.SmallRestBytes << Math.Min(_rounds / 8, 20))
+        {
+            (_state, _lastSaid) = (new Preparing(round.Copy), default);
+        }
+        else if (round.BytesBefore is null || now.MsSince(round.RoundAt) >= options.RoundMs)
+        {
+            _rounds++;
+            _state = new CatchingUp(round.Copy, now, _bytesSent);
+            round.Copy.Content.SendChanges(machine.KeyImage());
+        }
+    }
+
+    private void AskToDecide(Deciding deciding, OutgoingMove move, Renewal renewal, Instant now, MoveOutput output)
+    {
+        var (copy, asked) = deciding;
+        _state = deciding;
+        if (_answer is { State: TargetState.Staging } answer && answer.Attempt == _attempt)
+        {
+            TrySend(move, () => new MoveMessage.Ready(id, shard, _attempt), now, output);
+        }
+        else if (TrySend(
+            move,
+            () => new MoveMessage.Decide(id, shard, _attempt, copy.Sent, copy.Content.Digest(move.FrozenTimeMs), move.FrozenTimeMs)
+            {
+                Renewal = renewal with { EventsFrom = 0 },
+            },
+            now, output))
+        {
+            _state = new Deciding(copy, asked + 1);
+            if (asked >= 4 && _answer?.State == TargetState.Prepared)
+            {
+                // The target answers, but does not accept. Perhaps its staged data is wrong.
+                _attempt = _attempt with { Number = _attempt.Number + 1 };
+                EndAttempt(new Offering());
+            }
+        }
+    }
+
+    private void Send(OutgoingMove move, Instant now, ref long allowance, ref int looks, MoveOutput output)
+    {
+        if (Copy is not { } copy)
+        {
+            return;
+        }
+
+        if (copy.Unacknowledged.Count > 0 && now.MsSince(copy.LastResent) >= _retryMs)
+        {
+            copy.LastResent = now;
+            _retryMs = Math.Min(_retryMs * 2, options.SlowRetryMs);
+            foreach (var (number, items) in copy.Unacknowledged)
+            {
+                Emit(move, number, items, ref allowance, output);
+            }
+        }
+
+        var mayNotWait = MayNotWait(move);
+        while (!copy.Content.IsDone && looks > 0 && (allowance > 0 || mayNotWait) && copy.Unacknowledged.Count < options.Window)
+        {
+            if (copy.Content.Next(options.ChunkBytes, ref looks) is not { } items)
+            {
+                continue;
+            }
+
+            copy.LastResent = copy.Unacknowledged.Count == 0 ? now : copy.LastResent;
+            copy.Unacknowledged.Enqueue((copy.Sent, items));
+            Emit(move, copy.Sent++, items, ref allowance, output);
+            _bytesSent += items.Length;
+        }
+    }
+
+    // Two cases may exceed the allowance. Changes must be sent faster than clients write, or the rounds would never get
+    // small. And nobody serves frozen slots.
+    private bool MayNotWait(OutgoingMove move) => move.Phase == OutgoingPhase.Frozen || _state is CatchingUp;
+
+    // The allowance is in bytes of small records. A large one costs far less for each byte.
+    private void Emit(OutgoingMove move, uint number, byte[] items, ref long allowance, MoveOutput output)
+    {
+        output.Messages.Add((move.TargetShard, move.Target, new MoveMessage.Data(id, shard, _attempt, number, items)));
+        var read = Chunk.Read(items);
+        var cost = Math.Min(items.Length, (read.Count * CostOfItem) + (items.Length / BytesPerCost));
+        cost /= read.TrueForAll(item => options.IsLarge(item.Slot, Records!.Store)) ? options.LargeSlotSpeedup : 1;
+        output.Spent += cost;
+        allowance -= cost;
+    }
+
+    private void End(OutgoingMove move, StateMachine machine, Instant now, MoveOutput output)
+    {
+        if (_state is not Ending)
+        {
+            EndAttempt(new Ending());
+        }
+
+        if (_answer?.State == TargetState.Over)
+        {
+            Propose(new ShardLogEntry.Close(id.Begin), now, output);
+            return;
+        }
+
+        var floor = machine.LastApplied;
+        foreach (var other in machine.Ownership.Outgoing)
+        {
+            if (other.Target == move.Target && other.Begin <= floor && other.Phase is OutgoingPhase.Copying or OutgoingPhase.Frozen)
+            {
+                floor = other.Begin.Previous;
+            }
+        }
+
+        if (floor >= id.Begin)
+        {
+            TrySend(move, () => new MoveMessage.Over(id, shard, floor), now, output);
+        }
+    }
+
+    // True if the message was sent, and false if the last one is too recent.
+    private bool TrySend(OutgoingMove move, Func<MoveMessage> message, Instant now, MoveOutput output)
+    {
+        if (_lastSaid != default && now.MsSince(_lastSaid) < _retryMs)
+        {
+            return false;
+        }
+
+        _retryMs = _lastSaid == default ? options.RetryMs : Math.Min(_retryMs * 2, options.SlowRetryMs);
+        _lastSaid = now;
+        output.Messages.Add((move.TargetShard, move.Target, message())); // Created only now, since some messages take a while.
+        return true;
+    }
+
+    private void Propose(ShardLogEntry step, Instant now, MoveOutput output)
+    {
+        if (MayPropose(step, now))
+        {
+            output.Steps.Add(step);
+        }
+    }
+}

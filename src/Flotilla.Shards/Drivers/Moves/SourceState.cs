@@ -1,0 +1,78 @@
+using Flotilla.Raft;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Records;
+
+namespace Flotilla.Shards.Drivers.Moves;
+
+/// <summary>What the source of a move does: one case for each <see cref="MoveStage"/>, with what only that stage needs.</summary>
+internal abstract record SourceState
+{
+    private SourceState(MoveStage stage) => Stage = stage;
+
+    /// <summary>The case, for status pages.</summary>
+    public MoveStage Stage { get; }
+
+    /// <param name="Staged">What the target has of earlier attempts: the digest of each slot. Null until it answers the offer.</param>
+    public sealed record Offering(IReadOnlyList<UInt128>? Staged = null) : SourceState(MoveStage.Offering);
+
+    /// <summary>The cases in which the attempt has a copy.</summary>
+    public abstract record Sending(Copy Copy, MoveStage Stage) : SourceState(Stage);
+
+    public sealed record Comparing(Copy Copy, IReadOnlyList<UInt128> Staged) : Sending(Copy, MoveStage.Comparing);
+
+    public sealed record Copying(Copy Copy) : Sending(Copy, MoveStage.Copying);
+
+    /// <param name="Copy">The copy.</param>
+    /// <param name="RoundAt">When the last round began.</param>
+    /// <param name="BytesBefore">The bytes that the move had sent then; null before the first round.</param>
+    public sealed record CatchingUp(Copy Copy, Instant RoundAt = default, long? BytesBefore = null) : Sending(Copy, MoveStage.CatchingUp);
+
+    public sealed record Preparing(Copy Copy) : Sending(Copy, MoveStage.Preparing);
+
+    public sealed record Freezing(Copy Copy) : Sending(Copy, MoveStage.Freezing);
+
+    public sealed record Finishing(Copy Copy) : Sending(Copy, MoveStage.Finishing);
+
+    /// <param name="Copy">The copy.</param>
+    /// <param name="Asked">How often the target was asked to decide.</param>
+    public sealed record Deciding(Copy Copy, int Asked = 0) : Sending(Copy, MoveStage.Deciding);
+
+    public sealed record Ending() : SourceState(MoveStage.Ending);
+}
+
+/// <summary>The data that one attempt sends, and how much of it has arrived.</summary>
+internal sealed class Copy(ChecksummedStore store, OutgoingMove move)
+{
+    /// <summary>The data.</summary>
+    public MoveContent Content { get; } = new(store, move.Slots);
+
+    /// <summary>How many chunks were sent.</summary>
+    public uint Sent { get; set; }
+
+    /// <summary>The chunks that the target has not acknowledged.</summary>
+    public Queue<(uint Number, byte[] Items)> Unacknowledged { get; } = [];
+
+    /// <summary>When these chunks were last sent, or one was acknowledged.</summary>
+    public Instant LastResent { get; set; }
+}
+
+/// <summary>
+/// Whether the source still serves the slots, and since when it waits for progress. Frozen slots occur with every
+/// <see cref="SourceState"/>: a new leader, or a new attempt, offers them again.
+/// </summary>
+internal abstract record SourceSlots
+{
+    private SourceSlots()
+    {
+    }
+
+    /// <param name="Progress">How far the move had come when it last made progress.</param>
+    /// <param name="ProgressAt">When that was.</param>
+    public sealed record Served((MoveStage Stage, uint Sent, int Unacknowledged, long Looked, int Rounds) Progress, Instant ProgressAt)
+        : SourceSlots;
+
+    /// <param name="By">The attempt in which this leader first saw them frozen.</param>
+    /// <param name="Since">When that was.</param>
+    /// <param name="AcknowledgedAt">When the target last took a chunk of that attempt.</param>
+    public sealed record Frozen(MoveAttempt By, Instant Since, Instant AcknowledgedAt) : SourceSlots;
+}

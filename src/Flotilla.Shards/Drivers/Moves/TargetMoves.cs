@@ -1,0 +1,234 @@
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Topology;
+using Flotilla.Topology.Descriptors;
+
+namespace Flotilla.Shards.Drivers.Moves;
+
+/// <summary>
+/// Answers the sources of moves to this shard during one term of the leader. It proposes the requested steps if they could
+/// have an effect, and reports what was applied. Answers come only from the applied state, so none is ever withdrawn.
+/// </summary>
+internal sealed class TargetMoves(MoveOptions options, ShardId shard)
+{
+    private readonly Queue<MoveMessage> _inbox = [];
+    private readonly SortedDictionary<MoveId, MoveSource> _sources = [];
+
+    /// <summary>The slots that the ring assigns to this shard; it refuses others. All slots until this is set.</summary>
+    public SlotSet Meant { get; set; } = SlotSet.All;
+
+    /// <summary>See <see cref="MoveDriver.HasMemory"/>.</summary>
+    public bool HasMemory { get; set; } = true;
+
+    /// <summary>See <see cref="MoveDriver.HeldByAll"/>.</summary>
+    public LogIndex? HeldByAll { get; set; }
+
+    /// <summary>The lowest entry that all in-sync members must hold before the next Accept is reported; null if none waits.</summary>
+    public LogIndex? Awaited { get; private set; }
+
+    /// <summary>Receives a message from a source.</summary>
+    public void Hear(MoveMessage message) => _inbox.Enqueue(message);
+
+    /// <summary>Handles received messages, and reports changes.</summary>
+    public void Step(StateMachine machine, Instant now, MoveOutput output)
+    {
+        while (_inbox.TryDequeue(out var message))
+        {
+            message = ResetsLargeSlot(message, machine) ? new MoveMessage.GiveUp(message.Id, message.From) : message;
+            if (!_sources.TryGetValue(message.Id, out var source))
+            {
+                source = new MoveSource();
+                _sources.Add(message.Id, source);
+            }
+
+            source.Shard = message.From;
+            source.Owes |= !LeadsToEntry(message, source, machine.Ownership, now, output);
+        }
+
+        Awaited = null;
+        foreach (var (id, source) in _sources.ToArray())
+        {
+            var (state, attempt, chunks) = StateOf(id, machine.Ownership);
+            if (state == TargetState.Accepted && !MayTell(source, machine.LastApplied))
+            {
+                source.Owes = true;
+                continue;
+            }
+
+            if (state != source.Told.State || attempt != source.Told.Attempt || chunks != source.Told.Chunks || source.Owes)
+            {
+                state = source.Refusal is { } refusal && state == TargetState.Unknown ? refusal : state;
+                source.Told = (state, attempt, chunks);
+                source.Owes = false;
+                source.Refusal = null;
+                IReadOnlyList<UInt128>? digests = chunks == 0
+                    && machine.Ownership.IncomingById.TryGetValue(id, out var move) && move.IsUndecided
+                    ? [.. move.Digests]
+                    : null;
+                output.Messages.Add((source.Shard, id.Source, new MoveMessage.Answer(id, shard, state, attempt, chunks, digests)));
+            }
+
+            if (state is TargetState.Over or TargetState.NotMeant or TargetState.Busy
+                || (state == TargetState.Unknown && source.Proposed is null))
+            {
+                _sources.Remove(id);
+            }
+        }
+    }
+
+    // The source purges its copies once it knows of the Accept. So all members that must hold a write must hold these
+    // records first. The index of the Accept is not stored. It is not above the applied index when this leader first
+    // finds it, and members that hold an entry hold all earlier ones.
+    private bool MayTell(MoveSource source, LogIndex applied)
+    {
+        source.AcceptedBy ??= applied;
+        if (HeldByAll is null || HeldByAll >= source.AcceptedBy)
+        {
+            return true;
+        }
+
+        Awaited = Awaited is { } least ? LogIndex.Min(least, source.AcceptedBy.Value) : source.AcceptedBy;
+        return false;
+    }
+
+    private static ShardLogEntry.Receive ReceiveOf(MoveMessage.Offer m) => new(m.Id, m.Attempt, m.From, m.Slots, m.Lineages);
+
+    // False if the message leads to no entry, and is therefore answered at once.
+    private bool LeadsToEntry(MoveMessage message, MoveSource source, Ownership ownership, Instant now, MoveOutput output)
+    {
+        ownership.IncomingById.TryGetValue(message.Id, out var move);
+        var isFresh = message.Id.Begin > ownership.FloorOf(message.Id.Source);
+        switch (message)
+        {
+            case MoveMessage.Offer m when move is null && isFresh:
+                source.Refusal = m.Slots.Slots.IsSubsetOf(Meant)
+                    ? HasMemory && MayReceive(m, ownership) ? null : TargetState.Busy
+                    : TargetState.NotMeant;
+                return source.Refusal is null
+                    && Propose(ReceiveOf(m), (0, m.Attempt), source, now, output);
+            case MoveMessage.Offer m when move is { IsUndecided: true } && m.Attempt > move.Attempt:
+                return Propose(ReceiveOf(m), (0, m.Attempt), source, now, output);
+            case MoveMessage.Data or MoveMessage.Ready when !HasMemory && move is { Phase: IncomingPhase.Staging }:
+                return false; // The source retries, and cancels the move if that takes too long, since nothing is frozen yet.
+            case MoveMessage.Data m when move is { IsUndecided: true } && m.Attempt == move.Attempt && m.Number >= move.Chunks:
+                return Stage(m, move, source, now, output);
+            case MoveMessage.Ready m
+                when move is { Phase: IncomingPhase.Staging } && m.Attempt == move.Attempt
+                    && ownership.State is ShardState.Joining or ShardState.Active:
+                return Propose(new ShardLogEntry.Prepare(m.Id, m.Attempt), (1, m.Attempt), source, now, output);
+            case MoveMessage.Decide m
+                when move is { Phase: IncomingPhase.Prepared } && m.Attempt == move.Attempt
+                    && (m.Chunks == move.Chunks || (m.Attempt == source.StagedOf && m.Chunks == source.NextChunk)):
+                return Propose(
+                    new ShardLogEntry.Accept(m.Id, m.Attempt, m.Chunks, m.Digest, m.LogTimeMs) { Renewal = m.Renewal },
+                    (2, m.Attempt), source, now, output);
+            case MoveMessage.GiveUp m when move is { IsUndecided: true } || (move is null && isFresh):
+                return Propose(new ShardLogEntry.Abort(m.Id), (3, default), source, now, output);
+            case MoveMessage.Over m when isFresh:
+                return Propose(new ShardLogEntry.Settle(m.Id.Source, m.Floor), (4, default), source, now, output);
+            default:
+                return false;
+        }
+    }
+
+    private static bool MayReceive(MoveMessage.Offer offer, Ownership ownership) =>
+        ownership.State is ShardState.Joining or ShardState.Active
+        && ownership.IncomingById.Count < Ownership.MaxMoves
+        && ownership.MayTake(offer.Slots)
+        && !ownership.Staged.Overlaps(offer.Slots.Slots)
+        && !ownership.ToPurge.Overlaps(offer.Slots.Slots);
+
+    // Chunks go into the log in order, several at a time. The next one must be well-formed.
+    private bool Stage(MoveMessage.Data data, IncomingMove move, MoveSource source, Instant now, MoveOutput output)
+    {
+        if (source.StagedOf != data.Attempt || source.NextChunk < move.Chunks || now.MsSince(source.StagedAt) >= options.RetryMs)
+        {
+            source.StagedOf = data.Attempt;
+            source.NextChunk = move.Chunks; // Chunks proposed before are applied, or count as lost after so long.
+        }
+
+        if (data.Number != source.NextChunk || !IsSound(data.Items))
+        {
+            return true; // The chunk is under way, or too early. The source sends it again.
+        }
+
+        source.StagedAt = now;
+        source.NextChunk++;
+        output.Steps.Add(new ShardLogEntry.Stage(data.Id, data.Attempt, data.Number, data.Items));
+        return true;
+    }
+
+    private bool Propose(ShardLogEntry step, (int Kind, MoveAttempt Attempt) what, MoveSource source, Instant now, MoveOutput output)
+    {
+        if (source.Proposed is not { } last || last.What != what || now.MsSince(last.At) >= options.RetryMs)
+        {
+            source.Proposed = (what, now);
+            output.Steps.Add(step);
+        }
+
+        return true;
+    }
+
+    // A Reset deletes all staged records of a slot in one entry, which would hold up this shard's clients. So the move is aborted instead.
+    // Purge then deletes them in steps, and the source begins a new move. Resets are the first items of their chunks.
+    private bool ResetsLargeSlot(MoveMessage message, StateMachine machine) =>
+        message is MoveMessage.Data { Items.Span: [(byte)ChunkItemKind.Reset, ..] } data
+        && machine.Ownership.IncomingById.TryGetValue(data.Id, out var move) && data.Attempt == move.Attempt && data.Number >= move.Chunks
+        && IsSound(data.Items)
+        && Chunk.Read(data.Items).Exists(item => item.Kind == ChunkItemKind.Reset && options.IsLarge(item.Slot, machine.Store));
+
+    private static bool IsSound(ReadOnlyMemory<byte> items)
+    {
+        try
+        {
+            return Chunk.Read(items) is not null;
+        }
+        catch (MalformedPayloadException)
+        {
+            return false; // In the log, it would stop every replica.
+        }
+    }
+
+    private static (TargetState State, MoveAttempt Attempt, uint Chunks) StateOf(MoveId id, Ownership ownership)
+    {
+        if (!ownership.IncomingById.TryGetValue(id, out var move))
+        {
+            return (id.Begin <= ownership.FloorOf(id.Source) ? TargetState.Over : TargetState.Unknown, default, 0);
+        }
+
+        var state = move.Phase switch
+        {
+            IncomingPhase.Staging => TargetState.Staging,
+            IncomingPhase.Prepared => TargetState.Prepared,
+            IncomingPhase.Accepted => TargetState.Accepted,
+            _ => TargetState.Aborted,
+        };
+        return (state, move.Attempt, move.Chunks);
+    }
+
+    // The source of a move, the last report to it, and the step that is on its way into the log.
+    private sealed class MoveSource
+    {
+        public ShardId Shard { get; set; }
+
+        public bool Owes { get; set; }
+
+        public TargetState? Refusal { get; set; }
+
+        public (TargetState State, MoveAttempt Attempt, uint Chunks) Told { get; set; }
+
+        public ((int Kind, MoveAttempt Attempt) What, Instant At)? Proposed { get; set; }
+
+        /// <summary>The applied index when the Accept was first found here.</summary>
+        public LogIndex? AcceptedBy { get; set; }
+
+        public MoveAttempt StagedOf { get; set; }
+
+        public uint NextChunk { get; set; }
+
+        public Instant StagedAt { get; set; }
+    }
+}

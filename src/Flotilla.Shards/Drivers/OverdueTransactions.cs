@@ -1,0 +1,30 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Modes;
+using Flotilla.Shards.Requests.Transactions;
+using Flotilla.Shards.State.Transactions;
+
+namespace Flotilla.Shards.Drivers;
+
+/// <summary>Finds the transactions of a shard that their gateways have not ended (docs/internals/transactions.md).</summary>
+internal sealed class OverdueTransactions(ReplicaContext context, SyncModes modes) : ReplicaPart(context)
+{
+    private readonly List<(Instant At, LogIndex Applied)> _looks = [];
+
+    /// <summary>
+    /// The parts and decisions that have outlived their patience. Call it regularly: their age counts from the first call that has seen
+    /// them, so no wall clock matters. In sync and chain nobody hears of a decision before all members in sync hold it.
+    /// </summary>
+    public (Part[] Parts, Decision[] Decisions) Find(Instant now)
+    {
+        var held = modes.HeldByAll ?? LastApplied;
+        _looks.Add((now, LastApplied));
+        _looks.RemoveRange(0, Math.Max(0, _looks.FindLastIndex(look => now.MsSince(look.At) >= TransactionAttempt.MaxPatienceMs)));
+        return !Leads ? ([], []) : (
+            [.. Machine.Transactions.Parts.Where(part => IsOverdue(part.Attempt, part.Index))],
+            [.. Machine.Transactions.Decisions.Where(decision => IsOverdue(decision.Attempt, decision.Index))]);
+
+        bool IsOverdue(TransactionAttempt attempt, LogIndex index) =>
+            index <= held && index <= _looks.FindLast(look => now.MsSince(look.At) >= attempt.PatienceMs).Applied;
+    }
+}

@@ -1,0 +1,47 @@
+using Flotilla.Raft;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Drivers.Placement;
+
+/// <summary>
+/// The preferred node of each shard, which leads it while leaders are spread. It is the voter that genesis put first, while
+/// that is a voter. For other shards, by number, it is the voter with the fewest shards to lead so far. This is a pure function
+/// of the voters, so nodes with the same information agree without messages. Until then, leadership may move once more than
+/// necessary.
+/// </summary>
+public static class LeadershipPlan
+{
+    /// <summary>Computes the plan.</summary>
+    /// <param name="shards">Every shard, the voter that genesis put first (none if unknown), and its voters, at least one.</param>
+    public static IReadOnlyDictionary<ShardId, NodeId> Of(IEnumerable<(ShardId Shard, NodeId First, IReadOnlyList<NodeId> Voters)> shards)
+    {
+        ArgumentNullException.ThrowIfNull(shards);
+        var plan = new SortedDictionary<ShardId, NodeId>();
+        var leads = new SortedDictionary<NodeId, int>();
+        var others = new List<(ShardId Shard, IReadOnlyList<NodeId> Voters)>();
+        foreach (var (shard, first, voters) in shards.OrderBy(static s => s.Shard))
+        {
+            if (voters.Contains(first))
+            {
+                Give(shard, first);
+            }
+            else
+            {
+                others.Add((shard, voters));
+            }
+        }
+
+        foreach (var (shard, voters) in others)
+        {
+            Give(shard, voters.OrderBy(voter => leads.GetValueOrDefault(voter)).ThenBy(static voter => voter).First());
+        }
+
+        return plan;
+
+        void Give(ShardId shard, NodeId leader)
+        {
+            plan[shard] = leader;
+            leads[leader] = leads.GetValueOrDefault(leader) + 1;
+        }
+    }
+}

@@ -1,0 +1,82 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
+
+namespace Flotilla.Shards.Drivers.Saving;
+
+/// <summary>
+/// Decides when a replica takes a checkpoint: after enough log, on request, or some time after a larger change. One is under way at a time,
+/// and a failed one is repeated after a pause.
+/// </summary>
+/// <param name="options">The limits.</param>
+/// <param name="recordBytes">The size of the records at the start.</param>
+internal sealed class CheckpointSchedule(ReplicaOptions options, long recordBytes)
+{
+    private const double RestMs = 10_000;
+    private const double RetryMs = 500;
+
+    /// <summary>A change below this part of the log between two checkpoints is not worth a head. A start applies it quickly.</summary>
+    private const int SmallPart = 64;
+
+    private long _logBytes;
+    private long _recordBytes = recordBytes;
+    private Instant _notBefore;
+
+    /// <summary>A checkpoint was requested.</summary>
+    public bool Asked { get; set; }
+
+    public bool IsUnderWay { get; private set; }
+
+    /// <summary>When the next one is due without another input.</summary>
+    public Instant NextAt { get; private set; } = Instant.Never;
+
+    /// <summary>Only the time makes the next one due. It can afford to keep the events for watchers.</summary>
+    public bool IsUnhurried(Instant now) => now >= NextAt;
+
+    public void Applied(long cost) => _logBytes += cost;
+
+    /// <param name="recordBytes">The size of the records. The disk gets the space of deleted ones back only after a checkpoint.</param>
+    /// <param name="headBytes">What a checkpoint writes beside the changes.</param>
+    /// <param name="now">The time.</param>
+    public bool IsDue(long recordBytes, long headBytes, Instant now)
+    {
+        if (IsUnderWay || now < _notBefore)
+        {
+            return false;
+        }
+
+        if (Math.Max(_logBytes, _recordBytes - recordBytes) >= (options.SnapshotLogBytes / SmallPart) + (headBytes / 4))
+        {
+            NextAt = Instant.Min(NextAt, now.PlusMs(RestMs));
+        }
+
+        return Asked || now >= NextAt || _logBytes >= options.SnapshotLogBytes + headBytes;
+    }
+
+    public void Begun(long recordBytes) =>
+        (IsUnderWay, Asked, NextAt, _logBytes, _recordBytes) = (true, false, Instant.Never, 0, recordBytes);
+
+    public void Ended(bool isWritten, Instant now)
+    {
+        IsUnderWay = false;
+        if (!isWritten)
+        {
+            NextAt = _notBefore = now.PlusMs(RetryMs);
+        }
+    }
+}
+
+/// <summary>How far the checkpoints of a replica are behind its changes, which wait in memory.</summary>
+public enum CheckpointLag
+{
+    /// <summary>Not at all.</summary>
+    None,
+
+    /// <summary>A checkpoint should begin.</summary>
+    Due,
+
+    /// <summary>Also, a leader proposes no writes. They wait, and are refused at their deadline.</summary>
+    HoldsWrites,
+
+    /// <summary>Also, no entry is applied.</summary>
+    HoldsEntries,
+}

@@ -1,0 +1,77 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Admission.Writes;
+using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
+
+namespace Flotilla.Shards.Drivers.Saving;
+
+/// <summary>What a view for a backup needs of a replica (docs/internals/backups.md). Only between two entries.</summary>
+public sealed class ReplicaBackups : ReplicaPart
+{
+    private readonly EpochDriver _epochs;
+    private readonly LockLine _locks;
+    private readonly List<(ulong View, Instant Until)> _holds = [];
+
+    internal ReplicaBackups(ReplicaContext context, EpochDriver epochs, LockLine locks)
+        : base(context)
+    {
+        _epochs = epochs;
+        _locks = locks;
+    }
+
+    /// <summary>Null while a transaction, a move or a register epoch may have effects that the records here lack.</summary>
+    public BackupMark? Mark => Machine.Transactions.HasParts || !Ownership.Frozen.IsEmpty || Machine.Epochs.State.IsRunning
+        ? null
+        : new(
+            Machine.Transactions, Machine.Transactions.Ended + Machine.Transactions.Commits, Ownership.Slots, Ownership.LastLineage,
+            Machine.Epochs.State.ModeEpoch);
+
+    /// <summary>
+    /// The applied state for a backup, in O(1). Any thread may read it afterwards. Null while a register epoch runs, because the state
+    /// lacks its writes; the leader then ends the epoch, so repeat the call there. Also null while the
+    /// state <see cref="StateMachine.IsPaused"/>.
+    /// </summary>
+    public StateImage? TakeBackup()
+    {
+        if (Machine.Epochs.State.IsRunning)
+        {
+            _epochs.WishForLog();
+            return null;
+        }
+
+        return Machine.MayTakeImage ? Context.TakeImage(forBackup: true) : null;
+    }
+
+    /// <summary>Until then, this replica proposes no part and no Freeze. A past time ends the hold of this view.</summary>
+    public void HoldForBackup(ulong view, Instant until)
+    {
+        _holds.RemoveAll(hold => hold.View == view || hold.Until <= Now);
+        _holds.Add((view, until));
+        _locks.HeldUntil = _holds.Max(static hold => hold.Until);
+    }
+
+    /// <summary>Why there is no <see cref="Mark"/>, apart from parts after an entry. A leader then ends its register epoch.</summary>
+    public string? MarkRefusal(LogIndex through)
+    {
+        if (StateMachine.KindOf(Ownership.Mode) is not null || Machine.Epochs.State.IsRunning)
+        {
+            _epochs.WishForLog();
+        }
+
+        return Machine.Epochs.State.IsRunning ? "its register epoch does not end: that needs a leader, and in mode async every voter"
+            : !Ownership.Frozen.IsEmpty ? "a move of its slots does not end"
+            : PartRefusal(through);
+    }
+
+    /// <summary>Why there is no <see cref="Mark"/>, or why it will change although this replica is held.</summary>
+    public string? DrainRefusal() => MarkRefusal(LastApplied) ?? (_locks.IsPreparing ? Stuck("its replicas") : null);
+
+    /// <summary>Says what a part up to an entry waits for; null if all of them have ended.</summary>
+    public string? PartRefusal(LogIndex through) =>
+        Machine.Transactions.Oldest is { } part && part.Index <= through ? Stuck($"shard {part.Attempt.Anchor.Shard}") : null;
+
+    private static string Stuck(string awaited) =>
+        $"a transaction waits for {awaited}: see flotilla status. In an emergency, use flotilla backup --ignore-transactions";
+}

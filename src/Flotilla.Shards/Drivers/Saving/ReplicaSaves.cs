@@ -1,0 +1,159 @@
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Image;
+
+namespace Flotilla.Shards.Drivers.Saving;
+
+/// <summary>Saves the applied state, as checkpoints and snapshots, so that the log can be cut (docs/internals/storage.md).</summary>
+public sealed class ReplicaSaves : ReplicaPart
+{
+    /// <summary>About the size of an idempotency key or a result in a head.</summary>
+    private const int HeadBytesPerResult = 40;
+
+    /// <summary>
+    /// A start applies the log again, so work counts towards a snapshot. But only by this part, because a snapshot takes time too.
+    /// </summary>
+    private const int WorkPerSnapshotByte = 8;
+
+    /// <summary>The smallest possible node may be unable to apply an entry that adds or removes more bytes of records.</summary>
+    private const long LargeEntryBytes = 64 << 20;
+
+    private readonly SnapshotSchedule _snapshots;
+    private readonly CheckpointSchedule _checkpoints;
+
+    internal ReplicaSaves(ReplicaContext context)
+        : base(context)
+    {
+        _snapshots = new SnapshotSchedule(Options);
+        _checkpoints = new CheckpointSchedule(Options, Machine.Records.Bytes);
+    }
+
+    /// <summary>Its durable state is its last checkpoint. Otherwise it is a snapshot, which an earlier release could load.</summary>
+    public bool HasCheckpoints => Machine.Store.Cache is not null && Machine.Level >= FormatLevel.RecordsOnDisk;
+
+    /// <summary>How far checkpoints are behind. The node sets this before a flush.</summary>
+    public CheckpointLag Lag { get; set; }
+
+    /// <summary>A checkpoint is being written.</summary>
+    public bool WritesCheckpoint => _checkpoints.IsUnderWay;
+
+    /// <summary>About how many bytes a checkpoint writes beside the changes.</summary>
+    public long HeadBytes => (Machine.IdempotencyKeyCount + Machine.RecordedResultCount) * HeadBytesPerResult;
+
+    /// <summary>Another replica writes a snapshot to the same disk. This one waits, unless its snapshot was asked for.</summary>
+    public bool OthersWriteSnapshots
+    {
+        get => _snapshots.OthersWrite;
+        set => _snapshots.OthersWrite = value;
+    }
+
+    /// <summary>No entry is applied before a checkpoint. Only where one can begin, or it would wait for ever.</summary>
+    internal bool AwaitsCheckpoint => Lag == CheckpointLag.HoldsEntries && Machine.MayTakeImage;
+
+    /// <summary>No write is proposed before a checkpoint.</summary>
+    internal bool HoldsWrites => Lag >= CheckpointLag.HoldsWrites;
+
+    internal Instant NextDeadline => Machine.MayTakeImage ? Instant.Min(_snapshots.RetryAt, _checkpoints.NextAt) : Instant.Never;
+
+    /// <summary>Saves the state at the next flush, whatever the length of the log: as a checkpoint, or else as a snapshot.</summary>
+    public void AskForSnapshot() => _snapshots.Asked = _checkpoints.Asked = true;
+
+    /// <summary>The node's log needs the room of this replica's oldest entries. Takes a snapshot, unless the last one suffices.</summary>
+    /// <param name="through">Entries up to here must go.</param>
+    /// <param name="older">Up to here, a snapshot replaces entries for followers too. Not below <paramref name="through"/>.</param>
+    /// <param name="clock">The time.</param>
+    /// <returns>False if no snapshot can hold all these entries yet, because some are not applied.</returns>
+    public bool LetGo(LogIndex through, LogIndex older, ClockReading clock)
+    {
+        Raft.LetGo(older, clock.Now);
+        var held = Raft.SavedIndex;
+        if (held < through && held < Machine.LastApplied)
+        {
+            AskForSnapshot();
+        }
+
+        return through <= LogIndex.Max(held, Machine.LastApplied);
+    }
+
+    /// <summary><see cref="ReplicaOutput.Image"/> is in a durable file. Null if the write failed; a later snapshot replaces it.</summary>
+    public void SnapshotTaken(SnapshotMeta? snapshot, ClockReading clock)
+    {
+        _snapshots.Ended(snapshot is not null, clock.Now);
+        Raft.SnapshotUnderWay = null;
+        if (snapshot is not null)
+        {
+            Raft.SnapshotTaken(snapshot, clock.Now);
+        }
+    }
+
+    /// <summary>The checkpoint for a clean stop; null if the last one is enough, or if there can be none now.</summary>
+    public StateCheckpoint? TakeLastCheckpoint() =>
+        HasCheckpoints && Machine.MayTakeImage && LastApplied > Raft.CheckpointIndex ? TakeCheckpoint(withEvents: true) : null;
+
+    /// <summary><see cref="ReplicaOutput.Checkpoint"/> is durable. Null if it has failed; the next one has its changes too.</summary>
+    public void CheckpointTaken(StateCheckpoint? checkpoint, ClockReading clock)
+    {
+        _checkpoints.Ended(checkpoint is not null, clock.Now);
+        checkpoint?.Changes.Committed();
+        if (checkpoint?.Head is not null)
+        {
+            Raft.CheckpointTaken(checkpoint.Index, clock.Now);
+        }
+    }
+
+    /// <summary>A snapshot from the leader has replaced the state.</summary>
+    internal void NoteInstalled() => _snapshots.Installed();
+
+    /// <summary>An entry was applied with this much <see cref="Work"/>, and has changed the bytes of the records by so many.</summary>
+    internal void NoteApplied(in Entry entry, long work, long grownBytes, ClockReading clock)
+    {
+        var cost = Math.Max(entry.Cost, work / WorkPerSnapshotByte);
+        _snapshots.Applied(cost);
+        _checkpoints.Applied(cost);
+        if (entry.Kind == EntryKind.Configuration
+            && Raft.ConfigurationAt(entry.Index.Previous).HasMarks && !Raft.ConfigurationAt(entry.Index).HasMarks)
+        {
+            // One side was kept. Applying the log again may give the other side's data, so new members must get a snapshot.
+            _ = LetGo(entry.Index, entry.Index, clock);
+        }
+        else if (HasCheckpoints && Math.Abs(grownBytes) > LargeEntryBytes)
+        {
+            // A node that is added later, or returns with less memory, gets a snapshot instead of this entry.
+            _ = LetGo(entry.Index, entry.Index, clock);
+        }
+    }
+
+    /// <summary>Begins the snapshot and the checkpoint that are due.</summary>
+    internal void Save()
+    {
+        if (!Machine.MayTakeImage)
+        {
+            return;
+        }
+
+        if (_snapshots.IsDue(Raft, LastApplied, HasCheckpoints, Now))
+        {
+            _snapshots.Begun();
+            Output.Image = Context.TakeImage();
+            Raft.SnapshotUnderWay = LastApplied;
+        }
+
+        // A start would have to import a snapshot that is newer than the checkpoint.
+        var replacesSnapshot = HasCheckpoints && (Raft.SnapshotUnderWay ?? Raft.SavedIndex) > Raft.CheckpointIndex;
+        _checkpoints.Asked |= !WritesCheckpoint && (replacesSnapshot || Lag != CheckpointLag.None);
+        if (Machine.Store.Cache is not null && LastApplied > LogIndex.Zero && _checkpoints.IsDue(Machine.Records.Bytes, HeadBytes, Now))
+        {
+            Output.Checkpoint = TakeCheckpoint(withEvents: _checkpoints.IsUnhurried(Now));
+            _checkpoints.Begun(Machine.Records.Bytes);
+        }
+    }
+
+    private StateCheckpoint TakeCheckpoint(bool withEvents)
+    {
+        var image = Context.TakeImage();
+        var head = HasCheckpoints ? new Head(image, Machine, withEvents) : null;
+        return new StateCheckpoint(LastApplied, Machine.LastTerm, image.Changes!, head);
+    }
+}

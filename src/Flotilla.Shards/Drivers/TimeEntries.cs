@@ -1,0 +1,74 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Admission.Reads;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+
+namespace Flotilla.Shards.Drivers;
+
+/// <summary>A leader's entries that only advance the log time.</summary>
+internal sealed class TimeEntries(ReplicaContext context, WaitingReads reads) : ReplicaPart(context)
+{
+    private const double ExpiryHorizonMs = 3_600_000;
+
+    private Instant _nextTimeEntry = context.Now;
+
+    /// <summary>When <see cref="Drive"/> has work.</summary>
+    public Instant NextDeadline { get; private set; } = Instant.Never;
+
+    /// <summary>Proposes an entry with nothing but a stamp, if this replica leads. It advances the applied index.</summary>
+    public void ProposeTime(ClockReading clock)
+    {
+        if (Raft.AcceptsProposals)
+        {
+            Propose(Context.LogClock.Stamp(clock), clock);
+        }
+    }
+
+    /// <summary>
+    /// A leader whose records or idempotency keys expire by its clock advances the log time, unless an entry under way will.
+    /// Followers expire nothing by themselves: only the leader's stamps count. Such entries are spaced, unless a read waits.
+    /// </summary>
+    public bool Drive(ClockReading clock)
+    {
+        NextDeadline = Instant.Never;
+        var dueMs = Math.Min(Machine.NextTimeMs, reads.AwaitedTimeMs);
+        if (dueMs == long.MaxValue || !Raft.AcceptsProposals)
+        {
+            return false;
+        }
+
+        var last = Context.LastProposed;
+        if (last.Term == Raft.Term && last.Index > Machine.LastApplied && last.StampMs >= dueMs)
+        {
+            return false;
+        }
+
+        var stampMs = Context.LogClock.Stamp(clock);
+        if (stampMs < dueMs)
+        {
+            // The wall clock may be set meanwhile. So the deadline is computed again, after the horizon at the latest.
+            NextDeadline = Later(Instant.Min(Context.LogClock.When(dueMs, clock), clock.Now.PlusMs(ExpiryHorizonMs)), _nextTimeEntry);
+            return false;
+        }
+
+        if (clock.Now < _nextTimeEntry && reads.AwaitedTimeMs == long.MaxValue)
+        {
+            NextDeadline = _nextTimeEntry;
+            return false;
+        }
+
+        _nextTimeEntry = clock.Now.PlusMs(Options.TimeEntrySpacingMs);
+        if (!Propose(stampMs, clock))
+        {
+            NextDeadline = _nextTimeEntry;
+            return false;
+        }
+
+        return true;
+    }
+
+    private static Instant Later(Instant a, Instant b) => a >= b ? a : b;
+
+    private bool Propose(long stampMs, ClockReading clock) =>
+        Context.Propose(CommandCodec.Encode(stampMs, []), stampMs, clock.Now) is not null;
+}

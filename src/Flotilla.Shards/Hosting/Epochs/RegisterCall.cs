@@ -1,0 +1,62 @@
+using Flotilla.Raft;
+using Flotilla.Registers;
+using Flotilla.Shards.Requests;
+
+namespace Flotilla.Shards.Hosting.Epochs;
+
+/// <summary>
+/// A client's request that goes to the registers, or waits until it is known where it goes. It owns its memory, so it
+/// can be sent another way as long as it certainly had no effect.
+/// </summary>
+internal sealed class RegisterCall
+{
+    private RegisterCall(RequestId id, Instant deadline, in Command command, ScanRequest? scan, bool stale) =>
+        (Id, Deadline, Command, Scan, Stale) = (id, deadline, command, scan, stale);
+
+    public RequestId Id { get; }
+
+    public Instant Deadline { get; }
+
+    /// <summary>The write. For a get only the key is used, for a scan nothing.</summary>
+    public Command Command { get; }
+
+    /// <summary>The requested page; null for a write or a get.</summary>
+    public ScanRequest? Scan { get; }
+
+    /// <summary>If the log answers: whether the state applied here is enough.</summary>
+    public bool Stale { get; }
+
+    public bool IsWrite => Command.Kind != default;
+
+    /// <summary>The name of an earlier attempt with an unclear outcome; null for a first attempt.</summary>
+    public RegisterName? Retry => (Command.WriteIdentity as WriteIdentity.SameWrite)?.Name;
+
+    /// <summary>The name of a first attempt; null if the replica draws one.</summary>
+    public RegisterName? Name => (Command.WriteIdentity as WriteIdentity.ByRegister)?.Name;
+
+    /// <summary>Whether the request is only for a name.</summary>
+    public bool NamesOnly => Command.WriteIdentity is WriteIdentity.NameWanted;
+
+    /// <summary>Whether only the registers may execute the request.</summary>
+    public bool IsForRegisters => Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.NameWanted;
+
+    /// <summary>A write. Key and value are copied.</summary>
+    public static RegisterCall Write(RequestId id, in Command command, Instant deadline)
+    {
+        var copy = new byte[command.Key.Length + command.Value.Length];
+        command.Key.CopyTo(copy);
+        command.Value.CopyTo(copy.AsMemory(command.Key.Length));
+        return new RegisterCall(
+            id, deadline,
+            command with { Key = copy.AsMemory(0, command.Key.Length), Value = copy.AsMemory(command.Key.Length) },
+            null, stale: false);
+    }
+
+    /// <summary>A get. The key is copied, since messages about it may still be under way after the answer.</summary>
+    public static RegisterCall Get(RequestId id, ReadOnlyMemory<byte> key, bool stale, Instant deadline) =>
+        new(id, deadline, new Command(default, key.ToArray(), default, default, 0, 0), null, stale);
+
+    /// <summary>A page of a scan. Its keys are copied for the same reason.</summary>
+    public static RegisterCall Page(RequestId id, in ScanRequest request, bool stale, Instant deadline) =>
+        new(id, deadline, default, request with { From = request.From.ToArray(), Prefix = request.Prefix.ToArray() }, stale);
+}

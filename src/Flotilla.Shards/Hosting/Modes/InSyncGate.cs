@@ -1,0 +1,226 @@
+using Flotilla.Raft;
+using Flotilla.Raft.Quorum;
+using Flotilla.Shards.State.Moves;
+
+namespace Flotilla.Shards.Hosting.Modes;
+
+/// <summary>
+/// The additional rule for writes in the modes sync and chain (docs/operate/modes.md). The leader accepts a write only while
+/// every member of the in-sync set answers, and acknowledges it only when all of them have it on disk. This class reads
+/// Raft's progress and the applied state, and does not influence commits. Not thread-safe.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item><b>Every in-sync member has every acknowledged write.</b> A write is acknowledged when <see cref="HeldByAll"/> has reached
+/// its entry. That counts durable entries of this leader's term and log, at the members of the set that is applied at that moment.
+/// A shrinking set is the larger one until its entry is committed. A growing set counts the new member from its entry on.</item>
+/// <item><b>A new leader</b> acknowledges only writes that it proposed itself. A retry gets its stored result under the
+/// same rule, when all members have the retry's own entry (hazard 47).</item>
+/// <item><b>The set never decides what is committed.</b> Voters, elections and commits are Raft's. The set can only
+/// delay acknowledgements, since an acknowledged write is also committed by a majority (hazards 46, 48).</item>
+/// <item><b>No false failures.</b> A write that was proposed before a member fell silent may still commit. Its answer
+/// at the deadline is "indeterminate". Later writes are refused before they enter a log.</item>
+/// <item><b>Doubt.</b> A leader does not know which members are silent if it is new, has just entered such a mode, or was not
+/// scheduled for a while. Then no write enters a log until each member has answered or had the time to (<see cref="IsInDoubt"/>).
+/// Otherwise all writes that had waited for a leader would be accepted after a member died, and would wait for it.</item>
+/// </list>
+/// </remarks>
+internal sealed class InSyncGate(ReplicaOptions options, NodeId self)
+{
+    /// <summary>The pause before a step without effect is proposed again.</summary>
+    private const double ProposeAgainMs = 500;
+
+    /// <summary>
+    /// A removed member has caught up when it holds what was committed this long ago. Under load, even healthy members
+    /// are some entries behind.
+    /// </summary>
+    private const double CaughtUpMs = 100;
+
+    private readonly Dictionary<NodeId, Watch> _watches = [];
+    private readonly List<NodeId> _members = [];
+    private Term _term;
+    private Instant _proposeAt = new(long.MinValue);
+    private (LogIndex Before, LogIndex Newer, Instant At) _committed;
+    private Instant _lookedAt = new(long.MinValue / 2);
+    private Instant _inDoubtSince = new(long.MinValue / 2);
+
+    /// <summary>
+    /// The members that must hold a write before it is acknowledged: the voters of both halves of a joint
+    /// configuration, except those that were removed from the set.
+    /// </summary>
+    public IReadOnlyList<NodeId> Members(Raft.Raft raft, Ownership ownership, LogIndex applied)
+    {
+        _members.Clear();
+        var configuration = raft.ConfigurationAt(applied);
+        foreach (var voter in configuration.Voters)
+        {
+            AddMember(voter, ownership);
+        }
+
+        foreach (var voter in configuration.OldVoters)
+        {
+            AddMember(voter, ownership);
+        }
+
+        return _members;
+    }
+
+    /// <summary>When a doubt ends if no answer ends it before.</summary>
+    public Instant DoubtEndsAt => _inDoubtSince.PlusMs(options.SyncSilenceMs);
+
+    /// <summary>Whether it is still unknown if all members answer. Only for a leader.</summary>
+    public bool IsInDoubt(Raft.Raft raft, Ownership ownership, LogIndex applied, Instant now)
+    {
+        var begins = BeginsDoubt(raft, now);
+        if (!begins && now >= DoubtEndsAt)
+        {
+            return false;
+        }
+
+        var isAnyUnheard = false;
+        foreach (var member in Members(raft, ownership, applied))
+        {
+            if (member == self)
+            {
+                continue;
+            }
+
+            if (WasSilent(raft, member))
+            {
+                return false;
+            }
+
+            isAnyUnheard |= begins || raft.LastHeardOf(member) <= _inDoubtSince;
+        }
+
+        return isAnyUnheard;
+    }
+
+    /// <summary>A member of the set that blocks writes now. None if no member does, or if it is not known yet. Only for a leader.</summary>
+    public NodeId HeldUpBy(Raft.Raft raft, Ownership ownership, LogIndex applied, Instant now)
+    {
+        NodeId unheard = default;
+        foreach (var member in Members(raft, ownership, applied))
+        {
+            if (member != self && WasSilent(raft, member))
+            {
+                return member;
+            }
+
+            if (member != self && unheard.IsNone && !IsHeard(raft, member, now))
+            {
+                unheard = member;
+            }
+        }
+
+        return unheard.IsNone || IsInDoubt(raft, ownership, applied, now) ? default : unheard;
+    }
+
+    /// <summary>The last entry of this leader's log that every member of the set holds on disk.</summary>
+    public LogIndex HeldByAll(Raft.Raft raft, Ownership ownership, LogIndex applied)
+    {
+        var least = raft.DurableOn(self);
+        foreach (var member in Members(raft, ownership, applied))
+        {
+            least = LogIndex.Min(least, raft.DurableOn(member));
+        }
+
+        return least;
+    }
+
+    /// <summary>
+    /// Watches the members' progress, and returns the step that removes one from the set or adds it again. Call it
+    /// after each batch of inputs, on a leader in a mode that <see cref="Ownership.NeedsAllInSync"/>.
+    /// </summary>
+    public ShardLogEntry? Look(Raft.Raft raft, Ownership ownership, LogIndex applied, Instant now)
+    {
+        _inDoubtSince = BeginsDoubt(raft, now) ? now : _inDoubtSince;
+        if (raft.Term != _term)
+        {
+            (_term, _proposeAt) = (raft.Term, now);
+            _committed = (raft.CommitIndex, raft.CommitIndex, now);
+            _watches.Clear();
+        }
+
+        _lookedAt = now;
+        _committed = now.MsSince(_committed.At) >= CaughtUpMs ? (_committed.Newer, raft.CommitIndex, now) : _committed;
+        var members = Members(raft, ownership, applied);
+        NodeId silent = default;
+        foreach (var member in members)
+        {
+            if (member != self && Follow(raft, member, now) && silent.IsNone)
+            {
+                silent = member;
+            }
+        }
+
+        if (now < _proposeAt)
+        {
+            return null;
+        }
+
+        var step = PutBack(raft, ownership, applied, now) ?? TakeOut(raft, silent, applied, members.Count);
+        _proposeAt = step is null ? _proposeAt : now.PlusMs(ProposeAgainMs);
+        return step;
+    }
+
+    // The set never gets smaller than a majority of the voters. The shard then waits for its members, as raft would.
+    private static ShardLogEntry.SetInSync? TakeOut(Raft.Raft raft, NodeId silent, LogIndex applied, int members)
+    {
+        var configuration = raft.ConfigurationAt(applied);
+        return !silent.IsNone && !configuration.IsJoint && members > Majority.Of(configuration.Voters.Count)
+            ? new ShardLogEntry.SetInSync(silent, IsIn: false)
+            : null;
+    }
+
+    // A node that is no longer a voter is dropped from the list in the same way, so that it starts in sync if it votes again.
+    private ShardLogEntry.SetInSync? PutBack(Raft.Raft raft, Ownership ownership, LogIndex applied, Instant now)
+    {
+        var configuration = raft.ConfigurationAt(applied);
+        foreach (var node in ownership.OutOfSync)
+        {
+            var isVoter = configuration.Voters.Contains(node) || configuration.OldVoters.Contains(node);
+            if (!isVoter || (raft.DurableOn(node) >= _committed.Before && IsHeard(raft, node, now)))
+            {
+                return new ShardLogEntry.SetInSync(node, IsIn: true);
+            }
+        }
+
+        return null;
+    }
+
+    /// <summary>True once a member has been silent for so long that it must be removed from the set.</summary>
+    private bool Follow(Raft.Raft raft, NodeId member, Instant now)
+    {
+        var durable = raft.DurableOn(member);
+        var watch = _watches.TryGetValue(member, out var before) ? before : new Watch(durable, now, null);
+        if (durable > watch.Durable || durable >= raft.Log.LastIndex)
+        {
+            watch = watch with { Durable = durable, Moved = now };
+        }
+
+        var answers = IsHeard(raft, member, now) && now.MsSince(watch.Moved) < options.Raft.DiskStallMs;
+        watch = watch with { SilentSince = answers ? null : watch.SilentSince ?? (now < DoubtEndsAt ? null : now) };
+        _watches[member] = watch;
+        return options.HealAfterMs > 0 && watch.SilentSince is { } since && now.MsSince(since) >= options.HealAfterMs;
+    }
+
+    // Whether the member was silent at the last look. A pause of this process since then does not mean that it is back.
+    private bool WasSilent(Raft.Raft raft, NodeId member) =>
+        raft.Term == _term && _watches.TryGetValue(member, out var watch) && watch.SilentSince is not null;
+
+    // After a pause of this process, answers that arrived meanwhile are not read yet.
+    private bool BeginsDoubt(Raft.Raft raft, Instant now) => raft.Term != _term || now.MsSince(_lookedAt) > 0.75 * options.SyncSilenceMs;
+
+    private bool IsHeard(Raft.Raft raft, NodeId member, Instant now) => now.MsSince(raft.LastHeardOf(member)) < options.SyncSilenceMs;
+
+    private void AddMember(NodeId voter, Ownership ownership)
+    {
+        if (!ownership.OutOfSync.Contains(voter) && !_members.Contains(voter))
+        {
+            _members.Add(voter);
+        }
+    }
+
+    private readonly record struct Watch(LogIndex Durable, Instant Moved, Instant? SilentSince);
+}

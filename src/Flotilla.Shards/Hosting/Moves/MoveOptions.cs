@@ -1,0 +1,60 @@
+using Flotilla.Shards.State.Records;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Hosting.Moves;
+
+/// <summary>Times and sizes of moves. They may differ between nodes, because no decision depends on them.</summary>
+public sealed record MoveOptions
+{
+    /// <summary>
+    /// The size at which a chunk ends; one with a large value may be longer. Default 64 KiB, which takes about two milliseconds to apply.
+    /// </summary>
+    public int ChunkBytes { get; init; } = 64 << 10;
+
+    /// <summary>The most unacknowledged chunks of a move. Default 4.</summary>
+    public int Window { get; init; } = 4;
+
+    /// <summary>
+    /// The most records of one move that a source examines in one step. Default 4096, which takes less than a millisecond.
+    /// </summary>
+    public int LooksPerStep { get; init; } = 4096;
+
+    /// <summary>The most records that one Purge step examines. Default 4096.</summary>
+    public int PurgeLooks { get; init; } = 4096;
+
+    /// <summary>From this size on, a slot is sent and purged faster, and never dropped in one entry. Default 16 MiB.</summary>
+    public long LargeSlotBytes { get; init; } = 16 << 20;
+
+    /// <summary>How many times faster that is. A slot moves only as a whole, so a new leader must begin it again. Default 8.</summary>
+    public int LargeSlotSpeedup { get; init; } = 8;
+
+    /// <summary>
+    /// The slots are frozen after a round of catching up that sent no more than this. Bytes, default 64 KiB. It doubles
+    /// every eight rounds, so that moves of a busy shard end too.
+    /// </summary>
+    public int SmallRestBytes { get; init; } = 64 << 10;
+
+    /// <summary>The pause between two rounds of catching up, if the first one was already large. Milliseconds, default 10.</summary>
+    public double RoundMs { get; init; } = 10;
+
+    /// <summary>
+    /// The time after which an unanswered message or an unapplied step is repeated. Milliseconds, default 200; it grows
+    /// to <see cref="SlowRetryMs"/> while there is no answer.
+    /// </summary>
+    public double RetryMs { get; init; } = 200;
+
+    /// <summary>The longest time between two attempts. Milliseconds, default 3,000.</summary>
+    public double SlowRetryMs { get; init; } = 3000;
+
+    /// <summary>
+    /// A move that is not frozen is cancelled if its target has been silent or unwilling for this long. Milliseconds, default 15,000.
+    /// </summary>
+    public double PatienceMs { get; init; } = 15_000;
+
+    /// <summary>
+    /// If the target acknowledges no data of frozen slots for this long, the source asks it to abort the move. Milliseconds, default 2,000.
+    /// </summary>
+    public double FrozenMs { get; init; } = 2000;
+
+    internal bool IsLarge(Slot slot, ChecksummedStore store) => store.Counts.BytesOf(slot) >= LargeSlotBytes;
+}

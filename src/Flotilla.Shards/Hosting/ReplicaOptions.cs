@@ -1,0 +1,147 @@
+using Flotilla.Raft;
+using Flotilla.Redis;
+using Flotilla.Registers;
+using Flotilla.Scripts;
+using Flotilla.Shards.Hosting.Memory;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.Requests;
+
+namespace Flotilla.Shards.Hosting;
+
+/// <summary>Limits of one replica.</summary>
+public sealed record ReplicaOptions
+{
+    /// <summary>Raft's times and limits.</summary>
+    public RaftOptions Raft { get; init; } = new();
+
+    /// <summary>The terms of the sessions that this replica opens when it leads.</summary>
+    public SessionTerms Sessions { get; init; } = SessionTerms.Default;
+
+    /// <summary>The terms of idempotency keys that this replica accepts when it leads.</summary>
+    public KeyTerms IdempotencyKeys { get; init; } = KeyTerms.Default;
+
+    /// <summary>The limits of the entries that this replica proposes when it leads.</summary>
+    public EntryLimits Limits { get; init; } = EntryLimits.Default;
+
+    /// <summary>Times and sizes of the moves that this replica drives when it leads.</summary>
+    public MoveOptions Moves { get; init; } = new();
+
+    /// <summary>Runs scripts when this replica leads. The replicas of a node share it.</summary>
+    public ScriptEngine Scripts { get; init; } = new();
+
+    /// <summary>Bounds what long commands hold. The replicas of a node share it; null for no bound.</summary>
+    public IWorkingMemory? WorkingMemory { get; init; }
+
+    /// <summary>The replica stops within an entry whose changes and records take more memory than this. By default it never does.</summary>
+    public long MaxEntryMemoryBytes { get; init; } = long.MaxValue;
+
+    /// <summary>Copies the options, with at most so many bytes of idempotency keys, and half as many of results in sessions.</summary>
+    public ReplicaOptions WithIdempotencyBytes(long bytes)
+    {
+        const int BytesPerResult = 64;
+        var results = Math.Max(Sessions.Window, bytes / 2 / BytesPerResult);
+        return this with
+        {
+            IdempotencyKeys = IdempotencyKeys with { MaxBytes = Math.Min(IdempotencyKeys.MaxBytes, bytes) },
+            Sessions = Sessions with { MaxResults = (int)Math.Min(Sessions.MaxResults, results) },
+        };
+    }
+
+    /// <summary>Times and limits of registers, in the modes quorum and async.</summary>
+    public RegisterOptions Registers { get; init; } = new();
+
+    /// <summary>
+    /// A leader reopens an async epoch if its merge has made no progress for this long, because a voter does not
+    /// answer. Milliseconds, default 1,000.
+    /// </summary>
+    public int MergePatienceMs { get; init; } = 1000;
+
+    /// <summary>No register epoch opens for this long after a request for entries that it forbids. Milliseconds, default 1,000.</summary>
+    public int LogWishMs { get; init; } = 1000;
+
+    /// <summary>
+    /// The most unused allowance for moves that is kept, in bytes (<c>Replica.Moves.AllowMoveBytes</c>). So no
+    /// burst follows a pause. Default 64 KiB, one chunk.
+    /// </summary>
+    public long MaxMoveAllowance { get; init; } = 64 << 10;
+
+    /// <summary>The upper limit of <see cref="MaxKeyBytes"/>. The trees accept only slightly longer keys.</summary>
+    public const int LongestKeyBytes = CommandRules.LongestKeyBytes;
+
+    /// <summary>
+    /// The upper limit of <see cref="MaxValueBytes"/>. A frame between nodes has 16 MiB and may contain a value and a
+    /// page of others. Heartbeats wait behind it.
+    /// </summary>
+    public const int LongestValueBytes = DataRun.LongestValueBytes;
+
+    /// <summary>Longest key of a new record in bytes, up to <see cref="LongestKeyBytes"/>. Default 4 KiB.</summary>
+    public int MaxKeyBytes { get; init; } = 4 << 10;
+
+    /// <summary>
+    /// The longest key that a command may name, if keys of new records have up to <paramref name="maxKeyBytes"/>. Reads
+    /// and deletes accept longer keys, so that stored records stay accessible after the limit was lowered.
+    /// </summary>
+    public static int LongestKeyFor(CommandKind kind, int maxKeyBytes) =>
+        kind is CommandKind.Get or CommandKind.Delete or CommandKind.CompareAndDelete or CommandKind.Check or CommandKind.Expire
+            ? LongestKeyBytes
+            : maxKeyBytes;
+
+    /// <summary>Longest value in bytes, up to <see cref="LongestValueBytes"/>. Default 1 MiB.</summary>
+    public int MaxValueBytes { get; init; } = 1 << 20;
+
+    /// <summary>The payload size at which the next command starts another entry. Bytes, default 256 KiB.</summary>
+    public int MaxEntryBytes { get; init; } = 256 << 10;
+
+    /// <summary>
+    /// The most commands and reads that may wait in one replica. More are answered with
+    /// <see cref="ResultCode.Overloaded"/>. Default 16,384.
+    /// </summary>
+    public int MaxWaiting { get; init; } = 16_384;
+
+    /// <summary>Later deadlines are shortened to this time from now, so that every request ends. Milliseconds, default 60,000.</summary>
+    public int MaxWaitMs { get; init; } = 60_000;
+
+    /// <summary>
+    /// The work after which one <c>Replica.Flush</c> stops applying, so that a backlog does not delay heartbeats and votes.
+    /// Work is counted in bytes of a log of small writes (<c>Work</c>). Default 256 KiB, about three milliseconds.
+    /// </summary>
+    public int ApplyBytesPerFlush { get; init; } = 256 << 10;
+
+    /// <summary>The most bytes of read results in one <c>Replica.Flush</c>; the rest follows in the next. Default 8 MiB.</summary>
+    public int ReadBytesPerFlush { get; init; } = 8 << 20;
+
+    /// <summary>
+    /// A checkpoint or a snapshot is taken after this many bytes of applied entries, or more if it is large. Default 16 MiB.
+    /// </summary>
+    public long SnapshotLogBytes { get; init; } = 16L << 20;
+
+    /// <summary>The largest cache of records, in bytes. By default only the memory of the node limits it.</summary>
+    public long MaxCacheBytes { get; init; } = long.MaxValue;
+
+    /// <summary>The pause after a snapshot that could not be written. Milliseconds, default 10,000.</summary>
+    public int SnapshotRetryMs { get; init; } = 10_000;
+
+    /// <summary>
+    /// Bytes of events that are kept for watchers. A watcher that falls further behind, or is away longer, has a gap.
+    /// Default 2 MiB. Memory is allocated as events arrive.
+    /// </summary>
+    public long EventBytes { get; init; } = 2L << 20;
+
+    /// <summary>
+    /// In the modes sync and chain, the leader refuses writes once a member of the in-sync set has been silent for this
+    /// long. At least two heartbeats. Milliseconds, default 100.
+    /// </summary>
+    public int SyncSilenceMs { get; init; } = 100;
+
+    /// <summary>
+    /// In the modes sync and chain, a member that acknowledges nothing for this long leaves the in-sync set, so that
+    /// writes continue; 0 for never. Milliseconds, default 10,000.
+    /// </summary>
+    public int HealAfterMs { get; init; } = 10_000;
+
+    /// <summary>
+    /// The least time between entries that a leader adds only to expire records, unless a read waits for one. It
+    /// limits the number of syncs. Milliseconds, default 25.
+    /// </summary>
+    public int TimeEntrySpacingMs { get; init; } = 25;
+}

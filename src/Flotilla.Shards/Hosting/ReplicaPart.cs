@@ -1,0 +1,31 @@
+using Flotilla.Raft;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
+
+namespace Flotilla.Shards.Hosting;
+
+/// <summary>A part of a replica. This only gives short names to what it reads of the <see cref="ReplicaContext"/>.</summary>
+public abstract class ReplicaPart
+{
+    private protected ReplicaPart(ReplicaContext context) => Context = context;
+
+    private protected ReplicaContext Context { get; }
+
+    private protected ReplicaOptions Options => Context.Options;
+
+    private protected Raft.Raft Raft => Context.Raft;
+
+    private protected bool Leads => Raft.Role == Role.Leader;
+
+    private protected StateMachine Machine => Context.Machine;
+
+    private protected Ownership Ownership => Machine.Ownership;
+
+    private protected LogIndex LastApplied => Machine.LastApplied;
+
+    private protected bool HasUnapplied => LastApplied < Raft.CommitIndex;
+
+    private protected ReplicaOutput Output => Context.Output;
+
+    private protected Instant Now => Context.Now;
+}

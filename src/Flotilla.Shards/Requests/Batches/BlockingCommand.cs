@@ -1,0 +1,64 @@
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Redis.Elements;
+using Flotilla.Redis.Streams;
+
+namespace Flotilla.Shards.Requests.Batches;
+
+/// <summary>What a command such as <c>BLPOP</c> waits for. The command itself never waits: without elements it answers null.</summary>
+public sealed record BlockingCommand
+{
+    private BlockingCommand(RecordType type, KeyPositions keys, long timeoutMs, long demand) =>
+        (Type, Keys, TimeoutMs, Demand) = (type, keys, timeoutMs, (int)Math.Min(demand, int.MaxValue));
+
+    /// <summary>How long it waits; 0 for ever.</summary>
+    public long TimeoutMs { get; }
+
+    internal RecordType Type { get; }
+
+    /// <summary>The keys that it takes from. For streams, as many ids follow them.</summary>
+    internal KeyPositions Keys { get; }
+
+    /// <summary>The most elements that it takes away from other waiters: none for <c>XREAD</c>.</summary>
+    internal int Demand { get; }
+
+    /// <summary>The index of the group of <c>XREADGROUP</c>; else 0.</summary>
+    internal int GroupAt { get; private init; }
+
+    /// <summary>Null if the command does not wait, or if its arguments are invalid.</summary>
+    public static BlockingCommand? Of(DataCommand command, ReadOnlyMemory<byte>[] arguments, long nowMs)
+    {
+        ArgumentNullException.ThrowIfNull(command);
+        ArgumentNullException.ThrowIfNull(arguments);
+
+        // A run without records checks the arguments. XREADGROUP would miss its group there, but always runs once before it waits.
+        if (!command.MayBlock || (command.Name != "xreadgroup" && !FindsNothing(command, arguments, nowMs)))
+        {
+            return null;
+        }
+
+        var (type, keys) = (command.Group == "list" ? RecordType.List : RecordType.SortedSet, command.KeysAmong(arguments));
+        return command.Name switch
+        {
+            "xread" or "xreadgroup" => new ReadOptions(arguments) is { Error: null, BlockMs: { } ms } read
+                ? new(RecordType.Stream, keys, ms, read.GroupAt == 0 ? 0 : read.Count) { GroupAt = read.GroupAt }
+                : null,
+            "blmove" or "brpoplpush" => new(type, new(1, 1), MsOf(arguments[^1]), 1),
+            "blmpop" or "bzmpop" =>
+                new(type, keys, MsOf(arguments[1]), IntegerText.TryParse(arguments[^1].Span, out var count) ? count : 1),
+            _ => new(type, keys, MsOf(arguments[^1]), 1),
+        };
+    }
+
+    /// <summary>Whether a reply says that there was no element.</summary>
+    public static bool IsNothing(ReadOnlyMemory<byte> reply) => reply.Span is [(byte)'_', ..] or [(byte)'*', (byte)'-', ..];
+
+    private static bool FindsNothing(DataCommand command, ReadOnlyMemory<byte>[] arguments, long nowMs)
+    {
+        var call = new DataRun(new FetchedRecords([], nowMs));
+        return call.Run(command, arguments, RedisBatch.MaxReplyBytes) == RunOutcome.Done && IsNothing(call.Reply.Last);
+    }
+
+    private static long MsOf(ReadOnlyMemory<byte> seconds) =>
+        Doubles.TryParse(seconds.Span, out var number) ? (long)Math.Ceiling(number * 1000) : 0;
+}

@@ -1,0 +1,40 @@
+using Flotilla.Redis;
+using Flotilla.Shards.Requests.Scripting;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.Requests.Batches;
+
+/// <summary>A batch that was read from its bytes. Its parts are slices of them.</summary>
+/// <param name="Head">The head.</param>
+/// <param name="Watched">The keys of the watched records, with their versions.</param>
+/// <param name="Commands">The commands with their arguments, in order.</param>
+public sealed record DecodedBatch(
+    BatchHead Head,
+    IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> Watched,
+    IReadOnlyList<(DataCommand Command, ReadOnlyMemory<byte>[] Arguments)> Commands)
+{
+    /// <summary>The commands, with the calls of each script's trace in its place.</summary>
+    public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte>[] Arguments)> Expanded =>
+        Head.HasScripts ? Commands.SelectMany(ScriptTrace.Expand) : Commands;
+
+    /// <summary>The lowest format level at which replicas can run it.</summary>
+    public int Level => Math.Max(RedisBatch.LevelOf(Head.Form), Commands.Max(static one => one.Command.Level));
+
+    /// <summary>A command works on the whole database.</summary>
+    public bool HasRange => !Head.Prefix.IsEmpty && Commands.Any(static one => one.Command.IsOfDatabase);
+
+    /// <summary>A command also reads keys of its slot that it does not name.</summary>
+    public bool ReadsByPattern => Expanded.Any(static one => one.Command.FindPrefixes?.Invoke(one.Arguments).Any() == true);
+
+    /// <summary>The keys of the records that the commands name. One that works on the whole database names its prefix.</summary>
+    public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> Keys()
+    {
+        foreach (var (command, arguments) in Expanded)
+        {
+            foreach (var key in command.IsOfDatabase ? [default] : command.KeysOf(arguments))
+            {
+                yield return (command, RedisDatabase.KeyOf(Head.Prefix, key));
+            }
+        }
+    }
+}

@@ -1,0 +1,185 @@
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests.Results;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.Requests.Batches;
+
+/// <summary>
+/// Redis commands for one slot that travel together, and that a replica runs in their order (docs/internals/redis.md).
+/// </summary>
+/// <remarks>
+/// <para>Each command sees the effects of those before it, and has its own reply. An error in one undoes nothing. A result may have fewer
+/// replies than there are commands, or none: the others have not run, and may be sent again.</para>
+/// <para>A transaction that exceeds a limit which Redis does not have fails as a whole. The result is then
+/// <see cref="ResultCode.BadRequest"/>, and its value names the limit in ASCII. Below <see cref="FormatLevel.EntryLimits"/> the limit of
+/// one command fails only that command. Below <see cref="FormatLevel.WholeTransactions"/> a transaction that writes or returns too much
+/// loses its later commands or its long replies.</para>
+/// <code>
+/// batch    = [head]   watched:varint   watched × (key:bytes  version)   command …  (1 or more, to the end)
+/// head     = 0:u8  0:u8   form:u8 (BatchForm, not 0)   prefix:bytes   replyBytes:varint   flags:u8   [rights:bytes]
+///            since format level 8; flags: 1 for RESP2, 2 for scripts, which have rights
+/// command  = arguments:varint   arguments × bytes              the first is the name
+/// replies  = (reply:bytes  [found:varint]) …                   found: only of a piece; a reply is empty if it was not kept
+/// </code>
+/// </remarks>
+public static class RedisBatch
+{
+    /// <summary>The most commands of a piece, and of a batch without a head.</summary>
+    public const int MaxCommands = 1000;
+
+    /// <summary>The most commands of a <see cref="BatchForm.Transaction"/>.</summary>
+    public const int MaxTransactionCommands = 10_000;
+
+    /// <summary>The most of them that work on a whole database.</summary>
+    public const int MaxOfDatabase = 8;
+
+    /// <summary>The most arguments of all commands together, with their names.</summary>
+    public const int MaxArguments = 50_000;
+
+    /// <summary>The most bytes of all arguments and watched keys: one value of the largest size with its key.</summary>
+    public const int MaxBytes = DataRun.LongestValueBytes + (64 << 10);
+
+    /// <summary>The most bytes of all replies together. Part of the format: replicas must not differ.</summary>
+    public const int MaxReplyBytes = DataRun.MaxReplyBytes;
+
+    /// <summary>The most bytes of all writes, even to one key, of a batch beyond <see cref="MaxCommands"/>. Part of the format.</summary>
+    internal const long MaxCopiedBytes = 1 << 30;
+
+    /// <summary>The longest value of a result.</summary>
+    internal const int MaxResultBytes = MaxReplyBytes + (MaxTransactionCommands * ReplyWriter.FrameBytes);
+
+    private static readonly ReadOnlyMemory<byte> NotKept =
+        "-ERR The command was executed, but its reply was too long to keep\r\n"u8.ToArray();
+
+    /// <summary>Commands without a key, such as those with a wrong count of keys, go to the slot of this one.</summary>
+    public static ReadOnlyMemory<byte> NoKey { get; } = "-"u8.ToArray();
+
+    /// <summary>A request that runs Redis commands. A piece that only reads stays out of the log.</summary>
+    /// <param name="commands">
+    /// One or more commands that <see cref="DataCommand"/> knows, each with its name as the first argument,
+    /// and a valid number of arguments. All keys belong to one slot. The replica refuses others with
+    /// <see cref="ResultCode.BadRequest"/>, <see cref="ResultCode.TooLarge"/> or <see cref="ResultCode.CrossShard"/>.
+    /// </param>
+    /// <param name="watched">
+    /// Keys with the version that each record must have; <see cref="Version.None"/> for no record. If one has another,
+    /// nothing runs, and the result is <see cref="ResultCode.VersionMismatch"/>.
+    /// </param>
+    /// <param name="head">What holds for all commands.</param>
+    public static Command Of(
+        IReadOnlyList<IReadOnlyList<ReadOnlyMemory<byte>>> commands, IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> watched,
+        BatchHead head = default)
+    {
+        ArgumentNullException.ThrowIfNull(commands);
+        ArgumentNullException.ThrowIfNull(watched);
+        var key = RedisDatabase.KeyOf(head.Prefix, FirstKeyOf(commands) ?? (head.Prefix.IsEmpty ? NoKey : default));
+        head = head with { HasScripts = commands.Any(static one => one.Count > 0 && DataCommand.Find(one[0].Span) is { IsScript: true }) };
+        var kind = head.Form == BatchForm.Piece && commands.All(static one => DataCommand.Find(one[0].Span) is { IsLogged: false })
+            ? CommandKind.RedisRead
+            : CommandKind.RedisBatch;
+        return new Command(kind, key, RedisBatchCodec.Encode(head, commands, watched), default, 0, 0);
+    }
+
+    /// <summary>The reply to each command of a transaction as RESP3, in order. Empty unless it ran.</summary>
+    /// <remarks>
+    /// If one without a head was sent again because its first answer was lost, a long reply may be lost for good. An error then says that
+    /// the command was executed.
+    /// </remarks>
+    public static IReadOnlyList<ReadOnlyMemory<byte>> RepliesOf(in CommandResult result)
+    {
+        if (result.Code != ResultCode.Ok)
+        {
+            return [];
+        }
+
+        var replies = new List<ReadOnlyMemory<byte>>();
+        var reader = new EncodedReader<MalformedPayloadException>(result.Value);
+        while (reader.Remaining > 0)
+        {
+            var reply = reader.Bytes();
+            replies.Add(reply.IsEmpty ? NotKept : reply);
+        }
+
+        return replies;
+    }
+
+    /// <summary>Takes the first of the replies to a piece. False if there is none.</summary>
+    /// <param name="replies">The rest of the result's value.</param>
+    /// <param name="reply">The reply as RESP3.</param>
+    /// <param name="found">How many records its command has found.</param>
+    public static bool TryTakeReply(ref ReadOnlyMemory<byte> replies, out ReadOnlyMemory<byte> reply, out int found)
+    {
+        var reader = new EncodedReader<MalformedPayloadException>(replies);
+        (reply, found) = replies.IsEmpty ? default : (reader.Bytes(), reader.Int32(0, int.MaxValue));
+        replies = replies[reader.At..];
+        return !reply.IsEmpty;
+    }
+
+    /// <summary>How many requests of a client a result answers: more than one only for a piece.</summary>
+    public static int CountOf(in Command command, in CommandResult result)
+    {
+        var (count, replies) = (0, result.Code == ResultCode.Ok && FormOf(in command) == BatchForm.Piece ? result.Value : default);
+        while (!replies.IsEmpty && TryTakeReply(ref replies, out _, out _))
+        {
+            count++;
+        }
+
+        return Math.Max(1, count);
+    }
+
+    /// <summary>The parts of a batch.</summary>
+    /// <exception cref="MalformedPayloadException">The command is no valid batch.</exception>
+    public static DecodedBatch Decode(in Command batch) => RedisBatchCodec.Decode(batch.Value);
+
+    /// <summary>The form of a batch; null for another command.</summary>
+    internal static BatchForm? FormOf(in Command command) =>
+        command.Kind is CommandKind.RedisBatch or CommandKind.RedisRead ? RedisBatchCodec.FormOf(command.Value.Span) : null;
+
+    /// <summary>The lowest format level at which replicas know a form.</summary>
+    internal static int LevelOf(BatchForm form) => form == BatchForm.Earlier ? FormatLevel.RedisCommands : FormatLevel.RedisDatabases;
+
+    /// <summary>
+    /// What is stored of the value in a result, for repeated attempts. Only that of a batch without a head can be too long.
+    /// Its replies are kept as long as there is room for them.
+    /// </summary>
+    internal static ReadOnlyMemory<byte> Kept(in CommandResult result)
+    {
+        if (result.Value.Length <= RecordedResult.MaxValueBytes)
+        {
+            return result.Value;
+        }
+
+        // Each reply needs one byte, even if it is not kept.
+        var left = RecordedResult.MaxValueBytes - MaxCommands;
+        var kept = new EncodedWriter(RecordedResult.MaxValueBytes);
+        var reader = new EncodedReader<MalformedPayloadException>(result.Value);
+        while (reader.Remaining > 0)
+        {
+            var reply = reader.Bytes();
+            var fits = Encoded.BytesSize(reply.Length) <= left;
+            kept.Bytes(fits ? reply.Span : []);
+            left -= fits ? Encoded.BytesSize(reply.Length) : 0;
+        }
+
+        return kept.ToArray();
+    }
+
+    /// <summary>See <see cref="IDataRecords.MayUse"/>.</summary>
+    internal static bool MayUse(ReadOnlySpan<byte> key, Slot slot) =>
+        key.Length is > 0 and <= CommandRules.LongestKeyBytes && Slot.Of(key) == slot && !Data.HiddenRange.Contains(key);
+
+    private static ReadOnlyMemory<byte>? FirstKeyOf(IReadOnlyList<IReadOnlyList<ReadOnlyMemory<byte>>> commands)
+    {
+        foreach (var arguments in commands)
+        {
+            if (arguments.Count > 0 && DataCommand.Find(arguments[0].Span) is { } command && command.Accepts(arguments.Count)
+                && command.KeysAmong(arguments) is { Count: > 0 } keys)
+            {
+                return arguments[keys[0]];
+            }
+        }
+
+        return null;
+    }
+}

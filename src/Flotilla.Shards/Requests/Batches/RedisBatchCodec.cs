@@ -1,0 +1,139 @@
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.Requests.Batches;
+
+/// <summary>The bytes of a <see cref="RedisBatch"/>, whose remarks describe them.</summary>
+internal static class RedisBatchCodec
+{
+    private const int MinWatchedBytes = 1 + 1 + 4; // a key of one byte, and four numbers
+    private const int FormAt = 2;
+    private const int Resp2Flag = 1;
+    private const int ScriptsFlag = 2;
+
+    /// <summary>The form of a batch, without a look at the rest.</summary>
+    public static BatchForm FormOf(ReadOnlySpan<byte> batch) => batch is [0, 0, var form, ..] ? (BatchForm)form : BatchForm.Earlier;
+
+    /// <summary>The head of a valid batch, likewise.</summary>
+    public static BatchHead HeadOf(ReadOnlyMemory<byte> batch)
+    {
+        var reader = new EncodedReader<MalformedPayloadException>(batch);
+        return ReadHead(ref reader, FormOf(batch.Span));
+    }
+
+    /// <summary>A copy of a transaction, as <see cref="BatchForm.Spoilt"/>.</summary>
+    public static byte[] Spoil(ReadOnlySpan<byte> batch) => [.. batch[..FormAt], (byte)BatchForm.Spoilt, .. batch[(FormAt + 1)..]];
+
+    /// <summary>Encodes a batch. It does not check it; <see cref="Decode"/> refuses an invalid one.</summary>
+    public static byte[] Encode(
+        BatchHead head,
+        IReadOnlyList<IReadOnlyList<ReadOnlyMemory<byte>>> commands, IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> watched)
+    {
+        var size = Encoded.VarintSize((uint)watched.Count) + (head.Form == BatchForm.Earlier ? 0
+            : FormAt + 1 + Encoded.BytesSize(head.Prefix.Length) + Encoded.VarintSize((uint)head.ReplyBytes) + 1
+                + (head.HasScripts ? Encoded.BytesSize(head.Rights.Length) : 0));
+        foreach (var (key, version) in watched)
+        {
+            size = checked(size + Encoded.BytesSize(key.Length) + VersionEncoding.SizeOf(version));
+        }
+
+        foreach (var arguments in commands)
+        {
+            size = checked(size + Encoded.VarintSize((uint)arguments.Count) + arguments.Sum(static a => Encoded.BytesSize(a.Length)));
+        }
+
+        var (bytes, at) = (new byte[size], 0);
+        if (head.Form != BatchForm.Earlier)
+        {
+            bytes[FormAt] = (byte)head.Form;
+            at = Encoded.WriteVarint(bytes, Encoded.WriteBytes(bytes, FormAt + 1, head.Prefix.Span), (uint)head.ReplyBytes);
+            bytes[at++] = (byte)((head.IsResp2 ? Resp2Flag : 0) | (head.HasScripts ? ScriptsFlag : 0));
+            at = head.HasScripts ? Encoded.WriteBytes(bytes, at, head.Rights.Span) : at;
+        }
+
+        at = Encoded.WriteVarint(bytes, at, (uint)watched.Count);
+        foreach (var (key, version) in watched)
+        {
+            at = VersionEncoding.Write(bytes, Encoded.WriteBytes(bytes, at, key.Span), version);
+        }
+
+        foreach (var arguments in commands)
+        {
+            at = Encoded.WriteVarint(bytes, at, (uint)arguments.Count);
+            foreach (var argument in arguments)
+            {
+                at = Encoded.WriteBytes(bytes, at, argument.Span);
+            }
+        }
+
+        return bytes;
+    }
+
+    /// <summary>Reads a batch. Its parts are slices of <paramref name="batch"/>.</summary>
+    /// <exception cref="MalformedPayloadException">The bytes are no batch, or name a command that this release does not know.</exception>
+    public static DecodedBatch Decode(ReadOnlyMemory<byte> batch)
+    {
+        var commands = new List<(DataCommand, ReadOnlyMemory<byte>[])>();
+        var watched = new List<(ReadOnlyMemory<byte>, Version)>();
+        var reader = new EncodedReader<MalformedPayloadException>(batch);
+        var head = ReadHead(ref reader, FormOf(batch.Span));
+        for (var left = reader.Int32(0, reader.Remaining / MinWatchedBytes); left > 0; left--)
+        {
+            var key = reader.Bytes();
+            reader.Require(!key.IsEmpty && key.Span.StartsWith(head.Prefix.Span), "a watched key is empty, or of another database");
+            var version = reader.Version();
+            watched.Add((key, version));
+        }
+
+        var (count, most) = (0, RedisBatch.MaxArguments);
+        var maxCommands = head.Form is BatchForm.Earlier or BatchForm.Piece ? RedisBatch.MaxCommands : RedisBatch.MaxTransactionCommands;
+        do
+        {
+            reader.Require(++count <= maxCommands, "there are too many commands");
+            var arguments = new ReadOnlyMemory<byte>[reader.Int32(1, Math.Min(most, reader.Remaining))];
+            most -= arguments.Length;
+            commands.Add((ReadCommand(ref reader, in head, arguments), arguments));
+        }
+        while (reader.Remaining > 0);
+        return new DecodedBatch(head, watched, commands);
+    }
+
+    private static BatchHead ReadHead(ref EncodedReader<MalformedPayloadException> reader, BatchForm form)
+    {
+        if (form == BatchForm.Earlier)
+        {
+            return new BatchHead(form, default);
+        }
+
+        _ = reader.Take(FormAt + 1);
+        var (prefix, replyBytes) = (reader.Bytes(), reader.Int32(1, RedisBatch.MaxReplyBytes));
+        var flags = reader.Int32(0, Resp2Flag | ScriptsFlag);
+        reader.Require(form <= BatchForm.Spoilt, "there is no such form of a Redis batch");
+        reader.Require(RedisDatabase.PrefixLength(prefix.Span) == prefix.Length, "there is no such Redis database");
+        var head = new BatchHead(form, prefix, replyBytes, IsResp2: (flags & Resp2Flag) != 0);
+        return (flags & ScriptsFlag) == 0 ? head : head with { HasScripts = true, Rights = reader.Bytes() };
+    }
+
+    private static DataCommand ReadCommand(
+        ref EncodedReader<MalformedPayloadException> reader, in BatchHead head, ReadOnlyMemory<byte>[] into)
+    {
+        var count = into.Length;
+        var name = reader.Bytes();
+        var command = DataCommand.Find(name.Span);
+        reader.Require(command is not null, "there is no such Redis command");
+        reader.Require(command!.Accepts(count), "a Redis command has a wrong number of arguments");
+        reader.Require(!command.IsOfDatabase || head is { Prefix.IsEmpty: false, Form: not BatchForm.Piece }, "a command has no keys");
+        into[0] = name;
+        for (var at = 1; at < count; at++)
+        {
+            var argument = reader.Bytes();
+            reader.Require(!argument.IsEmpty || !head.Prefix.IsEmpty || !command.KeysAmong(count).Contains(at), "a key is empty");
+            into[at] = argument;
+        }
+
+        var hasEmptyKey = command.FindKeys is not null && head.Prefix.IsEmpty && command.KeysOf(into).Any(static key => key.IsEmpty);
+        reader.Require(!hasEmptyKey, "a key is empty");
+        return command;
+    }
+}

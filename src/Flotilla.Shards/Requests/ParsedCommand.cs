@@ -1,0 +1,124 @@
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Scripts;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Results;
+using Flotilla.Shards.Requests.Transactions;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Requests;
+
+/// <summary>
+/// A command with what its value contains. The gateway, the leader's admission and the entry's run each make one, and
+/// ask it instead of the bytes. For a plain command, such as a put, it allocates nothing.
+/// </summary>
+public readonly record struct ParsedCommand
+{
+    private ParsedCommand(in Command command) => Command = command;
+
+    /// <summary>The command as it is sent and logged.</summary>
+    public Command Command { get; }
+
+    /// <summary>The commands of a Redis batch, also if it is the share of a <see cref="Step"/>; otherwise null.</summary>
+    public DecodedBatch? Redis { get; private init; }
+
+    /// <summary>The commands of an atomic batch, also if it is the share of a <see cref="Step"/>; otherwise null.</summary>
+    public List<Command>? Atomic { get; private init; }
+
+    /// <summary>The step of a <see cref="CommandKind.Transact"/>; otherwise null.</summary>
+    public TransactionStep? Step { get; private init; }
+
+    /// <summary>The settlement of a <see cref="CommandKind.Settle"/>; otherwise null.</summary>
+    public Settlement? Settlement { get; private init; }
+
+    /// <summary>What the command does.</summary>
+    public CommandKind Kind => Command.Kind;
+
+    /// <summary>Whether it contains several commands, and so may name several records.</summary>
+    public bool IsBatch => Redis is not null || Atomic is not null;
+
+    /// <summary>The slot to which it is routed.</summary>
+    public Slot Slot => Slot.Of(Command.Key.Span);
+
+    /// <summary>The lowest format level at which logs and messages between nodes may contain the command.</summary>
+    public int Level => Kind switch
+    {
+        CommandKind.RedisBatch or CommandKind.RedisRead => Redis?.Level ?? RedisBatch.LevelOf(RedisBatchCodec.FormOf(Command.Value.Span)),
+        CommandKind.RedisWait => FormatLevel.Collections,
+        CommandKind.Transact or CommandKind.Settle => FormatLevel.Transactions,
+        CommandKind.Expire => FormatLevel.Expiries,
+        CommandKind.Atomic => Atomic?.Exists(static one => one.KeepsExpiry) == true ? FormatLevel.Expiries : FormatLevel.Batches,
+        CommandKind.LearnKeys when RestoredKeys.Refusal(Command) is null => RestoredKeys.Read(Command).Max(KeyRecordCodec.LevelOf),
+        _ => Command.KeepsExpiry ? FormatLevel.Expiries : FormatLevel.First,
+    };
+
+    /// <summary>Parses a command. The parts are slices of its value.</summary>
+    /// <exception cref="MalformedPayloadException">The value is not valid for the command's kind.</exception>
+    public static ParsedCommand Of(in Command command)
+    {
+        switch (command.Kind)
+        {
+            case CommandKind.RedisBatch or CommandKind.RedisRead:
+                return new(in command) { Redis = RedisBatch.Decode(in command) };
+            case CommandKind.Atomic:
+                return new(in command) { Atomic = AtomicBatch.CommandsOf(in command) };
+            case CommandKind.Transact:
+                var step = TransactionStep.Of(in command);
+                var share = Of(step.Share);
+                return new(in command) { Step = step, Redis = share.Redis, Atomic = share.Atomic };
+            case CommandKind.Settle:
+                return new(in command) { Settlement = Settlement.Decode(command.Value) };
+            default:
+                return new(in command);
+        }
+    }
+
+    /// <summary>Parses a command that may be malformed. If it is, the result is false, and the parsed command has no parts.</summary>
+    public static bool TryParse(in Command command, out ParsedCommand parsed)
+    {
+        try
+        {
+            parsed = Of(in command);
+            return true;
+        }
+        catch (MalformedPayloadException)
+        {
+            parsed = new(in command);
+            return false;
+        }
+    }
+
+    /// <summary>The keys whose records it needs, beginning with <see cref="Command.Key"/>. Some may come twice.</summary>
+    public IEnumerable<ReadOnlyMemory<byte>> Keys()
+    {
+        if (Redis is not null)
+        {
+            return [Command.Key, .. Redis.Watched.Select(static one => one.Key), .. Redis.Keys().Select(static one => one.Key)];
+        }
+
+        return Atomic is null ? [Command.Key] : [Command.Key, .. Atomic.Select(static one => one.Key)];
+    }
+
+    /// <summary>The slots of its keys at a replica, where only the step of a transaction has several.</summary>
+    internal Slot[] Slots() => Step is null ? [Slot] : [.. Keys().Select(static key => Slot.Of(key.Span)).Distinct()];
+
+    /// <summary>Whether it may need more room for records.</summary>
+    /// <param name="exists">Whether a key has a record. It is asked only about counters, which grow only when they are new.</param>
+    internal bool MayGrow(Func<ReadOnlyMemory<byte>, bool> exists)
+    {
+        if (Redis is { Head.Prefix: var database })
+        {
+            return Redis.Commands.Any(one =>
+                Growth.IsPossible(one.Command, one.Arguments, key => exists(RedisDatabase.KeyOf(database, key))));
+        }
+
+        return Atomic?.Exists(one => MayGrow(in one, exists)) ?? MayGrow(Command, exists);
+    }
+
+    private static bool MayGrow(in Command plain, Func<ReadOnlyMemory<byte>, bool> exists) => plain.Kind switch
+    {
+        CommandKind.Put or CommandKind.PutIfAbsent or CommandKind.CompareAndSwap or CommandKind.LearnKeys => true,
+        CommandKind.Increment => !exists(plain.Key),
+        _ => false,
+    };
+}

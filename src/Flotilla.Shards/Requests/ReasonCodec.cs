@@ -1,0 +1,88 @@
+using System.Buffers.Binary;
+using System.Text;
+using Flotilla.Raft;
+using Flotilla.Registers;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.Requests;
+
+/// <summary>
+/// How the code, the version and the value of a result hold its <see cref="Reason"/>. Sessions store only these three, and earlier
+/// releases pass only them on. So this is part of the format, and no other code knows it.
+/// </summary>
+internal static class ReasonCodec
+{
+    public static CommandResult Encode(Reason reason) => reason switch
+    {
+        Reason.Moved to => new(ResultCode.NotOwner, PlaceOf(to.Epoch, to.Shard, to.Group), default),
+        Reason.Moving to => new(ResultCode.SlotMoving, PlaceOf(to.Epoch, to.Shard, to.Group), default),
+        Reason.Conflict conflict => new(ResultCode.VersionMismatch, Marked(conflict.Floor), default),
+        Reason.Busy busy => new(ResultCode.Overloaded, Version.None with { Sub = (ulong)busy.Cause }, default),
+        Reason.TooManyRecords limit => new(ResultCode.Overloaded, Version.None with { Counter = (ulong)limit.MaxBytes }, default),
+        Reason.FullMemory full => new(ResultCode.Overloaded, default, Encoding.ASCII.GetBytes(full.Nodes)),
+        Reason.FullDisks full => new(ResultCode.NoRoom, default, Encoding.ASCII.GetBytes(full.Nodes)),
+        Reason.NoRoomHere => CommandResult.Of(ResultCode.Overloaded),
+        Reason.SilentMember silent => new(ResultCode.ReplicaUnavailable, default, Encoding.ASCII.GetBytes(silent.Node.Value)),
+        Reason.ReplicasDiffer => CommandResult.Of(ResultCode.ReplicaUnavailable),
+        Reason.Unclear unclear => EncodeName(ResultCode.Indeterminate, unclear.Name),
+        Reason.KeyEnded ended => new(ResultCode.KeyExpired, Version.None with { Counter = (ulong)ended.LogTimeMs }, default),
+        Reason.StretchEnded ended => new(ResultCode.KeyExpired, ended.Present, default),
+        Reason.OtherWay way => new(ResultCode.InOtherMode, way.Stretch, default),
+        Reason.NotRun notRun => new(ResultCode.Ok, Marked((ulong)notRun.Cause), default),
+        _ => throw new ArgumentOutOfRangeException(nameof(reason), reason, "This reason has no encoding."),
+    };
+
+    public static Reason? Decode(in CommandResult result)
+    {
+        var version = result.Version;
+        return result.Code switch
+        {
+            ResultCode.NotOwner when !version.IsNone => new Reason.Moved(new(version.SlotEpoch), ShardIn(version), new(version.Sub)),
+            ResultCode.SlotMoving when !version.IsNone => new Reason.Moving(new(version.SlotEpoch), ShardIn(version), new(version.Sub)),
+            ResultCode.VersionMismatch when IsMarked(version) => new Reason.Conflict(version.Counter),
+            ResultCode.Overloaded when version.Counter > 0 => new Reason.TooManyRecords((long)version.Counter),
+            ResultCode.Overloaded when version.Sub > 0 => new Reason.Busy((BusyCause)version.Sub),
+            ResultCode.Overloaded when !result.Value.IsEmpty => new Reason.FullMemory(TextIn(in result)),
+            ResultCode.Overloaded => new Reason.NoRoomHere(),
+            ResultCode.NoRoom when !result.Value.IsEmpty => new Reason.FullDisks(TextIn(in result)),
+            ResultCode.ReplicaUnavailable when !result.Value.IsEmpty => new Reason.SilentMember(new NodeId(TextIn(in result))),
+            ResultCode.ReplicaUnavailable => new Reason.ReplicasDiffer(),
+            ResultCode.Indeterminate when DecodeName(in result) is { } name => new Reason.Unclear(name),
+            ResultCode.KeyExpired when version.Counter > 0 => new Reason.KeyEnded((long)version.Counter),
+            ResultCode.KeyExpired => new Reason.StretchEnded(version),
+            ResultCode.InOtherMode => new Reason.OtherWay(version),
+            _ => null,
+        };
+    }
+
+    // A batch that has run has a reply. Below FormatLevel.EntryLimits one that has not names no cause.
+    public static Reason? DecodeOfBatch(in CommandResult result) => result is { Code: ResultCode.Ok, Value.IsEmpty: true }
+        ? new Reason.NotRun(IsMarked(result.Version) ? (NotRunCause)result.Version.Counter : NotRunCause.Unknown)
+        : Decode(in result);
+
+    public static CommandResult EncodeName(ResultCode code, RegisterName name)
+    {
+        var expiry = new byte[sizeof(long)];
+        BinaryPrimitives.WriteInt64LittleEndian(expiry, name.ExpiresAtMs);
+        return new CommandResult(code, name.Version, expiry);
+    }
+
+    public static RegisterName? DecodeName(in CommandResult result) =>
+        !result.Version.IsNone && result.Version.Counter < HybridClock.End
+            && result.Value.Length == sizeof(long)
+            && BinaryPrimitives.ReadInt64LittleEndian(result.Value.Span) is >= 0 and var expiresAtMs
+            ? new RegisterName(result.Version, expiresAtMs)
+            : null;
+
+    // A number in a version that no record has.
+    private static Version Marked(ulong number) => Version.Never with { Counter = number };
+
+    private static bool IsMarked(Version version) => version == Marked(version.Counter);
+
+    private static Version PlaceOf(SlotEpoch epoch, ShardId shard, GroupId group) => new(epoch.Value, 0, (ulong)shard.Value, group.Value);
+
+    private static ShardId ShardIn(Version place) => new(checked((int)place.Counter));
+
+    private static string TextIn(in CommandResult result) => Encoding.ASCII.GetString(result.Value.Span);
+}

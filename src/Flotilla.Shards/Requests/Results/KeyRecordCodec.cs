@@ -1,0 +1,71 @@
+using Flotilla.Primitives;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Requests.Results;
+
+/// <summary>An idempotency key with its result as bytes: an item of a move's chunk, and of a restore's command.</summary>
+internal static class KeyRecordCodec
+{
+    /// <summary>The first byte of such an item.</summary>
+    public const byte ItemKind = 4;
+
+    /// <summary>The numbers of lanes, which group keys by their life, are from 1 to below this.</summary>
+    public const int LaneEnd = (63 - 2) * 8;
+
+    // what follows an idempotency key
+    private const byte WithNumber = 1;
+    private const byte OfBatch = 2;
+
+    public static void Write(EncodedWriter to, int lane, in KeyRecord key)
+    {
+        to.Byte(ItemKind);
+        to.Varint((uint)lane);
+        to.Varint((ulong)key.DueMs);
+        to.Varint(key.Slot.Value);
+        to.UInt128(key.Name);
+        to.Varint(key.Digest);
+        to.Byte((byte)key.Code);
+        to.Version(key.Version);
+        if (key.Number is { } number)
+        {
+            to.Byte(WithNumber);
+            to.Varint(Encoded.ZigZag(number));
+        }
+        else if (key.Batch is { } batch)
+        {
+            to.Byte(OfBatch);
+            to.Bytes(batch);
+        }
+        else
+        {
+            to.Byte(0);
+        }
+    }
+
+    /// <summary>Reads an item after its first byte.</summary>
+    public static (int Lane, KeyRecord Key) Read(ref EncodedReader<MalformedPayloadException> reader)
+    {
+        var lane = reader.Int32(1, LaneEnd - 1);
+        var dueMs = (long)reader.Varint(long.MaxValue);
+        var slot = new Slot((ushort)reader.Int32(0, Slot.Count - 1));
+        var name = reader.UInt128();
+        var digest = reader.Varint(ulong.MaxValue);
+        var code = (ResultCode)reader.Byte();
+        var version = reader.Version();
+        var more = reader.Byte();
+        reader.Require(more <= OfBatch, "an idempotency key has more than is known here");
+        long? number = more == WithNumber ? Encoded.UnZigZag(reader.Varint(ulong.MaxValue)) : null;
+        var batch = more == OfBatch ? reader.Bytes().ToArray() : null;
+        var key = new KeyRecord(name, digest, slot, code, version, number, dueMs) { Batch = batch };
+        reader.Require(key.IsValid, "an idempotency key cannot have been recorded");
+        return (lane, key);
+    }
+
+    /// <summary>The lowest format level at which a log may contain a key.</summary>
+    public static int LevelOf(KeyRecord key) => key.Batch switch
+    {
+        null => FormatLevel.First,
+        { Length: > RecordedResult.MaxValueBytes } => FormatLevel.Transactions,
+        _ => FormatLevel.Batches,
+    };
+}

@@ -1,0 +1,27 @@
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Requests;
+
+/// <summary>One page of a scan.</summary>
+/// <param name="Code">The result code.</param>
+/// <param name="Records">The records, in key order. The receiver owns their memory.</param>
+/// <param name="More">There may be more records after the last one.</param>
+public sealed record ScanPage(ResultCode Code, IReadOnlyList<Record> Records, bool More)
+{
+    /// <summary>
+    /// The slots that the page covers: those that the shard owned in the state that was read. A slot may move between
+    /// the pages of two shards. So pages of several shards are complete only if together they cover every slot.
+    /// </summary>
+    public SlotSet Slots { get; init; } = SlotSet.Empty;
+
+    /// <summary>The number of all records in these slots, if it was asked for and is known without reading them.</summary>
+    public long? Count { get; init; }
+
+    /// <summary>
+    /// For <see cref="ScanRequest.Keys"/>: if two pages have the same number, the missing keys were missing all the time between them.
+    /// 0 below <see cref="FormatLevel.Transactions"/>.
+    /// </summary>
+    public ulong Absences { get; init; }
+}

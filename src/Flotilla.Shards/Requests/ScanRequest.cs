@@ -1,0 +1,27 @@
+namespace Flotilla.Shards.Requests;
+
+/// <summary>Bounds of one page of an ordered scan of one shard, or the keys to read together.</summary>
+/// <param name="From">The first key (inclusive); empty for the beginning.</param>
+/// <param name="Prefix">Only keys with this prefix; empty for all.</param>
+/// <param name="Limit">The most records, 1 to 10,000.</param>
+/// <param name="MaxBytes">The page ends after about this many bytes of keys and values. It has at least one record.</param>
+public readonly record struct ScanRequest(ReadOnlyMemory<byte> From, ReadOnlyMemory<byte> Prefix, int Limit, int MaxBytes)
+{
+    /// <summary>The most <see cref="Keys"/>.</summary>
+    public const int MaxKeys = 1000;
+
+    /// <summary>
+    /// Reads only these 1 to <see cref="MaxKeys"/> keys, all from one state and in this order. Between nodes they are distinct and
+    /// sorted. Missing records are left out. <c>From</c> and <c>Prefix</c> are then ignored. Null for a scan.
+    /// </summary>
+    public IReadOnlyList<ReadOnlyMemory<byte>>? Keys { get; init; }
+
+    /// <summary>Also asks for <see cref="ScanPage.Count"/>. If <c>Prefix</c> is that of a Redis database, only its records count.</summary>
+    public bool Counts { get; init; }
+
+    /// <summary>The count leaves out the records of Redis databases.</summary>
+    public bool CountsNoDatabases { get; init; }
+
+    /// <summary>A range without keys.</summary>
+    public static ScanRequest Nothing { get; } = new(From: new byte[] { 1 }, Prefix: new byte[] { 0 }, Limit: 1, MaxBytes: 1);
+}

@@ -1,0 +1,83 @@
+using System.Text;
+using Flotilla.Redis;
+using Flotilla.Redis.Keys;
+
+namespace Flotilla.Shards.Requests.Scripting;
+
+/// <summary>The commands of scripts: those for records, and a few that the client's node answers outside of a script.</summary>
+internal static class ScriptCommands
+{
+    private static readonly CommandTable<DataCommand> Own = new(
+    [
+        new("scan", -2, DataFlags.None, default, Scan),
+        Keyless("echo", 2, static call => call.Reply.Bytes(call[1].Span)),
+        Keyless("ping", -1, Ping),
+        Keyless("publish", 3, static call => call.Reply.Number(0)),
+        Keyless("time", 1, static call => call.Reply.Array(2)), // The ScriptHost adds both numbers.
+    ]);
+
+    private static readonly string[] Forbidden =
+    [
+        "auth", "client", "cluster", "command", "config", "discard", "exec", "flushall", "hello", "info", "multi", "psubscribe", "pubsub",
+        "punsubscribe", "quit", "randomkey", "reset", "role", "script", "select", "subscribe", "unsubscribe", "unwatch", "wait", "watch",
+    ];
+
+    // Scripts of Redis 7.2 can call these.
+    private static readonly string[] Missing =
+    [
+        "cluster", "command", "dump", "flushall", "geoadd", "geodist", "geohash", "geopos", "georadius", "georadius_ro",
+        "georadiusbymember", "georadiusbymember_ro", "geosearch", "geosearchstore", "info", "lastsave", "migrate", "move", "pfadd",
+        "pfcount", "pfmerge", "pubsub", "randomkey", "restore", "select", "slowlog", "spublish", "swapdb", "wait",
+    ];
+
+    /// <summary>Whether Redis would run a command that <see cref="Find"/> does not know.</summary>
+    public static bool IsMissing(ReadOnlyMemory<byte> name) => Array.Exists(Missing, one => Ascii.EqualsIgnoreCase(name.Span, one));
+
+    public static DataCommand? Find(ReadOnlySpan<byte> name) =>
+        DataCommand.Find(name) is { Group: not DataCommands.ScriptingGroup } command ? command : Own.Find(name);
+
+    /// <summary>The error for a name that <see cref="Find"/> does not know.</summary>
+    public static string RefusalOf(ReadOnlyMemory<byte> name) =>
+        DataCommand.Find(name.Span) is { IsScript: true } || Array.Exists(Forbidden, one => Ascii.EqualsIgnoreCase(name.Span, one))
+            ? DataCommands.NotFromScript
+            : "ERR Unknown Redis command called from script";
+
+    private static DataCommand Keyless(string name, int arity, Action<DataRun> run) =>
+        new(name, arity, DataFlags.None, default, run) { FindKeys = static _ => default };
+
+    private static void Ping(DataRun call)
+    {
+        if (call.Count == 1)
+        {
+            call.Reply.Status("PONG"u8);
+        }
+        else if (call.Count == 2 || call.FailForCount())
+        {
+            call.Reply.Bytes(call[1].Span);
+        }
+    }
+
+    // All keys in one step, which a cursor allows: COUNT is a hint.
+    private static void Scan(DataRun call)
+    {
+        (ReadOnlyMemory<byte> pattern, string? type) = ("*"u8.ToArray(), null);
+        var isValid = call.TryInteger(call[1], out _, "ERR invalid cursor");
+        for (var at = 2; isValid && at < call.Count; at += 2)
+        {
+            var option = at + 1 < call.Count ? call.Option(at) : "";
+            (pattern, type) = (option == "MATCH" ? call[at + 1] : pattern, option == "TYPE" ? call.Option(at + 1) : type);
+            isValid = option == "COUNT" ? call.TryInteger(call[at + 1], out _)
+                : option is "MATCH" or "TYPE" || call.Fail(DataErrors.Syntax);
+        }
+
+        if (isValid && DatabaseCommands.TryMatch(call, pattern, out var keys))
+        {
+            keys.RemoveAll(key => type is not null && call.Records.TryFind(key, out var record)
+                && !type.Equals(RecordTypes.NameOf(RecordTypes.Of(record.Value.Span)), StringComparison.OrdinalIgnoreCase));
+            call.Reply.Array(2);
+            call.Reply.Bytes("0"u8);
+            call.Reply.Array(keys.Count);
+            keys.ForEach(key => call.Reply.Bytes(key.Span));
+        }
+    }
+}

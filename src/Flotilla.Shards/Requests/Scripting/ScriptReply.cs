@@ -1,0 +1,30 @@
+using Flotilla.Primitives;
+
+namespace Flotilla.Shards.Requests.Scripting;
+
+/// <summary>The reply of a script, behind the messages that it has published. The client's node sends these after the commit.</summary>
+/// <remarks><code>reply = (0:u8  channel:bytes  message:bytes) …   RESP3</code></remarks>
+public static class ScriptReply
+{
+    /// <summary>Takes the first message. False if only the client's reply is left.</summary>
+    public static bool TryTakeMessage(ref ReadOnlyMemory<byte> reply, out ReadOnlyMemory<byte> channel, out ReadOnlyMemory<byte> message)
+    {
+        (channel, message) = (default, default);
+        if (reply.Span[0] != 0)
+        {
+            return false;
+        }
+
+        var reader = new EncodedReader<MalformedPayloadException>(reply[1..]);
+        (channel, message) = (reader.Bytes(), reader.Bytes());
+        reply = reply[^reader.Remaining..];
+        return true;
+    }
+
+    internal static void AddMessage(EncodedWriter reply, ReadOnlySpan<byte> channel, ReadOnlySpan<byte> message)
+    {
+        reply.Varint(0);
+        reply.Bytes(channel);
+        reply.Bytes(message);
+    }
+}

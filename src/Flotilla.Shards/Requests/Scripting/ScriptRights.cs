@@ -1,0 +1,60 @@
+using Flotilla.Primitives;
+
+namespace Flotilla.Shards.Requests.Scripting;
+
+/// <summary>
+/// A user's keys and channels. They travel with scripts, because only the leader learns which ones these use. No bytes allow everything.
+/// </summary>
+/// <remarks><code>rights = count:varint   count × (use:varint  prefix:bytes)</code></remarks>
+public static class ScriptRights
+{
+    private enum Use
+    {
+        Read = 0,
+        Write = 1,
+        Publish = 2,
+    }
+
+    /// <summary>Rights for the keys and channels with these prefixes, and for no others. Null stands for all channels.</summary>
+    public static byte[] Of(IReadOnlyList<(bool MayWrite, byte[] Prefix)> keys, IReadOnlyList<ReadOnlyMemory<byte>>? channels = null)
+    {
+        channels ??= [ReadOnlyMemory<byte>.Empty];
+        var writer = new EncodedWriter(64);
+        writer.Varint((uint)(keys.Count + channels.Count));
+        foreach (var (mayWrite, prefix) in keys)
+        {
+            writer.Varint((uint)(mayWrite ? Use.Write : Use.Read));
+            writer.Bytes(prefix);
+        }
+
+        foreach (var prefix in channels)
+        {
+            writer.Varint((uint)Use.Publish);
+            writer.Bytes(prefix.Span);
+        }
+
+        return writer.ToArray();
+    }
+
+    /// <summary>Whether all keys that begin with a prefix may be read, or also written.</summary>
+    internal static bool Allow(ReadOnlyMemory<byte> rights, bool isWrite, ReadOnlySpan<byte> prefix) =>
+        Allow(rights, isWrite ? Use.Write : Use.Read, prefix);
+
+    /// <summary>Whether messages may be published on a channel.</summary>
+    internal static bool AllowChannel(ReadOnlyMemory<byte> rights, ReadOnlySpan<byte> channel) => Allow(rights, Use.Publish, channel);
+
+    private static bool Allow(ReadOnlyMemory<byte> rights, Use wanted, ReadOnlySpan<byte> name)
+    {
+        var reader = new EncodedReader<MalformedPayloadException>(rights);
+        for (var left = rights.IsEmpty ? 0 : reader.Int32(0, rights.Length); left > 0; left--)
+        {
+            var use = (Use)reader.Int32(0, (int)Use.Publish);
+            if (name.StartsWith(reader.Bytes().Span) && (use == wanted || (use, wanted) is (Use.Write, Use.Read)))
+            {
+                return true;
+            }
+        }
+
+        return rights.IsEmpty;
+    }
+}

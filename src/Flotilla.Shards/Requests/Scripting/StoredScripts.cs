@@ -1,0 +1,61 @@
+using System.Text;
+using Flotilla.Redis;
+using Flotilla.Scripts;
+using Flotilla.Shards.Requests.Batches;
+
+namespace Flotilla.Shards.Requests.Scripting;
+
+/// <summary>The requests for the cluster's scripts, whose texts are the fields of one hidden hash.</summary>
+/// <remarks>
+/// A loaded script is under its SHA-1. One that only came with <c>EVAL</c> is under the first three digits, so programs that make up
+/// scripts fill at most 4,096 fields. One more field has the <em>generation</em>, a random text that is new after each flush.
+/// </remarks>
+public static class StoredScripts
+{
+    private const int SharedDigits = 3;
+    private const string Generation = "generation";
+
+    private static readonly byte[] Key = HiddenKeys.Of(HiddenKind.Scripts, HiddenKeys.TagOf(RedisBatch.NoKey.Span));
+
+    /// <summary>Whether a command is part of these requests. Only nodes send it, after they have checked their client's rights.</summary>
+    public static bool Owns(DataCommand command) => command.Name.StartsWith(DataCommands.StoredScriptsPrefix, StringComparison.Ordinal);
+
+    /// <summary>Removes all.</summary>
+    public static Command Flush() => Batch(BatchForm.Piece, Of("del"));
+
+    /// <summary>Reads the generation, and the texts that may have a SHA-1 unless that is null.</summary>
+    public static Command Read(string? sha) =>
+        Batch(BatchForm.Piece, sha is null ? Of("hmget", Generation) : Of("hmget", Generation, sha, sha[..SharedDigits]));
+
+    /// <summary>Stores a script, begins a generation if there is none, and reads it.</summary>
+    public static Command Write(Script script, bool isLoaded, string generation) => Batch(
+        BatchForm.Transaction,
+        [.. Of("hset", isLoaded ? script.Sha : script.Sha[..SharedDigits]), script.Text],
+        Of("hsetnx", Generation, generation), Of("hmget", Generation));
+
+    /// <summary>What a successful request has read; empty for a missing field.</summary>
+    public static List<ReadOnlyMemory<byte>> FieldsOf(in Command request, in CommandResult result)
+    {
+        var (fields, replies) = (new List<ReadOnlyMemory<byte>>(), result.Value);
+        if (RedisBatch.FormOf(in request) != BatchForm.Piece || !RedisBatch.TryTakeReply(ref replies, out var rest, out _))
+        {
+            rest = RedisBatch.RepliesOf(in result)[^1];
+        }
+
+        while (!(rest = rest[(rest.Span.IndexOf((byte)'\n') + 1)..]).IsEmpty)
+        {
+            var end = rest.Span.IndexOf((byte)'\r');
+            var (start, length) = rest.Span[0] == '$' ? (end + 2, int.Parse(rest.Span[1..end])) : (0, 0);
+            fields.Add(rest.Slice(start, length));
+            rest = rest[(start + length)..];
+        }
+
+        return fields;
+    }
+
+    private static Command Batch(BatchForm form, params ReadOnlyMemory<byte>[][] commands) =>
+        RedisBatch.Of(commands, [], new BatchHead(form, default));
+
+    private static ReadOnlyMemory<byte>[] Of(string name, params string[] words) =>
+        [Encoding.Latin1.GetBytes(DataCommands.StoredScriptsPrefix + name), Key, .. words.Select(Encoding.Latin1.GetBytes)];
+}

@@ -1,0 +1,52 @@
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Requests.Transactions;
+
+/// <summary>
+/// A request with keys of several slots, divided into a share for each shard. Share 0 is the anchor's. Each attempt divides anew, since
+/// slots move.
+/// </summary>
+public abstract class Division
+{
+    /// <summary>Whether a command is a valid atomic batch or Redis transaction with keys of several slots.</summary>
+    public static bool IsNeededFor(in Command request)
+    {
+        if (request.Kind != CommandKind.Atomic && RedisBatch.FormOf(in request) != BatchForm.Transaction)
+        {
+            return false;
+        }
+
+        // Its replica refuses a malformed request.
+        return ParsedCommand.TryParse(in request, out var parsed)
+            && parsed.Redis is not { Head.Prefix.IsEmpty: false }
+            && HaveSeveralSlots(parsed.Keys())
+            && (parsed.Redis is null || RedisDivision.Allows(parsed.Redis));
+    }
+
+    /// <summary>Divides a request.</summary>
+    /// <param name="request">One that it <see cref="IsNeededFor"/>.</param>
+    /// <param name="shareOf">Numbers the shards from 0, in the order in which it is asked for their keys.</param>
+    public static Division Of(in Command request, Func<ReadOnlyMemory<byte>, int> shareOf) =>
+        request.Kind == CommandKind.Atomic ? new AtomicDivision(AtomicBatch.CommandsOf(in request), shareOf)
+        : RedisBatch.Decode(in request) is var batch && CopyDivision.Fits(batch) ? new CopyDivision(batch, shareOf)
+        : new RedisDivision(batch, request.Key, shareOf);
+
+    /// <summary>The commands for a shard. Ask for those of the anchor when the others are prepared.</summary>
+    public abstract Command Share(int number);
+
+    /// <summary>Takes the result of a prepared share. Returns the client's result if that is known by now, and writes nothing.</summary>
+    public abstract CommandResult? Prepared(int number, in CommandResult result);
+
+    /// <inheritdoc cref="TransactionStep.Results"/>
+    public virtual IReadOnlyList<CommandResult?> Results => [];
+
+    /// <summary>The client's result, from that of the anchor.</summary>
+    public virtual CommandResult Join(in CommandResult decided) => decided;
+
+    private protected static bool HaveSeveralSlots(IEnumerable<ReadOnlyMemory<byte>> keys)
+    {
+        Slot? first = null;
+        return keys.Select(static key => Slot.Of(key.Span)).Any(slot => slot != (first ??= slot));
+    }
+}

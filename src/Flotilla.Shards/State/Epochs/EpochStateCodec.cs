@@ -1,0 +1,67 @@
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Registers;
+using Flotilla.Registers.Epochs;
+
+namespace Flotilla.Shards.State.Epochs;
+
+/// <summary>
+/// Encodes the log's decisions about register epochs and members, for images (docs/internals/storage.md). Equal states give equal bytes.
+/// </summary>
+/// <remarks><code>
+/// epochs  = configuration:varint (an index)  isJoint:u8 (0, 1)  modeEpoch:varint  epoch:varint
+///           if that is not 0: origin:varint  kind:u8  isSealed:u8 (0, 1)  next:u8 (a mode; 0: none)  voters
+///           lost (from image format 6 on)
+/// lost    = voters, 0 to 64 of them
+/// </code>The rest is as in <see cref="EpochStepCodec"/>.</remarks>
+internal static class EpochStateCodec
+{
+    public static byte[] Encode(EpochState state, LogIndex configuration, bool isJoint)
+    {
+        var writer = new EncodedWriter(64);
+        writer.Varint(configuration.Value);
+        writer.Flag(isJoint);
+        writer.Varint(state.ModeEpoch);
+        writer.Epoch(state.Epoch);
+        if (state.IsRunning)
+        {
+            writer.Epoch(state.Origin);
+            writer.Byte((byte)state.Kind);
+            writer.Flag(state.IsSealed);
+            writer.Mode(state.Next);
+            writer.Voters(state.Voters);
+        }
+
+        writer.Voters(state.Lost);
+        return writer.ToArray();
+    }
+
+    /// <summary>Decodes the output of <see cref="Encode"/>, from an image of the state after <paramref name="applied"/>.</summary>
+    public static (EpochState State, LogIndex Configuration, bool IsJoint) Decode(
+        ReadOnlyMemory<byte> bytes, LogIndex applied, byte format)
+    {
+        var reader = new EncodedReader<MalformedImageException>(bytes);
+        var configuration = new LogIndex(reader.Varint(applied.Value));
+        var isJoint = reader.Flag();
+        var state = EpochState.None with
+        {
+            ModeEpoch = (uint)reader.Varint(uint.MaxValue),
+            Epoch = new RegisterEpoch(reader.Varint(applied.Value))
+        };
+        if (state.IsRunning)
+        {
+            var origin = new RegisterEpoch(reader.Varint(state.Epoch.Value));
+            var kind = reader.Kind();
+            var isSealed = reader.Flag();
+            var next = reader.Mode();
+            reader.Require(
+                origin != RegisterEpoch.None && state.ModeEpoch > 0 && (isSealed || next is null),
+                "an epoch runs that nothing began");
+            state = state with { Origin = origin, Kind = kind, IsSealed = isSealed, Next = next, Voters = reader.Voters() };
+        }
+
+        state = format < 6 ? state : state with { Lost = reader.Voters(atLeast: 0) };
+        reader.Require(reader.Remaining == 0, "bytes follow the epochs");
+        return (state, configuration, isJoint);
+    }
+}

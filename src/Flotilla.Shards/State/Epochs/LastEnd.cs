@@ -1,0 +1,54 @@
+using Flotilla.Data;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.State.Epochs;
+
+/// <summary>
+/// The versions that the last register epoch left of records that were removed in it, or changed soon after it. Clients
+/// that are in doubt about a write of that epoch ask for them, for example after their node has died. Each replica
+/// learns them by applying entries; they are not part of the state.
+/// </summary>
+/// <param name="modeEpoch">The mode epoch that began with the end of the register epoch.</param>
+internal sealed class LastEnd(uint modeEpoch)
+{
+    // Clients in doubt retry at once, or as soon as another node answers.
+    private const long KeptMs = 60_000;
+    private const int MaxBytes = 1 << 20;
+    private const int BytesBesideKey = 64;
+
+    private readonly SortedDictionary<ReadOnlyMemory<byte>, Version> _versions = new(BytewiseOrder.Instance);
+    private long? _beganMs; // unknown until the next entry, since log time stands still in an epoch
+    private int _bytes; // never decreases: a version that found no room stays unknown
+
+    /// <summary>The mode epoch that began with the end. A renewal may have raised it at once.</summary>
+    public uint ModeEpoch => modeEpoch;
+
+    /// <summary>Whether a version is of the register epoch that ended.</summary>
+    public bool IsOf(Version version) => version.ModeEpoch + 1 == modeEpoch;
+
+    /// <summary>Whether versions are still recorded at this log time. After that period, all are forgotten.</summary>
+    public bool IsOpen(long nowMs)
+    {
+        _beganMs ??= nowMs;
+        if (nowMs - _beganMs <= KeptMs)
+        {
+            return _bytes < MaxBytes;
+        }
+
+        _versions.Clear();
+        return false;
+    }
+
+    /// <summary>Records a key's version at the end of the epoch. Only the first call for a key counts.</summary>
+    public void Note(ReadOnlySpan<byte> key, Version version)
+    {
+        if (_bytes < MaxBytes && _versions.TryAdd(key.ToArray(), version))
+        {
+            _bytes += key.Length + BytesBesideKey;
+        }
+    }
+
+    /// <summary>Whether this write of the last epoch, or a newer one of it, took effect; null if unknown.</summary>
+    public bool? WasDone(Version attempt, ReadOnlySpan<byte> key) =>
+        IsOf(attempt) && _versions.TryGetValue(key.ToArray(), out var left) ? left.CompareTo(attempt) >= 0 : null;
+}

@@ -1,0 +1,339 @@
+using System.Globalization;
+using System.Text;
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Results;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.State.ExactlyOnce;
+
+/// <summary>
+/// The idempotency keys of a shard, part of the state machine. Each has the digest of its command and the stored
+/// result, until its life in log time is over.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>The table is made for many keys with short lives. Each counts as <see cref="CountedBytes"/>, whatever its
+/// length. Keys enter at the end of a queue and leave at its front. A snapshot takes one reference per 512 keys.</item>
+/// <item>The lookup includes the slot of the command's own key. So a key means the same after its slot has moved, and
+/// keys of two shards never mix.</item>
+/// <item>Only digests are stored (<see cref="Digest128"/>): 128 bits of slot and key, 64 bits of the command. A new key collides
+/// with one of a million others once in 2^108 cases. It is then refused as used for another command, except once in 2^64 of these
+/// cases. A client that causes a collision must write both keys to one slot, and gains no more than by using one key twice.</item>
+/// <item>A write with an end time is executed at most once, however late its attempts arrive and however far log time jumps.
+/// It is executed only before its end, and its result is kept until then. All attempts must name the same end.</item>
+/// <item>A full table does not stay full. The entry that needs room first advances the log time, as for sessions. And
+/// each entry can remove <see cref="MaxExpiredPerEntry"/> more keys than it adds.</item>
+/// </list>
+/// </remarks>
+internal sealed class IdempotencyTable
+{
+    /// <summary>
+    /// The most expired keys that an entry removes, in addition to one for each of its commands. The others already count as missing.
+    /// </summary>
+    public const int MaxExpiredPerEntry = 1024;
+
+    /// <summary>
+    /// The size that counts for each key. It is about the most that a key takes: 48 bytes, its link, and its share of
+    /// buckets and spare room. It must never change or differ between nodes, because refusals depend on it.
+    /// </summary>
+    public const int CountedBytes = 64;
+
+    /// <summary>
+    /// The size that counts in addition for a result that does not fit, such as an increment's. For an atomic batch, its bytes are added.
+    /// </summary>
+    public const int CountedWideBytes = 48;
+
+    private readonly KeyPages _pages = new();
+    private readonly KeyIndex _index;
+    private readonly List<KeyLane> _lanes = []; // by number, none empty
+    private long _wideBytes; // of results that don't fit, as counted
+
+    /// <summary>An empty table.</summary>
+    public IdempotencyTable() => _index = new KeyIndex(_pages);
+
+    /// <summary>The number of stored keys, including expired keys that were used again before their removal.</summary>
+    public long Count { get; private set; }
+
+    /// <summary>
+    /// True if the write under this key must be executed, and then stored by <see cref="Record"/>. Otherwise the answer
+    /// is the stored result or a refusal.
+    /// </summary>
+    public bool Admits(
+        WriteIdentity.ByKey once, in Command command, Slot slot, long logTimeMs,
+        out (UInt128 Name, ulong Digest) identity, out CommandResult answer)
+    {
+        identity = (Digest128.OfKey(slot, once.Key.Span), (ulong)Digest128.Of(in command));
+        var location = _index.Find(identity.Name);
+        if (location >= 0 && _pages[location][KeyPages.OffsetOf(location)] is var there && there.DueMs > logTimeMs)
+        {
+            answer = there.Digest == identity.Digest ? AnswerOf(in there) : CommandResult.Of(ResultCode.KeyReused);
+            return false;
+        }
+
+        if (once.UntilMs != 0 && (logTimeMs >= once.UntilMs || once.UntilMs - logTimeMs > once.Terms.LifeMs))
+        {
+            answer = CommandResult.Of(new Reason.KeyEnded(logTimeMs));
+            return false;
+        }
+
+        var isFull = ((Count + 1) * CountedBytes) + _wideBytes + CountedWideBytes > once.Terms.MaxBytes;
+        answer = isFull ? CommandResult.Of(ResultCode.Overloaded) : default;
+        return !isFull;
+    }
+
+    /// <summary>Finds the stored result of a write that was executed under this key. Changes nothing. False if there is none.</summary>
+    public bool TryRecall(WriteIdentity.ByKey once, in Command command, Slot slot, long logTimeMs, out CommandResult answer)
+    {
+        var location = _index.Find(Digest128.OfKey(slot, once.Key.Span));
+        if (location >= 0 && _pages[location][KeyPages.OffsetOf(location)] is var there
+            && there.DueMs > logTimeMs && there.Digest == (ulong)Digest128.Of(in command))
+        {
+            answer = AnswerOf(in there);
+            return true;
+        }
+
+        answer = default;
+        return false;
+    }
+
+    /// <summary>Stores the result of a write that was admitted and executed.</summary>
+    public void Record(WriteIdentity.ByKey once, (UInt128 Name, ulong Digest) identity, Slot slot, in CommandResult result, long logTimeMs)
+    {
+        var dueMs = once.UntilMs != 0 ? once.UntilMs
+            : once.Terms.LifeMs > long.MaxValue - logTimeMs ? long.MaxValue : logTimeMs + once.Terms.LifeMs;
+        long? number = result.Code == ResultCode.Ok && IntegerText.TryParse(result.Value.Span, out var parsed) ? parsed : null;
+        var record = new KeyRecord(identity.Name, identity.Digest, slot, result.Code, result.Version, number, dueMs)
+        {
+            Batch = number is null && !result.Value.IsEmpty ? result.Value.ToArray() : null,
+        };
+        if (!record.IsValid)
+        {
+            throw new InvalidOperationException($"An outcome {result.Code} is not one of execution.");
+        }
+
+        Add(KeyLane.For(dueMs - logTimeMs), in record);
+    }
+
+    /// <summary>
+    /// Adds a key to the end of a lane. Of two keys with one name, the one that expires later counts, since it was
+    /// added after the other had expired.
+    /// </summary>
+    public void Add(int lane, in KeyRecord key)
+    {
+        var location = LaneOf(lane).Add(in key, _pages);
+        Count++;
+        _wideBytes += WideBytesOf(in key);
+        var old = _index.Find(key.Name);
+        if (old >= 0 && _pages[old].DueOf(KeyPages.OffsetOf(old)) > key.DueMs)
+        {
+            return;
+        }
+
+        if (old >= 0)
+        {
+            _index.Remove(key.Name, old);
+        }
+
+        _index.Add(key.Name, location);
+    }
+
+    /// <summary>
+    /// Adds a key that arrived with its slot, unless it is known and lives as long. Such keys are never refused.
+    /// </summary>
+    /// <param name="lane">The key's lane.</param>
+    /// <param name="key">The key.</param>
+    /// <param name="bornMs">If above 0, the log time at which its life begins anew, so that it ends later if need be.</param>
+    public void Learn(int lane, in KeyRecord key, long bornMs = 0)
+    {
+        var location = _index.Find(key.Name);
+        var knownUntilMs = location < 0 ? 0 : _pages[location].DueOf(KeyPages.OffsetOf(location));
+        if (knownUntilMs < key.DueMs || knownUntilMs <= bornMs)
+        {
+            var lifeMs = bornMs == 0 ? 0 : Math.Min(KeyLane.ShortestOf(lane), long.MaxValue - bornMs);
+            Add(lane, key with { DueMs = Math.Max(key.DueMs, bornMs + lifeMs) });
+        }
+    }
+
+    /// <summary>Adds the keys of a command, except expired ones.</summary>
+    public void LearnRestored(in Command command, long logTimeMs)
+    {
+        foreach (var key in RestoredKeys.Read(in command))
+        {
+            var leftMs = Math.Min(key.DueMs - logTimeMs, RestoredKeys.MaxLifeMs);
+            if (leftMs > 0)
+            {
+                Learn(KeyLane.For(leftMs), key with { DueMs = logTimeMs + leftMs });
+            }
+        }
+    }
+
+    /// <summary>
+    /// The log time by which an entry must come, so that the time until then counts in full (<see cref="Lifetimes"/>);
+    /// <see cref="long.MaxValue"/> if no key lives.
+    /// </summary>
+    public long NextStepMs(long logTimeMs) =>
+        ShortestLived(logTimeMs) is not { } lane ? long.MaxValue : Math.Min(lane.LastDueMs, logTimeMs + (lane.StepMs / 8 * 7));
+
+    /// <summary>Extends all lives by what a move of the log time exceeds a step.</summary>
+    public void Skip(long fromMs, long toMs)
+    {
+        var skippedMs = SkippedMs(fromMs, toMs);
+        for (var i = 0; skippedMs > 0 && i < _lanes.Count; i++)
+        {
+            _lanes[i].Postpone(skippedMs, _pages);
+        }
+    }
+
+    /// <summary>Copies the keys that such a move ends, and <see cref="Skip"/> would not, to another table.</summary>
+    public void CopyOutlived(long fromMs, long toMs, IdempotencyTable into)
+    {
+        var skippedMs = SkippedMs(fromMs, toMs);
+        for (var i = 0; skippedMs > 0 && i < _lanes.Count; i++)
+        {
+            var first = _lanes[i].First;
+            for (var page = _lanes[i].Head; page is not null; page = page.After)
+            {
+                for (var location = first; location < page.Count && page.DueOf(location) <= toMs; location++)
+                {
+                    if (page.DueOf(location) > toMs - skippedMs)
+                    {
+                        into.Add(_lanes[i].Number, page[location] with { DueMs = page.DueOf(location) + skippedMs });
+                    }
+                }
+
+                first = 0;
+            }
+        }
+    }
+
+    /// <summary>Removes expired keys, before an entry with this many commands.</summary>
+    public void RemoveExpired(long logTimeMs, int commands)
+    {
+        var left = MaxExpiredPerEntry + commands;
+        for (var i = 0; i < _lanes.Count && left > 0;)
+        {
+            var lane = _lanes[i];
+            for (; left > 0 && !lane.IsEmpty && lane.DueMs <= logTimeMs; left--)
+            {
+                var key = lane.Head![lane.First];
+                _index.Remove(key.Name, KeyPages.LocationOf(lane.Head.Id, lane.First));
+                lane.RemoveFirst(_pages);
+                Count--;
+                _wideBytes -= WideBytesOf(in key);
+            }
+
+            if (lane.IsEmpty)
+            {
+                _lanes.RemoveAt(i);
+            }
+            else
+            {
+                i++;
+            }
+        }
+    }
+
+    /// <summary>The current keys, in order. This copies one reference per page.</summary>
+    public KeyImage Snapshot()
+    {
+        var runs = new List<KeyImage.Run>();
+        foreach (var lane in _lanes)
+        {
+            var first = lane.First;
+            for (var page = lane.Head; page is not null; page = page.After)
+            {
+                runs.Add(new KeyImage.Run(lane.Number, page, first, page.Count));
+                first = 0;
+            }
+        }
+
+        return new KeyImage([.. runs], Count);
+    }
+
+    /// <summary>Adds the whole table to a hash.</summary>
+    public void AddTo(ref StableHash hash)
+    {
+        hash.Add((ulong)Count);
+        foreach (var run in Snapshot().Runs)
+        {
+            for (var location = run.From; location < run.To; location++)
+            {
+                hash.Add((ulong)run.Lane);
+                run.Page[location].AddTo(ref hash);
+            }
+        }
+    }
+
+    private KeyLane LaneOf(int number)
+    {
+        var at = 0;
+        while (at < _lanes.Count && _lanes[at].Number < number)
+        {
+            at++;
+        }
+
+        if (at == _lanes.Count || _lanes[at].Number != number)
+        {
+            _lanes.Insert(at, new KeyLane(number));
+        }
+
+        return _lanes[at];
+    }
+
+    // One step for all keys: if some were extended by more than others, they could end in another order.
+    private long SkippedMs(long fromMs, long toMs) => ShortestLived(fromMs) is { } lane ? toMs - fromMs - lane.StepMs : 0;
+
+    private KeyLane? ShortestLived(long logTimeMs)
+    {
+        foreach (var lane in _lanes)
+        {
+            if (lane.LastDueMs > logTimeMs)
+            {
+                return lane;
+            }
+        }
+
+        return null;
+    }
+
+    private static long WideBytesOf(in KeyRecord key) => KeyPage.IsWide(in key) ? CountedWideBytes + (key.Batch?.Length ?? 0) : 0;
+
+    private static CommandResult AnswerOf(in KeyRecord there) =>
+        new(
+            there.Code,
+            there.Version,
+            there.Number is { } number ? Encoding.ASCII.GetBytes(number.ToString(CultureInfo.InvariantCulture)) : there.Batch?.ToArray());
+}
+
+/// <summary>The keys of a table at one moment, lane by lane in the order of their arrival. Immutable; any thread may read it.</summary>
+internal sealed class KeyImage(KeyImage.Run[] runs, long count)
+{
+    /// <summary>The keys, by page.</summary>
+    public ReadOnlySpan<Run> Runs => runs;
+
+    /// <summary>The number of keys.</summary>
+    public long Count { get; } = count;
+
+    /// <summary>The keys that were added after an older image. Keys that are missing here had expired.</summary>
+    public IEnumerable<Run> Since(KeyImage? older)
+    {
+        var seen = new Dictionary<KeyPage, int>();
+        foreach (var run in older is null ? [] : older.Runs)
+        {
+            seen[run.Page] = run.To;
+        }
+
+        foreach (var run in runs)
+        {
+            var from = Math.Max(run.From, seen.GetValueOrDefault(run.Page));
+            if (from < run.To)
+            {
+                yield return run with { From = from };
+            }
+        }
+    }
+
+    /// <summary>Keys of one lane and page.</summary>
+    public readonly record struct Run(int Lane, KeyPage Page, int From, int To);
+}

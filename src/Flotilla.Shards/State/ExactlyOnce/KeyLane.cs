@@ -1,0 +1,164 @@
+using System.Numerics;
+using Flotilla.Shards.Requests.Results;
+
+namespace Flotilla.Shards.State.ExactlyOnce;
+
+/// <summary>
+/// A queue of keys with about the same life, in the order of their arrival, which is about the order in which they expire.
+/// </summary>
+/// <remarks>
+/// Keys leave only at the front. So an expired key may wait for those before it, but for an eighth of its life at most,
+/// since the lives in a lane differ by no more. Usually all are equal. Clients choose the lives, so there are about 490
+/// lanes for all possible lives, and not one for each.
+/// </remarks>
+internal sealed class KeyLane(int number)
+{
+    /// <summary>The numbers of lanes are from 1 to below this.</summary>
+    public const int End = KeyRecordCodec.LaneEnd;
+
+    private const int SmallestPage = 8;
+
+    private readonly long _widthMs = ShortestOf(number + 1) - ShortestOf(number);
+    private KeyPage? _head;
+    private KeyPage? _tail;
+
+    /// <summary>The number of the lane.</summary>
+    public int Number { get; } = number;
+
+    /// <summary>Whether the lane has no keys.</summary>
+    public bool IsEmpty => _head is null;
+
+    /// <summary>The first page, or null.</summary>
+    public KeyPage? Head => _head;
+
+    /// <summary>The offset of the first key in the first page.</summary>
+    public int First { get; private set; }
+
+    /// <summary>When the first key expires. Only valid if there is one.</summary>
+    public long DueMs => _head!.DueOf(First);
+
+    /// <summary>
+    /// No key expires later. An earlier one may expire after the last one, since the lives in a lane differ by up to an eighth. Only valid
+    /// if there is a key.
+    /// </summary>
+    public long LastDueMs =>
+        _tail!.DueOf(_tail.Count - 1) is var due && due < long.MaxValue - _widthMs ? due + _widthMs : long.MaxValue;
+
+    /// <summary>The most log time that one entry takes from the lives of these keys (<see cref="Lifetimes"/>).</summary>
+    public long StepMs { get; } = Lifetimes.StepMs(ShortestOf(number));
+
+    /// <summary>The lane for a life in milliseconds, 1 or more. There are eight lanes between two powers of two.</summary>
+    public static int For(long lifeMs)
+    {
+        var power = BitOperations.Log2((ulong)lifeMs);
+        return power < 3 ? (int)lifeMs : ((power - 2) * 8) + (int)((lifeMs >> (power - 3)) & 7);
+    }
+
+    /// <summary>The shortest life in a lane, in milliseconds.</summary>
+    public static long ShortestOf(int number) => number < 8 ? number : (8L + (number & 7)) << ((number >> 3) - 1);
+
+    /// <summary>Adds a key at the end, and returns its location. Adds a page to <paramref name="pages"/> if needed.</summary>
+    public int Add(in KeyRecord key, KeyPages pages)
+    {
+        if (_tail is null || !_tail.TryAdd(in key))
+        {
+            // The first page is small, so that a lane that is seldom used takes little memory.
+            var page = new KeyPage(_tail is null ? SmallestPage : Math.Min(KeyPage.MaxKeys, _tail.Capacity * 2));
+            pages.Add(page);
+            _ = page.TryAdd(in key);
+            if (_tail is null)
+            {
+                _head = page;
+            }
+            else
+            {
+                _tail.After = page;
+            }
+
+            _tail = page;
+        }
+
+        return KeyPages.LocationOf(_tail.Id, _tail.Count - 1);
+    }
+
+    /// <summary>Lets all keys expire later.</summary>
+    public void Postpone(long byMs, KeyPages pages)
+    {
+        KeyPage? before = null;
+        for (var page = _head; page is not null; page = page.After)
+        {
+            var later = page.Postponed(byMs);
+            pages.Replace(later);
+            if (before is null)
+            {
+                _head = later;
+            }
+            else
+            {
+                before.After = later;
+            }
+
+            _tail = before = later;
+        }
+    }
+
+    /// <summary>Removes the first key, and its page if that is empty then.</summary>
+    public void RemoveFirst(KeyPages pages)
+    {
+        if (++First < _head!.Count)
+        {
+            return;
+        }
+
+        // Also removes the last page, even if it is not full. The next key starts a new page.
+        pages.Remove(_head);
+        _head = _head.After;
+        First = 0;
+        if (_head is null)
+        {
+            _tail = null;
+        }
+    }
+}
+
+/// <summary>The pages of a table by number, so that a key's location takes 31 bits. Numbers of removed pages are reused.</summary>
+internal sealed class KeyPages
+{
+    private readonly List<KeyPage?> _pages = [];
+    private readonly Stack<int> _free = [];
+
+    /// <summary>Adds a page and assigns its number.</summary>
+    public void Add(KeyPage page)
+    {
+        if (_free.TryPop(out var id))
+        {
+            _pages[id] = page;
+        }
+        else
+        {
+            id = _pages.Count;
+            _pages.Add(page);
+        }
+
+        page.Id = id;
+    }
+
+    /// <summary>Puts a page in the place of the one with its number.</summary>
+    public void Replace(KeyPage page) => _pages[page.Id] = page;
+
+    /// <summary>Removes a page. A snapshot may still use it.</summary>
+    public void Remove(KeyPage page)
+    {
+        _pages[page.Id] = null;
+        _free.Push(page.Id);
+    }
+
+    /// <summary>The page of a location.</summary>
+    public KeyPage this[int location] => _pages[location >> KeyPage.Shift]!;
+
+    /// <summary>The location of a key.</summary>
+    public static int LocationOf(int page, int offset) => checked(page << KeyPage.Shift) | offset;
+
+    /// <summary>The offset of a location within its page.</summary>
+    public static int OffsetOf(int location) => location & (KeyPage.MaxKeys - 1);
+}

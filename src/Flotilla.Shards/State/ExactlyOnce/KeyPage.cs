@@ -1,0 +1,175 @@
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Results;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.State.ExactlyOnce;
+
+/// <summary>
+/// Up to 512 idempotency keys in the order of their arrival. A key takes 48 bytes, 4 for the link to the next key of
+/// its bucket, and 32 more if its result does not fit. Keys in a page never change. So a snapshot only needs a
+/// reference to the page, and the number of its keys.
+/// </summary>
+internal sealed class KeyPage
+{
+    /// <summary>
+    /// The most keys of a page, as a power of two. They take 24 KiB, so that a page is no large object for the garbage collector.
+    /// </summary>
+    public const int Shift = 9;
+
+    /// <summary>The most keys of a page.</summary>
+    public const int MaxKeys = 1 << Shift;
+
+    private readonly Packed[] _keys;
+    private Wide[] _wide = [];
+    private byte[]?[] _batches = []; // parallel to the wide ones, as far as needed
+    private int _wideCount;
+    private long _baseMs;
+
+    /// <summary>An empty page.</summary>
+    public KeyPage(int capacity)
+    {
+        _keys = new Packed[capacity];
+        Links = new int[capacity];
+    }
+
+    private KeyPage(KeyPage page, long baseMs)
+    {
+        (_keys, _wide, _batches, _wideCount) = (page._keys, page._wide, page._batches, page._wideCount);
+        (After, Id, Count, Links) = (page.After, page.Id, page.Count, page.Links);
+        _baseMs = baseMs;
+    }
+
+    /// <summary>The next page of the lane.</summary>
+    public KeyPage? After { get; set; }
+
+    /// <summary>The page's number in the table, while it belongs to it.</summary>
+    public int Id { get; set; }
+
+    /// <summary>The number of keys.</summary>
+    public int Count { get; private set; }
+
+    /// <summary>The most keys that fit.</summary>
+    public int Capacity => _keys.Length;
+
+    /// <summary>For the index: by offset, the next key in the same bucket.</summary>
+    public int[] Links { get; }
+
+    /// <summary>Adds a key at the end. False if the page is full, or if the key expires too long before or after the first one.</summary>
+    public bool TryAdd(in KeyRecord key)
+    {
+        if (Count == 0)
+        {
+            _baseMs = key.DueMs;
+        }
+
+        // All times are above 0, so their difference can't overflow.
+        var due = key.DueMs - _baseMs;
+        if (Count == _keys.Length || due != (int)due)
+        {
+            return false;
+        }
+
+        var isWide = IsWide(in key);
+        _keys[Count] = new Packed
+        {
+            Name = new Half((ulong)key.Name, (ulong)(key.Name >> 64)),
+            Digest = key.Digest,
+            Counter = isWide ? (ulong)_wideCount : key.Version.Counter,
+            SlotEpoch = key.Version.SlotEpoch,
+            Sub = (uint)key.Version.Sub,
+            DueMs = (int)due,
+            Slot = key.Slot.Value,
+            Code = (byte)key.Code,
+            Flags = (byte)((isWide ? Packed.IsWide : 0) | (key.Number is null ? 0 : Packed.HasNumber)),
+        };
+        if (isWide)
+        {
+            if (_wideCount == _wide.Length)
+            {
+                Array.Resize(ref _wide, Math.Min(Capacity, Math.Max(4, _wideCount * 2)));
+            }
+
+            if (key.Batch is not null)
+            {
+                Array.Resize(ref _batches, _wide.Length);
+                _batches[_wideCount] = key.Batch;
+            }
+
+            _wide[_wideCount++] = new Wide(key.Version, key.Number.GetValueOrDefault());
+        }
+
+        Count++;
+        return true;
+    }
+
+    /// <summary>
+    /// Whether a result needs more room: one with a number, of a batch, or with a version that the log's modes do not give.
+    /// </summary>
+    public static bool IsWide(in KeyRecord key) =>
+        key.Number is not null || key.Batch is not null || key.Version.ModeEpoch != 0 || key.Version.Sub > uint.MaxValue;
+
+    /// <summary>
+    /// The same keys, expiring later. The new page replaces this one, which must not change any more: they share their memory, and
+    /// snapshots may still use this one.
+    /// </summary>
+    public KeyPage Postponed(long byMs) =>
+        new(this, _baseMs > long.MaxValue - int.MaxValue - byMs ? _baseMs : _baseMs + byMs); // Some keys live without end.
+
+    /// <summary>Whether the key at an offset has this name.</summary>
+    public bool Is(int offset, UInt128 name)
+    {
+        ref readonly var there = ref _keys[offset].Name;
+        return there.Low == (ulong)name && there.High == (ulong)(name >> 64);
+    }
+
+    /// <summary>The name of a key.</summary>
+    public UInt128 NameOf(int offset) => new(_keys[offset].Name.High, _keys[offset].Name.Low);
+
+    /// <summary>When a key expires.</summary>
+    public long DueOf(int offset) => _baseMs + _keys[offset].DueMs;
+
+    /// <summary>A key as it was added. Any thread may read keys that existed when a snapshot was taken.</summary>
+    public KeyRecord this[int offset]
+    {
+        get
+        {
+            ref readonly var key = ref _keys[offset];
+            var wide = (key.Flags & Packed.IsWide) != 0
+                ? _wide[(int)key.Counter]
+                : new Wide(new Version(key.SlotEpoch, 0, key.Counter, key.Sub), 0);
+            return new KeyRecord(
+                new UInt128(key.Name.High, key.Name.Low),
+                key.Digest,
+                new Slot(key.Slot),
+                (ResultCode)key.Code,
+                wide.Version,
+                (key.Flags & Packed.HasNumber) != 0 ? wide.Number : null,
+                _baseMs + key.DueMs)
+            {
+                Batch = (key.Flags & Packed.IsWide) != 0 ? _batches.ElementAtOrDefault((int)key.Counter) : null,
+            };
+        }
+    }
+
+    private readonly record struct Half(ulong Low, ulong High);
+
+    private readonly record struct Wide(Version Version, long Number);
+
+    // 48 bytes, ordered without gaps
+    private struct Packed
+    {
+        public const byte IsWide = 1;
+        public const byte HasNumber = 2;
+
+        public Half Name;
+        public ulong Digest;
+        public ulong Counter; // or the offset of the result among the wide ones
+        public uint SlotEpoch;
+        public uint Sub;
+        public int DueMs; // relative to the page's first key
+        public ushort Slot;
+        public byte Code;
+        public byte Flags;
+    }
+}

@@ -1,0 +1,153 @@
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Results;
+
+namespace Flotilla.Shards.State.ExactlyOnce;
+
+/// <summary>
+/// An open session: its terms, its mark, and the results at or above the mark. A session belongs to an edit of its
+/// table. A snapshot ends the edit, and the table copies a session before the next change.
+/// </summary>
+internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
+{
+    private const int SmallCapacity = 4;
+
+    // Results by sequence, at [_first, _first + Count). Earlier ones were dropped as the mark advanced.
+    private RecordedResult[] _results = [];
+    private int _first;
+
+    /// <summary>The key of the session in the table.</summary>
+    public SessionKey Key { get; } = key;
+
+    /// <summary>What it was opened under.</summary>
+    public SessionTerms Terms { get; } = terms;
+
+    /// <summary>The edit that may change the session.</summary>
+    public long Edit { get; } = edit;
+
+    /// <summary>The log time of the session's last command.</summary>
+    public long LastUsedMs { get; set; }
+
+    /// <summary>The client has all results below this sequence. Never decreases.</summary>
+    public ulong Mark { get; private set; }
+
+    /// <summary>The number of stored results.</summary>
+    public int Count { get; private set; }
+
+    /// <summary>The sum of their <see cref="RecordedResult.Weight"/>.</summary>
+    public int Weight { get; private set; }
+
+    /// <summary>The sum of their <see cref="RecordedResult.LongBytes"/>.</summary>
+    public long LongBytes { get; private set; }
+
+    /// <summary>The results, by sequence.</summary>
+    public ReadOnlySpan<RecordedResult> Results => _results.AsSpan(_first, Count);
+
+    /// <summary>The log time at which the session expires if it is not used before.</summary>
+    public long DueMs => Terms.IdleMs > long.MaxValue - LastUsedMs ? long.MaxValue : LastUsedMs + Terms.IdleMs;
+
+    /// <summary>A copy of the session for another edit.</summary>
+    public Session Copy(long edit)
+    {
+        var copy = new Session(Key, Terms, edit) { LastUsedMs = LastUsedMs, Mark = Mark, Count = Count, Weight = Weight };
+        copy.LongBytes = LongBytes;
+        copy._results = Count == 0 ? [] : new RecordedResult[Capacity(Count)];
+        Results.CopyTo(copy._results);
+        return copy;
+    }
+
+    /// <summary>Finds a stored result.</summary>
+    public bool TryFind(ulong sequence, out RecordedResult result)
+    {
+        var index = IndexOf(sequence);
+        var found = index < Count && Results[index].Sequence == sequence;
+        result = found ? Results[index] : default;
+        return found;
+    }
+
+    /// <summary>Stores a result. Its sequence must not be below the mark, and must not have a result yet.</summary>
+    public void Record(in RecordedResult result)
+    {
+        if (_first + Count == _results.Length)
+        {
+            MakeRoom();
+        }
+
+        // Most sequences come in order, so usually nothing has to move.
+        var index = _first + IndexOf(result.Sequence);
+        Array.Copy(_results, index, _results, index + 1, _first + Count - index);
+        _results[index] = result;
+        Count++;
+        Weight += result.Weight;
+        LongBytes += result.LongBytes;
+    }
+
+    /// <summary>Advances the mark and drops the results below it. A lower mark changes nothing.</summary>
+    public void MoveMark(ulong mark)
+    {
+        if (mark <= Mark)
+        {
+            return;
+        }
+
+        Mark = mark;
+        var forgotten = IndexOf(mark);
+        foreach (ref readonly var result in Results[..forgotten])
+        {
+            Weight -= result.Weight;
+            LongBytes -= result.LongBytes;
+        }
+
+        Array.Clear(_results, _first, forgotten);
+        _first += forgotten;
+        Count -= forgotten;
+        if (Count == 0)
+        {
+            // An idle session keeps no memory from busier times.
+            _results = _results.Length > SmallCapacity ? [] : _results;
+            _first = 0;
+        }
+    }
+
+    // The index of the first result that is not below the sequence, counted from the first stored one.
+    private int IndexOf(ulong sequence)
+    {
+        var results = Results;
+        if (results.IsEmpty || results[^1].Sequence < sequence)
+        {
+            return results.Length;
+        }
+
+        var low = 0;
+        var high = results.Length - 1;
+        while (low < high)
+        {
+            var middle = (low + high) >>> 1;
+            if (results[middle].Sequence < sequence)
+            {
+                low = middle + 1;
+            }
+            else
+            {
+                high = middle;
+            }
+        }
+
+        return low;
+    }
+
+    private static int Capacity(int count) => Math.Max(SmallCapacity, count + (count / 2));
+
+    private void MakeRoom()
+    {
+        // Moving the results down is worth it if it frees at least half of the array. Otherwise a longer array is needed.
+        var into = _first > _results.Length / 2 ? _results : new RecordedResult[Capacity(Count + 1)];
+        Results.CopyTo(into);
+        if (ReferenceEquals(into, _results))
+        {
+            Array.Clear(into, Count, _first);
+        }
+
+        _results = into;
+        _first = 0;
+    }
+}

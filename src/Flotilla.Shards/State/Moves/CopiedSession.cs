@@ -1,0 +1,74 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Results;
+using Flotilla.Shards.State.ExactlyOnce;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.State.Moves;
+
+/// <summary>A session that travels with slots, with the results of writes to these slots at or above its mark.</summary>
+/// <param name="Lineage">The lineage of the move that it serves: its index in <see cref="ShardLogEntry.Receive.Lineages"/>.</param>
+/// <param name="Origin">The group that opened the session.</param>
+/// <param name="Id">The session's id in that group.</param>
+/// <param name="Terms">The session's terms.</param>
+/// <param name="LastUsedMs">The log time of its last use, at the source.</param>
+/// <param name="Mark">The client has the results of all sequences below this one.</param>
+internal sealed record CopiedSession(int Lineage, GroupId Origin, SessionId Id, SessionTerms Terms, long LastUsedMs, ulong Mark)
+{
+    /// <summary>Results of writes to the lineage's slots, by sequence. Only staging a chunk adds to them.</summary>
+    public List<RecordedResult> Results { get; } = [];
+
+    /// <summary>The sum of the digests of the session and its results.</summary>
+    public UInt128 Digest()
+    {
+        var sum = ItemDigest.OfSession(this);
+        foreach (var result in Results)
+        {
+            sum += ItemDigest.OfResult(this, in result);
+        }
+
+        return sum;
+    }
+
+    /// <summary>
+    /// The sessions in a table that serve slots of one lineage, in order. These are the copies that arrived with the
+    /// slots, and the shard's own sessions that were opened after the slots had last left it.
+    /// </summary>
+    public static IEnumerable<CopiedSession> Of(
+        SessionTable table, int lineage, LogIndex leftAt, GroupId own, SlotSet slots, int number, long logTimeMs)
+    {
+        var found = new List<CopiedSession>();
+        Add(table.Of(0), found, s => s.Key.Id.Index > leftAt, own, slots, number, logTimeMs);
+        if (lineage != 0)
+        {
+            Add(table.Of(lineage), found, _ => true, own, slots, number, logTimeMs);
+        }
+
+        return found;
+    }
+
+    private static void Add(
+        ReadOnlySpan<Session> sessions, List<CopiedSession> to, Func<Session, bool> answers,
+        GroupId own, SlotSet slots, int number, long logTimeMs)
+    {
+        foreach (var session in sessions)
+        {
+            if (session.DueMs <= logTimeMs || !answers(session))
+            {
+                continue;
+            }
+
+            var origin = session.Key.Lineage == 0 ? own : session.Key.Origin;
+            var copy = new CopiedSession(number, origin, session.Key.Id, session.Terms, session.LastUsedMs, session.Mark);
+            foreach (ref readonly var result in session.Results)
+            {
+                if (slots.Contains(result.Slot))
+                {
+                    copy.Results.Add(result);
+                }
+            }
+
+            to.Add(copy);
+        }
+    }
+}

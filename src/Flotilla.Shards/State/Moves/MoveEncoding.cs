@@ -1,0 +1,145 @@
+using System.Text;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.State.Moves;
+
+/// <summary>The encoding of ids, attempts and slots in the formats of moves; <see cref="ShardLogCodec"/> describes it.</summary>
+internal static class MoveEncoding
+{
+    public static void Id(this EncodedWriter writer, MoveId id)
+    {
+        writer.Varint(id.Source.Value);
+        writer.Varint(id.Begin.Value);
+    }
+
+    public static void Attempt(this EncodedWriter writer, MoveAttempt attempt)
+    {
+        writer.Varint(attempt.Term.Value);
+        writer.Varint(attempt.Number);
+    }
+
+    /// <summary>Writes the mode epoch and id of a renewal, or nothing for none.</summary>
+    public static void Renewal(this EncodedWriter writer, Renewal renewal)
+    {
+        if (!renewal.IsNone)
+        {
+            writer.Varint(renewal.ModeEpoch);
+            writer.Varint(renewal.Id);
+        }
+    }
+
+    public static Renewal Renewal<T>(ref this EncodedReader<T> reader)
+        where T : IMalformed
+    {
+        var renewal = new Renewal((uint)reader.Varint(uint.MaxValue), reader.Varint(ulong.MaxValue), EventsFrom: 0);
+        reader.Require(!renewal.IsNone, "a renewal has no id");
+        return renewal;
+    }
+
+    public static void Node(this EncodedWriter writer, NodeId node) => writer.Bytes(Encoding.ASCII.GetBytes(node.Value));
+
+    public static NodeId Node<T>(ref this EncodedReader<T> reader)
+        where T : IMalformed
+    {
+        var id = reader.Bytes().Span;
+        reader.Require(!id.IsEmpty && Ascii.IsValid(id), "a node's id is empty, or no ASCII");
+        return new NodeId(Encoding.ASCII.GetString(id));
+    }
+
+    public static void Set(this EncodedWriter writer, SlotSet set)
+    {
+        var ranges = set.Ranges();
+        writer.Varint((uint)ranges.Count);
+        var next = 0;
+        foreach (var range in ranges)
+        {
+            writer.Varint((uint)(range.First.Value - next));
+            writer.Varint((uint)range.Count);
+            next = range.Last.Value + 1;
+        }
+    }
+
+    public static void Sets(this EncodedWriter writer, IReadOnlyList<SlotSet> sets)
+    {
+        writer.Varint((uint)sets.Count);
+        foreach (var set in sets)
+        {
+            writer.Set(set);
+        }
+    }
+
+    public static void Slots(this EncodedWriter writer, SlotEpochs slots)
+    {
+        writer.Set(slots.Slots);
+        foreach (var (epoch, count) in slots.OwnedRuns())
+        {
+            writer.Varint(epoch.Value);
+            writer.Varint((uint)count);
+        }
+    }
+
+    public static MoveId Id<T>(this ref EncodedReader<T> reader)
+        where T : IMalformed => new(new GroupId(reader.Varint(ulong.MaxValue)), reader.Index());
+
+    public static LogIndex Index<T>(this ref EncodedReader<T> reader)
+        where T : IMalformed => new(reader.Varint(ulong.MaxValue));
+
+    public static MoveAttempt Attempt<T>(this ref EncodedReader<T> reader)
+        where T : IMalformed => new(new Term(reader.Varint(ulong.MaxValue)), (uint)reader.Varint(uint.MaxValue));
+
+    public static SlotSet Set<T>(this ref EncodedReader<T> reader)
+        where T : IMalformed
+    {
+        var ranges = new List<SlotRange>();
+        var next = 0;
+        for (var count = reader.Int32(0, (Slot.Count / 2) + 1); count > 0; count--)
+        {
+            var gap = reader.Int32(next == 0 ? 0 : 1, Slot.Count - 1);
+            var length = reader.Int32(1, Slot.Count);
+            reader.Require(next + gap + length <= Slot.Count, "there are not so many slots");
+            ranges.Add(SlotRange.Of(next + gap, next + gap + length - 1));
+            next += gap + length;
+        }
+
+        return SlotSet.Of(ranges);
+    }
+
+    public static List<SlotSet> Sets<T>(this ref EncodedReader<T> reader)
+        where T : IMalformed
+    {
+        var sets = new List<SlotSet>();
+        for (var count = reader.Int32(0, Slot.Count); count > 0; count--)
+        {
+            sets.Add(reader.Set());
+            reader.Require(!sets[^1].IsEmpty, "a set of slots is empty");
+        }
+
+        return sets;
+    }
+
+    public static SlotEpochs Slots<T>(this ref EncodedReader<T> reader)
+        where T : IMalformed
+    {
+        var set = reader.Set();
+        var epochs = new uint[set.Count];
+        var (epoch, left) = (0u, 0);
+        for (var index = 0; index < epochs.Length; index++)
+        {
+            if (left == 0)
+            {
+                var before = epoch;
+                epoch = (uint)reader.Varint(uint.MaxValue);
+                left = reader.Int32(1, Slot.Count);
+                reader.Require(epoch > 0 && epoch != before, "an epoch is 0, or two neighbouring runs are one");
+            }
+
+            epochs[index] = epoch;
+            left--;
+        }
+
+        reader.Require(left == 0, "there are more epochs than slots");
+        return SlotEpochs.OfEach(set, epochs);
+    }
+}

@@ -1,0 +1,442 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.ExactlyOnce;
+using Flotilla.Shards.State.Records;
+using Flotilla.Shards.State.Transactions;
+using Flotilla.Topology;
+using Flotilla.Topology.Descriptors;
+
+namespace Flotilla.Shards.State.Moves;
+
+/// <summary>
+/// Applies each <see cref="ShardLogEntry"/> to a shard's state. The safety of moves depends on these rules alone. Drivers
+/// (<c>MoveDriver</c>) only cause progress; they may forget, repeat and be wrong.
+/// </summary>
+/// <remarks>
+/// <para>Invariants over the states of all shards, after any applied entries (docs/internals/sharding.md):</para>
+/// <list type="number">
+/// <item><b>One owner.</b> At each epoch of a slot, at most one shard owns it. At any time, at most one shard
+/// <em>serves</em> it, which means that it owns the slot and has not frozen it.</item>
+/// <item><b>One history.</b> Each new owner raises the slot's epoch by one, and starts with the previous owner's state
+/// at its Freeze.</item>
+/// <item><b>One outcome.</b> A log applies Accept or Abort of a move, never both. A source ends a frozen move only as
+/// the target's log says.</item>
+/// </list>
+/// <para><b>Why a slot never has two owners.</b> Epoch e + 1 begins only with an Accept at the target that the Begin of
+/// epoch e's owner names. There is at most one such Accept:</para>
+/// <list type="number">
+/// <item>While a move is open or frozen, its slots are in no other move (Begin).</item>
+/// <item>A move is cancelled only before its Freeze. Accept is requested only after Freeze is applied, since only then
+/// the digest that Accept must match is final.</item>
+/// <item>After Freeze, the source unfreezes the slots only if the target's log has an Abort. After an Abort there is never an
+/// Accept: the target keeps the outcome until the source reports that the move is over, and then a floor replaces it.</item>
+/// <item>The floor refuses all earlier moves of this source. The source sets it below its oldest move to this target that is still
+/// open or frozen, so it refuses no move that may still be accepted.</item>
+/// </list>
+/// <para>Freeze at the source precedes Accept at the target, and nobody serves the slot in between.</para>
+/// <para><b>Why no write is lost.</b> Accept has an effect only if all chunks of the attempt are staged, and their digest is that of
+/// the source after Freeze. The digest covers records with versions and expiry times, and sessions with marks and results. Neither side
+/// changes meanwhile. The source refuses writes to frozen slots before they touch a session, and copies its sessions at Freeze. Both
+/// sides hold back expiry (<see cref="ExpiryIndex.Held"/>). Purge only deletes slots that were released, or staged and aborted.</para>
+/// <para><b>Why no write takes effect twice.</b> A write is executed where its slot is served, and its result moves
+/// with the slot, under the same digest (<see cref="SessionKeyOf"/>). Idempotency keys belong to a slot like its
+/// records. They state that a write was executed, which remains true. So targets only add them, each attempt sends all
+/// of them, and no digest includes them. An aborted move leaves them behind until they expire.</para>
+/// <para><b>Why reads are linearizable.</b> A read of a frozen slot waits, since the target may already own the slot. A
+/// read that begins after the target's first write gets a read index at or above the source's Freeze. So it finds the
+/// slot frozen or gone, and never the old value.</para>
+/// <para><b>Cost.</b> Freeze takes time linear in the results of all sessions (10 ms for a million), Accept in slots
+/// and copied sessions. While a slot is staged, the target stores its keys twice.</para>
+/// </remarks>
+internal sealed class MoveRules(
+    ChecksummedStore store, ExpiryIndex expiry, StagedKeys staged, SessionTable sessions, Lifetimes lifetimes, Ownership ownership,
+    TransactionTable transactions)
+{
+    private IEnumerable<Pause> _rest = [];
+
+    /// <summary>What the last step does to the records, which may have to wait for the disk. It must end before the next step.</summary>
+    public IEnumerable<Pause> TakeRest()
+    {
+        (var rest, _rest) = (_rest, []);
+        return rest;
+    }
+
+    /// <summary>Applies a step, except for <see cref="TakeRest"/>.</summary>
+    /// <param name="step">The step.</param>
+    /// <param name="index">The index of its entry.</param>
+    /// <param name="logTimeMs">The log time; an Accept may raise it.</param>
+    /// <returns>False if it has no effect.</returns>
+    public bool Apply(ShardLogEntry step, LogIndex index, ref long logTimeMs)
+    {
+        var done = step switch
+        {
+            ShardLogEntry.Begin s => Begin(s, index),
+            ShardLogEntry.Cancel s => Move(s.Move, OutgoingPhase.Copying) is { } move && End(move, OutgoingPhase.Cancelled),
+            ShardLogEntry.Freeze s => Move(s.Move, OutgoingPhase.Copying) is { } move && Freeze(move, index, logTimeMs),
+            ShardLogEntry.Cede s => Move(s.Move, OutgoingPhase.Frozen) is { } move && Cede(move),
+            ShardLogEntry.Unfreeze s => Move(s.Move, OutgoingPhase.Frozen) is { } move && End(move, OutgoingPhase.Cancelled),
+            ShardLogEntry.Close s =>
+                ownership.OutgoingByBegin.TryGetValue(s.Move, out var move)
+                    && move.Phase is OutgoingPhase.Released or OutgoingPhase.Cancelled
+                    && ownership.OutgoingByBegin.Remove(s.Move),
+            ShardLogEntry.Receive s => Receive(s),
+            ShardLogEntry.Stage s => Stage(s, logTimeMs),
+            ShardLogEntry.Prepare s => Staged(s.Id, s.Attempt) is { Phase: IncomingPhase.Staging } move && Prepare(move),
+            ShardLogEntry.Accept s => Staged(s.Id, s.Attempt) is { Phase: IncomingPhase.Prepared } move && Accept(move, s, ref logTimeMs),
+            ShardLogEntry.Abort s => Abort(s.Id),
+            ShardLogEntry.Settle s => Settle(s),
+            ShardLogEntry.Purge s => ownership.Purge.Step(s, store, expiry, out _rest),
+            ShardLogEntry.SetState s => SetState(s.State),
+            ShardLogEntry.SetRing s => SetRing(s),
+            ShardLogEntry.SetMode s => SetMode(s.Mode),
+            ShardLogEntry.Yield s => Yield(s, index),
+            ShardLogEntry.SetInSync s => s.IsIn
+                ? ownership.OutOfSync.Remove(s.Node)
+                : ownership.NeedsAllInSync && ownership.OutOfSync.Add(s.Node),
+            _ => throw new InvalidOperationException($"The codec let {step.GetType().Name} through."),
+        };
+        if (done)
+        {
+            ownership.Changed();
+        }
+
+        if (done && step is not (ShardLogEntry.Stage or ShardLogEntry.Purge))
+        {
+            ownership.Recount();
+            expiry.Held = ownership.Held;
+            if (ownership.Staged.IsEmpty)
+            {
+                staged.Clear();
+            }
+        }
+
+        return done;
+    }
+
+    /// <summary>Sets the mode that follows a register epoch, as SetMode does.</summary>
+    public void Switch(ShardMode mode)
+    {
+        if (SetMode(mode))
+        {
+            ownership.Changed();
+        }
+    }
+
+    /// <summary>
+    /// Forgets moves from here that a later entry than this one began, as if the log ended before. Their slots are not frozen yet,
+    /// since that is only requested when the beginning is committed.
+    /// </summary>
+    public void ForgetAfter(LogIndex entry)
+    {
+        OutgoingMove[] doubtful = [.. ownership.Outgoing.Where(move => move.Begin > entry && move.Phase == OutgoingPhase.Copying)];
+        if (doubtful.Length > 0)
+        {
+            Array.ForEach(doubtful, move => ownership.OutgoingByBegin.Remove(move.Begin));
+            ownership.Changed();
+            ownership.Recount();
+            expiry.Held = ownership.Held;
+        }
+    }
+
+    /// <summary>
+    /// The session that serves a write to a slot. Null if there is none; the answer is then <see cref="ResultCode.SessionExpired"/>.
+    /// </summary>
+    /// <remarks>
+    /// <list type="number">
+    /// <item>The shard's own session serves the slot, unless it existed when the slot was last frozen here to leave. In that case
+    /// another shard may have executed its writes since, under the copy that moved with the slot. Only the copy that returned
+    /// with the slot has their results. A session that was opened later was unknown elsewhere while the slot was away.</item>
+    /// <item>A session of another group is served by the copy that arrived with the slot. If there is none, the session
+    /// was not open at the source when the slot was frozen, or served another lineage there.</item>
+    /// <item>So at each owner of a slot, only one table can execute a write (group, session, sequence), and it hands
+    /// its results to the next owner's.</item>
+    /// </list>
+    /// </remarks>
+    public SessionKey? SessionKeyOf(WriteIdentity.InSession once, Slot slot)
+    {
+        var isOwn = once.Origin == default || once.Origin == ownership.Group;
+        if (isOwn && !(ownership.DepartureOf(slot) is { } left && once.Session.Index <= left.FrozenAt))
+        {
+            return SessionKey.Own(once.Session);
+        }
+
+        var lineage = ownership.LineageOf(slot);
+        return lineage == 0 ? null : new SessionKey(lineage, isOwn ? ownership.Group : once.Origin, once.Session);
+    }
+
+    /// <summary>Splits the slots of a move from here by the sessions that serve them. Ordered by the lowest slot.</summary>
+    public static List<SlotSet> LineagesOf(Ownership ownership, SlotSet slots) =>
+        [.. slots.Slots().GroupBy(s => (ownership.LineageOf(s), ownership.DepartureOf(s)?.FrozenAt ?? LogIndex.Zero)).Select(SlotSet.Of)];
+
+    private OutgoingMove? Move(LogIndex begin, OutgoingPhase phase) =>
+        ownership.OutgoingByBegin.TryGetValue(begin, out var move) && move.Phase == phase ? move : null;
+
+    private IncomingMove? Staged(MoveId id, MoveAttempt attempt) =>
+        ownership.IncomingById.TryGetValue(id, out var move) && move.IsUndecided && move.Attempt == attempt ? move : null;
+
+    private bool Begin(ShardLogEntry.Begin step, LogIndex index)
+    {
+        if (step.Target == step.Source
+            || step.Slots.Count == 0
+            || ownership.OutgoingByBegin.Count >= Ownership.MaxMoves
+            || (ownership.Group != default && ownership.Group != step.Source)
+            || !ownership.Owns(step.Slots)
+            || ownership.Leaving.Overlaps(step.Slots.Slots))
+        {
+            return false;
+        }
+
+        ownership.Group = step.Source;
+        ownership.OutgoingByBegin.Add(index, new OutgoingMove(index, step.TargetShard, step.Target, step.Slots));
+        return true;
+    }
+
+    private bool Freeze(OutgoingMove move, LogIndex index, long logTimeMs)
+    {
+        if (transactions.PartsIn(move.Slots.Slots).Any())
+        {
+            return false;
+        }
+
+        move.Phase = OutgoingPhase.Frozen;
+        move.FrozenAt = index;
+        move.FrozenTimeMs = logTimeMs;
+        var copies = new List<CopiedSession>();
+        var lineages = LineagesOf(ownership, move.Slots.Slots);
+        for (var i = 0; i < lineages.Count; i++)
+        {
+            var first = lineages[i].Lowest;
+            copies.AddRange(CopiedSession.Of(
+                sessions, ownership.LineageOf(first), ownership.DepartureOf(first)?.FrozenAt ?? LogIndex.Zero,
+                ownership.Group, lineages[i], i, logTimeMs));
+        }
+
+        move.Sessions = copies;
+        return true;
+    }
+
+    private bool Cede(OutgoingMove move)
+    {
+        Give(move.Slots.Next(), move.TargetShard, move.Target, move.FrozenAt);
+        return End(move, OutgoingPhase.Released);
+    }
+
+    // Moves of these slots can't be decided here any more. Whatever else they hold stays here, until it is given up too.
+    private bool Yield(ShardLogEntry.Yield step, LogIndex index)
+    {
+        var late = SlotSet.Of(step.Slots.Entries()
+            .Where(claim => ownership.Slots[claim.Slot] is { IsNone: false } here && here < claim.Epoch)
+            .Select(static claim => claim.Slot));
+        if (late.IsEmpty)
+        {
+            return false;
+        }
+
+        foreach (var move in ownership.Outgoing.Where(move => move.Slots.Slots.Overlaps(late)))
+        {
+            End(move, OutgoingPhase.Cancelled);
+        }
+
+        Give(step.Slots.Only(late), step.OwnerShard, step.Owner, index);
+        return true;
+    }
+
+    private void Give(SlotEpochs slots, ShardId targetShard, GroupId target, LogIndex frozenAt)
+    {
+        var lineages = slots.Slots.Slots().Select(ownership.LineageOf).Where(l => l != 0).Distinct().Order().ToArray();
+        ownership.Give(slots, targetShard, target, frozenAt);
+        foreach (var lineage in lineages.Except(ownership.Lineages.Values))
+        {
+            sessions.RemoveLineage(lineage);
+        }
+
+        ownership.Purge.Pending = ownership.Purge.Pending.Union(slots.Slots);
+    }
+
+    private static bool End(OutgoingMove move, OutgoingPhase phase)
+    {
+        move.Phase = phase;
+        move.Slots = SlotEpochs.Empty;
+        move.Sessions = [];
+        return true;
+    }
+
+    private bool Receive(ShardLogEntry.Receive step)
+    {
+        if (ownership.IncomingById.TryGetValue(step.Id, out var move))
+        {
+            if (!move.IsUndecided || step.Attempt <= move.Attempt || !step.Slots.Equals(move.Slots))
+            {
+                return false;
+            }
+        }
+        else
+        {
+            if (step.Id.Begin <= ownership.FloorOf(step.Id.Source)
+                || ownership.State is not (ShardState.Joining or ShardState.Active)
+                || ownership.IncomingById.Count >= Ownership.MaxMoves
+                || step.Slots.Count == 0
+                || !ownership.MayTake(step.Slots)
+                || ownership.Staged.Overlaps(step.Slots.Slots)
+                || ownership.Purge.Pending.Overlaps(step.Slots.Slots))
+            {
+                return false;
+            }
+
+            move = new IncomingMove(step.Id, step.SourceShard)
+            {
+                Phase = IncomingPhase.Staging,
+                Slots = step.Slots,
+                Lineages = step.Lineages,
+                Digests = new UInt128[step.Slots.Count],
+            };
+            ownership.IncomingById.Add(step.Id, move);
+        }
+
+        move.Attempt = step.Attempt;
+        move.Chunks = 0;
+        return true;
+    }
+
+    private bool Stage(ShardLogEntry.Stage step, long logTimeMs)
+    {
+        if (Staged(step.Id, step.Attempt) is not { } move || step.Number != move.Chunks)
+        {
+            return false;
+        }
+
+        var items = Chunk.Read(step.Items);
+        var staging = new Staging(move, store, expiry, staged, lifetimes, logTimeMs);
+        if (!staging.Fits(items))
+        {
+            return false;
+        }
+
+        _rest = staging.Apply(items);
+        move.Chunks++;
+        return true;
+    }
+
+    private bool Prepare(IncomingMove move)
+    {
+        if (ownership.State is not (ShardState.Joining or ShardState.Active))
+        {
+            return false;
+        }
+
+        move.Phase = IncomingPhase.Prepared;
+        return true;
+    }
+
+    private bool Accept(IncomingMove move, ShardLogEntry.Accept step, ref long logTimeMs)
+    {
+        if (step.Chunks != move.Chunks || step.Digest != ItemDigest.OfMove(move.Slots, move.Digests, move.SessionsDigest(), step.LogTimeMs))
+        {
+            return false;
+        }
+
+        logTimeMs = lifetimes.Advance(logTimeMs, step.LogTimeMs);
+        var before = ownership.LastLineage;
+        ownership.Take(move.Slots, move.Lineages);
+        foreach (var copy in move.Sessions)
+        {
+            var key = new SessionKey(before + 1 + copy.Lineage, copy.Origin, copy.Id);
+            var session = sessions.NewSession(key, copy.Terms, lifetimes.LastUseOf(copy, logTimeMs));
+            session.MoveMark(copy.Mark);
+            foreach (var result in copy.Results)
+            {
+                session.Record(in result);
+            }
+
+            sessions.Install(session);
+        }
+
+        move.Decide(IncomingPhase.Accepted);
+        return true;
+    }
+
+    private bool Abort(MoveId id)
+    {
+        if (!ownership.IncomingById.TryGetValue(id, out var move))
+        {
+            if (id.Begin <= ownership.FloorOf(id.Source) || ownership.IncomingById.Count >= Ownership.MaxMoves)
+            {
+                return false;
+            }
+
+            ownership.IncomingById.Add(id, new IncomingMove(id, default) { Phase = IncomingPhase.Aborted });
+            return true;
+        }
+
+        if (!move.IsUndecided)
+        {
+            return false;
+        }
+
+        Drop(move);
+        return true;
+    }
+
+    private bool Settle(ShardLogEntry.Settle step)
+    {
+        if (step.Floor <= ownership.FloorOf(step.Source))
+        {
+            return false;
+        }
+
+        ownership.Floors[step.Source.Value] = step.Floor;
+        foreach (var move in ownership.Incoming.Where(m => m.Id.Source == step.Source && m.Id.Begin <= step.Floor).ToArray())
+        {
+            if (move.IsUndecided)
+            {
+                Drop(move);
+            }
+
+            ownership.IncomingById.Remove(move.Id);
+        }
+
+        return true;
+    }
+
+    private void Drop(IncomingMove move)
+    {
+        ownership.Purge.Pending = ownership.Purge.Pending.Union(move.Slots.Slots);
+        move.Decide(IncomingPhase.Aborted);
+    }
+
+    private bool SetState(ShardState state)
+    {
+        var may = (ownership.State, state) switch
+        {
+            (ShardState.Joining, ShardState.Active or ShardState.Leaving) => true,
+            (ShardState.Active, ShardState.Leaving) => true,
+            (ShardState.Leaving, ShardState.Active) => true,
+            (ShardState.Joining or ShardState.Leaving, ShardState.Retired) =>
+                ownership.Slots.Count == 0 && ownership.IsSettled && transactions.IsEmpty,
+            _ => false,
+        };
+        ownership.State = may ? state : ownership.State;
+        return may;
+    }
+
+    private bool SetMode(ShardMode mode)
+    {
+        var changes = ownership.Mode != mode;
+        if (changes && !ownership.NeedsAllInSync)
+        {
+            // When the mode ends, the set remains: its members must still hold the entries proposed in that mode.
+            ownership.OutOfSync.Clear();
+        }
+
+        ownership.Mode = mode;
+
+        return changes;
+    }
+
+    private bool SetRing(ShardLogEntry.SetRing step)
+    {
+        var before = (ownership.RingVersion, ownership.IsPaused);
+        (ownership.RingVersion, ownership.IsPaused) = (Math.Max(ownership.RingVersion, step.Version), step.IsPaused);
+        return before != (ownership.RingVersion, ownership.IsPaused);
+    }
+}

@@ -1,0 +1,271 @@
+using Flotilla.Raft;
+using Flotilla.Topology;
+using Flotilla.Topology.Access;
+using Flotilla.Topology.Descriptors;
+
+namespace Flotilla.Shards.State.Moves;
+
+/// <summary>
+/// The decisions in a shard's log about the shard itself: its slots with their epochs, its moves and its state.
+/// Part of the state machine, so only for its thread. Only <see cref="ShardLogEntry"/>s change it.
+/// </summary>
+public sealed class Ownership
+{
+    /// <summary>
+    /// The most moves that are kept in each direction, including those that wait to be settled. It must never change or
+    /// differ between nodes.
+    /// </summary>
+    public const int MaxMoves = 1024;
+
+    private const int MostAccessChanges = 16;
+
+    private readonly Dictionary<ushort, Departure> _departures = [];
+    private readonly Dictionary<ushort, int> _lineages = []; // of owned slots that arrived with sessions
+    private readonly Queue<(ulong Version, ulong Hash)> _accessChanges = []; // the last 16, not in images
+    private byte[]? _encoded;
+
+    internal Ownership(SlotEpochs slots)
+    {
+        Slots = slots;
+        State = slots.Count > 0 ? ShardState.Active : ShardState.Joining;
+    }
+
+    /// <summary>The group of this shard; none until the first move from here, and not needed before.</summary>
+    public GroupId Group { get; internal set; }
+
+    /// <summary>The state of the shard. It begins as active with slots, and as joining without.</summary>
+    public ShardState State { get; internal set; }
+
+    /// <summary>The version of the ring for the shard's slots. It only rises.</summary>
+    public int RingVersion { get; internal set; } = Ring.First;
+
+    /// <summary>Whether the shard begins no moves while it is active.</summary>
+    public bool IsPaused { get; internal set; }
+
+    /// <summary>The version of the document of users and rights that this log holds for all shards; 0 for none. It only rises.</summary>
+    public ulong AccessVersion => Access.Version;
+
+    /// <summary>That document.</summary>
+    public AccessPages Access { get; private set; } = AccessPages.Empty;
+
+    /// <summary>The shard's mode.</summary>
+    public ShardMode Mode { get; internal set; } = ShardMode.Raft;
+
+    /// <summary>Whether entries that are applied now need the in-sync set's acknowledgement.</summary>
+    internal bool NeedsAllInSync => Mode is ShardMode.Sync or ShardMode.Chain;
+
+    /// <summary>Voters that were removed from the in-sync set; all others are in it. Ordered; some may no longer be voters.</summary>
+    public SortedSet<NodeId> OutOfSync { get; } = [];
+
+    /// <summary>The slots that this shard owns, including frozen ones.</summary>
+    public SlotEpochs Slots { get; private set; }
+
+    /// <summary>Slots that are owned here, but served by nobody until their move is decided.</summary>
+    public SlotSet Frozen { get; private set; } = SlotSet.Empty;
+
+    /// <summary>Slots in an undecided move from here.</summary>
+    public SlotSet Leaving { get; private set; } = SlotSet.Empty;
+
+    /// <summary>Slots in an undecided move to here.</summary>
+    public SlotSet Staged { get; private set; } = SlotSet.Empty;
+
+    /// <summary>Slots that are not here, but have data that must still be deleted.</summary>
+    public SlotSet ToPurge => Purge.Pending;
+
+    /// <summary>Moves from here, by age: those under way, and those whose end the target does not know yet.</summary>
+    public IEnumerable<OutgoingMove> Outgoing => OutgoingByBegin.Values;
+
+    /// <summary>Moves to here, by source and age: those under way, and outcomes that are not settled yet.</summary>
+    public IEnumerable<IncomingMove> Incoming => IncomingById.Values;
+
+    /// <summary>Whether a move is under way, an outcome is owed, or data must be purged.</summary>
+    internal bool HasMoves => !IsSettled || !ToPurge.IsEmpty;
+
+    /// <summary>Whether no move is under way and no outcome is owed.</summary>
+    public bool IsSettled => OutgoingByBegin.Count == 0 && IncomingById.Count == 0;
+
+    // These are lists, since the loop enumerates them several times in each pass during a move, and a tree would allocate.
+    internal SortedList<LogIndex, OutgoingMove> OutgoingByBegin { get; } = [];
+
+    internal SortedList<MoveId, IncomingMove> IncomingById { get; } = [];
+
+    internal SortedDictionary<ulong, LogIndex> Floors { get; } = [];
+
+    internal PurgeWalk Purge { get; } = new();
+
+    internal int LastLineage { get; set; }
+
+    internal IReadOnlyDictionary<ushort, Departure> Departures => _departures;
+
+    internal IReadOnlyDictionary<ushort, int> Lineages => _lineages;
+
+    /// <summary>Slots whose data only their move may change.</summary>
+    internal SlotSet Held => Frozen.Union(Staged);
+
+    /// <summary>
+    /// All of this except the slots' epochs, from <see cref="OwnershipCodec"/>. It is encoded once per change, because
+    /// there are many snapshots and few moves.
+    /// </summary>
+    internal byte[] Encoded => _encoded ??= OwnershipCodec.Encode(this);
+
+    /// <summary>The epoch of a slot; 0 if the shard does not own it.</summary>
+    internal uint EpochOf(Slot slot) => Slots[slot].Value;
+
+    /// <summary>Whether a slot has ever left.</summary>
+    internal bool HasGiven => _departures.Count > 0;
+
+    /// <summary>Where a slot went when it last left; null if it never did.</summary>
+    public Departure? DepartureOf(Slot slot) => _departures.GetValueOrDefault(slot.Value);
+
+    /// <summary>Whether a move from here is past its Freeze; null if the move is unknown or over.</summary>
+    public bool? HasFrozen(LogIndex move) => OutgoingByBegin.TryGetValue(move, out var known) ? known.Phase != OutgoingPhase.Copying : null;
+
+    /// <summary>All moves of this source up to this index are over there; 0 if none is known to be.</summary>
+    public LogIndex FloorOf(GroupId source) => Floors.GetValueOrDefault(source.Value);
+
+    /// <summary>The number of the sessions that a slot arrived with; 0 for none.</summary>
+    internal int LineageOf(Slot slot) => _lineages.GetValueOrDefault(slot.Value);
+
+    /// <summary>The move of a frozen slot.</summary>
+    internal OutgoingMove FrozenBy(Slot slot) => Outgoing.First(m => m.Phase == OutgoingPhase.Frozen && m.Slots.Slots.Contains(slot));
+
+    /// <summary>The slots that the shard serves: owned and not frozen.</summary>
+    internal SlotSet Served => Frozen.IsEmpty ? Slots.Slots : Slots.Slots.Except(Frozen);
+
+    /// <summary>Whether the shard owns all these slots with these epochs.</summary>
+    internal bool Owns(SlotEpochs slots)
+    {
+        foreach (var (slot, epoch) in slots.Entries())
+        {
+            if (Slots[slot] != epoch)
+            {
+                return false;
+            }
+        }
+
+        return true;
+    }
+
+    /// <summary>Whether none of these slots is here, or was here at a later epoch.</summary>
+    internal bool MayTake(SlotEpochs slots)
+    {
+        foreach (var (slot, epoch) in slots.Entries())
+        {
+            if (Slots.Slots.Contains(slot) || (DepartureOf(slot) is { } left && left.Epoch > epoch))
+            {
+                return false;
+            }
+        }
+
+        return true;
+    }
+
+    internal void Take(SlotEpochs slots, IReadOnlyList<SlotSet> lineages)
+    {
+        Slots = Slots.With(slots.Next());
+        foreach (var set in lineages)
+        {
+            LastLineage++;
+            foreach (var slot in set.Slots())
+            {
+                _lineages[slot.Value] = LastLineage;
+            }
+        }
+    }
+
+    /// <summary>Slots leave.</summary>
+    /// <param name="slots">The slots with their epochs there.</param>
+    /// <param name="targetShard">The shard that has them.</param>
+    /// <param name="target">Its group.</param>
+    /// <param name="frozenAt">The last entry here that could write to them.</param>
+    internal void Give(SlotEpochs slots, ShardId targetShard, GroupId target, LogIndex frozenAt)
+    {
+        Slots = Slots.Without(slots.Slots);
+        foreach (var (slot, epoch) in slots.Entries())
+        {
+            _lineages.Remove(slot.Value);
+            _departures[slot.Value] = new Departure(epoch, targetShard, target, frozenAt);
+        }
+    }
+
+    /// <summary>
+    /// Whether the document of users and rights got this version by this change. Null if that is not known: there is no such version yet,
+    /// or it is older than the last 16 changes, or than the image from which this replica started.
+    /// </summary>
+    public bool? HadAccess(ulong version, ReadOnlySpan<byte> change)
+    {
+        if (version > AccessVersion || !_accessChanges.TryPeek(out var oldest) || version < oldest.Version)
+        {
+            return null;
+        }
+
+        return _accessChanges.Contains((version, HashOf(change)));
+    }
+
+    /// <summary>See <see cref="ShardLogEntry.SetAccess"/>. False if it has no effect.</summary>
+    internal bool SetAccess(ulong version, ReadOnlyMemory<byte> change)
+    {
+        if (version <= AccessVersion || State == ShardState.Retired || AccessPages.Read(version, change) is not { } pages)
+        {
+            return false;
+        }
+
+        // Each page must be newer, and the sum must be right. Otherwise the change was made from another document.
+        var next = Access.With(pages);
+        if (next.Version != version || pages.Any(page => page.Version <= (Access[page.Number]?.Version ?? 0)))
+        {
+            return false;
+        }
+
+        Access = next;
+        NoteAccess(version, change.Span);
+        Changed();
+        return true;
+    }
+
+    /// <summary>Takes the document from an image. False if it is malformed.</summary>
+    internal bool RestoreAccess(ulong version, ReadOnlyMemory<byte> document)
+    {
+        Access = AccessPages.Empty.With(AccessPages.Read(version, document) ?? []);
+        if (Access[0]?.Version == version)
+        {
+            NoteAccess(version, document.Span); // A document of one page was written as a whole.
+        }
+
+        return version > 0 && AccessVersion == version;
+    }
+
+    private void NoteAccess(ulong version, ReadOnlySpan<byte> change)
+    {
+        if (_accessChanges.Count == MostAccessChanges)
+        {
+            _accessChanges.Dequeue();
+        }
+
+        _accessChanges.Enqueue((version, HashOf(change)));
+    }
+
+    /// <summary>Must be called after every change.</summary>
+    internal void Changed() => _encoded = null;
+
+    /// <summary>Computes again which slots are in which kind of move.</summary>
+    internal void Recount()
+    {
+        Leaving = Union(Outgoing.Where(m => m.Phase is OutgoingPhase.Copying or OutgoingPhase.Frozen).Select(m => m.Slots.Slots));
+        Frozen = Union(Outgoing.Where(m => m.Phase == OutgoingPhase.Frozen).Select(m => m.Slots.Slots));
+        Staged = Union(Incoming.Where(m => m.IsUndecided).Select(m => m.Slots.Slots));
+    }
+
+    internal void RestoreDeparture(Slot slot, Departure departure) => _departures[slot.Value] = departure;
+
+    internal void RestoreLineage(Slot slot, int lineage) => _lineages[slot.Value] = lineage;
+
+    private static ulong HashOf(ReadOnlySpan<byte> document)
+    {
+        var hash = new StableHash(0);
+        hash.Add(document);
+        return hash.Value;
+    }
+
+    private static SlotSet Union(IEnumerable<SlotSet> sets) => sets.Aggregate(SlotSet.Empty, (a, b) => a.Union(b));
+}

@@ -1,0 +1,147 @@
+using Flotilla.Data;
+using Flotilla.Redis;
+using Flotilla.Shards.State.Records;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.State.Moves;
+
+/// <summary>
+/// Deletes the records of slots that have left, or that were staged and will not come. One walk over all records serves
+/// all slots that wait when it begins. The leader chooses the length of its steps. Part of the state.
+/// </summary>
+/// <remarks>No record is added to such a slot meanwhile: the shard does not own it, and no move stages a waiting slot.</remarks>
+internal sealed class PurgeWalk
+{
+    /// <summary>The slots that wait, including those of the current walk.</summary>
+    public SlotSet Pending { get; set; } = SlotSet.Empty;
+
+    /// <summary>The slots of the current walk; null if there is none.</summary>
+    public SlotSet? Walking { get; set; }
+
+    /// <summary>The number of the current walk, or of the last one.</summary>
+    public uint Walk { get; set; }
+
+    /// <summary>The first key that the walk has not examined; empty between walks.</summary>
+    public byte[] At { get; set; } = [];
+
+    /// <summary>Applies a step, if it is the next one. The records go as <paramref name="removal"/> is enumerated.</summary>
+    /// <returns>False if it has no effect.</returns>
+    public bool Step(ShardLogEntry.Purge step, IRecordStore store, ExpiryIndex expiry, out IEnumerable<Pause> removal)
+    {
+        removal = [];
+        var begins = Walking is null && step.Walk == Walk + 1 && step.From.IsEmpty && !Pending.IsEmpty;
+        var goesOn = Walking is not null && step.Walk == Walk && step.From.Span.SequenceEqual(At);
+        var isLast = step.To.IsEmpty;
+        if (!(begins || goesOn) || (!isLast && step.To.Span.SequenceCompareTo(step.From.Span) <= 0))
+        {
+            return false;
+        }
+
+        Walk = step.Walk;
+        Walking ??= Pending;
+        At = step.To.ToArray();
+        removal = Remove(Walking, step.From.ToArray(), isLast ? null : EndOfSearch(At, Walking), store, expiry);
+        if (isLast)
+        {
+            Pending = Pending.Except(Walking);
+            Walking = null;
+        }
+
+        return true;
+    }
+
+    /// <summary>
+    /// The next step of a walk, which examines up to this many records, and how many it deletes. Null if no slot waits, or if the next
+    /// records must come from the disk.
+    /// </summary>
+    public ShardLogEntry.Purge? Next(IRecordView records, int looks, out int removes)
+    {
+        removes = 0;
+        if (Pending.IsEmpty)
+        {
+            return null;
+        }
+
+        var from = Walking is null ? [] : At;
+        var keys = new KeyAfter(Walking ?? Pending, looks + 1);
+        var unknown = records.VisitKnown([], from, ref keys);
+        removes = keys.Hits;
+        return unknown?.AsSpan().SequenceEqual(from) == true ? null
+            : new ShardLogEntry.Purge(
+                Walking is null ? Walk + 1 : Walk, from, RedisDatabase.SkipOther(unknown ?? keys.Key, Walking ?? Pending));
+    }
+
+    // A step may end behind a Redis database that stays. Its records need not be read.
+    private static byte[] EndOfSearch(byte[] end, SlotSet slots)
+    {
+        byte[] prefix = [.. end.AsSpan(..^1), (byte)'}'];
+        return end.AsSpan().SequenceEqual(RedisDatabase.SkipOther(prefix, slots)) ? prefix : end;
+    }
+
+    private static IEnumerable<Pause> Remove(SlotSet slots, byte[] from, byte[]? end, IRecordStore store, ExpiryIndex expiry)
+    {
+        while (true)
+        {
+            var gone = new KeyFinder(slots, end);
+            var unknown = store.VisitKnown([], from, ref gone);
+            foreach (var (key, expiresAtMs) in gone.Found)
+            {
+                store.Remove(key);
+                expiry.Change(key, expiresAtMs, 0);
+            }
+
+            if (unknown is null || (end is not null && unknown.AsSpan().SequenceCompareTo(end) >= 0))
+            {
+                yield break;
+            }
+
+            from = unknown;
+            yield return Pause.ForRecords;
+        }
+    }
+
+    private readonly struct KeyFinder(SlotSet slots, byte[]? end) : IRecordVisitor
+    {
+        public List<(byte[] Key, long ExpiresAtMs)> Found { get; } = [];
+
+        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+        {
+            if (end is not null && key.SequenceCompareTo(end) >= 0)
+            {
+                return false;
+            }
+
+            if (slots.Contains(Slot.Of(key)))
+            {
+                Found.Add((key.ToArray(), expiresAtMs));
+            }
+
+            return true;
+        }
+    }
+
+    // Keeps the key of the last of this many records, if there are enough, and counts the earlier ones that belong to some slots.
+    private struct KeyAfter(SlotSet slots, int left) : IRecordVisitor
+    {
+        private int _left = left;
+
+        public byte[]? Key { get; private set; }
+
+        public int Hits { get; private set; }
+
+        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+        {
+            if (--_left == 0)
+            {
+                Key = key.ToArray();
+            }
+            else if (slots.Contains(Slot.Of(key)))
+            {
+                Hits++;
+            }
+
+            return _left > 0;
+        }
+    }
+}

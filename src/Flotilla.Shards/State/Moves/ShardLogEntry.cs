@@ -1,0 +1,140 @@
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Topology;
+using Flotilla.Topology.Access;
+using Flotilla.Topology.Descriptors;
+
+namespace Flotilla.Shards.State.Moves;
+
+/// <summary>
+/// An entry of a shard's log that changes its slots or its place in the cluster. A closed union. When a step is
+/// applied, the current state decides whether it has an effect. A step that is repeated, late or from a replaced leader
+/// has none. So any step may be proposed at any time; docs/internals/sharding.md lists the usual order.
+/// </summary>
+public abstract record ShardLogEntry
+{
+    private ShardLogEntry()
+    {
+    }
+
+    /// <summary>Source: begins a move of slots that it owns, and continues to serve them. The entry's index identifies the move.</summary>
+    /// <param name="Source">The group of this log.</param>
+    /// <param name="TargetShard">The shard that will receive the slots.</param>
+    /// <param name="Target">The target's group.</param>
+    /// <param name="Slots">The slots with their epochs here; not empty.</param>
+    public sealed record Begin(GroupId Source, ShardId TargetShard, GroupId Target, SlotEpochs Slots) : ShardLogEntry;
+
+    /// <summary>Source: cancels a move that is not frozen.</summary>
+    public sealed record Cancel(LogIndex Move) : ShardLogEntry;
+
+    /// <summary>Source: stops serving the move's slots, which no longer change.</summary>
+    public sealed record Freeze(LogIndex Move) : ShardLogEntry;
+
+    /// <summary>Source: the target has accepted, so the slots are gone.</summary>
+    public sealed record Cede(LogIndex Move) : ShardLogEntry;
+
+    /// <summary>Source: the target's log contains the Abort. The slots are served again, with their old epochs.</summary>
+    public sealed record Unfreeze(LogIndex Move) : ShardLogEntry;
+
+    /// <summary>Source: the target knows that the move is over, so the source drops it.</summary>
+    public sealed record Close(LogIndex Move) : ShardLogEntry;
+
+    /// <summary>Target: starts to receive a move, or starts again with a later attempt.</summary>
+    /// <param name="Id">The move.</param>
+    /// <param name="Attempt">The attempt. It has no effect unless it is newer than the last one.</param>
+    /// <param name="SourceShard">The source.</param>
+    /// <param name="Slots">The slots with their epochs at the source.</param>
+    /// <param name="Lineages">The same slots, split by the sessions that serve them at the source; equal in all attempts.</param>
+    public sealed record Receive(MoveId Id, MoveAttempt Attempt, ShardId SourceShard, SlotEpochs Slots, IReadOnlyList<SlotSet> Lineages)
+        : ShardLogEntry;
+
+    /// <summary>Target: stages a chunk, which is not served yet.</summary>
+    /// <param name="Id">The move.</param>
+    /// <param name="Attempt">The attempt that sent it; only the newest has an effect.</param>
+    /// <param name="Number">The number of the chunk in this attempt, from 0. Only the next one has an effect.</param>
+    /// <param name="Items">The chunk (<see cref="ChunkItem"/>). It must never change.</param>
+    public sealed record Stage(MoveId Id, MoveAttempt Attempt, uint Number, ReadOnlyMemory<byte> Items) : ShardLogEntry;
+
+    /// <summary>Target: promises that it will accept.</summary>
+    public sealed record Prepare(MoveId Id, MoveAttempt Attempt) : ShardLogEntry;
+
+    /// <summary>Target: takes over the slots, each with the epoch after the source's, if exactly the source's data is staged.</summary>
+    /// <param name="Id">The move.</param>
+    /// <param name="Attempt">The attempt that froze the slots, or a later one that sent the rest.</param>
+    /// <param name="Chunks">The number of chunks that this attempt sent.</param>
+    /// <param name="Digest">The digest of all data of the slots (<see cref="ItemDigest"/>).</param>
+    /// <param name="LogTimeMs">The source's log time at the Freeze.</param>
+    public sealed record Accept(MoveId Id, MoveAttempt Attempt, uint Chunks, UInt128 Digest, long LogTimeMs) : ShardLogEntry
+    {
+        /// <summary>
+        /// The source's last renewal of versions, which the target adopts if its own is older. None below format level
+        /// <see cref="FormatLevel.Renewal"/>. Only its mode epoch and id are in the log.
+        /// </summary>
+        public Renewal Renewal { get; init; }
+    }
+
+    /// <summary>Target: will never accept this move, even if it does not know it.</summary>
+    public sealed record Abort(MoveId Id) : ShardLogEntry;
+
+    /// <summary>
+    /// Target: all moves of this source up to the floor are over there. The target drops their outcomes and never
+    /// receives any of them again.
+    /// </summary>
+    public sealed record Settle(GroupId Source, LogIndex Floor) : ShardLogEntry;
+
+    /// <summary>Source or target: deletes leftovers of slots that are not here, in one part of a walk over all records.</summary>
+    /// <param name="Walk">The number of the walk, from 1.</param>
+    /// <param name="From">The key that the walk has reached, empty at its start. With another key the step has no effect.</param>
+    /// <param name="To">The key that the walk reaches with this step; empty at its end.</param>
+    public sealed record Purge(uint Walk, ReadOnlyMemory<byte> From, ReadOnlyMemory<byte> To) : ShardLogEntry;
+
+    /// <summary>Changes the state of the shard, if the change is allowed.</summary>
+    public sealed record SetState(ShardState State) : ShardLogEntry;
+
+    /// <summary>
+    /// Sets the version of the ring for the shard's slots, and whether the shard pauses new moves. The version never decreases:
+    /// a lower one only changes the pause. Only at format level <see cref="FormatLevel.Ring"/> and above.
+    /// </summary>
+    public sealed record SetRing(int Version, bool IsPaused) : ShardLogEntry;
+
+    /// <summary>
+    /// Changes the mode from the next entry on. If the old mode has no in-sync set, all members are in sync at first. With a register
+    /// mode, the log works as in raft until an epoch opens. During an epoch the step has no effect, and the Seal names the next mode.
+    /// </summary>
+    public sealed record SetMode(ShardMode Mode) : ShardLogEntry;
+
+    /// <summary>
+    /// Removes a voter from the in-sync set, or adds it again (docs/operate/modes.md). The set only matters for
+    /// acknowledgements; voters, elections and commits do not depend on it.
+    /// </summary>
+    public sealed record SetInSync(NodeId Node, bool IsIn) : ShardLogEntry;
+
+    /// <summary>
+    /// Replaces pages of the document of users and rights. It has an effect only if the document then has this version, which is above the
+    /// present one, and the shard is not retired. So of two changes of one document the second has none. Also while a register epoch runs.
+    /// Only at format level <see cref="FormatLevel.Access"/> and above; below
+    /// <see cref="FormatLevel.ManyUsers"/> there is one page.
+    /// </summary>
+    /// <param name="Version">The version of the document afterwards.</param>
+    /// <param name="Document">
+    /// The new pages (<see cref="AccessPages"/>), at most <see cref="AccessPages.MaxChangeBytes"/>. Nothing here reads their content.
+    /// </param>
+    public sealed record SetAccess(ulong Version, ReadOnlyMemory<byte> Document) : ShardLogEntry;
+
+    /// <summary>
+    /// Begins new versions and watch positions (<see cref="Renewal"/>), unless the last renewal has the same id. Only at format level
+    /// <see cref="FormatLevel.Renewal"/> and above.
+    /// </summary>
+    /// <param name="Above">A mode epoch of the lost data that new versions must exceed, or 0.</param>
+    /// <param name="Id">A random number that identifies the renewal, never 0.</param>
+    public sealed record Renew(uint Above, ulong Id) : ShardLogEntry;
+
+    /// <summary>
+    /// Gives up slots that another shard has under higher epochs (<c>MissedMoves</c>). Only at format level
+    /// <see cref="FormatLevel.Recovery"/> and above.
+    /// </summary>
+    /// <param name="OwnerShard">That shard.</param>
+    /// <param name="Owner">Its group.</param>
+    /// <param name="Slots">The slots with their epochs there. Only those have an effect that are here under lower ones.</param>
+    public sealed record Yield(ShardId OwnerShard, GroupId Owner, SlotEpochs Slots) : ShardLogEntry;
+}

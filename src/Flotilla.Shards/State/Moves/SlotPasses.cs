@@ -1,0 +1,227 @@
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests.Results;
+using Flotilla.Shards.State.ExactlyOnce;
+using Flotilla.Shards.State.Records;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.State.Moves;
+
+/// <summary>A pass over a part of the data of a move's slots. It can be interrupted anywhere.</summary>
+internal abstract class SlotPass
+{
+    /// <summary>It has requested its next records from the disk.</summary>
+    public bool Waits { get; protected set; }
+
+    /// <summary>Continues until the chunk has this many bytes, this many items were examined, or it <see cref="Waits"/>.</summary>
+    /// <returns>True when the pass is complete.</returns>
+    public abstract bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks);
+}
+
+/// <summary>
+/// Scans all records in key order, and sends those of some slots. The first scan also computes the slots' digests. One scan serves all
+/// slots, because records are ordered by key and slots are hashes.
+/// </summary>
+/// <param name="records">The records.</param>
+/// <param name="sent">The slots to send; none for a pass that only compares.</param>
+/// <param name="done">Receives the number of records examined, and of those sent.</param>
+internal sealed class RecordScan(MovingRecords records, SlotSet sent, Action<int, int> done) : SlotPass
+{
+    private byte[] _from = [];
+
+    public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks)
+    {
+        var visitor = new Visitor(records, sent, chunk, chunkBytes, looks);
+        var unknown = records.Store.VisitKnown([], _from, ref visitor);
+        var next = RedisDatabase.SkipOther(unknown ?? visitor.Next, records.Slots);
+        done(looks - visitor.Looks, visitor.Sent);
+        (looks, _from, Waits) = (visitor.Looks, next ?? [], unknown is not null);
+        records.Unscanned = records.Unscanned is null ? null : next;
+        return next is null;
+    }
+
+    private struct Visitor(MovingRecords records, SlotSet sent, EncodedWriter chunk, int chunkBytes, int looks) : IRecordVisitor
+    {
+        public int Looks { get; private set; } = looks;
+
+        public int Sent { get; private set; }
+
+        /// <summary>The key to continue at; null at the end.</summary>
+        public byte[]? Next { get; private set; }
+
+        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+        {
+            if (Looks == 0 || chunk.Length >= chunkBytes)
+            {
+                Next = key.ToArray();
+                return false;
+            }
+
+            Looks--;
+            var slot = Slot.Of(key);
+            var index = records.Indexes.IndexOf(slot);
+            if (index >= 0)
+            {
+                if (records.Unscanned is not null)
+                {
+                    records.Digests[index] += ItemDigest.OfRecord(key, value, version, expiresAtMs);
+                }
+
+                if (sent.Contains(slot) && !records.IsChanged(key))
+                {
+                    Chunk.Record(chunk, key, value, version, expiresAtMs);
+                    Sent++;
+                }
+            }
+
+            return true;
+        }
+    }
+}
+
+/// <summary>Sends the present state of the keys that have changed so far, and reports each.</summary>
+internal sealed class RecordChanges(MovingRecords records, Action sent) : SlotPass
+{
+    private readonly BTree _keys = records.TakeChanged();
+
+    public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks)
+    {
+        var next = new KeysOf(Math.Min(looks, ChecksummedStore.FetchedTogether));
+        _keys.Visit([], ref next);
+        records.Store.Prefetch(next.Keys.Select(static key => (ReadOnlyMemory<byte>)key));
+        Waits = false;
+        foreach (var key in next.Keys.TakeWhile(key => chunk.Length < chunkBytes && !(Waits = !records.Store.Fetch(key))))
+        {
+            if (records.Store.TryGet(key, out var record))
+            {
+                Chunk.Record(chunk, key, record.Value.Span, record.Version, record.ExpiresAtMs);
+            }
+            else
+            {
+                Chunk.Gone(chunk, key);
+            }
+
+            _keys.Remove(key);
+            records.Sent(key);
+            looks--;
+            sent();
+        }
+
+        return _keys.Count == 0;
+    }
+}
+
+/// <summary>Sends the idempotency keys of the move's slots that were added since an older image.</summary>
+internal sealed class KeyScan(KeyImage image, KeyImage? older, SlotIndexes slots) : SlotPass
+{
+    private readonly List<KeyImage.Run> _runs = [.. image.Since(older)];
+    private int _run;
+    private int _done;
+
+    public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks)
+    {
+        for (; _run < _runs.Count; _run++, _done = 0)
+        {
+            var run = _runs[_run];
+            for (; run.From + _done < run.To; _done++)
+            {
+                if (looks == 0 || chunk.Length >= chunkBytes)
+                {
+                    return false;
+                }
+
+                looks--;
+                var key = run.Page[run.From + _done];
+                if (slots.IndexOf(key.Slot) >= 0)
+                {
+                    KeyRecordCodec.Write(chunk, run.Lane, in key);
+                }
+            }
+        }
+
+        return true;
+    }
+}
+
+/// <summary>Drops the staged data of slots before they are sent whole.</summary>
+internal sealed class Resets(SlotSet slots) : SlotPass
+{
+    // The target needs time for every staged record of a slot that is reset.
+    private const int PerChunk = 64;
+
+    private readonly Slot[] _slots = [.. slots.Slots()];
+    private int _next;
+
+    public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks)
+    {
+        for (var n = 0; n < PerChunk && _next < _slots.Length; n++, _next++)
+        {
+            Chunk.Reset(chunk, _slots[_next]);
+        }
+
+        looks = chunk.Length > 0 ? 0 : looks; // Sends the chunk at once.
+        return _next == _slots.Length;
+    }
+}
+
+/// <summary>Sends the sessions from the time of the Freeze.</summary>
+internal sealed class SessionScan(IReadOnlyList<CopiedSession> sessions) : SlotPass
+{
+    private int _session = -1;
+    private int _result = -1; // -1 if the session itself comes next
+
+    public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks)
+    {
+        if (_session < 0)
+        {
+            Chunk.SessionsAnew(chunk);
+            _session = 0;
+        }
+
+        while (_session < sessions.Count)
+        {
+            if (chunk.Length >= chunkBytes)
+            {
+                return false;
+            }
+
+            var session = sessions[_session];
+            if (_result < 0)
+            {
+                Chunk.Session(chunk, session);
+            }
+            else
+            {
+                Chunk.Result(chunk, session.Results[_result]);
+            }
+
+            if (++_result == session.Results.Count)
+            {
+                _session++;
+                _result = -1;
+            }
+        }
+
+        return true;
+    }
+}
+
+/// <summary>The index of each slot among those of a move; below 0 for other slots. Faster than counting.</summary>
+internal sealed class SlotIndexes
+{
+    private readonly short[] _indexes = new short[Slot.Count];
+
+    public SlotIndexes(SlotSet slots)
+    {
+        _indexes.AsSpan().Fill(-1);
+        short index = 0;
+        foreach (var slot in slots.Slots())
+        {
+            _indexes[slot.Value] = index++;
+        }
+    }
+
+    public int IndexOf(Slot slot) => _indexes[slot.Value];
+}

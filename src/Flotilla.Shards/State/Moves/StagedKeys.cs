@@ -1,0 +1,45 @@
+using System.Buffers.Binary;
+using Flotilla.Data;
+using Flotilla.Shards.State.Records;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.State.Moves;
+
+/// <summary>The keys of the records that moves have staged here, to find those of a slot.</summary>
+/// <param name="entries">Each is a move (its source and beginning, 8 bytes each), a slot (2 bytes) and a record's key.</param>
+internal sealed class StagedKeys(IKeyIndex entries)
+{
+    public const int PrefixBytes = (2 * sizeof(ulong)) + sizeof(ushort);
+
+    public void Add(IncomingMove move, Slot slot, ReadOnlySpan<byte> key)
+    {
+        entries.Add(Entry(move, slot, key));
+        move.StagedRecords++;
+    }
+
+    public void Delete(IncomingMove move, Slot slot, ReadOnlySpan<byte> key)
+    {
+        entries.Delete(Entry(move, slot, key));
+        move.StagedRecords--;
+    }
+
+    /// <summary>A few keys of a slot, from one on. None at the end, and null if they must come from the disk.</summary>
+    public List<byte[]>? Next(IncomingMove move, Slot slot, byte[] from)
+    {
+        var found = new KeysOf(ChecksummedStore.FetchedTogether);
+        var unknown = entries.VisitKnown(Entry(move, slot, []), Entry(move, slot, from), ref found);
+        return unknown is null || found.Keys.Count > 0 ? found.Keys.ConvertAll(static entry => entry[PrefixBytes..]) : null;
+    }
+
+    /// <summary>All moves are decided. None of them returns.</summary>
+    public void Clear() => entries.Clear();
+
+    private static byte[] Entry(IncomingMove move, Slot slot, ReadOnlySpan<byte> key)
+    {
+        var entry = new byte[PrefixBytes + key.Length];
+        BinaryPrimitives.WriteUInt128BigEndian(entry, new UInt128(move.Id.Source.Value, move.Id.Begin.Value));
+        BinaryPrimitives.WriteUInt16BigEndian(entry.AsSpan(2 * sizeof(ulong)), slot.Value);
+        key.CopyTo(entry.AsSpan(PrefixBytes));
+        return entry;
+    }
+}

@@ -1,0 +1,132 @@
+using Flotilla.Shards.State.ExactlyOnce;
+using Flotilla.Shards.State.Records;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.State.Moves;
+
+/// <summary>
+/// Stores a chunk's data where it will be served from. Records go among the shard's records, where those of slots that
+/// the shard does not own are invisible. Idempotency keys go into their table. So an Accept moves no data, however much
+/// was staged. Sessions wait in the move.
+/// </summary>
+internal sealed class Staging(
+    IncomingMove move, ChecksummedStore store, ExpiryIndex expiry, StagedKeys staged, Lifetimes lifetimes, long logTimeMs)
+{
+    /// <summary>Whether all items belong to the move. Otherwise the chunk has no effect.</summary>
+    public bool Fits(List<ChunkItem> items)
+    {
+        var slots = move.Slots.Slots;
+        var hasSession = move.Sessions.Count > 0;
+        foreach (var item in items)
+        {
+            hasSession = item.Kind == ChunkItemKind.Session || (hasSession && item.Kind != ChunkItemKind.SessionsAnew);
+            var fits = item.Kind switch
+            {
+                ChunkItemKind.SessionsAnew => true,
+                ChunkItemKind.Session => item.Session.Lineage < move.Lineages.Count,
+                ChunkItemKind.Result => hasSession && slots.Contains(item.Result.Slot),
+                ChunkItemKind.Key => slots.Contains(item.KeyRecord.Slot),
+                _ => slots.Contains(item.Slot),
+            };
+            if (!fits)
+            {
+                return false;
+            }
+        }
+
+        return true;
+    }
+
+    /// <summary>Applies the items in order.</summary>
+    public IEnumerable<Pause> Apply(List<ChunkItem> items)
+    {
+        for (var at = 0; at < items.Count;)
+        {
+            var run = items.Skip(at).TakeWhile(static item => item.Kind != ChunkItemKind.Reset).ToList();
+            foreach (var pause in run.Count == 0 ? Reset(items[at].Slot) : store.ForEach(run, static item => item.Key, Apply))
+            {
+                yield return pause;
+            }
+
+            at += Math.Max(1, run.Count);
+        }
+    }
+
+    private void Apply(ChunkItem item)
+    {
+        switch (item.Kind)
+        {
+            case ChunkItemKind.Record:
+                Put(item);
+                break;
+            case ChunkItemKind.Gone:
+                Remove(item.Slot, item.Key.Span);
+                break;
+            case ChunkItemKind.Key:
+                lifetimes.Learn(item.Lane, item.KeyRecord, logTimeMs);
+                break;
+            case ChunkItemKind.SessionsAnew:
+                move.Sessions.Clear();
+                break;
+            case ChunkItemKind.Session:
+                move.Sessions.Add(item.Session);
+                break;
+            case ChunkItemKind.Result:
+                move.Sessions[^1].Results.Add(item.Result);
+                break;
+            default:
+                throw new InvalidOperationException($"The codec let item {item.Kind} through.");
+        }
+    }
+
+    private void Put(in ChunkItem item)
+    {
+        var key = item.Key.Span;
+        var index = IndexOf(item.Slot);
+        if (store.TryGet(key, out var old))
+        {
+            move.Digests[index] -= ItemDigest.OfRecord(key, old.Value.Span, old.Version, old.ExpiresAtMs);
+            expiry.Change(key, old.ExpiresAtMs, item.ExpiresAtMs);
+        }
+        else
+        {
+            staged.Add(move, item.Slot, key);
+            expiry.Change(key, 0, item.ExpiresAtMs);
+        }
+
+        store.Put(key, item.Value.Span, item.Version, item.ExpiresAtMs);
+        move.Digests[index] += ItemDigest.OfRecord(key, item.Value.Span, item.Version, item.ExpiresAtMs);
+    }
+
+    private void Remove(Slot slot, ReadOnlySpan<byte> key)
+    {
+        if (store.TryGet(key, out var old))
+        {
+            var index = IndexOf(slot);
+            move.Digests[index] -= ItemDigest.OfRecord(key, old.Value.Span, old.Version, old.ExpiresAtMs);
+            expiry.Change(key, old.ExpiresAtMs, 0);
+            store.Remove(key);
+            staged.Delete(move, slot, key);
+        }
+    }
+
+    private IEnumerable<Pause> Reset(Slot slot)
+    {
+        var index = IndexOf(slot);
+        for (byte[] from = []; staged.Next(move, slot, from) is var keys && keys is not [];)
+        {
+            from = keys is null ? from : [.. keys[^1], 0];
+            foreach (var pause in keys is null ? [Pause.ForRecords] : store.ForEach(keys, static key => key, key => Remove(slot, key)))
+            {
+                yield return pause;
+            }
+        }
+
+        if (move.Digests[index] != 0)
+        {
+            throw new InvalidOperationException($"Slot {slot} has nothing staged any more, and the digest {move.Digests[index]}.");
+        }
+    }
+
+    private int IndexOf(Slot slot) => move.Slots.Slots.CountBelow(slot);
+}

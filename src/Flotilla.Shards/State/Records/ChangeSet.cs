@@ -1,0 +1,170 @@
+using System.Runtime.InteropServices;
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.State.Records;
+
+/// <summary>
+/// Changes over a store that are not decided yet: those of an atomic batch, or of Redis commands. Their commands see them, and nobody else
+/// does. So they can pause, or fail without a trace.
+/// </summary>
+internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
+{
+    private const int RetainedChanges = 64;
+
+    private readonly Dictionary<ReadOnlyMemory<byte>, int> _indexes = new(SameBytes.Instance);
+    private readonly List<Change> _changes = [];
+    private readonly List<(int Index, Change? Before, long Bytes)> _undo = [];
+
+    /// <summary>The number of changed keys.</summary>
+    public int Count => _changes.Count;
+
+    /// <summary>The bytes of their last values, or of longer pages that they replace. These too must be in memory at the end.</summary>
+    public long Bytes { get; private set; }
+
+    /// <summary>The present point, for <see cref="Undo"/>.</summary>
+    public int Mark => _undo.Count;
+
+    /// <summary>The changed keys that the store may have.</summary>
+    public IEnumerable<ReadOnlyMemory<byte>> StoredKeys => _changes.Where(static one => !one.IsNew).Select(static one => one.Key);
+
+    public bool Has(ReadOnlyMemory<byte> key) => Count > 0 && _indexes.ContainsKey(key);
+
+    /// <summary>Finds a record that has not expired. A stored one that has is returned nevertheless.</summary>
+    public bool TryFind(ReadOnlyMemory<byte> key, long nowMs, out Record record)
+    {
+        if (Count > 0 && _indexes.TryGetValue(key, out var index))
+        {
+            record = _changes[index].Record.GetValueOrDefault();
+            return _changes[index].Record is not null;
+        }
+
+        return store.TryGet(key.Span, out record) && !LogTime.IsExpired(record.ExpiresAtMs, nowMs);
+    }
+
+    /// <summary>Writes a record, or with null removes it. <see cref="Change"/> explains the last two arguments.</summary>
+    public void Set(ReadOnlyMemory<byte> key, in Record? record, bool isNew = false, int pageBytes = 0)
+    {
+        ref var index = ref CollectionsMarshal.GetValueRefOrAddDefault(_indexes, key, out var isChanged);
+        if (!isChanged)
+        {
+            _undo.Add((index = Count, null, Bytes));
+            _changes.Add(new Change(key, record, record is not null, isNew) { PageBytes = pageBytes });
+            Bytes += _changes[^1].Bytes;
+            return;
+        }
+
+        var before = _changes[index];
+        _undo.Add((index, before, Bytes));
+        _changes[index] = new Change(key, record, before.WasWritten || record is not null, before.IsNew) { PageBytes = before.PageBytes };
+        Bytes += _changes[index].Bytes - before.Bytes;
+    }
+
+    void IWriteTarget.Put(in Record record, long oldExpiryMs) => Set(record.Key, record);
+
+    void IWriteTarget.Remove(ReadOnlyMemory<byte> key, in Record old) => Set(key, null);
+
+    /// <summary>Takes back the changes since a <see cref="Mark"/>.</summary>
+    public void Undo(int mark)
+    {
+        for (; _undo.Count > mark; _undo.RemoveAt(_undo.Count - 1))
+        {
+            (var index, var before, Bytes) = _undo[^1];
+            if (before is { } change)
+            {
+                _changes[index] = change;
+            }
+            else
+            {
+                _indexes.Remove(_changes[index].Key);
+                _changes.RemoveAt(index);
+            }
+        }
+    }
+
+    /// <summary>The changes so far will not be taken back, so the values that they have replaced are freed.</summary>
+    public void ForgetUndo() => _undo.Clear();
+
+    /// <summary>Brings the stored records with a prefix into memory, if they are within the limits.</summary>
+    public RangeFetch FetchRange(ReadOnlySpan<byte> prefix, EntryLimits limits)
+    {
+        var range = new Range(null, limits);
+        if (store.VisitKnown(prefix, [], ref range) is not null)
+        {
+            return RangeFetch.WaitsForDisk;
+        }
+
+        return range.Fits ? RangeFetch.Ready : RangeFetch.TooLarge;
+    }
+
+    /// <summary>The keys of the stored records with a prefix. <see cref="FetchRange"/> must have allowed it.</summary>
+    public List<ReadOnlyMemory<byte>> StoredKeysOf(ReadOnlySpan<byte> prefix, EntryLimits limits)
+    {
+        var keys = new List<ReadOnlyMemory<byte>>();
+        var range = new Range(keys, limits);
+        store.VisitPrefix(prefix, [], ref range);
+        return keys;
+    }
+
+    /// <summary>The same with the changes and without expired records, in order.</summary>
+    public List<ReadOnlyMemory<byte>> KeysOf(ReadOnlyMemory<byte> prefix, List<ReadOnlyMemory<byte>> stored, long nowMs)
+    {
+        var keys = stored.FindAll(key => !_indexes.ContainsKey(key) && TryFind(key, nowMs, out _));
+        keys.AddRange(_changes.Where(one => one.Record is not null && one.Key.Span.StartsWith(prefix.Span)).Select(static one => one.Key));
+        keys.Sort(BytewiseOrder.Instance);
+        return keys;
+    }
+
+    /// <summary>The changes in the order of their keys. From now on the store shows through; call <see cref="Clear"/> next.</summary>
+    public List<Change> Take()
+    {
+        _indexes.Clear();
+        _changes.Sort(static (a, b) => a.Key.Span.SequenceCompareTo(b.Key.Span));
+        return _changes;
+    }
+
+    /// <summary>Drops all changes.</summary>
+    public void Clear()
+    {
+        _indexes.Clear();
+        _changes.Clear();
+        _undo.Clear();
+        Bytes = 0;
+        if (_changes.Capacity > RetainedChanges)
+        {
+            _indexes.TrimExcess();
+            _changes.TrimExcess();
+            _undo.TrimExcess();
+        }
+    }
+
+    /// <summary>The last change of a key.</summary>
+    /// <param name="Key">The key.</param>
+    /// <param name="Record">The record; null if it is removed.</param>
+    /// <param name="WasWritten">It was written, even if it was removed afterwards.</param>
+    /// <param name="IsNew">The store certainly has no such record, so it was not fetched.</param>
+    internal sealed record Change(ReadOnlyMemory<byte> Key, Record? Record, bool WasWritten, bool IsNew)
+    {
+        /// <summary>The length of the stored page. Leaders measure other records before they propose a batch.</summary>
+        public int PageBytes { get; init; }
+
+        public int Bytes => Math.Max(PageBytes, Record?.Value.Length ?? 0);
+    }
+
+    private struct Range(List<ReadOnlyMemory<byte>>? keys, EntryLimits limits) : IRecordVisitor
+    {
+        private int _records;
+        private long _bytes;
+
+        public readonly bool Fits => _records <= limits.RangeRecords && _bytes <= limits.RangeBytes;
+
+        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+        {
+            keys?.Add(key.ToArray());
+            (_records, _bytes) = (_records + 1, _bytes + key.Length + value.Length);
+            return Fits;
+        }
+    }
+}

@@ -1,0 +1,269 @@
+using Flotilla.Data;
+using Flotilla.Data.Cache;
+using Flotilla.Raft;
+using Flotilla.Redis;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.State.Records;
+
+/// <summary>
+/// A store that keeps a running checksum of the applied entries and of the changes that they made to it. Replicas compare it
+/// (<c>Raft.Checksums.cs</c>). Its cost depends on what is written, not on what is stored.
+/// </summary>
+/// <remarks>
+/// Snapshots contain the checksum, and releases compare theirs. So it is a format: if an entry gives another checksum than before, even
+/// with the same results for clients, that needs a format level.
+/// </remarks>
+/// <param name="store">The records.</param>
+/// <param name="checksum">The checksum after the last applied entry; 0 for none.</param>
+internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRecordStore
+{
+    /// <summary>How many records or commands are fetched together, so that their reads overlap.</summary>
+    public const int FetchedTogether = 64;
+
+    private const int MaxDeferred = 256;
+
+    private readonly Dictionary<ReadOnlyMemory<byte>, Record>.AlternateLookup<ReadOnlySpan<byte>> _deferred =
+        new Dictionary<ReadOnlyMemory<byte>, Record>(SameBytes.Instance).GetAlternateLookup<ReadOnlySpan<byte>>();
+
+    // A sum, so that the order of changes within an entry does not count.
+    private ulong _changes;
+
+    /// <summary>The checksum after the last entry; 0 until an entry counts.</summary>
+    public ulong Checksum { get; private set; } = checksum;
+
+    /// <inheritdoc/>
+    public long Count => store.Count;
+
+    /// <inheritdoc/>
+    public long Bytes => store.Bytes;
+
+    /// <summary>The bytes of replaced and removed values that moves have read so far.</summary>
+    public long DigestedBytes { get; private set; }
+
+    /// <summary>The records and bytes in each slot.</summary>
+    public SlotCounts Counts { get; set; } = new();
+
+    /// <summary>False if certainly no record has pages.</summary>
+    public bool HasHidden => Counts.Hidden.Keys > 0 || HasDeferred;
+
+    /// <summary>The store, if it is a cache.</summary>
+    public RecordCache? Cache => store as RecordCache;
+
+    /// <summary>The moves that this replica drives. They hear of every change. Not part of the state.</summary>
+    public List<MovingRecords> Moving { get; } = [];
+
+    /// <summary>Likewise, the ranges of scans that wait for the disk.</summary>
+    public List<EmptyRange> EmptyRanges { get; } = [];
+
+    /// <summary>Hears of each key that is written or removed, for blocked clients; null if nobody listens.</summary>
+    public IKeyListener? Listener { get; set; }
+
+    private bool HasDeferred => _deferred.Dictionary.Count > 0;
+
+    /// <inheritdoc/>
+    public bool Fetch(ReadOnlySpan<byte> key) => Cache?.Fetch(key) ?? true;
+
+    /// <inheritdoc/>
+    public bool Knows(ReadOnlySpan<byte> key) => store.Knows(key);
+
+    /// <inheritdoc/>
+    public void Keep(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, byte[] before) => store.Keep(prefix, from, before);
+
+    /// <summary>See <see cref="RecordCache.Fetch(IReadOnlyList{ReadOnlyMemory{byte}})"/>.</summary>
+    public bool Fetch(IEnumerable<ReadOnlyMemory<byte>> keys) =>
+        Cache is not { IsWhole: false } cache || cache.Fetch([.. keys.Where(static key => !key.IsEmpty)]);
+
+    /// <summary>Requests records that are needed soon. They may be evicted before, so long ones fill no memory.</summary>
+    public void Prefetch(IEnumerable<ReadOnlyMemory<byte>> keys)
+    {
+        foreach (var key in Cache is { IsWhole: false } ? keys : [])
+        {
+            _ = key.IsEmpty || Fetch(key.Span);
+        }
+    }
+
+    /// <summary>Passes items to an action in order, each once its record is in memory.</summary>
+    public IEnumerable<Pause> ForEach<T>(IEnumerable<T> items, Func<T, ReadOnlyMemory<byte>> keyOf, Action<T> action)
+    {
+        foreach (var some in items.Chunk(FetchedTogether))
+        {
+            Prefetch(some.Select(keyOf));
+            foreach (var item in some)
+            {
+                while (keyOf(item) is { IsEmpty: false } key && !Fetch(key.Span))
+                {
+                    yield return Pause.ForRecords;
+                }
+
+                action(item);
+            }
+        }
+    }
+
+    /// <summary>An entry is applied completely.</summary>
+    /// <param name="entry">The entry.</param>
+    /// <param name="logTimeMs">The log time after it.</param>
+    /// <param name="counts">Whether the log has reached the format level of checksums.</param>
+    public void EndEntry(in Entry entry, long logTimeMs, bool counts)
+    {
+        if (counts)
+        {
+            var hash = new StableHash(Checksum);
+            hash.Add(entry.Term.Value);
+            hash.Add(((ulong)entry.Kind << 32) | Crc32C.Compute(0, entry.Payload.Span));
+            hash.Add(_changes);
+            hash.Add((ulong)logTimeMs);
+
+            // These also show most differences from before the first checksum.
+            hash.Add((ulong)Count);
+            hash.Add((ulong)Bytes);
+            Checksum = Math.Max(hash.Value, 1);
+        }
+
+        _changes = 0;
+    }
+
+    /// <inheritdoc/>
+    public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    {
+        Note(key, value, version, expiresAtMs); // First, since the spans may be of the store.
+        _ = DropDeferred(key);
+        var before = BeginChange(key, RecordCount.Of(key, value, expiresAtMs));
+        store.Put(key, value, version, expiresAtMs);
+        EndChange(before);
+    }
+
+    /// <inheritdoc/>
+    public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
+    {
+        Note(key, value.Span, version, expiresAtMs);
+        _ = DropDeferred(key);
+        var before = BeginChange(key, RecordCount.Of(key, value.Span, expiresAtMs));
+        store.PutKept(key, value, version, expiresAtMs);
+        EndChange(before);
+    }
+
+    /// <summary>
+    /// Writes a record that the next commands probably write again, such as an upper page of a collection. Reads, moves and the checksum
+    /// see it at once. The store and the counts get only its last value, in <see cref="WriteDeferred"/>. Its memory must never change.
+    /// </summary>
+    public void PutDeferred(in Record record)
+    {
+        Note(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs);
+        _deferred.Dictionary[record.Key] = record;
+        if (_deferred.Dictionary.Count == MaxDeferred)
+        {
+            WriteDeferred();
+        }
+    }
+
+    /// <summary>Call it before the state machine pauses or ends an entry, since others use the cache and the counts directly.</summary>
+    public void WriteDeferred()
+    {
+        foreach (var (key, value, version, expiresAtMs) in _deferred.Dictionary.Values)
+        {
+            if (Cache is { } cache && HiddenKeys.Is(HiddenKind.Page, key.Span))
+            {
+                var (count, bytes) = (cache.Count, cache.Bytes);
+                cache.PutKept(key.Span, value, version, expiresAtMs); // So only a page's last value waits for the checkpoint.
+                Counts.Add(Slot.Of(key.Span), key.Span, new RecordCount(cache.Count - count, Expiring: 0, cache.Bytes - bytes));
+            }
+            else
+            {
+                var before = BeginChange(key.Span, RecordCount.Of(key.Span, value.Span, expiresAtMs));
+                store.Put(key.Span, value.Span, version, expiresAtMs);
+                EndChange(before);
+            }
+        }
+
+        _deferred.Dictionary.Clear();
+    }
+
+    /// <inheritdoc/>
+    public bool Remove(ReadOnlySpan<byte> key)
+    {
+        TellMoves(key, [], version: null, 0);
+        Listener?.Note(key);
+        var change = StableHash.Mix(Crc32C.Compute(0, key));
+        var (before, existed) = (BeginChange(key, default), DropDeferred(key) | store.Remove(key));
+        EndChange(before);
+        _changes += existed ? change : 0;
+        return existed;
+    }
+
+    /// <inheritdoc/>
+    public IRecordView Snapshot() => Written().Snapshot();
+
+    /// <inheritdoc/>
+    public bool TryGet(ReadOnlySpan<byte> key, out Record record) =>
+        (HasDeferred && _deferred.TryGetValue(key, out record)) || store.TryGet(key, out record);
+
+    /// <inheritdoc/>
+    public void Visit<TVisitor>(ReadOnlySpan<byte> from, ref TVisitor visitor)
+        where TVisitor : struct, IRecordVisitor => Written().Visit(from, ref visitor);
+
+    /// <inheritdoc/>
+    public void VisitPrefix<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
+        where TVisitor : struct, IRecordVisitor => Written().VisitPrefix(prefix, from, ref visitor);
+
+    /// <inheritdoc/>
+    public byte[]? VisitKnown<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
+        where TVisitor : struct, IRecordVisitor => Written().VisitKnown(prefix, from, ref visitor);
+
+    private bool DropDeferred(ReadOnlySpan<byte> key) => HasDeferred && _deferred.Remove(key);
+
+    private IRecordStore Written()
+    {
+        WriteDeferred();
+        return store;
+    }
+
+    // Only databases and hidden records count expiries, and so need the old record. Other changes follow from the store's totals.
+    private (Slot Slot, long Count, long Bytes)? BeginChange(ReadOnlySpan<byte> key, RecordCount next)
+    {
+        if (!key.StartsWith(RedisDatabase.Mark) && !HiddenRange.Contains(key))
+        {
+            return (Slot.Of(key), Count, Bytes);
+        }
+
+        var before = store.TryGet(key, out var old) ? RecordCount.Of(key, old.Value.Span, old.ExpiresAtMs) : default;
+        Counts.Add(Slot.Of(key), key, next.Minus(before));
+        return null;
+    }
+
+    private void EndChange((Slot Slot, long Count, long Bytes)? before)
+    {
+        if (before is var (slot, count, bytes))
+        {
+            Counts.Add(slot, Count - count, Bytes - bytes);
+        }
+    }
+
+    private void TellMoves(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version? version, long expiresAtMs)
+    {
+        for (var i = 0; i < Moving.Count; i++)
+        {
+            DigestedBytes += Moving[i].Note(key, value, version, expiresAtMs);
+        }
+    }
+
+    private void Note(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    {
+        TellMoves(key, value, version, expiresAtMs);
+        Listener?.Note(key);
+        foreach (var range in EmptyRanges)
+        {
+            range.Note(key);
+        }
+
+        var hash = new StableHash(((ulong)Crc32C.Compute(0, key) << 32) | Crc32C.Compute(0, value));
+        hash.Add(((ulong)version.SlotEpoch << 32) | version.ModeEpoch);
+        hash.Add(version.Counter);
+        hash.Add(version.Sub);
+        hash.Add((ulong)expiresAtMs);
+        _changes += hash.Value;
+    }
+}

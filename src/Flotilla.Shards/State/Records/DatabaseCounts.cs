@@ -1,0 +1,119 @@
+using System.Runtime.InteropServices;
+using System.Text;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.State.Records;
+
+/// <summary>The records of each Redis database in a replica.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>Any client can invent databases. So beyond <see cref="MaxCounted"/>, only numbered ones get a count of their own. The
+/// others share one for each slot.</item>
+/// <item>A database gets its own count only with its first record. That is certain while the shared count of its slot is zero.</item>
+/// <item>Replicas may differ in which databases they count. So no result of a log entry may depend on that.</item>
+/// </list>
+/// </remarks>
+internal sealed class DatabaseCounts
+{
+    public const int MaxCounted = 1024;
+
+    /// <summary>The most databases of a shard in status documents and reports.</summary>
+    public const int MaxShown = 64;
+
+    private readonly Dictionary<string, (Slot Slot, RecordCount Count)> _byName = new(StringComparer.Ordinal);
+    private readonly Dictionary<Slot, RecordCount> _shared = [];
+
+    /// <summary>The records of all databases, also in slots that the shard does not own.</summary>
+    public RecordCount Total { get; private set; }
+
+    /// <summary>Counts the change of a record, if it belongs to a database.</summary>
+    public void Add(Slot slot, ReadOnlySpan<byte> key, RecordCount change)
+    {
+        if (change != default && NameIn(key) is { IsEmpty: false } bytes)
+        {
+            Span<char> name = stackalloc char[bytes.Length];
+            Encoding.ASCII.GetChars(bytes, name);
+            var hasOwn = _byName.GetAlternateLookup<ReadOnlySpan<char>>().ContainsKey(name)
+                || IsNumbered(name) || (_byName.Count < MaxCounted && !_shared.ContainsKey(slot));
+            AddTo(slot, hasOwn ? name : [], change);
+        }
+    }
+
+    /// <summary>The records of the database with a prefix; null if only a scan can tell.</summary>
+    public long? KeysOf(ReadOnlySpan<byte> prefix)
+    {
+        var name = Encoding.ASCII.GetString(NameIn(prefix));
+        return _byName.TryGetValue(name, out var own) ? own.Count.Keys
+            : IsNumbered(name) || !_shared.ContainsKey(Slot.Of(prefix)) ? 0
+            : null;
+    }
+
+    /// <summary>The records of all databases in some slots.</summary>
+    public long KeysIn(SlotSet slots) => All.Where(one => slots.Contains(one.Slot)).Sum(static one => one.Count.Keys);
+
+    /// <summary>The numbered databases in some slots, and the largest others.</summary>
+    public DatabaseSize[] Shown(SlotSet slots) => _byName.Count == 0 ? [] :
+    [
+        .. _byName.Where(one => one.Value.Count.Keys > 0 && slots.Contains(one.Value.Slot))
+            .Select(static one => new DatabaseSize(one.Key, one.Value.Count))
+            .OrderByDescending(static one => (IsNumbered(one.Name), one.Count.Bytes)).Take(MaxShown),
+    ];
+
+    /// <summary>Encodes all counts for a <c>Head</c>.</summary>
+    public void Write(EncodedWriter to)
+    {
+        foreach (var (name, slot, count) in All)
+        {
+            to.Varint(slot.Value);
+            to.Bytes(Encoding.ASCII.GetBytes(name));
+            to.Varint((ulong)count.Keys);
+            to.Varint((ulong)count.Expiring);
+            to.Varint((ulong)count.Bytes);
+        }
+    }
+
+    /// <summary>Adds what <see cref="Write"/> has encoded, up to the end.</summary>
+    public void Read(ref EncodedReader<MalformedImageException> from)
+    {
+        while (from.Remaining > 0)
+        {
+            AddTo(
+                new Slot((ushort)from.Varint(Slot.Count - 1)), Encoding.ASCII.GetString(from.Bytes().Span),
+                new RecordCount((long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue)));
+        }
+    }
+
+    private IEnumerable<(string Name, Slot Slot, RecordCount Count)> All =>
+        _byName.Select(static one => (one.Key, one.Value.Slot, one.Value.Count))
+            .Concat(_shared.Select(static one => ("", one.Key, one.Value)));
+
+    private static ReadOnlySpan<byte> NameIn(ReadOnlySpan<byte> key) =>
+        RedisDatabase.PrefixLength(key) is > 0 and var length ? key[RedisDatabase.Mark.Length..(length - 1)] : [];
+
+    private static bool IsNumbered(ReadOnlySpan<char> name) => name is [>= '1' and <= '9'] or ['1', >= '0' and <= '5'];
+
+    // An empty name means the shared count of the slot.
+    private void AddTo(Slot slot, ReadOnlySpan<char> name, RecordCount change)
+    {
+        Total = Total.Plus(change);
+        if (name.IsEmpty)
+        {
+            if ((_shared[slot] = _shared.GetValueOrDefault(slot).Plus(change)) == default)
+            {
+                _shared.Remove(slot);
+            }
+
+            return;
+        }
+
+        var byName = _byName.GetAlternateLookup<ReadOnlySpan<char>>();
+        ref var own = ref CollectionsMarshal.GetValueRefOrAddDefault(byName, name, out _);
+        own = (slot, own.Count.Plus(change));
+        if (own.Count == default)
+        {
+            byName.Remove(name);
+        }
+    }
+}

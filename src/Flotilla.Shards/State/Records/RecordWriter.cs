@@ -1,0 +1,203 @@
+using System.Runtime.InteropServices;
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Redis;
+using Flotilla.Redis.Collections;
+using Flotilla.Registers;
+using Flotilla.Registers.Epochs;
+using Flotilla.Shards.State.Watching;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.State.Records;
+
+/// <summary>When and by what a change was made.</summary>
+/// <param name="LogTimeMs">The log time. For the part of a transaction it is that of its Prepare.</param>
+/// <param name="IsRedis">A Redis command made it, and has dropped the pages of the record that it saw.</param>
+internal readonly record struct WriteOrigin(long LogTimeMs, bool IsRedis);
+
+/// <summary>
+/// Writes and removes records for commands, expiry and merges. It keeps in step all that follows the records: the expiry index, the
+/// events for watchers, the pages of collections, and the memories of removed keys.
+/// </summary>
+internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeTarget
+{
+    private ChecksummedStore Store => machine.Store;
+
+    private LogIndex Entry => machine.LastApplied.Next;
+
+    private WriteOrigin Plain => new(machine.LogTimeMs, IsRedis: false);
+
+    public bool TryFind(ReadOnlyMemory<byte> key, long nowMs, out Record record) =>
+        Store.TryGet(key.Span, out record) && !LogTime.IsExpired(record.ExpiresAtMs, nowMs);
+
+    /// <summary>The expiry time of a stored record, even if it has passed; 0 for none.</summary>
+    public long ExpiryOf(ReadOnlyMemory<byte> key) =>
+        machine.Expiry.Count > 0 && Store.TryGet(key.Span, out var record) ? record.ExpiresAtMs : 0;
+
+    public void Put(in Record record, long oldExpiryMs) => Put(in record, oldExpiryMs, Plain);
+
+    public void Remove(ReadOnlyMemory<byte> key, in Record old) => Delete(key.Span, in old, Plain);
+
+    /// <summary>Writes one change of a batch that has succeeded.</summary>
+    public void Write(ChangeSet.Change change, Version version, WriteOrigin origin)
+    {
+        var key = change.Key;
+        if (HiddenRange.Contains(key.Span))
+        {
+            WriteHidden(key.Span, change.Record is { } page ? page with { Version = version } : null, change.IsNew);
+        }
+        else if (change.Record is { } written)
+        {
+            Put(new Record(key, written.Value, version, written.ExpiresAtMs), ExpiryOf(key), origin);
+        }
+        else if (TryFind(key, origin.LogTimeMs, out var old))
+        {
+            Delete(key.Span, in old, origin);
+        }
+        else if (change.WasWritten)
+        {
+            machine.MissingKeys.Note(key.Span, version, Entry);
+        }
+    }
+
+    /// <summary>Removes a record that was taken from the expiry index.</summary>
+    public void Expire(byte[] key)
+    {
+        Version? version = !HiddenRange.Contains(key) && Store.TryGet(key, out var record) ? record.Version : null;
+        Remove(key, version, ShardEventKind.Expire, Plain);
+    }
+
+    Version IMergeTarget.VersionOf(ReadOnlySpan<byte> key) => Store.TryGet(key, out var record) ? record.Version : Version.None;
+
+    void IMergeTarget.Put(in Item item) => Put(new Record(item.Key, item.Value, item.Stamp.Version, item.ExpiresAtMs), ExpiryOf(item.Key));
+
+    void IMergeTarget.Remove(ReadOnlyMemory<byte> key)
+    {
+        if (Store.TryGet(key.Span, out var record))
+        {
+            Remove(key, in record);
+        }
+        else
+        {
+            // The removed record was never here, but its write may have been acknowledged.
+            machine.Removals.Note(key.Span, machine.Epochs.State.ModeEpoch);
+        }
+    }
+
+    private void Put(in Record record, long oldExpiryMs, WriteOrigin origin)
+    {
+        var (key, value, version, expiryMs) = record;
+        KeepEnd(key.Span, origin);
+        DropPages(key.Span, value.Span, origin);
+        if (origin.IsRedis && machine.Level >= FormatLevel.Collections && Root.Read(value) is { } root)
+        {
+            // Watchers get only the type and the size of a collection.
+            Store.PutDeferred(in record);
+            machine.Events?.Add(ShardEventKind.Put, key.Span, value.Span[..^root.Top.Length], version);
+        }
+        else if (value.Length < Record.LongBytes)
+        {
+            Store.Put(key.Span, value.Span, version, expiryMs);
+            machine.Events?.Add(ShardEventKind.Put, key.Span, value.Span, version);
+        }
+        else
+        {
+            value = Detached(value);
+            Store.PutKept(key.Span, value, version, expiryMs);
+            machine.Events?.AddPut(key.Span, value, version);
+        }
+
+        machine.Expiry.Change(key.Span, oldExpiryMs, expiryMs);
+    }
+
+    // The value is a slice of a payload or an item, which never change. A long value that is most of it is kept as it
+    // is. Other values are copied, so that they don't keep their neighbours in memory.
+    private static ReadOnlyMemory<byte> Detached(ReadOnlyMemory<byte> value) =>
+        MemoryMarshal.TryGetArray(value, out var within) && within.Array!.Length - value.Length <= value.Length / 8
+            ? value : value.ToArray();
+
+    private void Delete(ReadOnlySpan<byte> key, in Record old, WriteOrigin origin)
+    {
+        Remove(key, old.Version, ShardEventKind.Delete, origin);
+        machine.Expiry.Change(key, old.ExpiresAtMs, 0);
+    }
+
+    // Without a version the record is none that clients could see.
+    private void Remove(ReadOnlySpan<byte> key, Version? visibleVersion, ShardEventKind cause, WriteOrigin origin)
+    {
+        KeepEnd(key, origin);
+        DropPages(key, [], origin);
+        Store.Remove(key);
+        machine.Removals.Note(key, machine.Epochs.State.ModeEpoch);
+        if (visibleVersion is { } version)
+        {
+            machine.RemovalMarks.Note(key, Entry);
+            machine.MissingKeys.Note(key, version, Entry);
+            machine.Events?.Add(cause, key, [], version);
+        }
+    }
+
+    // Watchers hear nothing of hidden records.
+    private void WriteHidden(ReadOnlySpan<byte> key, in Record? record, bool isNew)
+    {
+        if (isNew)
+        {
+            Store.Cache?.KnowMissing(key);
+        }
+
+        var isPage = HiddenKeys.Is(HiddenKind.Page, key);
+        machine.Expiry.Change(key, !isNew && !isPage && Store.TryGet(key, out var old) ? old.ExpiresAtMs : 0, record?.ExpiresAtMs ?? 0);
+        if (isPage && record is { } page)
+        {
+            Store.PutDeferred(in page);
+        }
+        else if (record is { } written)
+        {
+            Store.Put(in written);
+        }
+        else
+        {
+            Store.Remove(key);
+        }
+    }
+
+    // Called before a record is replaced or removed.
+    private void DropPages(ReadOnlySpan<byte> key, ReadOnlySpan<byte> next, WriteOrigin origin)
+    {
+        if (!Store.HasHidden || !Store.TryGet(key, out var old))
+        {
+            return;
+        }
+
+        // Redis commands drop the pages of the records that they see, since RENAME keeps them.
+        if (origin.IsRedis && !LogTime.IsExpired(old.ExpiresAtMs, origin.LogTimeMs))
+        {
+            return;
+        }
+
+        // A slot that has left gets no new record, which its purge might miss.
+        if (Garbage.Of(old.Value) is { } garbage && !old.Value.Span.SequenceEqual(next) && machine.Ownership.EpochOf(Slot.Of(key)) != 0)
+        {
+            WriteHidden(garbage.Key, new Record(garbage.Key, garbage.Value, old.Version, origin.LogTimeMs + 1), isNew: true);
+        }
+    }
+
+    // Called before a record changes, since a retry may soon ask for the version that the last register epoch left.
+    private void KeepEnd(ReadOnlySpan<byte> key, WriteOrigin origin)
+    {
+        if (machine.LastEnd is not { } end || machine.Epochs.State.IsRunning || !end.IsOpen(origin.LogTimeMs))
+        {
+            return;
+        }
+
+        var slot = Slot.Of(key);
+        var there = Store.TryGet(key, out var record) ? record.Version : Version.None;
+        var after = machine.StretchOf(slot) with { ModeEpoch = end.ModeEpoch };
+        if (there.IsNone ? machine.Removals.NoneFrom(after.ModeEpoch - 1, slot) : there.CompareTo(after) < 0)
+        {
+            end.Note(key, there);
+        }
+    }
+}

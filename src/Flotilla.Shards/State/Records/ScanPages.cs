@@ -1,0 +1,140 @@
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.State.Records;
+
+/// <summary>Reads one page of an ordered scan out of a shard's records.</summary>
+internal static class ScanPages
+{
+    /// <summary>The most records on one page.</summary>
+    public const int MaxLimit = 10_000;
+
+    /// <summary>
+    /// The most bytes on a page, whatever the request says, because the pages of all concurrent scans must fit in memory.
+    /// </summary>
+    public const int MaxPageBytes = 4 << 20;
+
+    private const int RecordOverheadBytes = 96;
+
+    /// <summary>What a page has passed stays in memory while it waits for the disk. So it passes no more that is left out.</summary>
+    private const int MaxLeftOutBytes = 1 << 20;
+
+    /// <summary>More than there are pages at once. Those of scans that have ended early are the oldest.</summary>
+    private const int MaxEmptyRanges = 256;
+
+    /// <summary>Copies the requested records, without those that have expired or belong to other slots.</summary>
+    /// <returns>Null if records must come from the disk. A page is read at one moment, so it then begins again.</returns>
+    /// <remarks>If it has left out too much, it ends early. Without a record it can't, and notes the range as empty instead.</remarks>
+    public static ScanPage? Read(ChecksummedStore records, SlotSet slots, long logTimeMs, in ScanRequest request, ref EmptyRange? empty)
+    {
+        if (request.Limit is < 1 or > MaxLimit)
+        {
+            return new ScanPage(ResultCode.BadRequest, [], false);
+        }
+
+        var collector = new Collector(slots, logTimeMs, request);
+        if (request.Keys is { } keys)
+        {
+            for (var i = 0; i < keys.Count; i++)
+            {
+                var key = keys[i];
+                if (!records.Fetch(key.Span))
+                {
+                    _ = records.Fetch(keys.Take(i + 1));
+                    records.Prefetch(keys.Skip(i).Take(ChecksummedStore.FetchedTogether)); // Not all, since the page may be full before.
+                    return null;
+                }
+
+                if (records.TryGet(key.Span, out var record) && collector.Admits(key.Span, record.Value.Length, record.ExpiresAtMs))
+                {
+                    collector.Records.Add(record with { Key = key, Value = record.KeepValue() });
+                }
+                else if (collector.More)
+                {
+                    break;
+                }
+            }
+
+            return new ScanPage(ResultCode.Ok, collector.Records, collector.More);
+        }
+
+        var from = empty is not null && records.EmptyRanges.Remove(empty) && empty.Slots.Equals(slots) ? empty.End : request.From;
+        var unknown = records.VisitVisible(request.Prefix.Span, from.Span, ref collector);
+        var endsEarly = unknown is not null && collector.LeftOutBytes > MaxLeftOutBytes;
+        from = endsEarly && collector.Records.Count == 0 ? unknown : from;
+        empty = unknown is null || from.Equals(request.From) ? null : new EmptyRange(request, slots) { End = from };
+        if (empty is not null)
+        {
+            records.EmptyRanges.Add(empty);
+            records.EmptyRanges.RemoveRange(0, Math.Max(0, records.EmptyRanges.Count - MaxEmptyRanges));
+        }
+
+        return unknown is null || (endsEarly && collector.Records.Count > 0)
+            ? new ScanPage(ResultCode.Ok, collector.Records, collector.More || endsEarly)
+            : null;
+    }
+
+    private struct Collector(SlotSet slots, long logTimeMs, ScanRequest request) : IRecordVisitor
+    {
+        private readonly int _maxBytes = Math.Min(request.MaxBytes, MaxPageBytes);
+        private long _bytes;
+
+        public List<Record> Records { get; } = new(request.Keys?.Count ?? 0);
+
+        public bool More { get; private set; }
+
+        public long LeftOutBytes { get; private set; }
+
+        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+        {
+            if (Admits(key, value.Length, expiresAtMs))
+            {
+                // One array for key and value halves the allocations.
+                var copy = new byte[key.Length + value.Length];
+                key.CopyTo(copy);
+                value.CopyTo(copy.AsSpan(key.Length));
+                Records.Add(new Record(copy.AsMemory(0, key.Length), copy.AsMemory(key.Length), version, expiresAtMs));
+            }
+
+            return !More;
+        }
+
+        /// <summary>Whether a record is the next one of the page. Sets <see cref="More"/> if it would be, but the page is full.</summary>
+        public bool Admits(ReadOnlySpan<byte> key, int valueBytes, long expiresAtMs)
+        {
+            if (LogTime.IsExpired(expiresAtMs, logTimeMs) || !slots.Contains(Slot.Of(key)) || HiddenRange.Contains(key))
+            {
+                LeftOutBytes += key.Length + valueBytes + RecordOverheadBytes;
+                return false;
+            }
+
+            _bytes += key.Length + valueBytes + RecordOverheadBytes;
+            More = Records.Count == request.Limit || (Records.Count > 0 && _bytes > _maxBytes);
+            return !More;
+        }
+    }
+}
+
+/// <summary>A scan has found no record of these slots before a key.</summary>
+internal sealed class EmptyRange(ScanRequest scan, SlotSet slots)
+{
+    private readonly byte[] _from = scan.From.ToArray();
+    private readonly byte[] _prefix = scan.Prefix.ToArray();
+
+    public SlotSet Slots => slots;
+
+    public required ReadOnlyMemory<byte> End { get; set; }
+
+    /// <summary>A record is written. The range stays empty, so the page is still of one moment.</summary>
+    public void Note(ReadOnlySpan<byte> key)
+    {
+        if (key.SequenceCompareTo(End.Span) < 0 && key.SequenceCompareTo(_from) >= 0 && key.StartsWith(_prefix)
+            && slots.Contains(Slot.Of(key)))
+        {
+            End = key.ToArray();
+        }
+    }
+}

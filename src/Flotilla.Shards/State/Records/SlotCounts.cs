@@ -1,0 +1,86 @@
+using System.Runtime.InteropServices;
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.State.Records;
+
+/// <summary>The records and bytes in each slot. So a shard can count its own records while it also has those of a move.</summary>
+internal sealed class SlotCounts
+{
+    private readonly Dictionary<ushort, (long Records, long Bytes)> _counts = [];
+
+    /// <summary>Those of the records that belong to Redis databases.</summary>
+    public DatabaseCounts Databases { get; } = new();
+
+    /// <summary>The hidden records. In slots and databases only their bytes count.</summary>
+    public RecordCount Hidden { get; private set; }
+
+    /// <summary>Counts the change of any record.</summary>
+    public void Add(Slot slot, ReadOnlySpan<byte> key, RecordCount change)
+    {
+        if (HiddenRange.Contains(key))
+        {
+            (Hidden, change) = (Hidden.Plus(change with { Bytes = 0 }), new RecordCount(0, 0, change.Bytes));
+            key = HiddenKeys.TagAndNameOf(key);
+        }
+
+        Add(slot, change.Keys, change.Bytes);
+        Databases.Add(slot, key, change);
+    }
+
+    public void Add(Slot slot, long records, long bytes)
+    {
+        if (records != 0 || bytes != 0)
+        {
+            ref var count = ref CollectionsMarshal.GetValueRefOrAddDefault(_counts, slot.Value, out _);
+            count = (count.Records + records, count.Bytes + bytes);
+            if (count == default)
+            {
+                _counts.Remove(slot.Value);
+            }
+        }
+    }
+
+    /// <summary>The <see cref="ScanPage.Count"/> of a page that covers these slots.</summary>
+    public long? Of(SlotSet slots, in ScanRequest request) => RedisDatabase.PrefixLength(request.Prefix.Span) > 0
+        ? Databases.KeysOf(request.Prefix.Span)
+        : _counts.Sum(count => slots.Contains(new Slot(count.Key)) ? count.Value.Records : 0)
+            - (request.CountsNoDatabases ? Databases.KeysIn(slots) : 0);
+
+    /// <summary>The room that a slot's records take.</summary>
+    public long BytesOf(Slot slot) => _counts.TryGetValue(slot.Value, out var count) ? RecordMemory.Of(count.Bytes, count.Records) : 0;
+
+    /// <summary>Encodes all counts for a <c>Head</c>.</summary>
+    public byte[] ToArray()
+    {
+        var to = new EncodedWriter();
+        to.Varint((ulong)_counts.Count);
+        foreach (var (slot, (records, bytes)) in _counts)
+        {
+            to.Varint(slot);
+            to.Varint((ulong)records);
+            to.Varint((ulong)bytes);
+        }
+
+        to.Varint((ulong)Hidden.Keys);
+        to.Varint((ulong)Hidden.Expiring);
+        Databases.Write(to);
+        return to.ToArray();
+    }
+
+    /// <summary>Adds what <see cref="ToArray"/> has encoded.</summary>
+    public void Read(ReadOnlyMemory<byte> encoded)
+    {
+        var from = new EncodedReader<MalformedImageException>(encoded);
+        for (var left = from.Int32(0, Slot.Count); left > 0; left--)
+        {
+            Add(new Slot((ushort)from.Varint(Slot.Count - 1)), (long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue));
+        }
+
+        Hidden = new RecordCount((long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue), 0);
+        Databases.Read(ref from);
+    }
+}

@@ -1,0 +1,88 @@
+using Flotilla.Primitives;
+using Flotilla.Shards.State.Moves;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.State;
+
+/// <summary>
+/// A new beginning of a shard's versions and of its watch cursors, after which the shard gives none that a client may hold from
+/// data that is lost. <c>flotilla restore</c> requests one for each shard, and a recovery contains one.
+/// </summary>
+/// <remarks>
+/// <para>A version is <c>slotEpoch.modeEpoch.counter.sub</c>. In one history the log never gives a version of a key twice: each slot
+/// epoch has one owner, mode epochs only rise, and a log index is used once. A restore or a recovery begins a second history, whose log
+/// indexes repeat those of the first. So:</para>
+/// <list type="number">
+/// <item><b>Versions rise.</b> The new mode epoch is above the shard's present one and, unless clocks are wrong, above all of the lost
+/// history: it is the Unix time in seconds, while registers and switches raise mode epochs by one. It needs neither the lost data nor
+/// the flags of the first start. The later of the log time and the leader's clock counts, so a slow clock alone does no harm. After a
+/// fast one, a restore still gets above all versions in its backup.</item>
+/// <item><b>Versions differ, whatever the clocks say.</b> From then on, the last part of each version contains the renewal's
+/// <see cref="Mark"/>. Clusters that are restored within the same second have different marks, except one pair in 65,535.</item>
+/// <item><b>No write comes in between.</b> A recovery's renewal is the effect of the entry with which the recovery begins. So the
+/// survivor can't serve without it, even if it crashes at once. During a register epoch the new mode epoch waits for its end: the
+/// epoch's versions name their process, and lost processes serve no more.</item>
+/// <item><b>Moves keep 1 and 2.</b> With its slots, a renewed shard hands over its renewal (<see cref="ShardLogEntry.Accept"/>).
+/// A target with an older one adopts it. Otherwise a new shard would begin with mode epoch 0, and repeat versions that a lost shard
+/// gave for the same slot epoch.</item>
+/// <item><b>Watch positions rise too.</b> Events are counted from <see cref="EventsFrom"/>, which leaves room for more entries than any
+/// log can have. So an old cursor is before the first event that is kept, however far either log has grown. The log of a target goes
+/// on, so a move does not change its positions.</item>
+/// <item><b>Stored records keep their versions.</b> They are the same records.</item>
+/// <item><b>Names from doubtful entries are given up.</b> The last entries of a recovery's survivor may be ones that no majority had. They
+/// count now. But where the lost nodes committed others, clients and other shards were given the same names for other things, since names
+/// are made from indexes. So the recovery's entry says up to where the log was certain
+/// (<see cref="Raft.Membership.Configuration.Confirmed"/>). Records that were written later get new versions (<see cref="Renamed"/>),
+/// sessions that were opened later end, and moves that began later are forgotten. Until a replica has applied that entry, watches and
+/// stale reads do not see the doubtful ones (<c>Replica.AwaitsRecovery</c>).</item>
+/// </list>
+/// <para>A shard that was never renewed has the mode epochs 0, 1, 2 … and no mark. Clients rely on that (<c>LogKeys</c>). Below
+/// <see cref="FormatLevel.Renewal"/> nothing is renewed. Rule 7 holds from
+/// <see cref="FormatLevel.Recovery"/> on.</para>
+/// </remarks>
+/// <param name="ModeEpoch">The lowest mode epoch of later versions, except in the register epoch that runs.</param>
+/// <param name="Id">Identifies the renewal; 0 for none.</param>
+/// <param name="EventsFrom">The position of this log's entry 0 in watch cursors.</param>
+public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom)
+{
+    /// <summary>Leaves 268 million mode epochs for after the year 2097, and for clocks that claim to be there.</summary>
+    private const uint LastByClock = uint.MaxValue - (1 << 28);
+
+    private const int EntriesPerMsBits = 20;
+    private const int MsBits = 43;
+    private const ulong LongestLog = 1UL << 40;
+    private const int MarkBits = 16;
+    private const int RenamedShift = 32 + MarkBits; // above an offset and its mark
+
+    /// <summary>The shard was never renewed.</summary>
+    public bool IsNone => Id == 0;
+
+    /// <summary>A part of all later versions; 0 without a renewal.</summary>
+    public ushort Mark => IsNone ? (ushort)0 : (ushort)(1 + (Id % ushort.MaxValue));
+
+    /// <summary>The next renewal.</summary>
+    /// <param name="present">The present mode epoch.</param>
+    /// <param name="above">Another mode epoch that it must exceed, from a backup; 0 for none.</param>
+    /// <param name="id">Its id, never 0.</param>
+    /// <param name="timeMs">The time, in milliseconds since the Unix epoch.</param>
+    public Renewal Next(uint present, uint above, ulong id, long timeMs)
+    {
+        var seconds = (uint)Math.Clamp(timeMs / 1000, 0, LastByClock);
+        var least = Math.Max(Math.Max(present, ModeEpoch), Math.Min(above, LastByClock)) + 1;
+        var events = (ulong)Math.Clamp(timeMs, 0, (1L << MsBits) - 1) << EntriesPerMsBits;
+        return new Renewal(Math.Max(least, seconds), id, Math.Max(events, EventsFrom + LongestLog));
+    }
+
+    /// <summary>The last part of the version of the command at this offset in its entry.</summary>
+    public ulong SubOf(uint offset) => IsNone ? offset : ((ulong)offset << MarkBits) | Mark;
+
+    /// <summary>The new version of a record that a doubtful entry wrote. It keeps its order among the others.</summary>
+    public Version Renamed(Version version) =>
+        version with { Sub = GivenSub(version) | ((ulong)Mark << RenamedShift) };
+
+    /// <summary>Whether a record has this version instead of <paramref name="given"/> because its entry was doubtful.</summary>
+    public static bool IsRenamed(Version version, Version given) =>
+        version != given && version with { Sub = GivenSub(version) } == given;
+
+    private static ulong GivenSub(Version version) => version.Sub & ((1UL << RenamedShift) - 1);
+}

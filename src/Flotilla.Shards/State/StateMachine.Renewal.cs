@@ -1,0 +1,131 @@
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Raft.Membership;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Watching;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.State;
+
+/// <content>New versions after a restore or a recovery: see <see cref="Renewal"/>.</content>
+public sealed partial class StateMachine
+{
+    /// <summary>The last renewal of versions here, or none.</summary>
+    public Renewal Renewal { get; private set; }
+
+    /// <summary>Keeps events for watchers: those of its head, and all from the next entry on.</summary>
+    /// <param name="maxBytes">The most bytes to keep.</param>
+    public void KeepEvents(long maxBytes) => (Events ??= new EventLog(maxBytes, LastApplied, Renewal.EventsFrom)).MaxBytes = maxBytes;
+
+    /// <summary>False while the record of a write must come from the disk, to tell whether a recovery has renamed its version.</summary>
+    internal bool KnowsVersionOf(in Command command) => Renewal.IsNone || _store.Fetch(command.Key.Span);
+
+    // A configuration that begins a recovery. No other entry of this log has such a term (Raft.Recovery.cs).
+    private IEnumerable<Pause> RenewAfterRecovery(Entry entry, Configuration configuration)
+    {
+        if (configuration.Level >= FormatLevel.Renewal && Raft.Raft.RecoveredAtMs(LastTerm, entry.Term) is { } askedMs)
+        {
+            var renewal = Renewal.Next(Epochs.State.ModeEpoch, 0, entry.Term.Value, Math.Max(LogTimeMs, askedMs));
+            foreach (var pause in configuration.Confirmed is { } confirmed ? Rename(confirmed, renewal) : [])
+            {
+                yield return pause;
+            }
+
+            Begin(renewal, entry.Index);
+        }
+    }
+
+    // See the remarks of Renewal, 7.
+    private IEnumerable<Pause> Rename(LogIndex confirmed, Renewal renewal)
+    {
+        for (byte[]? from = confirmed < LastApplied ? [] : null; from is not null;)
+        {
+            var doubtful = new DoubtfulRecords(confirmed, LastApplied, Ownership.Slots);
+            from = _store.VisitKnown([], from, ref doubtful);
+            foreach (var key in doubtful.Keys)
+            {
+                _ = _store.TryGet(key, out var record);
+                _store.Put(record with { Key = key, Version = renewal.Renamed(record.Version) });
+            }
+
+            if (from is not null)
+            {
+                yield return Pause.ForRecords;
+            }
+        }
+
+        foreach (var part in Transactions.Parts.Where(part => part.Index > confirmed).ToArray())
+        {
+            Transactions.Remove(part);
+            Transactions.Add(part with { Version = renewal.Renamed(part.Version) });
+        }
+
+        Sessions.EndOwnAfter(confirmed);
+        MoveRules.ForgetAfter(confirmed);
+    }
+
+    /// <summary>The stored result of a write, with the version that its record has now.</summary>
+    internal CommandResult Renamed(in CommandResult stored, in Command command) =>
+        !Renewal.IsNone && stored.Code == ResultCode.Ok && command is { NamesKey: true, Kind: not CommandKind.Transact }
+        && _store.TryGet(command.Key.Span, out var record) && Renewal.IsRenamed(record.Version, stored.Version)
+            ? stored with { Version = record.Version }
+            : stored;
+
+    /// <summary>Begins new versions. False if it has done so for this request, which may be in the log several times.</summary>
+    internal bool Renew(uint above, ulong id, LogIndex index)
+    {
+        if (id == Renewal.Id)
+        {
+            return false;
+        }
+
+        Begin(Renewal.Next(Epochs.State.ModeEpoch, above, id, LogTimeMs), index);
+        return true;
+    }
+
+    private void Begin(Renewal renewal, LogIndex index)
+    {
+        Renewal = renewal;
+        RaiseModeEpoch();
+        Events = Events is { } events ? new EventLog(events.MaxBytes, index, renewal.EventsFrom) : null;
+    }
+
+    /// <summary>Follows the renewal of a shard whose slots have arrived.</summary>
+    internal void AdoptRenewal(Renewal source)
+    {
+        if (source.ModeEpoch > Renewal.ModeEpoch)
+        {
+            var modeEpoch = Math.Max(source.ModeEpoch, Epochs.State.ModeEpoch + 1);
+            Renewal = new Renewal(modeEpoch, source.Id, Renewal.EventsFrom);
+            RaiseModeEpoch();
+        }
+    }
+
+    private void RaiseModeEpoch()
+    {
+        if (!Epochs.State.IsRunning)
+        {
+            Epochs.Raise(Renewal.ModeEpoch);
+        }
+    }
+
+    // Records that this shard's log wrote after an entry. Their mode epochs may differ, since a renewal may be among these entries.
+    // Records of register epochs have counters from a clock, far above all indexes, and those of other shards earlier slot epochs.
+    private readonly struct DoubtfulRecords(LogIndex after, LogIndex last, SlotEpochs slots) : IRecordVisitor
+    {
+        public List<byte[]> Keys { get; } = [];
+
+        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+        {
+            if (version.Counter > after.Value && version.Counter <= last.Value && version.SlotEpoch == slots[Slot.Of(key)].Value)
+            {
+                Keys.Add(key.ToArray());
+            }
+
+            return true;
+        }
+    }
+}

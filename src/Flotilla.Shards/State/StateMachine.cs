@@ -1,0 +1,429 @@
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Registers.Epochs;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Epochs;
+using Flotilla.Shards.State.ExactlyOnce;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Records;
+using Flotilla.Shards.State.Transactions;
+using Flotilla.Shards.State.Watching;
+using Flotilla.Topology;
+using Flotilla.Topology.Descriptors;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.State;
+
+/// <summary>
+/// The replicated state of a shard, to which <c>EntryRun</c> applies the log. Deterministic: the state and every result depend on
+/// the entries alone. It reads no clock (hazard 8). Time is the <b>log time</b>, the highest stamp applied so far. A
+/// record expires when the log time reaches its expiry time, so at the same entry on every replica. Not thread-safe.
+/// </summary>
+public sealed partial class StateMachine
+{
+    /// <summary>
+    /// The most expired records that one entry removes, so that no entry takes long to apply. Later entries remove the
+    /// others, which already count as missing.
+    /// </summary>
+    public const int MaxExpiredPerEntry = 1024;
+
+    private readonly ChecksummedStore _store;
+
+    /// <summary>The state before the first entry.</summary>
+    /// <param name="store">An empty store, which this machine takes over.</param>
+    /// <param name="slots">The shard's first slots, with slot epoch 1.</param>
+    /// <param name="mode">The first mode.</param>
+    /// <param name="ring">The first version of the ring.</param>
+    /// <param name="level">The first format level.</param>
+    public StateMachine(
+        IRecordStore store, IReadOnlyList<Slot> slots, ShardMode mode = ShardMode.Raft, int ring = Ring.First,
+        int level = FormatLevel.First)
+        : this(
+            store ?? throw new ArgumentNullException(nameof(store)),
+            new ExpiryIndex(store.OpenIndex(KeySpace.Expiry)), new StagedKeys(store.OpenIndex(KeySpace.Staged)),
+            new Ownership(First(slots)) { Mode = mode, RingVersion = ring },
+            new SessionTable(), new IdempotencyTable(), LogIndex.Zero, Term.Zero, 0,
+            (EpochState.None, LogIndex.Zero, false))
+    {
+        Level = level;
+    }
+
+    /// <summary>The state from an image. The machine takes over all parts.</summary>
+    internal StateMachine(
+        IRecordStore store, ExpiryIndex expiry, StagedKeys staged, Ownership ownership, SessionTable sessions, IdempotencyTable keys,
+        LogIndex lastApplied, Term lastTerm, long logTimeMs,
+        (EpochState State, LogIndex Configuration, bool IsJoint) epochs, Renewal renewal = default, ulong checksum = 0)
+    {
+        _store = new ChecksummedStore(store, checksum);
+        Writer = new RecordWriter(this);
+        MissingKeys = new MissingKeys(lastApplied);
+        RemovalMarks = new RemovalMarks(lastApplied);
+        Expiry = expiry;
+        Ownership = ownership;
+        Sessions = sessions;
+        IdempotencyKeys = keys;
+        Lifetimes = new Lifetimes(sessions, keys);
+        LastApplied = lastApplied;
+        LastTerm = lastTerm;
+        LogTimeMs = logTimeMs;
+        Epochs = new EpochLog(Writer, epochs.State);
+        Removals = new Removals(epochs.State.ModeEpoch);
+        ConfigurationIndex = epochs.Configuration;
+        IsConfigurationJoint = epochs.IsJoint;
+        Renewal = renewal;
+        MoveRules = new MoveRules(_store, expiry, staged, sessions, Lifetimes, ownership, Transactions);
+        expiry.IsLocked = key => Transactions.HolderOf(key) is not null;
+        expiry.Held = ownership.Held;
+    }
+
+    /// <summary>Whether the last applied step of a move had an effect.</summary>
+    internal bool LastStepTook { get; set; }
+
+    /// <summary>The shard's slots, moves and state.</summary>
+    public Ownership Ownership { get; }
+
+    /// <summary>The shard's parts and decisions.</summary>
+    public TransactionTable Transactions { get; } = new();
+
+    /// <summary>The last entry applied.</summary>
+    public LogIndex LastApplied { get; private set; }
+
+    /// <summary>The term of that entry; 0 before the first.</summary>
+    public Term LastTerm { get; private set; }
+
+    /// <summary>The running checksum of the applied entries and their effects; none below <see cref="FormatLevel.Checksums"/>.</summary>
+    public Checksum Checksum => _store.Checksum == 0 ? default : new(LastApplied, _store.Checksum);
+
+    /// <summary>The highest stamp applied, in milliseconds since the Unix epoch; 0 before the first. Never decreases.</summary>
+    public long LogTimeMs { get; internal set; }
+
+    /// <summary>
+    /// The log time at which the next record expires, or <see cref="long.MaxValue"/>. Not above <see cref="LogTimeMs"/>
+    /// while expired records are still to be removed. Never while a register epoch runs, because log time stands still.
+    /// </summary>
+    /// <remarks>
+    /// Sessions and idempotency keys do not count: see <see cref="NextTimeMs"/>.
+    /// </remarks>
+    public long NextExpiryMs => Epochs.State.IsRunning ? long.MaxValue : Expiry.NextMs;
+
+    /// <summary>How many records have an expiry.</summary>
+    public long ExpiringKeys => Expiry.Count - _store.Counts.Hidden.Expiring;
+
+    /// <summary>
+    /// The log time at which the leader must enter the time, unless another entry comes before: for the next record that expires, or
+    /// for idempotency keys (<see cref="Lifetimes"/>). <see cref="long.MaxValue"/> for never.
+    /// </summary>
+    public long NextTimeMs => Epochs.State.IsRunning ? long.MaxValue : Math.Min(Expiry.NextMs, Lifetimes.NextMs(LogTimeMs));
+
+    /// <summary>
+    /// The group's format level as of <see cref="LastApplied"/>. After a restore, <c>Replica</c> sets it from the
+    /// configuration in the snapshot.
+    /// </summary>
+    public int Level
+    {
+        get => Lifetimes.Level;
+        set => Lifetimes.Level = value;
+    }
+
+    /// <summary>
+    /// The records, including expired ones that are not removed yet. Gets and scans hide these.
+    /// </summary>
+    public IRecordView Records => _store;
+
+    /// <summary>The records, to change them and to fetch them from the disk.</summary>
+    internal ChecksummedStore Store => _store;
+
+    /// <summary>The way of commands to the <see cref="Store"/>.</summary>
+    internal RecordWriter Writer { get; }
+
+    internal ExpiryIndex Expiry { get; }
+
+    internal SessionTable Sessions { get; }
+
+    internal IdempotencyTable IdempotencyKeys { get; }
+
+    internal Lifetimes Lifetimes { get; }
+
+    internal MoveRules MoveRules { get; }
+
+    /// <summary>When each slot last lost a record, for retries of register writes. Not part of the state.</summary>
+    internal Removals Removals { get; }
+
+    /// <summary>When keys were last removed, for reads over several shards. Not part of the state.</summary>
+    internal RemovalMarks RemovalMarks { get; }
+
+    /// <summary>The keys of databases that were removed lately, for <c>WATCH</c>. Not part of the state.</summary>
+    internal MissingKeys MissingKeys { get; }
+
+    /// <summary>What the last register epoch that ended here has left; null if none has. Not part of the state.</summary>
+    internal LastEnd? LastEnd { get; private set; }
+
+    /// <summary>Counts the reads that pick at random, so that they differ. Not part of the state.</summary>
+    internal ulong ReadPicks { get; set; }
+
+    /// <summary>The current idempotency keys, in a view that later entries do not change.</summary>
+    internal KeyImage KeyImage() => IdempotencyKeys.Snapshot();
+
+    /// <summary>Open sessions, including expired ones that are not removed yet.</summary>
+    public int SessionCount => Sessions.Count;
+
+    /// <summary>Stored results of all sessions.</summary>
+    public long RecordedResultCount => Sessions.ResultCount;
+
+    /// <summary>Idempotency keys, including expired ones that are not removed yet, even if they were used again since.</summary>
+    public long IdempotencyKeyCount => IdempotencyKeys.Count;
+
+    /// <summary>Receives the changes of records, for watchers; null for none. Not part of the state.</summary>
+    public EventLog? Events { get; set; }
+
+    /// <summary>A part of the entry after <see cref="LastApplied"/> is applied.</summary>
+    public bool IsPaused { get; private set; }
+
+    /// <summary>Prepares for the entry after <see cref="LastApplied"/>.</summary>
+    internal void BeginEntry(in Entry entry)
+    {
+        if (entry.Index != LastApplied.Next || IsPaused)
+        {
+            throw new InvalidOperationException($"Entry {entry} cannot be applied after {LastApplied}{(IsPaused ? " in a pause" : "")}.");
+        }
+
+        if (LastEpochChange == EpochChange.Ended)
+        {
+            Epochs.Forget();
+        }
+
+        Events?.Begin(entry.Index);
+        LastEpochChange = EpochChange.None;
+    }
+
+    /// <summary>Lets reads see the commands of the entry that have ended so far.</summary>
+    internal void PauseEntry()
+    {
+        _store.WriteDeferred();
+        IsPaused = true;
+    }
+
+    /// <summary>The whole entry is applied.</summary>
+    internal void EndEntry(in Entry entry)
+    {
+        _store.WriteDeferred();
+        _store.EndEntry(entry, LogTimeMs, counts: Level >= FormatLevel.Checksums);
+        LastApplied = entry.Index;
+        LastTerm = entry.Term;
+        IsPaused = false;
+    }
+
+    /// <summary>
+    /// The whole state, in a view that later entries do not change. Takes one reference per session, whatever the number of records.
+    /// </summary>
+    /// <param name="configuration">The group's configuration as of <see cref="LastApplied"/>, which becomes part of the
+    /// image. Up to <see cref="StateImage.MaxConfigurationBytes"/>; must never change.</param>
+    /// <param name="forBackup">Leaves out what earlier releases can't read: renewal, checksum, transactions, long results.</param>
+    /// <exception cref="InvalidOperationException"><see cref="MayTakeImage"/> is false.</exception>
+    public StateImage TakeImage(ReadOnlyMemory<byte> configuration, bool forBackup = false)
+    {
+        if (!MayTakeImage)
+        {
+            throw new InvalidOperationException("No image may be taken in the middle of an entry, or of the merge of a register epoch.");
+        }
+
+        var changes = _store.Cache?.Store?.TakeCheckpoint();
+        var epochs = EpochStateCodec.Encode(Epochs.State, ConfigurationIndex, IsConfigurationJoint);
+        var sessions = Array.FindAll(Sessions.Snapshot(), session => !forBackup || session.LongBytes == 0);
+        return new(
+            LastApplied, LastTerm, LogTimeMs, configuration, epochs, changes?.Records ?? _store.Snapshot(),
+            Ownership.Slots, Ownership.Encoded, sessions,
+            sessions.Sum(static session => (long)session.Weight), IdempotencyKeys.Snapshot())
+        {
+            Changes = changes,
+            Renewal = forBackup ? default : Renewal,
+            Checksum = forBackup ? 0 : _store.Checksum,
+            Transactions = forBackup ? TransactionImage.Empty : Transactions.Snapshot(),
+        };
+    }
+
+    /// <summary>
+    /// Reads a record that was fetched. The value stays valid. A frozen slot only answers
+    /// <paramref name="stale"/> reads, since the target may already own it.
+    /// </summary>
+    public CommandResult Get(ReadOnlyMemory<byte> key, bool stale = false) => Get(key, stale, out _);
+
+    /// <summary>The same, with the expiry time of the record that was found; otherwise 0.</summary>
+    internal CommandResult Get(ReadOnlyMemory<byte> key, bool stale, out long expiresAtMs)
+    {
+        expiresAtMs = 0;
+        if (SlotRefusal(Slot.Of(key.Span), stale) is { } refusal)
+        {
+            return refusal;
+        }
+
+        if (!_store.TryGet(key.Span, out var record) || LogTime.IsExpired(record.ExpiresAtMs, LogTimeMs))
+        {
+            return CommandResult.Of(ResultCode.NotFound);
+        }
+
+        expiresAtMs = record.ExpiresAtMs;
+        return new CommandResult(ResultCode.Ok, record.Version, record.KeepValue()) { ExpiresAtMs = record.ExpiresAtMs };
+    }
+
+    /// <summary>
+    /// Reads a page of a scan from the applied state. The records are copies. Slots that are not owned are left out, and so are frozen
+    /// ones unless <paramref name="stale"/>, since the target may already own them. <see cref="ScanPage.Slots"/> names the slots read.
+    /// Records expire by the log time, or by <paramref name="nowMs"/> if that is later.
+    /// </summary>
+    /// <exception cref="InvalidOperationException">Records must come from the disk first.</exception>
+    public ScanPage Scan(in ScanRequest request, bool stale = false, long nowMs = 0)
+    {
+        EmptyRange? empty = null;
+        return TryScan(in request, stale, nowMs, ref empty) ?? throw new InvalidOperationException("Records were not fetched for a scan.");
+    }
+
+    /// <summary>The same, or null if it has requested records from the disk.</summary>
+    internal ScanPage? TryScan(in ScanRequest request, bool stale, long nowMs, ref EmptyRange? empty)
+    {
+        var slots = stale ? Ownership.Slots.Slots : Ownership.Served;
+        nowMs = Math.Max(LogTimeMs, nowMs);
+        return (!request.Counts || Expiry.FindFirst()) && ScanPages.Read(_store, slots, nowMs, in request, ref empty) is { } page
+            ? page with
+            {
+                Slots = slots,
+                Count = request.Counts && !Expiry.MayBeDue(nowMs) ? _store.Counts.Of(slots, in request) : null,
+                Absences = request.Keys is { } keys && Level >= FormatLevel.Transactions ? AbsencesOf(keys, page) | 1 : 0,
+            }
+            : null;
+    }
+
+    /// <summary>Whether a read of one key must wait; see <see cref="Part.HoldsUp"/>.</summary>
+    internal bool HoldsUp(ReadOnlyMemory<byte> key, LogIndex firstLook) =>
+        Transactions.HolderOf(key)?.HoldsUp(firstLook, LogTimeMs) == true;
+
+    /// <summary>A part that holds up a key that a page has, or would have if it existed; null for none.</summary>
+    internal Part? ObstacleOf(ScanRequest request, ScanPage page, LogIndex firstLook) => request.Keys is { } keys
+        ? keys.Where(key => HoldsUp(key, firstLook)).Select(Transactions.HolderOf).FirstOrDefault()
+        : Transactions.Parts.FirstOrDefault(part => part.HoldsUp(firstLook, LogTimeMs) && (request.Counts || Array.Exists(part.Keys, key =>
+            key.Span.StartsWith(request.Prefix.Span) && BytewiseOrder.Instance.Compare(key, request.From) >= 0
+            && (!page.More || BytewiseOrder.Instance.Compare(key, page.Records[^1].Key) <= 0))));
+
+    /// <summary>
+    /// Why the applied state refuses a request for a slot; null if it does not. If the slot has left or is frozen, this
+    /// may be told before the request enters the log, as it certainly has no effect.
+    /// </summary>
+    internal CommandResult? SlotRefusal(Slot slot, bool stale)
+    {
+        if (Ownership.EpochOf(slot) == 0)
+        {
+            return Ownership.DepartureOf(slot) is { } to
+                ? CommandResult.Of(new Reason.Moved(to.Epoch, to.Shard, to.Group))
+                : CommandResult.Of(ResultCode.NotOwner);
+        }
+
+        if (stale || !Ownership.Frozen.Contains(slot))
+        {
+            return null;
+        }
+
+        var move = Ownership.FrozenBy(slot);
+        return CommandResult.Of(new Reason.Moving(move.Slots[slot].Next, move.TargetShard, move.Target));
+    }
+
+    /// <summary>
+    /// Finds the stored result of a write in a session or under an idempotency key, if the write was executed. Changes nothing.
+    /// </summary>
+    /// <param name="command">The write.</param>
+    /// <param name="outlived">
+    /// Also finds results whose key ended only because of a jump of log time, below <see cref="FormatLevel.Outages"/>. Only for
+    /// retries, since a client may use a key again after its life.
+    /// </param>
+    /// <param name="answer">The stored result. Its version is right only if <see cref="KnowsVersionOf"/>.</param>
+    internal bool TryRecall(in Command command, bool outlived, out CommandResult answer)
+    {
+        answer = default;
+        var slot = Slot.Of(command.Key.Span);
+        var isKnown = command.WriteIdentity switch
+        {
+            WriteIdentity.InSession once => MoveRules.SessionKeyOf(once, slot) is { } key
+                && Sessions.TryRecall(key, once, slot, LogTimeMs, out answer),
+            WriteIdentity.ByKey once => IdempotencyKeys.TryRecall(once, in command, slot, LogTimeMs, out answer)
+                || (outlived && Lifetimes.TryRecallOutlived(once, in command, slot, LogTimeMs, out answer)),
+            _ => false,
+        };
+        answer = isKnown && KnowsVersionOf(in command) ? Renamed(in answer, in command) : answer;
+        return isKnown;
+    }
+
+    /// <summary>
+    /// A hash of the whole state: records with versions and expiry times, sessions, idempotency keys, log time and slots.
+    /// Equal on all replicas that have applied the same entries, which the simulator checks. Takes time linear in the data.
+    /// </summary>
+    /// <param name="records">A view of all records, if some are on disk.</param>
+    public ulong StateDigest(IRecordView? records = null)
+    {
+        var visitor = new DigestVisitor(new StableHash(0));
+        visitor.Hash.Add((ulong)LogTimeMs);
+        if (!Checksum.IsNone)
+        {
+            visitor.Hash.Add(Checksum.Value);
+        }
+
+        foreach (var (epoch, slots) in Ownership.Slots.Runs())
+        {
+            visitor.Hash.Add(((ulong)epoch.Value << 32) | (uint)slots);
+        }
+
+        visitor.Hash.Add([.. Ownership.Encoded, .. Transactions.Snapshot().Encode().Span]);
+        visitor.Hash.Add((ConfigurationIndex.Value << 1) | (IsConfigurationJoint ? 1UL : 0));
+        Epochs.AddTo(ref visitor.Hash);
+        visitor.Hash.Add(((ulong)Renewal.ModeEpoch << 32) | Renewal.Mark);
+        visitor.Hash.Add(Renewal.EventsFrom);
+        Sessions.AddTo(ref visitor.Hash);
+        IdempotencyKeys.AddTo(ref visitor.Hash);
+        (records ?? _store).Visit([], ref visitor);
+        return visitor.Hash.Value;
+    }
+
+    // See ScanPage.Absences. The page has its records in the order of the keys.
+    private ulong AbsencesOf(IReadOnlyList<ReadOnlyMemory<byte>> keys, ScanPage page)
+    {
+        var (hash, next) = (new StableHash(0), 0);
+        foreach (var key in page.More || page.Code != ResultCode.Ok || page.Records.Count == keys.Count ? [] : keys)
+        {
+            if (next < page.Records.Count && page.Records[next].Key.Span.SequenceEqual(key.Span))
+            {
+                next++;
+                continue;
+            }
+
+            // Under one pin a key stays as it is, whatever happens to those that share its mark.
+            var mark = _store.TryGet(key.Span, out var expired) ? expired.Version
+                : Transactions.HolderOf(key)?.Version ?? StretchOf(Slot.Of(key.Span)) with { Sub = RemovalMarks.Of(key.Span) };
+            hash.Add(((ulong)mark.SlotEpoch << 32) | mark.ModeEpoch);
+            hash.Add(mark.Counter);
+            hash.Add(mark.Sub);
+        }
+
+        return hash.Value;
+    }
+
+    private static SlotEpochs First(IReadOnlyList<Slot> slots)
+    {
+        ArgumentNullException.ThrowIfNull(slots);
+        return SlotEpochs.Of(SlotSet.Of(slots), SlotEpoch.First);
+    }
+
+    private struct DigestVisitor(StableHash hash) : IRecordVisitor
+    {
+        public StableHash Hash = hash;
+
+        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+        {
+            Hash.Add(key);
+            Hash.Add(value);
+            Hash.Add(((ulong)version.SlotEpoch << 32) | version.ModeEpoch);
+            Hash.Add(version.Counter);
+            Hash.Add(version.Sub);
+            Hash.Add((ulong)expiresAtMs);
+            return true;
+        }
+    }
+}

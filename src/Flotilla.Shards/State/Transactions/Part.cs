@@ -1,0 +1,95 @@
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Transactions;
+using Flotilla.Shards.State.Records;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.State.Transactions;
+
+/// <summary>A share that has run, and waits for the anchor's decision. Its keys are locked. Immutable.</summary>
+/// <remarks>
+/// <code>
+/// part   = attempt  index:varint  logTime:varint  version  due:varint  isPin:u8  isOfRedis:u8  list of key:bytes  list of change
+/// change = key:bytes  wasWritten:u8  isNew:u8  (0 | 1  value:bytes  expiresAt:varint)
+/// </code>
+/// </remarks>
+/// <param name="Attempt">What it belongs to.</param>
+/// <param name="Index">The entry that has prepared it.</param>
+/// <param name="LogTimeMs">The log time then. For its keys the time stands still there.</param>
+public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTimeMs)
+{
+    private const int BytesBesideKey = 128;
+
+    /// <summary>What its writes get, each with the epoch of its own slot.</summary>
+    internal Version Version { get; init; }
+
+    /// <summary>When the first of the records expires that it has found.</summary>
+    internal long DueMs { get; init; }
+
+    /// <summary>See <see cref="StepKind.Pin"/>.</summary>
+    internal bool IsPin { get; init; }
+
+    internal bool IsOfRedis { get; init; }
+
+    internal ReadOnlyMemory<byte>[] Keys { get; init; } = [];
+
+    internal ChangeSet.Change[] Changes { get; init; } = [];
+
+    /// <summary>About its memory.</summary>
+    internal long Bytes =>
+        Keys.Sum(static key => (long)key.Length + BytesBesideKey)
+        + Changes.Sum(static change => (long)change.Key.Length + (change.Record?.Value.Length ?? 0) + BytesBesideKey);
+
+    /// <summary>A change with memory of its own.</summary>
+    internal static ChangeSet.Change Copy(ChangeSet.Change change)
+    {
+        var key = change.Key.ToArray();
+        Record? record = change.Record is { } written ? new Record(key, written.Value.ToArray(), default, written.ExpiresAtMs) : null;
+        return new(key, record, change.WasWritten, change.IsNew);
+    }
+
+    internal static Part Read<T>(ref EncodedReader<T> reader)
+        where T : IMalformed => new(reader.Attempt(), reader.Index(), reader.Ms())
+        {
+            Version = reader.Version(),
+            DueMs = reader.Ms(),
+            IsPin = reader.Int32(0, 1) == 1,
+            IsOfRedis = reader.Int32(0, 1) == 1,
+            Keys = reader.List(static (ref from) => from.Bytes()),
+            Changes = reader.List(static (ref from) =>
+            {
+                var (key, wasWritten, isNew) = (from.Bytes(), from.Int32(0, 1) == 1, from.Int32(0, 1) == 1);
+                Record? record = from.Int32(0, 1) == 1 ? new Record(key, from.Bytes(), default, from.Ms()) : null;
+                return new ChangeSet.Change(key, record, wasWritten, isNew);
+            }),
+        };
+
+    internal void Write(EncodedWriter writer)
+    {
+        writer.Attempt(Attempt);
+        writer.Varint(Index.Value);
+        writer.Varint((ulong)LogTimeMs);
+        writer.Version(Version);
+        writer.Varint((ulong)DueMs);
+        writer.Append([Convert.ToByte(IsPin), Convert.ToByte(IsOfRedis)]);
+        writer.List(Keys, static (to, key) => to.Bytes(key.Span));
+        writer.List(Changes, static (to, change) =>
+        {
+            to.Bytes(change.Key.Span);
+            to.Append([Convert.ToByte(change.WasWritten), Convert.ToByte(change.IsNew), Convert.ToByte(change.Record is not null)]);
+            if (change.Record is { } record)
+            {
+                to.Bytes(record.Value.Span);
+                to.Varint((ulong)record.ExpiresAtMs);
+            }
+        });
+    }
+
+    /// <summary>
+    /// Whether a read of one of its keys must wait, which has first looked at the state after an entry. If the part is later, the read
+    /// takes place just before it, so no chain of parts starves a read. That is over once the record looks expired.
+    /// </summary>
+    internal bool HoldsUp(LogIndex firstLook, long logTimeMs) => !IsPin && (Index <= firstLook || DueMs <= logTimeMs);
+}

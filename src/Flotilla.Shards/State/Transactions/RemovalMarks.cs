@@ -1,0 +1,27 @@
+using Flotilla.Raft;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.State.Transactions;
+
+/// <summary>
+/// A missing key has no version that shows whether it was there between two reads. This gives it a mark: a place in the log after which it
+/// was not removed. Equal marks, also of two replicas, prove that. Keys share marks, so others prove nothing. Not part of the state.
+/// </summary>
+/// <param name="start">Nothing is known of the entries up to this one.</param>
+internal sealed class RemovalMarks(LogIndex start)
+{
+    private const int Buckets = 8192;
+
+    /// <summary>The low bits count within an entry, since reads may see a part of one.</summary>
+    private const int IndexShift = 22;
+
+    private ulong[]? _marks;
+    private ulong _last;
+
+    public void Note(ReadOnlySpan<byte> key, LogIndex entry) =>
+        (_marks ??= new ulong[Buckets])[BucketOf(key)] = _last = Math.Max(_last, entry.Value << IndexShift) + 1;
+
+    public ulong Of(ReadOnlySpan<byte> key) => Math.Max(start.Next.Value << IndexShift, _marks?[BucketOf(key)] ?? 0);
+
+    private static uint BucketOf(ReadOnlySpan<byte> key) => Crc32C.Compute(0, key) % Buckets;
+}

@@ -1,0 +1,43 @@
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests.Transactions;
+
+namespace Flotilla.Shards.State.Transactions;
+
+/// <summary>A <see cref="TransactionTable"/> at one moment. Any thread may read it.</summary>
+/// <remarks><code>table = floor:varint  list of part  list of (attempt  index:varint  parts)      both by id</code></remarks>
+internal sealed record TransactionImage(ulong Floor, Part[] Parts, Decision[] Decisions)
+{
+    public static TransactionImage Empty { get; } = new(0, [], []);
+
+    /// <summary>Reads what <see cref="Encode"/> wrote. The memory must not change afterwards.</summary>
+    public static TransactionImage Decode(ReadOnlyMemory<byte> bytes)
+    {
+        var reader = new EncodedReader<MalformedImageException>(bytes);
+        var image = bytes.IsEmpty ? Empty : new TransactionImage(
+            reader.Varint(ulong.MaxValue),
+            reader.List(static (ref from) => Part.Read(ref from)),
+            reader.List(static (ref from) => new Decision(from.Attempt(), from.Index(), from.Parts())));
+        reader.Require(reader.Remaining == 0, "bytes follow the transactions");
+        return image;
+    }
+
+    /// <summary>No bytes for a shard that knows of no transaction, so that earlier releases can read its images.</summary>
+    public ReadOnlyMemory<byte> Encode()
+    {
+        if (this is (0, [], []))
+        {
+            return default;
+        }
+
+        var writer = new EncodedWriter();
+        writer.Varint(Floor);
+        writer.List([.. Parts.OrderBy(static part => part.Attempt.Id)], static (to, part) => part.Write(to));
+        writer.List([.. Decisions.OrderBy(static decision => decision.Attempt.Id)], static (to, decision) =>
+        {
+            to.Attempt(decision.Attempt);
+            to.Varint(decision.Index.Value);
+            to.Parts(decision.Committed);
+        });
+        return writer.Written;
+    }
+}

@@ -1,0 +1,127 @@
+using Flotilla.Data;
+using Flotilla.Raft;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Transactions;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.State.Transactions;
+
+/// <summary>How an attempt has ended, at its anchor.</summary>
+/// <param name="Attempt">The attempt.</param>
+/// <param name="Index">The entry that has decided it.</param>
+/// <param name="Committed">The parts that must still be applied. All others of the attempt are dropped.</param>
+public sealed record Decision(TransactionAttempt Attempt, LogIndex Index, IReadOnlyList<PartName> Committed);
+
+/// <summary>
+/// The parts, locks and decisions of a shard. Part of the state machine, so only for its thread. The invariants are those of
+/// docs/internals/transactions.md. Nothing here ever moves to another shard.
+/// </summary>
+public sealed class TransactionTable
+{
+    /// <summary>With so many decisions, a shard decides no more attempts with parts. Part of the format.</summary>
+    private const int FullDecisions = 100_000;
+
+    private readonly Dictionary<UInt128, Part> _parts = [];
+    private readonly Dictionary<UInt128, Decision> _decisions = [];
+    private readonly Dictionary<ReadOnlyMemory<byte>, Part> _locks = new(SameBytes.Instance);
+    private long _partBytes;
+
+    /// <summary>The parts, in any order.</summary>
+    public IReadOnlyCollection<Part> Parts => _parts.Values;
+
+    /// <summary>The decisions, in any order.</summary>
+    public IReadOnlyCollection<Decision> Decisions => _decisions.Values;
+
+    /// <summary>Some keys are locked.</summary>
+    public bool HasParts => _parts.Count > 0;
+
+    /// <summary>It has neither parts nor decisions.</summary>
+    public bool IsEmpty => _parts.Count + _decisions.Count == 0;
+
+    /// <summary>Above the numbers of all attempts whose decisions are forgotten.</summary>
+    internal ulong Floor { get; private set; }
+
+    /// <summary>Counts the parts that have ended, so that waiters know when to look again. Not part of the state.</summary>
+    public long Ended { get; private set; }
+
+    /// <summary>Counts the commits of attempts with parts. Not part of the state.</summary>
+    public long Commits { get; internal set; }
+
+    /// <summary>The part that was prepared first; null for none.</summary>
+    public Part? Oldest => HasParts ? Parts.MinBy(static part => part.Index.Value) : null;
+
+    /// <summary>What is locked for a key: itself, or its whole Redis database, whose commands need not name their keys.</summary>
+    internal static ReadOnlyMemory<byte> LockOf(ReadOnlyMemory<byte> key) =>
+        RedisDatabase.PrefixLength(key.Span) is > 0 and var length ? key[..length] : key;
+
+    internal Part? HolderOf(ReadOnlyMemory<byte> key) => HasParts && _locks.TryGetValue(LockOf(key), out var part) ? part : null;
+
+    internal Part? PartOf(UInt128 attempt) => _parts.GetValueOrDefault(attempt);
+
+    internal IEnumerable<Part> PartsIn(SlotSet slots) =>
+        Parts.Where(part => Array.Exists(part.Keys, key => slots.Contains(Slot.Of(key.Span))));
+
+    /// <summary>Whether a step may run, as far as its attempt goes.</summary>
+    internal bool Admits(TransactionStep step, EntryLimits limits) => step.Kind switch
+    {
+        StepKind.Recall => false,
+        StepKind.Decide => step.Parts.Count == 0
+            || (step.Attempt.Number >= Floor && !_decisions.ContainsKey(step.Attempt.Id) && _decisions.Count < FullDecisions),
+        _ => _partBytes < limits.AllPartsBytes && !_parts.ContainsKey(step.Attempt.Id),
+    };
+
+    internal void Add(Part part)
+    {
+        _parts[part.Attempt.Id] = part;
+        _partBytes += part.Bytes;
+        Array.ForEach(part.Keys, key => _locks[LockOf(key)] = part);
+    }
+
+    internal void Remove(Part part)
+    {
+        _parts.Remove(part.Attempt.Id);
+        (_partBytes, Ended) = (_partBytes - part.Bytes, Ended + 1);
+        Array.ForEach(part.Keys, key => _locks.Remove(LockOf(key)));
+    }
+
+    internal void Add(Decision decision) => _decisions[decision.Attempt.Id] = decision;
+
+    internal Settlement.Finish Abort(Settlement.Abort step, LogIndex index)
+    {
+        var ends = new List<(UInt128, LogIndex)>();
+        foreach (var attempt in step.Attempts)
+        {
+            _decisions.TryAdd(attempt.Id, new Decision(attempt, index, Committed: []));
+            ends.Add((attempt.Id, _decisions[attempt.Id].Committed.FirstOrDefault(part => part.Party.Group == step.Asker).Index));
+        }
+
+        return new Settlement.Finish(step.Asker, ends);
+    }
+
+    internal void Forget(Settlement.Forget step)
+    {
+        foreach (var id in step.Attempts)
+        {
+            if (!_decisions.Remove(id, out var decision))
+            {
+                continue;
+            }
+
+            Floor = Math.Max(Floor, decision.Attempt.Number + 1);
+            if (decision.Committed.Where(part => part.Party.Group != step.Finished).ToArray() is [_, ..] left)
+            {
+                Add(decision with { Committed = left });
+            }
+        }
+    }
+
+    internal TransactionImage Snapshot() => new(Floor, [.. Parts], [.. Decisions]);
+
+    internal void Restore(TransactionImage image)
+    {
+        Floor = image.Floor;
+        Array.ForEach(image.Parts, Add);
+        Array.ForEach(image.Decisions, Add);
+    }
+}

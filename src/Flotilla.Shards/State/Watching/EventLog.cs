@@ -1,0 +1,358 @@
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.State.Watching;
+
+/// <summary>
+/// The newest events of one replica, limited in bytes: the changes that the state machine made as it applied entries, in order.
+/// </summary>
+/// <remarks>
+/// <para>Events are not part of the state. Replicas with the same state may keep more or fewer of them, and one that
+/// starts from a snapshot has none. But events that two replicas keep are equal, and at equal positions.</para>
+/// <para><b>Why events can't be read from the log.</b> An entry says what was requested. Only the state at that time shows the
+/// effect: whether a condition held, a session had already executed the write, a record existed, or which records expired.</para>
+/// <para><b>Threads.</b> The replica writes, and any number of threads read at the same time without a lock. Bytes
+/// below a segment's published length never change, and segments are never reused. A reader must not go beyond the last
+/// entry that the writer is known to have applied. A removed segment stays in memory as long as a reader holds one of
+/// its events, so readers should drop events once they are delivered.</para>
+/// </remarks>
+public sealed class EventLog
+{
+    private const int FirstSegmentBytes = 2 << 10;
+    private const int SegmentBytes = 64 << 10;
+
+    /// <summary>Only in segments: a put whose value is stored outside.</summary>
+    private const ShardEventKind LongPut = (ShardEventKind)0x81;
+
+    private readonly ulong _offset;
+    private volatile Segment _head;
+    private Segment _tail;
+    private long _bytes;
+    private int _nextSegmentBytes = FirstSegmentBytes;
+    private LogIndex _entry;
+    private uint _ordinal;
+    private EventPosition _last; // after the newest event
+
+    /// <summary>Creates a log that begins after an entry.</summary>
+    /// <param name="maxBytes">The most bytes to keep, unless a single event is larger.</param>
+    /// <param name="from">The last entry that was applied before.</param>
+    /// <param name="offset">What positions add to the index of an entry (<see cref="Renewal.EventsFrom"/>).</param>
+    public EventLog(long maxBytes, LogIndex from, ulong offset = 0)
+    {
+        _offset = offset;
+        MaxBytes = maxBytes;
+        _entry = Counted(from);
+        _last = End(from);
+        _head = _tail = new Segment([], _last);
+    }
+
+    /// <summary>The most bytes to keep.</summary>
+    public long MaxBytes { get; internal set; }
+
+    /// <summary>Events before this position are no longer kept. Any thread.</summary>
+    public EventPosition Floor => _head.Before;
+
+    /// <summary>The position after all events of the entries up to this one. Any thread.</summary>
+    public EventPosition End(LogIndex applied) => EventPosition.After(Counted(applied));
+
+    /// <summary>Bytes in memory, including free room in the last segment. Only for the writer's thread.</summary>
+    public long Bytes => _bytes;
+
+    /// <summary>All events, for the next process. Their memory never changes. The last part is empty, and says where they end.</summary>
+    internal List<SavedEvents> Save()
+    {
+        var saved = new List<SavedEvents>();
+        for (var segment = _head; segment is not null; segment = segment.Next)
+        {
+            saved.Add(new SavedEvents(segment.Before, segment.Bytes.AsMemory(0, segment.Length), segment.LongValue));
+        }
+
+        return [.. saved, new SavedEvents(_last, default, default)];
+    }
+
+    /// <summary>Adds the next part of <see cref="Save"/> to a log that nobody uses yet.</summary>
+    internal void Restore(SavedEvents saved)
+    {
+        var segment = new Segment(saved.Segment.ToArray(), saved.Before) { Length = saved.Segment.Length };
+        segment.LongValue = saved.LongValue.ToArray();
+        _head = _bytes == 0 ? segment : _head;
+        _tail = _tail.Next = segment;
+        (_last, _bytes) = (saved.Before, _bytes + saved.Segment.Length + saved.LongValue.Length);
+    }
+
+    /// <summary>Starts the events of an entry.</summary>
+    internal void Begin(LogIndex entry)
+    {
+        _entry = Counted(entry);
+        _ordinal = 0;
+    }
+
+    /// <summary>Adds a change of a record.</summary>
+    internal void Add(ShardEventKind kind, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version)
+    {
+        var size = HeadSize() + VersionEncoding.SizeOf(version) + Encoded.BytesSize(key.Length) + Encoded.BytesSize(value.Length);
+        var segment = Room(size);
+        var at = WriteHead(segment, kind);
+        at = VersionEncoding.Write(segment.Bytes, at, version);
+        at = Encoded.WriteBytes(segment.Bytes, at, key);
+        segment.Length = Encoded.WriteBytes(segment.Bytes, at, value);
+    }
+
+    /// <summary>
+    /// Adds a put with a value of <see cref="Data.Record.LongBytes"/> or more. The value is not copied, since nobody changes it any more.
+    /// </summary>
+    internal void AddPut(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version)
+    {
+        var segment = Begin(HeadSize() + VersionEncoding.SizeOf(version) + Encoded.BytesSize(key.Length));
+        var at = WriteHead(segment, LongPut);
+        at = VersionEncoding.Write(segment.Bytes, at, version);
+        segment.LongValue = value;
+        segment.Length = Encoded.WriteBytes(segment.Bytes, at, key);
+        _bytes += value.Length;
+        DropOldest();
+    }
+
+    /// <summary>Notes that the entry froze the slots of a move from here.</summary>
+    internal void AddFrozen(LogIndex move) => AddNotice(ShardEventKind.Frozen, default, move);
+
+    /// <summary>Notes that the entry accepted slots from another shard.</summary>
+    internal void AddCame(ShardId source, MoveId move) => AddNotice(ShardEventKind.Came, source, move.Begin, move.Source);
+
+    /// <summary>Notes that the entry retired the shard, and whether it ever owned slots.</summary>
+    internal void AddEnded(bool hasOwned) => AddNotice(ShardEventKind.Ended, default, hasOwned ? new LogIndex(1) : default);
+
+    /// <summary>Reads the next events. False if some of them are no longer kept. Any thread.</summary>
+    /// <param name="from">The reader's position.</param>
+    /// <param name="applied">The last entry that is known to be applied. Later events are not read.</param>
+    /// <param name="filter">The keys that the reader wants. Notices of arrived slots and of the end are always included.</param>
+    /// <param name="maxBytes">Stops after about this many bytes of wanted events, but reads at least one…</param>
+    /// <param name="maxScanned">… or after this many bytes of any events.</param>
+    /// <param name="to">Receives the events. Their memory never changes.</param>
+    /// <param name="reached">The reader's new position. If no events are left, it is after those of <paramref name="applied"/>.</param>
+    public bool Read(
+        EventPosition from, LogIndex applied, in EventFilter filter, int maxBytes, int maxScanned,
+        List<ShardEvent> to, out EventPosition reached)
+    {
+        ArgumentNullException.ThrowIfNull(to);
+        reached = from;
+        var end = End(applied);
+        if (Find(from) is not { } segment)
+        {
+            return false;
+        }
+
+        var (bytes, scanned) = (0L, 0L);
+        for (; segment is not null; segment = segment.Next)
+        {
+            var reader = new Cursor(segment);
+            while (reader.TryRead(out var read))
+            {
+                if (read.After <= from)
+                {
+                    continue;
+                }
+
+                if (read.After > end)
+                {
+                    reached = Later(from, end);
+                    return true;
+                }
+
+                var counts = read.Kind is ShardEventKind.Came or ShardEventKind.Ended
+                    || (read.Kind != ShardEventKind.Frozen && filter.Takes(read.Key.Span));
+                if ((counts && bytes > 0 && bytes + read.Cost > maxBytes) || scanned > maxScanned)
+                {
+                    return true;
+                }
+
+                scanned += read.Cost;
+                reached = read.After;
+                if (counts)
+                {
+                    bytes += read.Cost;
+                    to.Add(read);
+                }
+            }
+        }
+
+        reached = Later(from, end);
+        return true;
+    }
+
+    /// <summary>
+    /// Whether the Freeze of a move from here comes after a position, so that a reader there has not seen it yet. Null
+    /// if the events are no longer kept. Only for a move whose Freeze is applied. Any thread.
+    /// </summary>
+    public bool? IsFreezeAhead(EventPosition from, LogIndex move)
+    {
+        if (Find(from) is not { } segment)
+        {
+            return null;
+        }
+
+        for (; segment is not null; segment = segment.Next)
+        {
+            var reader = new Cursor(segment);
+            while (reader.TryRead(out var read))
+            {
+                if (read.Kind == ShardEventKind.Frozen && read.Move == move && read.After > from)
+                {
+                    return true;
+                }
+            }
+        }
+
+        return false;
+    }
+
+    private LogIndex Counted(LogIndex entry) => new(entry.Value + _offset);
+
+    private static EventPosition Later(EventPosition a, EventPosition b) => a >= b ? a : b;
+
+    /// <summary>The segment with the events after a position; null if some were dropped.</summary>
+    private Segment? Find(EventPosition from)
+    {
+        var segment = _head;
+        if (from < segment.Before)
+        {
+            return null;
+        }
+
+        while (segment.Next is { } next && next.Before <= from)
+        {
+            segment = next;
+        }
+
+        return segment;
+    }
+
+    private void AddNotice(ShardEventKind kind, ShardId source, LogIndex move, GroupId group = default)
+    {
+        var segment = Room(
+            HeadSize() + Encoded.VarintSize((uint)source.Value) + Encoded.VarintSize(move.Value) + Encoded.VarintSize(group.Value));
+        var at = WriteHead(segment, kind);
+        at = Encoded.WriteVarint(segment.Bytes, at, (uint)source.Value);
+        at = Encoded.WriteVarint(segment.Bytes, at, move.Value);
+        segment.Length = Encoded.WriteVarint(segment.Bytes, at, group.Value);
+    }
+
+    private int HeadSize() => 1 + Encoded.VarintSize(_entry.Value) + Encoded.VarintSize(_ordinal);
+
+    private int WriteHead(Segment segment, ShardEventKind kind)
+    {
+        var at = segment.Length;
+        segment.Bytes[at] = (byte)kind;
+        at = Encoded.WriteVarint(segment.Bytes, at + 1, _entry.Value);
+        at = Encoded.WriteVarint(segment.Bytes, at, _ordinal++);
+        _last = new EventPosition(_entry.Previous, _ordinal);
+        return at;
+    }
+
+    private Segment Room(int size)
+    {
+        if (_tail.Bytes.Length - _tail.Length >= size)
+        {
+            return _tail;
+        }
+
+        if (!_tail.LongValue.IsEmpty)
+        {
+            return Begin(Math.Max(size, FirstSegmentBytes)); // Another long value may end this segment soon.
+        }
+
+        var room = Math.Max(size, _nextSegmentBytes);
+        _nextSegmentBytes = Math.Min(2 * _nextSegmentBytes, SegmentBytes);
+        return Begin(room);
+    }
+
+    private Segment Begin(int room)
+    {
+        var segment = new Segment(new byte[room], _last);
+        _bytes += room;
+        _tail.Next = segment;
+        _tail = segment;
+        DropOldest();
+        return segment;
+    }
+
+    private void DropOldest()
+    {
+        while (_bytes > MaxBytes && _head != _tail)
+        {
+            _bytes -= _head.Bytes.Length + _head.LongValue.Length;
+            _head = _head.Next!;
+        }
+    }
+
+    private sealed class Segment(byte[] bytes, EventPosition before)
+    {
+        // Written last and read first, so that all bytes below it are complete.
+        public volatile int Length;
+
+        public volatile Segment? Next;
+
+        public byte[] Bytes => bytes;
+
+        /// <summary>
+        /// The value of the segment's only event if it is a long one. Written before the length that publishes the event.
+        /// </summary>
+        public ReadOnlyMemory<byte> LongValue;
+
+        /// <summary>The position after the last event of the previous segment.</summary>
+        public EventPosition Before => before;
+    }
+
+    private struct Cursor(Segment segment)
+    {
+        private readonly ReadOnlyMemory<byte> _bytes = segment.Bytes.AsMemory(0, segment.Length);
+        private int _at;
+
+        public bool TryRead(out ShardEvent read)
+        {
+            read = default;
+            if (_at == _bytes.Length)
+            {
+                return false;
+            }
+
+            var reader = new EncodedReader<Defect>(_bytes[_at..]);
+            var kind = (ShardEventKind)reader.Byte();
+            var entry = new LogIndex(reader.Varint(ulong.MaxValue));
+            var after = new EventPosition(entry.Previous, (uint)reader.Varint(uint.MaxValue) + 1);
+            if (kind is ShardEventKind.Frozen or ShardEventKind.Came or ShardEventKind.Ended)
+            {
+                read = new ShardEvent(
+                    kind, after, default, default, Version.None,
+                    new ShardId((int)reader.Varint(int.MaxValue)), new LogIndex(reader.Varint(ulong.MaxValue)))
+                {
+                    SourceGroup = new GroupId(reader.Varint(ulong.MaxValue)),
+                };
+            }
+            else
+            {
+                var version = reader.Version();
+                var key = reader.Bytes();
+                read = kind == LongPut
+                    ? new ShardEvent(ShardEventKind.Put, after, key, segment.LongValue, version, default, default)
+                    : new ShardEvent(kind, after, key, reader.Bytes(), version, default, default);
+            }
+
+            _at += reader.At;
+            return true;
+        }
+    }
+
+    // This object wrote the bytes that it reads.
+    private sealed class Defect : IMalformed
+    {
+        public static Exception At(string what, int offset) =>
+            new InvalidOperationException($"A replica's events are damaged in memory: {what} at {offset}.");
+    }
+}
+
+/// <summary>A segment of an <see cref="EventLog"/>. Heads contain it, so its encoding is a format.</summary>
+internal sealed record SavedEvents(EventPosition Before, ReadOnlyMemory<byte> Segment, ReadOnlyMemory<byte> LongValue);

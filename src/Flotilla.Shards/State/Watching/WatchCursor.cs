@@ -1,0 +1,133 @@
+using System.Buffers.Binary;
+using System.Buffers.Text;
+using System.Numerics;
+using System.Runtime.InteropServices;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.State.Watching;
+
+/// <summary>
+/// The position of a watch over all shards, as a text that is opaque to clients. Any node accepts it, for any keys, as
+/// long as the following events are kept.
+/// </summary>
+/// <remarks>
+/// <code>
+/// bytes = format:u8 (1)  cluster:u64 LE  shards:varint  shards × (shard:varint  through:varint  next:varint)
+///         [groups:varint, if not 0]  crc32:u32 LE of all before
+/// </code>
+/// as base64url without padding. Shards are in order, and each position has exactly one text. If a shard is not in the
+/// cursor, it was created later, so the watch reads it from its first entry.
+/// </remarks>
+public static class WatchCursor
+{
+    /// <summary>The longest cursor in characters, enough for a thousand shards with long logs.</summary>
+    public const int MaxChars = 32 << 10;
+
+    private const byte Format = 1;
+    private const int MaxShards = 1 << 20;
+
+    /// <summary>
+    /// A checksum of the groups in whose logs the positions lie. Two groups can have one shard number, and a position in the log of one
+    /// means nothing in the other.
+    /// </summary>
+    public static uint GroupsOf(IReadOnlyList<(ShardId Shard, EventPosition At)> positions, Func<ShardId, GroupId> groupOf)
+    {
+        ArgumentNullException.ThrowIfNull(positions);
+        ArgumentNullException.ThrowIfNull(groupOf);
+        var sum = 0u;
+        foreach (var (shard, at) in positions)
+        {
+            sum = at == EventPosition.Zero || at == EventPosition.Over ? sum : BitOperations.Crc32C(sum, groupOf(shard).Value);
+        }
+
+        return sum;
+    }
+
+    /// <summary>Encodes positions, which must be in the order of their shards.</summary>
+    public static string Encode(ulong cluster, IReadOnlyList<(ShardId Shard, EventPosition At)> positions, uint groups = 0)
+    {
+        ArgumentNullException.ThrowIfNull(positions);
+        var size = 1 + sizeof(ulong) + Encoded.VarintSize((uint)positions.Count) + sizeof(uint);
+        size += groups == 0 ? 0 : Encoded.VarintSize(groups);
+        foreach (var (shard, position) in positions)
+        {
+            size += Encoded.VarintSize((uint)shard.Value) + Encoded.VarintSize(position.Through.Value) + Encoded.VarintSize(position.Next);
+        }
+
+        Span<byte> bytes = size <= 1024 ? stackalloc byte[size] : new byte[size];
+        bytes[0] = Format;
+        BinaryPrimitives.WriteUInt64LittleEndian(bytes[1..], cluster);
+        var at = Encoded.WriteVarint(bytes, 1 + sizeof(ulong), (uint)positions.Count);
+        foreach (var (shard, position) in positions)
+        {
+            at = Encoded.WriteVarint(bytes, at, (uint)shard.Value);
+            at = Encoded.WriteVarint(bytes, at, position.Through.Value);
+            at = Encoded.WriteVarint(bytes, at, position.Next);
+        }
+
+        at = groups == 0 ? at : Encoded.WriteVarint(bytes, at, groups);
+        BinaryPrimitives.WriteUInt32LittleEndian(bytes[at..], Crc32.Compute(bytes[..at]));
+        return Base64Url.EncodeToString(bytes);
+    }
+
+    /// <summary>Decodes a cursor. False for any text that <see cref="Encode"/> did not write.</summary>
+    public static bool TryDecode(
+        ReadOnlySpan<char> text, out ulong cluster, out IReadOnlyList<(ShardId Shard, EventPosition At)> positions, out uint groups)
+    {
+        (cluster, positions, groups) = (0, [], 0);
+        if (text.Length > MaxChars || !Base64Url.IsValid(text) || text.Contains('='))
+        {
+            return false;
+        }
+
+        var bytes = Base64Url.DecodeFromChars(text);
+
+        // The last characters may contain bits that belong to no byte. Only one text is valid for each cursor.
+        if (bytes.Length < 1 + sizeof(ulong) + 1 + sizeof(uint)
+            || bytes[0] != Format
+            || BinaryPrimitives.ReadUInt32LittleEndian(bytes.AsSpan(bytes.Length - sizeof(uint)))
+                != Crc32.Compute(bytes.AsSpan(0, bytes.Length - sizeof(uint)))
+            || !text.SequenceEqual(Base64Url.EncodeToString(bytes)))
+        {
+            return false;
+        }
+
+        cluster = BinaryPrimitives.ReadUInt64LittleEndian(bytes.AsSpan(1));
+        try
+        {
+            positions = Read(bytes.AsMemory(1 + sizeof(ulong), bytes.Length - 1 - sizeof(ulong) - sizeof(uint)), out groups);
+            return true;
+        }
+        catch (NotACursorException)
+        {
+            return false;
+        }
+    }
+
+    private static List<(ShardId Shard, EventPosition At)> Read(ReadOnlyMemory<byte> bytes, out uint groups)
+    {
+        var reader = new EncodedReader<NotACursorException>(bytes);
+        var count = reader.Int32(0, Math.Min(MaxShards, reader.Remaining));
+        var positions = new List<(ShardId Shard, EventPosition At)>(count);
+        for (var i = 0; i < count; i++)
+        {
+            var shard = new ShardId(reader.Int32(1, MaxShards));
+            reader.Require(i == 0 || CollectionsMarshal.AsSpan(positions)[^1].Shard.CompareTo(shard) < 0, "the shards are out of order");
+            var through = new LogIndex(reader.Varint(ulong.MaxValue - 1));
+            positions.Add((shard, new EventPosition(through, (uint)reader.Varint(uint.MaxValue))));
+        }
+
+        var hasGroups = reader.Remaining > 0;
+        groups = hasGroups ? (uint)reader.Varint(uint.MaxValue) : 0;
+        reader.Require(reader.Remaining == 0 && hasGroups == (groups != 0), "there is more than a cursor");
+        return positions;
+    }
+
+    // Never leaves this file. It is rare, since the checksum is checked first.
+    private sealed class NotACursorException(string message) : Exception(message), IMalformed
+    {
+        public static Exception At(string what, int offset) => new NotACursorException($"{what} at {offset}");
+    }
+}

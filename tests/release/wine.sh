@@ -58,6 +58,7 @@ prepare() {
     version=$(basename "$root"/artifacts/packages/flotilla.*.nupkg .nupkg)
     version=${version#flotilla.}
     rm -rf "$work"/{projects,local,dotnet,tool} "$work"/nuget/flotilla*
+    mkdir -p "$work"
     unzip -q "$root/artifacts/packages/flotilla.$version.nupkg" -d "$work/tool"
     build local LocalCluster.cs "$version"
     build dotnet DotnetCommand.cs "$version"

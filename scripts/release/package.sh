@@ -46,6 +46,9 @@ add_accessories() {
     gzip -9n "$tree/usr/share/man/man1/flotilla.1"
     install -D -m 644 deploy/package/completion.sh "$tree/usr/share/bash-completion/completions/flotilla"
     add "$doc" deploy/package/copyright
+
+    # The notices come from the restored packages, and the program may have been built in another copy of the source.
+    [ -e src/Flotilla.Cli/obj/project.assets.json ] || dotnet restore src/Flotilla.Cli -v quiet -nologo -nodeReuse:false
     python3 scripts/release/notices.py "$program" > "$tree/$doc/THIRD-PARTY-NOTICES.txt"
 }
 

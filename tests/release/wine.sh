@@ -7,7 +7,7 @@ set -euo pipefail
 root=$(readlink -f -- "$(dirname -- "${BASH_SOURCE[0]}")/../..")
 work=$root/artifacts/wine
 export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_TieredPGO=0 DOTNET_EnableWriteXorExecute=0
-export WINEPREFIX=$work/prefix WINEDEBUG=-all LC_ALL=C.UTF-8
+export WINEDEBUG=-all LC_ALL=C.UTF-8
 
 install_tools() {
     hash wine redis-cli curl unzip ip 2> /dev/null && return
@@ -210,12 +210,16 @@ check_backup() {
 
 check() {
     rm -rf "$work/run"
-    mkdir -p "$work/run" "$WINEPREFIX"
+    mkdir -p "$work/run"
     cd "$work/run"
+
+    # The prefix has a link to /, which tools that walk the checkout would follow.
+    WINEPREFIX=$(mktemp -d -t flotilla-wine-XXXXXX)
+    export WINEPREFIX
     export DOTNET_ROOT_X64=Z:${work//\//\\}\\dotnet
     set -E
     trap 'echo "wine.sh: line $LINENO failed (logs: $work/run)" >&2' ERR
-    trap 'ss -tan > sockets; wineserver -k' EXIT # Only the processes of this WINEPREFIX.
+    trap 'ss -tan > sockets; wineserver -k || true; wineserver -w; rm -rf -- "$WINEPREFIX"' EXIT # Only the processes of this WINEPREFIX.
     start_wine
     wine winecfg -v win10
     check_dev

@@ -1,41 +1,49 @@
+using System.Runtime.InteropServices;
 using Flotilla.Bench;
-using Flotilla.Registers;
+using Flotilla.Bench.Parts;
+using Flotilla.Bench.Scenarios;
+using Flotilla.Bench.Servers;
 
-// Measures single parts of a node, for docs/internals/measurements.md. Each part runs a small round first, so that its code is compiled.
-switch (args)
+try
 {
-    case ["log", var directory]:
-        DiskBench.In(directory, DiskBench.Log);
-        break;
-    case ["snapshot", var directory]:
-        DiskBench.In(directory, DiskBench.Snapshot);
-        break;
-    case ["records", var directory]:
-        RecordsBench.Run(directory);
-        break;
-    case ["tree"]:
-        _ = TreeBench.Run(50_000);
-        Console.WriteLine(TreeBench.Run(1_000_000));
-        break;
-    case ["apply"]:
-        _ = ApplyBench.Run(20_000);
-        Console.WriteLine(ApplyBench.Run(500_000));
-        break;
-    case ["registers"]:
-        foreach (var kind in new[] { RegisterKind.Quorum, RegisterKind.Async })
-        {
-            _ = RegisterBench.Run(kind, 20_000);
-            Console.WriteLine(RegisterBench.Run(kind, 1_000_000));
-        }
-
-        break;
-    case ["messages"]:
-        await new MessageBench(encodes: false).RunAsync();
-        await new MessageBench(encodes: true).RunAsync();
-        break;
-    default:
-        await Console.Error.WriteLineAsync("usage: Flotilla.Bench log|snapshot|records DIRECTORY, or tree|apply|registers|messages");
-        return 2;
+    switch (args)
+    {
+        case [] or [.., "--help" or "-h"]:
+            Console.WriteLine(Plan.Help);
+            return 0;
+        case ["list"]:
+            Catalog.List(Console.Out);
+            return 0;
+        case ["part", .. var rest]:
+            await Part.RunAsync(rest);
+            return 0;
+        default:
+            return await RunAsync(Plan.Parse(args));
+    }
+}
+catch (Exception e) when (e is UsageException or IOException)
+{
+    await Console.Error.WriteLineAsync($"bench: {e.Message}");
+    return e is UsageException ? 2 : 1;
 }
 
-return 0;
+static async Task<int> RunAsync(Plan plan)
+{
+    if (!OperatingSystem.IsLinux())
+    {
+        throw new UsageException("the scenarios need Linux");
+    }
+
+    var interrupted = new TaskCompletionSource<int>();
+    using var onInterrupt = PosixSignalRegistration.Create(PosixSignal.SIGINT, Interrupt);
+    using var onTerminate = PosixSignalRegistration.Create(PosixSignal.SIGTERM, Interrupt);
+    using var onHangUp = PosixSignalRegistration.Create(PosixSignal.SIGHUP, Interrupt);
+    using var workspace = new Workspace();
+    return await await Task.WhenAny(interrupted.Task, new Driver(plan, workspace).RunAsync());
+
+    void Interrupt(PosixSignalContext signal)
+    {
+        signal.Cancel = true;
+        interrupted.TrySetResult(130);
+    }
+}

@@ -4,7 +4,7 @@ using static Flotilla.Node.Tests.Redis.OneRedisTests;
 
 namespace Flotilla.Node.Tests.Redis;
 
-/// <summary>Commands that need much memory. <c>bench/long-commands.sh</c> tries the largest ones at a real node.</summary>
+/// <summary>Commands that need much memory. <c>tests/soak/long-commands.sh</c> tries the largest ones at a real node.</summary>
 public sealed class LongCommandTests
 {
     private const int Lists = 12;

@@ -1,0 +1,63 @@
+using Flotilla.Bench.Loads;
+using Flotilla.Bench.Servers;
+
+namespace Flotilla.Bench.Scenarios;
+
+/// <summary>One Redis command, repeated at full speed.</summary>
+internal static class RedisScenarios
+{
+    public static IEnumerable<Scenario> All =>
+    [
+        OnRecords("set", "SET at the leader", Set),
+        OnRecords("set-pipeline", "pipelines of SET at the leader", Set).With(Size.Pipeline, 16),
+        OnRecords("get", "GET at the leader", Get),
+        OnRecords("get-pipeline", "pipelines of GET at the leader", Get).With(Size.Pipeline, 16),
+        OnRecords("set-any", "SET at all nodes", Set, Route.AnyNode),
+        OnRecords("set-pipeline-any", "pipelines of SET at all nodes", Set, Route.AnyNode).With(Size.Pipeline, 16),
+        OnRecords("get-any", "GET at all nodes", Get, Route.AnyNode),
+        OnRecords("get-pipeline-any", "pipelines of GET at all nodes", Get, Route.AnyNode).With(Size.Pipeline, 16),
+        OnRecords("tls-set", "SET without and with TLS and access control", Set) with { Setup = Setup.WithAndWithoutTls, Peers = [] },
+        OnRecords("tls-get", "GET without and with TLS and access control", Get) with { Setup = Setup.WithAndWithoutTls, Peers = [] },
+        OnRecords("cold-puts", "SET of records that are mostly outside the cache", Set) with
+        {
+            Setup = new Setup("--memory 256MiB"),
+            Options = "--nodes 1 --records 600000 --value-bytes 1024 --pipeline 16 --seconds 5",
+            Peers = [],
+        },
+        Repeat("zadd", "ZADD of a new score in one sorted set", static trial => $"ZADD scores <{trial.Records}> <{trial.Records}>") with
+        {
+            Options = "--records 100000",
+            Prepare = static trial => trial.SendAllAsync(Commands.ForEach("ZADD scores <i> <i>", trial.Records)),
+        },
+        Repeat("eval", "a script that increments a random key", Eval) with { Options = "--records 100000", Peers = [Peers.Redis] },
+        Repeat("mset", "MSET of the same ten keys at the leader", SetTen).With(Size.ValueBytes, 100),
+        Repeat("mset-any", "MSET of the same ten keys at all nodes", SetTen, Route.AnyNode).With(Size.ValueBytes, 100),
+    ];
+
+    public static string Set(Trial trial) => $"SET key:<{trial.Records}> {trial.Value}";
+
+    public static string Get(Trial trial) => $"GET key:<{trial.Records}>";
+
+    private static string Eval(Trial trial) => $"EVAL return(redis.call('incr',KEYS[1])) 1 count:<{trial.Records}>";
+
+    private static string SetTen(Trial trial) => "MSET" + string.Concat(Enumerable.Range(0, 10).Select(i => $" same:{i} {trial.Value}"));
+
+    private static Scenario OnRecords(string name, string summary, Func<Trial, string> command, Route route = Route.Leader) =>
+        Repeat(name, summary, command, route) with
+        {
+            Options = "--records 100000 --value-bytes 100",
+            Prepare = static trial => trial.FillAsync(),
+        };
+
+    private static Scenario Repeat(string name, string summary, Func<Trial, string> command, Route route = Route.Leader)
+    {
+        return new Scenario(name, summary, RoundAsync)
+        {
+            Options = "--clients 50 --warm-up 8 --seconds 2",
+            Peers = route == Route.Leader ? [Peers.Redis, Peers.Garnet] : [],
+        };
+
+        async Task RoundAsync(Trial trial) =>
+            trial.Report("", await trial.MeasureAsync(new Commands(command(trial), trial.Clients, trial.Pipeline) { Route = route }));
+    }
+}

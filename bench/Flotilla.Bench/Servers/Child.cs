@@ -1,0 +1,113 @@
+using System.Diagnostics;
+using System.Runtime.InteropServices;
+
+namespace Flotilla.Bench.Servers;
+
+/// <summary>A process of a run, and what Linux knows about it. Disposing it kills it.</summary>
+internal sealed class Child : IDisposable
+{
+    private const double MicrosecondsPerTick = 10_000;
+    private readonly Process _process;
+    private readonly string[] _command;
+    private readonly string _folder;
+
+    /// <summary>Starts a command, with its output in files of a folder.</summary>
+    public Child(string[] command, string folder)
+    {
+        _command = command;
+        _folder = folder;
+        File.WriteAllText($"{folder}/out", "");
+        File.WriteAllText($"{folder}/err", "");
+        var start = new ProcessStartInfo("sh", ["-c", "exec env \"$@\" > \"$0/out\" 2> \"$0/err\" < /dev/null", folder, .. command]);
+        start.Environment["DOTNET_ROOT"] = Path.GetFullPath("../../..", RuntimeEnvironment.GetRuntimeDirectory());
+        _process = Process.Start(start)!;
+    }
+
+    public int Id => _process.Id;
+
+    public string Output => File.ReadAllText($"{_folder}/out");
+
+    public string ErrorOutput => File.ReadAllText($"{_folder}/err");
+
+    /// <summary>User and system time so far. It includes ended children, because Redis forks to rewrite its log.</summary>
+    public double Microseconds => TimesOf(Read("stat")).Sum();
+
+    public double ResidentMiB => FieldOf(Read("status"), "VmRSS:") / 1024;
+
+    public double PeakMiB => FieldOf(Read("status"), "VmHWM:") / 1024;
+
+    /// <summary>The threads that exist now, with their totals so far.</summary>
+    public List<ThreadUse> Threads()
+    {
+        var threads = new List<ThreadUse>();
+        foreach (var folder in Directory.EnumerateDirectories($"/proc/{Id}/task"))
+        {
+            try
+            {
+                threads.Add(new ThreadUse(
+                    int.Parse(Path.GetFileName(folder)),
+                    File.ReadAllText($"{folder}/comm"),
+                    TimesOf(File.ReadAllText($"{folder}/stat")).Take(2).Sum(),
+                    FieldOf(File.ReadAllText($"{folder}/status"), "voluntary_ctxt_switches:")));
+            }
+            catch (IOException)
+            {
+                // The thread has ended since the folder was listed.
+            }
+        }
+
+        return threads;
+    }
+
+    /// <summary>What each of the present threads has used since an earlier look.</summary>
+    public List<ThreadUse> ThreadsSince(List<ThreadUse> before) => Threads().ConvertAll(now =>
+    {
+        var earlier = before.Find(thread => thread.Id == now.Id);
+        return now with { Microseconds = now.Microseconds - earlier.Microseconds, WakeUps = now.WakeUps - earlier.WakeUps };
+    });
+
+    public void CheckAlive()
+    {
+        if (_process.HasExited)
+        {
+            throw Ended();
+        }
+    }
+
+    /// <summary>Waits for the end, and returns the output. Throws <see cref="IOException"/> unless the exit code is 0.</summary>
+    public async Task<string> FinishAsync()
+    {
+        await _process.WaitForExitAsync();
+        return _process.ExitCode == 0 ? Output : throw Ended();
+    }
+
+    public void Dispose()
+    {
+        if (!_process.HasExited)
+        {
+            _process.Kill(entireProcessTree: true);
+            _process.WaitForExit();
+        }
+    }
+
+    private static IEnumerable<double> TimesOf(string stat) =>
+        stat[(stat.LastIndexOf(')') + 2)..].Split(' ')[11..15].Select(static ticks => long.Parse(ticks) * MicrosecondsPerTick);
+
+    private static double FieldOf(string status, string name) =>
+        long.Parse(status.Split([' ', '\t', '\n'], StringSplitOptions.RemoveEmptyEntries).SkipWhile(word => word != name).ElementAt(1));
+
+    private string Read(string file)
+    {
+        CheckAlive();
+        return File.ReadAllText($"/proc/{Id}/{file}");
+    }
+
+    private IOException Ended()
+    {
+        var lastLines = (Output + ErrorOutput).TrimEnd().Split('\n').TakeLast(20);
+        return new IOException($"'{string.Join(' ', _command)}' ended with code {_process.ExitCode}:\n{string.Join('\n', lastLines)}");
+    }
+}
+
+/// <summary>The processor time of a thread, and how often it has slept.</summary>
+internal readonly record struct ThreadUse(int Id, string Name, double Microseconds, double WakeUps);

@@ -116,6 +116,13 @@ public abstract class ClientCall
         return Step.Ask;
     }
 
+    /// <summary>Takes note that a <see cref="CallBatch"/> has made the first attempt at what is wanted.</summary>
+    private protected void NoteAttempt(in Target target)
+    {
+        _target = target;
+        _attempt = Wanted;
+    }
+
     /// <summary>Ends with this.</summary>
     private protected virtual Step End(in Outcome outcome, Instant now)
     {

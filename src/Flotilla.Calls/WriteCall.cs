@@ -77,6 +77,36 @@ public sealed class WriteCall : ClientCall
     // Whether the client has named the write. Then only the client may give it another name.
     private bool IsNamed => _command.WriteIdentity is WriteIdentity.NameWanted or WriteIdentity.ByRegister or WriteIdentity.SameWrite;
 
+    /// <summary>The call of a write whose first attempt was part of a batch. It continues with <see cref="ClientCall.Answered"/>.</summary>
+    /// <param name="book">The sessions of this process.</param>
+    /// <param name="attempt">The write with its name.</param>
+    /// <param name="target">Where it was sent.</param>
+    /// <param name="ticket">Its place in a session, which the call will end; default if it has an idempotency key.</param>
+    internal static WriteCall AfterAttempt(SessionBook book, in Ask attempt, in Target target, Ticket ticket)
+    {
+        var ofClient = ticket.Session is null ? attempt : attempt with { Command = attempt.Command with { WriteIdentity = null } };
+        var call = new WriteCall(book, in ofClient)
+        {
+            Wanted = attempt,
+            _needsSession = false,
+            _ticket = ticket,
+            _group = target.Route!.Group,
+        };
+        call.NoteAttempt(in target);
+        return call;
+    }
+
+    /// <summary>
+    /// Extends the life of a key without an end time, so that it outlasts all attempts until a deadline. A retry after the key's life
+    /// would execute the write again.
+    /// </summary>
+    internal static WriteIdentity.ByKey Outlasting(WriteIdentity.ByKey key, Instant deadline, Instant now)
+    {
+        var neededMs = (long)(Math.Max(0, deadline.MsSince(now)) + ClockSkewMs);
+        var isTooShort = key is { UntilMs: 0, Terms.LifeMs: > 0 } && key.Terms.LifeMs < neededMs;
+        return isTooShort ? key with { Terms = key.Terms with { LifeMs = neededMs } } : key;
+    }
+
     private protected override Step Ask(Instant now)
     {
         KeepKey(now);
@@ -159,19 +189,11 @@ public sealed class WriteCall : ClientCall
         return base.End(in outcome, now);
     }
 
-    /// <summary>
-    /// Extends the life of a key without an end time, so that it outlasts the attempts of this call. A retry after the key's life
-    /// would execute the write again.
-    /// </summary>
     private void KeepKey(Instant now)
     {
-        var neededMs = (long)(Math.Max(0, Deadline.MsSince(now)) + ClockSkewMs);
-        if (Wanted.Command.WriteIdentity is WriteIdentity.ByKey { UntilMs: 0, Terms.LifeMs: > 0 } key && key.Terms.LifeMs < neededMs)
+        if (Wanted.Command.WriteIdentity is WriteIdentity.ByKey key)
         {
-            Wanted = Wanted with
-            {
-                Command = Wanted.Command with { WriteIdentity = key with { Terms = key.Terms with { LifeMs = neededMs } } },
-            };
+            Wanted = Wanted with { Command = Wanted.Command with { WriteIdentity = Outlasting(key, Deadline, now) } };
         }
     }
 

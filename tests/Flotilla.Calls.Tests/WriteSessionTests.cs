@@ -23,7 +23,7 @@ public sealed class WriteSessionTests
             if (random.Next(100) < 51)
             {
                 var mark = open.Count == 0 ? next : open.Min;
-                var once = session.TryBegin();
+                var once = session.Fits(1) ? session.Begin() : null;
                 if (next - mark >= SessionBook.Window)
                 {
                     Assert.Null(once);
@@ -50,10 +50,12 @@ public sealed class WriteSessionTests
         var order = Enumerable.Range(5, SessionBook.Window).Select(i => (ulong)i).ToArray();
         for (var round = 0; round < 3; round++)
         {
-            var begun = order.Select(_ => (session.TryBegin()!.Sequence, session.HasRoom)).ToArray();
+            Assert.True(session.Fits(SessionBook.Window));
+            Assert.False(session.Fits(SessionBook.Window + 1));
+            var begun = order.Select(_ => (session.Begin().Sequence, session.HasRoom)).ToArray();
             Assert.Equal(SessionBook.Window, begun.Distinct().Count());
             Assert.Equal((SessionBook.Window / 2) - 1, begun.Count(static b => b.HasRoom));
-            Assert.Null(session.TryBegin());
+            Assert.False(session.Fits(1));
             Assert.False(session.HasRoom);
             Random.Shared.Shuffle(begun);
             foreach (var (sequence, _) in begun)
@@ -70,7 +72,7 @@ public sealed class WriteSessionTests
     {
         var session = New(1);
         session.IsForgotten = true;
-        Assert.Null(session.TryBegin());
+        Assert.False(session.Fits(1));
         Assert.False(session.HasRoom);
     }
 

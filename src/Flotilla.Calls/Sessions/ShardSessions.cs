@@ -68,25 +68,13 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
     /// <summary>Gives a write its place.</summary>
     public TicketAnswer Take(Instant now, out Ticket ticket)
     {
-        if (Begin(_current, out ticket))
+        if (WithRoomFor(1, now) is { } session)
         {
-            if (!_current!.HasRoom && !_sessions.Exists(static session => session.HasRoom))
-            {
-                Open(now); // Before it is needed.
-            }
-
+            ticket = new Ticket(session, session.Begin());
             return TicketAnswer.Taken;
         }
 
-        foreach (var session in _sessions)
-        {
-            if (Begin(session, out ticket))
-            {
-                _current = session;
-                return TicketAnswer.Taken;
-            }
-        }
-
+        ticket = default;
         if (_closed || now < _plainUntil)
         {
             return TicketAnswer.Plain;
@@ -94,6 +82,31 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
 
         Open(now);
         return _isOpening ? TicketAnswer.Opening : TicketAnswer.Full;
+    }
+
+    /// <summary>An open session in which so many writes can begin now; null if there is none.</summary>
+    public WriteSession? WithRoomFor(int writes, Instant now)
+    {
+        if (_current is not null && _current.Fits(writes))
+        {
+            if (!_current.Fits(writes + (window / 2) + 1) && !_sessions.Exists(IsSpare))
+            {
+                Open(now); // Before it is needed.
+            }
+
+            return _current;
+        }
+
+        foreach (var session in _sessions)
+        {
+            if (session.Fits(writes))
+            {
+                _current = session;
+                return session;
+            }
+        }
+
+        return null;
     }
 
     /// <summary>Opens a first session, so that the first write finds one.</summary>
@@ -146,12 +159,7 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
         }
     }
 
-    private static bool Begin(WriteSession? session, out Ticket ticket)
-    {
-        var once = session?.TryBegin();
-        ticket = once is null ? default : new Ticket(session, once);
-        return once is not null;
-    }
+    private bool IsSpare(WriteSession session) => session != _current && session.HasRoom;
 
     private void Open(Instant now)
     {

@@ -49,14 +49,12 @@ internal sealed class WriteSession(ShardId shard, SessionId id, ulong first, int
     /// </summary>
     public static ulong DrawFirst(ref SplitMix64 chance) => (1UL << 34) + (ulong)chance.Below(1L << 34);
 
-    /// <summary>Hands out the next sequence, unless the window is full or the shard forgot the session.</summary>
-    public WriteIdentity.InSession? TryBegin()
-    {
-        if (IsForgotten || _next - _mark >= (ulong)window)
-        {
-            return null;
-        }
+    /// <summary>Whether so many more sequences fit into the window, and the shard still knows the session.</summary>
+    public bool Fits(int writes) => !IsForgotten && _next - _mark + (ulong)writes <= (ulong)window;
 
+    /// <summary>Hands out the next sequence. It must be one that <see cref="Fits"/>.</summary>
+    public WriteIdentity.InSession Begin()
+    {
         _open++;
         return new WriteIdentity.InSession(id, _next++, _mark);
     }

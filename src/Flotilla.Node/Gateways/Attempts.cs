@@ -24,6 +24,40 @@ internal static class Attempts
         return posted == Posted.Taken ? call.Outcome : new(NotTaken(posted, leader));
     }
 
+    /// <summary>Gives the local replica a batch, without waking its loop. Completes when the batch has its outcomes.</summary>
+    public static ValueTask<bool> LocalAsync(HostedReplica local, ShardBatch batch)
+    {
+        var call = new BatchAttempt(batch);
+        var posted = local.Loop.TrySubmit(local, call, more: true);
+        if (posted != Posted.Taken)
+        {
+            call.Fail(NotTaken(posted, batch.Target.Leader));
+        }
+
+        return call.Ended;
+    }
+
+    /// <summary>Sends the writes of a batch one behind the other, without waking their target. Completes when all have outcomes.</summary>
+    public static async ValueTask<bool> EachAsync(IReplicas replicas, ShardBatch batch)
+    {
+        var attempts = new ValueTask<Outcome>[batch.Commands.Length];
+        for (var i = 0; i < attempts.Length; i++)
+        {
+#pragma warning disable CA2012 // Each is awaited once.
+            attempts[i] = replicas.AskAsync(in batch.Target, batch.AskOf(i), more: true);
+#pragma warning restore CA2012
+        }
+
+        // The last answer comes last, so this task usually waits once.
+        for (var i = attempts.Length - 1; i >= 0; i--)
+        {
+            var outcome = await attempts[i];
+            batch.Outcomes[i] = outcome;
+        }
+
+        return true;
+    }
+
     /// <summary>Asks another node. With <paramref name="more"/> it does not wake the stream.</summary>
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
     public static async ValueTask<Outcome> RemoteAsync(

@@ -63,37 +63,38 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     }
 
     /// <summary>
-    /// Executes several calls. Calls for one replica are sent to it together; it executes them in order, and a broken stream loses
-    /// only the last ones. Calls without an answer then continue one by one for each key, so none overtakes an earlier call of its
-    /// key.
+    /// Executes a batch. Commands for one replica are sent to it together; it executes them in order, and a broken stream loses
+    /// only the last ones. Those without an answer then continue one by one for each key, so none overtakes an earlier one of its key.
     /// </summary>
-    public async Task RunAsync(IReadOnlyList<ClientCall> calls)
+    public async Task RunAsync(CallBatch batch)
     {
-        var steps = new Step[calls.Count];
-        while (!GoAll(calls, steps, out var housekept))
+        IReadOnlyList<ClientCall> calls;
+        lock (_gate)
         {
-            await WaitAsync(calls[Array.IndexOf(steps, Step.Wait)], housekept);
+            calls = batch.Begin(Now);
+            _ = Housekeep();
         }
 
-        do
+        var attempts = AskTogether(batch.Shards);
+        var others = calls.Count > 0 ? RunAsync(calls) : Task.CompletedTask;
+        for (var i = attempts.Length - 1; i >= 0; i--)
         {
-            var attempts = AskTogether(calls, steps);
-
-            // The last answer comes last, so this task usually waits once.
-            var outcomes = new Outcome?[steps.Length];
-            for (var i = steps.Length - 1; i >= 0; i--)
-            {
-                outcomes[i] = steps[i] == Step.Ask ? await attempts[i] : null;
-            }
-
-            Answered(calls, steps, outcomes);
+            _ = await attempts[i];
         }
-        while (steps.Contains(Step.Ask) && !steps.Contains(Step.Wait));
 
-        if (steps.ContainsAnyExcept(Step.Done))
+        List<(ClientCall Call, Outcome Outcome)>? unended;
+        lock (_gate)
         {
-            await RunByKeyAsync(calls.Where((_, i) => steps[i] != Step.Done));
+            unended = batch.Answered();
         }
+
+        if (unended is not null)
+        {
+            var steps = Enumerable.Repeat(Step.Ask, unended.Count).ToArray();
+            await FinishAsync(unended.ConvertAll(static one => one.Call), steps, [.. unended.Select(static one => one.Outcome)]);
+        }
+
+        await others;
     }
 
     /// <summary>Closes the sessions, for at most <paramref name="patience"/>. Sessions that are still open then expire.</summary>
@@ -139,6 +140,32 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         return step;
     }
 
+    private async Task RunAsync(IReadOnlyList<ClientCall> calls)
+    {
+        var steps = new Step[calls.Count];
+        while (!GoAll(calls, steps, out var housekept))
+        {
+            await WaitAsync(calls[Array.IndexOf(steps, Step.Wait)], housekept);
+        }
+
+        await FinishAsync(calls, steps, await AskTogetherAsync(calls, steps));
+    }
+
+    /// <summary>Executes the rest of several calls, after their first attempts have had these outcomes.</summary>
+    private async Task FinishAsync(IReadOnlyList<ClientCall> calls, Step[] steps, Outcome?[] outcomes)
+    {
+        Answered(calls, steps, outcomes);
+        while (steps.Contains(Step.Ask) && !steps.Contains(Step.Wait))
+        {
+            Answered(calls, steps, await AskTogetherAsync(calls, steps));
+        }
+
+        if (steps.ContainsAnyExcept(Step.Done))
+        {
+            await RunByKeyAsync(calls.Where((_, i) => steps[i] != Step.Done));
+        }
+    }
+
     // Returns true once a call is ready for an attempt, or none is left to wait for.
     private bool GoAll(IReadOnlyList<ClientCall> calls, Step[] steps, out Task housekept)
     {
@@ -156,13 +183,31 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         }
     }
 
-    /// <summary>Begins one attempt at each call that is ready for one.</summary>
-    private ValueTask<Outcome>[] AskTogether(IReadOnlyList<ClientCall> calls, Step[] steps)
+    private ValueTask<bool>[] AskTogether(IReadOnlyList<ShardBatch> shards)
+    {
+        var attempts = new ValueTask<bool>[shards.Count];
+        for (var i = 0; i < attempts.Length; i++)
+        {
+#pragma warning disable CA2012 // The caller awaits each once.
+            attempts[i] = replicas.AskAsync(shards[i]);
+#pragma warning restore CA2012
+        }
+
+        for (var i = 0; i < attempts.Length; i++)
+        {
+            replicas.Kick(in shards[i].Target);
+        }
+
+        return attempts;
+    }
+
+    /// <summary>Makes one attempt at each call that is ready for one.</summary>
+    private async Task<Outcome?[]> AskTogetherAsync(IReadOnlyList<ClientCall> calls, Step[] steps)
     {
         var attempts = new ValueTask<Outcome>[steps.Length];
         for (var i = 0; i < steps.Length; i++)
         {
-#pragma warning disable CA2012 // The caller awaits each once.
+#pragma warning disable CA2012 // Each is awaited once.
             attempts[i] = steps[i] == Step.Ask ? replicas.AskAsync(in calls[i].Target, in calls[i].Attempt, more: true) : default;
 #pragma warning restore CA2012
         }
@@ -175,7 +220,14 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
             }
         }
 
-        return attempts;
+        // The last answer comes last, so this task usually waits once.
+        var outcomes = new Outcome?[steps.Length];
+        for (var i = steps.Length - 1; i >= 0; i--)
+        {
+            outcomes[i] = steps[i] == Step.Ask ? await attempts[i] : null;
+        }
+
+        return outcomes;
     }
 
     private void Answered(IReadOnlyList<ClientCall> calls, Step[] steps, Outcome?[] outcomes)

@@ -9,6 +9,7 @@ using Flotilla.Redis;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Requests.Transactions;
+using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 using Microsoft.Extensions.Logging;
@@ -115,29 +116,42 @@ internal sealed class Gateway : IGateway, IDisposable
     /// <inheritdoc/>
     public async Task<Answer[]> ExecuteManyAsync(IReadOnlyList<Command> commands, CallOptions options)
     {
-        var start = NodeClock.Now; // The timeout is for the whole batch, so later commands get no extra time.
-        var (answers, isAnswered) = (new Answer[commands.Count], new bool[commands.Count]);
-        var gets = commands.Count(static command => command.Kind == CommandKind.Get);
-        Interlocked.Add(ref _inFlight, answers.Length);
+        var run = new BatchRun(commands, options, NodeClock.Now);
+        using var fetched = run.Gets > 1 ? new FetchedValues(_fetched) : null;
+
+        // The timeout is for the whole batch, so later commands get no extra time.
+        var terms = new Ask(default, default, options.Stale, options.Forward, DeadlineOf(run.Began, options));
+        Interlocked.Add(ref _inFlight, run.Answers.Length);
         try
         {
-            if (gets == answers.Length && !Probes.Outages.Any)
+            if (run.Gets == commands.Count && !Probes.Outages.Any)
             {
-                var how = new Ask(default, default, options.Stale, options.Forward, DeadlineOf(start, options));
-                await LocalGets.RunAsync(commands, _cluster.Table, _targets, how, (index, route, outcome) =>
-                    (answers[index], isAnswered[index]) = (ToAnswer(isRead: true, route, start, in outcome, options), true));
+                await GetHereAsync(run, terms);
             }
 
-            if (isAnswered.Contains(false))
+            terms = terms with { TryHold = fetched is null ? null : fetched.TryHold };
+            while (run.HasNext())
             {
-                await CallAllAsync(commands, options, start, gets, answers, isAnswered);
+                var began = NodeClock.Now;
+                var batch = NextBatch(run, in terms, out var transaction);
+                await _runner.RunAsync(batch);
+                foreach (var index in TakeAnswers(run, batch, began))
+                {
+                    run.Answers[index] = await ReadInLogAsync(commands[index], options, run.Began);
+                }
+
+                if (transaction is { } request)
+                {
+                    run.Answers[run.Next] = await TransactAsync(request, options, run.Began);
+                    run.Next++;
+                }
             }
 
-            return answers;
+            return run.Answers;
         }
         finally
         {
-            Interlocked.Add(ref _inFlight, -answers.Length);
+            Interlocked.Add(ref _inFlight, -run.Answers.Length);
         }
     }
 
@@ -184,67 +198,77 @@ internal sealed class Gateway : IGateway, IDisposable
     /// <summary>The process stops: ends the waiting calls, because no attempt gets an answer any more.</summary>
     public void Dispose() => _runner.Dispose();
 
-    /// <summary>Makes a call of each command of a batch that has no answer yet.</summary>
-    private async Task CallAllAsync(
-        IReadOnlyList<Command> commands, CallOptions options, Instant start, int gets, Answer[] answers, bool[] isAnswered)
-    {
-        var calls = new List<ClientCall>(Math.Min(answers.Length, MaxTogether));
-        var asked = new List<(int Index, Command Command)>(calls.Capacity);
-
-        // For each key under way: whether it is read. A read and a write of one key must go one after the other.
-        var reads = gets > 0 && gets < commands.Count ? new Dictionary<ReadOnlyMemory<byte>, bool>(KeyComparer.Instance) : null;
-        using var fetched = gets > 1 ? new FetchedValues(_fetched) : null;
-        Func<int, bool>? tryHold = fetched is null ? null : fetched.TryHold;
-        for (var i = 0; i < answers.Length; i++)
+    private ValueTask GetHereAsync(BatchRun run, Ask terms) =>
+        LocalGets.RunAsync(run.Commands, _cluster.Table, _targets, terms, (index, route, outcome) =>
         {
-            var command = commands[i];
-            if (isAnswered[i])
-            {
-                continue;
-            }
+            Meter.Count(CallKind.Get, outcome.Code, run.Began);
+            run.AnswerAhead(index, ToAnswer(isRead: true, route, in outcome, run.Options));
+        });
 
-            if ((RefusalOf(ref command, options) ?? OutageOf(in command, options)) is { } refusal)
+    /// <summary>Takes the next commands that may be under way together. They end before a transaction, which is returned too.</summary>
+    private CallBatch NextBatch(BatchRun run, in Ask terms, out Command? transaction)
+    {
+        var table = _cluster.Table;
+        var batch = new CallBatch(_book, terms, run.Options.IsRetry, run.BeginPart(MaxTogether));
+        for (transaction = null; batch.Count < MaxTogether && run.HasNext(); run.Next++)
+        {
+            var command = run.Commands[run.Next];
+            if ((RefusalOf(ref command, run.Options) ?? OutageOf(in command, run.Options)) is { } refusal)
             {
-                answers[i] = ToAnswer(command, start, refusal, options);
+                run.Answers[run.Next] = ToAnswer(in command, run.Began, in refusal, run.Options);
                 continue;
             }
 
             if (IsTransaction(in command))
             {
-                await RunTogetherAsync();
-                answers[i] = await TransactAsync(command, options, start);
-                continue;
+                transaction = command;
+                break;
             }
 
-            var isRead = command.IsRead;
-            if (calls.Count == MaxTogether || (reads is not null && reads.TryGetValue(command.Key, out var other) && other != isRead))
+            var slot = Slot.Of(command.Key.Span);
+            if (!run.TryAddToPart(in command, slot))
             {
-                await RunTogetherAsync();
+                break;
             }
 
-            reads?.TryAdd(command.Key, isRead);
-            calls.Add(CallOf(in command, options, start, tryHold));
-            asked.Add((i, command));
+            batch.Add(in command, table.Of(slot)?.Shard ?? default, table.Shards.Count);
         }
 
-        await RunTogetherAsync();
+        return batch;
+    }
 
-        async Task RunTogetherAsync()
+    /// <summary>Answers the commands of a batch that has ended. Returns the indexes of reads that have met a lock instead.</summary>
+    private List<int> TakeAnswers(BatchRun run, CallBatch batch, Instant began)
+    {
+        List<int> locked = [];
+        var written = 0;
+        for (var i = 0; i < batch.Count; i++)
         {
-            var began = NodeClock.Now;
-            await _runner.RunAsync(calls);
-            for (var i = 0; i < calls.Count; i++)
+            var (index, slot, name) = run.Part[i];
+            var command = run.Commands[index] with { WriteIdentity = name };
+            var outcome = ToldOf(in command, in batch.OutcomeOf(i), run.Options);
+            if (outcome.Code == ResultCode.Ok && !command.IsRead)
             {
-                var (index, command) = asked[i];
-                answers[index] = calls[i].Outcome.Result.Reason is Reason.Conflict
-                    ? await ReadInLogAsync(command, options, start)
-                    : ToAnswer(in command, began, ToldOf(in command, in calls[i].Outcome, options), options);
+                FreeLongResult(in command, in outcome);
+                written += RedisBatch.CountOf(in command, outcome.Result);
+                run.Answers[index] = ToAnswer(isRead: false, _cluster.Table.Of(slot), in outcome, run.Options);
             }
-
-            calls.Clear();
-            asked.Clear();
-            reads?.Clear();
+            else if (outcome.Result.Reason is Reason.Conflict)
+            {
+                locked.Add(index);
+            }
+            else
+            {
+                run.Answers[index] = ToAnswer(in command, began, in outcome, run.Options);
+            }
         }
+
+        if (written > 0)
+        {
+            Meter.Count(CallKind.Command, ResultCode.Ok, began, written);
+        }
+
+        return locked;
     }
 
     private static bool IsTransaction(in Command command) =>
@@ -316,11 +340,11 @@ internal sealed class Gateway : IGateway, IDisposable
 
     private Outcome? OutageOf(ShardRoute? route) => Probes.Outages.IsDown(route) ? Outages.RefusalFor(route!) : null;
 
-    private ClientCall CallOf(in Command command, CallOptions options, Instant began, Func<int, bool>? tryHold = null)
+    private ClientCall CallOf(in Command command, CallOptions options, Instant began)
     {
         var isRead = command.IsRead;
         var ask = new Ask(command, default, isRead && options.Stale, options.Forward, DeadlineOf(began, options));
-        return isRead ? new ReadCall(_targets, ask with { TryHold = tryHold }) : new WriteCall(_book, in ask, options.IsRetry);
+        return isRead ? new ReadCall(_targets, in ask) : new WriteCall(_book, in ask, options.IsRetry);
     }
 
     private Instant DeadlineOf(Instant began, CallOptions options) =>
@@ -351,25 +375,29 @@ internal sealed class Gateway : IGateway, IDisposable
         return _cluster.WithMissing(why, route);
     }
 
-    private Answer ToAnswer(in Command command, Instant began, in Outcome outcome, CallOptions options)
+    private void FreeLongResult(in Command command, in Outcome outcome)
     {
         if (command.Kind == CommandKind.RedisBatch && outcome.Result.Value.Length > LongResultBytes)
         {
             // Every replica stores the result until the session's next write. This one never has an effect.
             _ = _runner.RunAsync(CallOf(Command.CompareAndDelete(command.Key, Data.Version.Never), CallOptions.Default, NodeClock.Now));
         }
-
-        var requests = command.Kind == CommandKind.RedisWait ? 0 : RedisBatch.CountOf(in command, outcome.Result);
-        return ToAnswer(command.IsRead, _cluster.Table.Of(command.Key.Span), began, in outcome, options, requests);
     }
 
-    private Answer ToAnswer(bool isRead, ShardRoute? route, Instant began, in Outcome outcome, CallOptions options, int requests = 1)
+    private Answer ToAnswer(in Command command, Instant began, in Outcome outcome, CallOptions options)
     {
-        if (requests > 0)
+        FreeLongResult(in command, in outcome);
+        if (command.Kind != CommandKind.RedisWait)
         {
-            Meter.Count(isRead ? CallKind.Get : CallKind.Command, outcome.Code, began, requests);
+            var kind = command.IsRead ? CallKind.Get : CallKind.Command;
+            Meter.Count(kind, outcome.Code, began, RedisBatch.CountOf(in command, outcome.Result));
         }
 
+        return ToAnswer(command.IsRead, _cluster.Table.Of(command.Key.Span), in outcome, options);
+    }
+
+    private Answer ToAnswer(bool isRead, ShardRoute? route, in Outcome outcome, CallOptions options)
+    {
         var detail = WithMissing(outcome.Code, outcome.Detail, route);
         var hint = outcome.Code is ResultCode.Ok or ResultCode.NotFound ? null : _cluster.HttpOf(outcome.Leader);
         return new Answer(outcome.Result, route?.Shard ?? default, outcome.Leader, hint, detail)

@@ -18,6 +18,9 @@ internal interface IReplicas
     /// <param name="more">More requests for the same target follow at once. Only <see cref="Kick"/> then wakes it.</param>
     ValueTask<Outcome> AskAsync(in Target target, in Ask ask, bool more = false);
 
+    /// <summary>Makes the attempt of a batch, and fills in its outcomes. <see cref="Kick"/> must follow. The result is true.</summary>
+    ValueTask<bool> AskAsync(ShardBatch batch);
+
     /// <summary>Wakes a target after the last of several attempts. Does nothing if no attempt waits for that.</summary>
     void Kick(in Target target);
 }
@@ -33,6 +36,12 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
     /// <inheritdoc/>
     public ValueTask<Outcome> AskAsync(in Target target, in Ask ask, bool more = false) =>
         more || !LongWrites.Concerns(in ask) ? AskNowAsync(in target, in ask, more) : AskInTurnAsync(target, ask);
+
+    /// <inheritdoc/>
+    public ValueTask<bool> AskAsync(ShardBatch batch) =>
+        batch.Target is { Location: Location.Here, Route: ShardRoute { Hosted: { } local } }
+            ? Attempts.LocalAsync(local, batch)
+            : Attempts.EachAsync(this, batch);
 
     /// <summary>For single writes. Those of a batch keep their order, and the batch's limits keep them few.</summary>
     private async ValueTask<Outcome> AskInTurnAsync(Target target, Ask ask)

@@ -30,9 +30,14 @@ internal sealed class FakeGateway : IDisposable
 
     public async Task<Outcome[]> RunAsync(IEnumerable<Command> commands, int timeoutMs)
     {
-        var calls = commands.Select(command => new WriteCall(_book, Asked(command, timeoutMs))).ToArray();
-        await Runner.RunAsync(calls);
-        return [.. calls.Select(static call => call.Outcome)];
+        var batch = new CallBatch(_book, Asked(default, timeoutMs), inDoubt: false, expected: 1);
+        foreach (var command in commands)
+        {
+            batch.Add(in command, _book.Targets.Choose(Asked(command, timeoutMs), default, 0).Route!.Shard, shards: 1);
+        }
+
+        await Runner.RunAsync(batch);
+        return [.. Enumerable.Range(0, batch.Count).Select(number => batch.OutcomeOf(number))];
     }
 
     public void Dispose() => Runner.Dispose();
@@ -54,6 +59,8 @@ internal sealed class FakeGateway : IDisposable
             shards.Ask(in target, in ask, answered.SetResult);
             return new(answered.Task);
         }
+
+        public ValueTask<bool> AskAsync(ShardBatch batch) => Attempts.EachAsync(this, batch);
 
         public void Kick(in Target target)
         {

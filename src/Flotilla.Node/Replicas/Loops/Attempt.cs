@@ -25,11 +25,33 @@ internal abstract class Attempt(in Ask ask)
     /// <summary>When the answer is due.</summary>
     public Instant Deadline { get; set; } = ask.Deadline;
 
-    /// <summary>The request's part of the inbox's limit, in bytes.</summary>
-    public int Cost => 128 + _ask.Command.Key.Length + _ask.Command.Value.Length;
+    /// <summary>The number of its requests. Only a <see cref="BatchAttempt"/> has several.</summary>
+    public virtual int Count => 1;
 
-    /// <summary>Answers it.</summary>
+    /// <summary>Its part of the inbox's limit, in bytes.</summary>
+    public long Cost
+    {
+        get
+        {
+            var bytes = 0L;
+            for (var position = 0; position < Count; position++)
+            {
+                var command = CommandAt(position);
+                bytes += 128 + command.Key.Length + command.Value.Length;
+            }
+
+            return bytes;
+        }
+    }
+
+    /// <summary>The command of one of its requests.</summary>
+    public virtual Command CommandAt(int position) => _ask.Command;
+
+    /// <summary>Answers all its requests that have no answer yet.</summary>
     public abstract void Complete(in Outcome outcome);
+
+    /// <summary>Answers one of its requests.</summary>
+    public virtual void Complete(int position, in Outcome outcome) => Complete(in outcome);
 
     /// <summary>Answers it with an error code. Only writes and gets also get the text.</summary>
     public void Fail(ResultCode code, string? detail = null) => Fail(Outcome.Of(code, detail));
@@ -40,6 +62,19 @@ internal abstract class Attempt(in Ask ask)
 
     /// <summary>Answers a request whose loop has ended. Only a write may have taken effect.</summary>
     public void Abandon() => Fail(Kind == CallKind.Command ? ResultCode.Indeterminate : ResultCode.NoQuorum);
+
+    /// <summary>The text for a failure that the replica has not explained; null if the code says enough.</summary>
+    protected string? DetailOf(ResultCode code) => code switch
+    {
+        ResultCode.Overloaded => "the shard has no room for more requests, or for their stored results; nothing was written",
+        ResultCode.Indeterminate when Ask.Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.SameWrite =>
+            "the write may be on some replicas, but time ran out, or its epoch ended, before it was known to be on a majority; "
+            + "it may still take effect",
+        ResultCode.Indeterminate =>
+            "the write is in the leader's log, but leadership was lost or time ran out before it was known to be committed; "
+            + "it may still take effect",
+        _ => null,
+    };
 }
 
 /// <summary>An attempt of a gateway in this process.</summary>
@@ -59,17 +94,5 @@ internal sealed class LocalAttempt(in Ask ask, NodeId leader = default) : Attemp
         outcome is { IsEvictable: true, Result.Value.Length: > RequestMemory.Small and var bytes }
             && Kind == CallKind.Get && Ask.TryHold?.Invoke(bytes) == false
             ? Calls.Outcome.Of(ResultCode.Overloaded, TooManyValues, leader)
-            : outcome with { Leader = leader, Detail = outcome.Detail ?? Refusal(outcome.Result.Code) });
-
-    private string? Refusal(ResultCode code) => code switch
-    {
-        ResultCode.Overloaded => "the shard has no room for more requests, or for their stored results; nothing was written",
-        ResultCode.Indeterminate when Ask.Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.SameWrite =>
-            "the write may be on some replicas, but time ran out, or its epoch ended, before it was known to be on a majority; "
-            + "it may still take effect",
-        ResultCode.Indeterminate =>
-            "the write is in the leader's log, but leadership was lost or time ran out before it was known to be committed; "
-            + "it may still take effect",
-        _ => null,
-    };
+            : outcome with { Leader = leader, Detail = outcome.Detail ?? DetailOf(outcome.Result.Code) });
 }

@@ -1,3 +1,4 @@
+using Flotilla.Calls;
 using Flotilla.Shards.Hosting;
 using Flotilla.Wire.Peers;
 
@@ -13,6 +14,7 @@ internal sealed class CallTable
     private const int Smallest = 64;
 
     private Attempt?[] _calls = [];
+    private int[] _positions = [];
     private uint[] _generations = [];
     private int[] _free = [];
     private int _freeCount;
@@ -26,8 +28,8 @@ internal sealed class CallTable
     /// <summary>The number of reads and writes answered so far. Any thread.</summary>
     public (long Reads, long Writes) Answered => (Volatile.Read(ref _reads), Volatile.Read(ref _writes));
 
-    /// <summary>Stores a request under a new id.</summary>
-    public RequestId Add(Attempt call)
+    /// <summary>Stores a request of an attempt under a new id.</summary>
+    public RequestId Add(Attempt call, int position = 0)
     {
         int index;
         if (_freeCount > 0)
@@ -40,6 +42,7 @@ internal sealed class CallTable
             {
                 var room = Math.Max(Smallest, _used * 2);
                 Array.Resize(ref _calls, room);
+                Array.Resize(ref _positions, room);
                 Array.Resize(ref _generations, room);
                 Array.Resize(ref _free, room);
             }
@@ -48,8 +51,12 @@ internal sealed class CallTable
         }
 
         _calls[index] = call;
+        _positions[index] = position;
         return new RequestId(((ulong)_generations[index] << 32) | (uint)index);
     }
+
+    /// <summary>Removes and answers the request of an id, if there is one.</summary>
+    public void Complete(RequestId id, in Outcome outcome) => Remove(id)?.Complete(_positions[(uint)id.Value], in outcome);
 
     /// <summary>Removes and returns the request of an id; null if there is none.</summary>
     public Attempt? Remove(RequestId id)
@@ -68,7 +75,7 @@ internal sealed class CallTable
         return call;
     }
 
-    /// <summary>Removes and returns all requests.</summary>
+    /// <summary>Removes all requests, and returns the attempt of each.</summary>
     public List<Attempt> RemoveAll()
     {
         var all = new List<Attempt>(Count);

@@ -27,8 +27,8 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
     /// <summary>No input waits. An input that another thread adds meanwhile is followed by a wake.</summary>
     public bool IsEmpty => Volatile.Read(ref _count) == 0;
 
-    /// <summary>Adds a client request, unless too many wait or the loop has ended. The caller wakes the reader.</summary>
-    public Posted TryPostCall(in LoopInput input, int bytes) => TryPost(input, ref _calls, calls, bytes);
+    /// <summary>Adds client requests, unless too many wait or the loop has ended. The caller wakes the reader.</summary>
+    public Posted TryPostCall(in LoopInput input, long bytes, int requests = 1) => TryPost(input, ref _calls, calls, bytes, requests);
 
     /// <summary>Adds a Raft message; see <see cref="TryPostCall"/>.</summary>
     public Posted TryPostMessage(in LoopInput input, int bytes) => TryPost(input, ref _messages, messages, bytes);
@@ -91,7 +91,7 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
         }
     }
 
-    private Posted TryPost(in LoopInput input, ref Waiting waiting, InboxBound bound, int bytes)
+    private Posted TryPost(in LoopInput input, ref Waiting waiting, InboxBound bound, long bytes, int items = 1)
     {
         lock (_gate)
         {
@@ -106,7 +106,7 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
                 return Posted.Full;
             }
 
-            waiting = new Waiting(waiting.Items + 1, waiting.Bytes + bytes);
+            waiting = new Waiting(waiting.Items + items, waiting.Bytes + bytes);
             Add(input);
             return Posted.Taken;
         }

@@ -16,12 +16,12 @@ internal sealed partial class ShardLoop
         foreach (var (id, result) in output.Replies)
         {
             var answer = outcome with { Result = result, Detail = result.Reason is { } reason ? Explain(hosted, reason) : null };
-            hosted.Calls.Remove(id)?.Complete(stall is null ? answer : DuringStall(in answer, stall));
+            hosted.Calls.Complete(id, stall is null ? answer : DuringStall(in answer, stall));
         }
 
         foreach (var (id, page) in output.Pages)
         {
-            hosted.Calls.Remove(id)?.Complete(outcome with { Page = page });
+            hosted.Calls.Complete(id, outcome with { Page = page });
         }
     }
 

@@ -137,23 +137,53 @@ internal sealed partial class ShardLoop
 
     private void Begin(HostedReplica target, Attempt call, ClockReading clock)
     {
-        if (target.Replica.Registers.ServesByRegisters ? FailsInRegisters(target, call) : FailsInLog(target, call, clock))
+        var servesByLog = !target.Replica.Registers.ServesByRegisters;
+        if (!servesByLog && FailsInRegisters(target, call))
         {
             return;
         }
 
+        if (call.Kind == CallKind.Command)
+        {
+            BeginWrites(target, call, servesByLog, clock);
+        }
+        else if (servesByLog && !call.Ask.Stale && DiskRules.LeavesReadToLeader(target, _services, clock.Now))
+        {
+            call.Fail(ResultCode.NotLeader);
+        }
+        else
+        {
+            BeginRead(target, call, clock);
+        }
+    }
+
+    private void BeginWrites(HostedReplica target, Attempt call, bool servesByLog, ClockReading clock)
+    {
+        target.Replica.Admission.LimitBatches(_services.Host.MaxBatchBytes, _services.Host.ReplicaCount);
+        target.Replica.Admission.MaxIdempotencyBytes = _services.Host.MaxIdempotencyBytes;
+        target.Replica.Room.DiskRefusal = _services.Host.NoWritesBecause;
+        target.Replica.Room.IsDiskVeryLow = _services.Host.IsDiskVeryLow;
+        for (var position = 0; position < call.Count; position++)
+        {
+            var command = call.CommandAt(position);
+            if (servesByLog && DiskRules.RefusalOfWrite(target, in command, _services, clock.Now) is { } refusal)
+            {
+                call.Complete(position, in refusal);
+                continue;
+            }
+
+            Volatile.Write(ref _callsBegun, _callsBegun + 1);
+            target.Replica.Admission.Execute(target.Calls.Add(call, position), in command, call.Deadline, clock);
+        }
+    }
+
+    private void BeginRead(HostedReplica target, Attempt call, ClockReading clock)
+    {
         Volatile.Write(ref _callsBegun, _callsBegun + 1);
         var id = target.Calls.Add(call);
         ref readonly var ask = ref call.Ask;
         switch (call.Kind)
         {
-            case CallKind.Command:
-                target.Replica.Admission.LimitBatches(_services.Host.MaxBatchBytes, _services.Host.ReplicaCount);
-                target.Replica.Admission.MaxIdempotencyBytes = _services.Host.MaxIdempotencyBytes;
-                target.Replica.Room.DiskRefusal = _services.Host.NoWritesBecause;
-                target.Replica.Room.IsDiskVeryLow = _services.Host.IsDiskVeryLow;
-                target.Replica.Admission.Execute(id, ask.Command, call.Deadline, clock);
-                break;
             case CallKind.Get when call.Commands is { } commands:
                 target.Replica.Admission.Read(id, commands, call.Deadline, clock);
                 break;
@@ -170,49 +200,5 @@ internal sealed partial class ShardLoop
                 target.Replica.Admission.Scan(id, ask.Page!.Value, ask.Stale, call.Deadline, clock);
                 break;
         }
-    }
-
-    /// <summary>Refuses requests that the shard's log can't accept, or that this replica can't serve with new data.</summary>
-    private bool FailsInLog(HostedReplica target, Attempt call, ClockReading clock)
-    {
-        var stall = _services.Host.StalledBecause;
-        if (stall is not null && call.Kind == CallKind.Command && (target.Replica.IsHeldUp || _services.Wal.Hangs(clock.Now)))
-        {
-            // In the log the write would end in doubt. The gateway repeats it until its deadline, and so finds the next leader.
-            call.Fail(target.Replica.Raft.Role == Role.Leader ? ResultCode.NoQuorum : ResultCode.NotLeader, stall);
-            return true;
-        }
-
-        if (call.Kind == CallKind.Command && _services.Host.NoWritesBecause is { } refusal
-            && (_services.Host.IsFull || target.Replica.Room.MayGrow(call.Ask.Command)))
-        {
-            // Nothing was written. If other nodes have room, this node no longer leads, and the gateway finds the new leader.
-            // It also repeats an increment whose counter must come from the disk first.
-            var lacksRoom = _services.Host.IsFull || target.Replica.Room.MayGrowWhateverIsOnDisk(call.Ask.Command);
-            var atLeader = stall is null && lacksRoom ? ResultCode.Overloaded : ResultCode.NoQuorum;
-            call.Fail(target.Replica.Raft.Role == Role.Leader ? atLeader : ResultCode.NotLeader, refusal);
-            return true;
-        }
-
-        if (call.Kind == CallKind.Command && !target.Replica.Raft.HasRoomToCommit)
-        {
-            // Refuse at once, as when this node's own disk is full, because waiting does not help.
-            call.Fail(
-                ResultCode.Overloaded,
-                $"the disks of {string.Join(" and ", target.Replica.Raft.WithoutRoom)} are full, so that no majority of shard "
-                    + $"{target.Genesis.Shard} can keep a write. Nothing was written. Free space there; they go on by themselves");
-            return true;
-        }
-
-        if (call is { Kind: not CallKind.Command, Ask.Stale: false }
-            && target.Replica.Raft.Role != Role.Leader
-            && (target.Replica.HasNoRoom || _services.Wal.Hangs(clock.Now) || stall is not null))
-        {
-            // This replica may have to store new entries or a new term first, and would wait for its disk. The leader need not wait.
-            call.Fail(ResultCode.NotLeader);
-            return true;
-        }
-
-        return false;
     }
 }

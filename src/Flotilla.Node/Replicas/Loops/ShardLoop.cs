@@ -111,7 +111,7 @@ internal sealed partial class ShardLoop : ILoopWork
     /// <param name="more">Do not wake the loop; <see cref="Go"/> follows.</param>
     public Posted TrySubmit(HostedReplica target, Attempt call, bool more = false)
     {
-        var posted = _inbox.TryPostCall(LoopInput.ForCall(target, call), call.Cost);
+        var posted = _inbox.TryPostCall(LoopInput.ForCall(target, call), call.Cost, call.Count);
         if (!more)
         {
             Go();

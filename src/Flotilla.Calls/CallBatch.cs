@@ -1,0 +1,130 @@
+using System.Runtime.InteropServices;
+using Flotilla.Calls.Sessions;
+using Flotilla.Contracts.Calls;
+using Flotilla.Raft;
+using Flotilla.Shards.Requests;
+using Flotilla.Topology;
+
+namespace Flotilla.Calls;
+
+/// <summary>
+/// Commands that are under way together. The writes for one shard make their first attempt as one <see cref="ShardBatch"/>, which usually
+/// ends them. Every other command becomes a <see cref="ClientCall"/>, so only calls decide about retries.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A write of a batch is sent as its own <see cref="WriteCall"/> would send it. So the shard can't tell the two apart.</item>
+/// <item>Only a result ends it. After any other reply a call takes over its name, and judges that reply.</item>
+/// <item>The writes for a shard go all as a batch or all as calls, so they arrive in their order.</item>
+/// </list>
+/// </remarks>
+/// <param name="book">The sessions of this process.</param>
+/// <param name="terms">What all commands share, such as the deadline. Its command is ignored.</param>
+/// <param name="inDoubt">Another process may have executed earlier attempts of the writes.</param>
+/// <param name="expected">How many commands it will probably get.</param>
+public sealed class CallBatch(SessionBook book, Ask terms, bool inDoubt, int expected)
+{
+    private readonly List<ShardBatch> _shards = [];
+    private readonly List<(ShardBatch? Shard, int Position, ClientCall? Call)> _places = new(expected);
+
+    /// <summary>The number of commands.</summary>
+    public int Count => _places.Count;
+
+    /// <summary>After <see cref="Begin"/>: the attempts to make.</summary>
+    public IReadOnlyList<ShardBatch> Shards => _shards;
+
+    /// <summary>Adds a command.</summary>
+    /// <param name="command">A read or a write. A batch may not both read and write one key.</param>
+    /// <param name="shard">The shard of its key, by the same routing table for all commands; default if it is not known.</param>
+    /// <param name="shards">How many shards there are, for an estimate of the memory.</param>
+    public void Add(in Command command, ShardId shard, int shards)
+    {
+        if (command.IsRead)
+        {
+            _places.Add((null, 0, new ReadCall(book.Targets, terms with { Command = command })));
+            return;
+        }
+
+        var batch = BatchOf(shard, shards);
+        _places.Add((batch, batch.Add(in command), null));
+    }
+
+    /// <summary>Chooses targets and names for the <see cref="Shards"/>. Returns the calls of all other commands, in their order.</summary>
+    public IReadOnlyList<ClientCall> Begin(Instant now)
+    {
+        for (var i = 0; i < _shards.Count && !inDoubt; i++)
+        {
+            _shards[i].Begin(book, now);
+        }
+
+        _shards.RemoveAll(static shard => !shard.HasBegun);
+        List<ClientCall>? calls = null;
+        foreach (ref var place in CollectionsMarshal.AsSpan(_places))
+        {
+            if (place.Shard is { HasBegun: false } shard)
+            {
+                place.Call = new WriteCall(book, shard.AskOf(place.Position), inDoubt);
+            }
+
+            if (place.Call is { } call)
+            {
+                (calls ??= []).Add(call);
+            }
+        }
+
+        return calls ?? (IReadOnlyList<ClientCall>)[];
+    }
+
+    /// <summary>
+    /// All <see cref="Shards"/> have their outcomes. Returns a call for each write without a result, in their order, with the outcome to
+    /// pass to its <see cref="ClientCall.Answered"/>. Null if all have results.
+    /// </summary>
+    public List<(ClientCall Call, Outcome Outcome)>? Answered()
+    {
+        List<(ClientCall, Outcome)>? unended = null;
+        foreach (ref var place in CollectionsMarshal.AsSpan(_places))
+        {
+            if (place.Shard is not { HasBegun: true } shard)
+            {
+                continue;
+            }
+
+            ref readonly var outcome = ref shard.Outcomes[place.Position];
+            if (Answers.SaidIn(in outcome) == Said.Result)
+            {
+                shard.TicketOf(place.Position).End();
+            }
+            else
+            {
+                place.Call = WriteCall.AfterAttempt(book, shard.AskOf(place.Position), in shard.Target, shard.TicketOf(place.Position));
+                (unended ??= []).Add((place.Call, outcome));
+            }
+        }
+
+        return unended;
+    }
+
+    /// <summary>How a command has ended, once all calls have.</summary>
+    /// <param name="number">Counts the commands from 0, in the order in which they were added.</param>
+    public ref readonly Outcome OutcomeOf(int number)
+    {
+        var place = _places[number];
+        return ref place.Call is { } call ? ref call.Outcome : ref place.Shard!.Outcomes[place.Position];
+    }
+
+    private ShardBatch BatchOf(ShardId shard, int shards)
+    {
+        foreach (var known in _shards)
+        {
+            if (known.Shard == shard)
+            {
+                return known;
+            }
+        }
+
+        // Half more than an even share is usually enough.
+        var share = shards > 1 ? Math.Max(1, _places.Capacity * 3 / 2 / shards) : _places.Capacity;
+        _shards.Add(new ShardBatch(shard, terms.Forward, terms.Deadline, share));
+        return _shards[^1];
+    }
+}

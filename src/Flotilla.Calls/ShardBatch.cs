@@ -1,0 +1,90 @@
+using System.Runtime.InteropServices;
+using Flotilla.Calls.Sessions;
+using Flotilla.Raft;
+using Flotilla.Shards.Requests;
+using Flotilla.Topology;
+
+namespace Flotilla.Calls;
+
+/// <summary>
+/// The first attempt at the writes that a <see cref="CallBatch"/> has for one shard's log. They share a target, and those without an
+/// idempotency key have consecutive numbers in one session.
+/// </summary>
+public sealed class ShardBatch
+{
+    private readonly List<Command> _commands;
+    private readonly bool _forwards;
+    private readonly Instant _deadline;
+    private Outcome[] _outcomes = [];
+    private Target _target;
+    private WriteSession? _session;
+    private int _unnamed;
+    private bool _hasRegisterNames;
+
+    internal ShardBatch(ShardId shard, bool forwards, Instant deadline, int expected)
+    {
+        Shard = shard;
+        _forwards = forwards;
+        _deadline = deadline;
+        _commands = new(expected);
+    }
+
+    /// <summary>Whom to ask.</summary>
+    public ref readonly Target Target => ref _target;
+
+    /// <summary>The writes, in their order.</summary>
+    public ReadOnlySpan<Command> Commands => CollectionsMarshal.AsSpan(_commands);
+
+    /// <summary>The outcome of each write. Whoever makes the attempt fills them in.</summary>
+    public Span<Outcome> Outcomes => _outcomes;
+
+    internal ShardId Shard { get; }
+
+    /// <summary>The writes have a target and names.</summary>
+    internal bool HasBegun => _outcomes.Length > 0;
+
+    /// <summary>One of the writes as a request.</summary>
+    public Ask AskOf(int position) => new(Commands[position], default, Stale: false, _forwards, _deadline);
+
+    /// <summary>Adds a write, and returns its position.</summary>
+    internal int Add(in Command write)
+    {
+        _unnamed += write.WriteIdentity is null ? 1 : 0;
+        _hasRegisterNames |= write.WriteIdentity is not (null or WriteIdentity.ByKey);
+        _commands.Add(write);
+        return _commands.Count - 1;
+    }
+
+    /// <summary>Chooses the target and names the writes, unless they must wait for something or go to registers.</summary>
+    internal void Begin(SessionBook book, Instant now)
+    {
+        _target = book.Targets.Choose(AskOf(0), default, attempt: 0);
+        if (_hasRegisterNames || !_target.IsReachable || _target.IsOpen || _target.Route!.Shard != Shard)
+        {
+            return;
+        }
+
+        if (_unnamed > 0)
+        {
+            _session = book.Of(Shard).WithRoomFor(_unnamed, now);
+            if (_session is null)
+            {
+                return;
+            }
+        }
+
+        foreach (ref var write in CollectionsMarshal.AsSpan(_commands))
+        {
+            WriteIdentity name = write.WriteIdentity is WriteIdentity.ByKey key
+                ? WriteCall.Outlasting(key, _deadline, now)
+                : _session!.Begin();
+            write = write with { WriteIdentity = name };
+        }
+
+        _outcomes = new Outcome[_commands.Count];
+    }
+
+    /// <summary>A write's place in the session; default for one with an idempotency key.</summary>
+    internal Ticket TicketOf(int position) =>
+        Commands[position].WriteIdentity is WriteIdentity.InSession name ? new Ticket(_session, name) : default;
+}

@@ -1,0 +1,81 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Requests;
+using Flotilla.Topology;
+
+namespace Flotilla.Node.Gateways;
+
+/// <summary>How far one <see cref="IGateway.ExecuteManyAsync"/> has come. Its commands run in parts, one part after the other.</summary>
+internal sealed class BatchRun
+{
+    // For each key of the part: whether it is read. Null unless the commands have both gets and others.
+    private readonly Dictionary<ReadOnlyMemory<byte>, bool>? _reads;
+    private bool[]? _isAnsweredAhead;
+
+    public BatchRun(IReadOnlyList<Command> commands, CallOptions options, Instant began)
+    {
+        Commands = commands;
+        Options = options;
+        Began = began;
+        Answers = new Answer[commands.Count];
+        Gets = commands.Count(static command => command.Kind == CommandKind.Get);
+        _reads = Gets > 0 && Gets < commands.Count ? new(KeyComparer.Instance) : null;
+    }
+
+    public IReadOnlyList<Command> Commands { get; }
+
+    public CallOptions Options { get; }
+
+    public Instant Began { get; }
+
+    public Answer[] Answers { get; }
+
+    /// <summary>How many of the commands are gets.</summary>
+    public int Gets { get; }
+
+    /// <summary>The index of the first command that has not begun.</summary>
+    public int Next { get; set; }
+
+    /// <summary>The commands that are under way, each with the name that its idempotency key stands for.</summary>
+    public List<(int Index, Slot Slot, WriteIdentity? Name)> Part { get; } = [];
+
+    /// <summary>Answers a command before its turn.</summary>
+    public void AnswerAhead(int index, in Answer answer)
+    {
+        Answers[index] = answer;
+        _isAnsweredAhead ??= new bool[Answers.Length];
+        _isAnsweredAhead[index] = true;
+    }
+
+    /// <summary>Moves <see cref="Next"/> past the commands that are answered. False if none is left.</summary>
+    public bool HasNext()
+    {
+        while (Next < Answers.Length && _isAnsweredAhead is not null && _isAnsweredAhead[Next])
+        {
+            Next++;
+        }
+
+        return Next < Answers.Length;
+    }
+
+    /// <summary>Begins an empty part. Returns how many commands it will probably have.</summary>
+    public int BeginPart(int maxCommands)
+    {
+        var expected = Math.Min(Answers.Length - Next, Part.Count > 0 ? Part.Count : maxCommands);
+        Part.Clear();
+        Part.EnsureCapacity(expected);
+        _reads?.Clear();
+        return expected;
+    }
+
+    /// <summary>Adds the next command to the part. False if the part would then both read and write its key.</summary>
+    public bool TryAddToPart(in Command command, Slot slot)
+    {
+        if (_reads is not null && !_reads.TryAdd(command.Key, command.IsRead) && _reads[command.Key] != command.IsRead)
+        {
+            return false;
+        }
+
+        Part.Add((Next, slot, command.WriteIdentity));
+        return true;
+    }
+}

@@ -1,0 +1,48 @@
+using Flotilla.Calls;
+using Flotilla.Raft;
+using Flotilla.Shards.Requests;
+
+namespace Flotilla.Node.Replicas.Loops;
+
+/// <summary>The requests that a shard with a log refuses because a disk is full or stalls.</summary>
+internal static class DiskRules
+{
+    /// <summary>Why the log can't accept a write; null if it can.</summary>
+    public static Outcome? RefusalOfWrite(HostedReplica target, in Command write, LoopServices services, Instant now)
+    {
+        var stall = services.Host.StalledBecause;
+        var leads = target.Replica.Raft.Role == Role.Leader;
+        if (stall is not null && (target.Replica.IsHeldUp || services.Wal.Hangs(now)))
+        {
+            // In the log the write would end in doubt. The gateway repeats it until its deadline, and so finds the next leader.
+            return Outcome.Of(leads ? ResultCode.NoQuorum : ResultCode.NotLeader, stall);
+        }
+
+        if (services.Host.NoWritesBecause is { } refusal && (services.Host.IsFull || target.Replica.Room.MayGrow(write)))
+        {
+            // Nothing was written. If other nodes have room, this node no longer leads, and the gateway finds the new leader.
+            // It also repeats an increment whose counter must come from the disk first.
+            var lacksRoom = services.Host.IsFull || target.Replica.Room.MayGrowWhateverIsOnDisk(write);
+            var atLeader = stall is null && lacksRoom ? ResultCode.Overloaded : ResultCode.NoQuorum;
+            return Outcome.Of(leads ? atLeader : ResultCode.NotLeader, refusal);
+        }
+
+        if (!target.Replica.Raft.HasRoomToCommit)
+        {
+            // Refuse at once, as when this node's own disk is full, because waiting does not help.
+            return Outcome.Of(
+                ResultCode.Overloaded,
+                $"the disks of {string.Join(" and ", target.Replica.Raft.WithoutRoom)} are full, so that no majority of shard "
+                    + $"{target.Genesis.Shard} can keep a write. Nothing was written. Free space there; they go on by themselves");
+        }
+
+        return null;
+    }
+
+    /// <summary>
+    /// Whether a follower refuses a linearizable read. It may have to store new entries or a new term first, and would wait for its disk.
+    /// </summary>
+    public static bool LeavesReadToLeader(HostedReplica target, LoopServices services, Instant now) =>
+        target.Replica.Raft.Role != Role.Leader
+        && (target.Replica.HasNoRoom || services.Wal.Hangs(now) || services.Host.StalledBecause is not null);
+}

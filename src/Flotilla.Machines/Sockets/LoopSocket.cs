@@ -21,6 +21,7 @@ public sealed class LoopSocket : ConnectionStream
     private readonly Signal _readable;
     private readonly Signal _writable;
     private int _mayRead; // Bytes until the reader waits for the next pass. A client reads once in each.
+    private bool _mayHaveMore; // The last read has filled its buffer.
     private volatile bool _hasEnded; // No event will follow, so reads must not wait for one.
     private volatile bool _isAborted;
 
@@ -52,6 +53,21 @@ public sealed class LoopSocket : ConnectionStream
         buffer.IsEmpty ? (_mayRead > 0 ? default : new ValueTask<int>(_readable, 0))
         : TryReceive(buffer.Span, peeks: false) is { } count ? new ValueTask<int>(count)
         : ReceiveAsync(buffer, peeks: false);
+
+    /// <summary>
+    /// Lets the reader take about so many more bytes without waiting for the next pass. False if its last read has taken all that had
+    /// arrived. No read may be under way.
+    /// </summary>
+    public bool TryExtendTurn(int bytes)
+    {
+        if (_mayHaveMore)
+        {
+            _readable.Reset();
+            _mayRead = bytes;
+        }
+
+        return _mayHaveMore;
+    }
 
     /// <inheritdoc/>
     public override ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default) =>
@@ -167,9 +183,9 @@ public sealed class LoopSocket : ConnectionStream
         // A short read has taken all bytes, so the next ones bring an event. This saves a call that would find nothing.
         var hasEnded = _hasEnded;
         var count = _socket.Receive(buffer, peeks, out var error);
-        var mayHaveMore = count == buffer.Length || hasEnded;
-        _mayRead = mayHaveMore ? _mayRead - count : 0;
-        if (mayHaveMore && _mayRead <= 0)
+        _mayHaveMore = count == buffer.Length || hasEnded;
+        _mayRead = _mayHaveMore ? _mayRead - count : 0;
+        if (_mayHaveMore && _mayRead <= 0)
         {
             _readable.Set();
         }
@@ -207,6 +223,8 @@ public sealed class LoopSocket : ConnectionStream
                 }
             }
         }
+
+        public void Reset() => Interlocked.CompareExchange(ref _waiter, null, IsSet);
 
         public ValueTaskSourceStatus GetStatus(short token) => ValueTaskSourceStatus.Pending;
 

@@ -34,6 +34,8 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
 
     private Task<byte[]>? _aside; // A read that goes on while something is sent.
     private long _heldBytes;
+    private long _arrivedBytes; // The commands since the last ReceiveAsync, also those that are taken from the reader.
+    private bool _wasReadFull;
     private bool _hasUnread;
     private bool _hasEnded;
 
@@ -51,6 +53,9 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
 
     /// <summary>The client has asked not to be disconnected when others need memory.</summary>
     public bool IsSpared { get; set; }
+
+    /// <summary>The client has sent much at once, so more is probably on its way.</summary>
+    public bool SendsInBulk => _arrivedBytes > ReadBytes && (Commands.Waiting > 0 || _wasReadFull);
 
     private long WaitingBytes => Commands.Waiting + KeptBytes;
 
@@ -83,14 +88,48 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
             }
         }
 
-        (var hasMore, _hasUnread) = (_hasUnread, false);
-        return hasMore;
+        _arrivedBytes = Commands.Waiting;
+        return TakeUnread();
+    }
+
+    /// <summary>Receives more of what has arrived already. False if there is nothing, or no memory for it.</summary>
+    /// <param name="maxBytes">It stops once it has so many bytes, with those of <see cref="ReceiveAsync"/>.</param>
+    public bool TryReceiveMore(long maxBytes)
+    {
+        if (_hasEnded || _arrivedBytes >= maxBytes)
+        {
+            return false;
+        }
+
+        // After a full read TLS may have more in its own buffer.
+        var mayHaveMore = _aside?.IsCompleted ?? (socket.TryExtendTurn(2 * ReadBytes) || _wasReadFull);
+        if (!mayHaveMore || !TryHoldAnotherRead())
+        {
+            return false;
+        }
+
+        _aside ??= ReadAsideAsync();
+        return TryTakeAside() && TakeUnread();
+    }
+
+    /// <summary>Receives until a task ends, or so many bytes wait. The next <see cref="ReceiveAsync"/> reports any failure.</summary>
+    public async Task ReceiveDuringAsync(Task work, long maxBytes)
+    {
+        while (!work.IsCompleted && !_hasEnded && Commands.Waiting < maxBytes && TryHoldAnotherRead())
+        {
+            await Waits.Any(work, _aside ??= ReadAsideAsync());
+            if (!TryTakeAside())
+            {
+                return;
+            }
+        }
     }
 
     /// <summary>Waits until a task ends, or something is received. So the end of a blocked client's connection is noticed.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
     public async Task ReceiveAheadAsync(Task[] others)
     {
+        Release(); // The commands before the blocking one are answered.
         var hasRoom = Commands.Waiting < FreeBytes / 2 || MayReceiveAhead(0);
         await Waits.Any(hasRoom ? [_aside ??= ReadAsideAsync(), .. others] : others);
         if (_aside is { IsCompleted: true })
@@ -205,6 +244,13 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         !_hasEnded && Commands.Waiting + cost < Math.Min(MaxAheadBytes, memory.MaxBytes / 4)
         && TryHold(WaitingBytes + ReadBytes);
 
+    // A command is in memory twice: as it came, and in its piece. Half of the memory stays free for requests that can't do without.
+    private bool TryHoldAnotherRead()
+    {
+        var bytes = (2 * (_arrivedBytes + ReadBytes)) + KeptBytes;
+        return memory.Held + bytes - _heldBytes <= memory.MaxBytes / 2 && TryHold(bytes);
+    }
+
     private bool TryHold(long bytes)
     {
         if (bytes > Math.Max(FreeBytes, _heldBytes))
@@ -239,6 +285,24 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         return buffer.Memory[..count].ToArray();
     }
 
+    private bool TakeUnread()
+    {
+        var hadUnread = _hasUnread;
+        _hasUnread = false;
+        return hadUnread;
+    }
+
+    private bool TryTakeAside()
+    {
+        if (_aside is not { IsCompletedSuccessfully: true })
+        {
+            return false;
+        }
+
+        TakeAside(_aside.Result);
+        return true;
+    }
+
     private void TakeAside(byte[] bytes)
     {
         _aside = null;
@@ -250,6 +314,8 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     {
         Commands.Took(count);
         metrics.CountReceived(count);
+        _arrivedBytes += count;
+        _wasReadFull = count >= ReadBytes;
         _hasUnread |= count > 0;
         _hasEnded = count == 0;
     }

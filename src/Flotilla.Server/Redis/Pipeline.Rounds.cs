@@ -52,7 +52,8 @@ internal sealed partial class Pipeline
 
     /// <summary>Carries out the commands, and writes the replies.</summary>
     /// <param name="nextMayWait">The next command is for a shard that does not answer.</param>
-    public async ValueTask FinishAsync(bool nextMayWait = false)
+    /// <param name="readsOn">No further command has been received, so the next ones may be while writes commit.</param>
+    public async ValueTask FinishAsync(bool nextMayWait = false, bool readsOn = false)
     {
         _mayWait = nextMayWait;
         if (_messages.Any)
@@ -74,9 +75,10 @@ internal sealed partial class Pipeline
         {
             await _client.FlushAsync();
             var options = _client.Options with { TimeoutMs = leftMs };
-            await (_commands[_answered].Way == Way.Long || PlainRequests.IsByItself(in Commands[_answered])
+            var running = _commands[_answered].Way == Way.Long || PlainRequests.IsByItself(in Commands[_answered])
                 ? RunByItselfAsync()
-                : RunRoundAsync(options));
+                : RunRoundAsync(options);
+            await (readsOn && _stream.SendsInBulk && WantsMore ? ReadDuringAsync(running.AsTask()) : running);
             await ReplyAsync();
         }
 
@@ -85,7 +87,18 @@ internal sealed partial class Pipeline
         _memory.End();
         _round.Trim();
         _commands.Clear();
-        (_commands.Capacity, _reads, _answered, _written) = (Math.Min(_commands.Capacity, MaxTogether), null, 0, 0);
+        _commands.Capacity = Math.Min(_commands.Capacity, MaxTogether);
+        _reads = null;
+        _answered = 0;
+        _written = 0;
+        _hasWrites = false;
+    }
+
+    // The socket's own buffer may be too small for the commands of a whole commit. A round never uses the stream itself.
+    private async ValueTask ReadDuringAsync(Task round)
+    {
+        await _stream.ReceiveDuringAsync(round, ShareBytes / 2);
+        await round;
     }
 
     private void TakeReads()

@@ -39,9 +39,14 @@ internal static class PlainRequests
         }
 
         var key = RedisDatabase.KeyOf(client.Prefix, command[1]);
-        return !command.Data.IsWrite ? (isPlain || command.Data.Name == "get" ? Command.Get(key) : null)
-            : (client.HasUsualSizes(in command) ? WriteOf(in command, key, mayCount: level < FormatLevel.RedisCommands) : null)
-                ?? (isPlain ? RedisBatch.Of([command.Arguments()], []) : null);
+        if (!command.Data.IsWrite)
+        {
+            return isPlain || command.Data.Name == "get" ? Command.Get(key) : null;
+        }
+
+        var hasUsualSizes = command.Way == Way.Piece || client.HasUsualSizes(in command);
+        var write = hasUsualSizes ? WriteOf(in command, key, mayCount: level < FormatLevel.RedisCommands) : null;
+        return write is null && isPlain ? RedisBatch.Of([command.Arguments()], []) : write;
     }
 
     /// <summary>Gives a command the reply that the answer to its request means.</summary>

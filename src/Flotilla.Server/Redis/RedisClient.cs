@@ -33,7 +33,7 @@ internal sealed partial class RedisClient : IDisposable
         Meter = new CommandMeter(server.Metrics, ends);
         Trace = new CommandTrace(this);
         _stream.ReservedBytes = () => _permit.Bytes;
-        _pipeline = new Pipeline(this);
+        _pipeline = new Pipeline(this, stream);
         Subscriptions = new Subscriptions(this);
     }
 
@@ -150,7 +150,7 @@ internal sealed partial class RedisClient : IDisposable
             {
                 await RunAllAsync();
                 _ = await _pipeline.ReadHereAsync();
-                await _pipeline.FinishAsync();
+                await _pipeline.FinishAsync(readsOn: !IsLeaving);
                 EndArrival();
                 await FlushAsync();
                 _stream.Release();
@@ -264,14 +264,6 @@ internal sealed partial class RedisClient : IDisposable
         }
     }
 
-    private RespLimits LimitsOf(bool isSignedIn) => !isSignedIn ? RespLimits.BeforeSignIn : new RespLimits
-    {
-        // A value that is a little too long is read, and gets the usual error.
-        MayDrop = true,
-        MaxArgumentBytes = (2 * _server.Options.MaxValueBytes) + (64 << 10),
-        MaxCommandBytes = (16 << 20) + (2 * _server.Options.MaxValueBytes),
-    };
-
     private async ValueTask RunAllAsync()
     {
         BeginArrival();
@@ -290,8 +282,14 @@ internal sealed partial class RedisClient : IDisposable
                 continue;
             }
 
-            // What is left is a part of a command.
             _stream.KeptBytes = Transaction.Bytes;
+            if (_pipeline.TryReceiveMore(_arrival.Commands))
+            {
+                _arrival.MayHaveWrite = true;
+                continue;
+            }
+
+            // What is left is a part of a command.
             if (!_stream.TryHold())
             {
                 await FreeMemoryAsync();
@@ -306,7 +304,7 @@ internal sealed partial class RedisClient : IDisposable
         var (commands, isSignedIn) = (_stream.Commands, IsSignedIn);
         if (commands.Limits.IsSignedIn != isSignedIn)
         {
-            commands.Limits = LimitsOf(isSignedIn);
+            commands.Limits = isSignedIn ? _server.Options.CommandLimits : RespLimits.BeforeSignIn;
         }
 
         return commands.TryRead(out command);

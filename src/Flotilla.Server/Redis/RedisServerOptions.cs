@@ -4,6 +4,7 @@ using Flotilla.Machines.Sockets;
 using Flotilla.Node.Access;
 using Flotilla.Redis;
 using Flotilla.Scripts;
+using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
 
@@ -45,4 +46,13 @@ public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(li
 
     /// <summary>The most open connections of both, if this process may open enough files. Default 10,000, as in Redis.</summary>
     public int MaxConnections { get; init; } = 10_000;
+
+    /// <summary>The limits for the commands of a client that has signed in.</summary>
+    internal RespLimits CommandLimits => new()
+    {
+        // A value that is a little too long is read, and gets the usual error.
+        MayDrop = true,
+        MaxArgumentBytes = (2 * MaxValueBytes) + (64 << 10),
+        MaxCommandBytes = (16 << 20) + (2 * MaxValueBytes),
+    };
 }

@@ -21,8 +21,8 @@ namespace Flotilla.Server.Redis;
 /// </remarks>
 internal sealed class Round(RedisClient client, PipelineMemory memory)
 {
-    /// <summary>A piece of several commands fits into a usual log entry.</summary>
-    private const int MaxPieceBytes = 192 << 10;
+    /// <summary>A piece has room for all that a pipeline gathers.</summary>
+    private const int MaxPieceBytes = 640 << 10;
 
     private const int RetainedRequests = 32;
 
@@ -31,6 +31,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
 
     private readonly Dictionary<Slot, int> _last = []; // the last request of each slot; negative if later commands must wait
     private readonly List<Piece> _pieces = [];
+    private int _maxPieceCommands = RedisBatch.MaxCommands; // fewer after a piece has named too many bytes of records
     private int _count; // of the commands that it has looked at
 
     /// <summary>What to send.</summary>
@@ -94,9 +95,10 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         Requests.Clear();
     }
 
-    /// <summary>Frees what a long pipeline has needed.</summary>
+    /// <summary>Frees and forgets what a long pipeline has needed.</summary>
     public void Trim()
     {
+        _maxPieceCommands = RedisBatch.MaxCommands;
         if (_pieces.Capacity > RetainedRequests)
         {
             (_pieces.Capacity, Requests.Capacity) = (0, 0);
@@ -135,8 +137,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
             last = _pieces.Count;
             _pieces.Add(new Piece { First = _count });
         }
-        else if (command.Way != Way.Piece || commands[_pieces[last].First].Way != Way.Piece
-            || _pieces[last].Bytes + command.Bytes > MaxPieceBytes)
+        else if (command.Way != Way.Piece || commands[_pieces[last].First].Way != Way.Piece || !HasRoom(_pieces[last], in command))
         {
             return last = -1;
         }
@@ -147,11 +148,18 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
             (piece.Several ??= [commands[piece.First].Arguments()]).Add(command.Arguments());
         }
 
-        (piece.Bytes, piece.Flags) = (piece.Bytes + command.Bytes, piece.Flags | command.Data.Flags);
+        piece.Bytes += command.Bytes;
+        piece.Arguments += command.Count;
+        piece.Flags |= command.Data.Flags;
         piece.HasScripts |= command.Data.IsScript;
         piece.Room = command.Way == Way.Long ? RedisBatch.MaxReplyBytes : Math.Min(piece.Room + room, RedisBatch.MaxReplyBytes);
         return last;
     }
+
+    private bool HasRoom(in Piece piece, in QueuedCommand command) =>
+        piece.Bytes + command.Bytes <= MaxPieceBytes
+        && piece.Arguments + command.Count <= RedisBatch.MaxArguments
+        && (piece.Several?.Count ?? 1) < _maxPieceCommands;
 
     private bool GoesBeside(in QueuedCommand before, in QueuedCommand command) =>
         before.Way == Way.Plain && command.Way == Way.Plain && before.Data.IsWrite == command.Data.IsWrite
@@ -198,7 +206,11 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         var (code, mayBePlain) = (answer.Result.Code, client.Database is null && PlainRequests.Knows(command.Data));
         var isUnfit = code is ResultCode.TooLarge or ResultCode.BadRequest or ResultCode.Forbidden
             || answer.Result.Reason is Reason.TooManyRecords;
-        if (piece.Several is not null && (isUnfit || MayPassAlone(in command, answer.Result)))
+        if (piece.Several is not null && answer.Result.Reason is Reason.TooManyRecords)
+        {
+            _maxPieceCommands = Math.Min(_maxPieceCommands, piece.Several.Count / 2);
+        }
+        else if (piece.Several is not null && (isUnfit || MayPassAlone(in command, answer.Result)))
         {
             command.Way = Way.Alone;
         }
@@ -230,6 +242,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         public DataFlags Flags;
         public bool HasScripts;
         public int Bytes;
+        public int Arguments;
         public int Room;
         public ReadOnlyMemory<byte> Replies; // those that are not taken yet
     }

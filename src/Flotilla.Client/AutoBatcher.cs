@@ -25,22 +25,44 @@ internal sealed class AutoBatcher : IDisposable
     }
 
     /// <summary>Sends one call, alone or in a batch.</summary>
-    public async ValueTask<BatchResult> SendAsync(BatchCommand command, CancellationToken cancel)
+    public ValueTask<BatchResult> SendAsync(in BatchCommand command, CancellationToken cancel)
     {
         var started = _options.TimeProvider.GetTimestamp();
         if (command.Key.Length + command.Value.Length > LongestCommand || _sender.MustAskForKey(command))
         {
-            return await _client.SendAsync(command, stale: false, started, cancel);
+            return _client.SendAsync(command, stale: false, started, cancel);
         }
 
-        cancel.ThrowIfCancellationRequested();
-        var waiting = command.Op == BatchOp.Get ? _reads : _writes;
-        if (waiting.Add(command, started, out var turn) is { } call)
+        if (cancel.IsCancellationRequested)
         {
-            using var registration = cancel.UnsafeRegister(static (call, cancel) => ((WaitingCall)call!).Interrupt(cancel), call);
-            return await call.Task;
+            return ValueTask.FromException<BatchResult>(new OperationCanceledException(cancel));
         }
 
+        var waiting = command.Op == BatchOp.Get ? _reads : _writes;
+        if (waiting.Add(command, started, out var turn) is not { } call)
+        {
+            return SendAtOnceAsync(command, waiting, turn, started, cancel);
+        }
+
+        return cancel.CanBeCanceled ? WaitAsync(call, cancel) : new(call.Task);
+    }
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        _reads.Dispose();
+        _writes.Dispose();
+    }
+
+    private static async ValueTask<BatchResult> WaitAsync(WaitingCall call, CancellationToken cancel)
+    {
+        using var registration = cancel.UnsafeRegister(static (call, cancel) => ((WaitingCall)call!).Interrupt(cancel), call);
+        return await call.Task;
+    }
+
+    private async ValueTask<BatchResult> SendAtOnceAsync(
+        BatchCommand command, WaitingCalls waiting, int turn, long started, CancellationToken cancel)
+    {
         try
         {
             return await _client.SendAsync(command, stale: false, started, cancel);
@@ -49,13 +71,6 @@ internal sealed class AutoBatcher : IDisposable
         {
             waiting.EndTurn(turn);
         }
-    }
-
-    /// <inheritdoc/>
-    public void Dispose()
-    {
-        _reads.Dispose();
-        _writes.Dispose();
     }
 
     // Runs on the thread pool, because the caller whose answer ends the turn may continue on this thread for long.

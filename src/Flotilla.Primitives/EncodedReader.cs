@@ -50,22 +50,31 @@ public ref struct EncodedReader<TMalformed>(ReadOnlyMemory<byte> bytes)
     /// <summary>Reads a varint, which must not exceed <paramref name="max"/>.</summary>
     public ulong Varint(ulong max)
     {
-        var at = At;
+        var rest = _span[At..];
         ulong value = 0;
-        for (var shift = 0; ; shift += 7)
+        for (var i = 0; i < rest.Length; i++)
         {
-            var b = Byte();
-            if ((shift == 63 && b > 1) || (b == 0 && shift > 0))
+            var b = rest[i];
+            if ((i == 9 && b > 1) || (b == 0 && i > 0))
             {
-                throw TMalformed.At("a number is too long", at);
+                throw TMalformed.At("a number is too long", At);
             }
 
-            value |= (ulong)(b & 0x7F) << shift;
+            value |= (ulong)(b & 0x7F) << (7 * i);
             if (b < 0x80)
             {
-                return value <= max ? value : throw TMalformed.At($"the number {value} is too large", at);
+                if (value > max)
+                {
+                    throw TooLarge(value);
+                }
+
+                At += i + 1;
+                return value;
             }
         }
+
+        At = _span.Length;
+        throw Truncated();
     }
 
     /// <summary>Reads a varint, which must be within these bounds.</summary>
@@ -101,4 +110,6 @@ public ref struct EncodedReader<TMalformed>(ReadOnlyMemory<byte> bytes)
     }
 
     private readonly Exception Truncated() => TMalformed.At("it ends too early", At);
+
+    private readonly Exception TooLarge(ulong value) => TMalformed.At($"the number {value} is too large", At);
 }

@@ -326,7 +326,7 @@ internal sealed class ModeRouter(
 
     private void Begin(RequestId id, in ParsedCommand parsed, Instant deadline, CallWay way, ClockReading clock)
     {
-        var proposed = parsed.Command;
+        ref readonly var proposed = ref parsed.Command;
         if (RefusalInMode(in proposed) is { } refusal)
         {
             // This state may be of an epoch that has ended. So before this refusal the replica must ask the leader. The

@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Scripts;
@@ -14,10 +15,13 @@ namespace Flotilla.Shards.Requests;
 /// </summary>
 public readonly record struct ParsedCommand
 {
-    private ParsedCommand(in Command command) => Command = command;
+    private readonly Command _command;
+
+    private ParsedCommand(in Command command) => _command = command;
 
     /// <summary>The command as it is sent and logged.</summary>
-    public Command Command { get; }
+    [UnscopedRef]
+    public ref readonly Command Command => ref _command;
 
     /// <summary>The commands of a Redis batch, also if it is the share of a <see cref="Step"/>; otherwise null.</summary>
     public DecodedBatch? Redis { get; private init; }

@@ -75,10 +75,11 @@ internal sealed class Proposals(ReplicaOptions options)
     /// <summary>Adds a write. Its key and value are read at the next <see cref="Propose"/>.</summary>
     public void Gather(RequestId id, in Command command, Instant deadline)
     {
+        var bytes = CommandCodec.SizeOf(in command);
         _commands.Add(command);
-        _gathered.Add(new Waiter(id, deadline, Answered: false, BeginsEntry: _endsEntry));
+        _gathered.Add(new Waiter(id, deadline, Answered: false, BeginsEntry: _endsEntry, bytes));
         _endsEntry = false;
-        _gatheredBytes += CommandCodec.SizeOf(in command);
+        _gatheredBytes += bytes;
         EarliestDeadline = Instant.Min(EarliestDeadline, deadline);
     }
 
@@ -98,7 +99,7 @@ internal sealed class Proposals(ReplicaOptions options)
                 continue;
             }
 
-            _gatheredBytes += CommandCodec.SizeOf(_commands[i]);
+            _gatheredBytes += _gathered[i].Bytes;
             _gathered[kept] = _gathered[i];
             _commands[kept++] = _commands[i];
         }
@@ -208,12 +209,7 @@ internal sealed class Proposals(ReplicaOptions options)
     }
 
     /// <summary>Answers the writes of the entry for which <see cref="Applying"/> returned true.</summary>
-    public void Resolve(List<CommandResult> results, ReplicaOutput output)
-    {
-        var entry = _proposed.Dequeue();
-        entry.Results.AddRange(results);
-        Answer(entry, output);
-    }
+    public void Resolve(List<CommandResult> results, ReplicaOutput output) => Answer(_proposed.Dequeue(), results, output);
 
     /// <summary>
     /// Answers the writes of the entry for which <see cref="Applying"/> returned true as indeterminate, because a recovery follows that
@@ -246,7 +242,7 @@ internal sealed class Proposals(ReplicaOptions options)
     {
         while (_held.TryPeek(out var head) && head.Index <= upTo)
         {
-            Answer(_held.Dequeue(), output);
+            Answer(_held.Dequeue(), head.Results, output);
         }
     }
 
@@ -319,13 +315,13 @@ internal sealed class Proposals(ReplicaOptions options)
         }
     }
 
-    private void Answer(ProposedEntry entry, ReplicaOutput output)
+    private void Answer(ProposedEntry entry, List<CommandResult> results, ReplicaOutput output)
     {
         var waiters = CollectionsMarshal.AsSpan(entry.Waiters);
-        if (waiters.Length != entry.Results.Count)
+        if (waiters.Length != results.Count)
         {
             throw new InvalidOperationException(
-                $"Entry {entry.Index} was proposed with {waiters.Length} commands and applied with {entry.Results.Count}.");
+                $"Entry {entry.Index} was proposed with {waiters.Length} commands and applied with {results.Count}.");
         }
 
         List<ParsedCommand>? commands = null;
@@ -337,14 +333,14 @@ internal sealed class Proposals(ReplicaOptions options)
             }
 
             _open--;
-            if (entry.Results[i].Reason is Reason.Busy(BusyCause.Postponed))
+            if (results[i].Reason is Reason.Busy(BusyCause.Postponed))
             {
                 commands ??= entry.ReadCommands();
                 Postponed.Enqueue(new PendingWrite(waiters[i].Id, commands[i], waiters[i].Deadline));
             }
             else
             {
-                output.Replies.Add((waiters[i].Id, entry.Results[i]));
+                output.Replies.Add((waiters[i].Id, results[i]));
             }
         }
 
@@ -366,11 +362,11 @@ internal sealed class Proposals(ReplicaOptions options)
 
     private int Fitting(ReadOnlySpan<Command> commands, ReadOnlySpan<Waiter> waiters)
     {
-        var bytes = (long)CommandCodec.MaxHeaderBytes + CommandCodec.SizeOf(in commands[0]);
+        var bytes = (long)CommandCodec.MaxHeaderBytes + waiters[0].Bytes;
         var count = 1;
         while (count < commands.Length && count < MaxCommandsPerEntry && !IsLong(in commands[count - 1]) && !IsLong(in commands[count]))
         {
-            bytes += CommandCodec.SizeOf(in commands[count]);
+            bytes += waiters[count].Bytes;
             if (bytes > options.MaxEntryBytes || waiters[count].BeginsEntry)
             {
                 break;
@@ -427,7 +423,7 @@ internal sealed class Proposals(ReplicaOptions options)
         }
     }
 
-    private readonly record struct Waiter(RequestId Id, Instant Deadline, bool Answered, bool BeginsEntry);
+    private readonly record struct Waiter(RequestId Id, Instant Deadline, bool Answered, bool BeginsEntry, int Bytes);
 
     private sealed class ProposedEntry
     {
@@ -441,7 +437,7 @@ internal sealed class Proposals(ReplicaOptions options)
 
         public List<Waiter> Waiters { get; } = [];
 
-        /// <summary>The results of the commands, once the entry is applied.</summary>
+        /// <summary>The results of the commands, while the entry is held.</summary>
         public List<CommandResult> Results { get; } = [];
 
         public List<ParsedCommand> ReadCommands()

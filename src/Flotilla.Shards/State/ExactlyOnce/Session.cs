@@ -74,7 +74,11 @@ internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
 
         // Most sequences come in order, so usually nothing has to move.
         var index = _first + IndexOf(result.Sequence);
-        Array.Copy(_results, index, _results, index + 1, _first + Count - index);
+        if (index < _first + Count)
+        {
+            Array.Copy(_results, index, _results, index + 1, _first + Count - index);
+        }
+
         _results[index] = result;
         Count++;
         Weight += result.Weight;
@@ -102,8 +106,8 @@ internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
         Count -= forgotten;
         if (Count == 0)
         {
-            // An idle session keeps no memory from busier times.
-            _results = _results.Length > SmallCapacity ? [] : _results;
+            // The next batch is probably as long as the last. A session with few writes keeps no memory from busier times.
+            _results = _results.Length > SmallCapacity * Math.Max(1, forgotten) ? [] : _results;
             _first = 0;
         }
     }

@@ -81,6 +81,7 @@ internal sealed class Plan
         }
 
         plan.CheckTargets(seen);
+        plan.CheckNodeFlags();
         return plan;
 
         string[] ValuesAt(int start) => [.. args.Skip(start).TakeWhile(static word => !word.StartsWith("--", StringComparison.Ordinal))];
@@ -118,6 +119,19 @@ internal sealed class Plan
         }
 
         Scenarios = [.. Scenarios.SelectMany(one => one.Sizes.ContainsKey(size) ? numbers.Select(n => one.With(size, n)) : [one])];
+    }
+
+    private void CheckNodeFlags()
+    {
+        var given = Targets.SelectMany(target => NodeSettings.Merge(NodeFlags, target.Words).Flags).ToArray();
+        foreach (var scenario in Scenarios)
+        {
+            var varied = (scenario.Setup.Variants ?? []).SelectMany(Target.Split);
+            if (varied.Intersect(given, StringComparer.Ordinal).FirstOrDefault() is { } flag)
+            {
+                throw new UsageException($"{scenario.Name} sets {flag} itself");
+            }
+        }
     }
 
     private void CheckTargets(HashSet<string> options)

@@ -67,6 +67,8 @@ public sealed class PlanTests
     [InlineData("set idle --on redis", "idle runs on none")]
     [InlineData("set --on 'redis --secure'", "only builds take flags")]
     [InlineData("set --on redis --nodes 1", "need a build")]
+    [InlineData("set -- 4GiB", "expected a node flag")]
+    [InlineData("modes -- --mode sync", "modes sets --mode itself")]
     public void A_wrong_command_line_is_explained(string command, string message) =>
         Assert.Contains(message, Assert.Throws<UsageException>(() => Parse(command)).Message, StringComparison.Ordinal);
 

@@ -25,6 +25,9 @@ internal sealed class Tally
 
     public long Errors { get; private set; }
 
+    /// <summary>Requests that took more than 500 ms.</summary>
+    public long SlowRequests { get; private set; }
+
     public string? FirstError { get; private set; }
 
     /// <summary>The time until the last answer.</summary>
@@ -41,7 +44,9 @@ internal sealed class Tally
         lock (_lock)
         {
             var now = Stopwatch.GetTimestamp();
-            Latencies.Record((long)Stopwatch.GetElapsedTime(sent, now).TotalMicroseconds);
+            var latency = Stopwatch.GetElapsedTime(sent, now);
+            Latencies.Record((long)latency.TotalMicroseconds);
+            SlowRequests += latency.TotalMilliseconds > 500 ? 1 : 0;
             Operations += succeeded;
             Errors += failed;
             FirstError ??= error;

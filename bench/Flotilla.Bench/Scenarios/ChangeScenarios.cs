@@ -54,8 +54,11 @@ internal static class ChangeScenarios
     }
 
     /// <summary>Measures a change, and clients during it.</summary>
-    public static async Task DuringAsync(Trial trial, ILoad clients, string step, Func<Task> change) =>
-        trial.Report(step, await trial.MeasureAsync(clients, () => trial.TimeAsync(step, change)));
+    public static async Task DuringAsync(Trial trial, ILoad clients, string step, Func<Task> change)
+    {
+        var during = await trial.MeasureAsync(clients, () => trial.TimeAsync(step, change));
+        trial.Report(step, during, new Figure("calls", during.Tally.Operations), new Figure("over 500 ms", during.Tally.SlowRequests));
+    }
 
     /// <summary>Adds a shard, and waits until it has slots and none has moved for 1.5 s, in which each node hears of a move.</summary>
     public static async Task AddShardAsync(NodeCluster nodes)
@@ -115,6 +118,14 @@ internal static class ChangeScenarios
             await nodes.RunAsync("remove-shard", $"{source}");
             await nodes.UntilAsync("the move", async () => await OwnerAsync() is { } owner && owner != source, minutes: 120);
         });
+
+        using var connection = nodes.Connect(nodes.Servers[0]);
+        connection.Call("SELECT 1");
+        var keys = int.Parse(connection.Call("DBSIZE").TrimStart(':'));
+        if (keys != trial.Records)
+        {
+            throw new InvalidDataException($"the database has {keys:N0} of {trial.Records:N0} keys");
+        }
 
         async Task<int?> OwnerAsync() =>
             (await nodes.ShardsAsync()).FirstOrDefault(shard => shard.Ranges.Any(range => range[0] <= slot && slot <= range[1]))?.Id;

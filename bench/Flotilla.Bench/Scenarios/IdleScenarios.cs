@@ -1,9 +1,10 @@
 using System.Diagnostics;
 using Flotilla.Bench.Results;
+using Flotilla.Bench.Servers;
 
 namespace Flotilla.Bench.Scenarios;
 
-/// <summary>What nodes cost without clients.</summary>
+/// <summary>What nodes cost with few clients or none.</summary>
 internal static class IdleScenarios
 {
     public static IEnumerable<Scenario> All =>
@@ -13,10 +14,10 @@ internal static class IdleScenarios
             Setup = Setup.Fresh(),
             Options = "--warm-up 60 --seconds 30 --rounds 1",
         },
-        new("console", "idle nodes with no, one and five open pages of the console", ConsoleAsync)
+        new("console", "no, one and five open pages of the console: idle, and with 200 puts a second for each node", ConsoleAsync)
         {
             Setup = new Setup("--shards 9"),
-            Options = "--warm-up 20 --seconds 8",
+            Options = "--warm-up 8 --seconds 8",
         },
     ];
 
@@ -37,8 +38,30 @@ internal static class IdleScenarios
             new Figure("resident MiB", nodes.Average(static node => node.ResidentMiB)));
     }
 
-    /// <summary>A page is a reader of the stream that feeds the console.</summary>
     private static async Task ConsoleAsync(Trial trial)
+    {
+        await WatchWithPagesAsync(trial, "idle");
+        await Trial.WhileAsync(
+            stop => Task.WhenAll(trial.Nodes.Servers.Select(node => PutSteadilyAsync(trial.Nodes, node, stop))),
+            () => WatchWithPagesAsync(trial, "with puts"));
+    }
+
+    /// <summary>Puts a record every 5 ms, and returns their number.</summary>
+    private static async Task<int> PutSteadilyAsync(NodeCluster nodes, Server node, CancellationToken stop)
+    {
+        using var timer = new PeriodicTimer(TimeSpan.FromMilliseconds(5));
+        var puts = 0;
+        while (!stop.IsCancellationRequested)
+        {
+            await nodes.PutAsync(node, $"/kv/key-{puts++}", """{"value":"steady"}""");
+            await timer.WaitForNextTickAsync(CancellationToken.None);
+        }
+
+        return puts;
+    }
+
+    /// <summary>A page is a reader of the stream that feeds the console.</summary>
+    private static async Task WatchWithPagesAsync(Trial trial, string step)
     {
         int[] counts = [0, 1, 5];
         foreach (var count in counts)
@@ -48,7 +71,7 @@ internal static class IdleScenarios
                 Enumerable.Range(0, count).Select(_ => trial.Nodes.OpenStreamAsync(trial.Nodes.Servers[0], "/console/events")));
             var reading = Task.WhenAll(pages.Select(page => page.CopyToAsync(Stream.Null, close.Token)));
             await Task.Delay(trial.Duration / 4, close.Token);
-            await WatchAsync(trial, $"{count} open");
+            await WatchAsync(trial, $"{step}, {count} open");
             await close.CancelAsync();
             await reading.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             Array.ForEach(pages, static page => page.Dispose());

@@ -110,6 +110,7 @@ internal static class MemoryScenarios
         await GetsAsync("GET of any record", any);
 
         var node = trial.Nodes.Servers[0];
+        await trial.Nodes.RunAsync("snapshot"); // Brings all records into the files.
         node.Process.Dispose();
         trial.Report("get from RocksDB alone", new Figure("µs", RecordsBench.Run($"{node.Folder}/records").TotalMicroseconds));
         node.StartAgain();

@@ -6,6 +6,9 @@ namespace Flotilla.Bench.Scenarios;
 /// <summary>One Redis command, repeated at full speed.</summary>
 internal static class RedisScenarios
 {
+    // Contention fades while the last clients finish, which would flatter a short round.
+    private const string Contended = "--value-bytes 100 --seconds 10";
+
     public static IEnumerable<Scenario> All =>
     [
         OnRecords("set", "SET at the leader", Set),
@@ -30,8 +33,8 @@ internal static class RedisScenarios
             Prepare = static trial => trial.SendAllAsync(Commands.ForEach("ZADD scores <i> <i>", trial.Records)),
         },
         Repeat("eval", "a script that increments a random key", Eval) with { Options = "--records 100000", Peers = [Peers.Redis] },
-        Repeat("mset", "MSET of the same ten keys at the leader", SetTen).With(Size.ValueBytes, 100),
-        Repeat("mset-any", "MSET of the same ten keys at all nodes", SetTen, Route.AnyNode).With(Size.ValueBytes, 100),
+        Repeat("mset", "MSET of the same ten keys at the leader", SetTen) with { Options = Contended },
+        Repeat("mset-any", "MSET of the same ten keys at all nodes", SetTen, Route.AnyNode) with { Options = Contended },
     ];
 
     public static string Set(Trial trial) => $"SET key:<{trial.Records}> {trial.Value}";

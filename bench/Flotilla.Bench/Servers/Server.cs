@@ -21,7 +21,8 @@ internal sealed class Server(string name, Workspace workspace)
 
     public void Start(params string[] command)
     {
-        _command = command;
+        // A killed .NET process leaves its diagnostic pipes in TMPDIR.
+        _command = [$"TMPDIR={workspace.NewFolder()}", .. command];
         StartAgain();
     }
 

@@ -65,7 +65,8 @@ static async Task<long> UntilAsync(Func<Task<bool>> isSeen)
     var began = Stopwatch.GetTimestamp();
     while (!await isSeen() && Stopwatch.GetElapsedTime(began).TotalSeconds < 2)
     {
-        Thread.Sleep(1);
+        const int ReadIntervalMs = 1;
+        Thread.Sleep(ReadIntervalMs);
     }
 
     return Stopwatch.GetTimestamp();

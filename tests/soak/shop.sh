@@ -12,7 +12,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"
 
-cp "$root/tests/soak/shop/Program.cs" .
+cp "$root/bench/shop/Program.cs" .
 fusion=$(sed -nE 's/.*"ZiggyCreatures.FusionCache" Version="(.*)".*/\1/p' "$root/Directory.Packages.props")
 cat > shop.csproj << XML
 <Project Sdk="Microsoft.NET.Sdk.Web">

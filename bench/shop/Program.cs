@@ -65,8 +65,7 @@ static async Task<long> UntilAsync(Func<Task<bool>> isSeen)
     var began = Stopwatch.GetTimestamp();
     while (!await isSeen() && Stopwatch.GetElapsedTime(began).TotalSeconds < 2)
     {
-        const int ReadIntervalMs = 1;
-        Thread.Sleep(ReadIntervalMs);
+        Thread.Sleep(1);
     }
 
     return Stopwatch.GetTimestamp();

@@ -1,5 +1,6 @@
 using Flotilla.Contracts.Calls;
 using Flotilla.Raft;
+using Flotilla.Shards.Requests;
 
 namespace Flotilla.Calls;
 
@@ -11,6 +12,13 @@ public sealed class StepCall(ITargets targets, in Ask ask) : ClientCall(targets,
     /// <summary>Why a request that has waited for a transaction gets no result.</summary>
     public const string KeyIsLocked = "transactions have kept a key locked; flotilla status shows whether one waits for a shard";
 
-    private protected override Step? Judge(in Outcome outcome, Instant now) =>
-        Answers.SaidIn(in outcome) is Said.Nothing or Said.NotNow or Said.OtherMode ? null : End(in outcome, now);
+    private protected override Step? Judge(in Outcome outcome, Instant now)
+    {
+        if (outcome.Code == ResultCode.Locked)
+        {
+            return End(in outcome, now); // It has waited in line for nearly all its time.
+        }
+
+        return Answers.SaidIn(in outcome) is Said.Nothing or Said.NotNow or Said.OtherMode ? null : End(in outcome, now);
+    }
 }

@@ -12,7 +12,7 @@ public sealed class StuckTransactionTests
     {
         var cluster = await SimulatedCluster.StartAsync(3);
         string[] pair = [cluster[0].AccountIn(1), cluster[0].AccountIn(2)];
-        await Task.WhenAll(Enumerable.Range(0, 6).Select(i => cluster[0].Gateway.TransferAsync(pair[i % 2], pair[1 - (i % 2)], 1)));
+        await Task.WhenAll(Enumerable.Range(0, 6).Select(i => cluster[i % 3].Gateway.TransferAsync(pair[i % 2], pair[1 - (i % 2)], 1)));
         await Claim.PassAsync(0.3);
         var counts = cluster.Nodes().SelectMany(static node => node.Gateway.View.Local).Select(static r => r.Transactions).ToList();
         Assert.Equal((6, 0), (counts.Sum(static count => count?.Committed), counts.Sum(static count => count?.Open)));

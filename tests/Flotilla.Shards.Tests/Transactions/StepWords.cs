@@ -25,6 +25,10 @@ internal static class StepWords
     public static Command Prepare(uint attempt, Command share) =>
         new TransactionStep(StepKind.Prepare, Attempt(attempt), Here.Group, share) { IsOneOfSeveral = true }.ToCommand();
 
+    /// <summary>A step that waits for anybody.</summary>
+    public static Command InOrder(StepKind kind, uint attempt, Command share) =>
+        new TransactionStep(kind, Attempt(attempt), Here.Group, share).ToCommand();
+
     public static Command Decide(uint attempt, Command share, Party? anchor = null) =>
         new TransactionStep(StepKind.Decide, Attempt(attempt), (anchor ?? Here).Group, share) { IsOneOfSeveral = true, Parts = [PartThere] }
             .ToCommand();

@@ -61,6 +61,70 @@ public sealed class WaitingTests
     }
 
     [Fact]
+    public void A_reservation_waits_for_parts_and_then_keeps_only_new_parts_off()
+    {
+        Run(Prepare(1, Count("a")));
+        var reserve = Send(InOrder(StepKind.Reserve, 5, Count("a")));
+        _fleet.Run(100);
+        Assert.Null(_fleet.Code(reserve));
+        Run(Drop(1));
+        Assert.Equal(ResultCode.Ok, _fleet.Result(reserve).Code);
+        Assert.Equal("1", Text(Run(Command.Increment(B("a"), 1)).Value));
+        Assert.IsType<Reason.Conflict>(Run(Prepare(2, Count("a"))).Reason);
+
+        var older = Send(InOrder(StepKind.Prepare, 3, Count("a")));
+        _fleet.Run(100);
+        Assert.Null(_fleet.Code(older));
+        Assert.Equal(Attempt(5).Mark, Run(Decide(5, Count("a"))).Version);
+        _fleet.Run(100);
+        Assert.Equal(ResultCode.Ok, _fleet.Code(older));
+    }
+
+    [Fact]
+    public void A_reservation_ends_with_a_Finish_or_with_its_patience()
+    {
+        Run(InOrder(StepKind.Reserve, 1, Count("a")));
+        Run(InOrder(StepKind.Reserve, 2, Count("b")));
+        Run(Drop(1));
+        Assert.Equal(ResultCode.Ok, Run(Prepare(3, Count("a"))).Code);
+        var waiting = _fleet.Execute(_fleet.Leader, InOrder(StepKind.Prepare, 4, Count("b")), deadlineMs: 5000);
+        _fleet.Run(800);
+        Assert.Null(_fleet.Code(waiting));
+        _fleet.Run(300);
+        Assert.Equal(ResultCode.Ok, _fleet.Code(waiting));
+    }
+
+    [Fact]
+    public void Steps_wait_for_room_and_get_it_one_at_a_time()
+    {
+        var first = Enumerable.Range(1, 9).Select(number => Run(Large((uint)number)).Code).ToArray();
+        Assert.All(first, static code => Assert.Equal(ResultCode.Ok, code));
+        RequestId[] waiting = [Send(Large(10)), Send(Large(11))];
+        Assert.Equal(ResultCode.Ok, Run(Count("k11")).Code);
+
+        Run(Drop(1));
+        Assert.Equal(ResultCode.Ok, _fleet.Result(waiting[0]).Code);
+        _fleet.Run(50);
+        Assert.Null(_fleet.Code(waiting[1]));
+        Run(Drop(2));
+        Assert.Equal(ResultCode.Ok, _fleet.Result(waiting[1]).Code);
+
+        static Command Large(uint number) =>
+            InOrder(StepKind.Prepare, number, Command.Atomic([Command.Put(B($"k{number}"), new byte[1_000_000])]));
+    }
+
+    [Fact]
+    public void A_waiting_step_that_its_gateway_has_dropped_makes_no_part()
+    {
+        Run(Prepare(1, Count("a")));
+        var waiting = Send(InOrder(StepKind.Prepare, 2, Count("a")));
+        Run(Drop(2));
+        Run(Drop(1));
+        Assert.IsType<Reason.Conflict>(_fleet.Result(waiting).Reason);
+        Assert.False(_fleet.Leader.Replica!.Transactions.HasParts);
+    }
+
+    [Fact]
     public void Reads_wait_for_the_part_that_they_find_but_not_for_the_next()
     {
         var (prepared, follower) = (Run(Prepare(1, Count("a"))), _fleet.Nodes.First(node => node != _fleet.Leader));

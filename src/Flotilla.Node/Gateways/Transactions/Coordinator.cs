@@ -22,6 +22,16 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
 {
     private const int MaxPauseMs = 32;
 
+    /// <summary>A transaction begins before its turn if the line stands still for so long, and waits at the shards instead.</summary>
+    private const double StandstillMs = 250;
+
+    /// <summary>A transaction begins no turn in this last part of its time, since it might end without a clear answer.</summary>
+    private const double LastPart = 0.1;
+
+    /// <summary>An attempt is slow if it takes this part of its patience. Leaders end a wait a little before the whole.</summary>
+    private const double SlowPart = 0.9;
+
+    private readonly TransactionLine _line = new();
     private readonly ulong _process = Machine.Current.UniqueNumber();
     private ulong _attempts;
     private long _aheadMs = Math.Max(0, NodeClock.Read().WallMs) - Machine.Current.NowMs;
@@ -32,25 +42,29 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     // Attempts are numbered by a count of milliseconds. It jumps to each higher floor, so the counts of all gateways stay close.
     private long CountMs => Machine.Current.NowMs + Volatile.Read(ref _aheadMs);
 
-    /// <summary>Makes attempts until one has a result, a shard refuses, or the time is over.</summary>
+    /// <summary>Waits for its turn, and makes attempts until one has a result, a shard refuses, or the time is over.</summary>
     public async ValueTask<Outcome> RunAsync(Command request, CallOptions options, Instant deadline)
     {
         var run = new Run(request, options, deadline);
-        for (var pauseMs = 1; ; pauseMs = Math.Min(2 * pauseMs, MaxPauseMs))
-        {
-            var (changed, began) = (cluster.TableChanged, NodeClock.Now);
-            if (await AttemptAsync(run) is { } outcome)
-            {
-                return outcome;
-            }
+        var plan = Divide(in request);
 
-            var wasSlow = NodeClock.Now.MsSince(began) >= run.PatienceMs;
-            run.PatienceMs = Math.Min(wasSlow ? 2 * run.PatienceMs : run.PatienceMs, TransactionAttempt.MaxPatienceMs);
-            await runner.UntilAsync(changed, Machine.Current.Random.Next(pauseMs + 1));
-            if (NodeClock.Now >= deadline || runner.HasEnded)
-            {
-                return run.Refused(run.Obstacle);
-            }
+        // One shard needs no locks. A retry may have its result already, and one that waits for an outage must hold up nobody.
+        if (plan is not { Shards.Count: > 1 } || run.IsInDoubt || plan.Shards.Exists(probes.Outages.IsInTrouble))
+        {
+            return await RepeatAsync(run, plan, turn: null);
+        }
+
+        var turn = _line.Join(plan.Keys, NodeClock.Now);
+        var hasResult = false;
+        try
+        {
+            var outcome = await TryWaitAsync(run, turn) ? await RepeatAsync(run, plan, turn) : run.Obstacle;
+            hasResult = outcome.Code is not (ResultCode.NoQuorum or ResultCode.Indeterminate);
+            return outcome;
+        }
+        finally
+        {
+            _line.Leave(turn, hasResult, NodeClock.Now);
         }
     }
 
@@ -60,14 +74,22 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         Func<Task<T>> read)
     {
         var attempt = Begin(shares[0].Route, born, TransactionAttempt.FirstPatienceMs);
-        var pins = await Task.WhenAll(shares.Select(share =>
+        var isInOrder = shares.All(static share => HasReservations(share.Route));
+        attempt = isInOrder ? attempt.AsInOrder() : attempt;
+        var isPinned = true;
+        foreach (var (route, keys) in shares.OrderBy(static share => share.Route.Shard.Value))
         {
-            var checks = Command.Atomic([.. share.Keys.Select(static key => Command.Check(key, default))]);
-            return PrepareAsync(share.Route, new(StepKind.Pin, attempt, share.Route.Group, checks) { IsOneOfSeveral = true }, deadline);
-        }));
+            var checks = Command.Atomic([.. keys.Select(static key => Command.Check(key, default))]);
+            var pin = new TransactionStep(StepKind.Pin, attempt, route.Group, checks) { IsOneOfSeveral = !isInOrder };
+            if ((await PrepareAsync(route, pin, deadline)).Code != ResultCode.Ok)
+            {
+                isPinned = false;
+                break;
+            }
+        }
 
         // Whoever has got a conflict must not wait with its other pins.
-        var result = Array.TrueForAll(pins, static pin => pin.Code == ResultCode.Ok) ? read() : null;
+        var result = isPinned ? read() : null;
         await (result ?? Task.CompletedTask);
         Drop(attempt, shares.Select(static share => share.Route));
         return await (result ?? read());
@@ -75,17 +97,83 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
 
     private static Party PartyOf(ShardRoute route) => new(route.Shard, route.Group);
 
+    private static bool HasReservations(ShardRoute route) => route.Members.Level >= FormatLevel.Reservations;
+
+    // False if its time has run out in the line.
+    private async ValueTask<bool> TryWaitAsync(Run run, TransactionLine.Turn turn)
+    {
+        var timeMs = run.Deadline.MsSince(run.Born.Now);
+        var lastStart = run.Deadline.PlusMs(-timeMs * LastPart);
+        var standstillMs = Math.Min(StandstillMs, timeMs / 4);
+        while (!turn.Begun.IsCompleted)
+        {
+            if (NodeClock.Now >= lastStart || runner.HasEnded)
+            {
+                return false;
+            }
+
+            if (_line.StandsStill(turn, NodeClock.Now.PlusMs(-standstillMs)))
+            {
+                _line.Advise(turn, Locking.FirstThenRest, NodeClock.Now);
+                break;
+            }
+
+            await runner.UntilAsync(turn.Begun, Math.Min(standstillMs, lastStart.MsSince(NodeClock.Now)));
+        }
+
+        run.Locking = _line.AdviceFor(turn, NodeClock.Now);
+        return true;
+    }
+
+    private async ValueTask<Outcome> RepeatAsync(Run run, Plan? unused, TransactionLine.Turn? turn)
+    {
+        for (var pauseMs = 1; ; pauseMs = Math.Min(2 * pauseMs, MaxPauseMs))
+        {
+            var changed = cluster.TableChanged;
+            var began = NodeClock.Now;
+            var plan = unused?.Table == cluster.Table ? unused : Divide(run.Request);
+            unused = null;
+            if (await AttemptAsync(run, plan) is { } outcome)
+            {
+                return outcome;
+            }
+
+            // More rounds help against conflicts, but would make a long line longer.
+            var wasSlow = NodeClock.Now.MsSince(began) >= run.PatienceMs * SlowPart;
+            if (run.Locking == Locking.AtOnce)
+            {
+                run.Locking = Locking.FirstThenRest;
+            }
+            else if (!wasSlow)
+            {
+                run.Locking = Locking.InOrder;
+            }
+
+            if (turn is not null)
+            {
+                _line.Advise(turn, run.Locking, NodeClock.Now);
+            }
+
+            run.PatienceMs = Math.Min(wasSlow ? 2 * run.PatienceMs : run.PatienceMs, TransactionAttempt.MaxPatienceMs);
+            await runner.UntilAsync(changed, Machine.Current.Random.Next(pauseMs + 1));
+            if (NodeClock.Now >= run.Deadline || runner.HasEnded)
+            {
+                return run.Refused(run.Obstacle);
+            }
+        }
+    }
+
     private TransactionAttempt Begin(ShardRoute anchor, ClockReading born, int patienceMs) => new(
         new UInt128(_process, Interlocked.Increment(ref _attempts)), PartyOf(anchor), (ulong)(CountMs + patienceMs),
         (long)NodeClock.Now.MsSince(born.Now), patienceMs)
     {
-        BornMs = Math.Max(0, born.WallMs),
+        BornMs = Math.Max(1, born.WallMs),
     };
 
     // Null if another attempt must follow.
-    private async ValueTask<Outcome?> AttemptAsync(Run run)
+    private async ValueTask<Outcome?> AttemptAsync(Run run, Plan? plan)
     {
-        if (Divide(run.Request) is not var (division, shards))
+        if (plan is not { Division: var division, Shards: var shards })
         {
             run.Obstacle = Outcome.Of(ResultCode.NoQuorum, "this process has not learned yet which shards own these keys");
             return null;
@@ -104,13 +192,64 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             return run.Refused(outage);
         }
 
-        var answers = await Task.WhenAll(holders.Select((route, i) => PrepareAsync(
-            route, new(StepKind.Prepare, attempt, route.Group, division.Share(i + 1)) { IsOneOfSeveral = holders.Count > 1 },
-            run.Deadline)));
-        if (Array.Exists(answers, static answer => answer.Code != ResultCode.Ok))
+        if (!shards.TrueForAll(HasReservations))
         {
-            Drop(attempt, holders);
-            var refusal = answers.Select(run.Judge).FirstOrDefault(static end => end is not null);
+            run.Locking = Locking.AtOnce;
+        }
+        else if (run.Locking == Locking.InOrder || (run.Locking == Locking.FirstThenRest && holders.Count == 1))
+        {
+            run.Locking = Locking.InOrder;
+            attempt = attempt.AsInOrder();
+        }
+
+        var answers = await LockAsync(run, plan, attempt);
+        var outcome = await ConcludeAsync(run, plan, attempt, answers);
+
+        // A Decide that has not reached the anchor's line leaves its reservation there. So may one that got an earlier result.
+        if (answers[0] is not null && run.Committed != attempt.Id)
+        {
+            Drop(attempt, [shards[0]]);
+        }
+
+        return outcome;
+    }
+
+    // The answer of each shard, or null where nothing was sent. That of the anchor is to a Reserve.
+    private async ValueTask<Outcome?[]> LockAsync(Run run, Plan plan, TransactionAttempt attempt)
+    {
+        var answers = new Outcome?[plan.Shards.Count];
+        foreach (var share in plan.SharesToWaitFor(run.Locking))
+        {
+            await SendAsync(share, isOneOfSeveral: false);
+            if (answers[share]?.Code != ResultCode.Ok)
+            {
+                return answers;
+            }
+        }
+
+        var rest = Enumerable.Range(1, answers.Length - 1).Where(share => answers[share] is null);
+        await Task.WhenAll(rest.Select(share => SendAsync(share, isOneOfSeveral: answers.Length > 2)));
+        return answers;
+
+        async Task SendAsync(int share, bool isOneOfSeveral)
+        {
+            var route = plan.Shards[share];
+            var step = share == 0
+                ? new TransactionStep(StepKind.Reserve, attempt, route.Group, plan.Division.ToReserve())
+                : new TransactionStep(StepKind.Prepare, attempt, route.Group, plan.Division.Share(share));
+            answers[share] = await PrepareAsync(route, step with { IsOneOfSeveral = isOneOfSeveral }, run.Deadline);
+        }
+    }
+
+    // Decides an attempt that has all its parts, and otherwise drops them. Null if another attempt must follow.
+    private async ValueTask<Outcome?> ConcludeAsync(Run run, Plan plan, TransactionAttempt attempt, Outcome?[] answers)
+    {
+        var division = plan.Division;
+        var holders = plan.Shards[1..];
+        if (Array.Exists(answers, static answer => answer is { Code: not ResultCode.Ok }))
+        {
+            Drop(attempt, holders.Where((_, i) => answers[i + 1] is not null));
+            var refusal = answers.OfType<Outcome>().Select(run.Judge).FirstOrDefault(static end => end is not null);
             var mayHaveResult = refusal is not null && run.Request.WriteIdentity is not null;
             return (mayHaveResult ? await DecideAsync(run, division, StepKind.Recall, attempt, []) : null) ?? refusal;
         }
@@ -118,12 +257,13 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         var parts = new PartName[holders.Count];
         for (var i = 0; i < parts.Length; i++)
         {
-            var (index, result) = TransactionStep.PreparedIn(answers[i].Result);
+            var answer = answers[i + 1]!.Value;
+            var (index, result) = TransactionStep.PreparedIn(answer.Result);
             parts[i] = new PartName(PartyOf(holders[i]), index);
             if (division.Prepared(i + 1, in result) is { } end)
             {
                 Drop(attempt, holders);
-                return answers[i] with { Result = end };
+                return answer with { Result = end };
             }
         }
 
@@ -153,9 +293,10 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     }
 
     // Null if the owner of a key is not known.
-    private (Division Division, List<ShardRoute> Shards)? Divide(in Command request)
+    private Plan? Divide(in Command request)
     {
         var (table, shards) = (cluster.Table, new List<ShardRoute?>());
+        var keys = new List<(ReadOnlyMemory<byte> Key, bool Locks)>();
         var division = Division.Of(in request, key =>
         {
             var route = table.Of(key.Span);
@@ -164,9 +305,10 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
                 shards.Add(route);
             }
 
+            keys.Add((key, Locks: route != shards[0]));
             return shards.IndexOf(route);
         });
-        return shards.Contains(null) ? null : (division, [.. shards.OfType<ShardRoute>()]);
+        return shards.Contains(null) ? null : new Plan(table, division, [.. shards.OfType<ShardRoute>()], keys);
     }
 
     private async Task<Outcome> PrepareAsync(ShardRoute route, TransactionStep step, Instant deadline)
@@ -183,7 +325,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         var share = division.Share(0) with { WriteIdentity = run.Request.WriteIdentity };
         var step = new TransactionStep(kind, attempt, attempt.Anchor.Group, share)
         {
-            IsOneOfSeveral = parts.Length > 0,
+            IsOneOfSeveral = parts.Length > 0 && run.Locking != Locking.InOrder,
             Digest = run.Digest,
             Parts = parts,
             Results = division.Results,
@@ -201,6 +343,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
                 : Settler.FinishAsync(holder, [(attempt.Id, LogIndex.Zero)]);
         }
 
+        run.Committed = isCommitted ? attempt.Id : null;
         if (result.Reason is not Reason.Conflict conflict)
         {
             return call.Outcome with { Result = division.Join(result.Code == ResultCode.Ok ? result with { Version = default } : result) };
@@ -216,12 +359,34 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         return null;
     }
 
-    // Only for an attempt whose Decide was not sent.
+    // Only for an attempt whose Decide was not sent, or for its anchor, which has no part.
     private void Drop(TransactionAttempt attempt, IEnumerable<ShardRoute> holders)
     {
         foreach (var holder in holders)
         {
             _ = Settler.FinishAsync(PartyOf(holder), [(attempt.Id, LogIndex.Zero)]);
+        }
+    }
+
+    /// <summary>A request as one attempt divides it.</summary>
+    /// <param name="Table">The owners by which it is divided.</param>
+    /// <param name="Division">Its shares.</param>
+    /// <param name="Shards">The shard of each share. The first is the anchor.</param>
+    /// <param name="Keys">Its keys, and whether a part locks each.</param>
+    private sealed record Plan(
+        RoutingTable Table, Division Division, List<ShardRoute> Shards, List<(ReadOnlyMemory<byte> Key, bool Locks)> Keys)
+    {
+        /// <summary>The shares to get one after the other. An anchor that comes last needs no reservation: its Decide waits.</summary>
+        public int[] SharesToWaitFor(Locking locking)
+        {
+            if (locking == Locking.AtOnce)
+            {
+                return [];
+            }
+
+            var shares = Enumerable.Range(0, Shards.Count).OrderBy(share => Shards[share].Shard.Value).ToArray();
+            var last = locking == Locking.InOrder ? shares.AsSpan().LastIndexOfAnyExcept(0) : shares.AsSpan().IndexOfAnyExcept(0);
+            return shares[..(last + 1)];
         }
     }
 
@@ -236,6 +401,11 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         public UInt128 Digest { get; } = Request.WriteIdentity is null ? default : Request.Digest();
 
         public int PatienceMs { get; set; } = TransactionAttempt.FirstPatienceMs;
+
+        public Locking Locking { get; set; }
+
+        /// <summary>The attempt that is known to have committed; null for none.</summary>
+        public UInt128? Committed { get; set; }
 
         /// <summary>Its idempotency key may have a result, or may get one by an earlier attempt.</summary>
         public bool IsInDoubt { get; set; } = Options.IsRetry;
@@ -253,6 +423,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             Obstacle = answer.Code switch
             {
                 ResultCode.Ok or ResultCode.VersionMismatch => Obstacle,
+                ResultCode.Locked => Conflicts,
                 ResultCode.NoQuorum when NodeClock.Now >= Deadline && Obstacle.Code == ResultCode.Overloaded => Obstacle,
                 ResultCode.NotOwner or ResultCode.SlotMoving => Outcome.Of(ResultCode.SlotMoving, null),
                 _ => answer,

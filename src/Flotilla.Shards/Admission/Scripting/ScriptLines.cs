@@ -17,7 +17,7 @@ namespace Flotilla.Shards.Admission.Scripting;
 /// <remarks>
 /// <list type="number">
 /// <item>While a slot has a line, all its writes join it. Those without scripts keep their order. The step of a transaction waits for
-/// the lines of all its slots (<see cref="SpanningWrites"/>).</item>
+/// the lines of all its slots (<see cref="SpanningWrites"/>), unless they wait for its reservation.</item>
 /// <item>A <see cref="ScriptRound"/> begins when all earlier writes to the slot are applied. At its end its batches go into the log
 /// together, and behind them all writes without scripts. So these wait for one round at most.</item>
 /// <item>A flush gives the lines a few milliseconds, in turns. So no script holds up the loop, or another slot.</item>
@@ -68,7 +68,7 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     {
         var command = write.Parsed;
         var isScript = command is { Step: null, Redis.Head.HasScripts: true } && Raft.Level >= FormatLevel.Collections;
-        if (!isScript && (!HasScripts || !command.Command.NamesKey))
+        if (!isScript && (!HasScripts || !command.Command.NamesKey || path.HasReserved(in command)))
         {
             return Verdict.Pass;
         }

@@ -16,10 +16,11 @@ namespace Flotilla.Shards.Admission.Writes;
 /// <list type="number">
 /// <item>A key counts as it will be when the log is applied: locked from the moment that its Prepare passes, and free when its Finish
 /// does.</item>
-/// <item>The line is ordered by age. Nobody passes an older write that wants one of its keys.</item>
-/// <item>A step whose attempt may have parts elsewhere waits only for younger parts. If anything older is in its way, it gets a
-/// <see cref="Reason.Conflict"/>, and its transaction begins again, older than before. So there is no deadlock, and the oldest one wins
-/// (wait-die: Rosenkrantz et al., TODS 1978).</item>
+/// <item>The line is ordered by age. Only a Decide with a reservation passes an older write that wants one of its keys.</item>
+/// <item>A step that <see cref="TransactionStep.IsOneOfSeveral"/> waits only for younger parts. If anything else is in its way, it gets a
+/// <see cref="Reason.Conflict"/> (wait-die: Rosenkrantz et al., TODS 1978). All other steps hold nothing at higher shards, and wait for
+/// anybody. docs/internals/transactions.md says why there is no deadlock.</item>
+/// <item>The room for parts is waited for like a key. Only the log knows the size of a part, so such waiters pass one at a time.</item>
 /// </list>
 /// </remarks>
 internal sealed class LockLine(ReplicaContext context, WritePath path) : ReplicaPart(context), IWriteStage
@@ -39,12 +40,20 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
     private readonly HashSet<UInt128> _finishing = [];
     private readonly Dictionary<RequestId, UInt128[]> _finishes = [];
 
+    private readonly Reservations _reservations = new();
+
+    // Attempts whose Finish has come since the last release. A step of theirs that still waits would lock keys for nobody.
+    private readonly HashSet<UInt128> _abandoned = [];
+
+    // The step among the prepares that has waited for room; null for none.
+    private Waiter? _takesRoom;
+
     private (SlotSet Slots, Instant Until) _draining = (SlotSet.Empty, default);
     private bool _isStirred;
 
     public WaitReason WaitsFor => WaitReason.Lock;
 
-    public Instant NextRelease => _line.Count > 0 && _isStirred ? Now : Instant.Never;
+    public Instant NextRelease => _line.Count > 0 && _isStirred ? Now : _reservations.NextExpiry;
 
     /// <summary>Until then all new parts are refused, for a backup.</summary>
     public Instant HeldUntil { get; set; }
@@ -57,7 +66,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
 
     private TransactionTable Table => Machine.Transactions;
 
-    private bool IsIdle => !Table.HasParts && _prepares.Count == 0 && _line.Count == 0;
+    private bool IsIdle => !Table.HasParts && _prepares.Count == 0 && _line.Count == 0 && _reservations.Count == 0;
 
     /// <summary>Refuses new parts in these slots for a while, so that they can be frozen.</summary>
     public void Drain(SlotSet slots, Instant until) => _draining = (_draining.Slots.Union(slots), until);
@@ -65,7 +74,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
     public Verdict Admit(in PendingWrite write)
     {
         var command = write.Parsed;
-        if ((IsIdle && command.Step is not { MakesPart: true }) || !command.Command.NamesKey || command.Step?.Kind == StepKind.Recall)
+        if ((IsIdle && command.Step is null or { Kind: StepKind.Decide }) || !command.Command.NamesKey || command.Step?.Kind == StepKind.Recall)
         {
             return Verdict.Pass;
         }
@@ -78,10 +87,13 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
         return Admit(new Waiter(write, Now));
     }
 
-    /// <summary>Whether a key of a slot is locked or waited for.</summary>
+    /// <summary>Whether a key of a slot is locked, reserved or waited for.</summary>
     public bool Holds(Slot slot) => !IsIdle
         && Table.Parts.Where(part => !_finishing.Contains(part.Attempt.Id)).SelectMany(static part => part.Keys)
-            .Concat(_claims.Keys).Concat(_wanted).Any(key => Slot.Of(key.Span) == slot);
+            .Concat(_claims.Keys).Concat(_reservations.Keys).Concat(_wanted).Any(key => Slot.Of(key.Span) == slot);
+
+    /// <summary>Whether a step has reserved its keys. Others wait for it, so it must not wait for them.</summary>
+    public bool HasReserved(TransactionStep? step) => step is { MakesPart: false } && _reservations.HasAttempt(step.Attempt.Id);
 
     /// <summary>A Finish goes into the log.</summary>
     public void NoteFinish(RequestId id, Settlement.Finish finish)
@@ -89,6 +101,14 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
         _finishes[id] = [.. finish.Attempts.Select(static one => one.Id).Where(attempt => Table.PartOf(attempt) is not null)];
         _finishing.UnionWith(_finishes[id]);
         _isStirred = true;
+        foreach (var (attempt, _) in finish.Attempts)
+        {
+            _reservations.Remove(attempt);
+            if (_line.Count > 0)
+            {
+                _abandoned.Add(attempt);
+            }
+        }
     }
 
     /// <summary>Parts have ended.</summary>
@@ -102,6 +122,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
             if (_prepares.Remove(replies[i].Id, out var prepare))
             {
                 Array.ForEach(prepare.Locks, key => _claims.Remove(key));
+                _takesRoom = _takesRoom == prepare ? null : _takesRoom;
                 _isStirred = true;
             }
             else if (_finishes.Remove(replies[i].Id, out var attempts))
@@ -115,6 +136,12 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
     {
         _draining.Slots = Now < _draining.Until ? _draining.Slots : SlotSet.Empty;
         HeldUntil = Now < HeldUntil ? HeldUntil : default;
+        if (Now >= _reservations.NextExpiry)
+        {
+            _reservations.Expire(Now);
+            _isStirred = true;
+        }
+
         if (_line.Count == 0 || !_isStirred)
         {
             return;
@@ -123,7 +150,20 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
         _isStirred = false;
         foreach (var waiter in TakeLine())
         {
+            if (waiter.Step is { Kind: not StepKind.Decide } late && _abandoned.Contains(late.Attempt.Id))
+            {
+                path.Refuse(waiter, CommandResult.Of(new Reason.Conflict()));
+                continue;
+            }
+
             var obstacle = ObstacleOf(waiter);
+            if (waiter.Step is { Kind: StepKind.Reserve } reserve)
+            {
+                Reserve(waiter, reserve.Attempt, obstacle);
+                continue;
+            }
+
+            waiter.HasLackedRoom |= LacksRoom(waiter);
             var dies = IsDrained(waiter) || (obstacle == Obstacle.Older && waiter.Step is { IsOneOfSeveral: true })
                 || (waiter.Step is { MakesPart: true } step && Table.PartOf(step.Attempt.Id) is not null);
 
@@ -144,6 +184,8 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
                 Insert(_line.Count, waiter);
             }
         }
+
+        _abandoned.Clear();
     }
 
     public void ForgetRefused()
@@ -164,7 +206,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
 
     private Verdict Admit(Waiter waiter)
     {
-        if (!IsDrained(waiter) && ObstacleOf(waiter) == Obstacle.None)
+        if (waiter.Step?.Kind != StepKind.Reserve && !IsDrained(waiter) && ObstacleOf(waiter) == Obstacle.None)
         {
             Claim(waiter);
             return Verdict.Pass;
@@ -180,10 +222,28 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
         return new Verdict.Wait(waiter);
     }
 
+    private void Reserve(Waiter waiter, TransactionAttempt attempt, Obstacle obstacle)
+    {
+        if (obstacle == Obstacle.None)
+        {
+            _reservations.Add(attempt.Id, waiter.Locks, Now.PlusMs(attempt.PatienceMs));
+            path.Answer(waiter, CommandResult.Of(ResultCode.Ok));
+        }
+        else
+        {
+            Insert(_line.Count, waiter);
+        }
+    }
+
     private void Insert(int place, Waiter waiter)
     {
         _line.Insert(place, waiter);
-        _wanted.UnionWith(waiter.Locks);
+
+        // A step that waits for room must not keep plain writes from keys that nobody has locked.
+        if (!LacksRoom(waiter))
+        {
+            _wanted.UnionWith(waiter.Locks);
+        }
     }
 
     private Waiter[] TakeLine()
@@ -200,8 +260,21 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
         waiter.Step is { MakesPart: true } && (HeldUntil != default
             || (!_draining.Slots.IsEmpty && Array.Exists(waiter.Locks, key => _draining.Slots.Contains(Slot.Of(key.Span)))));
 
+    private bool LacksRoom(Waiter waiter) => waiter.Step is { MakesPart: true }
+        && (!Table.HasRoom(path.Proposals.Limits ?? EntryLimits.Unnamed) || (waiter.HasLackedRoom && _takesRoom is not null));
+
     private Obstacle ObstacleOf(Waiter waiter)
     {
+        if (HasReserved(waiter.Step))
+        {
+            return Obstacle.None;
+        }
+
+        if (LacksRoom(waiter) || (waiter.Step is { MakesPart: true } && Array.Exists(waiter.Locks, _reservations.HasKey)))
+        {
+            return Obstacle.Older;
+        }
+
         var obstacle = Obstacle.None;
         foreach (var key in waiter.Locks)
         {
@@ -224,6 +297,11 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
         {
             _prepares[waiter.Id] = waiter;
             Array.ForEach(waiter.Locks, key => _claims[key] = attempt);
+            _takesRoom = waiter.HasLackedRoom ? waiter : _takesRoom;
+        }
+        else if (waiter.Step is { } decide && _reservations.Remove(decide.Attempt.Id))
+        {
+            _isStirred = true;
         }
     }
 
@@ -240,6 +318,8 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
 
         /// <summary>When the write arrived, or when its transaction made its first attempt.</summary>
         public double BornMs { get; } = now.MsSince(default) - (write.Parsed.Step?.Attempt.AgeMs ?? 0);
+
+        public bool HasLackedRoom { get; set; }
 
         public ReadOnlyMemory<byte>[] Locks { get; } = [.. write.Parsed.Keys().Select(TransactionTable.LockOf)];
     }

@@ -90,11 +90,21 @@ internal sealed class WritePath : ReplicaPart
     /// <summary>A stage refuses a write that has waited there.</summary>
     public void Refuse(HeldWrite write, CommandResult refusal) => _held.Refuse(write, refusal);
 
+    /// <summary>A stage has carried out a request that needs no log.</summary>
+    public void Answer(HeldWrite write, CommandResult result)
+    {
+        _held.Remove(write);
+        write.Answer(result, Output);
+    }
+
     /// <summary>How many writes wait in a stage.</summary>
     public int CountIn(IWriteStage stage) => _held.CountOf(stage.WaitsFor);
 
-    /// <summary>Whether a key of a slot is locked or waited for.</summary>
+    /// <summary>Whether a key of a slot is locked, reserved or waited for.</summary>
     public bool IsLocked(Slot slot) => Locks.Holds(slot);
+
+    /// <inheritdoc cref="LockLine.HasReserved"/>
+    public bool HasReserved(in ParsedCommand command) => Locks.HasReserved(command.Step);
 
     /// <summary>Whether a write to a slot may have passed the locks, and not be in the log yet.</summary>
     public bool HasUnproposed(Slot slot) => Proposals.HasGathered || Heavy.Holds(slot);

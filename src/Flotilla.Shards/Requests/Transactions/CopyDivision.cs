@@ -39,6 +39,8 @@ internal sealed class CopyDivision : Division
         : RedisBatch.Of(
             [[Word("GET"), _source], [Word("PEXPIRETIME"), _source], [Word(_name == "copy" ? "TYPE" : "DEL"), _source]], [], _head);
 
+    public override Command ToReserve() => RedisBatch.Of([[Word("TYPE"), _target]], [], _head);
+
     public override CommandResult? Prepared(int number, in CommandResult result)
     {
         if (RedisBatch.RepliesOf(in result) is not [var value, var expiry, _])

@@ -35,6 +35,9 @@ public abstract class Division
     /// <summary>The commands for a shard. Ask for those of the anchor when the others are prepared.</summary>
     public abstract Command Share(int number);
 
+    /// <summary>Commands that name the anchor's keys, before anything is prepared.</summary>
+    public virtual Command ToReserve() => Share(0);
+
     /// <summary>Takes the result of a prepared share. Returns the client's result if that is known by now, and writes nothing.</summary>
     public abstract CommandResult? Prepared(int number, in CommandResult result);
 

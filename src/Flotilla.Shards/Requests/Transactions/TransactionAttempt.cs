@@ -29,12 +29,15 @@ public sealed record TransactionAttempt(UInt128 Id, Party Anchor, ulong Number, 
     /// <summary>The version in the result of its commit. A stored result may be that of another attempt.</summary>
     public Version Mark => new(0, 0, (ulong)(Id >> 64), (ulong)Id);
 
-    /// <summary>The gateway's wall clock at the transaction's first attempt.</summary>
+    /// <summary>The gateway's wall clock at the transaction's first attempt; 0 after <see cref="AsInOrder"/>.</summary>
     public long BornMs { get; init; }
 
     /// <summary>
     /// Lower for older transactions. By age alone, two would beat each other in turn with their newest attempts. By birth alone, a slow
-    /// clock would always win. So the birth decides between similar ages.
+    /// clock would always win. So the birth decides between similar ages. Attempts in order come before all others.
     /// </summary>
-    internal (long, long, UInt128) Rank => (-AgeMs / SimilarMs, BornMs, Id);
+    internal (bool, long, long, UInt128) Rank => (BornMs > 0, -AgeMs / SimilarMs, BornMs, Id);
+
+    /// <summary>This attempt, as one that waits at its shards in the order of their numbers. No step out of order waits for it.</summary>
+    public TransactionAttempt AsInOrder() => this with { BornMs = 0 };
 }

@@ -18,6 +18,9 @@ public enum StepKind : byte
 
     /// <summary>Only asks for the result that is stored under the write's name. Without one it is a conflict.</summary>
     Recall = 4,
+
+    /// <summary>At the anchor: waits until its keys have no parts, and keeps new ones off until the Decide. It enters no log.</summary>
+    Reserve = 5,
 }
 
 /// <summary>The value of a <see cref="CommandKind.Transact"/>.</summary>
@@ -32,7 +35,7 @@ public enum StepKind : byte
 /// <param name="Share">An atomic batch or a Redis transaction, for any keys of that shard.</param>
 public sealed record TransactionStep(StepKind Kind, TransactionAttempt Attempt, GroupId Group, Command Share)
 {
-    /// <summary>Other shards may hold parts of the attempt while this step waits.</summary>
+    /// <summary>The attempt may hold parts at higher shards, so this step must not wait for an older one.</summary>
     public bool IsOneOfSeveral { get; init; }
 
     /// <summary>The <see cref="Command.Digest"/> of the client's whole request, if that has an idempotency key.</summary>
@@ -81,7 +84,7 @@ public sealed record TransactionStep(StepKind Kind, TransactionAttempt Attempt, 
     public static TransactionStep Of(in Command command)
     {
         var reader = new EncodedReader<MalformedPayloadException>(command.Value);
-        var (kind, attempt, group) = ((StepKind)reader.Int32(1, (int)StepKind.Recall), reader.Attempt(), reader.Group());
+        var (kind, attempt, group) = ((StepKind)reader.Int32(1, (int)StepKind.Reserve), reader.Attempt(), reader.Group());
         var step = new TransactionStep(kind, attempt, group, command with { Kind = (CommandKind)reader.Byte(), Value = reader.Bytes() })
         {
             IsOneOfSeveral = reader.Int32(0, 1) == 1,

@@ -65,11 +65,14 @@ public sealed class TransactionTable
     /// <summary>Whether a step may run, as far as its attempt goes.</summary>
     internal bool Admits(TransactionStep step, EntryLimits limits) => step.Kind switch
     {
-        StepKind.Recall => false,
+        StepKind.Recall or StepKind.Reserve => false,
         StepKind.Decide => step.Parts.Count == 0
             || (step.Attempt.Number >= Floor && !_decisions.ContainsKey(step.Attempt.Id) && _decisions.Count < FullDecisions),
-        _ => _partBytes < limits.AllPartsBytes && !_parts.ContainsKey(step.Attempt.Id),
+        _ => HasRoom(limits) && !_parts.ContainsKey(step.Attempt.Id),
     };
+
+    /// <summary>Whether another part may be made, of any size.</summary>
+    internal bool HasRoom(EntryLimits limits) => _partBytes < limits.AllPartsBytes;
 
     internal void Add(Part part)
     {

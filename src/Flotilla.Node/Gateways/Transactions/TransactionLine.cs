@@ -1,0 +1,170 @@
+using Flotilla.Data;
+using Flotilla.Raft;
+
+namespace Flotilla.Node.Gateways.Transactions;
+
+/// <summary>
+/// Lets the transactions of one gateway take turns at their keys, so that they do not meet at the shards. Safety does not rest on it.
+/// Thread-safe.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A turn joins the queues of all its keys at one moment, and waits only for earlier turns. So there is no deadlock, and nobody
+/// starves.</item>
+/// <item>A key of the anchor is never locked. Turns that lock a key have it alone, and the others share it.</item>
+/// <item>A transaction begins before its turn when a queue stands still, since the one ahead may wait for a key or a shard that it does
+/// not need. It keeps its places, so the line forms again behind it.</item>
+/// </list>
+/// </remarks>
+internal sealed class TransactionLine
+{
+    /// <summary>For this long after a conflict, the following turns expect other gateways at their keys.</summary>
+    private const double ContendedMs = 1000;
+
+    private readonly Lock _gate = new();
+    private readonly Dictionary<ReadOnlyMemory<byte>, KeyQueue> _queues = new(SameBytes.Instance);
+
+    /// <summary>Queues a transaction, which must <see cref="Leave"/> later. Keys may come twice.</summary>
+    public Turn Join(List<(ReadOnlyMemory<byte> Key, bool Locks)> keys, Instant now)
+    {
+        var turn = new Turn();
+        lock (_gate)
+        {
+            foreach (var (key, locks) in keys)
+            {
+                if (!_queues.TryGetValue(key, out var queue))
+                {
+                    // The queue may outlive the memory of this request.
+                    queue = new KeyQueue(key.ToArray()) { MovedAt = now };
+                    _queues.Add(queue.Key, queue);
+                }
+
+                if (queue.Places.Last?.Value.Turn != turn)
+                {
+                    turn.Places.Add(queue.Places.AddLast(new Place(turn, queue, locks)));
+                }
+            }
+
+            turn.Places.ForEach(GrantFrom);
+        }
+
+        return turn;
+    }
+
+    /// <summary>Ends a turn, or its wait. Only a transaction with a result shows that its queues move.</summary>
+    public void Leave(Turn turn, bool hasResult, Instant now)
+    {
+        lock (_gate)
+        {
+            foreach (var place in turn.Places)
+            {
+                var queue = place.Value.Queue;
+                var next = place.Next;
+                queue.Places.Remove(place);
+                GrantFrom(next);
+                if (queue.Places.Count == 0)
+                {
+                    _queues.Remove(queue.Key);
+                }
+                else if (hasResult)
+                {
+                    queue.MovedAt = now;
+                }
+            }
+        }
+    }
+
+    /// <summary>Whether a turn waits in a queue in which nobody has got a result after a moment.</summary>
+    public bool StandsStill(Turn turn, Instant since)
+    {
+        lock (_gate)
+        {
+            return turn.Places.Exists(place => !place.Value.IsGranted && place.Value.Queue.MovedAt <= since);
+        }
+    }
+
+    /// <summary>Notes how a turn must lock its keys, since it meets others at the shards.</summary>
+    public void Advise(Turn turn, Locking locking, Instant now)
+    {
+        lock (_gate)
+        {
+            foreach (var place in turn.Places)
+            {
+                var queue = place.Value.Queue;
+                if (locking >= queue.Advice || now >= queue.AdvisedUntil)
+                {
+                    queue.Advice = locking;
+                    queue.AdvisedUntil = now.PlusMs(ContendedMs);
+                }
+            }
+        }
+    }
+
+    /// <summary>How earlier turns have lately had to lock the keys of this one.</summary>
+    public Locking AdviceFor(Turn turn, Instant now)
+    {
+        var advice = Locking.AtOnce;
+        lock (_gate)
+        {
+            foreach (var place in turn.Places)
+            {
+                var queue = place.Value.Queue;
+                if (now < queue.AdvisedUntil && queue.Advice > advice)
+                {
+                    advice = queue.Advice;
+                }
+            }
+        }
+
+        return advice;
+    }
+
+    private static void GrantFrom(LinkedListNode<Place>? place)
+    {
+        for (; place is { Value.IsGranted: false } && MayHaveKey(place); place = place.Next)
+        {
+            place.ValueRef.IsGranted = true;
+            place.Value.Turn.NoteGrant();
+        }
+    }
+
+    private static bool MayHaveKey(LinkedListNode<Place> place) =>
+        place.Previous is null || (!place.Value.Locks && place.Previous.Value is { IsGranted: true, Locks: false });
+
+    /// <summary>A transaction in the line.</summary>
+    internal sealed class Turn
+    {
+        private readonly TaskCompletionSource _begun = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        private int _granted;
+
+        /// <summary>Completes when it has all its keys.</summary>
+        public Task Begun => _begun.Task;
+
+        internal List<LinkedListNode<Place>> Places { get; } = [];
+
+        internal void NoteGrant()
+        {
+            if (++_granted == Places.Count)
+            {
+                _begun.SetResult();
+            }
+        }
+    }
+
+    /// <summary>A turn in the queue of one key.</summary>
+    internal record struct Place(Turn Turn, KeyQueue Queue, bool Locks, bool IsGranted = false);
+
+    /// <summary>The turns that have or want a key, oldest first.</summary>
+    internal sealed class KeyQueue(ReadOnlyMemory<byte> key)
+    {
+        public ReadOnlyMemory<byte> Key => key;
+
+        public LinkedList<Place> Places { get; } = new();
+
+        public Instant MovedAt { get; set; }
+
+        public Locking Advice { get; set; }
+
+        public Instant AdvisedUntil { get; set; }
+    }
+}

@@ -89,6 +89,9 @@ public static class FormatLevel
     /// <summary>From this level on, a transaction can reserve keys at its anchor, and so wait at its shards in order.</summary>
     public const int Reservations = 9;
 
+    /// <summary>From this level on, a checkpoint leaves the idempotency keys and events on disk that earlier ones have written.</summary>
+    public const int HeadSections = 9;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = EntryLimits;
 

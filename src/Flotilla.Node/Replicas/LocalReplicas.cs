@@ -8,7 +8,6 @@ using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Node.Replicas.Progress;
 using Flotilla.Node.Replicas.Records;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Identity;
 using Flotilla.Raft.Membership;
@@ -81,7 +80,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         };
         var services = new LoopServices(_wal, _snapshots, Records, _heard, _lateness, this);
         Host = new ReplicaHost(options, budget, state, cluster, loops, services, log);
-        Records.Writer.KeepLevel = () => Host.TryKeepLevel(FormatLevel.RecordsOnDisk);
+        Records.Writer.KeepLevel = Host.TryKeepLevel;
         _budgets = new MemberBudgets(state.MemberBudgets);
         Memory = new MemoryWatch(options.NodeId, budget, () => Host.Replicas, network, log)
         {

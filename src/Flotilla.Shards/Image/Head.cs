@@ -4,17 +4,19 @@ using Flotilla.Data.Cache;
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.State;
+using Flotilla.Shards.State.ExactlyOnce;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Watching;
 
 namespace Flotilla.Shards.Image;
 
-/// <summary>All of a replica's state that is neither a record nor an index. Each checkpoint writes it anew. Immutable.</summary>
+/// <summary>All of a replica's state that is neither a record nor an index. Immutable.</summary>
 /// <remarks><code>
 /// head   = the blocks of an image without records (ImageFormat), then parts of these kinds:
 /// staged = 1:u8  source:varint  begin:varint  records:varint  digest:u128 for each slot      (one for each undecided incoming move)
 /// events = 2:u8  through:varint  next:varint  segment:bytes  longValue:bytes                 (oldest first; may be left out)
 /// counts = 4:u8  bytes, which are:  slots:varint  (slot:varint  records:varint  bytes:varint) for each  database …
+/// keys   = 5:u8  a block of KeyBlocks, from its kind on        (since FormatLevel.HeadSections; the image then has no keys)
 /// database = slot:varint  name:bytes (empty: all others of the slot)  records:varint  expiring:varint  bytes:varint
 /// </code></remarks>
 public sealed class Head
@@ -22,6 +24,7 @@ public sealed class Head
     private const byte StagedPart = 1;
     private const byte EventsPart = 2;
     private const byte CountsPart = 4;
+    private const byte KeysPart = 5;
 
     private readonly StateImage _image;
     private readonly (MoveId Id, long Records, UInt128[] Digests)[] _staged;
@@ -34,7 +37,13 @@ public sealed class Head
         (_image, _counts) = (image, machine.Store.Counts.ToArray());
         _staged = [.. moves.Select(static move => (move.Id, move.StagedRecords, move.Digests.ToArray()))];
         _events = withEvents ? machine.Events!.Save() : [];
+        Level = machine.Level >= FormatLevel.HeadSections ? FormatLevel.HeadSections : FormatLevel.RecordsOnDisk;
     }
+
+    /// <summary>The format level that a program must know to read it.</summary>
+    public int Level { get; }
+
+    private bool HasSections => Level >= FormatLevel.HeadSections;
 
     /// <summary>The complete image of a head and its store. It reads no records.</summary>
     /// <exception cref="MalformedImageException">A part is malformed.</exception>
@@ -47,7 +56,7 @@ public sealed class Head
         {
             if (image.IsComplete)
             {
-                Read(part, image.Machine);
+                Read(part, image);
             }
             else
             {
@@ -58,11 +67,12 @@ public sealed class Head
         return image;
     }
 
-    /// <summary>Encodes the parts. Each is valid until the next one.</summary>
+    /// <summary>Encodes the parts that each checkpoint writes anew. Each is valid until the next one.</summary>
     public IEnumerable<ReadOnlyMemory<byte>> Encode(ArrayBufferWriter<byte> buffer)
     {
         buffer.ResetWrittenCount();
-        for (var blocks = new ImageWriter(_image, new BTree()); blocks.TryWrite(buffer); buffer.ResetWrittenCount())
+        var keys = HasSections ? new KeyImage([], 0) : _image.Keys;
+        for (var blocks = new ImageWriter(_image, new BTree(), keys); blocks.TryWrite(buffer); buffer.ResetWrittenCount())
         {
             yield return buffer.WrittenMemory;
         }
@@ -73,33 +83,80 @@ public sealed class Head
         yield return part.Written;
         foreach (var (id, records, digests) in _staged)
         {
-            Begin(StagedPart, id.Source.Value, id.Begin.Value);
+            Begin(part, StagedPart, id.Source.Value, id.Begin.Value);
             part.Varint((ulong)records);
             Array.ForEach(digests, part.UInt128);
             yield return part.Written;
         }
 
-        foreach (var (before, segment, longValue) in _events)
+        foreach (var bytes in HasSections ? [] : _events.SelectMany(events => Encode(events, part)))
         {
-            Begin(EventsPart, before.Through.Value, before.Next);
-            part.Bytes(segment.Span);
-            part.Bytes(longValue.Span);
-            yield return part.Written;
-        }
-
-        void Begin(byte kind, ulong first, ulong second)
-        {
-            part.Clear();
-            part.Byte(kind);
-            part.Varint(first);
-            part.Varint(second);
+            yield return bytes;
         }
     }
 
-    private static void Read(byte[] part, StateMachine machine)
+    /// <summary>The parts that follow those of <see cref="Encode(ArrayBufferWriter{byte})"/>: each page of keys, and of events.</summary>
+    public IReadOnlyList<HeadSection> Sections(ArrayBufferWriter<byte> buffer)
     {
+        if (!HasSections)
+        {
+            return [];
+        }
+
+        var sections = new List<HeadSection>();
+        foreach (var run in _image.Keys.Runs)
+        {
+            sections.Add(new HeadSection(new SectionId(run.Page.Token, run.From, run.To), Encode(run, buffer)));
+        }
+
+        var part = new EncodedWriter();
+        foreach (var events in _events)
+        {
+            sections.Add(new HeadSection(new SectionId(events.Token, 0, events.Segment.Length), Encode(events, part)));
+        }
+
+        return sections;
+    }
+
+    private static IEnumerable<ReadOnlyMemory<byte>> Encode(KeyImage.Run run, ArrayBufferWriter<byte> buffer)
+    {
+        buffer.ResetWrittenCount();
+        var part = buffer.GetMemory(ImageWriter.MaxBlockBytes)[..ImageWriter.MaxBlockBytes];
+        part.Span[0] = KeysPart;
+        var blocks = new KeyBlocks(new KeyImage([run], run.To - run.From));
+        while (blocks.Write(part.Span, at: 1) is > 0 and var end)
+        {
+            yield return part[..end];
+        }
+    }
+
+    private static IEnumerable<ReadOnlyMemory<byte>> Encode(SavedEvents events, EncodedWriter part)
+    {
+        Begin(part, EventsPart, events.Before.Through.Value, events.Before.Next);
+        part.Bytes(events.Segment.Span);
+        part.Bytes(events.LongValue.Span);
+        yield return part.Written;
+    }
+
+    private static void Begin(EncodedWriter part, byte kind, ulong first, ulong second)
+    {
+        part.Clear();
+        part.Byte(kind);
+        part.Varint(first);
+        part.Varint(second);
+    }
+
+    private static void Read(byte[] part, ImageReader image)
+    {
+        var machine = image.Machine;
         var reader = new EncodedReader<MalformedImageException>(part);
         var kind = reader.Byte();
+        if (kind == KeysPart)
+        {
+            image.ReadLaterKeys(ref reader);
+            return;
+        }
+
         if (kind == CountsPart)
         {
             machine.Store.Counts.Read(reader.Bytes());

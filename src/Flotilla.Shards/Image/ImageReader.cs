@@ -147,6 +147,13 @@ public sealed class ImageReader
         _records.Expect(_ownership);
     }
 
+    /// <summary>Adds a block of idempotency keys that follows the complete image of a <see cref="Head"/>.</summary>
+    internal void ReadLaterKeys(ref EncodedReader<MalformedImageException> reader)
+    {
+        reader.Require((BlockKind)reader.Byte() == BlockKind.Keys, "it is no block of idempotency keys");
+        _keyBlocks!.Read(ref reader);
+    }
+
     private void Read(ref EncodedReader<MalformedImageException> reader)
     {
         reader.Require(reader.Varint(long.MaxValue) == (ulong)_number, $"it is not block {_number}");

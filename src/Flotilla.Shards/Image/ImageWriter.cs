@@ -2,6 +2,7 @@ using System.Buffers;
 using Flotilla.Data;
 using Flotilla.Primitives;
 using Flotilla.Shards.State;
+using Flotilla.Shards.State.ExactlyOnce;
 
 namespace Flotilla.Shards.Image;
 
@@ -28,6 +29,7 @@ public sealed class ImageWriter
     private readonly KeyBlocks _keys;
     private readonly RecordBlocks _records;
     private readonly long _recordCount;
+    private readonly long _keyCount;
     private int _next; // in Order
     private ReadOnlyMemory<byte> _ownership; // what is left of it
     private ReadOnlyMemory<byte> _transactions; // likewise
@@ -35,17 +37,18 @@ public sealed class ImageWriter
 
     /// <summary>Creates a writer at the first block.</summary>
     public ImageWriter(StateImage image)
-        : this(image ?? throw new ArgumentNullException(nameof(image)), image.Records)
+        : this(image ?? throw new ArgumentNullException(nameof(image)), image.Records, image.Keys)
     {
     }
 
-    /// <summary>The same with other records.</summary>
-    internal ImageWriter(StateImage image, IRecordView records)
+    /// <summary>Creates a writer of an image with other records and idempotency keys.</summary>
+    internal ImageWriter(StateImage image, IRecordView records, KeyImage keys)
     {
         (_image, _recordCount) = (image, records.Count);
         (_ownership, _transactions) = (image.Ownership, image.Transactions.Encode());
         _sessions = new SessionBlocks(image.Sessions);
-        _keys = new KeyBlocks(image.Keys);
+        _keys = new KeyBlocks(keys);
+        _keyCount = keys.Count;
         _records = new RecordBlocks(records);
     }
 
@@ -98,7 +101,7 @@ public sealed class ImageWriter
         at = Encoded.WriteVarint(to, at, (ulong)_image.LogTimeMs);
         at = Encoded.WriteVarint(to, at, (uint)_image.Sessions.Length);
         at = Encoded.WriteVarint(to, at, (ulong)_image.ResultCount);
-        at = Encoded.WriteVarint(to, at, (ulong)_image.Keys.Count);
+        at = Encoded.WriteVarint(to, at, (ulong)_keyCount);
         at = Encoded.WriteVarint(to, at, (ulong)_recordCount);
         at = Encoded.WriteBytes(to, at, _image.Configuration.Span);
         at = Encoded.WriteBytes(to, at, _image.Epochs);

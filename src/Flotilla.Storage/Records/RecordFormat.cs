@@ -14,6 +14,8 @@ namespace Flotilla.Storage.Records;
 /// key                                   value
 /// 0:u32      group:u64                  format:u8 (1)  owner  store  index  term  (space  count  bytes) …   (varints)
 /// store:u32  0:u8 (head)     part:u32   that part of the head
+/// store:u32  0:u8  0xFE:u8   part:u64   a part of one of the head's sections (since format level 9)
+/// store:u32  0:u8  0xFF:u8              the numbers of these parts, in the head's order   (varints)
 /// store:u32  1:u8 (records)  key        version (four varints)  expiry:varint (ms; 0 = never)  value
 /// store:u32  2:u8, 5:u8      entry      the same, all 0: ExpiryIndex and StagedKeys say what an entry is
 /// </code></remarks>
@@ -34,6 +36,11 @@ internal static class RecordFormat
     public static byte[] Key(GroupId group) => [.. Key(Catalog), .. Key((uint)(group.Value >> 32)), .. Key((uint)group.Value)];
 
     public static byte[] HeadKey(uint store, int part) => Key(store, KeySpace.Head, Key((uint)part));
+
+    public static byte[] SectionKey(uint store, ulong part) =>
+        Key(store, KeySpace.Head, [0xFE, .. Key((uint)(part >> 32)), .. Key((uint)part)]);
+
+    public static byte[] SectionListKey(uint store) => Key(store, KeySpace.Head, [0xFF]);
 
     public static uint StoreOf(ReadOnlySpan<byte> key) => BinaryPrimitives.ReadUInt32BigEndian(key);
 
@@ -58,6 +65,24 @@ internal static class RecordFormat
         }
 
         return to.WrittenSpan;
+    }
+
+    public static ReadOnlySpan<byte> Encode(ulong[] numbers)
+    {
+        var to = new ArrayBufferWriter<byte>();
+        Write(to, numbers);
+        return to.WrittenSpan;
+    }
+
+    public static List<ulong> ReadNumbers(ReadOnlySpan<byte> bytes)
+    {
+        var numbers = new List<ulong>();
+        while (!bytes.IsEmpty)
+        {
+            numbers.Add(Next(ref bytes));
+        }
+
+        return numbers;
     }
 
     public static StoredState ReadState(ReadOnlySpan<byte> key, ReadOnlySpan<byte> bytes) => Next(ref bytes) is not Format and var format

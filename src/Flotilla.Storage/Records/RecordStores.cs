@@ -29,6 +29,7 @@ public sealed class RecordStores
     private readonly SortedSet<uint> _abandoned = []; // dropped with the next commit, since a full disk must not prevent a start
     private readonly HashSet<GroupId> _removed = []; // likewise
     private readonly ConcurrentDictionary<uint, bool> _dropped = [];
+    private readonly Dictionary<uint, StoredSections> _sections = []; // by store
     private readonly Func<uint, bool> _isDropped;
     private uint _lastStore;
 
@@ -89,11 +90,20 @@ public sealed class RecordStores
     /// <summary>Reads the head of a state, before its next checkpoint.</summary>
     public IEnumerable<byte[]> HeadOf(StoredState state)
     {
+        var bytes = 0L;
         for (var number = 0; Disk.Find(RecordFormat.HeadKey(state.Store, number)) is { } part; number++)
         {
-            _stores[state.Store] = (state.Sizes, (number == 0 ? 0 : _stores[state.Store].HeadBytes) + part.Length);
+            bytes += part.Length;
             yield return part;
         }
+
+        foreach (var part in StoredSections.Read(Disk, state.Store))
+        {
+            bytes += part.Length;
+            yield return part;
+        }
+
+        _stores[state.Store] = (state.Sizes, bytes);
     }
 
     /// <summary>The records behind a cache. Once a commit begins to drop its store, reads fail where they would find nothing.</summary>
@@ -150,22 +160,27 @@ public sealed class RecordStores
                 static next => next.Group, next => new StoredState(next.Group, _owner, next.Store, next.Index, next.Term, next.Sizes));
             var dropped = _abandoned.Concat(checkpoints.Select(ReplacedBy).OfType<uint>()).ToList();
             var headBytes = new Dictionary<uint, long>();
+            var sections = new Dictionary<uint, StoredSections>();
             Disk.Commit(batch =>
             {
                 WriteCatalog(batch, states, dropped);
                 foreach (var next in checkpoints.OrderBy(static next => next.Store))
                 {
                     headBytes[next.Store] = WriteHead(batch, next);
+                    _sections.Remove(next.Store, out var last); // A commit that fails may have changed them.
+                    sections[next.Store] = StoredSections.Write(Disk, batch, next.Store, next.Sections, last);
                     WriteChanges(batch, next);
                 }
             });
             foreach (var next in checkpoints)
             {
-                _stores[next.Store] = (next.Sizes, headBytes[next.Store]);
+                _stores[next.Store] = (next.Sizes, headBytes[next.Store] + sections[next.Store].Bytes);
+                _sections[next.Store] = sections[next.Store];
             }
 
             states.Values.ToList().ForEach(state => _states[state.Group] = state);
             dropped.ForEach(store => _stores.TryRemove(store, out _));
+            dropped.ForEach(store => _sections.Remove(store));
             _abandoned.Clear();
             _removed.Clear();
         }

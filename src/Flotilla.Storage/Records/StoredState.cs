@@ -23,6 +23,9 @@ public sealed record StoredState(GroupId Group, Incarnation Owner, uint Store, L
 public sealed record ReplicaCheckpoint(
     GroupId Group, LogIndex Index, Term Term, StoreCheckpoint Changes, IEnumerable<ReadOnlyMemory<byte>>? Head)
 {
+    /// <summary>Further parts of the head. Those that the store's last checkpoint had are not written again.</summary>
+    public IReadOnlyList<HeadSection> Sections { get; init; } = [];
+
     internal uint Store => Changes.Store.Number;
 
     internal SpaceSize[] Sizes =>
@@ -32,6 +35,9 @@ public sealed record ReplicaCheckpoint(
     public static ReplicaCheckpoint Of(GroupId group, StateCheckpoint state, ArrayBufferWriter<byte> buffer)
     {
         ArgumentNullException.ThrowIfNull(state);
-        return new(group, state.Index, state.Term, state.Changes, state.Head?.Encode(buffer));
+        return new(group, state.Index, state.Term, state.Changes, state.Head?.Encode(buffer))
+        {
+            Sections = state.Head?.Sections(buffer) ?? [],
+        };
     }
 }

@@ -1,6 +1,7 @@
 using Flotilla.Data.Cache;
 using Flotilla.Machines.Disk;
 using Flotilla.Raft;
+using Flotilla.Shards.Image;
 using Flotilla.Storage.Records;
 using Version = Flotilla.Data.Version;
 
@@ -32,7 +33,7 @@ public sealed class NumberedCheckpoints(IRecordDisk disk, int keys)
             _stores.Commit(old is null ? [before] : []);
             before.Changes.Committed();
             Change(store.Records, number);
-            return before with { Changes = store.TakeCheckpoint(), Head = [.. Head(number)] };
+            return before with { Changes = store.TakeCheckpoint(), Head = [.. Head(number)], Sections = Sections(number) };
         }));
     }
 
@@ -43,13 +44,21 @@ public sealed class NumberedCheckpoints(IRecordDisk disk, int keys)
         var (state, expected) = (_stores.Recover(group, new LogIndex(acknowledged))!, After(Last, new CachedStore(0)).Records);
         var cache = new CachedStore(state.Store, state.Sizes).Records;
         var found = cache.TakeCheckpoint().Over(_stores.RecordsOf(cache));
+        var head = Head(Last).Concat(Sections(Last).SelectMany(static one => one.Parts, static (_, part) => part.ToArray()));
         return (state.Index.Value, found.Count, found.Bytes) == (Last, expected.Count, expected.Bytes)
-            && _stores.HeadOf(state).SelectMany(static part => part).SequenceEqual(Head(Last).SelectMany(static part => part))
+            && _stores.HeadOf(state).SelectMany(static part => part).SequenceEqual(head.SelectMany(static part => part))
             && Enumerable.Range(0, keys).All(key => found.TryGet(Key(key), out _) == expected.TryGet(Key(key), out _))
             && RecordLines.Of(found)!.SequenceEqual(RecordLines.Of(expected)!, StringComparer.Ordinal);
     });
 
     private static byte[][] Head(ulong number) => [.. Enumerable.Repeat(BitConverter.GetBytes(number), 1 + (int)(number % 3))];
+
+    // The first is new, and the others mostly stay.
+    private static HeadSection[] Sections(ulong number) =>
+    [
+        .. Enumerable.Range((int)number, number % 7 == 0 ? 0 : 3).Reverse()
+            .Select(static at => new HeadSection(new SectionId(Groups, at, at + 1), [.. Head((ulong)at)])),
+    ];
 
     private static byte[] Key(int key) => BitConverter.GetBytes(key);
 

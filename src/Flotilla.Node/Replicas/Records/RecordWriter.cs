@@ -29,8 +29,8 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     private long _changes;
     private int _views;
 
-    /// <summary>Makes earlier releases refuse the directory, before a head replaces their snapshot. False if it has failed.</summary>
-    public Func<bool> KeepLevel { get; set; } = static () => true;
+    /// <summary>Makes releases below a format level refuse the directory, before a head needs it. False if it has failed.</summary>
+    public Func<int, bool> KeepLevel { get; set; } = static _ => true;
 
     /// <summary>Rises whenever there may be more garbage on the disk.</summary>
     public long Changes => Volatile.Read(ref _changes);
@@ -116,7 +116,7 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
                 return false; // The open files stay readable, so that an operator can take a backup.
             }
 
-            if (batch.Any(static one => one.Checkpoint.Head is not null) && !KeepLevel())
+            if (batch.Max(static one => one.Checkpoint.Head?.Level) is { } level && !KeepLevel(level))
             {
                 NoteFailure(batch, new IOException("The new format level can't be stored in identity.json."));
                 return false;

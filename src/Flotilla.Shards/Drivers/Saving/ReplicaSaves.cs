@@ -39,7 +39,7 @@ public sealed class ReplicaSaves : ReplicaPart
     /// <summary>A checkpoint is being written.</summary>
     public bool WritesCheckpoint => _checkpoints.IsUnderWay;
 
-    /// <summary>About how many bytes a checkpoint writes beside the changes.</summary>
+    /// <summary>About how many bytes a checkpoint writes beside the changes, if all idempotency keys are new to the disk.</summary>
     public long HeadBytes => (Machine.IdempotencyKeyCount + Machine.RecordedResultCount) * HeadBytesPerResult;
 
     /// <summary>Another replica writes a snapshot to the same disk. This one waits, unless its snapshot was asked for.</summary>

@@ -40,6 +40,9 @@ internal sealed class KeyPage
         _baseMs = baseMs;
     }
 
+    /// <summary>Stands for this page, without keeping it in memory.</summary>
+    public object Token { get; } = new();
+
     /// <summary>The next page of the lane.</summary>
     public KeyPage? After { get; set; }
 

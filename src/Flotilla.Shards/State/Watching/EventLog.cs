@@ -68,7 +68,8 @@ public sealed class EventLog
         var saved = new List<SavedEvents>();
         for (var segment = _head; segment is not null; segment = segment.Next)
         {
-            saved.Add(new SavedEvents(segment.Before, segment.Bytes.AsMemory(0, segment.Length), segment.LongValue));
+            var events = segment.Bytes.AsMemory(0, segment.Length);
+            saved.Add(new SavedEvents(segment.Before, events, segment.LongValue) { Token = segment.Token });
         }
 
         return [.. saved, new SavedEvents(_last, default, default)];
@@ -297,6 +298,8 @@ public sealed class EventLog
 
         public byte[] Bytes => bytes;
 
+        public object Token { get; } = new();
+
         /// <summary>
         /// The value of the segment's only event if it is a long one. Written before the length that publishes the event.
         /// </summary>
@@ -355,4 +358,8 @@ public sealed class EventLog
 }
 
 /// <summary>A segment of an <see cref="EventLog"/>. Heads contain it, so its encoding is a format.</summary>
-internal sealed record SavedEvents(EventPosition Before, ReadOnlyMemory<byte> Segment, ReadOnlyMemory<byte> LongValue);
+internal sealed record SavedEvents(EventPosition Before, ReadOnlyMemory<byte> Segment, ReadOnlyMemory<byte> LongValue)
+{
+    /// <summary>Stands for the segment, without keeping it in memory.</summary>
+    public object Token { get; init; } = new();
+}

@@ -1,0 +1,73 @@
+using Flotilla.Machines.Disk;
+using Flotilla.Shards.Image;
+
+namespace Flotilla.Storage.Records;
+
+/// <summary>Where a commit has left the sections of a store's head. Immutable.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>Each part has a number, and a list gives their order. One commit writes the list and the new parts, and deletes all others.</item>
+/// <item>Only a commit that has succeeded in this process is built on. After a start or a failure, all sections are written again.</item>
+/// </list>
+/// </remarks>
+internal sealed class StoredSections
+{
+    private readonly Dictionary<SectionId, (List<ulong> Numbers, long Bytes)> _sections = [];
+
+    /// <summary>The bytes of all parts.</summary>
+    public long Bytes => _sections.Values.Sum(static section => section.Bytes);
+
+    /// <summary>The parts of all sections of a store, in order.</summary>
+    public static IEnumerable<byte[]> Read(IRecordDisk disk, uint store) => NumbersOf(disk, store).Select(number =>
+        disk.Find(RecordFormat.SectionKey(store, number)) ?? throw new DamagedRecordsException("A part of a checkpoint is missing."));
+
+    /// <summary>Replaces the sections of a store. Of those that <paramref name="last"/> has, it writes nothing.</summary>
+    public static StoredSections Write(
+        IRecordDisk disk, IDiskBatch batch, uint store, IReadOnlyList<HeadSection> sections, StoredSections? last)
+    {
+        var next = new StoredSections();
+        foreach (var section in sections)
+        {
+            if (last is not null && last._sections.TryGetValue(section.Id, out var kept))
+            {
+                next._sections.Add(section.Id, kept);
+            }
+        }
+
+        var stored = NumbersOf(disk, store);
+        foreach (var gone in stored.Except(next._sections.Values.SelectMany(static kept => kept.Numbers)).Order())
+        {
+            batch.Delete(RecordFormat.SectionKey(store, gone));
+        }
+
+        var lastNumber = stored.DefaultIfEmpty().Max();
+        foreach (var section in sections.Where(section => !next._sections.ContainsKey(section.Id)))
+        {
+            var numbers = new List<ulong>(1);
+            var bytes = 0L;
+            foreach (var part in section.Parts)
+            {
+                numbers.Add(++lastNumber);
+                batch.Put(RecordFormat.SectionKey(store, lastNumber), part.Span);
+                bytes += part.Length;
+            }
+
+            next._sections.Add(section.Id, (numbers, bytes));
+        }
+
+        if (sections.Count > 0)
+        {
+            ulong[] order = [.. sections.SelectMany(section => next._sections[section.Id].Numbers)];
+            batch.Put(RecordFormat.SectionListKey(store), RecordFormat.Encode(order));
+        }
+        else if (stored.Count > 0)
+        {
+            batch.Delete(RecordFormat.SectionListKey(store));
+        }
+
+        return next;
+    }
+
+    private static List<ulong> NumbersOf(IRecordDisk disk, uint store) =>
+        RecordFormat.ReadNumbers(disk.Find(RecordFormat.SectionListKey(store)));
+}

@@ -93,9 +93,6 @@ public sealed class EntryRun
     internal static bool HasCommands(Entry entry) =>
         entry.Kind == EntryKind.Command && !EpochStepCodec.IsStep(entry.Payload.Span) && !ShardLogCodec.IsStep(entry.Payload.Span);
 
-    /// <inheritdoc cref="RecordFetcher.PrefetchEntry"/>
-    internal void Prefetch(Entry later) => _fetcher.PrefetchEntry(later);
-
     // Reads the entry's commands, and returns what it does before them.
     private IEnumerable<Pause> Decode(in Entry entry)
     {

@@ -1,4 +1,3 @@
-using Flotilla.Raft;
 using Flotilla.Redis;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
@@ -53,17 +52,6 @@ internal sealed class RecordFetcher(EntryContext entry, List<ParsedCommand> comm
         var from = Math.Max(_prefetchedCommands, entry.Position + 1);
         _prefetchedCommands = entry.Position + ChecksummedStore.FetchedTogether;
         _store.Prefetch(commands.Take(from.._prefetchedCommands).SelectMany(static command => command.Keys()));
-    }
-
-    /// <summary>Requests the records of a later entry, so that a backlog of short entries does not wait for one read each.</summary>
-    public void PrefetchEntry(Entry later)
-    {
-        if (EntryRun.HasCommands(later))
-        {
-            var parsed = new List<ParsedCommand>();
-            _ = CommandCodec.Parse(later.Payload, parsed, out _);
-            _store.Prefetch(parsed.SelectMany(static command => command.Keys()).Take(ChecksummedStore.FetchedTogether));
-        }
     }
 
     private static bool ListsDatabase(in ParsedCommand command) =>

@@ -9,14 +9,12 @@ namespace Flotilla.Shards.Drivers;
 internal sealed class CommittedEntries(NodeId self)
 {
     private const int FetchBytes = 4 << 20;
-    private const int AheadBytes = 16 << 10;
     private const double RetryMs = 50;
 
     private readonly Queue<Entry> _fetched = new();
     private readonly List<Entry> _read = [];
     private int _next; // in _read
     private bool _fetching;
-    private LogIndex _aheadThrough;
 
     /// <summary>When to repeat a fetch that returned nothing; never if there is none to repeat.</summary>
     public Instant RetryAt { get; private set; } = Instant.Never;
@@ -54,19 +52,6 @@ internal sealed class CommittedEntries(NodeId self)
 
         entry = _read[_next++];
         return entry.Index == index ? true : throw new InvalidOperationException($"Entry {entry} was read where {index} was asked for.");
-    }
-
-    /// <summary>A few committed entries after this one that are in memory. Each is returned once, and many at a time.</summary>
-    public List<Entry> Ahead(Raft.Raft raft, LogIndex index)
-    {
-        var (ahead, bytes) = (new List<Entry>(), 0L);
-        if (_aheadThrough <= index && index < raft.CommitIndex && !raft.Log.TryRead(index.Next, raft.CommitIndex, AheadBytes, ahead))
-        {
-            ahead.AddRange(_fetched.SkipWhile(entry => entry.Index <= index).TakeWhile(entry => (bytes += entry.Cost) <= AheadBytes));
-        }
-
-        _aheadThrough = ahead.Count > 0 ? ahead[^1].Index : _aheadThrough;
-        return ahead.FindAll(static entry => entry.Cost <= AheadBytes);
     }
 
     /// <summary>The entries after this one that are in memory, up to about so many bytes. Some may not be committed yet.</summary>

@@ -18,6 +18,7 @@ internal sealed class LogApplier(
     : ReplicaPart(context)
 {
     private readonly List<CommandResult> _results = [];
+    private readonly ReadAhead _readAhead = new(context, committed);
     private bool _wantsResults;
     private long _bytesBeforeEntry;
 
@@ -37,9 +38,9 @@ internal sealed class LogApplier(
         var appliedBefore = LastApplied;
         var awaitsEntries = false;
         var work = Machine.IsPaused ? Resume(budget, clock) : BeginEntries(budget, clock, out awaitsEntries);
-        if (Run.IsFetchingForCommand && HasMemory)
+        if (HasMemory)
         {
-            committed.Ahead(Raft, LastApplied.Next).ForEach(Run.Prefetch);
+            _readAhead.Request();
         }
 
         committed.Forget();

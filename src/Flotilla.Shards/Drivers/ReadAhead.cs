@@ -1,0 +1,92 @@
+using Flotilla.Data.Cache;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+
+namespace Flotilla.Shards.Drivers;
+
+/// <summary>
+/// Requests the records of entries before their turn. So the reads for a new entry overlap its sync, and those of a backlog overlap each
+/// other. It changes no result, so the entries need not be committed.
+/// </summary>
+internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries) : ReplicaPart(context)
+{
+    private const int MaxKeys = 2048;
+    private const int MaxLogBytes = 1 << 20;
+
+    /// <summary>The requested records take about this part of the cache at most, so that they stay until their turn.</summary>
+    private const int PartOfCache = 8;
+
+    /// <summary>After so many keys that were all in memory it rests, since it parses each entry a second time.</summary>
+    private const int HitsUntilRest = 1024;
+
+    private readonly Queue<(LogIndex Index, int Keys)> _unapplied = new();
+    private readonly List<ParsedCommand> _commands = [];
+    private LogIndex _through;
+    private int _keys;
+    private int _hitsLeft;
+
+    /// <summary>Requests the records of further entries, if the log has lately needed the disk. Once a flush.</summary>
+    public void Request()
+    {
+        if (Context.Run.IsFetchingForCommand)
+        {
+            _hitsLeft = HitsUntilRest;
+        }
+
+        if (_hitsLeft <= 0 || Machine.Store.Cache is not { IsWhole: false } cache)
+        {
+            return;
+        }
+
+        while (_unapplied.TryPeek(out var oldest) && oldest.Index <= LastApplied)
+        {
+            _keys -= _unapplied.Dequeue().Keys;
+        }
+
+        // It waits until half are used, so that many reads go together.
+        var recordBytes = 1 + (cache.WholeBytes / Math.Max(1, cache.Count));
+        var maxKeys = (int)Math.Clamp(cache.MaxBytes / PartOfCache / recordBytes, 1, MaxKeys);
+        _through = LogIndex.Max(_through, Machine.IsPaused ? LastApplied.Next : LastApplied);
+        if (_keys > maxKeys / 2 || _through >= Raft.Log.LastIndex)
+        {
+            return;
+        }
+
+        foreach (var entry in entries.After(Raft, _through, MaxLogBytes).TakeWhile(_ => _keys < maxKeys))
+        {
+            var keys = Math.Max(1, Request(in entry, cache, maxKeys - _keys));
+            _unapplied.Enqueue((entry.Index, keys));
+            _keys += keys;
+            _through = entry.Index;
+        }
+    }
+
+    // Returns how many keys it has looked up.
+    private int Request(in Entry entry, RecordCache cache, int maxKeys)
+    {
+        try
+        {
+            if (EntryRun.HasCommands(entry))
+            {
+                _ = CommandCodec.Parse(entry.Payload, _commands, out _);
+            }
+        }
+        catch (MalformedPayloadException)
+        {
+            // That is reported in the entry's turn, if it is committed.
+        }
+
+        var keys = 0;
+        foreach (var key in _commands.SelectMany(static command => command.Keys()).Take(maxKeys))
+        {
+            _hitsLeft = key.IsEmpty || cache.Fetch(key.Span) ? _hitsLeft - 1 : HitsUntilRest;
+            keys++;
+        }
+
+        _commands.Clear();
+        return keys;
+    }
+}

@@ -163,8 +163,9 @@ export interface Sample {
     bytes: number | null;
     /** Bytes of the process in RAM, as `ps` shows them; 0 from a node of a release before 1.8.0. */
     memoryResident: number;
-    /** What its data takes of them, garbage left out, and may take. */
+    /** What its data takes of them, with the cache and without garbage. */
     memoryUsed: number;
+    /** What its data may take beside the cache and the unwritten changes. */
     memoryBudget: number;
     /** Bytes of all files in the data directory, and free bytes of its disk; in `total`: of the fullest disk. */
     diskUsed: number;
@@ -175,6 +176,18 @@ export interface Sample {
     room: number;
     cacheHits: number;
     cacheMisses: number;
+    /** Missing in `total`, and for routers and releases before 1.9.0. */
+    accounts?: MemoryAccounts | null;
+}
+
+/** How many bytes each part of a node may take now. They add up to `total`. */
+export interface MemoryAccounts {
+    program: number;
+    rocksDb: number;
+    heap: number;
+    cache: number;
+    free: number;
+    total: number;
 }
 
 /** The last hour, oldest first; each value belongs to `step` milliseconds. A node's gap is null. */
@@ -186,7 +199,7 @@ export interface Past {
     nodes: Record<string, Series>;
 }
 
-export type Series = { [K in keyof Sample]: (number | null)[] };
+export type Series = { [K in Exclude<keyof Sample, "accounts">]: (number | null)[] };
 
 /** Something that happened. The section has all of the last hour, oldest first. */
 export interface Incident {

@@ -89,6 +89,11 @@ test("Each view shows what the cluster does now", async () => {
     await page.locator(".matrix .leader").nth(2).waitFor();
     await show("metrics");
     await page.locator(".chart canvas").nth(5).waitFor();
+    await page
+        .getByRole("region", { name: "Table of memory accounts" })
+        .getByText(/ of [\d.,]+\s[MG]iB$/)
+        .nth(2)
+        .waitFor();
     await show("cap");
     await page.getByText("Every shard is in mode raft").waitFor();
     await show("timeline");

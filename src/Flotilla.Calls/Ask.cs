@@ -51,6 +51,9 @@ public readonly record struct Outcome(CommandResult Result, ScanPage? Page, Node
     /// <summary>Its value is from a cache that evicts, so soon only this outcome may keep it in memory.</summary>
     public bool IsEvictable { get; init; }
 
+    /// <summary>Its value takes memory of its own. A cache shares only long values, and only until it evicts them.</summary>
+    public bool OwnsValue => IsEvictable || Result.Value.Length is > 0 and < Data.Record.LongBytes;
+
     /// <summary>Only a code, with words.</summary>
     public static Outcome Of(ResultCode code, string? detail, NodeId leader = default) => new(CommandResult.Of(code), null, leader, detail);
 

@@ -1,11 +1,11 @@
+using Flotilla.Data.Pages;
 using Flotilla.Data.Tree;
 
 namespace Flotilla.Data;
 
 /// <summary>
-/// Records in memory, ordered by key: a copy-on-write B+tree whose leaves are packed pages (docs/internals/storage.md). A snapshot takes
-/// O(1) and causes no pause. It ends the current edit. Later changes copy each node of an earlier edit once, and change nodes of
-/// the current edit in place.
+/// Records in memory, ordered by key: a B+tree whose nodes are packed pages (docs/internals/memory.md). The pages of a cache lie outside
+/// the managed heap. Any other tree has them on the heap, and can take snapshots.
 /// </summary>
 /// <remarks>
 /// One thread owns the tree. Snapshots are immutable, and any thread may read them once they are published safely, for example
@@ -17,16 +17,23 @@ public sealed class BTree : IRecordStore, IKeyIndex
     /// <summary>The longest key, in bytes. Options limit the keys of clients further.</summary>
     public const int MaxKeyBytes = 16 * 1024;
 
-    private readonly TreeWriter _writer;
+    private readonly PageStore _pages;
+    private readonly TreeLimits _limits;
+    private readonly TreePath _path;
     private int _visits;
 
-    /// <summary>An empty tree.</summary>
+    /// <summary>An empty tree on the heap.</summary>
     public BTree()
-        : this(TreeLimits.Default)
+        : this(new HeapPages(), TreeLimits.Default)
     {
     }
 
-    internal BTree(TreeLimits limits) => _writer = new TreeWriter(limits, Leaf.Empty(TreeWriter.FirstEdit));
+    internal BTree(PageStore pages, TreeLimits limits)
+    {
+        _pages = pages;
+        _limits = limits;
+        _path = new TreePath(pages, limits);
+    }
 
     /// <inheritdoc/>
     public long Count { get; private set; }
@@ -34,12 +41,25 @@ public sealed class BTree : IRecordStore, IKeyIndex
     /// <inheritdoc/>
     public long Bytes { get; private set; }
 
+    private TreeReader Reader => new(_pages, _path.Root);
+
     /// <inheritdoc/>
     /// <exception cref="ArgumentException">The key is longer than <see cref="MaxKeyBytes"/>.</exception>
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         ThrowIfInvalid(key);
-        CountPut(_writer.Put(key, value, version, expiresAtMs, out var oldValueLength), key.Length, value.Length, oldValueLength);
+        var outside = PageId.None;
+        if (value.Length >= Record.LongBytes)
+        {
+            outside = _pages.Share(key, value.ToArray());
+        }
+        else if (value.Length > _limits.InlineValueBytes)
+        {
+            outside = _pages.Allocate(value.Length);
+            value.CopyTo(_pages.Edit(outside));
+        }
+
+        PutCell(key, value, version, expiresAtMs, outside);
     }
 
     /// <inheritdoc/>
@@ -55,21 +75,26 @@ public sealed class BTree : IRecordStore, IKeyIndex
                 $"A value of {value.Length} bytes is not kept as it is, only one of {Record.LongBytes} or more.", nameof(value));
         }
 
-        CountPut(_writer.PutKept(key, value, version, expiresAtMs, out var oldValueLength), key.Length, value.Length, oldValueLength);
+        PutCell(key, value.Span, version, expiresAtMs, _pages.Share(key, value));
     }
 
     /// <inheritdoc/>
     public bool Remove(ReadOnlySpan<byte> key)
     {
         ThrowIfVisited();
-        var keyLength = key.Length;
-        if (!_writer.Remove(key, out var valueLength))
+        if (Count == 0)
         {
             return false;
         }
 
-        Count--;
-        Bytes -= keyLength + valueLength;
+        var index = _path.Descend(key).IndexOf(key, out var found);
+        if (!found)
+        {
+            return false;
+        }
+
+        RemoveAt(EditLeaf(), index);
+        _path.Rebalance();
         return true;
     }
 
@@ -77,16 +102,18 @@ public sealed class BTree : IRecordStore, IKeyIndex
 
     void IKeyIndex.Delete(ReadOnlySpan<byte> key) => Remove(key);
 
-    /// <summary>Removes all records, in O(1).</summary>
+    /// <summary>Removes all records, without visiting them.</summary>
     public void Clear()
     {
         ThrowIfVisited();
-        _writer.Clear();
-        (Count, Bytes) = (0, 0);
+        _pages.Clear();
+        _path.Root = PageId.None;
+        Count = 0;
+        Bytes = 0;
     }
 
     /// <inheritdoc/>
-    public bool TryGet(ReadOnlySpan<byte> key, out Record record) => TreeReader.TryGet(_writer.Root, key, out record);
+    public bool TryGet(ReadOnlySpan<byte> key, out Record record) => Reader.TryGet(key, out record);
 
     /// <inheritdoc/>
     public void Visit<TVisitor>(ReadOnlySpan<byte> from, ref TVisitor visitor)
@@ -99,7 +126,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
         _visits++;
         try
         {
-            TreeReader.Visit(_writer.Root, prefix, from, ref visitor);
+            Reader.Visit(prefix, from, ref visitor);
         }
         finally
         {
@@ -108,33 +135,126 @@ public sealed class BTree : IRecordStore, IKeyIndex
     }
 
     /// <inheritdoc/>
-    public IRecordView Snapshot()
+    public IRecordView Snapshot() => new TreeSnapshot(new TreeReader(((HeapPages)_pages).Snapshot(), _path.Root), Count, Bytes);
+
+    internal bool Contains(ReadOnlySpan<byte> key) => Reader.TryFind(key, out _, out _, out _);
+
+    /// <summary>Marks a record, so that the next <see cref="Sweep"/> spares it. Returns false if there is none.</summary>
+    internal bool MarkUsed(ReadOnlySpan<byte> key)
     {
-        _writer.BeginEdit();
-        return new TreeSnapshot(_writer.Root, Count, Bytes);
+        if (!Reader.TryFind(key, out _, out var leaf, out var index))
+        {
+            return false;
+        }
+
+        leaf.CellAt(index).Mark(isUsed: true); // No borrower reads the mark, so this is no change that ends loans.
+        return true;
     }
 
-    /// <summary>As <see cref="PutKept"/>, also for a shorter value that is a whole array.</summary>
-    internal void PutOutside(in Record record)
+    /// <summary>Removes the first records of a range, as far as they lie in one leaf. Returns the range that it has passed.</summary>
+    /// <param name="range">The range.</param>
+    /// <param name="maxBytes">It stops once it has removed records of this size.</param>
+    /// <param name="sparesUsed">Marked records lose only their mark.</param>
+    internal KeyRange Sweep(KeyRange range, int maxBytes, bool sparesUsed)
     {
-        ThrowIfInvalid(record.Key.Span);
-        var replaced = _writer.PutKept(record.Key.Span, record.Value, record.Version, record.ExpiresAtMs, out var oldValueLength);
-        CountPut(replaced, record.Key.Length, record.Value.Length, oldValueLength);
+        ThrowIfVisited();
+        if (Count == 0)
+        {
+            return range;
+        }
+
+        var index = _path.Descend(range.From).IndexOf(range.From, out _);
+        var leaf = EditLeaf();
+        var bytesBefore = Bytes;
+        while (index < leaf.Count && range.Reaches(leaf.Key(index)) && bytesBefore - Bytes < maxBytes)
+        {
+            if (sparesUsed && leaf.CellAt(index).IsUsed)
+            {
+                leaf.CellAt(index).Mark(isUsed: false);
+                index++;
+            }
+            else
+            {
+                RemoveAt(leaf, index);
+            }
+        }
+
+        var passed = range.Before(index < leaf.Count ? leaf.Key(index).ToArray() : _path.EndOfLeaf());
+        _path.Rebalance();
+        return passed;
     }
 
     /// <summary>Checks and measures the whole structure, for tests. Throws if anything is wrong.</summary>
     internal TreeShape Validate()
     {
-        var shape = TreeShape.Of(_writer.Root, _writer.Limits);
+        var shape = new TreeShape(_pages, _path.Root, _limits);
         return shape.Records == Count && shape.RecordBytes == Bytes
             ? shape
             : throw new InvalidOperationException($"{shape.Records} records of {shape.RecordBytes} bytes, counted as {Count} of {Bytes}.");
     }
 
-    private void CountPut(bool replaced, int keyLength, int valueLength, int oldValueLength)
+    private Node EditLeaf() => new(_pages.Edit(_path.Leaf));
+
+    private void PutCell(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs, PageId outside)
     {
-        Count += replaced ? 0 : 1;
-        Bytes += valueLength + (replaced ? -oldValueLength : keyLength);
+        var leaf = _path.Descend(key);
+        var index = leaf.IndexOf(key, out var found);
+
+        // Copy input that is in the leaf itself, because the change could overwrite it.
+        key = leaf.Overlaps(key) ? key.ToArray() : key;
+        value = leaf.Overlaps(value) ? value.ToArray() : value;
+        var draft = new Cell.Draft(key, value, version, expiresAtMs, outside);
+        Bytes += key.Length + value.Length;
+        if (found)
+        {
+            ReplaceAt(EditLeaf(), index, draft);
+        }
+        else
+        {
+            Count++;
+            _path.Insert(index, draft);
+            _path.Rebalance();
+        }
+    }
+
+    private void ReplaceAt(Node leaf, int index, Cell.Draft draft)
+    {
+        var old = leaf.CellAt(index);
+        var oldValue = old.Page;
+        Bytes -= old.Key.Length + old.ValueIn(_pages).Length;
+        draft = draft with { IsUsed = old.IsUsed };
+        if (draft.Length <= old.Length)
+        {
+            leaf.Overwrite(index, draft);
+        }
+        else
+        {
+            leaf.RemoveAt(index);
+            _path.Insert(index, draft);
+        }
+
+        FreeValue(oldValue); // Only now, since the new value may be a part of it.
+        if (draft.Length != old.Length)
+        {
+            _path.Rebalance();
+        }
+    }
+
+    private void RemoveAt(Node leaf, int index)
+    {
+        var cell = leaf.CellAt(index);
+        Count--;
+        Bytes -= cell.Key.Length + cell.ValueIn(_pages).Length;
+        FreeValue(cell.Page);
+        leaf.RemoveAt(index);
+    }
+
+    private void FreeValue(PageId outside)
+    {
+        if (outside != PageId.None)
+        {
+            _pages.Free(outside);
+        }
     }
 
     private void ThrowIfInvalid(ReadOnlySpan<byte> key)

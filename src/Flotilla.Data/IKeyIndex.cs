@@ -9,6 +9,6 @@ public interface IKeyIndex : IRecordView
     /// <summary>Deletes a key that is there.</summary>
     void Delete(ReadOnlySpan<byte> key);
 
-    /// <summary>Gives up all keys, in O(1). Nobody may look for them again, since a disk may still have them.</summary>
+    /// <summary>Gives up all keys, without visiting them. Nobody may look for them again, since a disk may still have them.</summary>
     void Clear();
 }

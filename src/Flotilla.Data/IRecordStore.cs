@@ -21,7 +21,7 @@ public interface IRecordStore : IRecordView
     /// <summary>Removes a record. Returns true if the key existed.</summary>
     bool Remove(ReadOnlySpan<byte> key);
 
-    /// <summary>An immutable view of the current records, in O(1). It need not be released.</summary>
+    /// <summary>An immutable view of the current records. It copies none of them, and need not be released.</summary>
     IRecordView Snapshot();
 
     /// <summary>As <see cref="Put"/>, for a key that is certainly missing. It need not be fetched.</summary>
@@ -53,8 +53,8 @@ public interface IRecordView
     }
 
     /// <summary>
-    /// Finds a record. Its memory may be slices of a page. Slices of a snapshot never change. Those of a live store are valid
-    /// until its next change, so copy what you need longer.
+    /// Finds a record. Its memory may be slices of a page. Slices of a snapshot never change. Those of a live store are loans
+    /// (<see cref="Record"/>), so copy what you need longer.
     /// </summary>
     bool TryGet(ReadOnlySpan<byte> key, out Record record);
 

@@ -75,7 +75,8 @@ public readonly record struct Version(uint SlotEpoch, uint ModeEpoch, ulong Coun
 
 /// <summary>
 /// One record as a store hands it out. The memory belongs to the store and must not be written to. From a snapshot it stays
-/// as it is as long as the caller holds it; from a live store only until the next change, which may move or reuse the bytes.
+/// as it is as long as the caller holds it; from a live store it is a <em>loan</em>. That ends with the store's next change, and at the
+/// latest with the flush of its replica, since both may move or reuse the bytes.
 /// </summary>
 /// <param name="Key">The key's bytes; keys are ordered bytewise.</param>
 /// <param name="Value">The value's bytes.</param>
@@ -84,16 +85,17 @@ public readonly record struct Version(uint SlotEpoch, uint ModeEpoch, ulong Coun
 public readonly record struct Record(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, Version Version, long ExpiresAtMs)
 {
     /// <summary>
-    /// A value from this length on may lie in memory that others keep too (<see cref="IRecordStore.PutKept"/>). No page is as long.
+    /// A value from this length on may lie in memory that others keep too (<see cref="IRecordStore.PutKept"/>).
     /// </summary>
     public const int LongBytes = 64 << 10;
 
     /// <summary>
-    /// The value, to keep for as long as one likes. A long one lies in memory which no store writes to again, and is not
-    /// copied: many may read it at once. What lies in a page always has a part of its cell before it.
+    /// The value, to keep for as long as one likes. No store writes to a long value again, nor to one that is a whole array, so
+    /// these are not copied.
     /// </summary>
-    public ReadOnlyMemory<byte> KeepValue() =>
-        Value.Length >= LongBytes
-            || (MemoryMarshal.TryGetArray(Value, out var array) && array.Offset == 0 && array.Count == array.Array!.Length)
-            ? Value : Value.ToArray();
+    public ReadOnlyMemory<byte> KeepValue()
+    {
+        var isWholeArray = !Value.IsEmpty && MemoryMarshal.TryGetArray(Value, out var array) && array.Count == array.Array!.Length;
+        return isWholeArray || Value.Length >= LongBytes ? Value : Value.ToArray();
+    }
 }

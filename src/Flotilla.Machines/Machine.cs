@@ -2,8 +2,10 @@ using System.Net;
 using System.Net.Sockets;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
+using Flotilla.Data.Pages;
 using Flotilla.Machines.Connections;
 using Flotilla.Machines.Disk;
+using Flotilla.Machines.Memory;
 using Flotilla.Machines.Real;
 using Flotilla.Machines.Sockets;
 using Microsoft.AspNetCore.Hosting.Server;
@@ -65,8 +67,11 @@ public abstract class Machine : TimeProvider
     /// <summary>How long the calling thread has had a processor, and how long the garbage collector has stopped all threads.</summary>
     public abstract (TimeSpan Running, TimeSpan Collecting) ThreadTime { get; }
 
-    /// <summary>The limit of the heap, in bytes.</summary>
-    public abstract long HeapBytes { get; }
+    /// <summary>The memory of the process, and how it is divided.</summary>
+    public abstract MemoryPlan Memory { get; }
+
+    /// <summary>The memory for caches, outside the heap.</summary>
+    public abstract SlabPool Slabs { get; }
 
     /// <summary>The bytes of the process that are in RAM.</summary>
     public abstract long ResidentBytes { get; }
@@ -139,8 +144,8 @@ public abstract class Machine : TimeProvider
     /// <param name="kept">How many full files are kept.</param>
     public abstract ILogFile OpenLog(string path, long maxBytes, int kept);
 
-    /// <summary>Begins to measure the heap.</summary>
-    /// <param name="records">Returns the approximate bytes of all records.</param>
+    /// <summary>Begins to measure the memory.</summary>
+    /// <param name="records">Returns the approximate bytes of the records on the heap.</param>
     public abstract IMemoryMeter MeasureMemory(Func<long> records);
 
     /// <summary>The framework drops fractions of a millisecond, so a loop that waits for a deadline would spin at its end.</summary>
@@ -158,14 +163,4 @@ public abstract class Machine : TimeProvider
         (var before, _current) = (_current, machine);
         return before;
     }
-}
-
-/// <summary>Measures the memory in use, without garbage. One thread at a time.</summary>
-public interface IMemoryMeter
-{
-    /// <summary>The bytes in use.</summary>
-    long Read();
-
-    /// <summary>Starts a garbage collection, if it may reduce the result of <see cref="Read"/>.</summary>
-    void Collect();
 }

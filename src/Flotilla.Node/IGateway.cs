@@ -1,4 +1,5 @@
 using Flotilla.Contracts.Http;
+using Flotilla.Machines.Memory;
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Identity;
@@ -178,13 +179,21 @@ public sealed record ClusterView(
     public bool HasRedisDatabases => Shards.Any(static shard => shard.Level >= FormatLevel.RedisDatabases);
 }
 
-/// <summary>The memory of a node for data, in bytes (docs/operate/plan.md).</summary>
+/// <summary>The memory of a node, in bytes (docs/operate/plan.md).</summary>
+/// <param name="Used">The data that can make it full: all but the cache and the unwritten changes.</param>
+/// <param name="Budget">The limit of that data.</param>
 public sealed record MemoryView(long Used, long Budget)
 {
-    /// <summary>The part of <see cref="Used"/> that caches records, and gives way to anything else.</summary>
+    /// <summary>What each part of the process may take.</summary>
+    public required MemoryAccounts Accounts { get; init; }
+
+    /// <summary>All data in memory.</summary>
+    public long AllData => Used + Cache + Unwritten;
+
+    /// <summary>The cached records, which give way to anything else.</summary>
     public long Cache { get; init; }
 
-    /// <summary>The part of <see cref="Used"/> that holds changes until their checkpoint.</summary>
+    /// <summary>The changes that wait for their checkpoint.</summary>
     public long Unwritten { get; init; }
 
     /// <summary>The size of the files with the records.</summary>

@@ -53,7 +53,7 @@ public sealed class Replica
     /// <param name="recovered">What the disk holds.</param>
     /// <param name="seed">Seeds the election timeouts.</param>
     /// <param name="clock">The time.</param>
-    /// <param name="store">An empty store for the records; null for the copy-on-write tree.</param>
+    /// <param name="store">An empty store for the records; null for a tree on the heap.</param>
     /// <param name="restored">The state of <see cref="RaftRecovery.Snapshot"/>; null if there is none.</param>
     /// <param name="boot">Counts the starts of this data directory, so it is higher at every start. 1 to 2^48 - 1.</param>
     /// <param name="registers">The register state on the disk, which this replica takes over; null for none.</param>
@@ -309,6 +309,7 @@ public sealed class Replica
         {
             state.Level = Math.Max(Machine.Level, configuration.Level);
             state.KeepEvents(_context.Options.EventBytes);
+            Cache?.EvictAll();
             _context.Install(state, clock.Now);
             Saves.NoteInstalled();
             Raft.NoteChecksum(state.Checksum);

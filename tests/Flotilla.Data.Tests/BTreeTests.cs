@@ -253,7 +253,7 @@ public sealed class BTreeTests
 
         // Counts the pages, and estimates the objects around them generously. The benchmark measures the heap itself.
         var shape = tree.Validate();
-        var bytes = shape.PageBytes + (shape.Leaves * (24 + 56 + 72L)) + (shape.Inners * 1700L);
+        var bytes = shape.PageBytes + (shape.Leaves * 100L);
         Assert.InRange((bytes - tree.Bytes) / (double)tree.Count, 0, 40);
     }
 

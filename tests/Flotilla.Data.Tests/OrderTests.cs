@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using Flotilla.Data.Pages;
 using Flotilla.Data.Tree;
 
 namespace Flotilla.Data.Tests;
@@ -21,7 +22,7 @@ public sealed class OrderTests
     [EveryPairOfOrders]
     public void A_tree_filled_and_emptied_in_any_order_stays_sound(Order fill, Order empty)
     {
-        var tree = new BTree(TreeLimits.Default with { Fanout = 16 });
+        var tree = new BTree(new HeapPages(), TreeLimits.Default with { NodeBytes = 1024 });
         foreach (var number in Numbers(fill))
         {
             tree.Put(Key(number), Key(number), new Version(1, 0, (ulong)number, 0), 0);
@@ -49,8 +50,7 @@ public sealed class OrderTests
         }
 
         var nothing = tree.Validate();
-        Assert.Equal((1, 1, 0, 0), (nothing.Depth, nothing.Leaves, nothing.Inners, nothing.Records));
-        Assert.InRange(nothing.PageBytes, 0, TreeLimits.Default.PageBytes / 8);
+        Assert.Equal((0, 0, 0), (nothing.Depth, nothing.Records, nothing.PageBytes));
         Assert.Equal((0, 0), (tree.Count, tree.Bytes));
     }
 
@@ -66,7 +66,7 @@ public sealed class OrderTests
         }
 
         var shape = tree.Validate();
-        Assert.True(shape.UsedBytes > 0.95 * shape.Leaves * TreeLimits.Default.PageBytes, $"{shape}");
+        Assert.True(shape.UsedBytes > 0.95 * shape.PageBytes, $"{shape.UsedBytes} of {shape.PageBytes}");
     }
 
     [Fact]

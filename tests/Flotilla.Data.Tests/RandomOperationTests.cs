@@ -8,9 +8,9 @@ namespace Flotilla.Data.Tests;
 /// </summary>
 public sealed class RandomOperationTests
 {
-    // With tiny pages and fan-outs, a few thousand records make trees of five and more levels.
-    private static readonly TreeLimits Tiny = new(256, 8, 64);
-    private static readonly TreeLimits Small = new(512, 8, 1024);
+    // With tiny pages, a few thousand records make trees of five and more levels.
+    private static readonly TreeLimits Tiny = new(256, 64);
+    private static readonly TreeLimits Small = new(512, 1024);
 
     private static int Seeds => int.TryParse(Environment.GetEnvironmentVariable("FLOTILLA_DATA_SEEDS"), out var seeds) ? seeds : 12;
 
@@ -33,7 +33,7 @@ public sealed class RandomOperationTests
     [InlineData(Keys.Random)]
     [InlineData(Keys.SharedPrefixes)]
     public void No_leaf_of_small_records_stays_too_empty(Keys keys) =>
-        RunSeeds(keys, TreeLimits.Default with { Fanout = 8 }, maxValueLength: 300, length: 6000, everyLeafFilled: true);
+        RunSeeds(keys, TreeLimits.Default, maxValueLength: 300, length: 6000, everyLeafFilled: true);
 
     [Theory]
     [InlineData(Keys.Random)]
@@ -61,7 +61,7 @@ public sealed class RandomOperationTests
         for (var seed = 1; seed <= Seeds; seed++)
         {
             var script = new ScriptWriter(seed, keys, maxValueLength).Write(length);
-            ScriptRunner.MustHold(script, limits, everyLeafFilled, $"Seed {seed} of {keys} keys in pages of {limits.PageBytes}");
+            ScriptRunner.MustHold(script, limits, everyLeafFilled, $"Seed {seed} of {keys} keys in pages of {limits.NodeBytes}");
         }
     }
 }

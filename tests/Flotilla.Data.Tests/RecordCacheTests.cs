@@ -49,6 +49,8 @@ public sealed class RecordCacheTests
                     action();
                 }
             }
+
+            cache.Validate();
         }
 
         Assert.InRange(answers, 2000, int.MaxValue);
@@ -57,7 +59,7 @@ public sealed class RecordCacheTests
     [Fact]
     public void An_unknown_key_is_never_taken_for_missing()
     {
-        var cache = new RecordCache(count: 1, bytes: 2);
+        var cache = new RecordCache(new CheckedSlabs(), count: 1, bytes: 2);
         Assert.Throws<InvalidOperationException>(() => cache.TryGet("k"u8, out _));
         Assert.Throws<InvalidOperationException>(() => cache.Remove("k"u8));
         Assert.Throws<InvalidOperationException>(() => cache.Put("k"u8, "v"u8, default, 0));
@@ -114,7 +116,7 @@ public sealed class RecordCacheTests
     {
         for (var maxBytes = 0; maxBytes < 100; maxBytes++)
         {
-            var cache = new RecordCache { MaxBytes = maxBytes };
+            var cache = new RecordCache(new CheckedSlabs()) { MaxBytes = maxBytes };
             cache.Evict();
             cache.WarmUp();
             Assert.Empty(ReadsOf(cache));
@@ -138,7 +140,7 @@ public sealed class RecordCacheTests
     [Fact]
     public void A_hanging_disk_gets_a_limited_number_of_reads()
     {
-        var cache = new RecordCache(count: 1, bytes: 2);
+        var cache = new RecordCache(new CheckedSlabs(), count: 1, bytes: 2);
         Assert.DoesNotContain(Enumerable.Range(0, 2 * RecordCache.MaxReads), i => cache.Fetch(Key(i)));
         Assert.Equal(RecordCache.MaxReads, ReadsOf(cache).Count);
     }
@@ -199,7 +201,8 @@ public sealed class RecordCacheTests
         }
         else if (kind < 4)
         {
-            var value = random.GetItems(Letters, random.Next(200) == 0 ? Record.LongBytes : random.Next(30));
+            var length = random.Next(200) switch { 0 => Record.LongBytes, < 10 => random.Next(3000), _ => random.Next(30) };
+            var value = random.GetItems(Letters, length);
             var record = new Record(key, value, version, random.Next(3));
             model.Put(record);
             cache.Put(record);

@@ -1,4 +1,5 @@
 using System.Text;
+using Flotilla.Data.Pages;
 using Flotilla.Data.Tests.Harness;
 using Flotilla.Data.Tree;
 
@@ -45,7 +46,7 @@ public sealed class SnapshotTests
             return record;
         }).ToArray();
 
-        // Makes so many changes, with pages returned to the pool and reused, that every free page is overwritten.
+        // Makes so many changes that every page is changed or freed.
         for (var round = 0; round < 4; round++)
         {
             for (var i = 0; i < 5000; i++)
@@ -67,21 +68,16 @@ public sealed class SnapshotTests
     }
 
     [Fact]
-    public void A_snapshot_costs_the_same_however_large_the_tree_is()
+    public void A_snapshot_copies_no_records()
     {
-        Assert.Equal(Cost(BTreeTests.Numbered(10)), Cost(BTreeTests.Numbered(100_000)));
-
-        static long Cost(BTree tree)
-        {
-            tree.Snapshot();
-            var before = GC.GetAllocatedBytesForCurrentThread();
-            tree.Snapshot();
-            return GC.GetAllocatedBytesForCurrentThread() - before;
-        }
+        var tree = BTreeTests.Numbered(100_000);
+        var before = GC.GetAllocatedBytesForCurrentThread();
+        tree.Snapshot();
+        Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 0, tree.Bytes / 50);
     }
 
     [Fact]
-    public void A_write_after_a_snapshot_copies_one_way_from_root_to_leaf_and_only_once()
+    public void A_write_after_a_snapshot_copies_its_leaf_and_only_once()
     {
         var tree = BTreeTests.Numbered(100_000);
         tree.Put("key-050000"u8, "key-050000"u8, default, 0);
@@ -90,7 +86,7 @@ public sealed class SnapshotTests
         var first = Allocated(tree);
         var second = Allocated(tree);
 
-        Assert.InRange(first, 1000, 16_000);
+        Assert.InRange(first, 1000, 5000);
         Assert.Equal(0, second);
         GC.KeepAlive(held);
 
@@ -105,7 +101,7 @@ public sealed class SnapshotTests
     [Fact]
     public async Task A_snapshot_is_read_on_another_thread_while_the_writer_goes_on()
     {
-        var tree = new BTree(new TreeLimits(512, 8, 128));
+        var tree = new BTree(new HeapPages(), new TreeLimits(512, 128));
         var model = Model.Empty;
         var random = new Random(7);
         for (var round = 0; round < 30; round++)

@@ -1,3 +1,4 @@
+using Flotilla.Data.Pages;
 using Flotilla.Data.Tree;
 
 namespace Flotilla.Data.Tests;
@@ -78,32 +79,16 @@ public sealed class TreePartsTests
                     byte[] key = [1, 2, 3];
                     var value = new byte[300];
                     var version = new Version((uint)number, (uint)~number, number, ~number);
-                    var draft = new Cell.Draft(key, value, version, expiresAtMs, outside);
+                    var draft = new Cell.Draft(key, value, version, expiresAtMs, outside ? new PageId(-7) : PageId.None);
                     var bytes = new byte[draft.Length];
                     draft.WriteTo(bytes);
-                    var cell = Cell.Read(bytes, key.Length);
+                    var cell = new Cell(bytes, key.Length);
 
                     Assert.Equal(
                         (version, expiresAtMs, outside, bytes.Length), (cell.Version, cell.ExpiresAtMs, cell.IsOutside, cell.Length));
-                    Assert.Equal(outside ? 0 : 300, cell.ValueLength);
+                    Assert.Equal(outside ? (-7, 4) : (0, 300), (cell.Page.Number, cell.Length - cell.ValueStart));
                 }
             }
         }
-    }
-
-    [Fact]
-    public void A_pool_hands_out_what_it_took_back_and_pages_that_fit()
-    {
-        var pool = new PagePool(4096);
-        Assert.Empty(pool.Take(0));
-        Assert.Equal(512, pool.Take(1).Length);
-        Assert.Equal(4096, pool.Take(4096).Length);
-        Assert.Equal(17_408, pool.Take(17_000).Length);
-
-        var page = pool.Take(1000);
-        pool.Return(page);
-        Assert.NotSame(page, pool.Take(1025));
-        Assert.Same(page, pool.Take(513));
-        Assert.NotSame(page, pool.Take(513));
     }
 }

@@ -9,6 +9,23 @@ namespace Flotilla.Node.Tests;
 /// <summary>Full memory does not stop a node: the cluster refuses further records and goes on.</summary>
 public sealed class FullMemoryTests
 {
+    [SimulatedFact(Seeds = "1")]
+    public async Task The_buffers_of_a_bulk_load_shrink_the_cache_of_the_smallest_node_but_do_not_make_it_full()
+    {
+        var node = SimulatedCluster.Make(1)[0];
+        node.Host.HeapBytes = MemoryBudget.Least.HeapBytes;
+        await node.StartAsync();
+        await Claim.PassAsync(2);
+        var before = node.Gateway.View.Memory!.Accounts;
+
+        node.Host.OtherBytes = 72 << 20;
+        await Claim.PassAsync(1);
+        await node.Gateway.WriteAsync("key", "value");
+        var after = node.Gateway.View.Memory!.Accounts;
+        Assert.Equal(before.Total, after.Total);
+        Assert.InRange(after.Cache, 1, before.Cache / 2);
+    }
+
     [SimulatedTheory(Seeds = "1"), InlineData(ShardMode.Raft), InlineData(ShardMode.Chain), InlineData(ShardMode.Quorum)]
     public async Task One_full_voter_is_named_at_every_door_while_reads_and_deletes_go_on_until_it_has_room_or_is_gone(ShardMode mode)
     {
@@ -41,7 +58,7 @@ public sealed class FullMemoryTests
     /// <summary>The node sees it at its next check, and the others at theirs. Each checks every 250 ms at least.</summary>
     private static Task UseAsync(WholeNode node, int percent)
     {
-        node.Host.OtherBytes = (new MemoryBudget(node.Host.HeapBytes).DataBytes * percent / 100) + 1;
+        node.Host.OtherBytes = (new MemoryBudget(node.Host.HeapBytes).DataBytes * percent / 100) + 1 + (64 << 20); // with buffers
         return Claim.PassAsync(0.55);
     }
 }

@@ -44,10 +44,12 @@ public sealed class RecordsOnDiskTests
         var node = await SmallHeapAsync();
         await WriteLongAsync(node, 20);
         await node.StopAsync();
+        node.Host.HeapBytes = 96 << 20;
         await node.StartAsync();
         await Claim.WithinAsync(0.6, () => MemoryOf(node).Cache > 20 * Long.Length, "all records are in memory again");
         await WriteLongAsync(node, 120);
-        node.Host.OtherBytes = 9 << 20;
+        await Claim.WithinAsync(0.6, () => MemoryOf(node).Cache is > 9 << 20 and < 11 << 20, "the cache is full");
+        node.Host.OtherBytes = 80 << 20;
         await Claim.WithinAsync(0.6, () => MemoryOf(node).Cache < 3 << 20, "the cache gives way");
         Assert.True(await node.Gateway.HasKeysAsync(120, Long, "{k}"));
         Assert.False(node.Warns());
@@ -190,7 +192,8 @@ public sealed class RecordsOnDiskTests
         var node = (await FilledAsync(1, FormatLevel.RecordsOnDisk - 1))[0];
         await node.StopAsync();
         node.Host.Disk.Folder("records").List().ToList().ForEach(name => node.Host.Disk.Remove($"records/{name}"));
-        node.Host.OtherBytes = (new Replicas.Memory.MemoryBudget(node.Host.HeapBytes).DataBytes * 95 / 100) - (Keys * Value.Length / 2);
+        var data = (new Replicas.Memory.MemoryBudget(node.Host.HeapBytes).DataBytes * 95 / 100) - (Keys * Value.Length / 2);
+        node.Host.OtherBytes = data + Math.Min(data, 64 << 20); // with buffers
         await node.StartAsync();
         Assert.True(await node.Gateway.HasKeysAsync(Keys, Value));
         await Claim.PassAsync(0.3);

@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Net;
-using Flotilla.Machines.Real;
+using Flotilla.Machines.Memory;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Shards.Requests;
 
@@ -88,7 +88,7 @@ public sealed class SmallMemberTests
         await small.Gateway.WriteAsync("k", "the others go on");
 
         var mebibytes = long.Parse(text.Split("--memory ")[1].Split("MiB")[0], CultureInfo.InvariantCulture);
-        await RestartAsync(small, HeapLimit.HeapOf(mebibytes << 20));
+        await RestartAsync(small, new MemoryPlan(mebibytes << 20).MaxHeap);
         await Claim.WithinAsync(3, () => small.Applied().SequenceEqual(cluster[0].Applied()), "it gets past the entry");
         await small.StopAsync();
         await RestartAsync(small, SmallHeapBytes);

@@ -3,6 +3,7 @@ using Flotilla.Data.Cache;
 using Flotilla.Redis;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State.Records;
+using Flotilla.Testing.Records;
 using Flotilla.Topology;
 using Record = Flotilla.Data.Record;
 using Version = Flotilla.Data.Version;
@@ -16,7 +17,8 @@ public sealed class DeferredWritesTests
     [InlineData(250, 3000)]
     public void Deferring_changes_no_record_count_or_checksum(int names, int stepsOfEntry)
     {
-        var (direct, deferring) = (new ChecksummedStore(new BTree(), 0), new ChecksummedStore(new RecordCache(), 0));
+        var direct = new ChecksummedStore(new BTree(), 0);
+        var deferring = new ChecksummedStore(new RecordCache(new CheckedSlabs()), 0);
         var random = new Random(1);
         for (var step = 1; step <= 6000; step++)
         {
@@ -49,7 +51,7 @@ public sealed class DeferredWritesTests
     [Fact]
     public void A_page_that_is_written_often_waits_for_the_checkpoint_once()
     {
-        var cache = new RecordCache();
+        var cache = new RecordCache(new CheckedSlabs());
         var store = new ChecksummedStore(cache, 0);
         for (var entry = 0; entry < 100; entry++)
         {

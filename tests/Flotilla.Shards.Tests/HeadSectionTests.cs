@@ -84,7 +84,7 @@ public sealed class HeadSectionTests
             checkpoint.Changes.Committed();
 
             var state = _stores.StateOf(default)!;
-            var found = Head.Read(_stores.HeadOf(state), new CachedStore(state.Store, state.Sizes)).Machine;
+            var found = Head.Read(_stores.HeadOf(state), new CachedStore(state.Store, new CheckedSlabs(), state.Sizes)).Machine;
             Assert.Equal(KeysOf(machine), KeysOf(found));
             Assert.Equal(withEvents ? EventsOf(machine) : "", EventsOf(found));
         }

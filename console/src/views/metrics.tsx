@@ -5,6 +5,7 @@ import type { Numbers, Replica, Sample } from "../contract";
 import { byName, bytes, compact, count, latency, plural } from "../format";
 import { Choice, Explain } from "../parts";
 import { history, useKnown } from "../store";
+import { Accounts } from "./memory";
 
 /** Its value is undefined in a second without such calls: the line then goes straight on to the next one. Null is a gap. */
 type Curve = [string, (s: Sample) => number | null | undefined];
@@ -202,6 +203,7 @@ export function MetricsView() {
                 />
                 <Load title="By shard" rows={perShard(replicas)} />
             </div>
+            <Accounts />
         </>
     );
 }

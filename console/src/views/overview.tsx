@@ -4,6 +4,7 @@ import type { Sample, Shard } from "../contract";
 import { byName, bytes, compact, count, latency, margin, plural } from "../format";
 import { Command, Explain, Mark, Meter, Spark } from "../parts";
 import { history, useKnown } from "../store";
+import { dataBesideCache } from "./memory";
 
 export function OverviewView() {
     const cluster = useKnown("cluster");
@@ -114,8 +115,9 @@ function Tiles(props: { total: Sample }) {
             <Tile name="Memory" value={bytes(total.memoryResident || null)}>
                 in RAM, all nodes and routers
                 <br />
-                <Meter label="Memory for data" used={total.memoryUsed} of={total.memoryBudget} /> data takes{" "}
-                {bytes(total.memoryUsed)} of its limit of {bytes(total.memoryBudget)}
+                <Meter label="Memory for data" used={dataBesideCache(total)} of={total.memoryBudget} /> data takes{" "}
+                {bytes(dataBesideCache(total))} of its limit of {bytes(total.memoryBudget)}, beside a cache of{" "}
+                {bytes(total.memoryCache)}
             </Tile>
             <Tile name="Disk" value={bytes(total.diskUsed)}>
                 in the data directories of all nodes; {bytes(total.diskFree)} free on the fullest disk
@@ -188,7 +190,7 @@ function Nodes() {
                                         {now && (
                                             <Meter
                                                 label={`Memory for data of ${node.id}`}
-                                                used={now.memoryUsed}
+                                                used={dataBesideCache(now)}
                                                 of={now.memoryBudget}
                                             />
                                         )}

@@ -1,6 +1,6 @@
 using Flotilla.Cli.Flags;
 using Flotilla.Contracts;
-using Flotilla.Machines.Real;
+using Flotilla.Machines.Memory;
 using Flotilla.Node;
 using Flotilla.Raft;
 using Flotilla.Shards.Hosting;
@@ -86,8 +86,8 @@ internal static class NodeFlags
     /// <summary>The memory of a node.</summary>
     public static Flag<long> Memory { get; } = new(
         "--memory", "SIZE",
-        "Memory of the process; most of it caches the records on disk [default: all memory of the container or machine]",
-        Readers.Size(HeapLimit.LeastMemory, 1L << 50));
+        "Memory of the process; most of it caches the records on disk [default: all of a container; on a machine, half for the cache]",
+        Readers.Size(MemoryPlan.LeastTotal, 1L << 50));
 
     private static Flag<long> SegmentSize { get; } = new(
         "--segment-size", "SIZE", "Size of one file of the write-ahead log", Readers.Size(1 << 20, WalOptions.MaxSegmentBytes), "64MiB");

@@ -1,3 +1,5 @@
+using Flotilla.Data.Pages;
+
 namespace Flotilla.Data.Cache;
 
 /// <summary>The caches of one replica's records and indexes. They share a limit and their checkpoints. Not thread-safe.</summary>
@@ -11,8 +13,9 @@ public sealed class CachedStore
 
     /// <summary>Empty caches in front of a store on disk.</summary>
     /// <param name="number">The store.</param>
+    /// <param name="slabs">Gives the caches their memory.</param>
     /// <param name="sizes">What it has. A space that is not named is empty.</param>
-    public CachedStore(uint number, params IReadOnlyList<SpaceSize> sizes)
+    public CachedStore(uint number, SlabPool slabs, params IReadOnlyList<SpaceSize> sizes)
     {
         Number = number;
         Spaces = [Records = Open(KeySpace.Records), _expiry = Open(KeySpace.Expiry), _staged = Open(KeySpace.Staged)];
@@ -20,7 +23,7 @@ public sealed class CachedStore
         RecordCache Open(KeySpace space)
         {
             var size = sizes.FirstOrDefault(size => size.Space == space);
-            return new RecordCache(size.Count, size.Bytes) { Store = this, Space = space };
+            return new RecordCache(slabs, size.Count, size.Bytes) { Store = this, Space = space };
         }
     }
 
@@ -39,11 +42,20 @@ public sealed class CachedStore
     /// <inheritdoc cref="RecordCache.CachedBytes"/>
     public long CachedBytes => Records.CachedBytes + _expiry.CachedBytes + _staged.CachedBytes;
 
+    /// <inheritdoc cref="RecordCache.SlabBytes"/>
+    public long SlabBytes => Records.SlabBytes + _expiry.SlabBytes + _staged.SlabBytes;
+
+    /// <summary>The records and their expiry index are in memory as a whole, so there is nothing to warm up.</summary>
+    public bool IsWarm => Records.IsWhole && _expiry.IsWhole;
+
     /// <inheritdoc cref="RecordCache.WholeBytes"/>
     public long WholeBytes => Records.WholeBytes + _expiry.WholeBytes + _staged.WholeBytes;
 
     /// <inheritdoc cref="RecordCache.UnwrittenBytes"/>
     public long UnwrittenBytes => Records.UnwrittenBytes + _expiry.UnwrittenBytes + _staged.UnwrittenBytes;
+
+    /// <summary>The highest <see cref="MaxBytes"/> with which <see cref="SlabBytes"/> stay within so much memory.</summary>
+    public static long MaxBytesWithin(long memoryBytes) => memoryBytes / (Arena.PagesPerHole + 1) * Arena.PagesPerHole;
 
     /// <inheritdoc cref="RecordCache.Evict"/>
     public bool Evict()
@@ -53,6 +65,24 @@ public sealed class CachedStore
         var isDone = _staged.Evict() & _expiry.Evict();
         Records.MaxBytes = Math.Max(0, MaxBytes - _expiry.CachedBytes - _staged.CachedBytes);
         return Records.Evict() && isDone;
+    }
+
+    /// <inheritdoc cref="RecordCache.EvictAll"/>
+    public void EvictAll()
+    {
+        foreach (var cache in Spaces)
+        {
+            cache.EvictAll();
+        }
+    }
+
+    /// <inheritdoc cref="RecordCache.Validate"/>
+    public void Validate()
+    {
+        foreach (var cache in Spaces)
+        {
+            cache.Validate();
+        }
     }
 
     /// <summary>Hands out the reads that were requested since the last call, and those that warm the caches up.</summary>

@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Flotilla.Data.Pages;
 using Flotilla.Data.Tree;
 
 namespace Flotilla.Data.Cache;
@@ -9,58 +10,58 @@ namespace Flotilla.Data.Cache;
 /// </summary>
 internal sealed class ChangeLog
 {
-    private const int PageBytes = 64 << 10;
-    private const int BytesBesideCell = 80; // in the list and the index
+    private const int BytesBesideCell = 80; // in the list, the index and the sort of a checkpoint
 
-    private readonly List<Change> _changes = [];
     private readonly BTree _index = new(); // The counter of a key's version is the number of its last change.
-    private readonly Dictionary<ReadOnlyMemory<byte>, int> _outside = new(SameBytes.Instance); // The same, for values outside the pages.
+    private readonly Dictionary<ReadOnlyMemory<byte>, PageId> _lastKept = new(SameBytes.Instance);
     private int _indexed;
-    private byte[] _page = [];
-    private int _used;
 
-    public IReadOnlyList<Change> Changes => _changes;
+    public ChangeList Changes { get; } = new();
 
     /// <summary>Its approximate memory.</summary>
-    public long Bytes { get; private set; }
+    public long Bytes => Changes.Bytes + ((long)Changes.Count * BytesBesideCell);
 
     /// <summary>The later changes; null while this log takes them.</summary>
     public ChangeLog? Next { get; set; }
 
-    public Change Add(in Cell.Draft draft, bool isRemoval)
+    /// <summary>Adds a put, with a copy of its value.</summary>
+    public Change Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs) =>
+        value.Length > TreeLimits.Default.InlineValueBytes
+            ? PutKept(key, value.ToArray(), version, expiresAtMs)
+            : Changes.Add(new Cell.Draft(key, value, version, expiresAtMs), isRemoval: false);
+
+    /// <summary>Adds a put of an immutable value, without a copy.</summary>
+    public Change PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
     {
-        if (draft.Length > _page.Length - _used)
+        var kept = Changes.Keep(value);
+        var change = Changes.Add(new Cell.Draft(key, [], version, expiresAtMs, kept), isRemoval: false);
+
+        // A short command may rewrite a long value, again and again.
+        ref var last = ref CollectionsMarshal.GetValueRefOrAddDefault(_lastKept, change.Record.Key, out var isRewritten);
+        if (isRewritten)
         {
-            (_page, _used) = (new byte[Math.Max(draft.Length, Math.Min(2 * _page.Length, PageBytes))], 0);
+            Changes.Drop(last);
         }
 
-        _changes.Add(new Change(_page, _used, in draft, isRemoval));
-        if (draft.IsOutside)
-        {
-            // A short command may rewrite a long value, again and again.
-            ref var last = ref CollectionsMarshal.GetValueRefOrAddDefault(_outside, _page.AsMemory(_used, draft.Key.Length), out var had);
-            Bytes -= had ? _changes[last].DropValue() : 0;
-            last = _changes.Count - 1;
-        }
-
-        _used += draft.Length;
-        Bytes += draft.Length + BytesBesideCell + (draft.IsOutside ? draft.Value.Length : 0);
-        return _changes[^1];
+        last = kept;
+        return change;
     }
+
+    public Change Remove(ReadOnlySpan<byte> key) => Changes.Add(new Cell.Draft(key, [], Version.None, 0), isRemoval: true);
 
     /// <summary>Repeats the last change of each key of a range in a tree.</summary>
     public void Replay(KeyRange range, BTree tree)
     {
-        for (; _indexed < _changes.Count; _indexed++)
+        for (; _indexed < Changes.Count; _indexed++)
         {
-            _index.Put(_changes[_indexed].Key, [], new Version(0, 0, (ulong)_indexed, 0), 0);
+            _index.Put(Changes.KeyAt(_indexed), [], new Version(0, 0, (ulong)_indexed, 0), 0);
         }
 
-        var replayer = new Replayer(_changes, tree);
+        var replayer = new Replayer(Changes, tree);
         range.Visit(_index, ref replayer);
     }
 
-    private readonly struct Replayer(List<Change> changes, BTree tree) : IRecordVisitor
+    private readonly struct Replayer(ChangeList changes, BTree tree) : IRecordVisitor
     {
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {

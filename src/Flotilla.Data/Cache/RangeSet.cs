@@ -1,19 +1,31 @@
 namespace Flotilla.Data.Cache;
 
 /// <summary>A set of keys, as ranges that neither overlap nor touch.</summary>
-internal sealed class RangeSet
+/// <param name="ranges">An empty tree for them. A key there is 0 and the end of a range, or 1 for no end. Its value is the start.</param>
+internal sealed class RangeSet(BTree ranges)
 {
-    // Key: 0 and the end of a range, or 1 for no end. Value: its start.
-    private readonly BTree _ranges = new();
+    /// <summary>It has every key. Its tree is empty then, and takes no memory.</summary>
+    public bool HasAll { get; private set; }
 
-    /// <summary>Its approximate size in memory.</summary>
-    public long Bytes => RecordMemory.Of(_ranges.Bytes, _ranges.Count);
+    public bool IsEmpty => !HasAll && ranges.Count == 0;
 
     /// <summary>The range with this key, or else the next one; null if there is none.</summary>
-    public KeyRange? AtOrAfter(ReadOnlySpan<byte> key) => First([0, .. key, 0]);
+    public KeyRange? AtOrAfter(ReadOnlySpan<byte> key)
+    {
+        if (ranges.Count == 0)
+        {
+            return HasAll ? KeyRange.All : null;
+        }
+
+        return Find([0, .. key, 0]);
+    }
 
     /// <summary>The range with this key; null if there is none.</summary>
     public KeyRange? Around(ReadOnlySpan<byte> key) => AtOrAfter(key) is { } range && key.SequenceCompareTo(range.From) >= 0 ? range : null;
+
+    /// <summary>The beginning of a range that has about so many ranges of this set at most. It is quick to add or remove.</summary>
+    public KeyRange Clip(KeyRange range, int count) =>
+        ranges.Count <= count ? range : range.Before(Find(KeyOf(range.From), skipped: count)?.To);
 
     public void Add(KeyRange range) => Insert(TakeTouching(range));
 
@@ -27,17 +39,30 @@ internal sealed class RangeSet
         }
     }
 
-    public void Clear() => _ranges.Clear();
+    public void Clear()
+    {
+        HasAll = false;
+        if (ranges.Count > 0)
+        {
+            ranges.Clear();
+        }
+    }
 
     private static byte[] KeyOf(byte[]? end) => end is null ? [1] : [0, .. end];
 
     // Removes the ranges that overlap or touch one, and returns their union with it.
     private KeyRange TakeTouching(KeyRange range)
     {
-        var union = range;
-        while (First(KeyOf(range.From)) is { } next && (range.To is null || next.From.AsSpan().SequenceCompareTo(range.To) <= 0))
+        if (HasAll)
         {
-            _ranges.Remove(KeyOf(next.To));
+            HasAll = false;
+            return KeyRange.All;
+        }
+
+        var union = range;
+        while (Find(KeyOf(range.From)) is { } next && (range.To is null || next.From.AsSpan().SequenceCompareTo(range.To) <= 0))
+        {
+            ranges.Remove(KeyOf(next.To));
             union = new KeyRange(
                 next.From.AsSpan().SequenceCompareTo(union.From) < 0 ? next.From : union.From,
                 union.To is not null && next.Reaches(union.To) ? next.To : union.To);
@@ -48,25 +73,36 @@ internal sealed class RangeSet
 
     private void Insert(KeyRange range)
     {
-        if (!range.IsEmpty)
+        if (range is { From: [], To: null })
         {
-            _ranges.Put(KeyOf(range.To), range.From, Version.None, 0);
+            HasAll = true;
+        }
+        else if (!range.IsEmpty)
+        {
+            ranges.Put(KeyOf(range.To), range.From, Version.None, 0);
         }
     }
 
-    private KeyRange? First(ReadOnlySpan<byte> from)
+    private KeyRange? Find(ReadOnlySpan<byte> from, int skipped = 0)
     {
-        var first = default(FirstRange);
-        _ranges.Visit(from, ref first);
+        var first = new FirstRange(skipped);
+        ranges.Visit(from, ref first);
         return first.Range;
     }
 
-    private struct FirstRange : IRecordVisitor
+    private struct FirstRange(int skipped) : IRecordVisitor
     {
+        private int _toSkip = skipped;
+
         public KeyRange? Range { get; private set; }
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
+            if (_toSkip-- > 0)
+            {
+                return true;
+            }
+
             Range = new KeyRange(value.ToArray(), key[0] == 0 ? key[1..].ToArray() : null);
             return false;
         }

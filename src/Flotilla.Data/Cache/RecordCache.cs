@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using Flotilla.Data.Pages;
 using Flotilla.Data.Tree;
 
 namespace Flotilla.Data.Cache;
@@ -19,7 +20,7 @@ namespace Flotilla.Data.Cache;
 /// eviction. So it gets all that it needs together, however small the cache is.</item>
 /// </list>
 /// </remarks>
-public sealed partial class RecordCache : IRecordStore, IKeyIndex
+public sealed class RecordCache : IRecordStore, IKeyIndex
 {
     /// <summary>The longest key, in bytes. Ends of ranges and keys on disk have a few more.</summary>
     public const int MaxKeyBytes = BTree.MaxKeyBytes - 8;
@@ -30,9 +31,19 @@ public sealed partial class RecordCache : IRecordStore, IKeyIndex
     private const int MaxReadBytes = 256 << 10;
     private const int ReadsPerCache = 8;
 
-    private readonly BTree _tree = new();
-    private readonly RangeSet _known = new();
-    private readonly RangeSet _pinned = new();
+    /// <summary>One answer joins at most so many known ranges, since the loop waits for it. Each missing key may have left one.</summary>
+    private const int MaxJoinedRanges = 4096;
+
+    /// <summary>Holes of this part of the limit are not worth a compaction.</summary>
+    private const int HarmlessHoles = 256;
+
+    private readonly Arena _recordPages;
+    private readonly Arena _rangePages;
+    private readonly BTree _tree;
+    private readonly BTree _rangeTree;
+    private readonly RangeSet _known;
+    private readonly RangeSet _pinned = new(new BTree());
+    private readonly Eviction _eviction;
     private readonly BTree _reading = new(); // the names of unanswered reads
     private readonly List<RecordRead> _reads = [];
     private ChangeLog _unwritten;
@@ -40,16 +51,24 @@ public sealed partial class RecordCache : IRecordStore, IKeyIndex
     private long _frozenBytes;
     private StrongBox<ChangeLog?> _forReads; // those that begin now
     private StrongBox<ChangeLog?> _forEarlierReads = new();
+    private double _roomAtEviction;
 
     /// <summary>An empty cache in front of a disk with so many records, of so many bytes.</summary>
-    public RecordCache(long count = 0, long bytes = 0)
+    public RecordCache(SlabPool slabs, long count = 0, long bytes = 0)
     {
-        (Count, Bytes) = (count, bytes);
+        Count = count;
+        Bytes = bytes;
+        _recordPages = new Arena(slabs);
+        _rangePages = new Arena(slabs);
+        _tree = new BTree(_recordPages, TreeLimits.Default);
+        _rangeTree = new BTree(_rangePages, TreeLimits.Default);
+        _known = new RangeSet(_rangeTree);
+        _eviction = new Eviction(this, _tree, _known, _pinned);
         _unwritten = _newest = new ChangeLog();
         _forReads = new(_unwritten);
         if (count == 0)
         {
-            Learn(KeyRange.All);
+            _known.Add(KeyRange.All);
         }
     }
 
@@ -69,18 +88,36 @@ public sealed partial class RecordCache : IRecordStore, IKeyIndex
     public long UnwrittenBytes => _frozenBytes + _newest.Bytes;
 
     /// <summary>Every key is known.</summary>
-    public bool IsWhole { get; private set; }
+    public bool IsWhole => _known.HasAll;
+
+    /// <summary>The limit of <see cref="CachedBytes"/>. Only what waiting callers need may exceed it.</summary>
+    public long MaxBytes { get; set; } = long.MaxValue;
+
+    /// <summary>The limit of <see cref="LongBytes"/>. Only what waiting callers need may exceed it.</summary>
+    public long MaxLongBytes { get; set; } = long.MaxValue;
+
+    /// <summary>The memory of the cached records and the known ranges.</summary>
+    public long CachedBytes => _recordPages.PageBytes + _rangePages.PageBytes;
+
+    /// <summary>The part of <see cref="CachedBytes"/> that lies on the heap: values of <see cref="Record.LongBytes"/> or more.</summary>
+    public long LongBytes => _recordPages.LongValues.Bytes;
+
+    /// <summary>The RAM that the cache takes outside the heap, including the holes between its pages.</summary>
+    public long SlabBytes => _recordPages.SlabBytes + _rangePages.SlabBytes;
+
+    /// <summary>An estimate of the memory that the cache would need to hold all records.</summary>
+    public long WholeBytes => RecordMemory.Of(Bytes, Count);
+
+    /// <summary>Some records stay for callers that wait.</summary>
+    public bool KeepsAny => !_pinned.IsEmpty;
+
+    // How many times all records would fit, by the estimate.
+    private double Room => MaxBytes / (WholeBytes + 1.0);
 
     /// <inheritdoc/>
     public bool Fetch(ReadOnlySpan<byte> key)
     {
-        if (IsWhole)
-        {
-            return true;
-        }
-
-        Used(key) = true;
-        if (Knows(key))
+        if (IsWhole || _tree.MarkUsed(key) || KnowsWithoutRecord(key))
         {
             return true;
         }
@@ -145,19 +182,53 @@ public sealed partial class RecordCache : IRecordStore, IKeyIndex
     {
         if (!IsWhole)
         {
-            Used(key) = true;
-            Learn(KeyRange.Of(key));
+            _known.Add(KeyRange.Of(key));
         }
     }
 
     /// <summary>Requests the next unknown records, if all of them fit. So data that fits is in memory soon after a start.</summary>
     public void WarmUp()
     {
-        // Even an empty cache needs room for its one known range. Otherwise it would read and evict without end.
-        if (!IsWhole && WholeBytes + (WholeBytes / 16) + Math.Max(_known.Bytes, RecordMemory.Of(1, 1)) < MaxBytes)
+        // The estimate may be too low. So after an eviction it takes more room than then, or the cache would read and evict without end.
+        if (!IsWhole && Room > Math.Max(1, _roomAtEviction) * 17 / 16)
         {
             Ask(new KeyRange(_known.Around([])?.To ?? [], null), MaxReadBytes);
         }
+    }
+
+    /// <summary>The records that were kept for waiting callers may be evicted too. These callers will request them again.</summary>
+    public void KeepNone() => _pinned.Clear();
+
+    /// <summary>Evicts records and closes holes, until the cache is within its limits. All loans of records end.</summary>
+    /// <returns>False if it has stopped early, so that its thread is not held up.</returns>
+    public bool Evict()
+    {
+        if (CachedBytes > MaxBytes || LongBytes > MaxLongBytes)
+        {
+            _roomAtEviction = Room;
+        }
+
+        var isDone = _eviction.EvictLongValues(_recordPages.LongValues);
+        isDone &= _eviction.EvictRecords();
+        isDone &= _recordPages.Compact(MaxBytes / HarmlessHoles);
+        isDone &= _rangePages.Compact(MaxBytes / HarmlessHoles);
+        return isDone;
+    }
+
+    /// <summary>Forgets all that is cached, and returns the slabs. Call it before a cache is dropped.</summary>
+    public void EvictAll()
+    {
+        _tree.Clear();
+        _known.Clear();
+        _rangeTree.Clear();
+        _pinned.Clear();
+    }
+
+    /// <summary>Checks its trees, and that they use all their pages, for tests.</summary>
+    internal void Validate()
+    {
+        _tree.Validate();
+        _rangeTree.Validate();
     }
 
     /// <summary>Hands out the reads that were requested since the last call.</summary>
@@ -194,16 +265,17 @@ public sealed partial class RecordCache : IRecordStore, IKeyIndex
             changes.Replay(range, _tree);
         }
 
-        if (!read.IsOfOneKey || !_tree.TryGet(range.From, out _))
+        if (!read.IsOfOneKey)
         {
-            Learn(range);
+            _known.Add(_known.Clip(range, MaxJoinedRanges));
+        }
+        else if (!_tree.MarkUsed(range.From))
+        {
+            _known.Add(range);
         }
 
         _forEarlierReads.Value = _reading.Count > 0 ? _forEarlierReads.Value : null;
-        if (_pinned.Bytes > 0)
-        {
-            _pinned.Clear();
-        }
+        _pinned.Clear();
     }
 
     /// <summary>Begins a checkpoint. It copies no records.</summary>
@@ -266,12 +338,18 @@ public sealed partial class RecordCache : IRecordStore, IKeyIndex
     }
 
     /// <inheritdoc/>
-    public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs) =>
-        Put(new Cell.Draft(key, value, version, expiresAtMs, outside: IsOutside(value)));
+    public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    {
+        RequireWritable(key);
+        Apply(_newest.Put(key, value, version, expiresAtMs));
+    }
 
     /// <summary>As <see cref="IRecordStore.PutKept"/>, also for a shorter value that is a whole array, and not empty.</summary>
-    public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs) =>
-        Put(new Cell.Draft(key, value, version, expiresAtMs));
+    public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
+    {
+        RequireWritable(key);
+        Apply(_newest.PutKept(key, value, version, expiresAtMs));
+    }
 
     /// <inheritdoc/>
     public bool Remove(ReadOnlySpan<byte> key)
@@ -281,12 +359,8 @@ public sealed partial class RecordCache : IRecordStore, IKeyIndex
             return false;
         }
 
-        if (!IsWhole)
-        {
-            Learn(KeyRange.Of(key));
-        }
-
-        Write(new Cell.Draft(key, [], Version.None, 0, outside: false), isRemoval: true);
+        KnowMissing(key);
+        Apply(_newest.Remove(key));
         return true;
     }
 
@@ -294,7 +368,7 @@ public sealed partial class RecordCache : IRecordStore, IKeyIndex
     public void Insert(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         ArgumentOutOfRangeException.ThrowIfGreaterThan(key.Length, MaxKeyBytes, nameof(key));
-        var change = _newest.Add(new Cell.Draft(key, value, version, expiresAtMs, IsOutside(value)), isRemoval: false);
+        var change = _newest.Put(key, value, version, expiresAtMs);
         if (Knows(key))
         {
             change.ApplyTo(_tree);
@@ -310,7 +384,7 @@ public sealed partial class RecordCache : IRecordStore, IKeyIndex
 
     void IKeyIndex.Delete(ReadOnlySpan<byte> key)
     {
-        _newest.Add(new Cell.Draft(key, [], Version.None, 0, outside: false), isRemoval: true).ApplyTo(_tree);
+        _newest.Remove(key).ApplyTo(_tree);
         (Count, Bytes) = (Count - 1, Bytes - key.Length);
     }
 
@@ -320,27 +394,30 @@ public sealed partial class RecordCache : IRecordStore, IKeyIndex
         (Count, Bytes) = (0, 0);
     }
 
-    private static bool IsOutside(ReadOnlySpan<byte> value) => value.Length > TreeLimits.Default.InlineValueBytes;
+    /// <inheritdoc/>
+    public bool Knows(ReadOnlySpan<byte> key) => IsWhole || _tree.Contains(key) || KnowsWithoutRecord(key);
 
-    private void Put(in Cell.Draft draft)
-    {
-        ArgumentOutOfRangeException.ThrowIfGreaterThan(draft.Key.Length, MaxKeyBytes, nameof(draft));
-        RequireKnown(draft.Key);
-        Write(in draft, isRemoval: false);
-    }
+    private bool KnowsWithoutRecord(ReadOnlySpan<byte> key) => key.Length > MaxKeyBytes || _known.Around(key) is not null;
 
     // The key is known, so the totals change as those of the tree do.
-    private void Write(in Cell.Draft draft, bool isRemoval)
+    private void Apply(Change change)
     {
-        var (count, bytes) = (_tree.Count, _tree.Bytes);
-        _newest.Add(in draft, isRemoval).ApplyTo(_tree);
+        var count = _tree.Count;
+        var bytes = _tree.Bytes;
+        change.ApplyTo(_tree);
         Count += _tree.Count - count;
         Bytes += _tree.Bytes - bytes;
+        if (!IsWhole && _tree.Count > count)
+        {
+            _tree.MarkUsed(change.Key); // When it was fetched, there was no record to mark.
+        }
     }
 
-    /// <inheritdoc/>
-    public bool Knows(ReadOnlySpan<byte> key) =>
-        IsWhole || key.Length > MaxKeyBytes || _tree.TryGet(key, out _) || _known.Around(key) is not null;
+    private void RequireWritable(ReadOnlySpan<byte> key)
+    {
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(key.Length, MaxKeyBytes, nameof(key));
+        RequireKnown(key);
+    }
 
     private void RequireKnown(ReadOnlySpan<byte> key)
     {
@@ -350,16 +427,10 @@ public sealed partial class RecordCache : IRecordStore, IKeyIndex
         }
     }
 
-    private void Learn(KeyRange range)
-    {
-        _known.Add(range);
-        IsWhole = _known.Around([]) is { To: null };
-    }
-
     private void Ask(KeyRange range, long maxBytes)
     {
         var read = new RecordRead(this, _forReads, range, maxBytes);
-        if (_reading.Count < MaxReads && !_reading.TryGet(read.Name, out _))
+        if (_reading.Count < MaxReads && !_reading.Contains(read.Name))
         {
             _reading.Put(read.Name, [], Version.None, 0);
             _reads.Add(read);

@@ -1,46 +1,25 @@
 using System.Runtime.CompilerServices;
+using System.Runtime.InteropServices;
+using Flotilla.Data.Pages;
 
 namespace Flotilla.Data.Tree;
 
 /// <summary>
-/// The layout of a record in a page: key, flags, slot epoch, mode epoch, counter, sub, [expiry], [value length, value]. Numbers
-/// are LEB128. The slot directory has the key's length. If the value is stored outside the page, the cell has none. This type
-/// holds the decoded part after the key.
+/// A record in a page: key, flags, slot epoch, mode epoch, counter, sub, [expiry], and then the value's length and the value. Numbers are
+/// LEB128. The slot directory has the key's length. If the value lies outside, the cell ends with the 4 bytes of a page number instead.
+/// So does each cell of an inner node.
 /// </summary>
-internal readonly struct Cell
+internal readonly ref struct Cell
 {
     private const byte HasExpiry = 1;
     private const byte ValueOutside = 2;
+    private const byte Used = 4;
 
-    private Cell(Version version, long expiresAtMs, bool outside, int valueStart, int valueLength)
-    {
-        Version = version;
-        ExpiresAtMs = expiresAtMs;
-        IsOutside = outside;
-        ValueStart = valueStart;
-        ValueLength = valueLength;
-    }
-
-    /// <summary>The version of the record.</summary>
-    public Version Version { get; }
-
-    /// <summary>The log time at which the record expires; 0 for never.</summary>
-    public long ExpiresAtMs { get; }
-
-    /// <summary>Whether the value is stored outside the page.</summary>
-    public bool IsOutside { get; }
-
-    /// <summary>The offset of the value from the start of the cell.</summary>
-    public int ValueStart { get; }
-
-    /// <summary>Bytes of the value within the cell; 0 if it is outside.</summary>
-    public int ValueLength { get; }
-
-    /// <summary>Bytes of the whole cell.</summary>
-    public int Length => ValueStart + ValueLength;
+    private readonly Span<byte> _bytes;
+    private readonly int _keyLength;
 
     /// <summary>Reads a cell. <paramref name="bytes"/> may continue after its end.</summary>
-    public static Cell Read(ReadOnlySpan<byte> bytes, int keyLength)
+    public Cell(Span<byte> bytes, int keyLength)
     {
         var at = keyLength;
         var flags = bytes[at++];
@@ -48,68 +27,85 @@ internal readonly struct Cell
         var modeEpoch = ReadNumber(bytes, ref at);
         var counter = ReadNumber(bytes, ref at);
         var sub = ReadNumber(bytes, ref at);
-        var expiresAtMs = (flags & HasExpiry) == 0 ? 0 : (long)ReadNumber(bytes, ref at);
-        var outside = (flags & ValueOutside) != 0;
-        var valueLength = outside ? 0 : (int)ReadNumber(bytes, ref at);
-        return new Cell(new Version((uint)slotEpoch, (uint)modeEpoch, counter, sub), expiresAtMs, outside, at, valueLength);
+        Version = new Version((uint)slotEpoch, (uint)modeEpoch, counter, sub);
+        ExpiresAtMs = (flags & HasExpiry) == 0 ? 0 : (long)ReadNumber(bytes, ref at);
+        var valueLength = (flags & ValueOutside) == 0 ? (int)ReadNumber(bytes, ref at) : sizeof(int);
+        ValueStart = at;
+        _bytes = bytes[..(at + valueLength)];
+        _keyLength = keyLength;
     }
 
-    /// <summary>A record that will be written to a page.</summary>
+    public ReadOnlySpan<byte> Key => _bytes[.._keyLength];
+
+    public Version Version { get; }
+
+    /// <summary>The log time at which the record expires; 0 for never.</summary>
+    public long ExpiresAtMs { get; }
+
+    /// <summary>Whether the value is stored outside the page.</summary>
+    public bool IsOutside => (_bytes[_keyLength] & ValueOutside) != 0;
+
+    /// <summary>The page of a value that is stored outside, or the child of an inner node.</summary>
+    public PageId Page => IsOutside ? MemoryMarshal.Read<PageId>(_bytes[ValueStart..]) : PageId.None;
+
+    /// <summary>Whether a cache has used the record since its eviction last passed it.</summary>
+    public bool IsUsed => (_bytes[_keyLength] & Used) != 0;
+
+    /// <summary>The offset of the value from the start of the cell.</summary>
+    public int ValueStart { get; }
+
+    /// <summary>Bytes of the whole cell.</summary>
+    public int Length => _bytes.Length;
+
+    /// <summary>The value, wherever it lies.</summary>
+    public ReadOnlySpan<byte> ValueIn(PageStore pages) => IsOutside ? pages.Read(Page) : _bytes[ValueStart..];
+
+    /// <summary>Changes <see cref="Page"/>.</summary>
+    public void PointTo(PageId page) => MemoryMarshal.Write(_bytes[ValueStart..], in page);
+
+    /// <summary>Changes <see cref="IsUsed"/>.</summary>
+    public void Mark(bool isUsed) => _bytes[_keyLength] = (byte)((_bytes[_keyLength] & ~Used) | (isUsed ? Used : 0));
+
+    /// <summary>A cell that will be written to a page.</summary>
     public readonly ref struct Draft
     {
+        private readonly ReadOnlySpan<byte> _value;
+        private readonly PageId _outside;
         private readonly Version _version;
         private readonly long _expiresAtMs;
-        private readonly ReadOnlyMemory<byte> _kept;
 
-        /// <summary>Measures a record. If its value is stored outside, it is copied to a new array.</summary>
-        public Draft(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs, bool outside)
-            : this(key, value, version, expiresAtMs, outside, default)
+        /// <summary>Measures a record. If <paramref name="outside"/> names a page, the cell has that in place of the value.</summary>
+        public Draft(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs, PageId outside = default)
         {
-        }
-
-        /// <summary>Measures a record whose immutable value is stored outside without a copy.</summary>
-        public Draft(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> kept, Version version, long expiresAtMs)
-            : this(key, kept.Span, version, expiresAtMs, outside: true, kept)
-        {
-        }
-
-        private Draft(
-            ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs, bool outside, ReadOnlyMemory<byte> kept)
-        {
-            _kept = kept;
             Key = key;
-            Value = value;
-            IsOutside = outside;
+            _value = value;
+            _outside = outside;
             _version = version;
             _expiresAtMs = expiresAtMs;
             Length = key.Length + 1
                 + NumberLength(version.SlotEpoch) + NumberLength(version.ModeEpoch)
                 + NumberLength(version.Counter) + NumberLength(version.Sub)
                 + (expiresAtMs == 0 ? 0 : NumberLength((ulong)expiresAtMs))
-                + (outside ? 0 : NumberLength((uint)value.Length) + value.Length);
+                + (outside == PageId.None ? NumberLength((uint)value.Length) + value.Length : sizeof(int));
         }
 
-        /// <summary>The key.</summary>
         public ReadOnlySpan<byte> Key { get; }
-
-        /// <summary>The value, whether it is stored outside or not.</summary>
-        public ReadOnlySpan<byte> Value { get; }
-
-        /// <summary>Whether the value is stored outside the page.</summary>
-        public bool IsOutside { get; }
 
         /// <summary>The size of the cell in bytes.</summary>
         public int Length { get; }
 
-        /// <summary>The value if it is stored outside the page; otherwise empty.</summary>
-        public ReadOnlyMemory<byte> Outside() => !IsOutside ? default : _kept.IsEmpty ? Value.ToArray() : _kept;
+        /// <inheritdoc cref="Cell.IsUsed"/>
+        public bool IsUsed { get; init; }
 
-        /// <summary>Writes the cell.</summary>
+        /// <summary>A cell of an inner node.</summary>
+        public static Draft OfChild(ReadOnlySpan<byte> separator, PageId child) => new(separator, [], Version.None, 0, child);
+
         public void WriteTo(Span<byte> cell)
         {
             Key.CopyTo(cell);
             var at = Key.Length;
-            cell[at++] = (byte)((_expiresAtMs == 0 ? 0 : HasExpiry) | (IsOutside ? ValueOutside : 0));
+            var isOutside = _outside != PageId.None;
+            cell[at++] = (byte)((_expiresAtMs == 0 ? 0 : HasExpiry) | (isOutside ? ValueOutside : 0) | (IsUsed ? Used : 0));
             WriteNumber(cell, ref at, _version.SlotEpoch);
             WriteNumber(cell, ref at, _version.ModeEpoch);
             WriteNumber(cell, ref at, _version.Counter);
@@ -119,10 +115,14 @@ internal readonly struct Cell
                 WriteNumber(cell, ref at, (ulong)_expiresAtMs);
             }
 
-            if (!IsOutside)
+            if (isOutside)
             {
-                WriteNumber(cell, ref at, (uint)Value.Length);
-                Value.CopyTo(cell[at..]);
+                MemoryMarshal.Write(cell[at..], in _outside);
+            }
+            else
+            {
+                WriteNumber(cell, ref at, (uint)_value.Length);
+                _value.CopyTo(cell[at..]);
             }
         }
     }

@@ -30,6 +30,6 @@ internal static class KeyOrder
     /// The shortest key above <paramref name="below"/> and not above <paramref name="first"/>, which separates two children of an
     /// inner node. <paramref name="below"/> must be lower than <paramref name="first"/>.
     /// </summary>
-    public static byte[] Separator(ReadOnlySpan<byte> below, ReadOnlySpan<byte> first) =>
-        first[..(below.CommonPrefixLength(first) + 1)].ToArray();
+    public static ReadOnlySpan<byte> Separator(ReadOnlySpan<byte> below, ReadOnlySpan<byte> first) =>
+        first[..(below.CommonPrefixLength(first) + 1)];
 }

@@ -1,11 +1,244 @@
+using System.Runtime.InteropServices;
+using Flotilla.Data.Pages;
+
 namespace Flotilla.Data.Tree;
 
 /// <summary>
-/// A node of the tree. Only the edit that created it may change it in place. A snapshot starts a new edit, which copies a node
-/// before it changes it.
+/// A node of the tree, as a view of its page. The page starts with a header and a directory of slots in key order, and ends with cells in
+/// any order. The free space is between them. A leaf has a cell for each record. An inner node has one for each child, with the lowest key
+/// that may lie in it.
 /// </summary>
-internal abstract class Node(long edit)
+internal readonly ref struct Node
 {
-    /// <summary>The edit that owns this node.</summary>
-    public long Edit { get; } = edit;
+    /// <summary>The bytes of a page before its slots.</summary>
+    public const int HeaderBytes = 32;
+
+    private readonly Span<byte> _page;
+    private readonly ref Header _header;
+
+    public Node(Span<byte> page)
+    {
+        _page = page;
+        _header = ref MemoryMarshal.AsRef<Header>(page);
+    }
+
+    public bool IsLeaf => _header.IsLeaf;
+
+    /// <summary>The number of cells.</summary>
+    public int Count => _header.Count;
+
+    /// <summary>The fewest cells that a node of this kind may have.</summary>
+    public int LeastCount => IsLeaf ? 1 : 2;
+
+    /// <summary>The bytes of live cells and their slots.</summary>
+    public int UsedBytes => (Count * Slot.Bytes) + _header.CellBytes - _header.DeadBytes;
+
+    /// <summary>The room for further cells and their slots.</summary>
+    public int FreeBytes => _page.Length - HeaderBytes - (Count * Slot.Bytes) - _header.CellBytes;
+
+    /// <summary>The size of the page.</summary>
+    public int PageBytes => _page.Length;
+
+    private Span<Slot> Slots => MemoryMarshal.Cast<byte, Slot>(_page.Slice(HeaderBytes, Count * Slot.Bytes));
+
+    /// <summary>Makes a new page a node without cells.</summary>
+    public static void Format(Span<byte> page, bool isLeaf) => MemoryMarshal.AsRef<Header>(page) = new Header { IsLeaf = isLeaf };
+
+    public ReadOnlySpan<byte> Key(int index) => KeyAt(Slots[index]);
+
+    /// <summary>The offset of a cell in the page.</summary>
+    public int OffsetOf(int index) => _page.Length - Slots[index].Distance;
+
+    public Cell CellAt(int index)
+    {
+        var slot = Slots[index];
+        return new Cell(_page[^slot.Distance..], slot.KeyLength);
+    }
+
+    /// <summary>The bytes of some cells, including their slots.</summary>
+    public int BytesOf(int from, int to)
+    {
+        var bytes = 0;
+        for (var i = from; i < to; i++)
+        {
+            bytes += CellAt(i).Length + Slot.Bytes;
+        }
+
+        return bytes;
+    }
+
+    /// <summary>A child of an inner node.</summary>
+    public PageId Child(int index) => CellAt(index).Page;
+
+    /// <summary>The index of the child in which a key belongs.</summary>
+    public int ChildIndexOf(ReadOnlySpan<byte> key)
+    {
+        var index = IndexOf(key, out var found);
+        return found ? index : index - 1;
+    }
+
+    /// <summary>The index of the first key that is not below <paramref name="key"/>.</summary>
+    public int IndexOf(ReadOnlySpan<byte> key, out bool found)
+    {
+        found = false;
+        var side = SideOf(key);
+        if (side != 0)
+        {
+            return side < 0 ? 0 : Count;
+        }
+
+        var slots = Slots;
+        var head = Slot.HeadOf(key, _header.Shared.Length);
+        var low = 0;
+        var high = slots.Length;
+        while (low < high)
+        {
+            var middle = (low + high) >>> 1;
+            var slot = slots[middle];
+            var order = slot.Head == head ? KeyAt(slot).SequenceCompareTo(key) : slot.Head.CompareTo(head);
+            if (order == 0)
+            {
+                found = true;
+                return middle;
+            }
+
+            if (order < 0)
+            {
+                low = middle + 1;
+            }
+            else
+            {
+                high = middle;
+            }
+        }
+
+        return low;
+    }
+
+    /// <summary>Whether these bytes are in the page, so that changing the page could change them.</summary>
+    public bool Overlaps(ReadOnlySpan<byte> bytes) => bytes.Overlaps(_page);
+
+    /// <summary>Inserts a cell before slot <paramref name="index"/>. There must be room.</summary>
+    public void Insert(int index, scoped in Cell.Draft draft)
+    {
+        if (Count == 0)
+        {
+            _header.Shared = new SharedPrefix(draft.Key, draft.Key.Length);
+        }
+        else if (SideOf(draft.Key) != 0)
+        {
+            SharePrefix(draft.Key.CommonPrefixLength(Key(0)));
+        }
+
+        _header.Count++;
+        _header.CellBytes += draft.Length;
+        var slots = Slots;
+        slots[index..^1].CopyTo(slots[(index + 1)..]);
+        slots[index] = Slot.For(draft.Key, _header.Shared.Length, _header.CellBytes);
+        draft.WriteTo(_page[^_header.CellBytes..]);
+    }
+
+    /// <summary>Overwrites a cell that has the same key, and is at least as long.</summary>
+    public void Overwrite(int index, scoped in Cell.Draft draft)
+    {
+        _header.DeadBytes += CellAt(index).Length - draft.Length;
+        draft.WriteTo(_page[OffsetOf(index)..]);
+    }
+
+    public void RemoveAt(int index)
+    {
+        _header.DeadBytes += CellAt(index).Length;
+        var slots = Slots;
+        slots[(index + 1)..].CopyTo(slots[index..]);
+        _header.Count--;
+        if (Count == 0)
+        {
+            _header = new Header { IsLeaf = IsLeaf };
+        }
+    }
+
+    /// <summary>Gives this empty node all cells of another one. There must be room.</summary>
+    public void CopyFrom(Node source)
+    {
+        if (source._header.DeadBytes > 0)
+        {
+            Append(source, 0, source.Count);
+            return;
+        }
+
+        // Slots measure distances from the end of the page, so they stay valid in a page of another size.
+        source._page[..(HeaderBytes + (source.Count * Slot.Bytes))].CopyTo(_page);
+        source._page[^_header.CellBytes..].CopyTo(_page[^_header.CellBytes..]);
+    }
+
+    /// <summary>Adds cells of another node, whose keys are above all here. There must be room.</summary>
+    public void Append(Node source, int from, int to)
+    {
+        for (var i = from; i < to; i++)
+        {
+            var length = source.CellAt(i).Length;
+            _header.Count++;
+            _header.CellBytes += length;
+            source._page.Slice(source.OffsetOf(i), length).CopyTo(_page[^_header.CellBytes..]);
+            Slots[^1] = source.Slots[i].At(_header.CellBytes);
+        }
+
+        if (Count > 0)
+        {
+            // The keys are sorted, so all of them share the common prefix of the first and the last.
+            SharePrefix(Key(0).CommonPrefixLength(Key(Count - 1)));
+        }
+    }
+
+    /// <summary>Throws unless the header and the slots match the cells.</summary>
+    public void Validate()
+    {
+        for (var i = 0; i < Count; i++)
+        {
+            var slot = Slots[i];
+            var key = Key(i);
+            TreeShape.Require(slot == Slot.For(key, _header.Shared.Length, slot.Distance), "a slot has a wrong head");
+            TreeShape.Require(SideOf(key) == 0, "a key does not begin with the shared prefix");
+            TreeShape.Require(slot.Distance <= _header.CellBytes && CellAt(i).Length <= slot.Distance, "a cell lies outside its area");
+            TreeShape.Require(i == 0 || Key(i - 1).SequenceCompareTo(key) < 0, "keys are out of order");
+        }
+
+        TreeShape.Require(BytesOf(0, Count) == UsedBytes, "dead bytes are miscounted");
+        TreeShape.Require(FreeBytes >= 0, "slots and cells overlap");
+    }
+
+    private ReadOnlySpan<byte> KeyAt(Slot slot) => _page.Slice(_page.Length - slot.Distance, slot.KeyLength);
+
+    // Compares a key with the shared prefix. Key 0 is read only if the prefix is long.
+    private int SideOf(ReadOnlySpan<byte> key)
+    {
+        var side = _header.Shared.AgainstHead(key);
+        return side == 0 && !_header.Shared.IsShort ? _header.Shared.Against(key, Key(0)) : side;
+    }
+
+    private void SharePrefix(int length)
+    {
+        _header.Shared = new SharedPrefix(Key(0), length);
+        foreach (ref var slot in Slots)
+        {
+            slot = Slot.For(KeyAt(slot), length, slot.Distance);
+        }
+    }
+
+    [StructLayout(LayoutKind.Sequential, Size = HeaderBytes)]
+    private struct Header
+    {
+        /// <summary>The common prefix of all keys here. Heads start after it.</summary>
+        public SharedPrefix Shared;
+
+        public int Count;
+
+        /// <summary>The bytes of all cells at the end of the page.</summary>
+        public int CellBytes;
+
+        /// <summary>The part of <see cref="CellBytes"/> that no slot refers to any more.</summary>
+        public int DeadBytes;
+
+        public bool IsLeaf;
+    }
 }

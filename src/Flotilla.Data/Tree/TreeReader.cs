@@ -1,60 +1,102 @@
+using Flotilla.Data.Pages;
+
 namespace Flotilla.Data.Tree;
 
-/// <summary>Reads the live tree and snapshots, starting from a root.</summary>
-internal static class TreeReader
+/// <summary>Reads a live tree or a snapshot.</summary>
+/// <param name="pages">Its pages.</param>
+/// <param name="root">Its root; none if it is empty.</param>
+internal readonly struct TreeReader(PageStore pages, PageId root)
 {
-    /// <summary>Finds a record.</summary>
-    public static bool TryGet(Node root, ReadOnlySpan<byte> key, out Record record)
+    public bool TryGet(ReadOnlySpan<byte> key, out Record record)
     {
-        var node = root;
-        while (node is Inner inner)
+        if (!TryFind(key, out var page, out var leaf, out var index))
         {
-            node = inner.Child(inner.IndexOf(key));
+            record = default;
+            return false;
         }
 
-        var leaf = (Leaf)node;
-        var index = leaf.IndexOf(key, out var found);
-        record = found ? leaf.Record(index) : default;
+        var cell = leaf.CellAt(index);
+        var bytes = pages.Lend(page)[leaf.OffsetOf(index)..];
+        var value = cell.IsOutside ? pages.Lend(cell.Page) : bytes[cell.ValueStart..cell.Length];
+        record = new Record(bytes[..key.Length], value, cell.Version, cell.ExpiresAtMs);
+        return true;
+    }
+
+    /// <summary>Finds the leaf with a key, and the key's index there.</summary>
+    public bool TryFind(scoped ReadOnlySpan<byte> key, out PageId page, out Node leaf, out int index)
+    {
+        page = root;
+        if (root == PageId.None)
+        {
+            leaf = default;
+            index = 0;
+            return false;
+        }
+
+        var node = new Node(pages.Read(page));
+        while (!node.IsLeaf)
+        {
+            page = node.Child(node.ChildIndexOf(key));
+            node = new Node(pages.Read(page));
+        }
+
+        leaf = node;
+        index = leaf.IndexOf(key, out var found);
         return found;
     }
 
     /// <summary>Visits keys that start with <paramref name="prefix"/>, from <paramref name="from"/> (inclusive) on.</summary>
-    public static void Visit<TVisitor>(Node root, ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
+    public void Visit<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
         where TVisitor : struct, IRecordVisitor
     {
-        // No key from here on is below the prefix, so the keys with the prefix come first.
-        var start = from.SequenceCompareTo(prefix) < 0 ? prefix : from;
-        Walk(root, prefix, start, fromStart: true, ref visitor);
+        if (root != PageId.None)
+        {
+            // No key from here on is below the prefix, so the keys with the prefix come first.
+            Walk(root, prefix, from.SequenceCompareTo(prefix) < 0 ? prefix : from, ref visitor);
+        }
     }
 
-    // Returns false to end the walk. fromStart is true only for nodes on the path to the first key, which must search for it.
-    private static bool Walk<TVisitor>(Node node, ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> start, bool fromStart, ref TVisitor visitor)
+    // Returns false to end the walk. Only the nodes on the path to the first key get a start.
+    private bool Walk<TVisitor>(PageId page, ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> start, ref TVisitor visitor)
         where TVisitor : struct, IRecordVisitor
     {
-        if (node is Inner inner)
+        var node = new Node(pages.Read(page));
+        if (node.IsLeaf)
         {
-            var first = fromStart ? inner.IndexOf(start) : 0;
-            for (var i = first; i < inner.Count; i++)
+            return VisitLeaf(node, prefix, start.IsEmpty ? 0 : node.IndexOf(start, out _), ref visitor);
+        }
+
+        var first = start.IsEmpty ? 0 : node.ChildIndexOf(start);
+        for (var i = first; i < node.Count; i++)
+        {
+            if (!Walk(node.Child(i), prefix, i == first ? start : [], ref visitor))
             {
-                if (!Walk(inner.Child(i), prefix, start, fromStart && i == first, ref visitor))
-                {
-                    return false;
-                }
+                return false;
+            }
+        }
+
+        return true;
+    }
+
+    private bool VisitLeaf<TVisitor>(Node leaf, ReadOnlySpan<byte> prefix, int first, ref TVisitor visitor)
+        where TVisitor : struct, IRecordVisitor
+    {
+        // If the last key has the prefix, all visited ones have it. So the prefix costs nothing per record.
+        var allHavePrefix = leaf.Key(leaf.Count - 1).StartsWith(prefix);
+        for (var i = first; i < leaf.Count; i++)
+        {
+            var cell = leaf.CellAt(i);
+            if (!allHavePrefix && !cell.Key.StartsWith(prefix))
+            {
+                return false;
             }
 
-            return true;
+            if (!visitor.Visit(cell.Key, cell.ValueIn(pages), cell.Version, cell.ExpiresAtMs))
+            {
+                return false;
+            }
         }
 
-        var leaf = (Leaf)node;
-        var from = fromStart ? leaf.IndexOf(start, out _) : 0;
-        if (from == leaf.Count)
-        {
-            return true;
-        }
-
-        // If the last key has the prefix, all keys in the leaf have it. So the prefix costs nothing per record.
-        var goesOn = leaf.Key(leaf.Count - 1).StartsWith(prefix);
-        var to = goesOn ? leaf.Count : leaf.EndOfPrefix(prefix, from);
-        return leaf.Visit(from, to, ref visitor) && goesOn;
+        return true;
     }
 }

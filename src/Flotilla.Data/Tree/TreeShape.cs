@@ -1,131 +1,103 @@
+using Flotilla.Data.Pages;
+
 namespace Flotilla.Data.Tree;
 
-/// <summary>The measurements of a valid tree.</summary>
-/// <param name="Depth">The number of levels, including the leaves.</param>
-/// <param name="Leaves">The number of leaves.</param>
-/// <param name="Inners">The number of inner nodes.</param>
-/// <param name="SmallLeaves">
-/// The number of leaves below the minimum fill, except the first and the last. Records of half a page or more can cause some.
-/// </param>
-/// <param name="Records">The number of records.</param>
-/// <param name="RecordBytes">The bytes of their keys and values.</param>
-/// <param name="UsedBytes">The bytes of live cells and slots in all pages.</param>
-/// <param name="PageBytes">The bytes of all pages.</param>
-internal sealed record TreeShape(
-    int Depth,
-    int Leaves,
-    int Inners,
-    int SmallLeaves,
-    long Records,
-    long RecordBytes,
-    long UsedBytes,
-    long PageBytes)
+/// <summary>Checks a whole tree, and measures it: order, bounds, depth, fill, the header of each node, and that no page is lost.</summary>
+internal sealed class TreeShape
 {
-    /// <summary>Checks everything below a root: order, bounds, depth, counts, fill, and the counters of each node.</summary>
+    private readonly PageStore _pages;
+    private readonly TreeLimits _limits;
+    private readonly HashSet<PageId> _reached = [];
+
     /// <exception cref="InvalidOperationException">The tree is invalid.</exception>
-    public static TreeShape Of(Node root, TreeLimits limits)
+    public TreeShape(PageStore pages, PageId root, TreeLimits limits)
     {
-        var walk = new Walk(limits);
-        walk.Check(root, level: 1, low: [], high: null, isFirst: true, isLast: true, maxEdit: long.MaxValue);
-        return new TreeShape(
-            walk.Depth,
-            walk.Leaves,
-            walk.Inners,
-            walk.SmallLeaves,
-            walk.Records,
-            walk.RecordBytes,
-            walk.UsedBytes,
-            walk.PageBytes);
+        _pages = pages;
+        _limits = limits;
+        if (root != PageId.None)
+        {
+            Check(root, level: 1, low: [], high: null);
+        }
+
+        Require(_reached.Count == pages.Count, $"it has {pages.Count} pages, but uses {_reached.Count}");
     }
 
-    private sealed class Walk(TreeLimits limits)
+    /// <summary>The number of levels, including the leaves.</summary>
+    public int Depth { get; private set; }
+
+    public int Leaves { get; private set; }
+
+    /// <summary>The number of leaves below the minimum fill. Records of half a page or more can cause some.</summary>
+    public int SmallLeaves { get; private set; }
+
+    public long Records { get; private set; }
+
+    /// <summary>The bytes of all keys and values.</summary>
+    public long RecordBytes { get; private set; }
+
+    /// <summary>The bytes of live cells and slots in all nodes.</summary>
+    public long UsedBytes { get; private set; }
+
+    /// <summary>The bytes of the pages of all nodes.</summary>
+    public long PageBytes { get; private set; }
+
+    public static void Require(bool holds, string otherwise)
     {
-        public int Depth { get; private set; }
-
-        public int Leaves { get; private set; }
-
-        public int Inners { get; private set; }
-
-        public int SmallLeaves { get; private set; }
-
-        public long Records { get; private set; }
-
-        public long RecordBytes { get; private set; }
-
-        public long UsedBytes { get; private set; }
-
-        public long PageBytes { get; private set; }
-
-        public void Check(Node node, int level, byte[] low, byte[]? high, bool isFirst, bool isLast, long maxEdit)
+        if (!holds)
         {
-            Require(node.Edit <= maxEdit, "a node is younger than its parent");
-            if (node is Inner inner)
+            throw new InvalidOperationException($"Damaged tree: {otherwise}.");
+        }
+    }
+
+    private void Check(PageId page, int level, ReadOnlySpan<byte> low, byte[]? high)
+    {
+        Require(_reached.Add(page), "a node has two parents");
+        var node = new Node(_pages.Read(page));
+        node.Validate();
+        Require(node.Count >= node.LeastCount, "a node has too few cells");
+        Require(node.UsedBytes <= _limits.NodeBytes || HasLargeCell(node), "a node is too full");
+        Require(node.Key(0).SequenceCompareTo(low) >= 0, "a key is below its node's bounds");
+        Require(high is null || node.Key(node.Count - 1).SequenceCompareTo(high) < 0, "a key is above its node's bounds");
+        UsedBytes += node.UsedBytes;
+        PageBytes += node.PageBytes;
+        if (node.IsLeaf)
+        {
+            CheckLeaf(node, level);
+            return;
+        }
+
+        Require(node.Key(0).SequenceEqual(low), "an inner node does not begin with its separator");
+        for (var i = 0; i < node.Count; i++)
+        {
+            Check(node.Child(i), level + 1, node.Key(i), i == node.Count - 1 ? high : node.Key(i + 1).ToArray());
+        }
+    }
+
+    private void CheckLeaf(Node leaf, int level)
+    {
+        Require(Depth == 0 || Depth == level, "leaves are at different depths");
+        Depth = level;
+        Leaves++;
+        SmallLeaves += level > 1 && leaf.UsedBytes < _limits.MinNodeBytes ? 1 : 0;
+        Records += leaf.Count;
+        for (var i = 0; i < leaf.Count; i++)
+        {
+            var cell = leaf.CellAt(i);
+            Require(!cell.IsOutside || _reached.Add(cell.Page), "a value has two records");
+            RecordBytes += cell.Key.Length + cell.ValueIn(_pages).Length;
+        }
+    }
+
+    private bool HasLargeCell(Node node)
+    {
+        for (var i = 0; i < node.Count; i++)
+        {
+            if (node.BytesOf(i, i + 1) > _limits.NodeBytes / 4)
             {
-                CheckInner(inner, level, low, high, isFirst, isLast);
-            }
-            else
-            {
-                CheckLeaf((Leaf)node, level, low, high, isFirst, isLast);
+                return true;
             }
         }
 
-        private static void Require(bool holds, string otherwise)
-        {
-            if (!holds)
-            {
-                throw new InvalidOperationException($"Damaged tree: {otherwise}.");
-            }
-        }
-
-        private void CheckInner(Inner inner, int level, byte[] low, byte[]? high, bool isFirst, bool isLast)
-        {
-            Inners++;
-            Require(inner.Count >= (level == 1 ? 2 : inner.MinCount), "an inner node has too few children");
-            inner.ValidateHeads();
-            for (var i = 0; i < inner.Count; i++)
-            {
-                var from = i == 0 ? low : inner.SeparatorArray(i - 1);
-                var to = i == inner.Count - 1 ? high : inner.SeparatorArray(i);
-                Require(to is null || from.AsSpan().SequenceCompareTo(to) < 0, "separators are out of order");
-                Check(inner.Child(i), level + 1, from, to, isFirst && i == 0, isLast && i == inner.Count - 1, inner.Edit);
-            }
-        }
-
-        private void CheckLeaf(Leaf leaf, int level, byte[] low, byte[]? high, bool isFirst, bool isLast)
-        {
-            Leaves++;
-            Require(Depth == 0 || Depth == level, "leaves are at different depths");
-            Depth = level;
-            leaf.ValidatePage();
-            Require(leaf.Count > 0 || level == 1, "a leaf is empty");
-            Require(leaf.UsedBytes <= limits.PageBytes || leaf.Count <= 1 || HasLargeRecord(leaf), "a page is too full");
-            if (leaf.Count > 0)
-            {
-                Require(leaf.Key(0).SequenceCompareTo(low) >= 0, "a key is below its leaf's bounds");
-                Require(high is null || leaf.Key(leaf.Count - 1).SequenceCompareTo(high) < 0, "a key is above its leaf's bounds");
-            }
-
-            SmallLeaves += leaf.UsedBytes < limits.MinLeafBytes && !isFirst && !isLast ? 1 : 0;
-            UsedBytes += leaf.UsedBytes;
-            PageBytes += leaf.PageBytes;
-            Records += leaf.Count;
-            for (var i = 0; i < leaf.Count; i++)
-            {
-                RecordBytes += leaf.Key(i).Length + leaf.Lengths(i).ValueBytes;
-            }
-        }
-
-        private bool HasLargeRecord(Leaf leaf)
-        {
-            for (var i = 0; i < leaf.Count; i++)
-            {
-                if (leaf.BytesAt(i) > limits.PageBytes / 4)
-                {
-                    return true;
-                }
-            }
-
-            return false;
-        }
+        return false;
     }
 }

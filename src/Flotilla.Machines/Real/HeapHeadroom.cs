@@ -1,9 +1,10 @@
 namespace Flotilla.Machines.Real;
 
-/// <summary>Keeps the heap within <see cref="HeapLimit.Bytes"/>, by compacting it shortly before.</summary>
+/// <summary>Keeps the heap within <see cref="LimitBytes"/>, by compacting it shortly before.</summary>
 /// <remarks>
-/// Evicted records let the heap grow to its limit. The runtime's own limit can't do this job: a large array that meets it may get an
-/// <see cref="OutOfMemoryException"/> although half of the heap is garbage. So that one is higher, and only ends a node that leaks.
+/// On a large node the cache gives way before that. On a small one large arrays outrun the collector, and the pause is short. The
+/// runtime's own limit can't do this job: an array that meets it may get an <see cref="OutOfMemoryException"/> although half of the heap
+/// is garbage. So that one is higher, and only ends a node that leaks.
 /// </remarks>
 internal static class HeapHeadroom
 {
@@ -11,6 +12,9 @@ internal static class HeapHeadroom
     private const int BusyPauseMs = 10;
     private const int IdlePauseMs = 100;
     private const int BusyBytes = 256 << 10;
+
+    /// <summary>The memory that the cache leaves to the heap. Any thread.</summary>
+    public static long LimitBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <summary>Begins, for the life of the process.</summary>
     public static void Keep() => new Thread(Watch) { Name = "heap-headroom", IsBackground = true }.Start();
@@ -37,12 +41,12 @@ internal static class HeapHeadroom
     // Returns by how many bytes the heap could still have grown.
     private static long CompactIfFull()
     {
-        var (heap, limit) = (GC.GetGCMemoryInfo(), HeapLimit.Bytes);
+        var (heap, limit) = (GC.GetGCMemoryInfo(), LimitBytes);
 
         // Large arrays can fill the heap without any collection in between.
         var since = GC.GetTotalMemory(forceFullCollection: false) - (heap.HeapSizeBytes - heap.FragmentedBytes);
         var room = limit - heap.TotalCommittedBytes - Math.Max(since, Math.Min(limit / 4, MaxBytes));
-        if (room < 0 && heap.TotalCommittedBytes + since - LiveMemory.LastFull().PromotedBytes > limit / 4)
+        if (room < 0 && heap.TotalCommittedBytes + since - MemoryMeter.LastFull().PromotedBytes > limit / 4)
         {
             // Only this mode returns the freed regions.
             GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);

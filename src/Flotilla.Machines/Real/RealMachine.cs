@@ -2,9 +2,11 @@ using System.Net;
 using System.Runtime.ExceptionServices;
 using System.Security.Cryptography;
 using Flotilla.Contracts;
+using Flotilla.Data.Pages;
 using Flotilla.Machines.Connections;
 using Flotilla.Machines.Disk;
 using Flotilla.Machines.Linux;
+using Flotilla.Machines.Memory;
 using Flotilla.Machines.Sockets;
 using Microsoft.AspNetCore.Hosting.Server;
 
@@ -45,7 +47,9 @@ internal sealed class RealMachine : Machine
 
     public override (TimeSpan Running, TimeSpan Collecting) ThreadTime => (BootClock.OfThread(), GC.GetTotalPauseDuration());
 
-    public override long HeapBytes => HeapLimit.Bytes;
+    public override MemoryPlan Memory => HeapLimit.Plan;
+
+    public override SlabPool Slabs { get; } = new NativeSlabs();
 
     public override long ResidentBytes => Environment.WorkingSet;
 
@@ -105,7 +109,7 @@ internal sealed class RealMachine : Machine
 
     public override ILogFile OpenLog(string path, long maxBytes, int kept) => new RotatingFile(path, maxBytes, kept);
 
-    public override IMemoryMeter MeasureMemory(Func<long> records) => new LiveMemory(records);
+    public override IMemoryMeter MeasureMemory(Func<long> records) => new MemoryMeter(records);
 
     protected internal override EventLoop[] StartLoops(int count) =>
         PollingLoop.Start(count, Environment.GetEnvironmentVariable(Pollers.Variable));

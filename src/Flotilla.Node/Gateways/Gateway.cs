@@ -404,7 +404,7 @@ internal sealed class Gateway : IGateway, IDisposable
         {
             Mode = outcome.Mode ?? route?.Facts.Mode,
             IsStale = (isRead && options.Stale) || outcome.Mode == ShardMode.Async,
-            HoldsValue = outcome.IsRemote || outcome.IsEvictable || outcome.Mode is ShardMode.Quorum or ShardMode.Async,
+            HoldsValue = outcome.IsRemote || outcome.OwnsValue || outcome.Mode is ShardMode.Quorum or ShardMode.Async,
         };
     }
 

@@ -8,7 +8,7 @@ namespace Flotilla.Registers.Overlays;
 /// items change nothing.
 /// </summary>
 /// <remarks>
-/// Uses the copy-on-write tree, so a checkpoint takes O(1) and causes no pause. In the tree each value starts with a byte of
+/// Uses the copy-on-write tree, so a checkpoint copies no items. In the tree each value starts with a byte of
 /// flags. Not thread-safe.
 /// </remarks>
 public sealed class Overlay

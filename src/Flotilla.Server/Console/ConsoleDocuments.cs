@@ -1,6 +1,7 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
 using Flotilla.Contracts.Http;
+using Flotilla.Machines.Memory;
 
 namespace Flotilla.Server.Console;
 
@@ -38,7 +39,7 @@ internal sealed record SamplePart(
     double Reads, double Writes, double Errors, double Excess,
     long ReadP50, long ReadP99, long WriteP50, long WriteP99, long Sync, long UnderWay, long QueuedBytes,
     long? Keys, long? Bytes, long MemoryResident, long MemoryUsed, long MemoryBudget, long DiskUsed, long DiskFree,
-    long MemoryCache, long Unwritten, long RecordsOnDisk, long Room, double CacheHits, double CacheMisses);
+    long MemoryCache, long Unwritten, long RecordsOnDisk, long Room, double CacheHits, double CacheMisses, MemoryAccounts? Accounts);
 
 /// <summary>A series for each field of <see cref="SamplePart"/>, by the field's name.</summary>
 internal sealed record PastSection(

@@ -237,7 +237,7 @@ internal static class ConsoleSections
         sample.LongestSync, sample.InFlight, sample.QueuedBytes, sample.Keys, sample.Bytes,
         sample.MemoryResident, sample.MemoryUsed, sample.MemoryBudget, sample.DiskUsed, sample.DiskFree,
         sample.MemoryCache, sample.Unwritten, sample.RecordsOnDisk, sample.Room,
-        Rate(sample.CacheHits, sample), Rate(sample.CacheMisses, sample));
+        Rate(sample.CacheHits, sample), Rate(sample.CacheMisses, sample), sample.Accounts);
 
     private static double Rate(long count, NodeSample sample) => Math.Round(count / (double)sample.Seconds, 1);
 
@@ -262,6 +262,7 @@ internal static class ConsoleSections
             MemoryResident = samples.Sum(static sample => sample.MemoryResident),
             MemoryUsed = samples.Sum(static sample => sample.MemoryUsed),
             MemoryBudget = samples.Sum(static sample => sample.MemoryBudget),
+            Accounts = null,
             DiskUsed = samples.Sum(static sample => sample.DiskUsed),
             MemoryCache = samples.Sum(static sample => sample.MemoryCache),
             Unwritten = samples.Sum(static sample => sample.Unwritten),

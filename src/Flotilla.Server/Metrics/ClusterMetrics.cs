@@ -113,7 +113,9 @@ internal sealed class ClusterMetrics : IDisposable
             "Moves of slots from (out) and to (in) the shards led here that are not settled, by stage.");
         _meter.CreateObservableGauge(
             "flotilla_memory_used_bytes", () => Memory(static memory => memory.Used), "By",
-            "Memory that the node's data takes, with the cache and without garbage.");
+            "Memory that the node's data takes beside the cache and the unwritten changes, without garbage.");
+        _meter.CreateObservableGauge(
+            "flotilla_memory_account_bytes", MemoryAccounts, "By", "What each part of the node may take now; the sum is its memory.");
         _meter.CreateObservableGauge(
             "flotilla_cache_bytes", () => Memory(static memory => memory.Cache), "By", "Memory that caches records from the disk.");
         _meter.CreateObservableCounter(
@@ -166,6 +168,15 @@ internal sealed class ClusterMetrics : IDisposable
 
     private IEnumerable<Measurement<long>> Memory(Func<MemoryView, long> value) =>
         _gateway.View.Memory is { } memory ? [new(value(memory))] : [];
+
+    private IEnumerable<Measurement<long>> MemoryAccounts()
+    {
+        return _gateway.View.Memory?.Accounts is var (program, rocksDb, heap, cache, free)
+            ? [Of("program", program), Of("rocksdb", rocksDb), Of("heap", heap), Of("cache", cache), Of("free", free)]
+            : [];
+
+        static Measurement<long> Of(string account, long bytes) => new(bytes, new KeyValuePair<string, object?>("account", account));
+    }
 
     private IEnumerable<Measurement<long>> LastBackup(Func<LastBackupDocument, long?> value) =>
         _gateway.View.LastBackup is { } backup ? [new(value(backup) ?? 0)] : [];

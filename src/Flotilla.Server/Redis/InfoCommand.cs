@@ -86,8 +86,8 @@ internal static class InfoCommand
     // While the node loads, nothing else takes much of the heap.
     private static Field[] MemoryOf(MemoryView? memory) =>
     [
-        .. Bytes("used_memory", memory?.Used ?? GC.GetTotalMemory(forceFullCollection: false)),
-        .. Bytes("used_memory_rss", Machine.Current.ResidentBytes), .. memory is null ? [] : Bytes("maxmemory", memory.Budget),
+        .. Bytes("used_memory", memory?.AllData ?? GC.GetTotalMemory(forceFullCollection: false)),
+        .. Bytes("used_memory_rss", Machine.Current.ResidentBytes), .. memory is null ? [] : Bytes("maxmemory", memory.Accounts.Total),
         ("maxmemory_policy", "noeviction"),
     ];
 

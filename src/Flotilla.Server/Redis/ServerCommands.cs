@@ -117,7 +117,7 @@ internal static class ServerCommands
         (string Name, object? Value)[] settings =
         [
             ("appendonly", "yes"), ("appendfsync", "always"), ("cluster-enabled", client.Ends.IsCluster ? "yes" : "no"),
-            ("maxclients", server.Connections.Most), ("maxmemory", client.Served.Gateway.View.Memory?.Budget),
+            ("maxclients", server.Connections.Most), ("maxmemory", client.Served.Gateway.View.Memory?.Accounts.Total),
             ("maxmemory-policy", "noeviction"), ("notify-keyspace-events", ""), ("port", client.Ends.To.Port),
             ("proto-max-bulk-len", server.Options.MaxValueBytes), ("replica-read-only", "yes"), ("save", ""), ("slave-read-only", "yes"),
             ("timeout", 0), ("databases", client.DatabaseCount),

@@ -36,7 +36,7 @@ public sealed record LoadedState(SnapshotMeta Meta, StateMachine Machine, Cached
             return null;
         }
 
-        var (store, name) = (new CachedStore(state.Store, state.Sizes), $"The checkpoint of group {group}");
+        var (store, name) = (new CachedStore(state.Store, stores.Slabs, state.Sizes), $"The checkpoint of group {group}");
         try
         {
             var meta = new SnapshotMeta(state.Index, state.Term, Id: 0, Bytes: 0) { IsCheckpoint = true };

@@ -2,6 +2,7 @@ using System.Buffers;
 using System.Collections.Concurrent;
 using Flotilla.Data;
 using Flotilla.Data.Cache;
+using Flotilla.Data.Pages;
 using Flotilla.Machines.Disk;
 using Flotilla.Raft;
 
@@ -56,6 +57,9 @@ public sealed class RecordStores
 
     /// <summary>The disk.</summary>
     public IRecordDisk Disk { get; }
+
+    /// <summary>Gives the caches of the stores their memory.</summary>
+    public SlabPool Slabs { get; init; } = Machine.Current.Slabs;
 
     /// <summary>About the size of the disk's files if they had nothing that is deleted or replaced.</summary>
     public long LiveBytes =>
@@ -121,7 +125,7 @@ public sealed class RecordStores
     /// <summary>A new and empty store. It does not block.</summary>
     public CachedStore Create()
     {
-        var store = new CachedStore(Interlocked.Increment(ref _lastStore));
+        var store = new CachedStore(Interlocked.Increment(ref _lastStore), Slabs);
         _stores[store.Number] = ([], 0);
         return store;
     }

@@ -28,9 +28,9 @@ public sealed class SnapshotImport : IDisposable
         (_stores, _info, _commitBytes, _file, _store) = (stores, info, commitBytes, snapshots.OpenRead(info), stores.Create());
         _image = new ImageReader(_store.Records);
 
-        // A cache that knows no range keeps no inserted record.
+        // A cache that knows no range keeps no inserted record, and so takes no slabs.
         _store.MaxBytes = 0;
-        _store.Evict();
+        _store.EvictAll();
     }
 
     /// <summary>The bytes of keys and values so far.</summary>

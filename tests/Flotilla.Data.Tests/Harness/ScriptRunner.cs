@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using Flotilla.Data.Pages;
 using Flotilla.Data.Tree;
 
 namespace Flotilla.Data.Tests.Harness;
@@ -50,7 +51,7 @@ internal static class ScriptRunner
     /// <summary>Runs a script. Returns what went wrong, or null.</summary>
     public static string? Run(IReadOnlyList<Operation> script, TreeLimits limits, bool everyLeafFilled)
     {
-        var tree = new BTree(limits);
+        var tree = new BTree(new HeapPages(), limits);
         var model = Model.Empty;
         var snapshots = new List<(IRecordView View, ImmutableSortedDictionary<byte[], Expected> Model, int Step)>();
         var step = 0;
@@ -85,7 +86,7 @@ internal static class ScriptRunner
         var shape = tree.Validate();
         if (everyLeafFilled && shape.SmallLeaves > 0)
         {
-            throw new InvalidOperationException($"{shape.SmallLeaves} leaves are too empty: {shape}");
+            throw new InvalidOperationException($"{shape.SmallLeaves} leaves are too empty.");
         }
     }
 
@@ -163,7 +164,7 @@ internal static class ScriptRunner
 
     private static BTree Reloaded(IRecordView view, TreeLimits limits)
     {
-        var tree = new BTree(limits);
+        var tree = new BTree(new HeapPages(), limits);
         foreach (var record in Model.Gather(view, [], []))
         {
             tree.Put(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs);

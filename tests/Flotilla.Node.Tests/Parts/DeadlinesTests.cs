@@ -3,6 +3,7 @@ using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.Hosting;
+using Flotilla.Testing.Records;
 using Flotilla.Topology;
 
 namespace Flotilla.Node.Tests.Parts;
@@ -52,7 +53,8 @@ public sealed class DeadlinesTests
     {
         var shard = new ShardGenesis(new ShardId((ushort)number), new GroupId((ulong)number), [Node], [new Slot(1)]);
         var replica = new Replica(
-            shard, Node, new Incarnation(1), new ReplicaOptions(), RaftRecovery.Empty, 1, NodeClock.Read(), new CachedStore(1).Records);
+            shard, Node, new Incarnation(1), new ReplicaOptions(), RaftRecovery.Empty, 1, NodeClock.Read(),
+            new CachedStore(1, new CheckedSlabs()).Records);
         return new HostedReplica(loop: null!, shard, Node, replica);
     }
 }

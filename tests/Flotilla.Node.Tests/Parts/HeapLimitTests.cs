@@ -1,5 +1,5 @@
+using Flotilla.Machines.Memory;
 using Flotilla.Machines.Real;
-using Flotilla.Node.Replicas.Memory;
 
 namespace Flotilla.Node.Tests.Parts;
 
@@ -19,5 +19,33 @@ public sealed class HeapLimitTests
     [InlineData(256, 160)]
     [InlineData(128, 80)]
     public void The_heap_of_a_small_node_leaves_more_beside_it(long memoryMiB, long heapMiB) =>
-        Assert.Equal(heapMiB * MiB, HeapLimit.HeapOf(memoryMiB * MiB));
+        Assert.Equal(heapMiB * MiB, new MemoryPlan(memoryMiB * MiB).MaxHeap);
+
+    [Theory]
+    [InlineData(null, 16_384, 14_745, 16_384, 8192)] // a machine
+    [InlineData(20_000, 16_384, 14_745, 16_384, 8192)]
+    [InlineData(4096, 16_384, 14_745, 4096, 3096)]
+    [InlineData(null, 3072, 3686.4, 4096, 3096)] // a container
+    [InlineData(null, 1024, 14_745, 1224, 711)] // a configured heap limit
+    public void The_cache_takes_most_of_a_limit_but_only_half_of_a_machine(
+        int? flagMiB, long availableMiB, double markMiB, long totalMiB, long cacheMiB)
+    {
+        var accounts = HeapLimit.PlanFor(flagMiB * MiB, availableMiB * MiB, (long)(markMiB * MiB)).Divide(heap: 0, native: 0);
+        Assert.Equal((totalMiB, cacheMiB), (accounts.Total / MiB, accounts.Cache / MiB));
+    }
+
+    [Fact]
+    public void The_accounts_add_up_to_the_total_whatever_the_process_takes()
+    {
+        var random = new Random(1);
+        for (var i = 0; i < 10_000; i++)
+        {
+            var total = (long)(MemoryPlan.LeastTotal * Math.Pow(2, 13 * random.NextDouble()));
+            var heap = random.NextInt64(total);
+            var accounts = new MemoryPlan(total).Divide(heap, native: random.NextInt64(total));
+            Assert.Equal(total, accounts.Total);
+            Assert.All([accounts.Program, accounts.RocksDb, accounts.Heap, accounts.Cache], static bytes => Assert.True(bytes > 2 * MiB));
+            Assert.True(accounts.Heap >= heap || accounts.Cache <= total / 32, $"the cache gives way to a heap of {heap}: {accounts}");
+        }
+    }
 }

@@ -42,7 +42,9 @@ public sealed class LongCommandTests
         }
 
         var mostBytes = 0L;
-        cluster[0].Host.Records!.OnRead = () => mostBytes = Math.Max(mostBytes, cluster[0].Process.RecordBytes());
+        var caches = cluster[0].Replicas.Select(static replica => replica.Cache!).ToList();
+        cluster[0].Host.Records!.OnRead = () =>
+            mostBytes = Math.Max(mostBytes, caches.Sum(static one => one.CachedBytes + one.UnwrittenBytes));
         foreach (var command in new[] { "LREM @ 0 y", "EVAL return(redis.call('lrem',KEYS[1],0,'y')) 1 @" })
         {
             var replies = Task.WhenAll(clients.Select((one, i) => AskAsync(one, command.Replace("@", $"{i}", StringComparison.Ordinal))));

@@ -24,7 +24,8 @@ public sealed class SimulatedRecords(World world, SimulatedNode node, Chance cha
     private readonly List<(HostedReplica Hosted, StateCheckpoint Checkpoint)> _writing = [];
 
     /// <summary>The stores.</summary>
-    public RecordStores Stores { get; } = new(new SimulatedRecordDisk(node.Disk.Folder("records")), node.Incarnation);
+    public RecordStores Stores { get; } =
+        new(new SimulatedRecordDisk(node.Disk.Folder("records")), node.Incarnation) { Slabs = new CheckedSlabs() };
 
     /// <summary>The size of each cache.</summary>
     public long CacheBytes { get; } = chance.Hit(0.3) ? 0 : chance.Between(0, world.Options.CacheBytes);

@@ -110,7 +110,11 @@ public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLo
         var wasKilled = process.IsDead;
         process.Kill();
         _start = _start == start ? null : _start;
-        await (wasKilled ? Task.CompletedTask : stop);
+        if (!wasKilled)
+        {
+            await stop;
+            CheckSlabs(process);
+        }
     }
 
     /// <summary>Kills it at this instant. Calls that are under way in it end soon, without an effect.</summary>
@@ -120,6 +124,11 @@ public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLo
         if (_start is not { } start)
         {
             return;
+        }
+
+        foreach (var replica in Runs ? Replicas : [])
+        {
+            replica.Cache!.Validate();
         }
 
         var (process, cancelStart) = (Process, _cancelStart);
@@ -132,6 +141,16 @@ public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLo
             await start.Quietly();
             await (start.IsCompletedSuccessfully ? (await start).AbortAsync() : Task.CompletedTask);
         });
+        CheckSlabs(process);
+    }
+
+    // The loops have ended, and have emptied the caches of their replicas. So any other slab was lost on the way.
+    private void CheckSlabs(SimulatedProcess process)
+    {
+        if (process.Slabs.Taken > 0)
+        {
+            throw new ClaimException($"{host} has leaked {process.Slabs.Taken} slabs of its cache");
+        }
     }
 
     /// <summary>The type that <see cref="DispatchProxy"/> derives from.</summary>

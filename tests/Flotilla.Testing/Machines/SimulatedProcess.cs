@@ -5,7 +5,9 @@ using Flotilla.Contracts;
 using Flotilla.Machines;
 using Flotilla.Machines.Connections;
 using Flotilla.Machines.Disk;
+using Flotilla.Machines.Memory;
 using Flotilla.Machines.Sockets;
+using Flotilla.Testing.Records;
 using Microsoft.AspNetCore.Hosting.Server;
 
 namespace Flotilla.Testing.Machines;
@@ -80,14 +82,14 @@ public sealed class SimulatedProcess : Machine
 
     public override (TimeSpan Running, TimeSpan Collecting) ThreadTime => default;
 
-    public override long HeapBytes => Host.HeapBytes;
+    public override MemoryPlan Memory => MemoryPlan.Around(Host.HeapBytes);
+
+    /// <inheritdoc/>
+    public override CheckedSlabs Slabs { get; } = new();
 
     public override long ResidentBytes => Host.OtherBytes;
 
     public override long MaxOpenFiles => 1 << 16;
-
-    /// <summary>Returns the bytes of the records that its node has in memory now.</summary>
-    public Func<long> RecordBytes { get; private set; } = static () => 0;
 
     /// <summary>What its kernel closes when it dies: sockets and locks.</summary>
     internal List<Action> Handles { get; } = [];
@@ -178,7 +180,7 @@ public sealed class SimulatedProcess : Machine
 
     public override ILogFile OpenLog(string path, long maxBytes, int kept) => new LogFile(this, path);
 
-    public override IMemoryMeter MeasureMemory(Func<long> records) => new Memory(Host, RecordBytes = records);
+    public override IMemoryMeter MeasureMemory(Func<long> records) => new Meter(Host, records);
 
     /// <summary>Runs an action under another context, or none.</summary>
     internal static void Under(SynchronizationContext? context, Action action)
@@ -308,9 +310,11 @@ public sealed class SimulatedProcess : Machine
         }
     }
 
-    private sealed class Memory(SimulatedHost host, Func<long> records) : IMemoryMeter
+    private sealed class Meter(SimulatedHost host, Func<long> records) : IMemoryMeter
     {
         public long Read() => host.OtherBytes + records();
+
+        public MemoryAccounts Divide(long slabBytes) => MemoryPlan.Around(host.HeapBytes).Divide(Read(), native: 0);
 
         public void Collect()
         {

@@ -12,7 +12,7 @@ public sealed class CachedRecords
     /// <summary>Begins without records.</summary>
     public CachedRecords(long maxBytes)
     {
-        _stores = new RecordStores(Disk);
+        _stores = new RecordStores(Disk) { Slabs = new CheckedSlabs() };
         Store = _stores.Create();
         Store.MaxBytes = Cache.MaxBytes = maxBytes;
     }

@@ -16,7 +16,7 @@ public sealed class NumberedCheckpoints(IRecordDisk disk, int keys)
     private const int Stripes = 3;
     private static readonly GroupId[] Groups = [new(1), new(2)];
 
-    private readonly RecordStores _stores = new(disk);
+    private readonly RecordStores _stores = new(disk) { Slabs = new CheckedSlabs() };
 
     /// <summary>The number of the last checkpoint on the disk; 0 for none.</summary>
     public ulong Last => _stores.Recover(Groups[0], LogIndex.Zero)?.Index.Value ?? 0;
@@ -28,7 +28,7 @@ public sealed class NumberedCheckpoints(IRecordDisk disk, int keys)
         _stores.Commit(Array.ConvertAll(Groups, group =>
         {
             var old = number % 5 == group.Value ? null : _stores.StateOf(group);
-            var store = After(number - 1, old is null ? _stores.Create() : new CachedStore(old.Store));
+            var store = After(number - 1, old is null ? _stores.Create() : new CachedStore(old.Store, _stores.Slabs));
             var before = new ReplicaCheckpoint(group, new LogIndex(number), new Term(1), store.TakeCheckpoint(), Head: null);
             _stores.Commit(old is null ? [before] : []);
             before.Changes.Committed();
@@ -41,8 +41,9 @@ public sealed class NumberedCheckpoints(IRecordDisk disk, int keys)
     /// <exception cref="DamagedRecordsException">It is damaged, or older than the acknowledged checkpoint.</exception>
     public bool IsWhole(ulong acknowledged) => Array.TrueForAll(Groups, group =>
     {
-        var (state, expected) = (_stores.Recover(group, new LogIndex(acknowledged))!, After(Last, new CachedStore(0)).Records);
-        var cache = new CachedStore(state.Store, state.Sizes).Records;
+        var state = _stores.Recover(group, new LogIndex(acknowledged))!;
+        var expected = After(Last, new CachedStore(0, _stores.Slabs)).Records;
+        var cache = new CachedStore(state.Store, _stores.Slabs, state.Sizes).Records;
         var found = cache.TakeCheckpoint().Over(_stores.RecordsOf(cache));
         var head = Head(Last).Concat(Sections(Last).SelectMany(static one => one.Parts, static (_, part) => part.ToArray()));
         return (state.Index.Value, found.Count, found.Bytes) == (Last, expected.Count, expected.Bytes)

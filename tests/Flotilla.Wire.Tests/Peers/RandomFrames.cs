@@ -105,6 +105,7 @@ internal sealed class RandomFrames(int seed)
         Errors = _random.Next(),
         Excess = _random.Next(),
         DiskFree = _random.NextInt64(1L << 50),
+        Accounts = _random.Next(2) == 0 ? null : new(_random.Next(), _random.Next(), _random.Next(), _random.Next(), _random.Next()),
         MemoryCache = _random.NextInt64(1L << 50),
         Unwritten = _random.NextInt64(1L << 50),
         RecordsOnDisk = _random.NextInt64(1L << 50),

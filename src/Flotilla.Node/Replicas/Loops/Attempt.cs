@@ -91,7 +91,7 @@ internal sealed class LocalAttempt(in Ask ask, NodeId leader = default) : Attemp
 
     /// <inheritdoc/>
     public override void Complete(in Outcome outcome) => _outcome.Set(
-        outcome is { IsEvictable: true, Result.Value.Length: > RequestMemory.Small and var bytes }
+        outcome is { OwnsValue: true, Result.Value.Length: > RequestMemory.Small and var bytes }
             && Kind == CallKind.Get && Ask.TryHold?.Invoke(bytes) == false
             ? Calls.Outcome.Of(ResultCode.Overloaded, TooManyValues, leader)
             : outcome with { Leader = leader, Detail = outcome.Detail ?? DetailOf(outcome.Result.Code) });

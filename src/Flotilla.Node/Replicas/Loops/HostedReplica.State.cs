@@ -51,6 +51,17 @@ internal sealed partial class HostedReplica
     /// <summary>The replica gets an input. True for the first one since its last flush.</summary>
     public bool TryTouch() => Change(Life.Idle, Life.Touched);
 
+    /// <summary>The replica gets no more flushes. Answers its requests, and returns its memory.</summary>
+    public void Abandon()
+    {
+        foreach (var call in Calls.RemoveAll())
+        {
+            call.Abandon();
+        }
+
+        Replica.ReleaseMemory();
+    }
+
     /// <summary>The replica is deleted.</summary>
     public void End() => _life = Life.Gone;
 

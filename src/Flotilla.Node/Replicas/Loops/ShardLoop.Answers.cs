@@ -11,7 +11,7 @@ internal sealed partial class ShardLoop
     private void Answer(HostedReplica hosted)
     {
         var output = hosted.Output;
-        var outcome = default(Outcome) with { Mode = hosted.AnswersIn, IsEvictable = hosted.Cache.WholeBytes > hosted.Cache.MaxBytes };
+        var outcome = default(Outcome) with { Mode = hosted.AnswersIn, IsEvictable = !hosted.Replica.Cache!.Records.IsWhole };
         var stall = _services.Host.StalledBecause;
         foreach (var (id, result) in output.Replies)
         {

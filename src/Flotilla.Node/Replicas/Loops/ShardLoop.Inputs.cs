@@ -120,13 +120,9 @@ internal sealed partial class ShardLoop
     private void End(HostedReplica target)
     {
         target.End();
-        target.Replica.ReleaseMemory();
+        target.Abandon();
         _replicas.Remove(target);
         _quiet.Forget(target);
-        foreach (var call in target.Calls.RemoveAll())
-        {
-            call.Abandon();
-        }
 
         // The log deletes the group after all of its writes.
         _job.Forgets.Add(target.Genesis.Group);

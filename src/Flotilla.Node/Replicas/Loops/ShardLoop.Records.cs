@@ -27,7 +27,8 @@ internal sealed partial class ShardLoop
 
         foreach (var hosted in _touched)
         {
-            (hosted.Replica.Saves.Lag, hosted.Replica.Cache!.MaxBytes) = (_unwritten.LagOf(hosted), hosted.Cache.MaxBytes);
+            hosted.Replica.Saves.Lag = _unwritten.LagOf(hosted);
+            hosted.Cache.Limit(hosted.Replica.Cache!);
         }
     }
 

@@ -330,10 +330,7 @@ internal sealed partial class ShardLoop : ILoopWork
         NeverStarted(_inbox.Close());
         foreach (var hosted in _replicas)
         {
-            foreach (var call in hosted.Calls.RemoveAll())
-            {
-                call.Abandon();
-            }
+            hosted.Abandon();
         }
 
         _services.Host.Send(_sendNow);

@@ -1,4 +1,4 @@
-using Flotilla.Machines.Real;
+using Flotilla.Machines.Memory;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Shards.Hosting;
 
@@ -15,16 +15,13 @@ public sealed record MemoryBudget(long HeapBytes)
     private const int LeastUncommitted = 4 << 20;
 
     /// <summary>The budget for the process's present limit.</summary>
-    public static MemoryBudget OfProcess => new(Machine.Current.HeapBytes);
+    public static MemoryBudget OfProcess => new(Machine.Current.Memory.MaxHeap);
 
     /// <summary>The budget of the smallest node that can run.</summary>
-    internal static MemoryBudget Least { get; } = new(HeapLimit.HeapOf(HeapLimit.LeastMemory));
+    internal static MemoryBudget Least { get; } = new(new MemoryPlan(MemoryPlan.LeastTotal).MaxHeap);
 
     /// <summary>The limit for live data. The rest is for garbage, requests under way, snapshots and the next start.</summary>
     public long DataBytes => HeapBytes - Math.Max(HeapBytes / 4, Math.Min(LeastReserve, HeapBytes / 2));
-
-    /// <summary>Caches fill the live data up to here. Evicted records are garbage, which the collector needs room for.</summary>
-    public long CachingBytes => DataBytes / 100 * 70;
 
     /// <summary>The most changes of all replicas before their checkpoints are due.</summary>
     public long CheckpointBytes => AtMost(256L << 20, 24);
@@ -69,14 +66,20 @@ public sealed record MemoryBudget(long HeapBytes)
     /// <summary>A round value of <c>--memory</c> for an entry of so many bytes, with a quarter more for all other data.</summary>
     internal static long MemoryForEntry(long bytes)
     {
-        var memory = HeapLimit.LeastMemory;
-        while (new MemoryBudget(HeapLimit.HeapOf(memory)).DataBytes < bytes + (bytes / 4))
+        var memory = MemoryPlan.LeastTotal;
+        while (new MemoryBudget(new MemoryPlan(memory).MaxHeap).DataBytes < bytes + (bytes / 4))
         {
-            memory += HeapLimit.LeastMemory;
+            memory += MemoryPlan.LeastTotal;
         }
 
         return memory;
     }
+
+    /// <summary>
+    /// The part of the live heap that counts as data. Buffers can't be measured apart. They empty by themselves and belong to the reserve,
+    /// but would make a small node full under any heavy load.
+    /// </summary>
+    internal static long WithoutBuffers(long liveBytes) => liveBytes - Math.Min(LeastReserve, liveBytes / 2);
 
     /// <summary>The budget of a node that has reported its <see cref="DataBytes"/>.</summary>
     internal static MemoryBudget OfData(long bytes) => new(bytes + Math.Max(bytes / 3, Math.Min(LeastReserve, bytes)));

@@ -1,4 +1,6 @@
 using Flotilla.Data;
+using Flotilla.Data.Cache;
+using Flotilla.Machines.Memory;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
@@ -18,9 +20,9 @@ internal sealed class MemoryWatch : PeriodicTask
 
     private readonly NodeId _node;
     private readonly long _budget;
-    private readonly long _cachingBytes;
+    private readonly MemoryPlan _plan = Machine.Current.Memory;
     private readonly Func<IReadOnlyCollection<HostedReplica>> _replicas;
-    private readonly IMemoryMeter _live;
+    private readonly IMemoryMeter _meter;
     private readonly PeerTransport _transport;
     private readonly ILogger _log;
     private volatile MemoryLevels _levels = MemoryLevels.None;
@@ -41,10 +43,11 @@ internal sealed class MemoryWatch : PeriodicTask
         : base("the check of the memory")
     {
         _node = node;
-        (_budget, _cachingBytes, _view) = (budget.DataBytes, budget.CachingBytes, new MemoryView(0, budget.DataBytes));
+        _budget = budget.DataBytes;
+        _view = new MemoryView(0, _budget) { Accounts = _plan.Divide(heap: 0, native: 0) };
         _replicas = replicas;
         SmallestBudget = Math.Min(_budget, MemoryBudget.Least.DataBytes);
-        _live = Machine.Current.MeasureMemory(() => replicas().Sum(HeldBy));
+        _meter = Machine.Current.MeasureMemory(() => replicas().Sum(HeldBy));
         _transport = transport;
         _log = log;
     }
@@ -135,24 +138,7 @@ internal sealed class MemoryWatch : PeriodicTask
     public static long OverlayOf(ReplicaView replica) =>
         replica.Epoch is { } epoch ? RecordMemory.Of(epoch.Bytes, epoch.Keys) : 0;
 
-    private static long HeldBy(HostedReplica hosted) => hosted.Cache.CachedBytes + hosted.Cache.UnwrittenBytes + OverlayOf(hosted.View);
-
-    // Equal shares, but what a small replica does not need goes to the others. What none needs is for their growth.
-    private static void Share(long bytes, IReadOnlyCollection<HostedReplica> replicas)
-    {
-        var needs = replicas.Select(static hosted => (hosted, Bytes: hosted.Cache.WholeBytes / 8 * 9))
-            .OrderBy(static one => one.Bytes).ToList();
-        var (left, spare) = (needs.Count, Math.Max(0, bytes - needs.Sum(static one => one.Bytes)));
-        foreach (var (hosted, need) in needs)
-        {
-            var (cache, share) = (hosted.Cache, Math.Min(need + (spare / needs.Count), bytes / left--));
-            (cache.MaxBytes, bytes) = (share, bytes - share);
-            if (cache.CachedBytes > share || (share >= need && cache.CachedBytes < cache.WholeBytes))
-            {
-                hosted.Loop.Inbox.Post(LoopInput.ForHost(hosted)); // It evicts or warms up in a flush.
-            }
-        }
-    }
+    private static long HeldBy(HostedReplica hosted) => hosted.Cache.LongBytes + hosted.Cache.UnwrittenBytes + OverlayOf(hosted.View);
 
     // A replica that was removed hears of no later changes, so its members don't count.
     private IEnumerable<NodeId> OtherMembers() => _replicas()
@@ -164,28 +150,30 @@ internal sealed class MemoryWatch : PeriodicTask
     private int Measure()
     {
         var caches = _replicas().Select(static hosted => hosted.Cache).ToList();
-        var (bytes, cached, unwritten) =
-            (_live.Read(), caches.Sum(static cache => cache.CachedBytes), caches.Sum(static cache => cache.UnwrittenBytes));
-        var allowed = Math.Max(_cachingBytes / 16, _cachingBytes - Math.Max(0, bytes - cached));
-        Share(allowed, _replicas());
+        var accounts = _meter.Divide(caches.Sum(static cache => cache.SlabBytes));
+        CacheShares.Assign([.. _replicas()], CachedStore.MaxBytesWithin(accounts.Cache), _plan.LongValues);
+
+        // Neither the cache nor the changes make a node full, since both have their own limits.
+        var besideRecords = Math.Max(0, _meter.Read() - _replicas().Sum(HeldBy));
+        var bytes = MemoryBudget.WithoutBuffers(besideRecords) + _replicas().Sum(static hosted => OverlayOf(hosted.View));
 
         // Until an upgrade is finished, all records count. The earlier release must be able to load them.
         var earlier = caches.FindAll(static cache => !cache.HasCheckpoints);
-        var others = bytes - cached;
-        cached = Math.Clamp(cached - earlier.Sum(static cache => cache.CachedBytes), 0, allowed); // The rest is being evicted.
-        bytes = Math.Max(0, others + cached + earlier.Sum(static cache => cache.WholeBytes - cache.UnwrittenBytes));
+        bytes += earlier.Sum(static cache => cache.WholeBytes);
+        var percent = PercentOf(bytes);
 
-        // Neither the cache nor the changes make a node full, since both have their own limits.
-        var percent = PercentOf(bytes - cached - unwritten + earlier.Sum(static cache => cache.UnwrittenBytes));
-        if (percent >= MemoryLevels.RoomPercent || (allowed < _cachingBytes / 3 && caches.Sum(static cache => cache.WholeBytes) > allowed))
+        // An idle node never collects by itself, so the garbage of a burst would keep the cache small.
+        var isCacheSqueezed = accounts.Heap > _plan.UsualHeap && caches.Sum(static cache => cache.WholeBytes) > accounts.Cache;
+        if (percent >= MemoryLevels.RoomPercent || isCacheSqueezed)
         {
-            _live.Collect();
+            _meter.Collect();
         }
 
         _view = new MemoryView(bytes, _budget)
         {
-            Cache = cached,
-            Unwritten = unwritten,
+            Accounts = accounts,
+            Cache = caches.Sum(static cache => cache.CachedBytes),
+            Unwritten = caches.Sum(static cache => cache.UnwrittenBytes),
             OnDisk = Disk().Bytes,
             Room = earlier.Count > 0 ? RoomAt(_node) : Disk().Room,
             Lookups = (caches.Sum(static cache => cache.Lookups.Hits), caches.Sum(static cache => cache.Lookups.Misses)),

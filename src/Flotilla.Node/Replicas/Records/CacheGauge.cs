@@ -16,6 +16,17 @@ internal sealed class CacheGauge
 
     public long MaxBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = FirstMaxBytes;
 
+    public long MaxLongBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = FirstMaxBytes;
+
+    /// <inheritdoc cref="Data.Cache.RecordCache.LongBytes"/>
+    public long LongBytes { get => Volatile.Read(ref field); private set; }
+
+    /// <inheritdoc cref="Data.Cache.CachedStore.SlabBytes"/>
+    public long SlabBytes { get => Volatile.Read(ref field); private set; }
+
+    /// <inheritdoc cref="Data.Cache.CachedStore.IsWarm"/>
+    public bool IsWarm { get => Volatile.Read(ref field); private set; }
+
     /// <inheritdoc cref="Data.Cache.CachedStore.CachedBytes"/>
     public long CachedBytes { get => Volatile.Read(ref field); private set; }
 
@@ -37,11 +48,21 @@ internal sealed class CacheGauge
     /// <summary>The reads so far that found all in memory, and those that waited for the disk.</summary>
     public (long Hits, long Misses) Lookups { get; private set; }
 
+    /// <summary>On the loop, before a flush.</summary>
+    public void Limit(Data.Cache.CachedStore cache)
+    {
+        cache.MaxBytes = MaxBytes;
+        cache.Records.MaxLongBytes = MaxLongBytes;
+    }
+
     /// <summary>On the loop, after a flush.</summary>
     public void Note(Replica replica, Instant now)
     {
         var cache = replica.Cache!;
         (CachedBytes, WholeBytes, UnwrittenBytes) = (cache.CachedBytes, cache.WholeBytes, cache.UnwrittenBytes);
+        LongBytes = cache.Records.LongBytes;
+        SlabBytes = cache.SlabBytes;
+        IsWarm = cache.IsWarm;
         HasCheckpoints = replica.Saves.HasCheckpoints;
         Lookups = replica.Admission.Lookups;
         CheckpointBytes = UnwrittenBytes + replica.Saves.HeadBytes;

@@ -33,8 +33,12 @@ internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, Scr
 
     private CachedStore? Cache => Machine.Store.Cache?.Store;
 
-    /// <summary>The replica gets no more flushes, so the others must not wait for its <see cref="IWorkingMemory"/>.</summary>
-    public void ReleaseMemory() => claim.Release();
+    /// <summary>The replica gets no more flushes. Returns its part of the <see cref="IWorkingMemory"/>, and its slabs.</summary>
+    public void ReleaseMemory()
+    {
+        claim.Release();
+        Cache?.EvictAll();
+    }
 
     /// <summary>Renews the claim for working memory. To its commands, the end of a wait is an answer from the disk.</summary>
     public void BeginFlush(bool awaitsCheckpoint)

@@ -1,4 +1,5 @@
 using Flotilla.Contracts.Http;
+using Flotilla.Machines.Memory;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.State.Records;
@@ -76,7 +77,10 @@ public sealed record NodeSample(long Time, int Seconds)
     /// <summary>Memory used for data, in bytes.</summary>
     public long MemoryUsed { get; init; }
 
-    /// <summary>Memory available for data, in bytes.</summary>
+    /// <summary>How the memory is divided; null from a router, or from a release before 1.9.0.</summary>
+    public MemoryAccounts? Accounts { get; init; }
+
+    /// <summary>Memory available for data beside the cache, in bytes.</summary>
     public long MemoryBudget { get; init; }
 
     /// <summary>Bytes of all files in the data directory.</summary>

@@ -1,4 +1,5 @@
 using Flotilla.Contracts.Http;
+using Flotilla.Machines.Memory;
 using Flotilla.Raft;
 using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
@@ -86,7 +87,20 @@ internal static class ReportCodec
         ServedReads = (ulong)sample.ServedReads,
         ServedWrites = (ulong)sample.ServedWrites,
         Excess = (ulong)sample.Excess,
+        Accounts = sample.Accounts is { } accounts ? ToProto(accounts) : null,
     };
+
+    private static Proto.MemoryAccounts ToProto(MemoryAccounts accounts) => new()
+    {
+        Program = (ulong)accounts.Program,
+        RocksDb = (ulong)accounts.RocksDb,
+        Heap = (ulong)accounts.Heap,
+        Cache = (ulong)accounts.Cache,
+        Free = (ulong)accounts.Free,
+    };
+
+    private static MemoryAccounts FromProto(Proto.MemoryAccounts proto) =>
+        new(Number(proto.Program), Number(proto.RocksDb), Number(proto.Heap), Number(proto.Cache), Number(proto.Free));
 
     private static NodeSample FromProto(Proto.NodeSample proto) => new(
         Number(proto.Time), Check.Between(proto.Seconds, 1, NodeReport.MemorySeconds, "a sample of a report is too short or too long"))
@@ -113,6 +127,7 @@ internal static class ReportCodec
         ServedReads = Number(proto.ServedReads),
         ServedWrites = Number(proto.ServedWrites),
         Excess = Number(proto.Excess),
+        Accounts = proto.Accounts is { } accounts ? FromProto(accounts) : null,
     };
 
     private static Proto.CallTimes? ToProto(CallTimes times)

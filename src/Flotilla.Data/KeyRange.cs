@@ -1,4 +1,4 @@
-namespace Flotilla.Data.Cache;
+namespace Flotilla.Data;
 
 /// <summary>The keys from one key up to another.</summary>
 /// <param name="From">The lowest key in the range.</param>

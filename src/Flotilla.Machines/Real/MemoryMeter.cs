@@ -1,11 +1,13 @@
+using Flotilla.Machines.Memory;
+
 namespace Flotilla.Machines.Real;
 
 /// <summary>
-/// Measures the memory in use, without garbage. It is what the last full collection found alive, plus the growth of the records
+/// Measures the heap in use, without garbage. It is what the last full collection found alive, plus the growth of the records
 /// since then. So it includes everything in the heap, and a write or a delete shows at once. One thread at a time.
 /// </summary>
-/// <param name="records">Returns the approximate bytes of all replicas' records.</param>
-internal sealed class LiveMemory(Func<long> records) : IMemoryMeter
+/// <param name="records">Returns the approximate bytes of the records on the heap.</param>
+internal sealed class MemoryMeter(Func<long> records) : IMemoryMeter
 {
     private const double FirstPauseMs = 1000;
     private const double LongestPauseMs = 10_000;
@@ -50,6 +52,17 @@ internal sealed class LiveMemory(Func<long> records) : IMemoryMeter
 
         // The first collection blocks, because until then garbage counts as memory in use.
         GC.Collect(GC.MaxGeneration, GCCollectionMode.Forced, blocking: _collection <= 0);
+    }
+
+    public MemoryAccounts Divide(long slabBytes)
+    {
+        // Large arrays can fill the heap without any collection in between.
+        var heapBytes = Math.Max(GC.GetGCMemoryInfo().TotalCommittedBytes, GC.GetTotalMemory(forceFullCollection: false));
+
+        // On other systems released slabs stay in RAM, and would count as the program's.
+        var nativeBytes = OperatingSystem.IsLinux() ? Environment.WorkingSet - heapBytes - slabBytes : 0;
+        HeapHeadroom.LimitBytes = HeapLimit.Plan.HeapBeside(slabBytes);
+        return HeapLimit.Plan.Divide(heapBytes, nativeBytes);
     }
 
     /// <summary>The last collection of the whole heap.</summary>

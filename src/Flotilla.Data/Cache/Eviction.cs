@@ -1,0 +1,89 @@
+using Flotilla.Data.Pages;
+
+namespace Flotilla.Data.Cache;
+
+/// <summary>
+/// Evicts by the clock algorithm (Corbató, 1968). A hand goes round the keys, and spares a record once if it was fetched by its key. So a
+/// scan does not displace the records in use. Long values have a lower limit, and a hand of their own.
+/// </summary>
+/// <param name="cache">The cache, with its size and limits.</param>
+/// <param name="tree">Its records.</param>
+/// <param name="known">The ranges in which the tree has every record.</param>
+/// <param name="pinned">The ranges that must stay.</param>
+internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, RangeSet pinned)
+{
+    /// <summary>A sweep passes at most one leaf, and so many known ranges.</summary>
+    private const int RangesPerSweep = 64;
+
+    /// <summary>The values of one leaf may be larger than a small cache. So a sweep ends after it has evicted this much.</summary>
+    private const int BytesPerSweep = 64 << 10;
+
+    private const int SweepsPerCall = 512;
+
+    /// <summary>A cache may exceed its limit by this part, while the hand looks for unused records.</summary>
+    private const int Tolerance = 256;
+
+    private byte[] _hand = [];
+
+    /// <summary>Evicts until the cache is within its limit, or has only pinned records. Returns false if it has stopped early.</summary>
+    public bool EvictRecords()
+    {
+        // The rest of this round, one that takes all marks, and one that takes their records.
+        var rounds = 3;
+        var sweeps = 0;
+        while (rounds > 0 && cache.CachedBytes > cache.MaxBytes)
+        {
+            if (sweeps == SweepsPerCall)
+            {
+                return !pinned.IsEmpty; // Then an answer from the disk brings the next call.
+            }
+
+            byte[]? next;
+            if (pinned.Around(_hand) is { } skipped)
+            {
+                next = skipped.To;
+            }
+            else
+            {
+                // A round through a large cache takes many calls. If all records are in use, writes would outrun the hand.
+                var isUrgent = sweeps >= SweepsPerCall / 4 && cache.CachedBytes - cache.MaxBytes > cache.MaxBytes / Tolerance;
+                next = Sweep(new KeyRange(_hand, pinned.AtOrAfter(_hand)?.From), sparesUsed: !isUrgent);
+                sweeps++;
+            }
+
+            rounds -= next is null ? 1 : 0;
+            _hand = next ?? [];
+        }
+
+        return true;
+    }
+
+    /// <summary>Evicts long values until they are within their limit, or all are pinned. Returns false if it has stopped early.</summary>
+    public bool EvictLongValues(LongValues values)
+    {
+        var twoRounds = 2 * values.Count;
+        for (var sweeps = 0; sweeps < twoRounds && values.Bytes > cache.MaxLongBytes; sweeps++)
+        {
+            if (sweeps == SweepsPerCall)
+            {
+                return !pinned.IsEmpty;
+            }
+
+            var key = values.NextKey();
+            if (pinned.Around(key) is null)
+            {
+                Sweep(KeyRange.Of(key), sparesUsed: true);
+            }
+        }
+
+        return true;
+    }
+
+    // Passes the first records of a range, and returns where it has stopped.
+    private byte[]? Sweep(KeyRange range, bool sparesUsed)
+    {
+        var passed = tree.Sweep(known.Clip(range, RangesPerSweep), BytesPerSweep, sparesUsed);
+        known.Remove(passed);
+        return passed.To;
+    }
+}

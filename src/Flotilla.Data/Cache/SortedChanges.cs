@@ -1,0 +1,128 @@
+using System.Collections;
+using Flotilla.Data.Tree;
+
+namespace Flotilla.Data.Cache;
+
+/// <summary>The last change of each key in some lists, in key order. Changes are numbered through all lists, the oldest first.</summary>
+internal sealed class SortedChanges : IReadOnlyList<Change>
+{
+    private const int MaxSortsByHeads = 4;
+
+    private readonly ChangeList[] _lists;
+    private readonly int[] _firstNumbers; // of each list
+    private readonly int[] _numbers; // The sorted ones take the places of those that the sort has passed.
+
+    /// <summary>Sorts lists, of which none is empty.</summary>
+    public SortedChanges(ChangeList[] lists)
+    {
+        _lists = lists;
+        _firstNumbers = new int[lists.Length];
+        for (var i = 1; i < lists.Length; i++)
+        {
+            _firstNumbers[i] = _firstNumbers[i - 1] + lists[i - 1].Count;
+        }
+
+        _numbers = [.. Enumerable.Range(0, lists.Sum(static list => list.Count))];
+        if (_numbers.Length > 0)
+        {
+            SortByHeads(_numbers, new ulong[_numbers.Length], MaxSortsByHeads);
+        }
+    }
+
+    public int Count { get; private set; }
+
+    public Change this[int index] => ListOf(_numbers[index], out var within)[within];
+
+    /// <summary>The index of the first change that is not below a key.</summary>
+    public int IndexOf(ReadOnlySpan<byte> key)
+    {
+        var low = 0;
+        var high = Count;
+        while (low < high)
+        {
+            var middle = (low + high) / 2;
+            if (KeyOf(_numbers[middle]).SequenceCompareTo(key) < 0)
+            {
+                low = middle + 1;
+            }
+            else
+            {
+                high = middle;
+            }
+        }
+
+        return low;
+    }
+
+    public IEnumerator<Change> GetEnumerator()
+    {
+        for (var i = 0; i < Count; i++)
+        {
+            yield return this[i];
+        }
+    }
+
+    IEnumerator IEnumerable.GetEnumerator() => GetEnumerator();
+
+    private ChangeList ListOf(int number, out int index)
+    {
+        var found = _firstNumbers.AsSpan().BinarySearch(number);
+        var list = found >= 0 ? found : ~found - 1;
+        index = number - _firstNumbers[list];
+        return _lists[list];
+    }
+
+    private ReadOnlySpan<byte> KeyOf(int number) => ListOf(number, out var index).KeyAt(index);
+
+    // Sorts by the heads after the shared prefix, which needs no key. Changes with equal heads share a longer prefix, as the keys of one
+    // database or the pages of one collection do, so they are sorted in the same way.
+    private void SortByHeads(Span<int> numbers, Span<ulong> heads, int sortsLeft)
+    {
+        var shared = KeyOf(numbers[0]);
+        var newest = numbers[0];
+        var longest = shared.Length;
+        foreach (var number in numbers[1..])
+        {
+            var key = KeyOf(number);
+            shared = shared[..shared.CommonPrefixLength(key)];
+            newest = Math.Max(newest, number);
+            longest = Math.Max(longest, key.Length);
+        }
+
+        if (shared.Length == longest)
+        {
+            _numbers[Count++] = newest;
+            return;
+        }
+
+        if (sortsLeft == 0)
+        {
+            SortByKeys(numbers);
+            return;
+        }
+
+        for (var i = 0; i < numbers.Length; i++)
+        {
+            heads[i] = KeyOrder.Head(KeyOf(numbers[i]), shared.Length);
+        }
+
+        heads.Sort(numbers);
+        for (int from = 0, equal; from < numbers.Length; from += equal)
+        {
+            equal = heads[from..].IndexOfAnyExcept(heads[from]) is > 0 and var other ? other : numbers.Length - from;
+            SortByHeads(numbers.Slice(from, equal), heads.Slice(from, equal), sortsLeft - 1);
+        }
+    }
+
+    private void SortByKeys(Span<int> numbers)
+    {
+        numbers.Sort((a, b) => KeyOf(a).SequenceCompareTo(KeyOf(b)) is not 0 and var byKey ? byKey : b - a);
+        for (var i = 0; i < numbers.Length; i++)
+        {
+            if (i == 0 || !KeyOf(numbers[i]).SequenceEqual(KeyOf(_numbers[Count - 1])))
+            {
+                _numbers[Count++] = numbers[i];
+            }
+        }
+    }
+}

@@ -1,0 +1,111 @@
+using System.Runtime.InteropServices;
+
+namespace Flotilla.Data.Pages;
+
+/// <summary>
+/// The pages of a cache's tree, in slabs that the garbage collector never sees (docs/internals/memory.md). Only long values stay on the
+/// heap, where they are shared with the log and with replies.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A slab belongs to one arena, and only the loop of its replica touches it.</item>
+/// <item>A loan ends with the next change of any page, and with <see cref="Compact"/>.</item>
+/// <item>Only the <see cref="PageTable"/> knows where a page lies. So a page moves without a change to the tree.</item>
+/// <item>Pages move only in <see cref="Compact"/>, and its work does not depend on the size of the arena.</item>
+/// <item>The owner ends with <see cref="Clear"/>. No finalizer returns the slabs.</item>
+/// </list>
+/// </remarks>
+internal sealed class Arena(SlabPool pool) : PageStore, ILender
+{
+    /// <summary>The pages take at least so many times the bytes of the holes between them, or else the arena is compacted.</summary>
+    public const int PagesPerHole = 16;
+
+    /// <summary>A compaction may move so many bytes for each byte by which the arena has grown, so that it keeps up with writes.</summary>
+    private const int MovedPerGrownByte = 8;
+
+    private const int MaxSlabsPerCompaction = 32;
+
+    private BlockAllocator _blocks = new(pool);
+    private PageTable _table = new();
+    private long _bytesAfterCompaction;
+
+    public long LoanPeriod { get; private set; }
+
+    /// <summary>The values that are pages without lying in a slab.</summary>
+    public LongValues LongValues { get; private set; } = new();
+
+    /// <summary>The memory of all pages, including the long values.</summary>
+    public long PageBytes => _blocks.UsedBytes + LongValues.Bytes;
+
+    /// <summary>The RAM that the slabs take: pages, and the holes between them.</summary>
+    public long SlabBytes => _blocks.UsedBytes + _blocks.HoleBytes;
+
+    public override PageId Allocate(int bytes)
+    {
+        var page = _table.Add();
+        _table[page] = _blocks.Allocate(page, bytes);
+        Count++;
+        return page;
+    }
+
+    public override PageId Share(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value)
+    {
+        Count++;
+        return LongValues.Add(key, value);
+    }
+
+    public override void Free(PageId page)
+    {
+        LoanPeriod++;
+        Count--;
+        if (LongValues.IsOne(page))
+        {
+            LongValues.Remove(page);
+            return;
+        }
+
+        _blocks.Free(_table[page]);
+        _table.Remove(page);
+    }
+
+    public override void Clear()
+    {
+        LoanPeriod++;
+        Count = 0;
+        _blocks.ReleaseAll();
+        _blocks = new BlockAllocator(pool);
+        _table = new PageTable();
+        LongValues = new LongValues();
+    }
+
+    public override Span<byte> Read(PageId page) =>
+        LongValues.IsOne(page) ? MemoryMarshal.AsMemory(LongValues[page]).Span : _blocks.SpanAt(_table[page]);
+
+    public override Span<byte> Edit(PageId page)
+    {
+        LoanPeriod++;
+        return _blocks.SpanAt(_table[page]);
+    }
+
+    public override ReadOnlyMemory<byte> Lend(PageId page) =>
+        LongValues.IsOne(page) ? LongValues[page] : pool.Lend(_blocks.MemoryAt(_table[page]), this);
+
+    public override int RoundUp(int bytes) => BlockAllocator.RoundUp(bytes);
+
+    /// <summary>Ends all loans. If there are too many holes, it moves the pages out of the emptiest slabs, and returns these.</summary>
+    /// <param name="harmlessBytes">So many bytes of holes may stay in any case. A small arena would be compacted all the time.</param>
+    /// <returns>False if it has stopped early, so that its thread is not held up.</returns>
+    public bool Compact(long harmlessBytes)
+    {
+        LoanPeriod++;
+        var maxHoleBytes = Math.Max(harmlessBytes, _blocks.UsedBytes / PagesPerHole);
+        var bytesToMove = SlabPool.LeastSlabBytes + (MovedPerGrownByte * Math.Max(0, SlabBytes - _bytesAfterCompaction));
+        for (var slabs = 0; slabs < MaxSlabsPerCompaction && bytesToMove > 0 && _blocks.HoleBytes > maxHoleBytes; slabs++)
+        {
+            bytesToMove -= _blocks.EvacuateSparseSlab(_table);
+        }
+
+        _bytesAfterCompaction = SlabBytes;
+        return _blocks.HoleBytes <= maxHoleBytes;
+    }
+}

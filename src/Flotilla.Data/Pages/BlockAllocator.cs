@@ -1,0 +1,223 @@
+using System.Numerics;
+using System.Runtime.InteropServices;
+
+namespace Flotilla.Data.Pages;
+
+/// <summary>
+/// Divides slabs into blocks, each a header and a page. A new block fills a hole of exactly its size, or else follows the last block of
+/// the open slab. So a steady load moves nothing. Holes of sizes that nobody wants any more end when their slab is evacuated, as a
+/// log-structured file system cleans a segment (Rosenblum and Ousterhout, 1992).
+/// </summary>
+internal sealed class BlockAllocator(SlabPool pool)
+{
+    private const int HeaderBytes = 8;
+    private const int LeastStepBytes = 64;
+    private const int SizesPerDoubling = 32;
+
+    /// <summary>An evacuation takes the emptiest of so many slabs.</summary>
+    private const int Candidates = 256;
+
+    private readonly List<Slab?> _slabs = [];
+    private readonly Stack<int> _unusedNumbers = new();
+    private readonly Dictionary<int, Address> _firstHoles = []; // by size; the holes of one size form a doubly linked list
+    private Slab? _open;
+    private int _lastCandidate;
+
+    /// <summary>The bytes of the blocks with pages.</summary>
+    public long UsedBytes { get; private set; }
+
+    /// <summary>The bytes of the freed blocks. The end of a slab that was never written is no hole, since it takes no RAM.</summary>
+    public long HoleBytes { get; private set; }
+
+    /// <inheritdoc cref="PageStore.RoundUp"/>
+    public static int RoundUp(int pageBytes) => SizeOf(pageBytes) - HeaderBytes;
+
+    public Span<byte> SpanAt(Address block)
+    {
+        var bytes = From(block);
+        return bytes.Slice(HeaderBytes, MemoryMarshal.AsRef<Header>(bytes).PageBytes);
+    }
+
+    public Memory<byte> MemoryAt(Address block) => _slabs[block.Slab]!.Bytes.Slice(block.Offset + HeaderBytes, HeaderAt(block).PageBytes);
+
+    public Address Allocate(PageId page, int pageBytes)
+    {
+        var size = SizeOf(pageBytes);
+        var block = FirstHole(size);
+        if (block == Address.None)
+        {
+            block = Append(size);
+        }
+        else
+        {
+            RemoveHole(block, size);
+        }
+
+        HeaderAt(block) = new Header(page, pageBytes);
+        UsedBytes += size;
+        return block;
+    }
+
+    public void Free(Address block)
+    {
+        pool.NoteFreed(SpanAt(block));
+        ref var header = ref HeaderAt(block);
+        header = header with { Page = PageId.None };
+        var size = SizeOf(header.PageBytes);
+        UsedBytes -= size;
+        AddHole(block, size);
+    }
+
+    /// <summary>Moves the pages out of a slab with many holes, if it finds one, and releases it. Returns the bytes moved.</summary>
+    /// <param name="table">Gets the new addresses.</param>
+    public int EvacuateSparseSlab(PageTable table)
+    {
+        if (FindSparseSlab() is not { } slab)
+        {
+            return 0;
+        }
+
+        // First close the slab and its holes, so that no page moves within it.
+        var movedBytes = slab.End - slab.HoleBytes;
+        _open = _open == slab ? null : _open;
+        foreach (var (block, header) in BlocksOf(slab).Where(static one => one.Header.Page == PageId.None))
+        {
+            RemoveHole(block, SizeOf(header.PageBytes));
+        }
+
+        foreach (var (block, header) in BlocksOf(slab).Where(static one => one.Header.Page != PageId.None))
+        {
+            table[header.Page] = Allocate(header.Page, header.PageBytes);
+            SpanAt(block).CopyTo(SpanAt(table[header.Page]));
+            pool.NoteFreed(SpanAt(block));
+        }
+
+        UsedBytes -= movedBytes;
+        _slabs[slab.Number] = null;
+        _unusedNumbers.Push(slab.Number);
+        pool.Release([slab.Bytes]);
+        return movedBytes;
+    }
+
+    /// <summary>Returns all slabs to the pool. The allocator can't be used afterwards.</summary>
+    public void ReleaseAll() => pool.Release([.. _slabs.OfType<Slab>().Select(static slab => slab.Bytes)]);
+
+    // Few sizes make it likely that a hole fits. A long page wastes a 64th on average.
+    private static int SizeOf(int pageBytes)
+    {
+        var bytes = HeaderBytes + pageBytes;
+        var step = Math.Max(LeastStepBytes, (1 << BitOperations.Log2((uint)bytes)) / SizesPerDoubling);
+        return (bytes + step - 1) & -step;
+    }
+
+    private Span<byte> From(Address block) => _slabs[block.Slab]!.Bytes.Span[block.Offset..];
+
+    private ref Header HeaderAt(Address block) => ref MemoryMarshal.AsRef<Header>(From(block));
+
+    private ref Links LinksAt(Address hole) => ref MemoryMarshal.AsRef<Links>(From(hole)[HeaderBytes..]);
+
+    private Address FirstHole(int size) => _firstHoles.TryGetValue(size, out var hole) ? hole : Address.None;
+
+    private Address Append(int size)
+    {
+        if (_open is null || _open.End + size > _open.Bytes.Length)
+        {
+            if (!_unusedNumbers.TryPop(out var number))
+            {
+                number = _slabs.Count;
+                _slabs.Add(null);
+            }
+
+            _open = new Slab(number, pool.Take());
+            _slabs[number] = _open;
+        }
+
+        var block = new Address(_open.Number, _open.End);
+        _open.End += size;
+        return block;
+    }
+
+    private void AddHole(Address hole, int size)
+    {
+        var next = FirstHole(size);
+        LinksAt(hole) = new Links(Address.None, next);
+        if (next != Address.None)
+        {
+            LinksAt(next).Previous = hole;
+        }
+
+        _firstHoles[size] = hole;
+        _slabs[hole.Slab]!.HoleBytes += size;
+        HoleBytes += size;
+    }
+
+    private void RemoveHole(Address hole, int size)
+    {
+        var (previous, next) = LinksAt(hole);
+        if (previous == Address.None)
+        {
+            _firstHoles[size] = next;
+        }
+        else
+        {
+            LinksAt(previous).Next = next;
+        }
+
+        if (next != Address.None)
+        {
+            LinksAt(next).Previous = previous;
+        }
+
+        _slabs[hole.Slab]!.HoleBytes -= size;
+        HoleBytes -= size;
+    }
+
+    // The emptiest of the next candidates. Null if all are fuller than the average, so that later ones must be better.
+    private Slab? FindSparseSlab()
+    {
+        Slab? emptiest = null;
+        var leastShare = HoleBytes / (double)(UsedBytes + HoleBytes);
+        for (var i = 0; i < Math.Min(Candidates, _slabs.Count); i++)
+        {
+            _lastCandidate = (_lastCandidate + 1) % _slabs.Count;
+            if (_slabs[_lastCandidate] is { } slab && slab.HoleShare >= leastShare)
+            {
+                emptiest = slab;
+                leastShare = slab.HoleShare;
+            }
+        }
+
+        return emptiest;
+    }
+
+    private IEnumerable<(Address Block, Header Header)> BlocksOf(Slab slab)
+    {
+        for (var offset = 0; offset < slab.End;)
+        {
+            var block = new Address(slab.Number, offset);
+            var header = HeaderAt(block);
+            yield return (block, header);
+            offset += SizeOf(header.PageBytes);
+        }
+    }
+
+    /// <summary>The beginning of a block. That of a hole names no page, and keeps the length of its last one.</summary>
+    private readonly record struct Header(PageId Page, int PageBytes);
+
+    /// <summary>What a hole has in place of a page: its neighbours in the list of its size.</summary>
+    private record struct Links(Address Previous, Address Next);
+
+    private sealed class Slab(int number, Memory<byte> bytes)
+    {
+        public int Number => number;
+
+        public Memory<byte> Bytes => bytes;
+
+        /// <summary>The offset after the last block.</summary>
+        public int End { get; set; }
+
+        public int HoleBytes { get; set; }
+
+        public double HoleShare => HoleBytes / (double)End;
+    }
+}

@@ -1,0 +1,50 @@
+namespace Flotilla.Data.Pages;
+
+/// <summary>The values of an arena that stay on the heap. Their page numbers are negative.</summary>
+internal sealed class LongValues
+{
+    private readonly List<(byte[]? Key, ReadOnlyMemory<byte> Value)> _entries = [];
+    private readonly Stack<int> _unused = new();
+    private int _hand;
+
+    public int Count => _entries.Count - _unused.Count;
+
+    public long Bytes { get; private set; }
+
+    public ReadOnlyMemory<byte> this[PageId page] => _entries[~page.Number].Value;
+
+    public static bool IsOne(PageId page) => page.Number < 0;
+
+    public PageId Add(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value)
+    {
+        if (!_unused.TryPop(out var index))
+        {
+            index = _entries.Count;
+            _entries.Add(default);
+        }
+
+        _entries[index] = (key.ToArray(), value);
+        Bytes += value.Length;
+        return new PageId(~index);
+    }
+
+    public void Remove(PageId page)
+    {
+        Bytes -= this[page].Length;
+        _entries[~page.Number] = default;
+        _unused.Push(~page.Number);
+    }
+
+    /// <summary>The key of another value at each call, round and round. There must be one.</summary>
+    public byte[] NextKey()
+    {
+        while (true)
+        {
+            _hand = (_hand + 1) % _entries.Count;
+            if (_entries[_hand].Key is { } key)
+            {
+                return key;
+            }
+        }
+    }
+}

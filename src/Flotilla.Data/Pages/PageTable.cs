@@ -1,0 +1,49 @@
+namespace Flotilla.Data.Pages;
+
+/// <summary>Where a block lies: the number of its slab, and its offset there.</summary>
+internal readonly record struct Address(int Slab, int Offset)
+{
+    public static Address None => new(-1, 0);
+}
+
+/// <summary>
+/// The address of each page of an arena. It grows in chunks, so it is never copied. It holds no references, so the garbage collector does
+/// not read it.
+/// </summary>
+internal sealed class PageTable
+{
+    private const int ChunkEntries = 512;
+
+    private readonly List<Address[]> _chunks = [];
+    private int _highest;
+
+    // The unused numbers form a list: the offset in the entry of one is the next one.
+    private PageId _firstUnused;
+
+    public ref Address this[PageId page] => ref _chunks[page.Number / ChunkEntries][page.Number % ChunkEntries];
+
+    /// <summary>An unused number. The caller sets its address.</summary>
+    public PageId Add()
+    {
+        if (_firstUnused != PageId.None)
+        {
+            var page = _firstUnused;
+            _firstUnused = new PageId(this[page].Offset);
+            return page;
+        }
+
+        _highest++;
+        if (_highest / ChunkEntries == _chunks.Count)
+        {
+            _chunks.Add(new Address[ChunkEntries]);
+        }
+
+        return new PageId(_highest);
+    }
+
+    public void Remove(PageId page)
+    {
+        this[page] = Address.None with { Offset = _firstUnused.Number };
+        _firstUnused = page;
+    }
+}

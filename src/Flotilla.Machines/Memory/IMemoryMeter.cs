@@ -1,0 +1,15 @@
+namespace Flotilla.Machines.Memory;
+
+/// <summary>Measures the memory of a node. One thread at a time.</summary>
+public interface IMemoryMeter
+{
+    /// <summary>The bytes in use on the heap, without garbage.</summary>
+    long Read();
+
+    /// <summary>Starts a garbage collection, if it may reduce the result of <see cref="Read"/>.</summary>
+    void Collect();
+
+    /// <summary>Divides the memory anew, and keeps the heap out of what the cache still takes.</summary>
+    /// <param name="slabBytes">The RAM that the cache takes outside the heap.</param>
+    MemoryAccounts Divide(long slabBytes);
+}

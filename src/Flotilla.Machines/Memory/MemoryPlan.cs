@@ -1,0 +1,64 @@
+namespace Flotilla.Machines.Memory;
+
+/// <summary>How a node divides its memory (docs/internals/memory.md). All sizes are bytes.</summary>
+/// <param name="Total">The memory of the process.</param>
+public sealed record MemoryPlan(long Total)
+{
+    /// <summary>The least memory that a node needs.</summary>
+    public const long LeastTotal = 128L << 20;
+
+    /// <summary>What any node has in RAM beside its data: 75 MiB of program files, the runtime, compiled code, and buffers.</summary>
+    private const long WholeProgram = 136L << 20;
+
+    /// <summary>The heap of a busy node that does not depend on its size: the newest entries of the logs, and young garbage.</summary>
+    private const long BaseHeap = 160L << 20;
+
+    private const long LeastHeap = 64L << 20;
+
+    /// <summary>
+    /// The most that the heap may take, if the cache gives way: three quarters, or less for small nodes, whose program is as large as any.
+    /// The limits of requests and buffers are shares of this.
+    /// </summary>
+    public long MaxHeap { get; private init; } = Total - Math.Max(Total / 4, Math.Min(WholeProgram + (Total / 16), Total / 8 * 3));
+
+    /// <summary>The most that the cache may take, even if more is free.</summary>
+    public long MaxCache { get; init; } = Total;
+
+    /// <summary>The block cache of RocksDB. It needs little more than its indexes and filters.</summary>
+    public long RocksDb => MaxHeap / 16;
+
+    /// <summary>What the cache always leaves to the heap.</summary>
+    public long UsualHeap => Math.Min(BaseHeap + (Total / 8), HeapAndCache - SmallCache);
+
+    /// <summary>The limit of the cached values that stay on the heap. Their garbage needs room there too.</summary>
+    public long LongValues => UsualHeap / 4;
+
+    // A small node does not count the program's files, which the kernel can drop from RAM.
+    private long Program => Math.Min(WholeProgram, Total - MaxHeap - RocksDb);
+
+    private long HeapAndCache => Total - Program - RocksDb;
+
+    // A node that can't afford the usual heap caches a third of what it has beyond the smallest heap.
+    private long SmallCache => Math.Max(HeapAndCache / 16, (HeapAndCache - LeastHeap) / 3);
+
+    /// <summary>The plan in which the heap and the cache have so much together, and the heap may take all of it.</summary>
+    public static MemoryPlan Around(long heap) => new(heap + (heap / 16) + WholeProgram) { MaxHeap = heap };
+
+    /// <summary>The accounts for what the process takes now. The cache gets what the others leave, but always a little.</summary>
+    /// <param name="heap">The RAM of the heap, with its garbage.</param>
+    /// <param name="native">The RAM outside the heap and the cache; 0 if it is unknown.</param>
+    public MemoryAccounts Divide(long heap, long native)
+    {
+        var movable = HeapAndCache - (HeapAndCache / 32);
+        var excess = Math.Clamp(native - WholeProgram - RocksDb, 0, movable - UsualHeap);
+
+        // The cache gives way a little early, since the heap may grow until the next division.
+        var forHeap = Math.Clamp(heap + (Total / 32), UsualHeap, movable - excess);
+        var rest = HeapAndCache - excess - forHeap;
+        var forCache = Math.Min(rest, MaxCache);
+        return new MemoryAccounts(Program + excess, RocksDb, forHeap, forCache, Free: rest - forCache);
+    }
+
+    /// <summary>How large the heap may be while the cache takes so much.</summary>
+    public long HeapBeside(long cache) => Math.Clamp(HeapAndCache - cache, Math.Min(UsualHeap, MaxHeap), MaxHeap);
+}

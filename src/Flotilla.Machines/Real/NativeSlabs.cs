@@ -1,0 +1,89 @@
+using System.Buffers;
+using System.Runtime.InteropServices;
+using Flotilla.Data.Pages;
+using Flotilla.Machines.Linux;
+
+namespace Flotilla.Machines.Real;
+
+/// <summary>
+/// Slabs outside the managed heap. Their addresses are never unmapped, so not even a defect can make a cache touch other memory. On Linux
+/// a released slab gives its RAM back. Thread-safe.
+/// </summary>
+internal sealed unsafe class NativeSlabs : SlabPool
+{
+    private const int SlabBytes = 1 << 20;
+
+    /// <summary>Addresses are reserved in larger pieces, since the kernel allows a process only some 65,000 mappings.</summary>
+    private const int RegionBytes = 64 * SlabBytes;
+
+    private readonly Lock _gate = new();
+    private readonly Stack<Memory<byte>> _free = new();
+    private int _slabs;
+
+    public override Memory<byte> Take()
+    {
+        lock (_gate)
+        {
+            if (_free.Count == 0)
+            {
+                AddRegion();
+            }
+
+            return _free.Pop();
+        }
+    }
+
+    public override void Release(IReadOnlyList<Memory<byte>> slabs)
+    {
+        if (slabs.Count <= 1)
+        {
+            Discard(slabs);
+        }
+        else
+        {
+            // The kernel needs too long for a whole cache, so the caller's loop does not wait for it.
+            ThreadPool.QueueUserWorkItem(Discard, slabs, preferLocal: false);
+        }
+    }
+
+    private void Discard(IReadOnlyList<Memory<byte>> slabs)
+    {
+        for (var i = 0; i < slabs.Count; i++)
+        {
+            MemoryAdvice.Discard(slabs[i].Span);
+            lock (_gate)
+            {
+                _free.Push(slabs[i]);
+            }
+        }
+    }
+
+    private void AddRegion()
+    {
+        _slabs += RegionBytes / SlabBytes;
+        _free.EnsureCapacity(_slabs); // So a release can't run out of memory.
+        var region = new Region((byte*)NativeMemory.AlignedAlloc(RegionBytes, (nuint)Environment.SystemPageSize)).Memory;
+        MemoryAdvice.AvoidHugePages(region.Span);
+        for (var offset = 0; offset < RegionBytes; offset += SlabBytes)
+        {
+            _free.Push(region.Slice(offset, SlabBytes));
+        }
+    }
+
+    private sealed class Region(byte* start) : MemoryManager<byte>
+    {
+        public override Span<byte> GetSpan() => new(start, RegionBytes);
+
+        public override MemoryHandle Pin(int elementIndex = 0) => new(start + elementIndex);
+
+        public override void Unpin()
+        {
+            // It never moves.
+        }
+
+        protected override void Dispose(bool disposing)
+        {
+            // It lasts as long as the process.
+        }
+    }
+}

@@ -5,8 +5,8 @@ using Flotilla.Data.Tree;
 namespace Flotilla.Data.Cache;
 
 /// <summary>
-/// The changes between two checkpoints, in their order. They get an index only when an answer from the disk needs it, so a put to a
-/// whole cache just appends. Once there is a <see cref="Next"/>, any thread may read <see cref="Changes"/>.
+/// The changes between two checkpoints, in their order. They get an index only when an answer from the disk may need it, so a put to
+/// a cache with room just appends. Once there is a <see cref="Next"/>, any thread may read <see cref="Changes"/>.
 /// </summary>
 internal sealed class ChangeLog
 {
@@ -49,14 +49,22 @@ internal sealed class ChangeLog
 
     public Change Remove(ReadOnlySpan<byte> key) => Changes.Add(new Cell.Draft(key, [], Version.None, 0), isRemoval: true);
 
-    /// <summary>Repeats the last change of each key of a range in a tree.</summary>
-    public void Replay(KeyRange range, BTree tree)
+    /// <summary>Adds up to so many changes to the index. Returns their number.</summary>
+    public int Index(int maxChanges)
     {
-        for (; _indexed < Changes.Count; _indexed++)
+        var count = Math.Min(maxChanges, Changes.Count - _indexed);
+        for (var end = _indexed + count; _indexed < end; _indexed++)
         {
             _index.Put(Changes.KeyAt(_indexed), [], new Version(0, 0, (ulong)_indexed, 0), 0);
         }
 
+        return count;
+    }
+
+    /// <summary>Repeats the last change of each key of a range in a tree.</summary>
+    public void Replay(KeyRange range, BTree tree)
+    {
+        Index(int.MaxValue);
         var replayer = new Replayer(Changes, tree);
         range.Visit(_index, ref replayer);
     }

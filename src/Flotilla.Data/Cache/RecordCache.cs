@@ -34,6 +34,8 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <summary>One answer joins at most so many known ranges, since the loop waits for it. Each missing key may have left one.</summary>
     private const int MaxJoinedRanges = 4096;
 
+    private const int IndexedPerCall = 8192;
+
     /// <summary>Holes of this part of the limit are not worth a compaction.</summary>
     private const int HarmlessHoles = 256;
 
@@ -208,6 +210,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             _roomAtEviction = Room;
         }
 
+        PrepareForReads();
         var isDone = _eviction.EvictLongValues(_recordPages.LongValues);
         isDone &= _eviction.EvictRecords();
         isDone &= _recordPages.Compact(MaxBytes / HarmlessHoles);
@@ -398,6 +401,21 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     public bool Knows(ReadOnlySpan<byte> key) => IsWhole || _tree.Contains(key) || KnowsWithoutRecord(key);
 
     private bool KnowsWithoutRecord(ReadOnlySpan<byte> key) => key.Length > MaxKeyBytes || _known.Around(key) is not null;
+
+    // An answer from the disk needs the index of the changes. Building all of it only then would hold the loop up.
+    private void PrepareForReads()
+    {
+        if (IsWhole && CachedBytes < MaxBytes / 16 * 15)
+        {
+            return;
+        }
+
+        var left = IndexedPerCall;
+        for (var changes = _unwritten; changes is not null && left > 0; changes = changes.Next)
+        {
+            left -= changes.Index(left);
+        }
+    }
 
     // The key is known, so the totals change as those of the tree do.
     private void Apply(Change change)

@@ -18,7 +18,7 @@ public readonly record struct Ask(Command Command, ShardId Shard, bool Stale, bo
     /// <summary>The page wanted, of a shard's records; null for a command.</summary>
     public ScanRequest? Page { get => (ScanRequest?)_page; init => _page = value; }
 
-    /// <summary>Asked before a long value from another node or the disk is kept, with its length; null to keep any. For gets.</summary>
+    /// <summary>Asked before a value with memory of its own is kept, with its length; null to keep any. For gets.</summary>
     public Func<int, bool>? TryHold { get; init; }
 
     /// <summary>It may change something.</summary>

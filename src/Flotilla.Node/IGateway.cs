@@ -105,7 +105,7 @@ public readonly record struct Answer(CommandResult Result, ShardId Shard, NodeId
     /// <summary>The answer is the state of some replica, and may be stale. Otherwise it is linearizable.</summary>
     public bool IsStale { get; init; }
 
-    /// <summary>The long value came from another node or may be evicted, so only this answer keeps it in memory.</summary>
+    /// <summary>The value is a copy or may be evicted, so only this answer keeps it in memory.</summary>
     public bool HoldsValue { get; init; }
 }
 

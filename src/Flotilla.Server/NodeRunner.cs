@@ -35,6 +35,7 @@ public sealed class NodeRunner : INodeRunner
     {
         using var loggers = new TextLoggerFactory(log);
         using var lost = new LostWork(loggers.CreateLogger("Flotilla.Router"));
+        HeapLimit.Apply(memory: null, loggers.CreateLogger("Flotilla.Router"));
         await using var host = await RouterHost.StartAsync(options, loggers, CancellationToken.None);
         await Machine.Current.Delay(Timeout.Infinite, stop).Quietly();
         await host.StopAsync();

@@ -68,6 +68,36 @@ public sealed class RecordsOnDiskTests
     }
 
     [SimulatedFact(Seeds = "1")]
+    public async Task A_batch_of_gets_keeps_no_more_copies_of_a_cached_value_than_requests_have_memory()
+    {
+        var node = await SmallHeapAsync();
+        await node.Gateway.WriteAsync("key", new string('v', 20_000));
+        var gets = Enumerable.Repeat(Command.Get("key"u8.ToArray()), 2000).ToArray();
+        var answers = await node.Gateway.ExecuteManyAsync(gets, CallOptions.Default);
+        Assert.Equal([ResultCode.Ok, ResultCode.Overloaded], answers.Select(static answer => answer.Result.Code).Distinct());
+        Assert.InRange(answers.Sum(static answer => answer.Result.Value.Length), 4 << 20, 5 << 20);
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task An_entry_that_waits_for_the_disk_leaves_a_cache_alone_that_is_larger_than_its_own_limit()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1, change: static options => options with
+        {
+            Replica = options.Replica with { MaxCacheBytes = 3 << 20, MaxEntryMemoryBytes = 1 << 20 },
+        });
+        await cluster[0].Gateway.WriteKeysAsync(200, new string('v', 4000));
+        for (var i = 0; i < 100; i++)
+        {
+            await Claim.PassAsync(i % 20 == 0 ? 11 : 0); // A checkpoint takes the changes.
+            await cluster[0].Gateway.WriteAsync($"more{i}", new string('v', 30_000));
+        }
+
+        await Claim.PassAsync(11);
+        await cluster[0].Gateway.WriteKeysAsync(200, new string('w', 4000));
+        Assert.InRange(cluster[0].Replicas.Single().Cache!.CachedBytes, 5 << 19, 3 << 20);
+    }
+
+    [SimulatedFact(Seeds = "1")]
     public async Task Writes_wait_for_checkpoints_that_lag_and_reads_go_on()
     {
         var node = await SmallHeapAsync();

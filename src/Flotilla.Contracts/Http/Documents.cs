@@ -195,7 +195,7 @@ public sealed record RaftStatusDocument(string Node, IReadOnlyList<ReplicaDocume
     public MemoryDocument? Memory { get; init; }
 }
 
-/// <summary>The memory that a node's data uses, and its limit, in bytes (docs/operate/plan.md).</summary>
+/// <summary>The memory that a node's data uses beside its cache, and its limit, in bytes (docs/operate/plan.md).</summary>
 public sealed record MemoryDocument(long Used, long Budget)
 {
     /// <summary>The node's records on disk; null from releases that keep all in memory.</summary>

@@ -5,7 +5,7 @@ namespace Flotilla.Machines.Memory;
 /// <param name="RocksDb">The indexes, filters and blocks that RocksDB caches.</param>
 /// <param name="Heap">The managed heap: requests, the newest log entries, unwritten changes, sessions, and garbage.</param>
 /// <param name="Cache">The cached records.</param>
-/// <param name="Free">What a node without a limit leaves to the kernel and to other programs.</param>
+/// <param name="Free">What a node without <c>--memory</c> leaves to the kernel and to other programs.</param>
 public sealed record MemoryAccounts(long Program, long RocksDb, long Heap, long Cache, long Free)
 {
     /// <summary>The memory of the node.</summary>

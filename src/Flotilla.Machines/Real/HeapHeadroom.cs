@@ -4,7 +4,7 @@ namespace Flotilla.Machines.Real;
 /// <remarks>
 /// On a large node the cache gives way before that. On a small one large arrays outrun the collector, and the pause is short. The
 /// runtime's own limit can't do this job: an array that meets it may get an <see cref="OutOfMemoryException"/> although half of the heap
-/// is garbage. So that one is higher, and only ends a node that leaks.
+/// is garbage. So that one is higher. A node that leaks ends there, or at the limit of its container.
 /// </remarks>
 internal static class HeapHeadroom
 {

@@ -19,7 +19,7 @@ public static partial class HeapLimit
     /// <summary>The memory in bytes for each of several nodes on this machine, if each is a process. Together they get half.</summary>
     public static long ShareOf(int nodes) => Math.Max(MemoryPlan.LeastTotal, GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / 2 / nodes);
 
-    /// <summary>Applies the limit. Call it once, before the node starts.</summary>
+    /// <summary>Applies the limit. Call it once, before the node or router starts.</summary>
     /// <param name="memory">The process's memory in bytes; null for all memory of the container or machine.</param>
     /// <param name="log">Gets a warning if there is less.</param>
     public static void Apply(long? memory, ILogger log)
@@ -47,14 +47,14 @@ public static partial class HeapLimit
             return memory is { } given ? new MemoryPlan(given) : MemoryPlan.Around(available);
         }
 
-        if (memory < there)
+        if (memory is { } limit)
         {
-            return new MemoryPlan(memory.Value);
+            return new MemoryPlan(Math.Min(limit, there));
         }
 
-        // A whole machine has other programs too, and reads that miss the cache need the kernel's.
+        // Reads that miss the cache need the kernel's, which a container pays for too. A whole machine also has other programs.
         var isMachine = there == available;
-        return new MemoryPlan(there) { MaxCache = isMachine ? there / 2 : there };
+        return new MemoryPlan(there) { MaxCache = isMachine ? there / 2 : there / 3 * 2 };
     }
 
     /// <summary>

@@ -3,7 +3,6 @@ using Flotilla.Calls;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
-using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Wire.Peers;
@@ -76,8 +75,7 @@ internal static class Attempts
         var leader = route.Leader.Leader;
         return outcome switch
         {
-            ForwardOutcome.Answered when reply.Result.Value.Length > RequestMemory.Small
-                && ask.TryHold?.Invoke(reply.Result.Value.Length) == false =>
+            ForwardOutcome.Answered when !ask.IsWrite && ask.TryHold?.Invoke(reply.Result.Value.Length) == false =>
                 Outcome.Of(ResultCode.Overloaded, LocalAttempt.TooManyValues, leader),
             ForwardOutcome.Answered => new Outcome(reply.Result, reply.Page, reply.Leader.IsNone ? leader : reply.Leader, reply.Detail)
             {

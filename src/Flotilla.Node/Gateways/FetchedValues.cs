@@ -3,13 +3,14 @@ using Flotilla.Node.Replicas.Memory;
 namespace Flotilla.Node.Gateways;
 
 /// <summary>
-/// Counts the long values that other nodes or the disk have sent for the gets of one batch, until its end. A few bytes can ask for
+/// Counts the values that were copied or received for the gets of one batch, until its end. A few bytes can ask for
 /// gigabytes, and the batch's caller sees their lengths only at the end. Thread-safe.
 /// </summary>
 /// <param name="memory">The memory of all batches.</param>
 internal sealed class FetchedValues(RequestMemory memory) : IDisposable
 {
     private readonly Lock _gate = new();
+    private int _uncountedBytes;
     private long _bytes;
     private bool _hasEnded;
 
@@ -18,6 +19,12 @@ internal sealed class FetchedValues(RequestMemory memory) : IDisposable
     {
         lock (_gate)
         {
+            if (_uncountedBytes + bytes <= RequestMemory.Small)
+            {
+                _uncountedBytes += bytes;
+                return true;
+            }
+
             // An attempt that was given up may get its answer after the end.
             var isHeld = !_hasEnded && memory.TryTake(bytes);
             _bytes += isHeld ? bytes : 0;

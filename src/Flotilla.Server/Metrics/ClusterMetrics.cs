@@ -113,7 +113,7 @@ internal sealed class ClusterMetrics : IDisposable
             "Moves of slots from (out) and to (in) the shards led here that are not settled, by stage.");
         _meter.CreateObservableGauge(
             "flotilla_memory_used_bytes", () => Memory(static memory => memory.Used), "By",
-            "Memory that the node's data takes beside the cache and the unwritten changes, without garbage.");
+            "Memory that the node's data takes beside the cache and the unwritten changes, without garbage and estimated buffers.");
         _meter.CreateObservableGauge(
             "flotilla_memory_account_bytes", MemoryAccounts, "By", "What each part of the node may take now; the sum is its memory.");
         _meter.CreateObservableGauge(

@@ -48,7 +48,7 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
 
         // It waits until half are used, so that many reads go together.
         var recordBytes = 1 + (cache.WholeBytes / Math.Max(1, cache.Count));
-        var maxKeys = (int)Math.Clamp(cache.MaxBytes / PartOfCache / recordBytes, 1, MaxKeys);
+        var maxKeys = (int)Math.Clamp(Math.Min(cache.MaxBytes, cache.MaxLongBytes) / PartOfCache / recordBytes, 1, MaxKeys);
         _through = LogIndex.Max(_through, Machine.IsPaused ? LastApplied.Next : LastApplied);
         if (_keys > maxKeys / 2 || _through >= Raft.Log.LastIndex)
         {

@@ -1,6 +1,5 @@
 using Flotilla.Calls;
 using Flotilla.Machines.Sockets;
-using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
 using Flotilla.Shards.Admission.Reads;
 using Flotilla.Shards.Requests;
@@ -91,8 +90,7 @@ internal sealed class LocalAttempt(in Ask ask, NodeId leader = default) : Attemp
 
     /// <inheritdoc/>
     public override void Complete(in Outcome outcome) => _outcome.Set(
-        outcome is { OwnsValue: true, Result.Value.Length: > RequestMemory.Small and var bytes }
-            && Kind == CallKind.Get && Ask.TryHold?.Invoke(bytes) == false
+        Kind == CallKind.Get && outcome.OwnsValue && Ask.TryHold?.Invoke(outcome.Result.Value.Length) == false
             ? Calls.Outcome.Of(ResultCode.Overloaded, TooManyValues, leader)
             : outcome with { Leader = leader, Detail = outcome.Detail ?? DetailOf(outcome.Result.Code) });
 }

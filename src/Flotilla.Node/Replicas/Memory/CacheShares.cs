@@ -1,18 +1,31 @@
 using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Records;
 
 namespace Flotilla.Node.Replicas.Memory;
 
 /// <summary>Divides a node's cache among its replicas: in equal shares, but what a small one does not need goes to the others.</summary>
-internal static class CacheShares
+internal sealed class CacheShares
 {
+    /// <summary>All replicas evict in the same pass of their loop. So one division takes no more than this from them.</summary>
+    private const long MaxEvictedBytes = 16 << 20;
+
+    private long _assignedBytes;
+
+    /// <summary>The caches have more than they should, so the next division must follow soon.</summary>
+    public bool AreShrinking { get; private set; }
+
     /// <summary>Sets the limits of all caches, and wakes those that must evict or can warm up.</summary>
     /// <param name="replicas">The replicas.</param>
     /// <param name="bytes">The limit of all caches together.</param>
     /// <param name="longBytes">The limit of their long values.</param>
-    public static void Assign(HostedReplica[] replicas, long bytes, long longBytes)
+    public void Assign(HostedReplica[] replicas, long bytes, long longBytes)
     {
-        var needs = Array.ConvertAll(replicas, static hosted => Math.Max(hosted.Cache.WholeBytes, hosted.Cache.CachedBytes) / 8 * 9);
-        var (shares, spare) = Divide(bytes, needs);
+        var cachedBytes = replicas.Sum(static hosted => hosted.Cache.CachedBytes);
+        _assignedBytes = Math.Max(bytes, Math.Min(_assignedBytes, cachedBytes) - MaxEvictedBytes);
+        AreShrinking = _assignedBytes > bytes;
+
+        var needs = Array.ConvertAll(replicas, static hosted => NeedOf(hosted.Cache));
+        var (shares, spare) = Divide(_assignedBytes, needs);
         var (longShares, longSpare) = Divide(longBytes, Array.ConvertAll(replicas, static hosted => hosted.Cache.LongBytes / 8 * 9));
         for (var i = 0; i < replicas.Length; i++)
         {
@@ -22,12 +35,18 @@ internal static class CacheShares
             // Nobody knows which replica has long values on its disk. So each may grow to an equal share until the next division.
             cache.MaxLongBytes = Math.Max(longShares[i] + longSpare, longBytes / replicas.Length);
             var mustEvict = cache.CachedBytes > cache.MaxBytes || cache.LongBytes > cache.MaxLongBytes;
-            if (mustEvict || (shares[i] == needs[i] && !cache.IsWarm))
+            if (mustEvict || (shares[i] == needs[i] && !cache.IsWarm && !IsAtLongLimit(cache)))
             {
                 replicas[i].Loop.Inbox.Post(LoopInput.ForHost(replicas[i]));
             }
         }
     }
+
+    // Long values beyond their limit can't be cached, so such a replica asks only for a little more than it has.
+    private static long NeedOf(CacheGauge cache) =>
+        Math.Max(IsAtLongLimit(cache) ? 0 : cache.WholeBytes, cache.CachedBytes) / 8 * 9;
+
+    private static bool IsAtLongLimit(CacheGauge cache) => cache.LongBytes > cache.MaxLongBytes / 8 * 7;
 
     private static (long[] Shares, long Spare) Divide(long bytes, long[] needs)
     {

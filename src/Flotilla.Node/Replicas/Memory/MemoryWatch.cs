@@ -22,6 +22,7 @@ internal sealed class MemoryWatch : PeriodicTask
     private readonly long _budget;
     private readonly MemoryPlan _plan = Machine.Current.Memory;
     private readonly Func<IReadOnlyCollection<HostedReplica>> _replicas;
+    private readonly CacheShares _shares = new();
     private readonly IMemoryMeter _meter;
     private readonly PeerTransport _transport;
     private readonly ILogger _log;
@@ -128,7 +129,8 @@ internal sealed class MemoryWatch : PeriodicTask
         var (before, wasFull) = (_percent, _levels.Full.Contains(_node));
         (_percent, _levels, SmallestBudget) = (percent, _levels.After(reports).WithLowDisks(low), smallest);
         Say(before, wasFull);
-        return ValueTask.FromResult<TimeSpan?>(reports.Exists(static report => report.Item2 >= 50) ? PauseWithLittleRoom : Pause);
+        var hasLittleRoom = _shares.AreShrinking || reports.Exists(static report => report.Item2 >= 50);
+        return ValueTask.FromResult<TimeSpan?>(hasLittleRoom ? PauseWithLittleRoom : Pause);
     }
 
     /// <summary>The approximate bytes of a replica's records, including the overlay of a register epoch.</summary>
@@ -151,7 +153,7 @@ internal sealed class MemoryWatch : PeriodicTask
     {
         var caches = _replicas().Select(static hosted => hosted.Cache).ToList();
         var accounts = _meter.Divide(caches.Sum(static cache => cache.SlabBytes));
-        CacheShares.Assign([.. _replicas()], CachedStore.MaxBytesWithin(accounts.Cache), _plan.LongValues);
+        _shares.Assign([.. _replicas()], CachedStore.MaxBytesWithin(accounts.Cache), _plan.LongValues);
 
         // Neither the cache nor the changes make a node full, since both have their own limits.
         var besideRecords = Math.Max(0, _meter.Read() - _replicas().Sum(HeldBy));

@@ -74,7 +74,6 @@ internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, Scr
         }
 
         cache.MaxBytes = Math.Min(cache.MaxBytes, Options.MaxCacheBytes);
-        _guard?.Limit(cache);
         EvictsMore = !cache.Evict();
 
         // A halted entry gives up its turn, or the other replicas would wait for ever.

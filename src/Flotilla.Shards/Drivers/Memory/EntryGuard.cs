@@ -31,13 +31,11 @@ internal sealed class EntryGuard(EntryRun run, long maxBytes, Func<int, List<Ent
     /// <summary>If the entry does not fit: the bytes that are enough for it, and for each of the next ones. Otherwise null.</summary>
     public long? NeededBytes { get; private set; }
 
-    /// <summary>Makes the cache give way to the entry's changes. Call it before the cache evicts.</summary>
-    public void Limit(CachedStore cache) => cache.MaxBytes = Math.Clamp((maxBytes / 4 * 3) - cache.UnwrittenBytes, 0, cache.MaxBytes);
-
     /// <summary>Checks what the entry holds. Call it after the cache has evicted what it can.</summary>
     public void Check(CachedStore cache)
     {
-        var keptBytes = cache.Records.KeepsAny ? cache.CachedBytes : 0;
+        // The node shrinks the cache while the heap grows. So only the records beyond its limit are the entry's.
+        var keptBytes = cache.Records.KeepsAny ? Math.Max(0, cache.CachedBytes - cache.MaxBytes) : 0;
         Halts |= cache.UnwrittenBytes + run.RunningBytes + keptBytes > maxBytes;
         Measure(cache);
     }

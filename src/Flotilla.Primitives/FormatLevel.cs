@@ -89,6 +89,9 @@ public static class FormatLevel
     /// <summary>From this level on, a transaction can reserve keys at its anchor, and so wait at its shards in order.</summary>
     public const int Reservations = 9;
 
+    /// <summary>From this level on, one transaction can carry several MSETs of the same keys.</summary>
+    public const int MergedWrites = 9;
+
     /// <summary>From this level on, a checkpoint leaves the idempotency keys and events on disk that earlier ones have written.</summary>
     public const int HeadSections = 9;
 

@@ -1,5 +1,6 @@
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology;
 using static Flotilla.Node.Tests.Redis.OneRedisTests;
 using static Flotilla.Simulation.WholeNodes.GatewayText;
@@ -94,6 +95,53 @@ public sealed class ContendedTransactionTests
         await other.TakesAtMost(0.6);
         Assert.Equal(ResultCode.Ok, await other);
         await stuck;
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task Waiting_MSETs_share_a_commit_and_watchers_get_each_once_although_a_leader_dies()
+    {
+        var cluster = await StartAsync();
+        await using var log = await WatchLog.StartAsync(cluster[0].Watches, "m");
+        var clients = Task.WhenAll(Enumerable.Range(0, 30).Select(async client =>
+        {
+            for (var round = 0; round < 10; round++)
+            {
+                Assert.Equal(ResultCode.Ok, await SetAllAsync(cluster[client % 2], $"{client}.{round}"));
+            }
+        }));
+        await Claim.WithinAsync(1, () => log.Events.Count > 500, "some are written");
+        await cluster[2].KillAsync();
+        await clients;
+        await Claim.WithinAsync(2, () => log.Events.Count == 300 * Keys.Length, "each write has its events");
+
+        var histories = log.Events.GroupBy(static one => Text(one.Key), StringComparer.Ordinal).ToList();
+        var values = histories[0].Select(static one => Text(one.Value)).Distinct(StringComparer.Ordinal).ToList();
+        foreach (var history in histories)
+        {
+            var versions = history.Select(static one => one.Version).ToList();
+            Assert.Equal(values, history.Select(static one => Text(one.Value)), StringComparer.Ordinal);
+            Assert.Equal(versions.Distinct().Order(), versions);
+            Assert.InRange(versions.DistinctBy(static version => version.Counter).Count(), 10, 60);
+            var stored = (await cluster[0].Gateway.GetAsync(Bytes(history.Key), CallOptions.Default)).Result;
+            Assert.Equal((values[^1], versions[^1]), (Text(stored.Value), stored.Version));
+        }
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task An_MSET_that_is_refused_fails_alone()
+    {
+        var cluster = await SimulatedCluster.StartAsync(
+            1, replicas: 1, change: static options => options with { Replica = options.Replica with { MaxValueBytes = 1024 } });
+        string[] values = ["a", "b", new string('c', 2000), "d"];
+        var codes = await Task.WhenAll(values.Select(value => SetAllAsync(cluster[0], value)));
+        Assert.Equal([ResultCode.Ok, ResultCode.Ok, ResultCode.TooLarge, ResultCode.Ok], codes);
+    }
+
+    private static async Task<ResultCode> SetAllAsync(WholeNode node, string value)
+    {
+        ReadOnlyMemory<byte>[] arguments = [Bytes("MSET"), .. Keys.SelectMany(key => new[] { Bytes(key), Bytes(value) })];
+        var batch = RedisBatch.Of([arguments], [], new BatchHead(BatchForm.Transaction, default));
+        return (await node.Gateway.ExecuteAsync(batch, CallOptions.Default)).Result.Code;
     }
 
     private static async Task<SimulatedCluster> StartAsync()

@@ -88,6 +88,11 @@ internal static class RequestRules
             return refusal;
         }
 
+        if (step.Overwritten.Count > 0 && RefusalOfOverwritten(step, options) is { } unfit)
+        {
+            return unfit;
+        }
+
         if (command.Redis is { } batch)
         {
             return RedisDivision.Allows(batch) ? null : ResultCode.BadRequest;
@@ -96,6 +101,16 @@ internal static class RequestRules
         var ownResults = step.Results.Count(static result => result is null);
         var fitsShare = step.Results.Count <= AtomicBatch.MaxCommands && ownResults == command.Atomic!.Count;
         return step.Results.Count == 0 || fitsShare ? null : ResultCode.BadRequest;
+    }
+
+    private static ResultCode? RefusalOfOverwritten(TransactionStep step, ReplicaOptions options)
+    {
+        if (BlindWrite.Of(step.Share with { WriteIdentity = null }) is not { } write || step.Overwritten.Count % write.Keys.Count != 0)
+        {
+            return ResultCode.BadRequest;
+        }
+
+        return step.Overwritten.Any(value => value.Length > options.MaxValueBytes) ? ResultCode.TooLarge : null;
     }
 
     private static ResultCode? RefusalOfBatch(in ParsedCommand batch, ReplicaOptions options) =>

@@ -157,7 +157,7 @@ internal sealed class CommandExecutor
 
         if (parsed.Step is { } step)
         {
-            return _transactions.Execute(in parsed, step, in terms);
+            return _transactions.Execute(in parsed, step, terms);
         }
 
         var records = new Destination.Records(_entry, new WriteOrigin(terms.NowMs, IsRedis: parsed.Redis is not null), spansSlots: false);

@@ -1,6 +1,7 @@
 using Flotilla.Shards.Requests.Transactions;
 using Flotilla.Shards.State.Records;
 using Flotilla.Shards.State.Transactions;
+using Flotilla.Shards.State.Watching;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Apply;
@@ -20,14 +21,37 @@ internal abstract class Destination
     /// <param name="spansSlots">The keys may have several slots, and each slot has its own epoch.</param>
     internal sealed class Records(EntryContext entry, WriteOrigin origin, bool spansSlots) : Destination
     {
+        /// <summary>The keys of the step's share, if it has <see cref="TransactionStep.Overwritten"/> values.</summary>
+        public ReadOnlyMemory<byte>[] OverwrittenKeys { get; init; } = [];
+
         public override void Commit(ChangeSet changes, Version version)
         {
+            if (OverwrittenKeys.Length > 0)
+            {
+                ShowOverwritten(OverwrittenKeys, Step!.Overwritten, version, entry.Machine.Renewal.SubStep);
+            }
+
             foreach (var change in changes.Take())
             {
                 Write(change, version);
             }
 
             changes.Clear();
+        }
+
+        /// <summary>Gives watchers the writes that a transaction overwrites at once. They get the versions before its own.</summary>
+        public void ShowOverwritten(ReadOnlyMemory<byte>[] keys, IReadOnlyList<ReadOnlyMemory<byte>> values, Version last, ulong subStep)
+        {
+            for (var i = 0; i < values.Count; i++)
+            {
+                var key = keys[i % keys.Length].Span;
+                var laterWrites = (values.Count / keys.Length) - (i / keys.Length);
+                var version = entry.Machine.InSlotOf(key, last with { Sub = last.Sub - ((ulong)laterWrites * subStep) });
+                if (version.SlotEpoch != 0)
+                {
+                    entry.Machine.Events?.Add(ShardEventKind.Put, key, values[i].Span, version);
+                }
+            }
         }
 
         public void Write(ChangeSet.Change change, Version version)

@@ -34,11 +34,18 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
     }
 
     /// <summary>Begins or continues a step. Returns its result; null if it has paused.</summary>
-    public CommandResult? Execute(in ParsedCommand parsed, TransactionStep step, in CommandTerms terms)
+    public CommandResult? Execute(in ParsedCommand parsed, TransactionStep step, CommandTerms terms)
     {
         if (_ofPausedStep is null && !MayBegin(in parsed, step))
         {
             return CommandResult.Of(new Reason.Conflict(Table.Floor));
+        }
+
+        // Each overwritten write has a version of its own.
+        var overwritten = step.Overwritten.Count > 0 ? step.Overwritten.Count / (parsed.Keys().Count() - 1) : 0;
+        for (var i = 0; i < overwritten && _ofPausedStep is null; i++)
+        {
+            terms = terms with { Version = entry.TakeVersionAfter(terms.Version) };
         }
 
         var destination = _ofPausedStep ?? DestinationOf(in parsed, step, terms);
@@ -99,7 +106,11 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
         var isRedis = parsed.Redis is not null;
         if (!step.MakesPart)
         {
-            return new Destination.Records(entry, new WriteOrigin(terms.NowMs, isRedis), spansSlots: true) { Step = step };
+            return new Destination.Records(entry, new WriteOrigin(terms.NowMs, isRedis), spansSlots: true)
+            {
+                Step = step,
+                OverwrittenKeys = step.Overwritten.Count > 0 ? [.. parsed.Keys().Skip(1)] : [],
+            };
         }
 
         // Only now, before any pause, are all its records in memory.
@@ -111,6 +122,8 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
             IsPin = step.Kind == StepKind.Pin,
             IsOfRedis = isRedis,
             Keys = [.. keys.Skip(1).Select(static key => key.ToArray())],
+            Overwritten = [.. step.Overwritten.Select(static value => value.ToArray())],
+            SubStep = machine.Renewal.SubStep,
         };
         return new Destination.Prepared(part) { Step = step };
     }
@@ -142,6 +155,7 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
 
         // The changes replace the records as they were at the time of the Prepare.
         var records = new Destination.Records(entry, new WriteOrigin(part.LogTimeMs, part.IsOfRedis), spansSlots: true);
+        records.ShowOverwritten(part.Keys, changes.Length > 0 ? part.Overwritten : [], part.Version, part.SubStep);
         foreach (var change in changes)
         {
             // Only after a recovery does a shard give up slots with parts.

@@ -76,6 +76,9 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
     /// <summary>The last part of the version of the command at this offset in its entry.</summary>
     public ulong SubOf(uint offset) => IsNone ? offset : ((ulong)offset << MarkBits) | Mark;
 
+    /// <summary>The difference between two neighbouring results of <see cref="SubOf"/>.</summary>
+    public ulong SubStep => SubOf(1) - SubOf(0);
+
     /// <summary>The new version of a record that a doubtful entry wrote. It keeps its order among the others.</summary>
     public Version Renamed(Version version) =>
         version with { Sub = GivenSub(version) | ((ulong)Mark << RenamedShift) };

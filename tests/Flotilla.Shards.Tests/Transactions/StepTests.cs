@@ -7,6 +7,7 @@ using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Requests.Transactions;
 using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Watching;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Redis;
 using Flotilla.Topology;
@@ -123,6 +124,32 @@ public sealed class StepTests
         Assert.Equal(results.Select(Printed), restored.Select(Printed), StringComparer.Ordinal);
         Assert.Equal((Printed(first), _log.Machine.StateDigest()), (Printed(restored[0]), reader.Machine.StateDigest()));
         Assert.Equal(others.Select(Printed), AtomicBatch.ResultsOf(first)[1..].Select(Printed), StringComparer.Ordinal);
+    }
+
+    [Theory]
+    [InlineData(true, "a=1 0, b=2 0, a=3 1, b=4 1, a=5 2, b=6 2")]
+    [InlineData(false, "")]
+    public void An_image_keeps_the_overwritten_values_of_a_part_and_watchers_get_them_at_its_commit(bool commits, string expected)
+    {
+        var share = RedisBatch.Of([Batches.ArgumentsOf("MSET a 5 b 6")], [], new BatchHead(BatchForm.Transaction, default));
+        var step = new TransactionStep(StepKind.Prepare, Attempt(1), Here.Group, share) { Overwritten = [B("1"), B("2"), B("3"), B("4")] };
+        Assert.Equal(FormatLevel.MergedWrites, step.ToCommand().Level);
+        var prepared = Run(step.ToCommand() with { MaxValueBytes = 100 });
+        var reader = new ImageReader();
+        var block = new ArrayBufferWriter<byte>();
+        for (var writer = new ImageWriter(_log.Machine.TakeImage(default)); writer.TryWrite(block); block.Clear())
+        {
+            reader.Read(block.WrittenMemory);
+        }
+
+        var restored = reader.Machine;
+        restored.Level = FormatLevel.Newest;
+        restored.Events = new EventLog(1 << 20, restored.LastApplied);
+        Run(commits ? Commit(1, prepared) : Drop(1));
+        new EntryRun(restored).Begin(_log.Entries[^1], results: null);
+        var events = new List<ShardEvent>();
+        restored.Events.Read(restored.Events.Floor, restored.LastApplied, default, 1 << 20, 1 << 20, events, out _);
+        Assert.Equal(expected, string.Join(", ", events.Select(static one => $"{Text(one.Key)}={Text(one.Value)} {one.Version.Sub}")));
     }
 
     [Fact]

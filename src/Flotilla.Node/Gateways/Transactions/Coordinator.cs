@@ -58,7 +58,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         var hasResult = false;
         try
         {
-            var outcome = await TryWaitAsync(run, turn) ? await RepeatAsync(run, plan, turn) : run.Obstacle;
+            var outcome = await RunInTurnAsync(run, plan, turn);
             hasResult = outcome.Code is not (ResultCode.NoQuorum or ResultCode.Indeterminate);
             return outcome;
         }
@@ -98,6 +98,49 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     private static Party PartyOf(ShardRoute route) => new(route.Shard, route.Group);
 
     private static bool HasReservations(ShardRoute route) => route.Members.Level >= FormatLevel.Reservations;
+
+    private async ValueTask<Outcome> RunInTurnAsync(Run run, Plan plan, TransactionLine.Turn turn)
+    {
+        var mayMerge = !turn.Begun.IsCompleted && plan.Shards.TrueForAll(static route => route.Members.Level >= FormatLevel.MergedWrites);
+        if (!mayMerge || BlindWrite.Of(run.Request) is not { } write)
+        {
+            return await TryWaitAsync(run, turn) ? await RepeatAsync(run, plan, turn) : run.Obstacle;
+        }
+
+        _line.Offer(turn, write, run.Deadline);
+        var isInTime = await TryWaitAsync(run, turn);
+        var takenAlong = _line.Withdraw(turn);
+        if (takenAlong is null && !isInTime)
+        {
+            return run.Obstacle;
+        }
+
+        // A refusal has written nothing, and may be for another write than this one.
+        var outcome = await (takenAlong ?? RunMergedAsync(run, write, turn));
+        if (outcome.Code is ResultCode.Ok or ResultCode.Indeterminate || NodeClock.Now >= run.Deadline)
+        {
+            return outcome;
+        }
+
+        run.Locking = Locking.FirstThenRest;
+        return await RepeatAsync(run, plan, turn);
+    }
+
+    private async Task<Outcome> RunMergedAsync(Run run, BlindWrite own, TransactionLine.Turn turn)
+    {
+        var ended = new TaskCompletionSource<Outcome>(TaskCreationOptions.RunContinuationsAsynchronously);
+        BlindWrite[] writes = [own, .. _line.TakeAlong(turn, own, ended.Task)];
+        var outcome = Outcome.Of(ResultCode.Indeterminate, "an internal error has ended the transaction");
+        try
+        {
+            outcome = await RepeatAsync(run with { Request = writes[^1].Request, Overwritten = writes[..^1] }, unused: null, turn);
+            return outcome;
+        }
+        finally
+        {
+            ended.SetResult(outcome);
+        }
+    }
 
     // False if its time has run out in the line.
     private async ValueTask<bool> TryWaitAsync(Run run, TransactionLine.Turn turn)
@@ -173,7 +216,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     // Null if another attempt must follow.
     private async ValueTask<Outcome?> AttemptAsync(Run run, Plan? plan)
     {
-        if (plan is not { Division: var division, Shards: var shards })
+        if (plan is not { Shards: var shards })
         {
             run.Obstacle = Outcome.Of(ResultCode.NoQuorum, "this process has not learned yet which shards own these keys");
             return null;
@@ -182,7 +225,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         // A result that exists needs no other shard. And an anchor that lacks the level could not even abort.
         var (attempt, holders) = (Begin(shards[0], run.Born, run.PatienceMs), shards[1..]);
         if (holders.Count > 0 && (run.IsInDoubt || probes.LevelOf(Slot.Of(run.Request.Key.Span)) < FormatLevel.Transactions)
-            && await DecideAsync(run, division, StepKind.Recall, attempt, []) is { } known)
+            && await DecideAsync(run, plan, StepKind.Recall, attempt, []) is { } known)
         {
             return known;
         }
@@ -236,7 +279,10 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             var route = plan.Shards[share];
             var step = share == 0
                 ? new TransactionStep(StepKind.Reserve, attempt, route.Group, plan.Division.ToReserve())
-                : new TransactionStep(StepKind.Prepare, attempt, route.Group, plan.Division.Share(share));
+                : new TransactionStep(StepKind.Prepare, attempt, route.Group, plan.Division.Share(share))
+                {
+                    Overwritten = plan.ValuesOf(run.Overwritten, share),
+                };
             answers[share] = await PrepareAsync(route, step with { IsOneOfSeveral = isOneOfSeveral }, run.Deadline);
         }
     }
@@ -251,7 +297,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             Drop(attempt, holders.Where((_, i) => answers[i + 1] is not null));
             var refusal = answers.OfType<Outcome>().Select(run.Judge).FirstOrDefault(static end => end is not null);
             var mayHaveResult = refusal is not null && run.Request.WriteIdentity is not null;
-            return (mayHaveResult ? await DecideAsync(run, division, StepKind.Recall, attempt, []) : null) ?? refusal;
+            return (mayHaveResult ? await DecideAsync(run, plan, StepKind.Recall, attempt, []) : null) ?? refusal;
         }
 
         var parts = new PartName[holders.Count];
@@ -267,7 +313,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             }
         }
 
-        return await DecideAsync(run, division, StepKind.Decide, attempt, parts);
+        return await DecideAsync(run, plan, StepKind.Decide, attempt, parts);
     }
 
     // A shard that seems down must first answer a read. So no keys are locked elsewhere for an attempt that can't end.
@@ -320,8 +366,9 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     }
 
     // Null for a conflict. Nobody waits for the end of the parts: whoever wants their keys does.
-    private async ValueTask<Outcome?> DecideAsync(Run run, Division division, StepKind kind, TransactionAttempt attempt, PartName[] parts)
+    private async ValueTask<Outcome?> DecideAsync(Run run, Plan plan, StepKind kind, TransactionAttempt attempt, PartName[] parts)
     {
+        var division = plan.Division;
         var share = division.Share(0) with { WriteIdentity = run.Request.WriteIdentity };
         var step = new TransactionStep(kind, attempt, attempt.Anchor.Group, share)
         {
@@ -329,6 +376,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             Digest = run.Digest,
             Parts = parts,
             Results = division.Results,
+            Overwritten = plan.ValuesOf(run.Overwritten, share: 0),
         };
         var call = new WriteCall(book, new Ask(step.ToCommand(), default, Stale: false, run.Options.Forward, run.Deadline), run.IsInDoubt);
         await runner.RunAsync(call);
@@ -365,73 +413,6 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         foreach (var holder in holders)
         {
             _ = Settler.FinishAsync(PartyOf(holder), [(attempt.Id, LogIndex.Zero)]);
-        }
-    }
-
-    /// <summary>A request as one attempt divides it.</summary>
-    /// <param name="Table">The owners by which it is divided.</param>
-    /// <param name="Division">Its shares.</param>
-    /// <param name="Shards">The shard of each share. The first is the anchor.</param>
-    /// <param name="Keys">Its keys, and whether a part locks each.</param>
-    private sealed record Plan(
-        RoutingTable Table, Division Division, List<ShardRoute> Shards, List<(ReadOnlyMemory<byte> Key, bool Locks)> Keys)
-    {
-        /// <summary>The shares to get one after the other. An anchor that comes last needs no reservation: its Decide waits.</summary>
-        public int[] SharesToWaitFor(Locking locking)
-        {
-            if (locking == Locking.AtOnce)
-            {
-                return [];
-            }
-
-            var shares = Enumerable.Range(0, Shards.Count).OrderBy(share => Shards[share].Shard.Value).ToArray();
-            var last = locking == Locking.InOrder ? shares.AsSpan().LastIndexOfAnyExcept(0) : shares.AsSpan().IndexOfAnyExcept(0);
-            return shares[..(last + 1)];
-        }
-    }
-
-    /// <summary>What the attempts of one request have in common.</summary>
-    private sealed record Run(Command Request, CallOptions Options, Instant Deadline)
-    {
-        private static readonly Outcome Conflicts =
-            Outcome.Of(ResultCode.NoQuorum, $"time ran out; nothing was written: {StepCall.KeyIsLocked}");
-
-        public ClockReading Born { get; } = NodeClock.Read();
-
-        public UInt128 Digest { get; } = Request.WriteIdentity is null ? default : Request.Digest();
-
-        public int PatienceMs { get; set; } = TransactionAttempt.FirstPatienceMs;
-
-        public Locking Locking { get; set; }
-
-        /// <summary>The attempt that is known to have committed; null for none.</summary>
-        public UInt128? Committed { get; set; }
-
-        /// <summary>Its idempotency key may have a result, or may get one by an earlier attempt.</summary>
-        public bool IsInDoubt { get; set; } = Options.IsRetry;
-
-        /// <summary>The refusal for when the time is over.</summary>
-        public Outcome Obstacle { get; set; } = Conflicts;
-
-        public Outcome Refused(in Outcome refusal) => IsInDoubt
-            ? Outcome.Of(ResultCode.Indeterminate, "an attempt at the transaction ended without an answer, and no later one got through")
-            : refusal;
-
-        /// <summary>The end of the request after this answer to a Prepare; null if another attempt may do better.</summary>
-        public Outcome? Judge(Outcome answer)
-        {
-            Obstacle = answer.Code switch
-            {
-                ResultCode.Ok or ResultCode.VersionMismatch => Obstacle,
-                ResultCode.Locked => Conflicts,
-                ResultCode.NoQuorum when NodeClock.Now >= Deadline && Obstacle.Code == ResultCode.Overloaded => Obstacle,
-                ResultCode.NotOwner or ResultCode.SlotMoving => Outcome.Of(ResultCode.SlotMoving, null),
-                _ => answer,
-            };
-
-            // A Prepare waits only for the patience of its attempt, and the request may have more time.
-            var hasWaited = Obstacle.Result.Reason is Reason.Busy(BusyCause.Scripts or BusyCause.LargeWrites or BusyCause.Checkpoint);
-            return IsInDoubt || hasWaited || Obstacle.Code is ResultCode.NoQuorum or ResultCode.SlotMoving ? null : Obstacle;
         }
     }
 }

@@ -1,11 +1,12 @@
+using Flotilla.Calls;
 using Flotilla.Data;
 using Flotilla.Raft;
+using Flotilla.Shards.Requests.Transactions;
 
 namespace Flotilla.Node.Gateways.Transactions;
 
 /// <summary>
-/// Lets the transactions of one gateway take turns at their keys, so that they do not meet at the shards. Safety does not rest on it.
-/// Thread-safe.
+/// Lets the transactions of one gateway take turns at their keys, so that they do not meet at the shards. Thread-safe.
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -14,6 +15,7 @@ namespace Flotilla.Node.Gateways.Transactions;
 /// <item>A key of the anchor is never locked. Turns that lock a key have it alone, and the others share it.</item>
 /// <item>A transaction begins before its turn when a queue stands still, since the one ahead may wait for a key or a shard that it does
 /// not need. It keeps its places, so the line forms again behind it.</item>
+/// <item>A waiting <see cref="BlindWrite"/> is either taken along by one turn, or withdrawn by its own, so it takes effect once.</item>
 /// </list>
 /// </remarks>
 internal sealed class TransactionLine
@@ -72,6 +74,51 @@ internal sealed class TransactionLine
                 }
             }
         }
+    }
+
+    /// <summary>Lets a turn ahead take the write of this waiting one along, if it ends by a deadline.</summary>
+    public void Offer(Turn turn, BlindWrite write, Instant deadline)
+    {
+        lock (_gate)
+        {
+            turn.Offered = write;
+            turn.Deadline = deadline;
+        }
+    }
+
+    /// <summary>Ends an offer. If it was taken, the result is the outcome of the merged transaction; otherwise null.</summary>
+    public Task<Outcome>? Withdraw(Turn turn)
+    {
+        lock (_gate)
+        {
+            turn.Offered = null;
+            return turn.Merged;
+        }
+    }
+
+    /// <summary>Takes the offered writes of the same keys right behind a turn, oldest first. Their turns get its outcome.</summary>
+    public List<BlindWrite> TakeAlong(Turn turn, BlindWrite own, Task<Outcome> outcome)
+    {
+        var taken = new List<BlindWrite>();
+        var bytes = 0;
+        lock (_gate)
+        {
+            for (var place = turn.Places[0].Next; place?.Value.Turn is { Offered: { } write } next; place = place.Next)
+            {
+                bytes += write.Request.Value.Length;
+                if (!own.HasKeysOf(write) || next.Deadline < turn.Deadline || bytes > BlindWrite.MaxMergedBytes)
+                {
+                    break;
+                }
+
+                taken.Add(write);
+                next.Offered = null;
+                next.Merged = outcome;
+                next.Wake();
+            }
+        }
+
+        return taken;
     }
 
     /// <summary>Whether a turn waits in a queue in which nobody has got a result after a moment.</summary>
@@ -137,16 +184,24 @@ internal sealed class TransactionLine
         private readonly TaskCompletionSource _begun = new(TaskCreationOptions.RunContinuationsAsynchronously);
         private int _granted;
 
-        /// <summary>Completes when it has all its keys.</summary>
+        /// <summary>Completes when it has all its keys, or was taken along.</summary>
         public Task Begun => _begun.Task;
 
         internal List<LinkedListNode<Place>> Places { get; } = [];
+
+        internal BlindWrite? Offered { get; set; }
+
+        internal Instant Deadline { get; set; }
+
+        internal Task<Outcome>? Merged { get; set; }
+
+        internal void Wake() => _begun.TrySetResult();
 
         internal void NoteGrant()
         {
             if (++_granted == Places.Count)
             {
-                _begun.SetResult();
+                Wake();
             }
         }
     }

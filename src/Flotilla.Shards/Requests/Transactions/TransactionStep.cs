@@ -27,6 +27,7 @@ public enum StepKind : byte
 /// <remarks>
 /// <code>
 /// step = kind:u8  attempt  group:varint  shareKind:u8  share:bytes  isOneOfSeveral:u8  digest:u128  parts  list of (0 | 1 result)
+///        [list of overwritten:bytes]      since FormatLevel.MergedWrites, and only if it is not empty
 /// </code>
 /// </remarks>
 /// <param name="Kind">What to do.</param>
@@ -46,6 +47,12 @@ public sealed record TransactionStep(StepKind Kind, TransactionAttempt Attempt, 
 
     /// <summary>Of a Decide for an atomic batch with parts: the result of each command, and null for those of this share.</summary>
     public IReadOnlyList<CommandResult?> Results { get; init; } = [];
+
+    /// <summary>
+    /// Of a <see cref="BlindWrite"/>: the values of earlier ones that commit with it, oldest first, each with one value for each key of
+    /// the share. Only watchers see them.
+    /// </summary>
+    public IReadOnlyList<ReadOnlyMemory<byte>> Overwritten { get; init; } = [];
 
     internal bool MakesPart => Kind is StepKind.Prepare or StepKind.Pin;
 
@@ -76,6 +83,11 @@ public sealed record TransactionStep(StepKind Kind, TransactionAttempt Attempt, 
                 to.Result(in known);
             }
         });
+        if (Overwritten.Count > 0)
+        {
+            writer.List(Overwritten, static (to, value) => to.Bytes(value.Span));
+        }
+
         return Share with { Kind = CommandKind.Transact, Value = writer.Written };
     }
 
@@ -91,6 +103,7 @@ public sealed record TransactionStep(StepKind Kind, TransactionAttempt Attempt, 
             Digest = reader.Id(),
             Parts = reader.Parts(),
             Results = reader.List(static (ref from) => from.Int32(0, 1) == 1 ? from.Result() : (CommandResult?)null),
+            Overwritten = reader.Remaining > 0 ? reader.List(static (ref from) => from.Bytes()) : [],
         };
         reader.Require(reader.Remaining == 0 && step.Share.Kind is CommandKind.Atomic or CommandKind.RedisBatch, "this is no step");
         return step;

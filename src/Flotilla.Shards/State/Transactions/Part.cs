@@ -11,7 +11,8 @@ namespace Flotilla.Shards.State.Transactions;
 /// <summary>A share that has run, and waits for the anchor's decision. Its keys are locked. Immutable.</summary>
 /// <remarks>
 /// <code>
-/// part   = attempt  index:varint  logTime:varint  version  due:varint  isPin:u8  isOfRedis:u8  list of key:bytes  list of change
+/// part   = attempt  index:varint  logTime:varint  version  due:varint  isPin:u8  origin:u8  list of key:bytes  list of change
+///          [list of overwritten:bytes  subStep:varint]     origin: 0 for an atomic batch, 1 for Redis, 2 for Redis with these two
 /// change = key:bytes  wasWritten:u8  isNew:u8  (0 | 1  value:bytes  expiresAt:varint)
 /// </code>
 /// </remarks>
@@ -21,6 +22,8 @@ namespace Flotilla.Shards.State.Transactions;
 public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTimeMs)
 {
     private const int BytesBesideKey = 128;
+    private const int BytesBesideValue = 40;
+    private const byte WithOverwritten = 2;
 
     /// <summary>What its writes get, each with the epoch of its own slot.</summary>
     internal Version Version { get; init; }
@@ -37,9 +40,16 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
 
     internal ChangeSet.Change[] Changes { get; init; } = [];
 
+    /// <summary>See <see cref="TransactionStep.Overwritten"/>.</summary>
+    internal ReadOnlyMemory<byte>[] Overwritten { get; init; } = [];
+
+    /// <summary>How far apart the versions of the overwritten writes are. A recovery before the Finish must not change that.</summary>
+    internal ulong SubStep { get; init; }
+
     /// <summary>About its memory.</summary>
     internal long Bytes =>
         Keys.Sum(static key => (long)key.Length + BytesBesideKey)
+        + Overwritten.Sum(static value => (long)value.Length + BytesBesideValue)
         + Changes.Sum(static change => (long)change.Key.Length + (change.Record?.Value.Length ?? 0) + BytesBesideKey);
 
     /// <summary>A change with memory of its own.</summary>
@@ -51,12 +61,18 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     }
 
     internal static Part Read<T>(ref EncodedReader<T> reader)
-        where T : IMalformed => new(reader.Attempt(), reader.Index(), reader.Ms())
+        where T : IMalformed
+    {
+        var part = new Part(reader.Attempt(), reader.Index(), reader.Ms())
         {
             Version = reader.Version(),
             DueMs = reader.Ms(),
             IsPin = reader.Int32(0, 1) == 1,
-            IsOfRedis = reader.Int32(0, 1) == 1,
+        };
+        var origin = reader.Int32(0, WithOverwritten);
+        return part with
+        {
+            IsOfRedis = origin > 0,
             Keys = reader.List(static (ref from) => from.Bytes()),
             Changes = reader.List(static (ref from) =>
             {
@@ -64,7 +80,10 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
                 Record? record = from.Int32(0, 1) == 1 ? new Record(key, from.Bytes(), default, from.Ms()) : null;
                 return new ChangeSet.Change(key, record, wasWritten, isNew);
             }),
+            Overwritten = origin == WithOverwritten ? reader.List(static (ref from) => from.Bytes()) : [],
+            SubStep = origin == WithOverwritten ? reader.Varint(ulong.MaxValue) : 0,
         };
+    }
 
     internal void Write(EncodedWriter writer)
     {
@@ -73,7 +92,7 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
         writer.Varint((ulong)LogTimeMs);
         writer.Version(Version);
         writer.Varint((ulong)DueMs);
-        writer.Append([Convert.ToByte(IsPin), Convert.ToByte(IsOfRedis)]);
+        writer.Append([Convert.ToByte(IsPin), Overwritten.Length > 0 ? WithOverwritten : Convert.ToByte(IsOfRedis)]);
         writer.List(Keys, static (to, key) => to.Bytes(key.Span));
         writer.List(Changes, static (to, change) =>
         {
@@ -85,6 +104,11 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
                 to.Varint((ulong)record.ExpiresAtMs);
             }
         });
+        if (Overwritten.Length > 0)
+        {
+            writer.List(Overwritten, static (to, value) => to.Bytes(value.Span));
+            writer.Varint(SubStep);
+        }
     }
 
     /// <summary>

@@ -43,6 +43,9 @@ internal sealed class DataRun(IDataRecords records)
     /// <summary>The records, for a command that writes or lists them.</summary>
     public IWritableRecords Writable => (IWritableRecords)records;
 
+    /// <summary>Where changed pages lie; null for arrays of their own.</summary>
+    public PageMemory? PageMemory { get; init; }
+
     /// <summary>The number of arguments, with the command's name.</summary>
     public int Count => _arguments.Count;
 

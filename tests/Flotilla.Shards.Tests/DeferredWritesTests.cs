@@ -61,6 +61,17 @@ public sealed class DeferredWritesTests
 
         Assert.InRange(cache.UnwrittenBytes, 1000, 20_000);
         Assert.Equal(999, Assert.Single(cache.TakeCheckpoint().Changes).Record.Value.Length);
+
+        // Neither the writer's memory nor a later write may reach a checkpoint that has begun.
+        var page = new Record(HiddenKeys.Of(HiddenKind.Page, "{a}"u8), default, default, 0);
+        var reused = "first"u8.ToArray();
+        store.PutDeferred(page with { Value = reused });
+        store.WriteDeferred();
+        var begun = cache.TakeCheckpoint();
+        "later"u8.CopyTo(reused);
+        store.PutDeferred(page with { Value = reused });
+        store.WriteDeferred();
+        Assert.Equal("first"u8, Assert.Single(begun.Changes).Record.Value.Span);
     }
 
     private static object EndEntry(ChecksummedStore store)

@@ -1,6 +1,6 @@
 namespace Flotilla.Data.Cache;
 
-/// <summary>A put or a removal of a record. Its memory never changes.</summary>
+/// <summary>A put or a removal of a record. Its memory stays as it is while it is the last change of its key.</summary>
 /// <param name="Record">The record of a put. That of a removal has only its key.</param>
 /// <param name="IsRemoval">Whether the record is gone.</param>
 public readonly record struct Change(Record Record, bool IsRemoval)

@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using Flotilla.Data.Pages;
 using Flotilla.Data.Tree;
 
@@ -10,6 +11,7 @@ namespace Flotilla.Data.Cache;
 internal sealed class ChangeList
 {
     private const int PageBytes = 64 << 10;
+    private const int SpareBytes = 128;
 
     private readonly List<byte[]> _pages = [[]];
     private readonly List<Place> _places = [];
@@ -45,6 +47,22 @@ internal sealed class ChangeList
         _outside.Add(value);
         Bytes += value.Length;
         return new PageId(_outside.Count - 1);
+    }
+
+    /// <summary>Replaces a value that was kept empty, or has been overwritten before, by a copy of another.</summary>
+    public void Overwrite(PageId kept, ReadOnlySpan<byte> value)
+    {
+        var array = MemoryMarshal.TryGetArray(_outside[kept.Number], out var old) ? old.Array! : [];
+
+        // The value never fills its array, or Record.KeepValue would take it for immutable.
+        if (value.Length >= array.Length)
+        {
+            Bytes += value.Length + SpareBytes - array.Length;
+            array = new byte[value.Length + SpareBytes];
+        }
+
+        value.CopyTo(array);
+        _outside[kept.Number] = array.AsMemory(0, value.Length);
     }
 
     /// <summary>Gives up a kept value. A later change must have replaced it, so that nobody reads it.</summary>

@@ -14,6 +14,9 @@ internal sealed class ChangeLog
 
     private readonly BTree _index = new(); // The counter of a key's version is the number of its last change.
     private readonly Dictionary<ReadOnlyMemory<byte>, PageId> _lastKept = new(SameBytes.Instance);
+    private readonly Dictionary<ReadOnlyMemory<byte>, PageId>.AlternateLookup<ReadOnlySpan<byte>> _rewritten =
+        new Dictionary<ReadOnlyMemory<byte>, PageId>(SameBytes.Instance).GetAlternateLookup<ReadOnlySpan<byte>>();
+
     private int _indexed;
 
     public ChangeList Changes { get; } = new();
@@ -44,6 +47,21 @@ internal sealed class ChangeLog
         }
 
         last = kept;
+        return change;
+    }
+
+    /// <summary>Adds a put, and copies its value over that of the key's last rewrite, which nobody reads any more.</summary>
+    public Change Rewrite(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    {
+        var isNew = !_rewritten.TryGetValue(key, out var kept);
+        kept = isNew ? Changes.Keep(default) : kept;
+        Changes.Overwrite(kept, value);
+        var change = Changes.Add(new Cell.Draft(key, [], version, expiresAtMs, kept), isRemoval: false);
+        if (isNew)
+        {
+            _rewritten.Dictionary.Add(change.Record.Key, kept);
+        }
+
         return change;
     }
 

@@ -354,6 +354,18 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         Apply(_newest.PutKept(key, value, version, expiresAtMs));
     }
 
+    /// <summary>
+    /// Puts a record that is written again and again. Its unwritten changes share one copy of the value. A value of
+    /// <see cref="Record.LongBytes"/> or more is kept as it is, and must never change.
+    /// </summary>
+    public void Rewrite(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
+    {
+        RequireWritable(key);
+        Apply(value.Length < Record.LongBytes
+            ? _newest.Rewrite(key, value.Span, version, expiresAtMs)
+            : _newest.PutKept(key, value, version, expiresAtMs));
+    }
+
     /// <inheritdoc/>
     public bool Remove(ReadOnlySpan<byte> key)
     {

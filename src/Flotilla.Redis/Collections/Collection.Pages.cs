@@ -94,7 +94,7 @@ internal sealed partial class Collection
 
     private Page NewPage(int height, ReadOnlyMemory<byte> cells)
     {
-        var page = new Page(_nextPage++, height, default);
+        var page = new Page(_nextPage++, height, default, call.PageMemory);
         page.Replace(0, 0, cells.Span);
         return Pages[page.Number] = page;
     }
@@ -126,7 +126,7 @@ internal sealed partial class Collection
     private Page? Fetch(long number, int height)
     {
         var key = Root.KeyOf(HiddenKind.Page, stored.Id.Span, number);
-        return call.Records.TryFetchPage(key, out var bytes) ? new(number, height, bytes) { Key = key } : null;
+        return call.Records.TryFetchPage(key, out var bytes) ? new(number, height, bytes, call.PageMemory) { Key = key } : null;
     }
 
     // Requests pages, up to so many bytes. They do not count as read, since only some replicas do this.

@@ -17,7 +17,7 @@ internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name
     public const int StepsOfSearch = 8;
 
     private readonly List<(Page Page, Cell Cell)> _path = new(stored.Height + 1); // of the last search, from the top
-    private Page _top = new(0, stored.Height, stored.Top);
+    private Page _top = new(0, stored.Height, stored.Top, call.PageMemory);
 
     /// <summary>The key that its client uses.</summary>
     public ReadOnlyMemory<byte> Name => name;

@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
+using System.Runtime.InteropServices;
 using Flotilla.Primitives;
 
 namespace Flotilla.Redis.Collections;
@@ -86,12 +87,10 @@ internal readonly record struct Cell(int Start, int KeyAt, int ValueAt, int End)
 /// </code>
 /// The key of a link is above all keys of the children before it, and not above any of its own. That of the first link means nothing.
 /// </remarks>
-internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes)
+internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, PageMemory? memory = null)
 {
     /// <summary>A longer page is split. Each write copies a few pages, so they are short. Part of the format.</summary>
     public const int FullBytes = 1024;
-
-    private byte[]? _own;
 
     public long Number => number;
 
@@ -107,7 +106,7 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes)
     /// <summary>Its length before the command; 0 for a new page.</summary>
     public int StoredBytes { get; } = bytes.Length;
 
-    public bool IsChanged => _own is not null;
+    public bool IsChanged { get; private set; }
 
     public List<Cell> Cells()
     {
@@ -172,19 +171,32 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes)
         return Cell.Gap(page.Length);
     }
 
-    public void Replace(int start, int end, ReadOnlySpan<byte> cells) =>
-        Bytes = _own = [.. Bytes.Span[..start], .. cells, .. Bytes.Span[end..]];
+    public void Replace(int start, int end, ReadOnlySpan<byte> cells)
+    {
+        var old = Bytes.Span;
+        var length = old.Length - (end - start) + cells.Length;
+        var copy = memory?.Take(length) ?? new byte[length];
+        old[..start].CopyTo(copy.Span);
+        cells.CopyTo(copy.Span[start..]);
+        old[end..].CopyTo(copy.Span[(start + cells.Length)..]);
+        Bytes = copy;
+        IsChanged = true;
+    }
 
-    public void Clear() => Bytes = _own = [];
+    public void Clear() => Replace(0, Bytes.Length, []);
 
     /// <summary>Adds to the numbers of a link.</summary>
     public void Add(Cell cell, long count, long leafBytes)
     {
         if (count != 0 || leafBytes != 0)
         {
+            if (!IsChanged)
+            {
+                Replace(0, 0, []); // From now on it has memory of its own.
+            }
+
             var link = LinkOf(cell);
-            Bytes = _own ??= Bytes.ToArray();
-            new Link(link.Number, link.Count + count, link.Bytes + leafBytes).Write(_own.AsSpan(cell.ValueAt));
+            new Link(link.Number, link.Count + count, link.Bytes + leafBytes).Write(MemoryMarshal.AsMemory(Bytes).Span[cell.ValueAt..]);
         }
     }
 

@@ -1,4 +1,5 @@
 using Flotilla.Raft;
+using Flotilla.Redis.Collections;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
@@ -20,6 +21,9 @@ internal sealed class EntryContext(StateMachine machine)
 
     /// <summary>The undecided changes of the batch that runs. Empty between two commands of the entry.</summary>
     public ChangeSet Changes { get; } = new(machine.Store);
+
+    /// <summary>Holds changed pages of collections until the store has copied them.</summary>
+    public PageMemory PageMemory { get; } = new();
 
     /// <summary>The entry's place in the log.</summary>
     public LogIndex Index => machine.LastApplied.Next;

@@ -118,10 +118,16 @@ public sealed class EntryRun
         if (Pause != Pause.None)
         {
             Machine.PauseEntry();
+            if (_context.Changes.Count == 0)
+            {
+                _context.PageMemory.Release();
+            }
+
             return Pause;
         }
 
         Machine.EndEntry(Entry);
+        _context.PageMemory.Release();
 
         // These would keep the payload in memory.
         Entry = default;

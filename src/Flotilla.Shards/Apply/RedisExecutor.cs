@@ -80,6 +80,7 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
             Version = terms.Version,
             Level = machine.Level,
             Limits = entry.Budget.Limits,
+            PageMemory = entry.PageMemory,
             StoredKeys = terms.Database == RangeFetch.Ready ? entry.Changes.StoredKeysOf(head.Prefix.Span, entry.Budget.Limits) : null,
             Reply = { IsResp2 = head.IsResp2 },
         };

@@ -49,6 +49,9 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     /// <summary>The keys of all stored records of the database, if a command needs them.</summary>
     public List<ReadOnlyMemory<byte>>? StoredKeys { get; set; }
 
+    /// <inheritdoc cref="DataRun.PageMemory"/>
+    public PageMemory? PageMemory { get; init; }
+
     public bool IsDatabase => !Prefix.IsEmpty;
 
     public bool IsInMemory => store.Cache is not { IsWhole: false };
@@ -90,7 +93,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     CommandLimits IDataRecords.Limits => new(Limits.CommandSteps, Limits.CommandBytes);
 
-    private DataRun Call => field ??= new DataRun(this);
+    private DataRun Call => field ??= new DataRun(this) { PageMemory = PageMemory };
 
     /// <summary>The next command of the batch begins. Its picks must not depend on earlier reads, which a leader does not run.</summary>
     public void BeginCommand(int index) => _picks = (ulong)index << 32;

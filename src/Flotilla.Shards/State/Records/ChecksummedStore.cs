@@ -148,7 +148,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
 
     /// <summary>
     /// Writes a record that the next commands probably write again, such as an upper page of a collection. Reads, moves and the checksum
-    /// see it at once. The store and the counts get only its last value, in <see cref="WriteDeferred"/>. Its memory must never change.
+    /// see it at once. The store and the counts get only its last value, in <see cref="WriteDeferred"/>. It must not change till then.
     /// </summary>
     public void PutDeferred(in Record record)
     {
@@ -168,7 +168,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
             if (Cache is { } cache && HiddenKeys.Is(HiddenKind.Page, key.Span))
             {
                 var (count, bytes) = (cache.Count, cache.Bytes);
-                cache.PutKept(key.Span, value, version, expiresAtMs); // So only a page's last value waits for the checkpoint.
+                cache.Rewrite(key.Span, value, version, expiresAtMs); // So only a page's last value waits for the checkpoint.
                 Counts.Add(Slot.Of(key.Span), key.Span, new RecordCount(cache.Count - count, Expiring: 0, cache.Bytes - bytes));
             }
             else

@@ -1,0 +1,47 @@
+using System.Buffers;
+
+namespace Flotilla.Redis.Collections;
+
+/// <summary>
+/// Memory for the pages that the commands of one log entry write. The next entry uses it again, so the pages leave no garbage. A command
+/// never changes the memory of an earlier one, so a failed command needs no undo here. Not thread-safe.
+/// </summary>
+internal sealed class PageMemory
+{
+    private const int BlockBytes = 32 << 10;
+    private const int MaxBlocks = 16;
+
+    private readonly List<byte[]> _blocks = [];
+    private Memory<byte> _free;
+
+    /// <summary>Bytes with any content, valid until <see cref="Release"/>. A long page gets an array of its own.</summary>
+    public Memory<byte> Take(int length)
+    {
+        if (length > 2 * Page.FullBytes || (length > _free.Length && _blocks.Count == MaxBlocks))
+        {
+            return new byte[length];
+        }
+
+        if (length > _free.Length)
+        {
+            _blocks.Add(ArrayPool<byte>.Shared.Rent(BlockBytes));
+            _free = _blocks[^1];
+        }
+
+        var taken = _free[..length];
+        _free = _free[length..];
+        return taken;
+    }
+
+    /// <summary>Ends all that was taken. The store must have copied the pages, and no command may be under way.</summary>
+    public void Release()
+    {
+        foreach (var block in _blocks)
+        {
+            ArrayPool<byte>.Shared.Return(block);
+        }
+
+        _blocks.Clear();
+        _free = default;
+    }
+}

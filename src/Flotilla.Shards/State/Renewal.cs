@@ -57,6 +57,9 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
     /// <summary>The shard was never renewed.</summary>
     public bool IsNone => Id == 0;
 
+    /// <summary>The difference between two neighbouring results of <see cref="SubOf"/>.</summary>
+    public ulong SubStep => SubOf(1) - SubOf(0);
+
     /// <summary>A part of all later versions; 0 without a renewal.</summary>
     public ushort Mark => IsNone ? (ushort)0 : (ushort)(1 + (Id % ushort.MaxValue));
 
@@ -75,9 +78,6 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
 
     /// <summary>The last part of the version of the command at this offset in its entry.</summary>
     public ulong SubOf(uint offset) => IsNone ? offset : ((ulong)offset << MarkBits) | Mark;
-
-    /// <summary>The difference between two neighbouring results of <see cref="SubOf"/>.</summary>
-    public ulong SubStep => SubOf(1) - SubOf(0);
 
     /// <summary>The new version of a record that a doubtful entry wrote. It keeps its order among the others.</summary>
     public Version Renamed(Version version) =>

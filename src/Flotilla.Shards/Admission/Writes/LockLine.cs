@@ -74,7 +74,8 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
     public Verdict Admit(in PendingWrite write)
     {
         var command = write.Parsed;
-        if ((IsIdle && command.Step is null or { Kind: StepKind.Decide }) || !command.Command.NamesKey || command.Step?.Kind == StepKind.Recall)
+        var locksNothing = command.Step is null or { Kind: StepKind.Decide };
+        if ((IsIdle && locksNothing) || !command.Command.NamesKey || command.Step?.Kind == StepKind.Recall)
         {
             return Verdict.Pass;
         }

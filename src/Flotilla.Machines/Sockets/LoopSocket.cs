@@ -21,7 +21,6 @@ public sealed class LoopSocket : ConnectionStream
     private readonly Signal _readable;
     private readonly Signal _writable;
     private int _mayRead; // Bytes until the reader waits for the next pass. A client reads once in each.
-    private bool _mayHaveMore; // The last read has filled its buffer.
     private volatile bool _hasEnded; // No event will follow, so reads must not wait for one.
     private volatile bool _isAborted;
 
@@ -40,6 +39,9 @@ public sealed class LoopSocket : ConnectionStream
     /// <summary>No more bytes will arrive. Some may still wait to be read. Any thread.</summary>
     public bool HasEnded => _hasEnded;
 
+    /// <summary>The last read has filled its buffer, so more bytes may have arrived. Only for the reader.</summary>
+    public bool MayHaveMore { get; private set; }
+
     /// <summary>Waits for the next byte, and leaves it to be read. Null if the connection has ended.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
     public async ValueTask<byte?> PeekAsync()
@@ -54,19 +56,14 @@ public sealed class LoopSocket : ConnectionStream
         : TryReceive(buffer.Span, peeks: false) is { } count ? new ValueTask<int>(count)
         : ReceiveAsync(buffer, peeks: false);
 
-    /// <summary>
-    /// Lets the reader take about so many more bytes without waiting for the next pass. False if its last read has taken all that had
-    /// arrived. No read may be under way.
-    /// </summary>
-    public bool TryExtendTurn(int bytes)
+    /// <summary>If it <see cref="MayHaveMore"/>, lets the reader take so many bytes in this pass. No read may be under way.</summary>
+    public void ExtendTurn(int bytes)
     {
-        if (_mayHaveMore)
+        if (MayHaveMore)
         {
             _readable.Reset();
             _mayRead = bytes;
         }
-
-        return _mayHaveMore;
     }
 
     /// <inheritdoc/>
@@ -183,9 +180,9 @@ public sealed class LoopSocket : ConnectionStream
         // A short read has taken all bytes, so the next ones bring an event. This saves a call that would find nothing.
         var hasEnded = _hasEnded;
         var count = _socket.Receive(buffer, peeks, out var error);
-        _mayHaveMore = count == buffer.Length || hasEnded;
-        _mayRead = _mayHaveMore ? _mayRead - count : 0;
-        if (_mayHaveMore && _mayRead <= 0)
+        MayHaveMore = count == buffer.Length || hasEnded;
+        _mayRead = MayHaveMore ? _mayRead - count : 0;
+        if (MayHaveMore && _mayRead <= 0)
         {
             _readable.Set();
         }

@@ -16,8 +16,10 @@ namespace Flotilla.Server.Redis;
 /// <param name="socket">The connection.</param>
 /// <param name="stream">The socket, or TLS over it.</param>
 /// <param name="memory">The memory for long requests and replies.</param>
+/// <param name="places">The places for connections that gather long pipelines.</param>
 /// <param name="metrics">Counts the bytes.</param>
-internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemory memory, RedisMetrics metrics) : IDisposable
+internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemory memory, BulkPlaces places, RedisMetrics metrics)
+    : IDisposable
 {
     private const int ReadBytes = 16 << 10;
 
@@ -36,6 +38,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     private long _heldBytes;
     private long _arrivedBytes; // The commands since the last ReceiveAsync, also those that are taken from the reader.
     private bool _wasReadFull;
+    private bool _hasPlace;
     private bool _hasUnread;
     private bool _hasEnded;
 
@@ -92,30 +95,41 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         return TakeUnread();
     }
 
-    /// <summary>Receives more of what has arrived already. False if there is nothing, or no memory for it.</summary>
-    /// <param name="maxBytes">It stops once it has so many bytes, with those of <see cref="ReceiveAsync"/>.</param>
-    public bool TryReceiveMore(long maxBytes)
+    /// <summary>Takes one of the <see cref="BulkPlaces"/>, until <see cref="Release"/> or until replies wait for the client.</summary>
+    public bool TryTakePlace()
     {
-        if (_hasEnded || _arrivedBytes >= maxBytes)
+        _hasPlace = _hasPlace || places.TryTake();
+        return _hasPlace;
+    }
+
+    /// <summary>Receives more of what has arrived already. False if there is nothing, or no room for it.</summary>
+    public bool TryReceiveMore()
+    {
+        if (_hasEnded || _arrivedBytes >= BulkPlaces.Bytes)
         {
             return false;
         }
 
         // After a full read TLS may have more in its own buffer.
-        var mayHaveMore = _aside?.IsCompleted ?? (socket.TryExtendTurn(2 * ReadBytes) || _wasReadFull);
+        var mayHaveMore = _aside?.IsCompleted ?? (socket.MayHaveMore || _wasReadFull);
         if (!mayHaveMore || !TryHoldAnotherRead())
         {
             return false;
         }
 
-        _aside ??= ReadAsideAsync();
+        if (_aside is null)
+        {
+            socket.ExtendTurn(2 * ReadBytes);
+            _aside = ReadAsideAsync();
+        }
+
         return TryTakeAside() && TakeUnread();
     }
 
-    /// <summary>Receives until a task ends, or so many bytes wait. The next <see cref="ReceiveAsync"/> reports any failure.</summary>
-    public async Task ReceiveDuringAsync(Task work, long maxBytes)
+    /// <summary>Receives until a task ends, or there is no room. The next <see cref="ReceiveAsync"/> reports any failure.</summary>
+    public async Task ReceiveDuringAsync(Task work)
     {
-        while (!work.IsCompleted && !_hasEnded && Commands.Waiting < maxBytes && TryHoldAnotherRead())
+        while (!work.IsCompleted && !_hasEnded && Commands.Waiting < BulkPlaces.Bytes / 2 && TryHoldAnotherRead())
         {
             await Waits.Any(work, _aside ??= ReadAsideAsync());
             if (!TryTakeAside())
@@ -158,7 +172,11 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     public bool TryHold() => TryHold(PartBytes);
 
     /// <summary>All complete commands are answered, so only a long part of a command keeps its memory.</summary>
-    public void Release() => ReleaseAbove(PartBytes > FreeBytes ? PartBytes : 0);
+    public void Release()
+    {
+        ReturnPlace();
+        ReleaseAbove(PartBytes > FreeBytes ? PartBytes : 0);
+    }
 
     /// <summary>Tells the client that no more replies follow.</summary>
     /// <param name="dropsRest">
@@ -189,6 +207,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     /// <inheritdoc/>
     public void Dispose()
     {
+        ReturnPlace();
         ReleaseAbove(0);
         Commands.Dispose();
     }
@@ -206,6 +225,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     /// </summary>
     private async ValueTask WaitForClientAsync(Task sending, long cost, bool isPromised)
     {
+        ReturnPlace();
         if (isPromised)
         {
             cost = Math.Max(0, cost - ReservedBytes());
@@ -248,7 +268,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     private bool TryHoldAnotherRead()
     {
         var bytes = (2 * (_arrivedBytes + ReadBytes)) + KeptBytes;
-        return memory.Held + bytes - _heldBytes <= memory.MaxBytes / 2 && TryHold(bytes);
+        return memory.Held + bytes - _heldBytes <= memory.MaxBytes / 2 && TryTakePlace() && TryHold(bytes);
     }
 
     private bool TryHold(long bytes)
@@ -265,6 +285,15 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         }
 
         return true;
+    }
+
+    private void ReturnPlace()
+    {
+        if (_hasPlace)
+        {
+            _hasPlace = false;
+            places.Return();
+        }
     }
 
     private void ReleaseAbove(long bytes)

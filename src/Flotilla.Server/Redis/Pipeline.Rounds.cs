@@ -97,7 +97,7 @@ internal sealed partial class Pipeline
     // The socket's own buffer may be too small for the commands of a whole commit. A round never uses the stream itself.
     private async ValueTask ReadDuringAsync(Task round)
     {
-        await _stream.ReceiveDuringAsync(round, ShareBytes / 2);
+        await _stream.ReceiveDuringAsync(round);
         await round;
     }
 

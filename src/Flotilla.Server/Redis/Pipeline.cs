@@ -16,14 +16,8 @@ namespace Flotilla.Server.Redis;
 /// </summary>
 internal sealed partial class Pipeline
 {
-    /// <summary>So many commands may always wait together. Writes may be more, within the <see cref="ShareBytes"/>.</summary>
+    /// <summary>So many commands may always wait together. Writes may be more, with one of the <see cref="BulkPlaces"/>.</summary>
     private const int MaxTogether = 256;
-
-    /// <summary>The most bytes of commands that one client gathers for a commit.</summary>
-    private const int MaxShareBytes = 512 << 10;
-
-    /// <summary>The bytes of commands that the busy clients gather together. More would only make short requests wait.</summary>
-    private const int AllSharesBytes = 4 << 20;
 
     /// <summary>After so many commands a client reads again only in its next turn on the loop.</summary>
     private const int MaxInTurn = 4 * RedisBatch.MaxCommands;
@@ -31,7 +25,7 @@ internal sealed partial class Pipeline
     /// <summary>The most keys of a command that is split.</summary>
     private const int MaxKeys = 200_000;
 
-    /// <summary>The approximate bytes for each waiting command, or key of a split one.</summary>
+    /// <summary>The approximate bytes for each of them.</summary>
     private const long KeyBytes = 512;
 
     private readonly RedisClient _client;
@@ -50,21 +44,6 @@ internal sealed partial class Pipeline
         _memory = new PipelineMemory(client);
         _messages = new Publishing(client);
         _round = new Round(client, _memory);
-    }
-
-    /// <summary>More commands may wait together with these.</summary>
-    public bool HasRoom => _commands.Count == 0 ? _messages.HasRoom : _commands.Count < MaxTogether || HasRoomForWrites;
-
-    private bool HasRoomForWrites => _hasWrites && _commands.Count < Math.Min(RedisBatch.MaxCommands, ShareBytes / KeyBytes);
-
-    /// <summary>How many bytes of commands this client may gather. Many busy clients fill a log entry without that.</summary>
-    private long ShareBytes
-    {
-        get
-        {
-            var all = Math.Min(AllSharesBytes, _client.Server.Options.Memory.MaxBytes / 8);
-            return Math.Min(MaxShareBytes, all / Math.Max(1, _client.Server.Intake.InFlight));
-        }
     }
 
     // A subscriber must first get the messages that were published before its next commands arrived.
@@ -91,9 +70,18 @@ internal sealed partial class Pipeline
         return _mayWait;
     }
 
+    /// <summary>False if no more commands may wait together with these.</summary>
+    public bool TryMakeRoom() => _commands.Count switch
+    {
+        0 => _messages.HasRoom,
+        < MaxTogether => true,
+        < RedisBatch.MaxCommands => _hasWrites && _stream.TryTakePlace(),
+        _ => false,
+    };
+
     /// <summary>Receives more commands, if they have arrived and can share the commit of those that wait.</summary>
     /// <param name="commandsSoFar">How many commands the client has read in this turn.</param>
-    public bool TryReceiveMore(int commandsSoFar) => WantsMore && commandsSoFar < MaxInTurn && _stream.TryReceiveMore(ShareBytes);
+    public bool TryReceiveMore(int commandsSoFar) => WantsMore && commandsSoFar < MaxInTurn && _stream.TryReceiveMore();
 
     /// <summary>Adds a command, or returns false if it is neither about records nor a message.</summary>
     public bool TryAdd(RedisCommand entry, RespCommand command, Script? script = null)

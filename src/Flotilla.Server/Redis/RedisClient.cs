@@ -347,7 +347,7 @@ internal sealed partial class RedisClient : IDisposable
             await FinishPipelineAsync();
             await RunAloneAsync(entry, command, refusal);
         }
-        else if (!_pipeline.HasRoom)
+        else if (!_pipeline.TryMakeRoom())
         {
             await FinishPipelineAsync();
         }

@@ -17,6 +17,7 @@ namespace Flotilla.Server.Redis;
 /// </summary>
 public sealed partial class RedisServer : IAsyncDisposable
 {
+    private readonly BulkPlaces _bulk;
     private readonly ILogger _log;
     private readonly TlsConnections? _tls;
     private readonly EventLoops _loops;
@@ -32,6 +33,7 @@ public sealed partial class RedisServer : IAsyncDisposable
     private RedisServer(RedisServerOptions options, ILoggerFactory loggers)
     {
         Options = options;
+        _bulk = new BulkPlaces(options.Memory);
         Intake = new Intake(options);
         Scripts = new KnownScripts(options.Scripts);
         _log = loggers.CreateLogger<RedisServer>();
@@ -218,7 +220,7 @@ public sealed partial class RedisServer : IAsyncDisposable
             var (stream, security) = _tls is null
                 ? (socket, new ConnectionSecurity { From = ends.From.Address })
                 : await _tls.AcceptAsync(socket, ends.From, socket.Abort, closed.Token);
-            using var client = new RedisClient(this, ends, new ClientStream(socket, stream, Options.Memory, Metrics), security);
+            using var client = new RedisClient(this, ends, new ClientStream(socket, stream, Options.Memory, _bulk, Metrics), security);
             Clients[ends.Id] = client;
             await client.ServeAsync(admitted);
         }

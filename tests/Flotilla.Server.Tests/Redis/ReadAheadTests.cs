@@ -85,6 +85,31 @@ public sealed class ReadAheadTests : RedisTest
         await Claim.WithinAsync(0.1, () => _small.Held == 0, "the memory is free");
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public async Task Clients_that_are_idle_or_gone_or_read_nothing_keep_no_other_from_gathering()
+    {
+        var client = await StartAsync();
+        Assert.Equal("+OK", await client.AskAsync("SET", "long", new string('x', 1 << 20)));
+        for (var i = 0; i < 24; i++)
+        {
+            var other = await OpenAsync();
+            await other.WriteAsync(Sets(3) + (i < 8 ? "GET long\r\nGET long\r\nGET long\r\n" : ""));
+            if (i >= 16)
+            {
+                other.Dispose();
+            }
+
+            await Claim.PassAsync(0.01);
+        }
+
+        var before = Memory.Held;
+        Store.AnswerAll(() => _commit.Task);
+        await client.WriteAsync(Sets(20));
+        await Claim.WithinAsync(0.1, () => Memory.Held - before >= 20 * ValueBytes, "all commands are received");
+        Commit();
+        await ExpectAsync(client, 20);
+    }
+
     private static string Sets(int count) => string.Concat(Enumerable.Repeat(Set, count));
 
     private static async Task ExpectAsync(RedisConnection client, int replies)

@@ -34,7 +34,7 @@ internal sealed class IdempotencyTable
     public const int MaxExpiredPerEntry = 1024;
 
     /// <summary>
-    /// The size that counts for each key. It is about the most that a key takes: 48 bytes, its link, and its share of
+    /// The size that counts for each key. It is about the most that a key takes: 48 bytes, and its share of
     /// buckets and spare room. It must never change or differ between nodes, because refusals depend on it.
     /// </summary>
     public const int CountedBytes = 64;

@@ -4,8 +4,9 @@ using System.Security.Cryptography;
 namespace Flotilla.Shards.State.ExactlyOnce;
 
 /// <summary>
-/// Finds a key's location by its name. The buckets are in 256 parts that grow and shrink separately, so no single write
-/// moves all keys. Chains of keys use the links in the pages. With many keys, a key takes 4 to 8 bytes besides its link.
+/// Finds a key's location by its name: a hash table with linear probing, in 256 parts that grow and shrink separately, so no single write
+/// moves all keys. A bucket has 32 bits of the hash, so only a lookup that succeeds reads a page. A key takes 10 to 13 bytes while the
+/// table grows.
 /// </summary>
 /// <remarks>
 /// The bucket of a name depends on numbers that are drawn when the process starts. Clients choose the keys, and must
@@ -15,30 +16,38 @@ namespace Flotilla.Shards.State.ExactlyOnce;
 internal sealed class KeyIndex(KeyPages pages)
 {
     private const int Parts = 256;
-    private const int SmallestPart = 16;
+    private const int SmallestPart = 8;
+
+    // The shares of used buckets at which a part shrinks and grows, and the share afterwards.
+    private const double MinLoad = 0.3;
+    private const double MaxLoad = 0.8;
+    private const double NewLoad = 0.6;
 
     private static readonly ulong Seed0 = Drawn();
     private static readonly ulong Seed1 = Drawn();
 
     // Empty until the first key, because a node may have many tables that are never used.
-    private Buckets[] _parts = [];
+    private Part[] _parts = [];
 
     /// <summary>The location of the key with this name; below 0 if there is none.</summary>
     public int Find(UInt128 name)
     {
-        var bucket = BucketOf(name);
-        if (_parts.Length == 0 || _parts[Part(bucket)].First is not { } part)
+        var hash = HashOf(name, out var number);
+        if (_parts.Length == 0 || _parts[number].Buckets is not { } buckets)
         {
             return -1;
         }
 
-        var location = part[In(part, bucket)] - 1;
-        while (location >= 0 && !pages[location].Is(KeyPages.OffsetOf(location), name))
+        for (var at = HomeOf(hash, buckets); !buckets[at].IsFree; at = After(at, buckets))
         {
-            location = pages[location].Links[KeyPages.OffsetOf(location)] - 1;
+            var location = buckets[at].Location;
+            if (buckets[at].Hash == hash && pages[location].Is(KeyPages.OffsetOf(location), name))
+            {
+                return location;
+            }
         }
 
-        return location;
+        return -1;
     }
 
     /// <summary>Adds a key whose name is not there.</summary>
@@ -46,93 +55,117 @@ internal sealed class KeyIndex(KeyPages pages)
     {
         if (_parts.Length == 0)
         {
-            _parts = new Buckets[Parts];
+            _parts = new Part[Parts];
         }
 
-        var bucket = BucketOf(name);
-        ref var part = ref _parts[Part(bucket)];
-        part.First ??= new int[SmallestPart];
-        if (part.Count == part.First.Length)
-        {
-            part.First = Moved(part.First, part.First.Length * 2);
-        }
-
-        Link(part.First, bucket, location);
+        var hash = HashOf(name, out var number);
+        ref var part = ref _parts[number];
         part.Count++;
+        if (part.Buckets is null || part.Count > part.Buckets.Length * MaxLoad)
+        {
+            part.Buckets = Resized(part);
+        }
+
+        Insert(new Bucket(hash, location), part.Buckets);
     }
 
     /// <summary>Removes the key at a location, if it is the one that <see cref="Find"/> returns.</summary>
     public void Remove(UInt128 name, int location)
     {
-        if (_parts.Length == 0)
+        var hash = HashOf(name, out var number);
+        if (_parts.Length == 0 || _parts[number].Buckets is not { } buckets)
         {
             return;
         }
 
-        var bucket = BucketOf(name);
-        ref var part = ref _parts[Part(bucket)];
-        if (part.First is null)
+        var at = HomeOf(hash, buckets);
+        while (!buckets[at].IsFree && buckets[at].Location != location)
+        {
+            at = After(at, buckets);
+        }
+
+        if (buckets[at].IsFree)
         {
             return;
         }
 
-        ref var link = ref part.First[In(part.First, bucket)];
-        while (link != 0)
+        Free(at, buckets);
+        ref var part = ref _parts[number];
+        if (--part.Count == 0)
         {
-            var at = link - 1;
-            ref var next = ref pages[at].Links[KeyPages.OffsetOf(at)];
-            if (at == location)
-            {
-                link = next;
-                part.Count--;
-                part.First = part.Count == 0 ? null
-                    : part.First.Length > SmallestPart && part.Count < part.First.Length / 4 ? Moved(part.First, part.First.Length / 2)
-                    : part.First;
-                return;
-            }
-
-            link = ref next;
+            part.Buckets = null;
+        }
+        else if (buckets.Length > SmallestPart && part.Count < buckets.Length * MinLoad)
+        {
+            part.Buckets = Resized(part);
         }
     }
 
-    private int[] Moved(int[] from, int length)
+    // A search ends at a free bucket. So each later key that the hole would cut off from its home moves into it.
+    private static void Free(int hole, Bucket[] buckets)
     {
-        var to = new int[length];
-        foreach (var first in from)
+        for (var at = After(hole, buckets); !buckets[at].IsFree; at = After(at, buckets))
         {
-            for (var location = first - 1; location >= 0;)
+            if (Distance(HomeOf(buckets[at].Hash, buckets), at, buckets) >= Distance(hole, at, buckets))
             {
-                var page = pages[location];
-                var offset = KeyPages.OffsetOf(location);
-                var next = page.Links[offset] - 1;
-                Link(to, BucketOf(page.NameOf(offset)), location);
-                location = next;
+                buckets[hole] = buckets[at];
+                hole = at;
             }
         }
 
-        return to;
+        buckets[hole] = default;
     }
 
-    private void Link(int[] part, ulong bucket, int location)
+    private static Bucket[] Resized(Part part)
     {
-        ref var first = ref part[In(part, bucket)];
-        pages[location].Links[KeyPages.OffsetOf(location)] = first;
-        first = location + 1;
+        var buckets = new Bucket[Math.Max(SmallestPart, (int)(part.Count / NewLoad))];
+        foreach (var bucket in part.Buckets ?? [])
+        {
+            if (!bucket.IsFree)
+            {
+                Insert(bucket, buckets);
+            }
+        }
+
+        return buckets;
     }
 
-    // Multiply-shift hashing with secret odd factors. The upper bits are mixed best.
-    private static ulong BucketOf(UInt128 name) => ((ulong)name * Seed0) + ((ulong)(name >> 64) * Seed1);
+    private static void Insert(Bucket bucket, Bucket[] buckets)
+    {
+        var at = HomeOf(bucket.Hash, buckets);
+        while (!buckets[at].IsFree)
+        {
+            at = After(at, buckets);
+        }
 
-    private static int Part(ulong bucket) => (int)(bucket >> 56);
+        buckets[at] = bucket;
+    }
 
-    private static int In(int[] part, ulong bucket) => (int)((bucket >> 24) & (uint)(part.Length - 1));
+    // Multiply-shift hashing with secret odd factors. The upper bits are mixed best. The hash is odd, since 0 marks a free bucket.
+    private static uint HashOf(UInt128 name, out int part)
+    {
+        var mixed = ((ulong)name * Seed0) + ((ulong)(name >> 64) * Seed1);
+        part = (int)(mixed >> 56);
+        return (uint)(mixed >> 24) | 1;
+    }
+
+    private static int HomeOf(uint hash, Bucket[] buckets) => (int)((hash * (ulong)buckets.Length) >> 32);
+
+    private static int After(int at, Bucket[] buckets) => at + 1 < buckets.Length ? at + 1 : 0;
+
+    private static int Distance(int from, int to, Bucket[] buckets) => to >= from ? to - from : to - from + buckets.Length;
 
     private static ulong Drawn() => BinaryPrimitives.ReadUInt64LittleEndian(RandomNumberGenerator.GetBytes(sizeof(ulong))) | 1;
 
-    private struct Buckets
+    private readonly record struct Bucket(uint Hash, int Location)
     {
-        /// <summary>For each bucket, the location of the first key plus 1; 0 for none.</summary>
-        public int[]? First;
+        public bool IsFree => Hash == 0;
+    }
+
+    private struct Part
+    {
+        /// <summary>Null without keys. At least one bucket is free.</summary>
+        public Bucket[]? Buckets;
 
         /// <summary>The number of keys.</summary>
         public int Count;

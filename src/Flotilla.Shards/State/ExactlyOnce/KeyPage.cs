@@ -6,8 +6,8 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State.ExactlyOnce;
 
 /// <summary>
-/// Up to 512 idempotency keys in the order of their arrival. A key takes 48 bytes, 4 for the link to the next key of
-/// its bucket, and 32 more if its result does not fit. Keys in a page never change. So a snapshot only needs a
+/// Up to 512 idempotency keys in the order of their arrival. A key takes 48 bytes, and 32 more
+/// if its result does not fit. Keys in a page never change. So a snapshot only needs a
 /// reference to the page, and the number of its keys.
 /// </summary>
 internal sealed class KeyPage
@@ -30,13 +30,14 @@ internal sealed class KeyPage
     public KeyPage(int capacity)
     {
         _keys = new Packed[capacity];
-        Links = new int[capacity];
     }
 
     private KeyPage(KeyPage page, long baseMs)
     {
         (_keys, _wide, _batches, _wideCount) = (page._keys, page._wide, page._batches, page._wideCount);
-        (After, Id, Count, Links) = (page.After, page.Id, page.Count, page.Links);
+        After = page.After;
+        Id = page.Id;
+        Count = page.Count;
         _baseMs = baseMs;
     }
 
@@ -54,9 +55,6 @@ internal sealed class KeyPage
 
     /// <summary>The most keys that fit.</summary>
     public int Capacity => _keys.Length;
-
-    /// <summary>For the index: by offset, the next key in the same bucket.</summary>
-    public int[] Links { get; }
 
     /// <summary>Adds a key at the end. False if the page is full, or if the key expires too long before or after the first one.</summary>
     public bool TryAdd(in KeyRecord key)

@@ -20,7 +20,9 @@ public readonly record struct ParsedCommand
     private ParsedCommand(in Command command) => _command = command;
 
     /// <summary>The command as it is sent and logged.</summary>
+#pragma warning disable RS0030 // This attribute only informs the compiler.
     [UnscopedRef]
+#pragma warning restore RS0030
     public ref readonly Command Command => ref _command;
 
     /// <summary>The commands of a Redis batch, also if it is the share of a <see cref="Step"/>; otherwise null.</summary>

@@ -1,6 +1,6 @@
 namespace Flotilla.Machines.Real;
 
-/// <summary>Keeps the heap within <see cref="LimitBytes"/>, by compacting it shortly before.</summary>
+/// <summary>Keeps the heap within <see cref="LimitBytes"/>, by compacting it shortly before, or when it is sparse.</summary>
 /// <remarks>
 /// On a large node the cache gives way before that. On a small one large arrays outrun the collector, and the pause is short. The
 /// runtime's own limit can't do this job: an array that meets it may get an <see cref="OutOfMemoryException"/> although half of the heap
@@ -9,6 +9,8 @@ namespace Flotilla.Machines.Real;
 internal static class HeapHeadroom
 {
     private const long MaxBytes = 48 << 20;
+    private const long HarmlessHoleBytes = 128 << 20;
+    private const int HolesPerUsedByte = 3;
     private const int BusyPauseMs = 10;
     private const int IdlePauseMs = 100;
     private const int BusyBytes = 256 << 10;
@@ -26,6 +28,7 @@ internal static class HeapHeadroom
             var (room, allocated) = (0L, GC.GetTotalAllocatedBytes());
             try
             {
+                CompactIfSparse();
                 room = CompactIfFull();
             }
             catch (OutOfMemoryException)
@@ -35,6 +38,16 @@ internal static class HeapHeadroom
 
             Thread.Sleep(allocated - before > BusyBytes && room < 2 * MaxBytes ? BusyPauseMs : IdlePauseMs);
             before = allocated;
+        }
+    }
+
+    // Background collections leave holes, which would take ever more from the cache. Closing them is quick while little is alive.
+    private static void CompactIfSparse()
+    {
+        var holeBytes = GC.GetGCMemoryInfo().GenerationInfo[GC.MaxGeneration].FragmentationAfterBytes;
+        if (holeBytes > HarmlessHoleBytes && holeBytes > HolesPerUsedByte * GC.GetTotalMemory(forceFullCollection: false))
+        {
+            GC.Collect(GC.MaxGeneration, GCCollectionMode.Forced, blocking: true, compacting: true);
         }
     }
 

@@ -30,7 +30,7 @@ public static partial class HeapLimit
             LessMemoryThere(log, memory.Value >> 20, Plan.Total >> 20);
         }
 
-        // Full collections then stay in the background, also if the heap has holes.
+        // Full collections then stay in the background. HeapHeadroom chooses the moment for a compaction.
         GCSettings.LatencyMode = GCLatencyMode.SustainedLowLatency;
         AppContext.SetData("GCHeapHardLimit", (ulong)(Plan.MaxHeap + Slack));
         GC.RefreshMemoryLimit();

@@ -35,7 +35,7 @@ public sealed class TogetherTests : IDisposable
         await OpenSessionAsync();
         _shards.Enqueue(Fate.Answered, Fate.AnswerLost, ResultCode.NotLeader, ResultCode.Overloaded);
         var outcomes = await _gateway.RunAsync(Enumerable.Repeat(Command.Increment(Bytes("n"), 1), 4), EnoughMs);
-        Assert.Equal(["1", "2", "3", ""], outcomes.Select(static outcome => Text(outcome.Result.Value)));
+        Assert.Equal(["1", "2", "3", ""], outcomes.Select(static outcome => Text(outcome.Result.Value)), StringComparer.Ordinal);
         Assert.Equal(ResultCode.Overloaded, outcomes[3].Code);
 
         await _gateway.RunAsync(Command.Delete(Bytes("n")), EnoughMs);
@@ -50,7 +50,7 @@ public sealed class TogetherTests : IDisposable
         await OpenSessionAsync();
         _shards.Apply(0, Command.CloseSession(new SessionId(new Raft.LogIndex(1), 0)));
         var outcomes = await _gateway.RunAsync(Enumerable.Repeat(Command.Increment(Bytes("n"), 1), 3), EnoughMs);
-        Assert.Equal(["1", "2", "3"], outcomes.Select(static outcome => Text(outcome.Result.Value)));
+        Assert.Equal(["1", "2", "3"], outcomes.Select(static outcome => Text(outcome.Result.Value)), StringComparer.Ordinal);
         Assert.Equal(6, _shards.Attempts.Count);
     }
 

@@ -15,6 +15,9 @@ internal readonly ref struct Cell
     private const byte ValueOutside = 2;
     private const byte Used = 4;
 
+    /// <summary>The flags and an empty version, as the cells of inner nodes have them.</summary>
+    private const int BytesBeforeChild = 5;
+
     private readonly Span<byte> _bytes;
     private readonly int _keyLength;
 
@@ -56,6 +59,10 @@ internal readonly ref struct Cell
 
     /// <summary>Bytes of the whole cell.</summary>
     public int Length => _bytes.Length;
+
+    /// <summary>The <see cref="Page"/> of an inner node's cell, without reading the rest.</summary>
+    public static PageId ChildIn(ReadOnlySpan<byte> bytes, int keyLength) =>
+        MemoryMarshal.Read<PageId>(bytes[(keyLength + BytesBeforeChild)..]);
 
     /// <summary>The value, wherever it lies.</summary>
     public ReadOnlySpan<byte> ValueIn(PageStore pages) => IsOutside ? pages.Read(Page) : _bytes[ValueStart..];

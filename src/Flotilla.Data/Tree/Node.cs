@@ -13,6 +13,9 @@ internal readonly ref struct Node
     /// <summary>The bytes of a page before its slots.</summary>
     public const int HeaderBytes = 32;
 
+    /// <summary>A search reads so few slots in a row, since the processor then loads their cache lines together.</summary>
+    private const int FewSlots = 48;
+
     private readonly Span<byte> _page;
     private readonly ref Header _header;
 
@@ -38,6 +41,11 @@ internal readonly ref struct Node
 
     /// <summary>The size of the page.</summary>
     public int PageBytes => _page.Length;
+
+    // No key is searched below the first key of an inner node. That one may be empty, so the shared prefix leaves it out.
+    private int FirstSearched => IsLeaf ? 0 : 1;
+
+    private ReadOnlySpan<byte> LastKey => Key(Count - 1);
 
     private Span<Slot> Slots => MemoryMarshal.Cast<byte, Slot>(_page.Slice(HeaderBytes, Count * Slot.Bytes));
 
@@ -68,7 +76,11 @@ internal readonly ref struct Node
     }
 
     /// <summary>A child of an inner node.</summary>
-    public PageId Child(int index) => CellAt(index).Page;
+    public PageId Child(int index)
+    {
+        var slot = Slots[index];
+        return Cell.ChildIn(_page[^slot.Distance..], slot.KeyLength);
+    }
 
     /// <summary>The index of the child in which a key belongs.</summary>
     public int ChildIndexOf(ReadOnlySpan<byte> key)
@@ -84,13 +96,23 @@ internal readonly ref struct Node
         var side = SideOf(key);
         if (side != 0)
         {
-            return side < 0 ? 0 : Count;
+            return side < 0 ? FirstSearched : Count;
         }
 
         var slots = Slots;
         var head = Slot.HeadOf(key, _header.Shared.Length);
-        var low = 0;
+        var low = FirstSearched;
         var high = slots.Length;
+        if (high <= FewSlots)
+        {
+            while (low < high && slots[low].Head < head)
+            {
+                low++;
+            }
+
+            high = low + 1 < high && slots[low + 1].Head > head ? low + 1 : high;
+        }
+
         while (low < high)
         {
             var middle = (low + high) >>> 1;
@@ -121,13 +143,13 @@ internal readonly ref struct Node
     /// <summary>Inserts a cell before slot <paramref name="index"/>. There must be room.</summary>
     public void Insert(int index, scoped in Cell.Draft draft)
     {
-        if (Count == 0)
+        if (Count <= FirstSearched)
         {
             _header.Shared = new SharedPrefix(draft.Key, draft.Key.Length);
         }
         else if (SideOf(draft.Key) != 0)
         {
-            SharePrefix(draft.Key.CommonPrefixLength(Key(0)));
+            SharePrefix(draft.Key.CommonPrefixLength(LastKey));
         }
 
         _header.Count++;
@@ -183,17 +205,17 @@ internal readonly ref struct Node
             Slots[^1] = source.Slots[i].At(_header.CellBytes);
         }
 
-        if (Count > 0)
+        if (Count > FirstSearched)
         {
             // The keys are sorted, so all of them share the common prefix of the first and the last.
-            SharePrefix(Key(0).CommonPrefixLength(Key(Count - 1)));
+            SharePrefix(Key(FirstSearched).CommonPrefixLength(LastKey));
         }
     }
 
     /// <summary>Throws unless the header and the slots match the cells.</summary>
     public void Validate()
     {
-        for (var i = 0; i < Count; i++)
+        for (var i = FirstSearched; i < Count; i++)
         {
             var slot = Slots[i];
             var key = Key(i);
@@ -209,16 +231,16 @@ internal readonly ref struct Node
 
     private ReadOnlySpan<byte> KeyAt(Slot slot) => _page.Slice(_page.Length - slot.Distance, slot.KeyLength);
 
-    // Compares a key with the shared prefix. Key 0 is read only if the prefix is long.
+    // Compares a key with the shared prefix. A key here is read only if the prefix is long.
     private int SideOf(ReadOnlySpan<byte> key)
     {
         var side = _header.Shared.AgainstHead(key);
-        return side == 0 && !_header.Shared.IsShort ? _header.Shared.Against(key, Key(0)) : side;
+        return side == 0 && !_header.Shared.IsShort ? _header.Shared.Against(key, LastKey) : side;
     }
 
     private void SharePrefix(int length)
     {
-        _header.Shared = new SharedPrefix(Key(0), length);
+        _header.Shared = new SharedPrefix(LastKey, length);
         foreach (ref var slot in Slots)
         {
             slot = Slot.For(KeyAt(slot), length, slot.Distance);
@@ -228,7 +250,7 @@ internal readonly ref struct Node
     [StructLayout(LayoutKind.Sequential, Size = HeaderBytes)]
     private struct Header
     {
-        /// <summary>The common prefix of all keys here. Heads start after it.</summary>
+        /// <summary>The common prefix of all searched keys here. Heads start after it.</summary>
         public SharedPrefix Shared;
 
         public int Count;

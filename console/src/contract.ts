@@ -176,8 +176,8 @@ export interface Sample {
     room: number;
     cacheHits: number;
     cacheMisses: number;
-    /** Missing in `total`, and for routers and releases before 1.9.0. */
-    accounts?: MemoryAccounts | null;
+    /** Null in `total`, and for routers and releases before 1.9.0. */
+    accounts: MemoryAccounts | null;
 }
 
 /** How many bytes each part of a node may take now. They add up to `total`. */

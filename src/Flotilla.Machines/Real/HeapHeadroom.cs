@@ -15,6 +15,9 @@ internal static class HeapHeadroom
     private const int IdlePauseMs = 100;
     private const int BusyBytes = 256 << 10;
 
+    // The holes that the last compaction could not close, because they lie between pinned objects.
+    private static long _lastingHoleBytes;
+
     /// <summary>The memory that the cache leaves to the heap. Any thread.</summary>
     public static long LimitBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
@@ -44,12 +47,15 @@ internal static class HeapHeadroom
     // Background collections leave holes, which would take ever more from the cache. Closing them is quick while little is alive.
     private static void CompactIfSparse()
     {
-        var holeBytes = GC.GetGCMemoryInfo().GenerationInfo[GC.MaxGeneration].FragmentationAfterBytes;
+        var holeBytes = HoleBytes() - _lastingHoleBytes;
         if (holeBytes > HarmlessHoleBytes && holeBytes > HolesPerUsedByte * GC.GetTotalMemory(forceFullCollection: false))
         {
             GC.Collect(GC.MaxGeneration, GCCollectionMode.Forced, blocking: true, compacting: true);
+            _lastingHoleBytes = HoleBytes();
         }
     }
+
+    private static long HoleBytes() => GC.GetGCMemoryInfo().GenerationInfo[GC.MaxGeneration].FragmentationAfterBytes;
 
     // Returns by how many bytes the heap could still have grown.
     private static long CompactIfFull()

@@ -135,13 +135,43 @@ public sealed class ContendedTransactionTests
         string[] values = ["a", "b", new string('c', 2000), "d"];
         var codes = await Task.WhenAll(values.Select(value => SetAllAsync(cluster[0], value)));
         Assert.Equal([ResultCode.Ok, ResultCode.Ok, ResultCode.TooLarge, ResultCode.Ok], codes);
+        Assert.Equal(0, await ConflictsAsync(cluster));
     }
 
-    private static async Task<ResultCode> SetAllAsync(WholeNode node, string value)
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_waiting_MSET_whose_result_is_forgotten_does_not_run_again()
     {
-        ReadOnlyMemory<byte>[] arguments = [Bytes("MSET"), .. Keys.SelectMany(key => new[] { Bytes(key), Bytes(value) })];
+        var sessions = SessionTerms.Default with { IdleMs = 2000 };
+        var cluster = await SimulatedCluster.StartAsync(
+            3, replicas: 1, change: options => options with { Replica = options.Replica with { Sessions = sessions } });
+        var anchor = cluster[cluster.LeaderOf(new ShardId(1))];
+        var node = cluster[cluster.LeaderOf(new ShardId(2))];
+        string[] keys = [node.AccountIn(1), node.AccountIn(2)];
+        await node.TouchAllAsync();
+        cluster.World.Network.Latency = TimeSpan.FromMilliseconds(100);
+
+        var codes = Task.WhenAll(SetAsync(node, keys, "first", timeoutMs: 30_000), SetAsync(node, keys, "waited", timeoutMs: 30_000));
+        await Claim.WithinAsync(2, async () => await anchor.Gateway.ReadAsync(keys[0]) == "waited", "the second is decided");
+        cluster.CutOff(cluster.LeaderOf(new ShardId(2)));
+        cluster.World.Network.Reset(node.Host, anchor.Host);
+        for (var second = 0; second < 5; second++)
+        {
+            await anchor.Gateway.WriteAsync(keys[0], "later");
+            await Claim.PassAsync(1);
+        }
+
+        cluster.World.Network.MendAll();
+        Assert.Equal([ResultCode.Ok, ResultCode.SessionExpired], await codes);
+        Assert.Equal("later", await anchor.Gateway.ReadAsync(keys[0]));
+    }
+
+    private static Task<ResultCode> SetAllAsync(WholeNode node, string value) => SetAsync(node, Keys, value, timeoutMs: 0);
+
+    private static async Task<ResultCode> SetAsync(WholeNode node, string[] keys, string value, int timeoutMs)
+    {
+        ReadOnlyMemory<byte>[] arguments = [Bytes("MSET"), .. keys.SelectMany(key => new[] { Bytes(key), Bytes(value) })];
         var batch = RedisBatch.Of([arguments], [], new BatchHead(BatchForm.Transaction, default));
-        return (await node.Gateway.ExecuteAsync(batch, CallOptions.Default)).Result.Code;
+        return (await node.Gateway.ExecuteAsync(batch, CallOptions.Default with { TimeoutMs = timeoutMs })).Result.Code;
     }
 
     private static async Task<SimulatedCluster> StartAsync()

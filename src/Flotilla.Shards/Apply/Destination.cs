@@ -50,6 +50,7 @@ internal abstract class Destination
                 if (version.SlotEpoch != 0)
                 {
                     entry.Machine.Events?.Add(ShardEventKind.Put, key, values[i].Span, version);
+                    entry.WorkDone += Work.OfCommand + Work.OfRecords(key.Length + values[i].Length, arguments: 1);
                 }
             }
         }

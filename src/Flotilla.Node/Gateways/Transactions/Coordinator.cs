@@ -54,18 +54,11 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             return await RepeatAsync(run, plan, turn: null);
         }
 
-        var turn = _line.Join(plan.Keys, NodeClock.Now);
-        var hasResult = false;
-        try
-        {
-            var outcome = await RunInTurnAsync(run, plan, turn);
-            hasResult = outcome.Code is not (ResultCode.NoQuorum or ResultCode.Indeterminate);
-            return outcome;
-        }
-        finally
-        {
-            _line.Leave(turn, hasResult, NodeClock.Now);
-        }
+        // A merged transaction may be refused for another write than this one. Then it lines up again, to run alone.
+        var mayMerge = plan.Shards.TrueForAll(static route => route.Members.Level >= FormatLevel.MergedWrites);
+        var outcome = await RunInLineAsync(run, plan, mayMerge);
+        var runsAgain = run.WasMerged && !MayHaveWritten(outcome.Code) && NodeClock.Now < deadline;
+        return runsAgain ? await RunInLineAsync(run, plan, mayMerge: false) : outcome;
     }
 
     /// <summary>Reads while writers are kept off some keys, as far as the shards agree to that.</summary>
@@ -99,10 +92,27 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
 
     private static bool HasReservations(ShardRoute route) => route.Members.Level >= FormatLevel.Reservations;
 
-    private async ValueTask<Outcome> RunInTurnAsync(Run run, Plan plan, TransactionLine.Turn turn)
+    private static bool MayHaveWritten(ResultCode code) => code is ResultCode.Ok or ResultCode.Indeterminate or ResultCode.SessionExpired;
+
+    private async ValueTask<Outcome> RunInLineAsync(Run run, Plan plan, bool mayMerge)
     {
-        var mayMerge = !turn.Begun.IsCompleted && plan.Shards.TrueForAll(static route => route.Members.Level >= FormatLevel.MergedWrites);
-        if (!mayMerge || BlindWrite.Of(run.Request) is not { } write)
+        var turn = _line.Join(plan.Keys, NodeClock.Now);
+        var hasResult = false;
+        try
+        {
+            var outcome = await RunInTurnAsync(run, plan, turn, mayMerge);
+            hasResult = outcome.Code is not (ResultCode.NoQuorum or ResultCode.Indeterminate or ResultCode.SessionExpired);
+            return outcome;
+        }
+        finally
+        {
+            _line.Leave(turn, hasResult, NodeClock.Now);
+        }
+    }
+
+    private async ValueTask<Outcome> RunInTurnAsync(Run run, Plan plan, TransactionLine.Turn turn, bool mayMerge)
+    {
+        if (!mayMerge || turn.Begun.IsCompleted || BlindWrite.Of(run.Request) is not { } write)
         {
             return await TryWaitAsync(run, turn) ? await RepeatAsync(run, plan, turn) : run.Obstacle;
         }
@@ -115,15 +125,8 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             return run.Obstacle;
         }
 
-        // A refusal has written nothing, and may be for another write than this one.
-        var outcome = await (takenAlong ?? RunMergedAsync(run, write, turn));
-        if (outcome.Code is ResultCode.Ok or ResultCode.Indeterminate || NodeClock.Now >= run.Deadline)
-        {
-            return outcome;
-        }
-
-        run.Locking = Locking.FirstThenRest;
-        return await RepeatAsync(run, plan, turn);
+        run.WasMerged = true;
+        return await (takenAlong ?? RunMergedAsync(run, write, turn));
     }
 
     private async Task<Outcome> RunMergedAsync(Run run, BlindWrite own, TransactionLine.Turn turn)

@@ -21,6 +21,9 @@ internal sealed record Run(Command Request, CallOptions Options, Instant Deadlin
     /// <summary>Earlier writes of the same keys that commit with the request, oldest first.</summary>
     public BlindWrite[] Overwritten { get; init; } = [];
 
+    /// <summary>It has run as one of the writes of a merged transaction.</summary>
+    public bool WasMerged { get; set; }
+
     public Locking Locking { get; set; }
 
     /// <summary>The attempt that is known to have committed; null for none.</summary>

@@ -27,7 +27,7 @@ internal abstract record Verdict
 
 /// <summary>
 /// One rule on the <see cref="WritePath"/>. It only says which writes pass, wait or are refused. Their deadlines and their answers
-/// are not its concern, and it knows no other stage.
+/// are not its concern, and it knows no other stage. The path lists its stages in their order. Writes to registers pass none of them.
 /// </summary>
 internal interface IWriteStage
 {

@@ -21,7 +21,7 @@ internal sealed record Run(Command Request, CallOptions Options, Instant Deadlin
     /// <summary>Earlier writes of the same keys that commit with the request, oldest first.</summary>
     public BlindWrite[] Overwritten { get; init; } = [];
 
-    /// <summary>It has run as one of the writes of a merged transaction.</summary>
+    /// <summary>The request is an MSET that has waited in line, and may have shared its transaction with others.</summary>
     public bool WasMerged { get; set; }
 
     public Locking Locking { get; set; }

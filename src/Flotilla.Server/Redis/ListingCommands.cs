@@ -197,7 +197,7 @@ internal static class ListingCommands
         {
             var answers = await client.Served.Gateway.ExecuteManyAsync(
                 [.. records.Select(static record => Command.Delete(record.Key))], client.Options);
-            hasDeleted |= Array.Exists(answers, static answer => RedisErrors.MayHaveHappened(answer.Result.Code));
+            hasDeleted |= Array.Exists(answers, static answer => answer.Result.Code.MayHaveWritten());
             var failed = Array.Find(answers, static answer => answer.Result.Code is not (ResultCode.Ok or ResultCode.NotFound));
             return failed.Result.Code == ResultCode.Ok ? null : RedisErrors.Of(in failed);
         }

@@ -95,9 +95,6 @@ internal static class RedisErrors
     public static bool IsTransient(string word) =>
         RepeatsPipeline(word) || word is "UNAVAILABLE" or "UNCERTAIN" or "OOM" or "LOADING" or "MOVED";
 
-    /// <summary>Whether a write with this result has taken effect, or may have.</summary>
-    public static bool MayHaveHappened(ResultCode code) => code is ResultCode.Ok or ResultCode.Indeterminate or ResultCode.SessionExpired;
-
     private static string Shown(ReadOnlyMemory<byte> text, int most = LongestName) =>
         Encoding.UTF8.GetString(text.Span[..Math.Min(text.Length, most)]);
 }

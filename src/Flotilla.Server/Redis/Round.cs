@@ -221,7 +221,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         }
         else if (code is not (ResultCode.Overloaded or ResultCode.ReplicaUnavailable) || NeedOf(command.Data.Flags) == NeedOf(piece.Flags))
         {
-            command.Fail(code, !command.Data.IsWrite && RedisErrors.MayHaveHappened(code)
+            command.Fail(code, !command.Data.IsWrite && code.MayHaveWritten()
                 ? RedisErrors.Of(ResultCode.NoQuorum, "the writes that this command went with have no answer")
                 : RedisErrors.OfRedisBatch(client, in answer));
         }

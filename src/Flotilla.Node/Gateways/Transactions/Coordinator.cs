@@ -57,7 +57,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         // A merged transaction may be refused for another write than this one. Then it lines up again, to run alone.
         var mayMerge = plan.Shards.TrueForAll(static route => route.Members.Level >= FormatLevel.MergedWrites);
         var outcome = await RunInLineAsync(run, plan, mayMerge);
-        var runsAgain = run.WasMerged && !MayHaveWritten(outcome.Code) && NodeClock.Now < deadline;
+        var runsAgain = run.WasMerged && !outcome.Code.MayHaveWritten() && NodeClock.Now < deadline;
         return runsAgain ? await RunInLineAsync(run, plan, mayMerge: false) : outcome;
     }
 
@@ -91,8 +91,6 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     private static Party PartyOf(ShardRoute route) => new(route.Shard, route.Group);
 
     private static bool HasReservations(ShardRoute route) => route.Members.Level >= FormatLevel.Reservations;
-
-    private static bool MayHaveWritten(ResultCode code) => code is ResultCode.Ok or ResultCode.Indeterminate or ResultCode.SessionExpired;
 
     private async ValueTask<Outcome> RunInLineAsync(Run run, Plan plan, bool mayMerge)
     {

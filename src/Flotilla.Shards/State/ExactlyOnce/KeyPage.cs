@@ -124,9 +124,6 @@ internal sealed class KeyPage
         return there.Low == (ulong)name && there.High == (ulong)(name >> 64);
     }
 
-    /// <summary>The name of a key.</summary>
-    public UInt128 NameOf(int offset) => new(_keys[offset].Name.High, _keys[offset].Name.Low);
-
     /// <summary>When a key expires.</summary>
     public long DueOf(int offset) => _baseMs + _keys[offset].DueMs;
 

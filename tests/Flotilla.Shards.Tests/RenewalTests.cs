@@ -1,6 +1,7 @@
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
+using Flotilla.Shards.Apply;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State;
@@ -115,6 +116,27 @@ public sealed class RenewalTests
         _ = late.One(NowMs, Put("k"));
         Configure(late, FormatLevel.Renewal, new Term(1 << 22));
         Assert.Equal(Now, late.Machine.Renewal.ModeEpoch);
+    }
+
+    [Fact]
+    public void A_recovery_renames_many_cached_records_in_several_passes()
+    {
+        var log = new LogOf();
+        var keys = Enumerable.Range(0, 10_000).Select(static number => $"k{number}").ToList();
+        var written = keys.ConvertAll(key => log.One(NowMs, Put(key)).Version);
+        var recovered = new Configuration([new Member(new NodeId("n1"), Suffrage.Voter, default, "")], null, FormatLevel.Recovery)
+        {
+            Confirmed = new LogIndex(1),
+        };
+        var payload = ConfigurationCodec.Encode(recovered);
+        var entry = new Entry(log.Machine.LastApplied.Next, new Term(RecoveryTerm), EntryKind.Configuration, payload);
+
+        var run = new EntryRun(log.Machine);
+        Pause[] pauses = [run.Begin(in entry, results: null), run.Resume(), run.Resume()];
+
+        Assert.Equal([Pause.ForOthers, Pause.ForOthers, Pause.None], pauses);
+        var expected = written.Skip(1).Select(version => log.Machine.Renewal.Renamed(version)).Prepend(written[0]);
+        Assert.Equal(expected, keys.Select(key => log.Machine.Get(B(key)).Version));
     }
 
     [Fact]

@@ -3,10 +3,7 @@ using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Shards.Requests;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Watching;
-using Flotilla.Topology;
-using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.State;
 
@@ -51,7 +48,12 @@ public sealed partial class StateMachine
                 _store.Put(record with { Key = key, Version = renewal.Renamed(record.Version) });
             }
 
-            if (from is not null)
+            if (doubtful.Next is not null)
+            {
+                from = doubtful.Next;
+                yield return Pause.ForOthers;
+            }
+            else if (from is not null)
             {
                 yield return Pause.ForRecords;
             }
@@ -109,23 +111,6 @@ public sealed partial class StateMachine
         if (!Epochs.State.IsRunning)
         {
             Epochs.Raise(Renewal.ModeEpoch);
-        }
-    }
-
-    // Records that this shard's log wrote after an entry. Their mode epochs may differ, since a renewal may be among these entries.
-    // Records of register epochs have counters from a clock, far above all indexes, and those of other shards earlier slot epochs.
-    private readonly struct DoubtfulRecords(LogIndex after, LogIndex last, SlotEpochs slots) : IRecordVisitor
-    {
-        public List<byte[]> Keys { get; } = [];
-
-        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
-        {
-            if (version.Counter > after.Value && version.Counter <= last.Value && version.SlotEpoch == slots[Slot.Of(key)].Value)
-            {
-                Keys.Add(key.ToArray());
-            }
-
-            return true;
         }
     }
 }

@@ -115,6 +115,23 @@ public sealed class RecordsOnDiskTests
         await waiting.TakesAtMost(0.05);
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_merge_that_outlasts_the_deadlines_slows_writes_down_and_refuses_none()
+    {
+        var node = SimulatedCluster.Make(1, shards: 1)[0];
+        node.Host.HeapBytes = 512 << 20;
+        await node.StartAsync();
+        node.Host.Records!.IsBehind = true;
+        var merge = Claim.PassAsync(15);
+        for (var key = 0; !merge.IsCompleted; key++)
+        {
+            await node.Gateway.WriteAsync($"k{key}", Long).TakesAtMost(1.5);
+            await Claim.PassAsync(0.002);
+        }
+
+        node.Host.Records.IsBehind = false;
+    }
+
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "14")]
     public async Task The_power_may_fail_at_every_step_of_a_checkpoint()
     {

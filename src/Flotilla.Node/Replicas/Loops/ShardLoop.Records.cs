@@ -20,6 +20,7 @@ internal sealed partial class ShardLoop
             _unwritten.Note(hosted);
         }
 
+        _unwritten.Throttle(_services.Records.Writer.WaitedForMergesMs);
         if (_unwritten.AreDue)
         {
             _replicas.FindAll(hosted => _unwritten.LagOf(hosted) != CheckpointLag.None).ForEach(_touch);

@@ -19,15 +19,20 @@ internal sealed class MergeWait
     /// <summary>Why the merges for which the lane waits make no progress, or null. Any thread.</summary>
     public Stall? Stall => _stall;
 
+    /// <summary>How long the lane has been waiting; 0 if it does not. Any thread.</summary>
+    public double WaitedMs { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
     /// <summary>Returns once a commit may follow. Call it in a work item of the lane.</summary>
     public async Task WaitAsync(IRecordDisk disk, WorkLane lane)
     {
-        var checkedAt = NodeClock.Now;
-        var advancedAt = checkedAt;
+        var beganAt = NodeClock.Now;
+        var checkedAt = beganAt;
+        var advancedAt = beganAt;
         var bytes = 0L;
         while (disk.IsBehind)
         {
             await lane.PauseAsync(Pause);
+            WaitedMs = NodeClock.Now.MsSince(beganAt);
             if (NodeClock.Now.MsSince(checkedAt) < CheckEveryMs)
             {
                 continue;
@@ -45,6 +50,7 @@ internal sealed class MergeWait
         }
 
         _stall = null;
+        WaitedMs = 0;
     }
 
     private static Stall? StallOf(Exception? failure, double idleMs)

@@ -41,6 +41,9 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     /// <summary>Why no checkpoint ends, or null. Those that fail are noted at their replicas.</summary>
     public Stall? Stall => _lane.Hangs ? Stall.Hangs("writing a checkpoint") : _merges.Stall;
 
+    /// <summary>How long the next checkpoint has been waiting for merges; 0 if it does not.</summary>
+    public double WaitedForMergesMs => _merges.WaitedMs;
+
     /// <summary>Writes checkpoints as one commit, and tells their replicas.</summary>
     public void Write(IReadOnlyList<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch) => _lane.Add(async () =>
     {

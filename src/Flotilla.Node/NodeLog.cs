@@ -83,6 +83,12 @@ internal static partial class NodeLog
     public static partial void MemoryTakesAgain(this ILogger log, int percent, long budget);
 
     [LoggerMessage(
+        EventId = 2030, Level = LogLevel.Warning,
+        Message = "This node takes {Resident} MiB of RAM, although it may take only {Total} MiB and its cache has given way. "
+            + "Start it with more memory (--memory), and report this with its metrics.")]
+    public static partial void MemoryExceeded(this ILogger log, long resident, long total);
+
+    [LoggerMessage(
         EventId = 2022, Level = LogLevel.Error,
         Message = "The data directory was deleted or replaced while this node runs, so what it writes would be lost. It hands leadership "
             + "over, and stores nothing more. If the other nodes have their data: remove this node, and start it anew. If not, it still "

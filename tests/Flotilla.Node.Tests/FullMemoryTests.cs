@@ -26,6 +26,16 @@ public sealed class FullMemoryTests
         Assert.InRange(after.Cache, 1, before.Cache / 2);
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_process_that_stays_above_its_total_says_so_once()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1);
+        cluster[0].Host.OtherBytes = cluster[0].Gateway.View.Memory!.Accounts.Total + 1;
+        await Claim.ThroughoutAsync(9, () => cluster.Log.Count(2030) == 0, "a burst is no reason to warn");
+        await Claim.PassAsync(15);
+        Assert.Equal(1, cluster.Log.Count(2030));
+    }
+
     [SimulatedTheory(Seeds = "1"), InlineData(ShardMode.Raft), InlineData(ShardMode.Chain), InlineData(ShardMode.Quorum)]
     public async Task One_full_voter_is_named_at_every_door_while_reads_and_deletes_go_on_until_it_has_room_or_is_gone(ShardMode mode)
     {

@@ -7,8 +7,8 @@ internal readonly record struct Address(int Slab, int Offset)
 }
 
 /// <summary>
-/// The address of each page of an arena. It grows in chunks, so it is never copied. It holds no references, so the garbage collector does
-/// not read it.
+/// The address of each page of an arena. It grows in chunks, so it is never copied. They are pinned and hold no references, so the
+/// garbage collector neither moves nor reads them.
 /// </summary>
 internal sealed class PageTable
 {
@@ -35,7 +35,7 @@ internal sealed class PageTable
         _highest++;
         if (_highest / ChunkEntries == _chunks.Count)
         {
-            _chunks.Add(new Address[ChunkEntries]);
+            _chunks.Add(GC.AllocateArray<Address>(ChunkEntries, pinned: true));
         }
 
         return new PageId(_highest);

@@ -3,6 +3,9 @@ namespace Flotilla.Machines.Memory;
 /// <summary>Measures the memory of a node. One thread at a time.</summary>
 public interface IMemoryMeter
 {
+    /// <summary>The RAM of the whole process at the last <see cref="Divide"/>; 0 if it is unknown.</summary>
+    long ResidentBytes { get; }
+
     /// <summary>The bytes in use on the heap, without garbage.</summary>
     long Read();
 

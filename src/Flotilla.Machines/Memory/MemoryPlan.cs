@@ -33,6 +33,9 @@ public sealed record MemoryPlan(long Total)
     /// <summary>The limit of the cached values that stay on the heap. Their garbage needs room there too.</summary>
     public long LongValues => UsualHeap / 4;
 
+    /// <summary>The most RAM that the process may show: the total, and the part of the program that a small node does not count.</summary>
+    public long MaxResident => Total + WholeProgram - Program;
+
     // A small node does not count the program's files, which the kernel can drop from RAM.
     private long Program => Math.Min(WholeProgram, Total - MaxHeap - RocksDb);
 

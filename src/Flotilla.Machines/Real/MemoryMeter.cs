@@ -19,6 +19,8 @@ internal sealed class MemoryMeter(Func<long> records) : IMemoryMeter
     private long _askedAtMs;
     private double _pauseMs = FirstPauseMs;
 
+    public long ResidentBytes { get; private set; }
+
     /// <summary>Bytes in use. Before the first full collection they include garbage.</summary>
     public long Read()
     {
@@ -60,7 +62,8 @@ internal sealed class MemoryMeter(Func<long> records) : IMemoryMeter
         var heapBytes = Math.Max(GC.GetGCMemoryInfo().TotalCommittedBytes, GC.GetTotalMemory(forceFullCollection: false));
 
         // On other systems released slabs stay in RAM, and would count as the program's.
-        var nativeBytes = OperatingSystem.IsLinux() ? Environment.WorkingSet - heapBytes - slabBytes : 0;
+        ResidentBytes = OperatingSystem.IsLinux() ? Environment.WorkingSet : 0;
+        var nativeBytes = Math.Max(0, ResidentBytes - heapBytes - slabBytes);
         HeapHeadroom.LimitBytes = HeapLimit.Plan.HeapBeside(slabBytes);
         return HeapLimit.Plan.Divide(heapBytes, nativeBytes);
     }

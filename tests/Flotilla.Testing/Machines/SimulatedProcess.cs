@@ -312,6 +312,8 @@ public sealed class SimulatedProcess : Machine
 
     private sealed class Meter(SimulatedHost host, Func<long> records) : IMemoryMeter
     {
+        public long ResidentBytes => Read();
+
         public long Read() => host.OtherBytes + records();
 
         public MemoryAccounts Divide(long slabBytes) => MemoryPlan.Around(host.HeapBytes).Divide(Read(), native: 0);

@@ -9,9 +9,7 @@ internal sealed class CacheShares
     /// <summary>All replicas evict in the same pass of their loop. So one division takes no more than this from them.</summary>
     private const long MaxEvictedBytes = 16 << 20;
 
-    private long _assignedBytes;
-
-    /// <summary>The caches have more than they should, so the next division must follow soon.</summary>
+    /// <summary>A cache has more than it should, so the next division must follow soon.</summary>
     public bool AreShrinking { get; private set; }
 
     /// <summary>Sets the limits of all caches, and wakes those that must evict or can warm up.</summary>
@@ -20,19 +18,20 @@ internal sealed class CacheShares
     /// <param name="longBytes">The limit of their long values.</param>
     public void Assign(HostedReplica[] replicas, long bytes, long longBytes)
     {
-        var cachedBytes = replicas.Sum(static hosted => hosted.Cache.CachedBytes);
-        _assignedBytes = Math.Max(bytes, Math.Min(_assignedBytes, cachedBytes) - MaxEvictedBytes);
-        AreShrinking = _assignedBytes > bytes;
-
         var needs = Array.ConvertAll(replicas, static hosted => NeedOf(hosted.Cache));
-        var (shares, spare) = Divide(_assignedBytes, needs);
+        var (shares, spare) = Divide(bytes, needs);
         var (longShares, longSpare) = Divide(longBytes, Array.ConvertAll(replicas, static hosted => hosted.Cache.LongBytes / 8 * 9));
+        var goals = Array.ConvertAll(shares, share => share + (spare / replicas.Length));
+        var shrinking = replicas.Where((hosted, i) => hosted.Cache.CachedBytes > goals[i]).Count();
+        var step = MaxEvictedBytes / Math.Max(1, shrinking);
+        AreShrinking = false;
         for (var i = 0; i < replicas.Length; i++)
         {
             var cache = replicas[i].Cache;
-            cache.MaxBytes = shares[i] + (spare / replicas.Length);
+            cache.MaxBytes = Math.Max(goals[i], Math.Min(cache.MaxBytes, cache.CachedBytes) - step);
+            AreShrinking |= cache.MaxBytes > goals[i];
 
-            // Nobody knows which replica has long values on its disk. So each may grow to an equal share until the next division.
+            // Nobody knows which replica has long values on its disk. So each may take all that is spare until the next division.
             cache.MaxLongBytes = Math.Max(longShares[i] + longSpare, longBytes / replicas.Length);
             var mustEvict = cache.CachedBytes > cache.MaxBytes || cache.LongBytes > cache.MaxLongBytes;
             if (mustEvict || (shares[i] == needs[i] && !cache.IsWarm && !IsAtLongLimit(cache)))

@@ -15,6 +15,8 @@ namespace Flotilla.Node.Replicas.Memory;
 /// </summary>
 internal sealed class MemoryWatch : PeriodicTask
 {
+    private const double TolerableExcessMs = 10_000;
+
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan PauseWithLittleRoom = TimeSpan.FromMilliseconds(25);
 
@@ -29,6 +31,7 @@ internal sealed class MemoryWatch : PeriodicTask
     private volatile MemoryLevels _levels = MemoryLevels.None;
     private volatile int _percent;
     private volatile MemoryView _view;
+    private Instant _warnsOfExcessAt = NodeClock.Now.PlusMs(TolerableExcessMs);
 
     /// <param name="node">This node.</param>
     /// <param name="budget">The node's limits.</param>
@@ -129,6 +132,7 @@ internal sealed class MemoryWatch : PeriodicTask
         var (before, wasFull) = (_percent, _levels.Full.Contains(_node));
         (_percent, _levels, SmallestBudget) = (percent, _levels.After(reports).WithLowDisks(low), smallest);
         Say(before, wasFull);
+        CheckTotal();
         var hasLittleRoom = _shares.AreShrinking || reports.Exists(static report => report.Item2 >= 50);
         return ValueTask.FromResult<TimeSpan?>(hasLittleRoom ? PauseWithLittleRoom : Pause);
     }
@@ -184,6 +188,19 @@ internal sealed class MemoryWatch : PeriodicTask
     }
 
     private int PercentOf(long bytes) => (int)Math.Clamp(bytes * 100 / _budget, 1, 1000);
+
+    private void CheckTotal()
+    {
+        if (_meter.ResidentBytes <= _plan.MaxResident)
+        {
+            _warnsOfExcessAt = NodeClock.Now.PlusMs(TolerableExcessMs);
+        }
+        else if (NodeClock.Now >= _warnsOfExcessAt)
+        {
+            _warnsOfExcessAt = Instant.Never;
+            _log.MemoryExceeded(_meter.ResidentBytes >> 20, _plan.Total >> 20);
+        }
+    }
 
     private void Say(int before, bool wasFull)
     {

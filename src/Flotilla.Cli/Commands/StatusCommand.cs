@@ -99,7 +99,7 @@ internal sealed class StatusCommand : CliCommand
             "node", "http", "rpc", "alive", "leads", "replicas", "keys", "memory", "release", "on disk", "hits")
         {
             Spare = ["release", "rpc", "hits", "on disk"],
-            Caption = "memory: what data takes of its limit; hits: reads that needed no disk",
+            Caption = "memory: data beside the cache, of its limit; hits: reads that needed no disk",
         };
         foreach (var node in overview.Nodes)
         {

@@ -75,7 +75,7 @@ internal sealed class ReportReader(ReportSection report)
                 read + Of("writes", i) + Of("excess", i),
                 TimeSpan.FromMicroseconds(Math.Max(Of("readP99", i), Of("writeP99", i))),
                 (long?)report.Past.Total["keys"][i],
-                (Of("memoryUsed", i) - Of("memoryCache", i)) / nodes,
+                (Of("memoryUsed", i) - Of("memoryCache", i) - Of("unwritten", i)) / nodes,
                 Of("memoryBudget", i) / nodes,
                 Of("memoryCache", i) > 0 ? Of("recordsOnDisk", i) / (Of("recordsOnDisk", i) + Of("room", i)) : 0));
         }

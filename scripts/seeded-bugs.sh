@@ -107,7 +107,7 @@ for patch in "$root"/tests/Flotilla.Simulation/bugs/*.patch; do
             echo "$name: NOT FOUND by $suite"
             missed=$((missed + 1))
         else
-            echo "$name: found by $suite: $(grep -m 1 -F '[FAIL]' "$scratch/$name.log" | cut -c1-160)"
+            echo "$name: found by $suite: $(grep -a -m 1 -F '[FAIL]' "$scratch/$name.log" | cut -c1-160)"
             found=$((found + 1))
         fi
         continue

@@ -39,6 +39,22 @@ public sealed class SnapshotTests
         Assert.True(await away.Gateway.HasKeysAsync(100, Value, options: Steps.OwnReplica));
     }
 
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "93")]
+    public async Task A_snapshot_frees_the_cache_that_it_replaces()
+    {
+        var cluster = await SmallSnapshotsAsync(shards: 1);
+        var (leader, away, other) = cluster.Roles();
+        await WriteSteadilyAsync(leader, 20, static key => $"cached{key}", Value);
+        cluster.World.Network.Cut(away.Host, leader.Host);
+        cluster.World.Network.Cut(away.Host, other.Host);
+        await WriteSteadilyAsync(leader, 400, static key => $"k{key % 50}", Value);
+        Assert.NotEqual(0, away.Process.Slabs.Taken);
+
+        cluster.World.Network.MendAll();
+        await Claim.WithinAsync(3, () => cluster.Log.Has(2304, ""), "it has installed a snapshot");
+        await away.StopAsync(); // This throws unless all slabs are back.
+    }
+
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "62")]
     public async Task Shards_that_write_nothing_move_their_entries_on_and_do_not_keep_the_log_of_another()
     {

@@ -56,6 +56,8 @@ public sealed class NodeRunner : INodeRunner
 
         await using (host)
         {
+            // The first collections are the slowest, so they should not meet the first clients.
+            GC.Collect();
             var stopped = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
             using (stop.UnsafeRegister(static state => ((TaskCompletionSource)state!).TrySetResult(), stopped))
             {

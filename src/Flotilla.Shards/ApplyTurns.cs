@@ -8,7 +8,7 @@ namespace Flotilla.Shards;
 /// take turns. The others have a budget of their own, so a backlog elsewhere does not delay them. Only for the loop's thread.
 /// </summary>
 /// <param name="workPerPass">The budget of each of the two groups. The flush that exceeds it is the last one that applies.</param>
-public sealed class ApplyTurns(long workPerPass = 512 << 10)
+public sealed class ApplyTurns(long workPerPass = 64 << 10)
 {
     private long _lastTurn;
     private long _workBehind;

@@ -140,7 +140,7 @@ public sealed class ArenaTests
 
         records.Cache.MaxBytes = 0;
         Assert.False(records.Cache.Evict());
-        Assert.InRange(ReadsUntilQuiet(records), 4, 6);
+        Assert.InRange(ReadsUntilQuiet(records), 8, 10);
         Assert.Equal((true, 0), (records.Cache.IsWhole, records.Cache.CachedBytes));
     }
 

@@ -18,7 +18,7 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
     /// <summary>The values of one leaf may be larger than a small cache. So a sweep ends after it has evicted this much.</summary>
     private const int BytesPerSweep = 64 << 10;
 
-    private const int SweepsPerCall = 512;
+    private const int SweepsPerCall = 256;
 
     /// <summary>A cache may exceed its limit by this part, while the hand looks for unused records.</summary>
     private const int Tolerance = 256;
@@ -46,7 +46,7 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
             else
             {
                 // A round through a large cache takes many calls. If all records are in use, writes would outrun the hand.
-                var isUrgent = sweeps >= SweepsPerCall / 4 && cache.CachedBytes - cache.MaxBytes > cache.MaxBytes / Tolerance;
+                var isUrgent = sweeps >= SweepsPerCall / 2 && cache.CachedBytes - cache.MaxBytes > cache.MaxBytes / Tolerance;
                 next = Sweep(new KeyRange(_hand, pinned.AtOrAfter(_hand)?.From), sparesUsed: !isUrgent);
                 sweeps++;
             }

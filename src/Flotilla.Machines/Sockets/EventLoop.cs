@@ -12,8 +12,8 @@ namespace Flotilla.Machines.Sockets;
 /// </remarks>
 public abstract class EventLoop : IDisposable
 {
-    /// <summary>Clients get 5 ms at a time. The rest keep their places, so a crowd of them delays no heartbeat.</summary>
-    private const long ClientNs = 5_000_000;
+    /// <summary>Clients get 3 ms at a time. The rest keep their places, so a crowd of them delays no heartbeat.</summary>
+    private const long ClientNs = 3_000_000;
 
     [ThreadStatic]
     private static EventLoop? _current;
@@ -21,8 +21,9 @@ public abstract class EventLoop : IDisposable
     private readonly Lock _gate = new();
     private readonly Machine _machine = Machine.Current;
 
-    // Only the loop uses these three. Other threads add to the fourth, under the lock.
+    // Only the loop uses these four. Other threads add to the fifth, under the lock.
     private readonly Queue<Turn> _urgent = new();
+    private readonly Queue<Turn> _light = new();
     private readonly Queue<Turn> _clients = new();
     private readonly List<Action> _sends = [];
     private readonly List<Turn> _posted = [];
@@ -77,7 +78,7 @@ public abstract class EventLoop : IDisposable
     }
 
     /// <summary>Runs an action in the next pass, before the step; on the thread pool if the loop has ended. It must not throw.</summary>
-    public void Post(Action action) => Continue(this, new Turn(static action => ((Action)action!)(), action, IsUrgent: true));
+    public void Post(Action action) => Continue(this, new Turn(static action => ((Action)action!)(), action, TurnPriority.Urgent));
 
     /// <summary>
     /// Begins another pass, because the work has new input. The loop's own thread need not say so: it asks the work before it sleeps.
@@ -168,7 +169,7 @@ public abstract class EventLoop : IDisposable
     protected int WaitMs()
     {
         var waitMs = Work?.WaitMs() ?? Timeout.Infinite;
-        return _urgent.Count + _clients.Count > 0 || Volatile.Read(ref _isClosed) ? 0 : waitMs;
+        return _urgent.Count + _light.Count + _clients.Count > 0 || Volatile.Read(ref _isClosed) ? 0 : waitMs;
     }
 
     /// <summary>Makes a pass. Returns false if it was the last one; <see cref="End"/> must follow.</summary>
@@ -177,7 +178,8 @@ public abstract class EventLoop : IDisposable
         var began = _machine.GetTimestamp();
         var isLast = TakePosted();
         Run(_urgent, long.MaxValue); // The frames of other nodes.
-        Run(_clients, began + ClientNs); // Requests.
+        Run(_light, began + ClientNs); // Single short requests, which should not wait behind pipelines.
+        Run(_clients, began + ClientNs); // Other requests.
         Work?.Step();
         Send(); // One frame for each node.
         Run(_clients, _machine.GetTimestamp() + ClientNs); // Answers, which should not wait for the disk.
@@ -196,13 +198,22 @@ public abstract class EventLoop : IDisposable
     /// <summary>Hands the remaining turns to the thread pool.</summary>
     protected void End()
     {
-        foreach (var turn in _urgent.Concat(_clients))
+        foreach (var turn in _urgent.Concat(_light).Concat(_clients))
         {
             Continue(null, turn);
         }
     }
 
-    private void Enqueue(Turn turn) => (turn.IsUrgent ? _urgent : _clients).Enqueue(turn);
+    private void Enqueue(Turn turn)
+    {
+        var queue = turn.Priority switch
+        {
+            TurnPriority.Urgent => _urgent,
+            TurnPriority.Light => _light,
+            _ => _clients,
+        };
+        queue.Enqueue(turn);
+    }
 
     private bool TryPost(Turn turn)
     {
@@ -258,7 +269,7 @@ public abstract class EventLoop : IDisposable
     }
 
     /// <summary>A task that can continue.</summary>
-    internal readonly record struct Turn(Action<object?> Run, object? State, bool IsUrgent = false);
+    internal readonly record struct Turn(Action<object?> Run, object? State, TurnPriority Priority = TurnPriority.Normal);
 }
 
 /// <summary>What an <see cref="EventLoop"/> does besides serving sockets. Only its thread calls it; it must not throw.</summary>

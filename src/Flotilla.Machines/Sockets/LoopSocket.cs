@@ -15,12 +15,16 @@ public sealed class LoopSocket : ConnectionStream
     /// <summary>A stream to another node reads this much in one pass, so that long entries need no sync for each of their parts.</summary>
     private const int UrgentBytes = 1 << 20;
 
+    /// <summary>A client whose last read was no longer than this goes before the others.</summary>
+    private const int LightBytes = 512;
+
     private readonly EventLoop _loop;
     private readonly TcpSocket _socket;
     private readonly bool _isUrgent;
     private readonly Signal _readable;
     private readonly Signal _writable;
     private int _mayRead; // Bytes until the reader waits for the next pass. A client reads once in each.
+    private bool _isLight;
     private volatile bool _hasEnded; // No event will follow, so reads must not wait for one.
     private volatile bool _isAborted;
 
@@ -41,6 +45,11 @@ public sealed class LoopSocket : ConnectionStream
 
     /// <summary>The last read has filled its buffer, so more bytes may have arrived. Only for the reader.</summary>
     public bool MayHaveMore { get; private set; }
+
+    private TurnPriority Priority =>
+        _isUrgent ? TurnPriority.Urgent
+        : _isLight ? TurnPriority.Light
+        : TurnPriority.Normal;
 
     /// <summary>Waits for the next byte, and leaves it to be read. Null if the connection has ended.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
@@ -180,6 +189,11 @@ public sealed class LoopSocket : ConnectionStream
         // A short read has taken all bytes, so the next ones bring an event. This saves a call that would find nothing.
         var hasEnded = _hasEnded;
         var count = _socket.Receive(buffer, peeks, out var error);
+        if (count > 0)
+        {
+            _isLight = count <= LightBytes;
+        }
+
         MayHaveMore = count == buffer.Length || hasEnded;
         _mayRead = MayHaveMore ? _mayRead - count : 0;
         if (MayHaveMore && _mayRead <= 0)
@@ -247,6 +261,6 @@ public sealed class LoopSocket : ConnectionStream
         }
 
         private void Continue(Action<object?> waiter) =>
-            EventLoop.Continue(socket.IsAside ? null : socket._loop, new(waiter, _state, socket._isUrgent));
+            EventLoop.Continue(socket.IsAside ? null : socket._loop, new(waiter, _state, socket.Priority));
     }
 }

@@ -16,6 +16,9 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
     private const int MaxKeys = 2048;
     private const int MaxLogBytes = 1 << 20;
 
+    /// <summary>After so many keys a flush begins no further entry, so that it stays short.</summary>
+    private const int KeysPerFlush = 256;
+
     /// <summary>The requested records take about this part of the cache at most, so that they stay until their turn.</summary>
     private const int PartOfCache = 8;
 
@@ -55,7 +58,8 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
             return;
         }
 
-        foreach (var entry in entries.After(Raft, _through, MaxLogBytes).TakeWhile(_ => _keys < maxKeys))
+        var enoughKeys = Math.Min(maxKeys, _keys + KeysPerFlush);
+        foreach (var entry in entries.After(Raft, _through, MaxLogBytes).TakeWhile(_ => _keys < enoughKeys))
         {
             var keys = Math.Max(1, Request(in entry, cache, maxKeys - _keys));
             _unapplied.Enqueue((entry.Index, keys));

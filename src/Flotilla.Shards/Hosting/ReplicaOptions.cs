@@ -103,9 +103,9 @@ public sealed record ReplicaOptions
 
     /// <summary>
     /// The work after which one <c>Replica.Flush</c> stops applying, so that a backlog does not delay heartbeats and votes.
-    /// Work is counted in bytes of a log of small writes (<c>Work</c>). Default 256 KiB, about three milliseconds.
+    /// Work is counted in bytes of a log of small writes (<c>Work</c>). Default 64 KiB: one to five milliseconds.
     /// </summary>
-    public int ApplyBytesPerFlush { get; init; } = 256 << 10;
+    public int ApplyBytesPerFlush { get; init; } = 64 << 10;
 
     /// <summary>The most bytes of read results in one <c>Replica.Flush</c>; the rest follows in the next. Default 8 MiB.</summary>
     public int ReadBytesPerFlush { get; init; } = 8 << 20;

@@ -215,6 +215,36 @@ public abstract class EventLoopTests(string? poller) : IAsyncDisposable
     }
 
     [Fact]
+    public async Task A_client_that_sends_little_goes_before_one_that_sends_pipelines()
+    {
+        var heavy = await AfterReadOfAsync(1000);
+        var light = await AfterReadOfAsync(20);
+        var served = new List<LoopSocket>();
+        var reading = Task.WhenAll(ServeAsync(heavy), ServeAsync(light));
+        Loop.Post(() =>
+        {
+            heavy.EndReading();
+            light.EndReading();
+        });
+        await reading.WaitAsync(Patience, Cancel);
+        Assert.Equal([light, heavy], served);
+
+        async Task<LoopSocket> AfterReadOfAsync(int bytes)
+        {
+            var (server, client) = Connect();
+            _ = client.Send(new byte[bytes]);
+            Assert.Equal(bytes, await server.ReadAsync(new byte[2000], Cancel));
+            return server;
+        }
+
+        async Task ServeAsync(LoopSocket socket)
+        {
+            _ = await socket.ReadAsync(new byte[1], Cancel);
+            served.Add(socket);
+        }
+    }
+
+    [Fact]
     public async Task What_comes_after_the_end_of_a_loop_runs_on_the_thread_pool()
     {
         var done = NewSignal();

@@ -27,6 +27,9 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
     /// <summary>No read begins while answers of this size wait for their loops.</summary>
     private const int MaxUnusedBytes = 2 << 20;
 
+    /// <summary>A shorter answer counts as this much, since the loop takes all that wait in one pass.</summary>
+    private const int LeastAnswerBytes = 8 << 10;
+
     private const string Reading = "reading records from the disk";
     private const int PauseAfterFailureMs = 200;
 
@@ -102,7 +105,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
 
             if (_idle.Count == 0 && _threads.Count < MaxThreads && !_hasEnded)
             {
-                _threads.Add(Machine.Current.StartThread("record-reader"));
+                _threads.Add(Machine.Current.StartLowPriorityThread("record-reader"));
                 _idle.Push(_threads[^1]);
             }
 
@@ -162,7 +165,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         {
             try
             {
-                bytes += reads[count].Execute(stores.RecordsOf(reads[count].Cache));
+                bytes += Math.Max(LeastAnswerBytes, reads[count].Execute(stores.RecordsOf(reads[count].Cache)));
             }
             catch (OutOfMemoryException e)
             {

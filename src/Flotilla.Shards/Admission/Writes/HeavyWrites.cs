@@ -28,8 +28,8 @@ namespace Flotilla.Shards.Admission.Writes;
 /// </remarks>
 internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : ReplicaPart(context), IWriteStage
 {
-    private const int FlushesPerRound = 8;
-    private const int HeavyPerFlush = 64;
+    private const int FlushesPerRound = 32;
+    private const int HeavyPerFlush = 16;
 
     private readonly Queue<Waiter> _queue = new();
     private readonly Dictionary<Slot, int> _waitingBySlot = [];

@@ -30,7 +30,7 @@ internal static class SmallLimits
             MaxKeyBytes = KeyBytes,
             MaxValueBytes = ValueBytes,
             MaxEntryBytes = 8 << 10,
-            ApplyBytesPerFlush = 8 << 10,
+            ApplyBytesPerFlush = 2 << 10,
             Moves = options.Replica.Moves with { ChunkBytes = 8 << 10 },
             Limits = run.Settings.HasSmallEntries ? Draw(run) : EntryLimits.Default,
         };

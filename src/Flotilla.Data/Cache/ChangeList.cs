@@ -72,7 +72,8 @@ internal sealed class ChangeList
         _outside[value.Number] = default;
     }
 
-    public Change Add(in Cell.Draft draft, bool isRemoval)
+    /// <summary>Adds a change, and returns its copy of the key.</summary>
+    public ReadOnlyMemory<byte> Add(in Cell.Draft draft, bool isRemoval)
     {
         if (draft.Length > _pages[^1].Length - _usedBytes)
         {
@@ -80,11 +81,12 @@ internal sealed class ChangeList
             _usedBytes = 0;
         }
 
+        var key = _pages[^1].AsMemory(_usedBytes, draft.Key.Length);
         draft.WriteTo(_pages[^1].AsSpan(_usedBytes));
         _places.Add(new Place(_pages.Count - 1, (ushort)_usedBytes, (ushort)draft.Key.Length, isRemoval));
         _usedBytes += draft.Length;
         Bytes += draft.Length;
-        return this[Count - 1];
+        return key;
     }
 
     private readonly record struct Place(int Page, ushort Offset, ushort KeyBytes, bool IsRemoval);

@@ -28,44 +28,48 @@ internal sealed class ChangeLog
     public ChangeLog? Next { get; set; }
 
     /// <summary>Adds a put, with a copy of its value.</summary>
-    public Change Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs) =>
-        value.Length > TreeLimits.Default.InlineValueBytes
-            ? PutKept(key, value.ToArray(), version, expiresAtMs)
-            : Changes.Add(new Cell.Draft(key, value, version, expiresAtMs), isRemoval: false);
+    public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    {
+        if (value.Length > TreeLimits.Default.InlineValueBytes)
+        {
+            PutKept(key, value.ToArray(), version, expiresAtMs);
+        }
+        else
+        {
+            Changes.Add(new Cell.Draft(key, value, version, expiresAtMs), isRemoval: false);
+        }
+    }
 
     /// <summary>Adds a put of an immutable value, without a copy.</summary>
-    public Change PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
+    public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
     {
         var kept = Changes.Keep(value);
-        var change = Changes.Add(new Cell.Draft(key, [], version, expiresAtMs, kept), isRemoval: false);
+        var keptKey = Changes.Add(new Cell.Draft(key, [], version, expiresAtMs, kept), isRemoval: false);
 
         // A short command may rewrite a long value, again and again.
-        ref var last = ref CollectionsMarshal.GetValueRefOrAddDefault(_lastKept, change.Record.Key, out var isRewritten);
+        ref var last = ref CollectionsMarshal.GetValueRefOrAddDefault(_lastKept, keptKey, out var isRewritten);
         if (isRewritten)
         {
             Changes.Drop(last);
         }
 
         last = kept;
-        return change;
     }
 
     /// <summary>Adds a put, and copies its value over that of the key's last rewrite, which nobody reads any more.</summary>
-    public Change Rewrite(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    public void Rewrite(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         var isNew = !_rewritten.TryGetValue(key, out var kept);
         kept = isNew ? Changes.Keep(default) : kept;
         Changes.Overwrite(kept, value);
-        var change = Changes.Add(new Cell.Draft(key, [], version, expiresAtMs, kept), isRemoval: false);
+        var keptKey = Changes.Add(new Cell.Draft(key, [], version, expiresAtMs, kept), isRemoval: false);
         if (isNew)
         {
-            _rewritten.Dictionary.Add(change.Record.Key, kept);
+            _rewritten.Dictionary.Add(keptKey, kept);
         }
-
-        return change;
     }
 
-    public Change Remove(ReadOnlySpan<byte> key) => Changes.Add(new Cell.Draft(key, [], Version.None, 0), isRemoval: true);
+    public void Remove(ReadOnlySpan<byte> key) => Changes.Add(new Cell.Draft(key, [], Version.None, 0), isRemoval: true);
 
     /// <summary>Adds up to so many changes to the index. Returns their number.</summary>
     public int Index(int maxChanges)

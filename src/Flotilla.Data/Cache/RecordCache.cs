@@ -34,7 +34,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <summary>One answer joins at most so many known ranges, since the loop waits for it. Each missing key may have left one.</summary>
     private const int MaxJoinedRanges = 4096;
 
-    private const int IndexedPerCall = 8192;
+    private const int IndexedPerCall = 2048;
 
     /// <summary>Holes of this part of the limit are not worth a compaction.</summary>
     private const int HarmlessHoles = 256;
@@ -115,6 +115,8 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
 
     // How many times all records would fit, by the estimate.
     private double Room => MaxBytes / (WholeBytes + 1.0);
+
+    private (long Count, long Bytes) TreeTotals => (_tree.Count, _tree.Bytes);
 
     /// <inheritdoc/>
     public bool Fetch(ReadOnlySpan<byte> key)
@@ -343,15 +345,25 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <inheritdoc/>
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
+        if (value.Length >= Record.LongBytes)
+        {
+            PutKept(key, value.ToArray(), version, expiresAtMs);
+            return;
+        }
+
         RequireWritable(key);
-        Apply(_newest.Put(key, value, version, expiresAtMs));
+        _newest.Put(key, value, version, expiresAtMs);
+        var before = TreeTotals;
+        _tree.Put(key, value, version, expiresAtMs);
+        EndChange(before);
     }
 
     /// <summary>As <see cref="IRecordStore.PutKept"/>, also for a shorter value that is a whole array, and not empty.</summary>
     public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
     {
         RequireWritable(key);
-        Apply(_newest.PutKept(key, value, version, expiresAtMs));
+        _newest.PutKept(key, value, version, expiresAtMs);
+        ApplyLastChange();
     }
 
     /// <summary>
@@ -360,10 +372,15 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// </summary>
     public void Rewrite(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
     {
+        if (value.Length >= Record.LongBytes)
+        {
+            PutKept(key, value, version, expiresAtMs);
+            return;
+        }
+
         RequireWritable(key);
-        Apply(value.Length < Record.LongBytes
-            ? _newest.Rewrite(key, value.Span, version, expiresAtMs)
-            : _newest.PutKept(key, value, version, expiresAtMs));
+        _newest.Rewrite(key, value.Span, version, expiresAtMs);
+        ApplyLastChange();
     }
 
     /// <inheritdoc/>
@@ -375,7 +392,8 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         }
 
         KnowMissing(key);
-        Apply(_newest.Remove(key));
+        _newest.Remove(key);
+        ApplyLastChange();
         return true;
     }
 
@@ -383,10 +401,10 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     public void Insert(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         ArgumentOutOfRangeException.ThrowIfGreaterThan(key.Length, MaxKeyBytes, nameof(key));
-        var change = _newest.Put(key, value, version, expiresAtMs);
+        _newest.Put(key, value, version, expiresAtMs);
         if (Knows(key))
         {
-            change.ApplyTo(_tree);
+            _newest.Changes[^1].ApplyTo(_tree);
         }
 
         (Count, Bytes) = (Count + 1, Bytes + key.Length + value.Length);
@@ -399,7 +417,8 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
 
     void IKeyIndex.Delete(ReadOnlySpan<byte> key)
     {
-        _newest.Remove(key).ApplyTo(_tree);
+        _newest.Remove(key);
+        _tree.Remove(key);
         (Count, Bytes) = (Count - 1, Bytes - key.Length);
     }
 
@@ -429,17 +448,21 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         }
     }
 
-    // The key is known, so the totals change as those of the tree do.
-    private void Apply(Change change)
+    private void ApplyLastChange()
     {
-        var count = _tree.Count;
-        var bytes = _tree.Bytes;
-        change.ApplyTo(_tree);
-        Count += _tree.Count - count;
-        Bytes += _tree.Bytes - bytes;
-        if (!IsWhole && _tree.Count > count)
+        var before = TreeTotals;
+        _newest.Changes[^1].ApplyTo(_tree);
+        EndChange(before);
+    }
+
+    // The key is known, so the totals change as those of the tree do.
+    private void EndChange((long Count, long Bytes) before)
+    {
+        Count += _tree.Count - before.Count;
+        Bytes += _tree.Bytes - before.Bytes;
+        if (!IsWhole && _tree.Count > before.Count)
         {
-            _tree.MarkUsed(change.Key); // When it was fetched, there was no record to mark.
+            _tree.MarkUsed(_newest.Changes[^1].Key); // When it was fetched, there was no record to mark.
         }
     }
 

@@ -1,4 +1,5 @@
 using System.Collections;
+using System.Runtime.CompilerServices;
 using Flotilla.Data.Tree;
 
 namespace Flotilla.Data.Cache;
@@ -7,6 +8,12 @@ namespace Flotilla.Data.Cache;
 internal sealed class SortedChanges : IReadOnlyList<Change>
 {
     private const int MaxSortsByHeads = 4;
+
+    /// <summary>A head has so many bytes of a key. Its last byte says how many there are, or is higher if more follow.</summary>
+    private const int HeadBytes = 7;
+
+    /// <summary>Changes in key order lie scattered in memory. If several are read in a row, their cache misses overlap.</summary>
+    private const int ReadTogether = 32;
 
     private readonly ChangeList[] _lists;
     private readonly int[] _firstNumbers; // of each list
@@ -56,17 +63,28 @@ internal sealed class SortedChanges : IReadOnlyList<Change>
 
     public IEnumerator<Change> GetEnumerator()
     {
-        for (var i = 0; i < Count; i++)
+        var group = new Change[ReadTogether];
+        for (var first = 0; first < Count; first += group.Length)
         {
-            yield return this[i];
+            var count = Math.Min(group.Length, Count - first);
+            for (var i = 0; i < count; i++)
+            {
+                group[i] = this[first + i];
+            }
+
+            for (var i = 0; i < count; i++)
+            {
+                yield return group[i];
+            }
         }
     }
 
     IEnumerator IEnumerable.GetEnumerator() => GetEnumerator();
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private ChangeList ListOf(int number, out int index)
     {
-        var found = _firstNumbers.AsSpan().BinarySearch(number);
+        var found = _lists.Length == 1 ? 0 : _firstNumbers.AsSpan().BinarySearch(number);
         var list = found >= 0 ? found : ~found - 1;
         index = number - _firstNumbers[list];
         return _lists[list];
@@ -76,22 +94,21 @@ internal sealed class SortedChanges : IReadOnlyList<Change>
 
     // Sorts by the heads after the shared prefix, which needs no key. Changes with equal heads share a longer prefix, as the keys of one
     // database or the pages of one collection do, so they are sorted in the same way.
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)] // It is called too seldom to count as hot.
     private void SortByHeads(Span<int> numbers, Span<ulong> heads, int sortsLeft)
     {
         var shared = KeyOf(numbers[0]);
-        var newest = numbers[0];
         var longest = shared.Length;
         foreach (var number in numbers[1..])
         {
             var key = KeyOf(number);
             shared = shared[..shared.CommonPrefixLength(key)];
-            newest = Math.Max(newest, number);
             longest = Math.Max(longest, key.Length);
         }
 
         if (shared.Length == longest)
         {
-            _numbers[Count++] = newest;
+            KeepNewest(numbers);
             return;
         }
 
@@ -103,15 +120,36 @@ internal sealed class SortedChanges : IReadOnlyList<Change>
 
         for (var i = 0; i < numbers.Length; i++)
         {
-            heads[i] = KeyOrder.Head(KeyOf(numbers[i]), shared.Length);
+            var key = KeyOf(numbers[i]);
+            var length = (byte)Math.Min(key.Length - shared.Length, HeadBytes + 1);
+            heads[i] = (KeyOrder.Head(key, shared.Length) & ~0xFFUL) | length;
         }
 
         heads.Sort(numbers);
         for (int from = 0, equal; from < numbers.Length; from += equal)
         {
             equal = heads[from..].IndexOfAnyExcept(heads[from]) is > 0 and var other ? other : numbers.Length - from;
-            SortByHeads(numbers.Slice(from, equal), heads.Slice(from, equal), sortsLeft - 1);
+            var isOneKey = equal == 1 || (byte)heads[from] <= HeadBytes;
+            if (isOneKey)
+            {
+                KeepNewest(numbers.Slice(from, equal));
+            }
+            else
+            {
+                SortByHeads(numbers.Slice(from, equal), heads.Slice(from, equal), sortsLeft - 1);
+            }
         }
+    }
+
+    private void KeepNewest(ReadOnlySpan<int> numbers)
+    {
+        var newest = 0;
+        foreach (var number in numbers)
+        {
+            newest = Math.Max(newest, number);
+        }
+
+        _numbers[Count++] = newest;
     }
 
     private void SortByKeys(Span<int> numbers)

@@ -16,7 +16,13 @@ internal readonly ref struct Cell
     private const byte Used = 4;
 
     /// <summary>The flags and an empty version, as the cells of inner nodes have them.</summary>
-    private const int BytesBeforeChild = 5;
+    private const int BytesBeforeChild = 6;
+
+    /// <summary>
+    /// Is added to the sub, so that it takes two bytes at every usual position in an entry. A record that is overwritten then keeps its
+    /// length, and so its place.
+    /// </summary>
+    private const ulong SubBias = 0x80;
 
     private readonly Span<byte> _bytes;
     private readonly int _keyLength;
@@ -29,7 +35,7 @@ internal readonly ref struct Cell
         var slotEpoch = ReadNumber(bytes, ref at);
         var modeEpoch = ReadNumber(bytes, ref at);
         var counter = ReadNumber(bytes, ref at);
-        var sub = ReadNumber(bytes, ref at);
+        var sub = unchecked(ReadNumber(bytes, ref at) - SubBias);
         Version = new Version((uint)slotEpoch, (uint)modeEpoch, counter, sub);
         ExpiresAtMs = (flags & HasExpiry) == 0 ? 0 : (long)ReadNumber(bytes, ref at);
         var valueLength = (flags & ValueOutside) == 0 ? (int)ReadNumber(bytes, ref at) : sizeof(int);
@@ -91,7 +97,7 @@ internal readonly ref struct Cell
             _expiresAtMs = expiresAtMs;
             Length = key.Length + 1
                 + NumberLength(version.SlotEpoch) + NumberLength(version.ModeEpoch)
-                + NumberLength(version.Counter) + NumberLength(version.Sub)
+                + NumberLength(version.Counter) + NumberLength(unchecked(version.Sub + SubBias))
                 + (expiresAtMs == 0 ? 0 : NumberLength((ulong)expiresAtMs))
                 + (outside == PageId.None ? NumberLength((uint)value.Length) + value.Length : sizeof(int));
         }
@@ -116,7 +122,7 @@ internal readonly ref struct Cell
             WriteNumber(cell, ref at, _version.SlotEpoch);
             WriteNumber(cell, ref at, _version.ModeEpoch);
             WriteNumber(cell, ref at, _version.Counter);
-            WriteNumber(cell, ref at, _version.Sub);
+            WriteNumber(cell, ref at, unchecked(_version.Sub + SubBias));
             if (_expiresAtMs != 0)
             {
                 WriteNumber(cell, ref at, (ulong)_expiresAtMs);

@@ -17,6 +17,12 @@ internal static class KeyOrder
             return BinaryPrimitives.ReadUInt64BigEndian(key[skip..]);
         }
 
+        if (key.Length >= sizeof(ulong) && skip < key.Length)
+        {
+            var padding = sizeof(ulong) - (key.Length - skip);
+            return BinaryPrimitives.ReadUInt64BigEndian(key[^sizeof(ulong)..]) << (8 * padding);
+        }
+
         var head = 0UL;
         for (var i = skip; i < key.Length; i++)
         {

@@ -93,48 +93,25 @@ internal readonly ref struct Node
     public int IndexOf(ReadOnlySpan<byte> key, out bool found)
     {
         found = false;
-        var side = SideOf(key);
-        if (side != 0)
+        var index = FirstSearched;
+        var side = _header.Shared.AgainstHead(key);
+        if (side == 0)
         {
-            return side < 0 ? FirstSearched : Count;
+            index = Search(key, out found);
         }
 
-        var slots = Slots;
-        var head = Slot.HeadOf(key, _header.Shared.Length);
-        var low = FirstSearched;
-        var high = slots.Length;
-        if (high <= FewSlots)
+        // The rest of a long prefix is compared last, with the cell that the caller reads anyway. Any other would be a cache miss.
+        if (side == 0 && !found && !_header.Shared.IsShort && Count > FirstSearched)
         {
-            while (low < high && slots[low].Head < head)
-            {
-                low++;
-            }
-
-            high = low + 1 < high && slots[low + 1].Head > head ? low + 1 : high;
+            side = _header.Shared.Against(key, Key(Math.Max(FirstSearched, index - 1)));
         }
 
-        while (low < high)
+        return side switch
         {
-            var middle = (low + high) >>> 1;
-            var slot = slots[middle];
-            var order = slot.Head == head ? KeyAt(slot).SequenceCompareTo(key) : slot.Head.CompareTo(head);
-            if (order == 0)
-            {
-                found = true;
-                return middle;
-            }
-
-            if (order < 0)
-            {
-                low = middle + 1;
-            }
-            else
-            {
-                high = middle;
-            }
-        }
-
-        return low;
+            < 0 => FirstSearched,
+            > 0 => Count,
+            0 => index,
+        };
     }
 
     /// <summary>Whether these bytes are in the page, so that changing the page could change them.</summary>
@@ -230,6 +207,48 @@ internal readonly ref struct Node
     }
 
     private ReadOnlySpan<byte> KeyAt(Slot slot) => _page.Slice(_page.Length - slot.Distance, slot.KeyLength);
+
+    // The index means nothing if the key does not begin with the shared prefix.
+    private int Search(ReadOnlySpan<byte> key, out bool found)
+    {
+        found = false;
+        var slots = Slots;
+        var head = Slot.HeadOf(key, _header.Shared.Length);
+        var low = FirstSearched;
+        var high = slots.Length;
+        if (high <= FewSlots)
+        {
+            while (low < high && slots[low].Head < head)
+            {
+                low++;
+            }
+
+            high = low + 1 < high && slots[low + 1].Head > head ? low + 1 : high;
+        }
+
+        while (low < high)
+        {
+            var middle = (low + high) >>> 1;
+            var slot = slots[middle];
+            var order = slot.Head == head ? KeyAt(slot).SequenceCompareTo(key) : slot.Head.CompareTo(head);
+            if (order == 0)
+            {
+                found = true;
+                return middle;
+            }
+
+            if (order < 0)
+            {
+                low = middle + 1;
+            }
+            else
+            {
+                high = middle;
+            }
+        }
+
+        return low;
+    }
 
     // Compares a key with the shared prefix. A key here is read only if the prefix is long.
     private int SideOf(ReadOnlySpan<byte> key)

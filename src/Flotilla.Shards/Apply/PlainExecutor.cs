@@ -22,6 +22,11 @@ internal sealed class PlainExecutor(StateMachine machine, EntryContext entry)
             return Put(in record, machine.Writer.ExpiryOf(command.Key), target);
         }
 
+        return ExecuteOther(in command, in terms, target);
+    }
+
+    private CommandResult ExecuteOther(in Command command, in CommandTerms terms, IWriteTarget target)
+    {
         if (command.Kind == CommandKind.LearnKeys)
         {
             machine.IdempotencyKeys.LearnRestored(in command, terms.NowMs);

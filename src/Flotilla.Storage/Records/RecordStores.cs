@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Collections.Concurrent;
+using System.Runtime.CompilerServices;
 using Flotilla.Data;
 using Flotilla.Data.Cache;
 using Flotilla.Data.Pages;
@@ -203,6 +204,7 @@ public sealed class RecordStores
         return next;
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)] // It is called too seldom to count as hot.
     private static void Write(IDiskBatch batch, byte[] prefix, RecordCheckpoint records)
     {
         var bytes = new ArrayBufferWriter<byte>();

@@ -272,7 +272,7 @@ public sealed class EventLog
 
     private Segment Begin(int room)
     {
-        var segment = new Segment(new byte[room], _last);
+        var segment = new Segment(GC.AllocateUninitializedArray<byte>(room), _last);
         _bytes += room;
         _tail.Next = segment;
         _tail = segment;

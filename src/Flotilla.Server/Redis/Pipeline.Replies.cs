@@ -55,7 +55,8 @@ internal sealed partial class Pipeline
             var count = !part.IsValue && part.Reply.Span is [(byte)':', .. var digits, _, _] && RespInteger.TryParse(digits, out var n)
                 ? n
                 : 1;
-            (sum, hasChanged) = (sum + count, hasChanged || (part.Data.IsWrite && count > 0 && part.Code.MayHaveWritten()));
+            sum += count;
+            hasChanged |= part.Data.IsWrite && count > 0 && part.Code.MayHaveWritten();
             (error, remark) = part.Code == ResultCode.Ok ? (error, remark ?? part.Error) : (error ?? part.Error, remark);
         }
 

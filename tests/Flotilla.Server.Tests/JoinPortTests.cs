@@ -1,4 +1,5 @@
 using System.Net;
+using System.Net.Sockets;
 using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Node.Operations.Joining;
@@ -57,10 +58,26 @@ public sealed class JoinPortTests
         Assert.Contains(said, refusal, StringComparison.Ordinal);
     }
 
-    private static async Task<string> RefusalAsync(HostPort contact, string? tokenFile = null)
+    [Fact]
+    public async Task A_node_that_is_stopped_while_it_asks_a_silent_peer_ends_as_cancelled()
+    {
+        using var silent = new TcpListener(IPAddress.Loopback, 0);
+        silent.Start();
+        using var stop = new CancellationTokenSource();
+        var asking = AskAsync(new("127.0.0.1", ((IPEndPoint)silent.LocalEndpoint).Port), tokenFile: null, stop.Token);
+
+        await stop.CancelAsync();
+
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => asking);
+    }
+
+    private static async Task<string> RefusalAsync(HostPort contact, string? tokenFile = null) =>
+        (await AskAsync(contact, tokenFile, Stop)).Reason;
+
+    private static Task<JoinAttempt> AskAsync(HostPort contact, string? tokenFile, CancellationToken stop)
     {
         var options = new NodeOptions { NodeId = new NodeId("n2"), Http = default, Rpc = default, DataDir = "", InitialCluster = [] };
         var requester = JoinRequester.Of(options with { Join = contact, JoinTokenFile = tokenFile })!;
-        return (await requester.TryAsync(options.NodeId, new Incarnation(5), Stop)).Reason;
+        return requester.TryAsync(options.NodeId, new Incarnation(5), stop);
     }
 }

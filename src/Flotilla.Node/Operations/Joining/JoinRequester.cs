@@ -169,9 +169,10 @@ public sealed class JoinRequester
                 ? new JoinAttempt(null, doubt, IsCertain: false)
                 : new JoinAttempt(answer, "", IsCertain: true);
         }
-        catch (Exception e) when (e is RpcException or PeerFormatException or CredentialsException
-            && !cancellation.IsCancellationRequested)
+        catch (Exception e) when (e is RpcException or PeerFormatException or CredentialsException)
         {
+            cancellation.ThrowIfCancellationRequested();
+
             // A node that waits for a cluster itself has no other answer. Its message may be a reply to this very request.
             var waits = e is RpcException { Status.FlotillaCode: "not_joined" };
             var reason = waits ? $"{contact} waits itself: name a member, or begin a cluster"

@@ -225,7 +225,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
         draft = draft with { IsUsed = old.IsUsed };
         if (draft.Length <= old.Length)
         {
-            leaf.Overwrite(index, draft);
+            leaf.Overwrite(index, old.Length, draft);
         }
         else
         {

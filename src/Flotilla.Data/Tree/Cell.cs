@@ -157,14 +157,8 @@ internal readonly ref struct Cell
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static ulong ReadNumber(ReadOnlySpan<byte> bytes, ref int at)
     {
-        ulong first = bytes[at++];
-        return first < 0x80 ? first : ReadLongNumber(bytes, ref at, first);
-    }
-
-    private static ulong ReadLongNumber(ReadOnlySpan<byte> bytes, ref int at, ulong first)
-    {
-        var value = first & 0x7f;
-        for (var shift = 7; ; shift += 7)
+        var value = 0UL;
+        for (var shift = 0; ; shift += 7)
         {
             ulong next = bytes[at++];
             value |= (next & 0x7f) << shift;

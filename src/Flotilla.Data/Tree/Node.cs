@@ -138,9 +138,9 @@ internal readonly ref struct Node
     }
 
     /// <summary>Overwrites a cell that has the same key, and is at least as long.</summary>
-    public void Overwrite(int index, scoped in Cell.Draft draft)
+    public void Overwrite(int index, int oldLength, scoped in Cell.Draft draft)
     {
-        _header.DeadBytes += CellAt(index).Length - draft.Length;
+        _header.DeadBytes += oldLength - draft.Length;
         draft.WriteTo(_page[OffsetOf(index)..]);
     }
 

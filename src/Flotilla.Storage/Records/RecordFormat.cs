@@ -107,10 +107,14 @@ internal static class RecordFormat
 
     private static void Write(ArrayBufferWriter<byte> to, ReadOnlySpan<ulong> numbers)
     {
+        var room = to.GetSpan(numbers.Length * Encoded.MaxVarintBytes);
+        var length = 0;
         foreach (var number in numbers)
         {
-            to.Advance(Encoded.WriteVarint(to.GetSpan(Encoded.MaxVarintBytes), 0, number));
+            length = Encoded.WriteVarint(room, length, number);
         }
+
+        to.Advance(length);
     }
 
     private static ulong Next(ref ReadOnlySpan<byte> bytes)

@@ -125,7 +125,7 @@ public sealed class SnapshotTests
         var cluster = await SimulatedCluster.StartAsync(nodes, shards, change: o => o with
         {
             Wal = o.Wal with { SegmentBytes = segment },
-            Replica = o.Replica with { SnapshotLogBytes = 4 * share },
+            Replica = o.Replica with { SnapshotLogBytes = 8 * share },
         });
         var (bound, most) = (8 + (shards * share / segment) + 3, 0);
         foreach (var disk in cluster.Nodes().Select(static node => node.Host.Disk))

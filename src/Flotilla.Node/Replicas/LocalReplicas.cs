@@ -68,7 +68,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             Tell = isLow => cluster.SetReluctance(Reluctance.HasNoRoom, isLow),
         };
         _wal = new WalWriter(state.Wal, fail, () => _disk.HasRoomFor(options.Wal.SegmentBytes), new LogUpkeep(
-            options.Wal.SegmentBytes, options.Replica.SnapshotLogBytes / 4, () => state.Snapshots.DiskBytes, () => _disk.FreeBytes))
+            options.Wal.SegmentBytes, options.Replica.SnapshotLogBytes / 8, () => state.Snapshots.DiskBytes, () => _disk.FreeBytes))
         {
             SpareTried = _disk.SpareTried,
         };

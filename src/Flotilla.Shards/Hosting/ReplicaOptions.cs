@@ -111,9 +111,9 @@ public sealed record ReplicaOptions
     public int ReadBytesPerFlush { get; init; } = 8 << 20;
 
     /// <summary>
-    /// A checkpoint or a snapshot is taken after this many bytes of applied entries, or more if it is large. Default 16 MiB.
+    /// A checkpoint or a snapshot is taken after this many bytes of applied entries, or more if it is large. Default 32 MiB.
     /// </summary>
-    public long SnapshotLogBytes { get; init; } = 16L << 20;
+    public long SnapshotLogBytes { get; init; } = 32L << 20;
 
     /// <summary>The largest cache of records, in bytes. By default only the memory of the node limits it.</summary>
     public long MaxCacheBytes { get; init; } = long.MaxValue;

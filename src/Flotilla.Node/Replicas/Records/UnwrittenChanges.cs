@@ -1,4 +1,5 @@
 using Flotilla.Node.Replicas.Loops;
+using Flotilla.Shards;
 using Flotilla.Shards.Drivers.Saving;
 
 namespace Flotilla.Node.Replicas.Records;
@@ -13,30 +14,35 @@ internal sealed class UnwrittenChanges(long maxDueBytes)
     /// <summary>The changes may be so many times those of one checkpoint.</summary>
     public const int MaxCheckpoints = 3;
 
-    /// <summary>Larger checkpoints leave less to merge, but more to apply again after a crash.</summary>
-    private const long DueBytes = 48 << 20;
+    /// <summary>Larger checkpoints leave less to merge, but more records to read from the disk after a crash.</summary>
+    private const long UsualFileBytes = 48 << 20;
 
     /// <summary>The rate at which changes may grow when a wait for merges begins.</summary>
     private const double FirstBytesPerMs = 10 << 10;
 
-    private readonly Dictionary<HostedReplica, (long Bytes, long HeadBytes, int Writes)> _noted = [];
-    private (long Bytes, long HeadBytes, int Writes) _sum;
+    private readonly Dictionary<HostedReplica, Backlog> _noted = [];
+    private Backlog _sum;
     private long _bytesBeforeWait;
     private double _withheldBytes;
 
     /// <summary>Whether checkpoints should begin.</summary>
-    public bool AreDue => _sum.Writes == 0 && _sum.Bytes >= Math.Min(maxDueBytes, DueBytes + _sum.HeadBytes);
+    public bool AreDue => _sum.Writes == 0 && (_sum.Bytes >= maxDueBytes || _sum.FileBytes >= UsualFileBytes + _sum.HeadBytes);
 
     private double WritableBytes => (MaxCheckpoints - 0.5) * maxDueBytes;
 
     /// <summary>A replica had an input or a flush.</summary>
     public void Note(HostedReplica hosted)
     {
-        var (replica, old) = (hosted.Replica, _noted.GetValueOrDefault(hosted));
-        var (bytes, head, writes) = _noted[hosted] =
-            hosted.IsGone ? default : (replica.Cache!.UnwrittenBytes, replica.Saves.HeadBytes, replica.Saves.WritesCheckpoint ? 1 : 0);
-        _sum = (_sum.Bytes + bytes - old.Bytes, _sum.HeadBytes + head - old.HeadBytes, _sum.Writes + writes - old.Writes);
-        _ = hosted.IsGone && _noted.Remove(hosted);
+        var backlog = hosted.IsGone ? default : Backlog.Of(hosted.Replica);
+        _sum = _sum.Replace(_noted.GetValueOrDefault(hosted), backlog);
+        if (hosted.IsGone)
+        {
+            _noted.Remove(hosted);
+        }
+        else
+        {
+            _noted[hosted] = backlog;
+        }
     }
 
     /// <summary>
@@ -63,4 +69,24 @@ internal sealed class UnwrittenChanges(long maxDueBytes)
         : _sum.Bytes >= WritableBytes - _withheldBytes ? CheckpointLag.HoldsWrites
         : AreDue ? CheckpointLag.Due
         : CheckpointLag.None;
+
+    /// <summary>What one replica has yet to write, or all together.</summary>
+    /// <param name="Bytes">The memory of the changes.</param>
+    /// <param name="FileBytes">About what a checkpoint writes of them. It has each record once, however often that has changed.</param>
+    /// <param name="HeadBytes">What a checkpoint writes beside the changes.</param>
+    /// <param name="Writes">The checkpoints under way.</param>
+    private readonly record struct Backlog(long Bytes, long FileBytes, long HeadBytes, int Writes)
+    {
+        public static Backlog Of(Replica replica) => new(
+            replica.Cache!.UnwrittenBytes,
+            Math.Min(replica.Cache.UnwrittenBytes, replica.Cache.WholeBytes),
+            replica.Saves.HeadBytes,
+            replica.Saves.WritesCheckpoint ? 1 : 0);
+
+        public Backlog Replace(Backlog old, Backlog next) => new(
+            Bytes - old.Bytes + next.Bytes,
+            FileBytes - old.FileBytes + next.FileBytes,
+            HeadBytes - old.HeadBytes + next.HeadBytes,
+            Writes - old.Writes + next.Writes);
+    }
 }

@@ -15,7 +15,7 @@ internal sealed class CheckpointSchedule(ReplicaOptions options, long recordByte
     private const double RetryMs = 500;
 
     /// <summary>A change below this part of the log between two checkpoints is not worth a head. A start applies it quickly.</summary>
-    private const int SmallPart = 64;
+    private const int SmallPart = 128;
 
     private long _logBytes;
     private long _recordBytes = recordBytes;

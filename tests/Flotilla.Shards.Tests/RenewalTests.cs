@@ -118,12 +118,13 @@ public sealed class RenewalTests
         Assert.Equal(Now, late.Machine.Renewal.ModeEpoch);
     }
 
-    [Fact]
-    public void A_recovery_renames_many_cached_records_in_several_passes()
+    [Theory]
+    [InlineData(10_000, 1), InlineData(50, 50_000)]
+    public void A_recovery_renames_many_cached_records_in_several_passes(int count, int valueBytes)
     {
         var log = new LogOf();
-        var keys = Enumerable.Range(0, 10_000).Select(static number => $"k{number}").ToList();
-        var written = keys.ConvertAll(key => log.One(NowMs, Put(key)).Version);
+        var keys = Enumerable.Range(0, count).Select(static number => $"k{number}").ToList();
+        var written = keys.ConvertAll(key => log.One(NowMs, Put(key) with { Value = new byte[valueBytes] }).Version);
         var recovered = new Configuration([new Member(new NodeId("n1"), Suffrage.Voter, default, "")], null, FormatLevel.Recovery)
         {
             Confirmed = new LogIndex(1),

@@ -12,8 +12,10 @@ namespace Flotilla.Shards.State;
 internal struct DoubtfulRecords(LogIndex after, LogIndex last, SlotEpochs slots) : IRecordVisitor
 {
     private const int RecordsPerPass = 4096;
+    private const int BytesPerPass = 1 << 20;
 
     private int _visited;
+    private long _doubtfulBytes;
 
     public List<byte[]> Keys { get; } = [];
 
@@ -22,7 +24,7 @@ internal struct DoubtfulRecords(LogIndex after, LogIndex last, SlotEpochs slots)
 
     public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
-        if (++_visited > RecordsPerPass)
+        if (++_visited > RecordsPerPass || _doubtfulBytes >= BytesPerPass)
         {
             Next = key.ToArray();
             return false;
@@ -31,6 +33,7 @@ internal struct DoubtfulRecords(LogIndex after, LogIndex last, SlotEpochs slots)
         if (version.Counter > after.Value && version.Counter <= last.Value && version.SlotEpoch == slots[Slot.Of(key)].Value)
         {
             Keys.Add(key.ToArray());
+            _doubtfulBytes += value.Length;
         }
 
         return true;

@@ -84,7 +84,7 @@ internal static partial class NodeLog
 
     [LoggerMessage(
         EventId = 2030, Level = LogLevel.Warning,
-        Message = "This node takes {Resident} MiB of RAM, although it may take only {Total} MiB and its cache has given way. "
+        Message = "This node takes {Resident} MiB of RAM, although it may take only {Total} MiB. "
             + "Start it with more memory (--memory), and report this with its metrics.")]
     public static partial void MemoryExceeded(this ILogger log, long resident, long total);
 

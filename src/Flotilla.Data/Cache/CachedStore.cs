@@ -51,6 +51,9 @@ public sealed class CachedStore
     /// <inheritdoc cref="RecordCache.WholeBytes"/>
     public long WholeBytes => Records.WholeBytes + _expiry.WholeBytes + _staged.WholeBytes;
 
+    /// <inheritdoc cref="RecordCache.FileBytes"/>
+    public long FileBytes => Records.FileBytes + _expiry.FileBytes + _staged.FileBytes;
+
     /// <inheritdoc cref="RecordCache.UnwrittenBytes"/>
     public long UnwrittenBytes => Records.UnwrittenBytes + _expiry.UnwrittenBytes + _staged.UnwrittenBytes;
 

@@ -24,6 +24,9 @@ internal sealed class ChangeLog
     /// <summary>Its approximate memory.</summary>
     public long Bytes => Changes.Bytes + ((long)Changes.Count * BytesBesideCell);
 
+    /// <summary>The approximate memory of its removals.</summary>
+    public long RemovalBytes { get; private set; }
+
     /// <summary>The later changes; null while this log takes them.</summary>
     public ChangeLog? Next { get; set; }
 
@@ -69,7 +72,11 @@ internal sealed class ChangeLog
         }
     }
 
-    public void Remove(ReadOnlySpan<byte> key) => Changes.Add(new Cell.Draft(key, [], Version.None, 0), isRemoval: true);
+    public void Remove(ReadOnlySpan<byte> key)
+    {
+        Changes.Add(new Cell.Draft(key, [], Version.None, 0), isRemoval: true);
+        RemovalBytes += key.Length + BytesBesideCell;
+    }
 
     /// <summary>Adds up to so many changes to the index. Returns their number.</summary>
     public int Index(int maxChanges)

@@ -89,6 +89,9 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <summary>The approximate memory of the changes that are not durable yet.</summary>
     public long UnwrittenBytes => _frozenBytes + _newest.Bytes;
 
+    /// <summary>About the most that a checkpoint writes of the changes: the removals, and each record once.</summary>
+    public long FileBytes => _frozenBytes + Math.Min(_newest.Bytes, _newest.RemovalBytes + WholeBytes);
+
     /// <summary>Every key is known.</summary>
     public bool IsWhole => _known.HasAll;
 
